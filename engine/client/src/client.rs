@@ -5,7 +5,7 @@ use crate::connection::Login;
 use crate::error::Error;
 use crate::event::{Event, State};
 use crate::pending::{PendingReply, Registration, Reply};
-use crate::session::{Listener, Session, Shared};
+use crate::session::{Listener, RECHECK_INTERVAL, Session, Shared};
 use crate::stream::Tls;
 use ringkeeper_protocol::jute::Request;
 use std::io;
@@ -121,7 +121,7 @@ impl Client {
 
     /// The session ID; 0 until the first connection is established.
     pub fn session_id(&self) -> i64 {
-        self.session.lock().session
+        self.session.lock().session_id
     }
 
     /// Highest zxid seen in a response; 0 before the first response.
@@ -158,7 +158,7 @@ impl Client {
             if shared.rounds > rounds && started.elapsed() >= timeout {
                 return Err(Error::NoServer { path: path.map(str::to_owned), tried: shared.failure.clone() });
             }
-            shared = self.session.wait(shared, Duration::from_millis(100));
+            shared = self.session.wait(shared, RECHECK_INTERVAL);
         }
     }
 
@@ -190,16 +190,18 @@ impl Client {
     pub fn add_auth(&self, scheme: &str, auth: &[u8]) -> Result<(), Error> {
         let reply =
             self.lock_when_connected(self.session.options.connection_timeout(), None)?.authenticate(scheme, auth);
+        // The reply is ZooKeeper's error code, 0 for success.
         match reply.recv() {
             Ok(0) => Ok(()),
             Ok(_) => {
                 // The session's thread is about to end the session; wait, so that later calls find it ended.
                 let mut shared = self.session.lock();
                 while shared.state.is_alive() {
-                    shared = self.session.wait(shared, Duration::from_millis(100));
+                    shared = self.session.wait(shared, RECHECK_INTERVAL);
                 }
                 Err(Error::AuthFailed)
             }
+            // The channel is closed when the connection is lost.
             Err(_) => Err(self.session.lock().terminal_error().unwrap_or(Error::ConnectionLost { path: None })),
         }
     }

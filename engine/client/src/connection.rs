@@ -20,13 +20,15 @@ const MAX_PAYLOAD: usize = 512 << 20;
 /// Reading half of a connection.
 pub(crate) struct Connection {
     stream: Stream,
+    /// Received bytes that were not yet returned as a frame.
     buffer: Vec<u8>,
 }
 
 /// Session that a server has granted.
 pub(crate) struct Granted {
     pub timeout: Duration,
-    pub session: i64,
+    pub session_id: i64,
+    /// The session's password, which is needed to resume it.
     pub passwd: Vec<u8>,
     pub read_only: bool,
 }
@@ -38,8 +40,16 @@ pub(crate) enum Opened {
     Expired,
 }
 
+/// Result of a SASL exchange on a working connection.
+pub(crate) enum SaslOutcome {
+    Authenticated,
+    /// The credentials are unusable or rejected, or the server did not prove its identity. Holds the reason.
+    Failed(String),
+}
+
 impl Connection {
-    /// Connects and requests the session of `request`, all within `timeout`.
+    /// Connects and requests the session of `request`. The response must arrive within `timeout` of the call. A failure
+    /// can take longer, because the TCP connect, each read of the TLS handshake and each write get the full `timeout`.
     pub(crate) fn open(
         (host, address): (&str, SocketAddr),
         request: &ConnectRequest<'_>,
@@ -59,10 +69,11 @@ impl Connection {
             .read_frame_until(deadline)?
             .ok_or_else(|| io::Error::new(ErrorKind::TimedOut, "server accepts connections but does not respond"))?;
         let response = ConnectResponse::decode(&frame).map_err(protocol_error)?;
+        // A server reports an expired session as a timeout of 0 or less.
         let Ok(timeout @ 1..) = u64::try_from(response.timeout_ms) else { return Ok(Opened::Expired) };
         let granted = Granted {
             timeout: Duration::from_millis(timeout),
-            session: response.session_id,
+            session_id: response.session_id,
             passwd: response.passwd.to_vec(),
             read_only: response.read_only == Some(true),
         };
@@ -72,23 +83,23 @@ impl Connection {
     /// Authenticates the client by SASL, before any other request.
     ///
     /// # Errors
-    /// The inner error: the server rejects the login, or could not prove its own identity.
+    /// The connection has failed or timed out, so another server may be tried.
     pub(crate) fn authenticate_sasl(
         &mut self,
         host: &str,
         login: &Login,
         timeout: Duration,
-    ) -> io::Result<Result<(), String>> {
+    ) -> io::Result<SaslOutcome> {
         let deadline = Instant::now() + timeout;
         let mut initiator = match (login.0)(host) {
             Ok(initiator) => initiator,
-            Err(reason) => return Ok(Err(reason)),
+            Err(reason) => return Ok(SaslOutcome::Failed(reason)),
         };
         let mut challenge = Vec::new();
         loop {
             let response = match initiator.answer(&challenge) {
                 Ok(response) => response,
-                Err(reason) => return Ok(Err(reason)),
+                Err(reason) => return Ok(SaslOutcome::Failed(reason)),
             };
             let mut out = Vec::new();
             append_request(&mut out, 0, &Request::Sasl { token: Some(&response) });
@@ -98,14 +109,17 @@ impl Connection {
                 .ok_or_else(|| io::Error::new(ErrorKind::TimedOut, "server does not respond to SASL authentication"))?;
             let (header, body) = ReplyHeader::decode(&frame).map_err(protocol_error)?;
             if header.err != 0 {
-                return Ok(Err("wrong user name, password or ticket".to_owned()));
+                return Ok(SaslOutcome::Failed("wrong user name, password or ticket".to_owned()));
             }
             let token = Reader::new(body).buffer().map_err(protocol_error)?;
             if initiator.has_said_all() {
-                return Ok(initiator.finish(token.unwrap_or_default()));
+                return Ok(match initiator.finish(token.unwrap_or_default()) {
+                    Ok(()) => SaslOutcome::Authenticated,
+                    Err(reason) => SaslOutcome::Failed(reason),
+                });
             }
             let Some(token) = token else {
-                return Ok(Err("SASL authentication is not enabled on the server".to_owned()));
+                return Ok(SaslOutcome::Failed("SASL authentication is not enabled on the server".to_owned()));
             };
             challenge = token.to_vec();
         }
@@ -148,7 +162,7 @@ fn protocol_error(error: impl fmt::Display) -> io::Error {
 
 type InitiatorFactory = dyn Fn(&str) -> Result<Box<dyn Initiator>, String> + Send + Sync;
 
-/// SASL login of a client.
+/// SASL credentials of a client, in the form of a function that starts an authentication exchange.
 #[derive(Clone)]
 pub struct Login(Arc<InitiatorFactory>);
 
@@ -159,7 +173,7 @@ impl fmt::Debug for Login {
 }
 
 impl Login {
-    /// Creates a login. `begin` is called for each connection, with the host of the server.
+    /// Creates the credentials. `begin` is called for each connection, with the host of the server.
     pub fn new(begin: impl Fn(&str) -> Result<Box<dyn Initiator>, String> + Send + Sync + 'static) -> Login {
         Login(Arc::new(begin))
     }

@@ -28,6 +28,7 @@ impl Client {
         // Without the watch flag the server would take this client for ClickHouse, and send it Keeper's error codes.
         match self.call(&Request::GetData { path: FEATURE_FLAGS.into(), watch: true }, Some(FEATURE_FLAGS), None) {
             Ok(reply) => Ok(Features::read(&operations::decode_data(&reply)?.0.unwrap_or_default())),
+            // A server without extensions does not have the znode.
             Err(Error::Refused { .. }) => Ok(Features::default()),
             Err(error) => Err(error),
         }
@@ -56,6 +57,7 @@ impl Client {
 
     fn list_atomically(&self, path: &str) -> Result<Vec<Child>, Error> {
         let with = Some(ListFields { stats: true, data: true });
+        // The filter 0 selects both persistent and ephemeral children.
         let list = ListChildren { path: self.to_server(path).into(), watch: false, filter: 0, with };
         let reply = self.call(&Request::ListChildren(list), Some(path), None)?;
         let Response::Listing(listing) = reply.response()? else { return Err(Error::Mismatch) };

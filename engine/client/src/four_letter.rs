@@ -43,6 +43,7 @@ pub fn send_command_tls(
     let tcp = TcpStream::connect_timeout(&server, timeout)?;
     tcp.set_write_timeout(Some(timeout))?;
     let mut stream = DeadlineStream { stream: Stream::establish(tcp, tls, host, timeout)?, deadline, received: 0 };
+    // `DeadlineStream` enforces the size limit, with an error instead of truncation.
     send_command_on(&mut stream, command, u64::MAX)
 }
 

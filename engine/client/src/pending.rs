@@ -109,6 +109,7 @@ impl PendingRequests {
                 Error::ConnectionLost { .. } => Error::ConnectionLost { path: waiter.path },
                 other => other.clone(),
             };
+            // The caller may have stopped waiting.
             let _ = waiter.reply.send(Err(error));
         }
     }

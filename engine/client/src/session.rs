@@ -1,7 +1,7 @@
 //! Thread of a session: finds a server, reads its messages, keeps the session alive, and reconnects.
 
 use crate::client::Options;
-use crate::connection::{Connection, Granted, Opened};
+use crate::connection::{Connection, Granted, Opened, SaslOutcome};
 use crate::error::{Error, io_error_message};
 use crate::event::{Event, EventKind, State};
 use crate::four_letter::{self, Fields};
@@ -30,6 +30,9 @@ const MAX_BACKOFF: Duration = Duration::from_secs(1);
 const MIN_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Longest wait on the condition variable before a thread checks its condition and its timeout again.
+pub(crate) const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Callback for the events of a session, called from its thread.
 pub(crate) type Listener = Box<dyn Fn(Event) + Send + Sync>;
 
@@ -38,6 +41,7 @@ pub(crate) struct Session {
     pub options: Options,
     listener: Listener,
     state: Mutex<Shared>,
+    /// Notified when the state changes, and after each pass over the servers.
     changed: Condvar,
 }
 
@@ -46,7 +50,9 @@ pub(crate) struct Shared {
     pub state: State,
     /// Address of the connected server.
     pub server: Option<SocketAddr>,
-    pub session: i64,
+    /// 0 until a server has granted a session.
+    pub session_id: i64,
+    /// The granted session timeout; before the first connection, the requested one.
     pub timeout: Duration,
     pub watches: Watches,
     /// Failure of the last attempt to reach a server.
@@ -57,11 +63,14 @@ pub(crate) struct Shared {
     pub rounds: u64,
     /// True if this side has requested the end of the session: then the loss of the connection completes it.
     pub closing: bool,
+    /// The session's password; all zeros for a new session.
     passwd: Vec<u8>,
+    /// Highest zxid seen in a response. A server that is behind it rejects the connection.
     pub last_zxid: i64,
+    /// `None` while there is no connection.
     writer: Option<Stream>,
-    last_sent: Instant,
-    next_xid: i32,
+    last_sent_at: Instant,
+    last_xid: i32,
     pending: PendingRequests,
     /// Callers that wait for the response to an auth packet, in order; `None` for a packet sent on reconnect.
     auth_waiters: VecDeque<Option<SyncSender<i32>>>,
@@ -74,7 +83,7 @@ impl Session {
         let shared = Shared {
             state: State::Connecting,
             server: None,
-            session: 0,
+            session_id: 0,
             timeout: options.timeout,
             watches: Watches::default(),
             failure: String::new(),
@@ -84,8 +93,8 @@ impl Session {
             passwd: vec![0; 16],
             last_zxid: 0,
             writer: None,
-            last_sent: Instant::now(),
-            next_xid: 0,
+            last_sent_at: Instant::now(),
+            last_xid: 0,
             pending: PendingRequests::default(),
             auth_waiters: VecDeque::new(),
             identities: Vec::new(),
@@ -145,6 +154,7 @@ impl Session {
         if self.options.tls.is_some() || !is_reachable {
             return io_error_message(error);
         }
+        // The probes only refine the message, so their errors are not reported.
         match ProbeError::probe(address, MIN_CONNECT_TIMEOUT) {
             Some(reason) => reason.to_string(),
             None if error.kind() == ErrorKind::UnexpectedEof
@@ -161,11 +171,12 @@ impl Session {
     }
 
     /// Connects to one server, and returns when the connection is lost. An error means that there was no connection.
-    fn run_connection(&self, (host, address): (&str, SocketAddr), servers: usize) -> io::Result<()> {
-        let timeout = (self.options.timeout / servers.max(1) as u32).clamp(MIN_CONNECT_TIMEOUT, MAX_CONNECT_TIMEOUT);
+    fn run_connection(&self, (host, address): (&str, SocketAddr), server_count: usize) -> io::Result<()> {
+        let timeout =
+            (self.options.timeout / server_count.max(1) as u32).clamp(MIN_CONNECT_TIMEOUT, MAX_CONNECT_TIMEOUT);
         let (session, passwd, last_zxid) = {
             let shared = self.lock();
-            (shared.session, shared.passwd.clone(), shared.last_zxid)
+            (shared.session_id, shared.passwd.clone(), shared.last_zxid)
         };
         let request = ConnectRequest {
             protocol_version: 0,
@@ -179,7 +190,7 @@ impl Session {
             Opened::Expired => self.end(State::Expired),
             Opened::Granted(mut connection, granted) => {
                 if let Some(login) = &self.options.login
-                    && let Err(reason) = connection.authenticate_sasl(host, login, timeout)?
+                    && let SaslOutcome::Failed(reason) = connection.authenticate_sasl(host, login, timeout)?
                 {
                     self.lock().failure = format!("{address}: {reason}");
                     self.end(State::AuthFailed);
@@ -210,28 +221,29 @@ impl Session {
         writer.write_all(&out)?;
         shared.state = if granted.read_only { State::ConnectedReadOnly } else { State::Connected };
         shared.server = Some(address);
-        shared.session = granted.session;
+        shared.session_id = granted.session_id;
         shared.passwd = granted.passwd;
         shared.timeout = granted.timeout;
         shared.writer = Some(writer);
-        shared.last_sent = Instant::now();
+        shared.last_sent_at = Instant::now();
         self.notify_state(shared);
         Ok(())
     }
 
     /// Reads and pings until the connection is lost; returns the reason.
     fn read_until_lost(&self, connection: &mut Connection) -> io::Error {
-        let mut last_received = Instant::now();
+        let mut last_received_at = Instant::now();
         loop {
-            let (timeout, last_sent) = {
+            let (timeout, last_sent_at) = {
                 let shared = self.lock();
-                (shared.timeout, shared.last_sent)
+                (shared.timeout, shared.last_sent_at)
             };
-            let (ping_at, dead_at) = (last_sent + timeout / 3, last_received + timeout * 2 / 3);
+            // As in ZooKeeper's client, the last third of the session timeout is left for finding another server.
+            let (ping_at, dead_at) = (last_sent_at + timeout / 3, last_received_at + timeout * 2 / 3);
             match connection.read_frame_until(ping_at.min(dead_at)) {
                 Err(error) => return error,
                 Ok(Some(frame)) => {
-                    last_received = Instant::now();
+                    last_received_at = Instant::now();
                     if let Err(error) = self.handle_frame(&frame) {
                         return io::Error::new(io::ErrorKind::InvalidData, error);
                     }
@@ -270,6 +282,7 @@ impl Session {
             }
             ReplyHeader::AUTH => {
                 if let Some(Some(waiter)) = shared.auth_waiters.pop_front() {
+                    // A caller that no longer waits does not need the result.
                     let _ = waiter.send(header.err);
                 }
                 drop(shared);
@@ -292,7 +305,7 @@ impl Session {
             // The closing thread ends the session, so that the listener has been notified when `close` returns.
             shared.drop_connection(&Error::Closed);
             while shared.state.is_alive() {
-                shared = self.wait(shared, Duration::from_millis(100));
+                shared = self.wait(shared, RECHECK_INTERVAL);
             }
             return;
         }
@@ -300,8 +313,7 @@ impl Session {
             shared.failure = io_error_message(reason);
         }
         shared.drop_connection(&Error::ConnectionLost { path: None });
-        let alive = shared.state.is_alive();
-        if alive {
+        if shared.state.is_alive() {
             shared.state = State::Connecting;
             self.notify_state(shared);
         }
@@ -353,15 +365,16 @@ impl Shared {
         registration: Option<Registration>,
     ) -> PendingReply {
         // Xids stay positive: negative ones are reserved.
-        self.next_xid = if self.next_xid == i32::MAX { 1 } else { self.next_xid + 1 };
-        let pending_reply = self.pending.push(self.next_xid, request.op(), path, registration);
+        self.last_xid = if self.last_xid == i32::MAX { 1 } else { self.last_xid + 1 };
+        let pending_reply = self.pending.push(self.last_xid, request.op(), path, registration);
         let mut out = Vec::new();
-        append_request(&mut out, self.next_xid, request);
+        append_request(&mut out, self.last_xid, request);
         let _ = self.send(&out);
         pending_reply
     }
 
-    /// Sends an identity, and keeps it for later servers.
+    /// Sends credentials, and keeps them for later servers. The channel receives the server's error code, 0 for
+    /// success. If sending fails, the reader notices and closes the channel.
     pub(crate) fn authenticate(&mut self, scheme: &str, auth: &[u8]) -> Receiver<i32> {
         let (reply, receiver) = sync_channel(1);
         self.identities.push((scheme.to_owned(), auth.to_vec()));
@@ -373,7 +386,7 @@ impl Shared {
     }
 
     fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.last_sent = Instant::now();
+        self.last_sent_at = Instant::now();
         let Some(writer) = &self.writer else { return Err(io::ErrorKind::NotConnected.into()) };
         writer.write_all(bytes).inspect_err(|_| {
             // The request may have been written in part, so the connection cannot be used any more. The reader notices.

@@ -69,7 +69,7 @@ impl Stream {
                 Err(error) => io::Error::new(kind, format!("TLS: {error}")),
             },
         })?;
-        // No limit is needed: the amount of buffered data is bounded elsewhere.
+        // `send` encrypts a whole request, which may exceed rustls' default limit, and then drains the buffer.
         session.set_buffer_limit(None);
         Ok(Stream::Tls(Arc::new(TlsStream { tcp, session: Mutex::new(session), sending: Mutex::new(()) })))
     }
@@ -91,7 +91,7 @@ impl Stream {
         }
     }
 
-    /// As [`Read::read`]; a timeout may come early.
+    /// As [`Read::read`]. With TLS, an incomplete record causes `WouldBlock` even before the read timeout.
     pub(crate) fn read(&self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
             Stream::Plain(tcp) => (&**tcp).read(buffer),
@@ -130,16 +130,19 @@ impl TlsStream {
         // This is smaller than rustls' plaintext buffer, so one read cannot overflow that.
         let mut records = [0; 8 << 10];
         let received = (&self.tcp).read(&mut records)?;
-        let (mut session, mut records) = (lock(), &records[..received]);
+        let mut session = lock();
+        let mut records = &records[..received];
         if received == 0 {
             return Ok(0);
         }
         while !records.is_empty() && session.read_tls(&mut records)? > 0 {
             session.process_new_packets().map_err(|error| io::Error::new(ErrorKind::InvalidData, TlsError(error)))?;
         }
-        let (read, wants_write) = (session.reader().read(buffer), session.wants_write());
+        let read = session.reader().read(buffer);
+        let wants_write = session.wants_write();
         drop(session);
         if wants_write {
+            // Flush the records that TLS itself has queued, such as a key update.
             self.send(&[])?;
         }
         read

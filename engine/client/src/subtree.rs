@@ -73,10 +73,12 @@ impl Client {
             }
             listed => listed?,
         };
-        let (found, chroot_len) = (remaining.len(), self.to_server("/").len());
-        let (mut in_flight, mut refused) = (VecDeque::<PendingReply>::new(), None);
-        while !in_flight.is_empty() || (!remaining.is_empty() && refused.is_none()) {
-            while !remaining.is_empty() && refused.is_none() && in_flight.len() < MAX_MULTIS_IN_FLIGHT {
+        let found = remaining.len();
+        let chroot_len = self.to_server("/").len();
+        let mut in_flight = VecDeque::<PendingReply>::new();
+        let mut first_error = None;
+        while !in_flight.is_empty() || (!remaining.is_empty() && first_error.is_none()) {
+            while !remaining.is_empty() && first_error.is_none() && in_flight.len() < MAX_MULTIS_IN_FLIGHT {
                 // The leaves are at the end.
                 let batch = remaining.split_off(remaining.len() - batch_len(&remaining, chroot_len, batch));
                 let operations: Vec<MultiOp<'_>> = batch
@@ -89,14 +91,14 @@ impl Client {
             let Some(pending_reply) = in_flight.pop_front() else { continue };
             let reply = pending_reply.wait()?;
             let Response::Multi(results) = reply.response()? else { return Err(Error::Mismatch) };
-            // The rejected operation has a code of its own; the others have "not executed".
+            // Operations before the rejected one have the code 0, and those after it `RUNTIME_INCONSISTENCY`.
             let codes = results.iter().filter_map(|result| match result {
                 MultiResult::Error(code) if code != 0 && code != RUNTIME_INCONSISTENCY => Some(code),
                 _ => None,
             });
-            refused = refused.or(codes.map(|code| Error::refused(code, Some(root))).next());
+            first_error = first_error.or(codes.map(|code| Error::refused(code, Some(root))).next());
         }
-        Ok(Deletion { found, refused })
+        Ok(Deletion { found, refused: first_error })
     }
 }
 

@@ -115,6 +115,7 @@ impl Watches {
                 batches.push(Batch::default());
                 free = max;
             }
+            // Each path is sent with a length prefix of 4 bytes.
             free = free.saturating_sub(path.len() + 4);
             let Some(batch) = batches.last_mut() else { continue };
             let list = match watch {

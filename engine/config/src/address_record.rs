@@ -5,9 +5,10 @@ use ringkeeper_core::membership::Membership;
 use std::fs;
 use std::path::Path;
 
+/// Name of the record in the data directory.
 pub const FILE: &str = "addresses";
 
-/// Reads the record; `None` if there is none, or it is corrupt.
+/// Reads the record; `None` if it is missing, unreadable or corrupt. Callers treat all three as having no record.
 pub fn recorded(dir: &Path) -> Option<Membership> {
     let text = properties::decode(&fs::read(dir.join(FILE)).ok()?).ok()?.text;
     let lines: Vec<&str> = text.lines().filter(|line| line.starts_with("server.")).collect();

@@ -33,7 +33,7 @@ impl ClientProperties {
             merged.set(keys::JAAS_FILE.name.to_owned(), default.display().to_string());
         }
         if let Some(file) = file {
-            let file_error = |why: &dyn std::fmt::Display| format!("{}: {why}", file.display());
+            let file_error = |error: &dyn std::fmt::Display| format!("{}: {error}", file.display());
             let bytes = std::fs::read(file).map_err(|error| file_error(&format!("cannot be read: {error}")))?;
             let text = properties::decode(&bytes).map_err(|error| file_error(&error))?.text;
             let entries = properties::parse(&text).map_err(|error| file_error(&error))?;
@@ -59,6 +59,7 @@ impl ClientProperties {
         parse_jaas_path(value, &self.0).map(Some).map_err(|JaasError { reason, .. }| format!("{value} {reason}"))
     }
 
+    /// Returns the file that replaces `krb5.conf`, if any.
     pub fn kerberos_file(&self) -> Option<&Path> {
         self.get(keys::KERBEROS_FILE.name).map(Path::new)
     }

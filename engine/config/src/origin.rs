@@ -3,9 +3,9 @@
 use crate::address::{address, bare_host};
 use std::fmt;
 
-/// ZooKeeper's customary quorum and election ports.
+/// ZooKeeper's customary quorum port.
 const DEFAULT_QUORUM_PORT: u16 = 2888;
-
+/// ZooKeeper's customary election port.
 const DEFAULT_ELECTION_PORT: u16 = 3888;
 
 /// A server of the old ensemble.
@@ -24,6 +24,7 @@ impl fmt::Display for Origin {
     }
 }
 
+/// Validates a value of `takeover.from`.
 pub fn check(text: &str) -> Result<(), String> {
     parse(text).map(drop)
 }
@@ -35,6 +36,7 @@ pub fn parse(text: &str) -> Result<Vec<Origin>, String> {
     if servers.is_empty() { Err("lists no servers".to_owned()) } else { Ok(servers) }
 }
 
+/// Parses one server. Missing ports get their defaults; a role, a client address and further addresses are ignored.
 pub fn origin(text: &str) -> Result<Origin, String> {
     let invalid = || format!("contains {text:?}, which is not of the form host:2888:3888");
     let bare = text.rsplit_once('=').map_or(text, |(_, address)| address);

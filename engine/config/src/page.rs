@@ -146,20 +146,20 @@ pub fn text() -> String {
     // Settings with the same reason share a row.
     let mut rows: Vec<((&str, &str), Vec<String>)> = Vec::new();
     for key in all() {
-        let reason = match key.effect {
-            Effect::Ignored(why) => ("no effect", why),
-            Effect::Planned(why) => ("no effect yet", why),
-            Effect::Rejected(why) => ("*rejected*", why),
+        let explanation = match key.effect {
+            Effect::Ignored(reason) => ("no effect", reason),
+            Effect::Planned(reason) => ("no effect yet", reason),
+            Effect::Rejected(reason) => ("*rejected*", reason),
             Effect::Supported => continue,
         };
         let name = format!("`{}`", key.display_name());
-        match rows.iter_mut().find(|(known, _)| *known == reason) {
+        match rows.iter_mut().find(|(known, _)| *known == explanation) {
             Some((_, names)) => names.push(name),
-            None => rows.push((reason, vec![name])),
+            None => rows.push((explanation, vec![name])),
         }
     }
-    for ((what, why), names) in rows {
-        let _ = writeln!(page, "| {} | {what} | {} |", names.join(", "), escape_cell(why));
+    for ((status, reason), names) in rows {
+        let _ = writeln!(page, "| {} | {status} | {} |", names.join(", "), escape_cell(reason));
     }
     page.push_str(&clickhouse::section());
     page.push_str("\n## Exit statuses\n\n");
@@ -171,8 +171,8 @@ fn write_row(page: &mut String, key: &Key) {
     let unit = if key.unit.is_empty() { String::new() } else { format!(", {}", key.unit) };
     let (description, details) = key.description_and_page();
     let effect = match key.effect {
-        Effect::Ignored(why) => format!(" No effect: {why}."),
-        Effect::Planned(why) => format!(" No effect yet: {why}."),
+        Effect::Ignored(reason) => format!(" No effect: {reason}."),
+        Effect::Planned(reason) => format!(" No effect yet: {reason}."),
         Effect::Supported | Effect::Rejected(_) if key.live => " *Live.*".to_owned(),
         Effect::Supported | Effect::Rejected(_) => String::new(),
     };

@@ -26,6 +26,7 @@ pub struct SyntaxError {
     pub line: u32,
 }
 
+/// The content of a text file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decoded {
     /// The text, without a byte order mark.
@@ -64,7 +65,7 @@ pub struct NotText {
 }
 
 /// Decodes a file as UTF-8 if it is valid, otherwise as Latin-1, as Java does. With a byte order mark of UTF-16, which
-/// Windows writes for "Unicode", it is decoded as such. Every byte of a path survives.
+/// Windows writes for "Unicode", it is decoded as such.
 pub fn decode(bytes: &[u8]) -> Result<Decoded, NotText> {
     if let Some(decoded) = decode_utf16(bytes) {
         return Ok(decoded);
@@ -183,9 +184,11 @@ fn unescape(raw: &str, line: u32) -> Result<String, SyntaxError> {
             Some('f') => push(&mut units, '\u{c}'),
             Some('u') => {
                 let digits: String = chars.by_ref().take(4).collect();
-                let valid = digits.len() == 4 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-                let unit = u16::from_str_radix(&digits, 16).ok().filter(|_| valid);
-                units.push(unit.ok_or(SyntaxError { line })?);
+                // `from_str_radix` alone would accept a sign, or fewer digits.
+                if digits.len() != 4 || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+                    return Err(SyntaxError { line });
+                }
+                units.push(u16::from_str_radix(&digits, 16).expect("four hexadecimal digits fit into 16 bits"));
             }
             Some(other) => push(&mut units, other),
             None => {}

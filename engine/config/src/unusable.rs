@@ -11,7 +11,9 @@ pub struct UnusablePath {
     pub setting: String,
     /// Description of the problem; it continues the sentence that begins with the setting.
     pub reason: String,
+    /// How to fix the problem.
     pub remedy: String,
+    /// Exit status of the program.
     pub status: Status,
 }
 

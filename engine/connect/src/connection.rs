@@ -44,6 +44,7 @@ pub enum AdminAuth {
 /// The connection options of a command, merged from all sources. It opens no connection itself.
 pub struct Connection {
     flags: CredentialArgs,
+    /// Those of [`VARIABLES`] that are set and not empty.
     variables: BTreeMap<&'static str, OsString>,
     /// The servers of each source, highest precedence first.
     servers: Vec<Servers>,
@@ -84,6 +85,7 @@ impl Connection {
         !self.servers.is_empty()
     }
 
+    /// Returns the servers of the source with the highest precedence, or else localhost.
     pub fn servers(&self) -> Result<HostList, String> {
         let text = match self.servers.first() {
             Some(Servers::Hosts(hosts)) => return Ok(hosts.clone()),
@@ -233,8 +235,9 @@ impl Connection {
         Ok(Some((scheme.to_owned(), credential.into())))
     }
 
-    /// As [`Connection::session_auth`], but `RINGKEEPER_AUTH` counts only together with another variable. Scripts for
-    /// earlier releases export it for other commands: in the shell it would pass ACLs, and end up in `auth::` ones.
+    /// As [`Connection::session_auth`], but `RINGKEEPER_AUTH` counts only if another of [`VARIABLES`] is set. Scripts
+    /// for earlier releases export it alone, for other commands. If the shell used it, it would gain that user's
+    /// permissions, and the user would be written into ACLs with the scheme `auth`.
     pub fn shell_auth(&self) -> Result<Option<(String, Secret)>, String> {
         if self.flags.auth.is_some() || self.variables.len() > 1 { self.session_auth() } else { Ok(None) }
     }

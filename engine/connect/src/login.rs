@@ -79,7 +79,7 @@ fn server_names(service: &str, host: &str, preferred_name: HostName) -> Vec<Name
     names
 }
 
-/// Looks up the name of a host's address.
+/// Looks up the name of a host's address. If DNS has none or fails, the caller uses the host as it was given.
 fn canonical_name(host: &str) -> Option<String> {
     let address = socket2::SockAddr::from((host, 0).to_socket_addrs().ok()?.next()?);
     let mut name = [0_u8; libc::NI_MAXHOST as usize];

@@ -7,6 +7,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+/// The servers to connect to.
 #[derive(Clone, Debug)]
 pub enum Servers {
     Hosts(HostList),
@@ -14,7 +15,8 @@ pub enum Servers {
 }
 
 impl Servers {
-    /// Only text that looks like a path is a file, so that a file which is named like a host does not hide that host.
+    /// Returns true if the text names a file. It must look like a path, so that a file does not hide a host of the same
+    /// name.
     pub fn is_path(text: &str) -> bool {
         let may_be_path = text.contains('/') || [".cfg", ".conf", ".properties"].iter().any(|end| text.ends_with(end));
         text.starts_with(['/', '.']) || may_be_path && Path::new(text).is_file()
@@ -27,6 +29,7 @@ impl Servers {
         HostList::parse(text).map(Servers::Hosts).map_err(|error| error.to_string())
     }
 
+    /// Reads a server's configuration file.
     pub fn read(path: &Path) -> Result<Servers, String> {
         let bytes = std::fs::read(path).map_err(|error| format!("cannot read it as a configuration file: {error}"))?;
         // /dev/null stands for a server without a file, which takes the variables of ZooKeeper's images.

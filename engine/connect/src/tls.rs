@@ -7,6 +7,7 @@ use rustls::ClientConfig;
 use rustls::sign::SingleCertAndKey;
 use std::sync::Arc;
 
+/// The stores that a command uses for TLS.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct ClientTls {
     /// CAs that issue the servers' certificates.
@@ -42,6 +43,7 @@ impl ClientTls {
         Ok(Some(ClientTls { trust_stores: vec![trust_store], key_store: store("keyStore"), local_server: None }))
     }
 
+    /// Reads the stores, and builds the configuration.
     pub(crate) fn load(&self) -> Result<Arc<ClientConfig>, Box<dyn std::error::Error>> {
         let provider = Arc::new(crypto_provider());
         let mut trusted = match self.local_server.as_ref().map(|store| StoreReader(store).certified(&provider)) {
@@ -58,6 +60,7 @@ impl ClientTls {
             let names: Vec<&str> = self.trust_stores.iter().map(|store| &*store.setting).collect();
             format!("{} cannot be used: {error}; provide valid CA certificates", names.join(" or "))
         })?;
+        // `dangerous` is how rustls admits a custom verifier; verification is not disabled.
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()?
             .dangerous()

@@ -7,6 +7,7 @@ pub(crate) const TLS_KEY: &str = "RINGKEEPER_TLS_KEY";
 pub(crate) const LOGIN: &str = "RINGKEEPER_LOGIN";
 pub(crate) const AUTH: &str = "RINGKEEPER_AUTH";
 
+/// All variables, in the order of [`crate::FLAGS`].
 pub const VARIABLES: [&str; 6] = [SERVERS, TLS_CA, TLS_CERT, TLS_KEY, LOGIN, AUTH];
 
 /// Returns the environment variables that can be a server's settings: those that are valid UTF-8, except [`VARIABLES`].

@@ -20,6 +20,7 @@ impl StoreReader<'_> {
         let key = key.map_err(|error| {
             self.key_error(format!("contains a key that cannot be used: {error}"), SUPPORTED_KEYS_HINT)
         })?;
+        // `identity` returns at least one certificate.
         let Some(first) = certificate_info(&certificates[0]) else {
             return Err(self.store_error("does not begin with a valid certificate", "recreate the file"));
         };
@@ -43,6 +44,7 @@ fn build_chain(
     key: &Arc<dyn SigningKey>,
 ) -> Option<Vec<CertificateDer<'static>>> {
     let public = key.public_key()?;
+    // A certificate that cannot be parsed cannot be linked into the chain, so it is left out.
     let mut rest: Vec<_> = certificates
         .iter()
         .filter_map(|der| parse_x509_certificate(der).ok().map(|(_, certificate)| (der, certificate)))

@@ -17,6 +17,7 @@ use x509_parser::asn1_rs::{Any, FromDer};
 /// First bytes of a file.
 pub(super) const MAGIC: [u8; 4] = [0xFE, 0xED, 0xFE, 0xED];
 
+/// Fixed text that Java includes in the integrity hash.
 const DIGEST_PHRASE: &[u8] = b"Mighty Aphrodite";
 const DIGEST_BYTES: usize = 20;
 const TIMESTAMP_BYTES: usize = 8;
@@ -104,6 +105,7 @@ impl<'a> Reader<'a> {
     }
 
     fn read_certificate(&mut self, version: usize) -> Result<CertificateDer<'static>, JksError> {
+        // Skip the type of the certificate, such as "X.509".
         if version > 1 {
             self.read_string()?;
         }

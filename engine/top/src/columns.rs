@@ -4,41 +4,49 @@ use crate::model::{Lag, Row, counter, epoch};
 use crate::sample::{MemoryUsage, Sample};
 use ringkeeper_base::units::bytes_compact as bytes;
 
+/// Text is aligned left, and numbers right.
+#[derive(Clone, Copy)]
+enum Align {
+    Left,
+    Right,
+}
+
 #[derive(Clone, Copy)]
 pub struct Column {
     pub title: &'static str,
     /// Smallest width in characters.
     pub width: usize,
-    /// True for text, which is aligned left; numbers are aligned right.
-    pub text: bool,
+    align: Align,
     value: fn(&Row) -> Option<String>,
 }
 
-const fn column(title: &'static str, width: usize, text: bool, value: fn(&Row) -> Option<String>) -> Column {
-    Column { title, width, text, value }
+const fn column(title: &'static str, width: usize, align: Align, value: fn(&Row) -> Option<String>) -> Column {
+    Column { title, width, align, value }
 }
 
 /// All columns, the most important ones first.
 pub const COLUMNS: [Column; 19] = [
-    column("SERVER", 15, true, |row| Some(row.server.clone())),
-    column("ROLE", 9, true, |row| Some(row.state_label().to_owned())),
-    column("BEHIND", 6, false, |row| row.behind.map(format_lag)),
-    column("REQ/S", 7, false, |row| row.requests.map(format_rate)),
-    column("REPLY/S", 7, false, |row| row.replies.map(format_rate)),
-    column("AVG ms", 6, false, |row| row.sample.as_ref()?.latency.avg.map(|avg| format!("{avg:.2}"))),
-    column("MAX ms", 6, false, |row| row.sample.as_ref()?.latency.max.map(|max| format!("{max:.0}"))),
-    column("CONN", 5, false, |row| row.sample.as_ref()?.connections.map(format_count)),
-    column("OUTST", 5, false, |row| row.sample.as_ref()?.outstanding.map(format_count)),
-    column("ZXID", 12, false, |row| row.sample.as_ref()?.zxid.map(format_zxid)),
-    column("NODES", 7, false, |row| row.sample.as_ref()?.nodes.map(format_count)),
-    column("WATCHES", 7, false, |row| row.sample.as_ref()?.watches.map(format_count)),
-    column("EPHEM", 6, false, |row| row.sample.as_ref()?.ephemerals.map(format_count)),
-    column("DATA", 6, false, |row| row.sample.as_ref()?.data_bytes.map(bytes)),
-    column("MEMORY", 6, false, |row| row.sample.as_ref()?.memory_bytes.map(bytes)),
-    column("MEM%", 5, false, |row| row.sample.as_ref()?.memory_usage.map(format_memory_percent)),
-    column("SYNC", 12, true, |row| row.sample.as_ref().map(|sample| sync_state(row, sample))),
-    column("UP", 6, false, |row| row.sample.as_ref()?.uptime_ms.map(format_uptime)),
-    column("CLOCK s", 7, false, |row| row.sample.as_ref()?.clock_ms.map(|ms| format!("{:+.1}", ms as f64 / 1_000.0))),
+    column("SERVER", 15, Align::Left, |row| Some(row.server.clone())),
+    column("ROLE", 9, Align::Left, |row| Some(row.state_label().to_owned())),
+    column("BEHIND", 6, Align::Right, |row| row.behind.map(format_lag)),
+    column("REQ/S", 7, Align::Right, |row| row.requests.map(format_rate)),
+    column("REPLY/S", 7, Align::Right, |row| row.replies.map(format_rate)),
+    column("AVG ms", 6, Align::Right, |row| row.sample.as_ref()?.latency.avg.map(|avg| format!("{avg:.2}"))),
+    column("MAX ms", 6, Align::Right, |row| row.sample.as_ref()?.latency.max.map(|max| format!("{max:.0}"))),
+    column("CONN", 5, Align::Right, |row| row.sample.as_ref()?.connections.map(format_count)),
+    column("OUTST", 5, Align::Right, |row| row.sample.as_ref()?.outstanding.map(format_count)),
+    column("ZXID", 12, Align::Right, |row| row.sample.as_ref()?.zxid.map(format_zxid)),
+    column("NODES", 7, Align::Right, |row| row.sample.as_ref()?.nodes.map(format_count)),
+    column("WATCHES", 7, Align::Right, |row| row.sample.as_ref()?.watches.map(format_count)),
+    column("EPHEM", 6, Align::Right, |row| row.sample.as_ref()?.ephemerals.map(format_count)),
+    column("DATA", 6, Align::Right, |row| row.sample.as_ref()?.data_bytes.map(bytes)),
+    column("MEMORY", 6, Align::Right, |row| row.sample.as_ref()?.memory_bytes.map(bytes)),
+    column("MEM%", 5, Align::Right, |row| row.sample.as_ref()?.memory_usage.map(format_memory_percent)),
+    column("SYNC", 12, Align::Left, |row| row.sample.as_ref().map(|sample| sync_state(row, sample))),
+    column("UP", 6, Align::Right, |row| row.sample.as_ref()?.uptime_ms.map(format_uptime)),
+    column("CLOCK s", 7, Align::Right, |row| {
+        row.sample.as_ref()?.clock_ms.map(|ms| format!("{:+.1}", ms as f64 / 1_000.0))
+    }),
 ];
 
 impl Column {
@@ -58,12 +66,12 @@ pub fn table(rows: &[Row], width: Option<usize>) -> Vec<Vec<String>> {
         left = left.saturating_sub(**width + 1);
         fits
     });
-    let shown = fitting.count().max(1);
-    let columns = || COLUMNS[..shown].iter().zip(&widths);
-    let titles = columns().map(|(column, width)| aligned(column.title, column.text, *width)).collect();
+    let column_count = fitting.count().max(1);
+    let columns = || COLUMNS[..column_count].iter().zip(&widths);
+    let titles = columns().map(|(column, width)| aligned(column.title, column.align, *width)).collect();
     let lines = rows
         .iter()
-        .map(|row| columns().map(|(column, width)| aligned(&column.value(row), column.text, *width)).collect());
+        .map(|row| columns().map(|(column, width)| aligned(&column.value(row), column.align, *width)).collect());
     std::iter::once(titles).chain(lines).collect()
 }
 
@@ -83,8 +91,11 @@ pub fn line(cells: &[String], row: Option<&Row>) -> String {
     }
 }
 
-fn aligned(text: &str, left: bool, width: usize) -> String {
-    if left { format!("{text:width$}") } else { format!("{text:>width$}") }
+fn aligned(text: &str, align: Align, width: usize) -> String {
+    match align {
+        Align::Left => format!("{text:width$}"),
+        Align::Right => format!("{text:>width$}"),
+    }
 }
 
 /// Formats a lag in transactions, or in epochs.

@@ -1,8 +1,8 @@
-//! Finds the other servers of an ensemble in the configuration that one of them reports. Servers are told apart by
+//! Finds the other servers of an ensemble in the configuration that one of them reports. Servers are identified by
 //! their IDs, because one server has many addresses, and an address such as 127.0.0.1 leads to another server on each
 //! machine.
 
-use crate::sample::{self, clients_by_id};
+use crate::sample;
 use ringkeeper_client::{Client, Error, HostList, Login, Options, Tls, address_name, code};
 use ringkeeper_protocol::server_line::{RawLine, id_of};
 use ringkeeper_protocol::text::MemberIds;
@@ -12,6 +12,8 @@ use std::{fmt, thread};
 
 /// Timeout for a response during discovery.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Short, so that the session of an interrupted discovery expires soon.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Credentials for the servers. Four-letter words need only `tls`; the rest is for reading `/zookeeper/config`.
 #[derive(Clone, Default)]
@@ -51,29 +53,43 @@ pub(crate) struct Target {
     pub(crate) is_named: bool,
 }
 
+/// What a server reports about the membership in four-letter words.
+struct Report {
+    /// The IDs in `srvr`, which only Ringkeeper reports.
+    ids: Option<MemberIds>,
+    /// The response to `conf`; empty if that has failed.
+    conf: String,
+}
+
+impl Report {
+    /// Returns `None` if the server does not respond.
+    fn fetch(server: &str, tls: Option<&Tls>) -> Option<Report> {
+        let srvr = sample::send_command(server, tls, "srvr", RESPONSE_TIMEOUT).ok()?;
+        let conf = sample::send_command(server, tls, "conf", RESPONSE_TIMEOUT).unwrap_or_default();
+        Some(Report { ids: MemberIds::find(&srvr), conf })
+    }
+
+    fn server_id(&self) -> Option<u64> {
+        parse_server_id(&self.conf).or(self.ids.as_ref().map(|ids| ids.own.into()))
+    }
+}
+
 impl Discovery {
+    /// Queries the known servers for the members. Connection errors are ignored: the poll that follows reports them.
     pub(crate) fn run(known: &HostList, credentials: &Credentials) -> Discovery {
-        let (names, tls) = (known.names(), credentials.tls.as_ref());
-        let responses = in_parallel(&names, |name| {
-            let srvr = sample::send_command(name, tls, "srvr", RESPONSE_TIMEOUT).ok()?;
-            Some((
-                MemberIds::find(&srvr),
-                sample::send_command(name, tls, "conf", RESPONSE_TIMEOUT).unwrap_or_default(),
-            ))
-        });
+        let names = known.names();
+        let tls = credentials.tls.as_ref();
+        let reports = in_parallel(&names, |name| Report::fetch(name, tls));
         let mut found = Discovery::default();
-        for (name, response) in names.into_iter().zip(&responses) {
-            let id = response
-                .as_ref()
-                .and_then(|(ids, conf)| parse_server_id(conf).or(ids.as_ref().map(|ids| ids.own.into())));
-            found.named.push((name, id));
+        for (name, report) in names.into_iter().zip(&reports) {
+            found.named.push((name, report.as_ref().and_then(Report::server_id)));
         }
-        let reached = || known.hosts().zip(&responses).filter_map(|((_, port), it)| Some((port, it.as_ref()?)));
+        let reached = || known.hosts().zip(&reports).filter_map(|((_, port), report)| Some((port, report.as_ref()?)));
         let is_named = |id: &u8| found.named.iter().any(|(_, named)| *named == Some((*id).into()));
-        let lacks_members = |ids: &Option<MemberIds>| ids.as_ref().is_none_or(|ids| !ids.members.iter().all(is_named));
-        if let Some((port, (_, conf))) = reached().find(|(_, (_, conf))| entries(conf).next().is_some()) {
-            found.set_members(conf, port, known, tls.is_some());
-        } else if let Some((port, _)) = reached().find(|(_, (ids, _))| lacks_members(ids)) {
+        let lacks_members = |report: &Report| report.ids.as_ref().is_none_or(|ids| !ids.members.iter().all(is_named));
+        if let Some((port, report)) = reached().find(|(_, report)| entries(&report.conf).next().is_some()) {
+            found.set_members(&report.conf, port, known, tls.is_some());
+        } else if let Some((port, _)) = reached().find(|(_, report)| lacks_members(report)) {
             // Reading the configuration znode needs a session, whose ID also reveals the ID of its server.
             match read_config(known, credentials) {
                 Ok((config, server)) => {
@@ -98,7 +114,7 @@ impl Discovery {
     fn set_members(&mut self, config: &str, port: u16, known: &HostList, uses_tls: bool) {
         self.voters = entries(config).filter(|(_, entry)| !entry.has_observer_role()).count();
         self.ids = entries(config).map(|(id, _)| id).collect();
-        self.members = clients_by_id(config, port);
+        self.members = client_addresses_by_id(config, port);
         // If no entry has a port that the user named, the entries list plaintext ports. All hosts then probably use the
         // same TLS port.
         let mut ports = entries(config).filter_map(|(_, entry)| Some(entry.client_address()?.1));
@@ -151,6 +167,31 @@ pub fn in_parallel<T: Send, R: Send>(all: impl IntoIterator<Item = T>, query: im
     })
 }
 
+/// Returns the client addresses in a configuration: `server.1=host:2888:3888:participant;address:2181`. A wildcard
+/// address is replaced by the server's host. If no line has a client address, each host gets the port of the server
+/// that reported the lines, unless several servers share a host: then there are none.
+fn client_addresses_by_id(config: &str, port: u16) -> BTreeMap<u64, String> {
+    let mut found = BTreeMap::new();
+    let mut without_client_port = BTreeMap::new();
+    for (key, value) in config.lines().filter_map(|line| line.split_once('=')) {
+        let Some(id) = id_of::<u64>(key) else { continue };
+        let line = RawLine::split(value);
+        if line.client.is_none() {
+            without_client_port.insert(id, line.host());
+        }
+        let Some((address, port)) = line.client_address() else { continue };
+        let is_wildcard = matches!(address, "" | "0.0.0.0" | "[::]" | "[0:0:0:0:0:0:0:0]");
+        let host = if is_wildcard { line.host() } else { address };
+        found.insert(id, address_name(host.trim_matches(['[', ']']), port));
+    }
+    let hosts: BTreeSet<&&str> = without_client_port.values().collect();
+    if found.is_empty() && hosts.len() == without_client_port.len() {
+        return without_client_port.iter().map(|(id, host)| (*id, address_name(host, port))).collect();
+    }
+    found
+}
+
+/// Returns the `server.N` entries of a configuration, with their IDs.
 fn entries(config: &str) -> impl Iterator<Item = (u64, RawLine<'_>)> {
     let lines = config.lines().filter_map(|line| line.split_once('='));
     lines.filter_map(|(key, value)| Some((id_of(key)?, RawLine::split(value))))
@@ -176,12 +217,13 @@ fn is_denial(error: &Error) -> bool {
 
 fn open(servers: HostList, credentials: &Credentials) -> Client {
     let mut options =
-        Options::new(servers).with_session_timeout(Duration::from_secs(5)).with_connection_timeout(RESPONSE_TIMEOUT);
+        Options::new(servers).with_session_timeout(SESSION_TIMEOUT).with_connection_timeout(RESPONSE_TIMEOUT);
     options.tls = credentials.tls.clone();
     options.login = credentials.login.clone();
     Client::open(options, |_| ())
 }
 
+/// Returns the ID of the server that created the session, which is the top byte of the session ID.
 fn connected_server_id(client: &Client) -> u64 {
     client.session_id().to_be_bytes()[0].into()
 }
@@ -220,5 +262,20 @@ mod tests {
             let members = (1..).zip(members.split_whitespace().map(str::to_owned)).collect();
             assert_eq!(Discovery { named, members, ..Discovery::default() }.names().join(" "), listed);
         }
+    }
+
+    fn clients(config: &str, port: u16) -> Vec<String> {
+        client_addresses_by_id(config, port).into_values().collect()
+    }
+
+    #[test]
+    fn client_addresses_are_derived_from_the_server_entries() {
+        let config = "server.10=zk10:2888:3888:participant;0.0.0.0:2181\nserver.2=zk2:2888:3888:observer;10.0.0.2:2182\n\
+            server.3=[fd00::3]:2888:3888;2183\nserver.4=zk4:2888:3888\nversion=0\nnonsense";
+        assert_eq!(clients(config, 1), ["10.0.0.2:2182", "[fd00::3]:2183", "zk10:2181"]);
+        assert_eq!(clients("", 1), Vec::<String>::new());
+        let without_client_port = "clientPort=2185\nserver.1=zk1:2888:3888\nserver.2=[fd00::2]:2888:3888:observer\n";
+        assert_eq!(clients(without_client_port, 2185), ["zk1:2185", "[fd00::2]:2185"]);
+        assert_eq!(clients("server.1=zk1:2888:3888\nserver.2=zk1:2889:3889\n", 2185), Vec::<String>::new());
     }
 }

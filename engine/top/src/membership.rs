@@ -9,7 +9,8 @@ use ringkeeper_client::{ProbeError, Tls};
 use ringkeeper_protocol::text::MemberIds;
 use std::time::Duration;
 
-/// Returns each server's name and state.
+/// Returns each server's name and state. With `are_inferred`, the named addresses come from a configuration file, and
+/// may be as wrong as discovered ones.
 pub(crate) fn poll_all(
     discovery: &Discovery,
     are_inferred: bool,
@@ -20,7 +21,7 @@ pub(crate) fn poll_all(
         let result = poll(&target, tls, timeout);
         (Target { is_named: target.is_named && !are_inferred, ..target }, result)
     });
-    // A member may have hung just now: the leader's view must be newer than the timeout of its poll.
+    // The leader may have responded before it noticed that a member hangs, so it is polled again.
     if polled.iter().any(|(target, result)| is_unusable(target, result))
         && let Some((leader, result)) = polled.iter_mut().find(|(_, result)| leaders_view(result).is_some())
     {
@@ -32,9 +33,13 @@ pub(crate) fn poll_all(
     }
 }
 
+/// Polls a server. For a discovered address, also checks that the expected server responds there.
 fn poll(target: &Target, mut tls: Option<&Tls>, timeout: Duration) -> PollResult {
     let mut result = sample::poll(&target.address, tls, timeout);
-    let Some(id) = target.id.filter(|_| !target.is_named) else { return result };
+    if target.is_named {
+        return result;
+    }
+    let Some(id) = target.id else { return result };
     // An entry may have the plaintext port of a server with both. A poll sends no credentials.
     if matches!(result, PollResult::Rejected(Plaintext, _)) {
         tls = None;
@@ -52,8 +57,9 @@ fn reported_id(sample: &Sample) -> Option<u64> {
     sample.member_ids.as_ref().map(|ids| ids.own.into())
 }
 
+/// Returns the lists of members and absent members, if the result is from a leader that reports them.
 fn leaders_view(result: &PollResult) -> Option<&MemberIds> {
-    result.sample()?.member_ids.as_ref().filter(|_| result.role() == Some("leader"))
+    if result.role() == Some("leader") { result.sample()?.member_ids.as_ref() } else { None }
 }
 
 /// Returns true if an address from the configuration may not lead to its server from here.
@@ -65,12 +71,12 @@ fn is_unusable(target: &Target, result: &PollResult) -> bool {
 
 /// Returns the state of a member that only the leader reports as serving. `attempt` is the result of polling it.
 fn serving_per_leader(attempt: Option<&PollResult>) -> PollResult {
-    let why = match attempt {
-        Some(PollResult::Unreachable(why) | PollResult::Rejected(_, why)) => why.clone(),
+    let reason = match attempt {
+        Some(PollResult::Unreachable(reason) | PollResult::Rejected(_, reason)) => reason.clone(),
         Some(PollResult::Unavailable(error)) => error.to_string(),
         _ => "its address is unknown".to_owned(),
     };
-    let notes = vec![format!("its client port, certificates and warnings were not checked: {why}")];
+    let notes = vec![format!("its client port, certificates and warnings were not checked: {reason}")];
     PollResult::Serving(Box::new(Sample { is_leaders_view: true, notes, ..Sample::default() }))
 }
 
@@ -88,7 +94,9 @@ fn with_leaders_count(polled: Vec<(Target, PollResult)>, discovery: &Discovery) 
 /// Completes the results with the leader's lists of members and absent members.
 fn with_leaders_view(polled: Vec<(Target, PollResult)>, view: MemberIds) -> Vec<(String, PollResult)> {
     let MemberIds { members, absent, .. } = view;
-    let (mut servers, mut unlisted) = (Vec::new(), members);
+    let mut servers = Vec::new();
+    // Members that no polled address has been matched to.
+    let mut unlisted = members;
     // Named servers whose IDs are unknown count as members.
     let (mut unknown, mut unknown_down) = (0, 0);
     for (target, mut result) in polled {
@@ -99,6 +107,7 @@ fn with_leaders_view(polled: Vec<(Target, PollResult)>, view: MemberIds) -> Vec<
                 }
                 unlisted.retain(|other| *other != id);
             }
+            // All members follow the leader, so this address is merely wrong.
             None if is_unusable(&target, &result) && absent.is_empty() => continue,
             None => {
                 unknown += 1;
@@ -107,6 +116,8 @@ fn with_leaders_view(polled: Vec<(Target, PollResult)>, view: MemberIds) -> Vec<
         }
         servers.push((target.address, result));
     }
+    // Each server with an unknown ID accounts for one unlisted member, and the remaining members get a row each. If
+    // some are accounted for in that way, it is unclear which, so the row names all candidates.
     let (down, up): (Vec<u8>, Vec<u8>) = unlisted.iter().partition(|id| absent.contains(id));
     let name = |ids: &[u8], at: usize, matched: usize| match matched {
         0 => format!("server {}", ids[at]),

@@ -13,6 +13,9 @@ use std::time::Duration;
 /// Intervals whose rate of transactions is kept.
 const HISTORY_LEN: usize = 400;
 
+/// A larger difference from the clocks of most servers is reported.
+pub(crate) const MAX_CLOCK_SKEW_MS: i64 = 1_000;
+
 /// Outcome of polling a server.
 #[derive(Clone, PartialEq, Debug)]
 pub enum PollResult {
@@ -51,13 +54,16 @@ impl PollResult {
 #[derive(Clone, Debug, Default)]
 pub struct Model {
     servers: Vec<Server>,
+    /// Transactions per second in each recent interval, the latest last.
     transactions: VecDeque<f64>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Server {
     name: String,
+    /// The latest result, with its time since the view was started.
     last: Option<(Duration, PollResult)>,
+    /// The result before `last`, if it was a sample. Rates are computed from the two.
     before: Option<(Duration, Sample)>,
     /// The ensemble has removed it.
     removed: bool,
@@ -194,7 +200,7 @@ impl Model {
             clock_skew: rows
                 .iter()
                 .filter_map(|row| Some((row.server.clone(), row.sample.as_ref()?.clock_ms?)))
-                .filter(|(_, ms)| ms.abs() > 1_000)
+                .filter(|(_, ms)| ms.abs() > MAX_CLOCK_SKEW_MS)
                 .max_by_key(|(_, ms)| ms.abs()),
         }
     }
@@ -248,10 +254,11 @@ impl Server {
 
     fn row(&self, newest: Option<u64>, others: u64) -> Row {
         let sample = self.sample().cloned();
+        // The states are released JSON values. Where one reads badly, a label replaces it on the screen.
         let (state, label) = match &self.last {
             None => ("asking".to_owned(), Some("connecting")),
-            Some((_, PollResult::Unreachable(why))) => (format!("down: {why}"), None),
-            Some((_, PollResult::Rejected(_, why))) => (format!("rejected: {why}"), None),
+            Some((_, PollResult::Unreachable(reason))) => (format!("down: {reason}"), None),
+            Some((_, PollResult::Rejected(_, reason))) => (format!("rejected: {reason}"), None),
             Some((_, PollResult::Unavailable(reason))) => {
                 (reason.summary().to_owned(), (*reason == ProbeError::Tls).then_some("requires TLS"))
             }

@@ -7,8 +7,14 @@ use ringkeeper_client::{HostList, Tls};
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
+/// Interval between checks for membership changes.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
+/// The timeout of a poll is the interval, but at least this long.
+const MIN_POLL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A message from a background thread to the view.
 pub(crate) enum Update {
-    /// Result of polling the server at index `server`.
+    /// Result of polling the server at index `server`. `at` is the time since the poller was started.
     Polled { server: usize, at: Duration, result: PollResult },
     /// The known servers, and the present members of the ensemble.
     Servers(Vec<String>),
@@ -18,28 +24,28 @@ pub(crate) enum Update {
 #[derive(Clone)]
 pub(crate) struct Poller {
     pub(crate) tls: Option<Tls>,
-    pub(crate) started: Instant,
+    pub(crate) started_at: Instant,
     pub(crate) interval: Duration,
     pub(crate) updates: Sender<Update>,
 }
 
 impl Poller {
     /// Starts polling the server with this index in the model.
-    pub(crate) fn start(&self, number: usize, address: &str) {
-        let Poller { tls, started, interval, updates } = self.clone();
+    pub(crate) fn start(&self, index: usize, address: &str) {
+        let Poller { tls, started_at, interval, updates } = self.clone();
         let address = address.to_owned();
         let poll_loop = move || {
-            let mut next = started;
+            let mut next_poll_at = started_at;
             loop {
-                let result = poll(&address, tls.as_ref(), interval.max(Duration::from_secs(1)));
-                if updates.send(Update::Polled { server: number, at: started.elapsed(), result }).is_err() {
+                let result = poll(&address, tls.as_ref(), interval.max(MIN_POLL_TIMEOUT));
+                if updates.send(Update::Polled { server: index, at: started_at.elapsed(), result }).is_err() {
                     return;
                 }
                 // A slow server is polled at the next full interval, not at once.
-                while next <= Instant::now() {
-                    next += interval;
+                while next_poll_at <= Instant::now() {
+                    next_poll_at += interval;
                 }
-                std::thread::sleep(next.saturating_duration_since(Instant::now()));
+                std::thread::sleep(next_poll_at.saturating_duration_since(Instant::now()));
             }
         };
         // If the thread cannot start, the server is shown as "connecting".
@@ -63,6 +69,3 @@ impl Poller {
         let _ = std::thread::Builder::new().name("members".into()).spawn(discovery_loop);
     }
 }
-
-/// Interval between checks for membership changes.
-const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);

@@ -23,6 +23,7 @@ pub struct Options {
     pub interval: Duration,
     /// True for one JSON object a line. Otherwise the view is drawn on the terminal, or printed as text without one.
     pub json: bool,
+    /// True to print the view once and exit.
     pub once: bool,
     pub credentials: Credentials,
 }
@@ -38,11 +39,11 @@ pub fn run(options: &Options) -> io::Result<bool> {
     let (sender, updates) = channel();
     let poller = Poller {
         tls: options.credentials.tls.clone(),
-        started: Instant::now(),
+        started_at: Instant::now(),
         interval: options.interval,
         updates: sender,
     };
-    servers.iter().enumerate().for_each(|(number, server)| poller.start(number, server));
+    servers.iter().enumerate().for_each(|(index, server)| poller.start(index, server));
     if discover {
         poller.follow_members(&options.servers, options.credentials.clone());
     }
@@ -64,14 +65,19 @@ struct View {
 }
 
 impl View {
+    /// Intervals end halfway between two polls, when the responses have usually arrived.
+    fn first_interval_end(&self) -> Instant {
+        self.poller.started_at + self.poller.interval + self.poller.interval / 2
+    }
+
     /// Applies the pollers' updates until the deadline.
     fn collect(&mut self, deadline: Instant) {
         while let Ok(update) = self.updates.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
             match update {
                 Update::Polled { server, at, result } => self.model.record(server, at, result),
                 Update::Servers(servers) => {
-                    for (number, server) in self.model.set_servers(&servers) {
-                        self.poller.start(number, &server);
+                    for (index, server) in self.model.set_servers(&servers) {
+                        self.poller.start(index, &server);
                     }
                 }
             }
@@ -81,9 +87,9 @@ impl View {
 
 /// Prints the view after each interval. Rates need two samples, so nothing is printed before the second poll.
 fn print_loop(mut view: View, options: &Options) -> io::Result<bool> {
-    let mut next = view.poller.started + options.interval + options.interval / 2;
+    let mut interval_ends_at = view.first_interval_end();
     loop {
-        view.collect(next);
+        view.collect(interval_ends_at);
         view.model.end_interval();
         let text = if options.json { format!("{}\n", json(&view.model)) } else { text(&view.model) };
         let serves = view.model.summary().serving > 0;
@@ -95,27 +101,27 @@ fn print_loop(mut view: View, options: &Options) -> io::Result<bool> {
         if options.once {
             return Ok(serves);
         }
-        next += options.interval;
+        interval_ends_at += options.interval;
     }
 }
 
 fn event_loop(terminal: &mut DefaultTerminal, mut view: View, options: &Options) -> io::Result<bool> {
     let colours = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let mut view_state = ViewState { colours, ..ViewState::default() };
-    let mut shown = view.model.clone();
-    let mut next = view.poller.started + options.interval + options.interval / 2;
+    let mut displayed = view.model.clone();
+    let mut interval_ends_at = view.first_interval_end();
     loop {
         view.collect(Instant::now());
-        if Instant::now() >= next {
+        if Instant::now() >= interval_ends_at {
             view.model.end_interval();
-            next += options.interval;
+            interval_ends_at += options.interval;
         }
         if !view_state.paused {
-            shown = view.model.clone();
+            displayed = view.model.clone();
         }
-        terminal.draw(|frame| screen::draw(frame, &shown, &view_state))?;
-        if event::poll(KEY_POLL_INTERVAL)? && handle_key(&event::read()?, &mut view_state, shown.rows().len()) {
-            return Ok(shown.summary().serving > 0);
+        terminal.draw(|frame| screen::draw(frame, &displayed, &view_state))?;
+        if event::poll(KEY_POLL_INTERVAL)? && handle_key(&event::read()?, &mut view_state, displayed.rows().len()) {
+            return Ok(displayed.summary().serving > 0);
         }
     }
 }

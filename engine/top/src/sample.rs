@@ -5,10 +5,8 @@ use crate::hot_paths::HotPaths;
 use crate::model::{PollResult, epoch};
 use ringkeeper_certificates::HandshakeFailure;
 use ringkeeper_client::four_letter::{self, Fields};
-use ringkeeper_client::{ProbeError, Tls, address_name, io_error_message};
-use ringkeeper_protocol::server_line::{RawLine, id_of};
+use ringkeeper_client::{ProbeError, Tls, io_error_message};
 use ringkeeper_protocol::text::{MemberIds, NotServing, Notice, PRODUCT};
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
@@ -44,6 +42,7 @@ pub struct Sample {
     pub memory_usage: Option<MemoryUsage>,
     pub hot: HotPaths,
     pub clients: Clients,
+    /// Open file descriptors.
     pub descriptors: Option<u64>,
     pub uptime_ms: Option<u64>,
     /// Milliseconds by which the server's clock is ahead of those of most servers.
@@ -52,7 +51,7 @@ pub struct Sample {
     pub followers: Option<Followers>,
     /// Number of synced followers that are not members; only a leader reports it.
     pub non_voting_followers: Option<u64>,
-    /// Problems of a server that serves, each with its remedy; only Ringkeeper's servers report them.
+    /// Problems of a server that serves, each with advice; only Ringkeeper's servers report them.
     pub warnings: Vec<String>,
     /// What needs attention, but leaves the ensemble healthy.
     pub notes: Vec<String>,
@@ -60,6 +59,7 @@ pub struct Sample {
     pub is_upgrade_pending: bool,
     /// True if session passwords are ZooKeeper's, so that the rollback of a takeover keeps the sessions.
     pub is_takeover_pending: bool,
+    /// The IDs of this server and of the members; only Ringkeeper's servers report them.
     pub member_ids: Option<MemberIds>,
     /// True if the server could not be polled, and only the leader reports that it is serving.
     pub is_leaders_view: bool,
@@ -77,6 +77,7 @@ pub struct Latency {
 pub struct Followers {
     /// All of them, voting or not.
     pub learners: u64,
+    /// Voters that have caught up with the leader.
     pub synced: u64,
 }
 
@@ -100,6 +101,7 @@ pub struct Responses {
 }
 
 impl Sample {
+    /// Parses the responses. The error is the reason why the server does not serve.
     pub fn parse(responses: &Responses) -> Result<Sample, ProbeError> {
         let Responses { srvr, mntr, envi, hotp, hotc } = responses;
         match ProbeError::from_srvr(srvr) {
@@ -177,30 +179,6 @@ fn java_heap_bytes(envi: &str) -> Option<u64> {
     Some(mib("os.memory.total")?.saturating_sub(mib("os.memory.free")?) << 20)
 }
 
-/// Returns the client addresses in a configuration: `server.1=host:2888:3888:participant;address:2181`. A wildcard
-/// address is replaced by the server's host. If no line has a client address, each host gets the port of the server
-/// that reported the lines, unless several servers share a host: then there are none.
-pub(crate) fn clients_by_id(config: &str, port: u16) -> BTreeMap<u64, String> {
-    let mut found = BTreeMap::new();
-    let mut without_client_port = BTreeMap::new();
-    for (key, value) in config.lines().filter_map(|line| line.split_once('=')) {
-        let Some(id) = id_of::<u64>(key) else { continue };
-        let line = RawLine::split(value);
-        if line.client.is_none() {
-            without_client_port.insert(id, line.host());
-        }
-        let Some((address, port)) = line.client_address() else { continue };
-        let is_wildcard = matches!(address, "" | "0.0.0.0" | "[::]" | "[0:0:0:0:0:0:0:0]");
-        let host = if is_wildcard { line.host() } else { address };
-        found.insert(id, address_name(host.trim_matches(['[', ']']), port));
-    }
-    let hosts: BTreeSet<&&str> = without_client_port.values().collect();
-    if found.is_empty() && hosts.len() == without_client_port.len() {
-        return without_client_port.iter().map(|(id, host)| (*id, address_name(host, port))).collect();
-    }
-    found
-}
-
 /// Sends a four-letter word to the server at `host:port`.
 pub fn send_command(server: &str, tls: Option<&Tls>, command: &str, timeout: Duration) -> io::Result<String> {
     four_letter::send_command_tls(tls, (host_of(server), resolve(server)?), command, timeout)
@@ -235,16 +213,16 @@ pub fn poll(server: &str, tls: Option<&Tls>, timeout: Duration) -> PollResult {
 /// Classifies a failed TLS connection. A close without an alert has several causes, which a plaintext request
 /// distinguishes.
 fn tls_failure(server: &str, error: &io::Error, timeout: Duration) -> PollResult {
-    let why = io_error_message(error);
+    let reason = io_error_message(error);
     if let Some(failure) = HandshakeFailure::of(error) {
-        return PollResult::Rejected(failure, why);
+        return PollResult::Rejected(failure, reason);
     }
     if !matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof) {
-        return PollResult::Unreachable(why);
+        return PollResult::Unreachable(reason);
     }
     match poll(server, None, timeout) {
         PollResult::Unavailable(ProbeError::Tls | ProbeError::Foreign) => {
-            PollResult::Rejected(HandshakeFailure::UntrustedClient, why)
+            PollResult::Rejected(HandshakeFailure::UntrustedClient, reason)
         }
         PollResult::Serving(_) | PollResult::Unavailable(ProbeError::NotServing(_) | ProbeError::NotAllowed) => {
             PollResult::Rejected(HandshakeFailure::Plaintext, "the port does not accept TLS".to_owned())
@@ -261,7 +239,8 @@ fn fetch_responses(tls: Option<&Tls>, server: (&str, SocketAddr), timeout: Durat
         return Ok(Responses { srvr, ..Responses::default() });
     }
     let mntr = send("mntr")?;
-    // Only Ringkeeper has `hotp`, and only ZooKeeper needs `envi`, for its heap size.
+    // Only Ringkeeper has `hotp`, and only ZooKeeper needs `envi`, for its heap size. These words and `hotc` only add
+    // details, so a failure leaves those out instead of failing the poll.
     let (envi, hotp) = match srvr.contains(PRODUCT) {
         true => (String::new(), send("hotp").unwrap_or_default()),
         false => (send("envi").unwrap_or_default(), String::new()),
@@ -280,10 +259,6 @@ fn resolve(server: &str) -> io::Result<SocketAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn clients(config: &str, port: u16) -> Vec<String> {
-        clients_by_id(config, port).into_values().collect()
-    }
 
     const SRVR: &str = "Zookeeper version: 3.8.0-x, built on 2024-12-29 17:54 UTC\nLatency min/avg/max: 0/1.5/6\nReceived: 16\n\
         Sent: 15\nConnections: 4\nOutstanding: 1\nZxid: 0x500000006\nMode: leader\nNode count: 9\n\
@@ -364,16 +339,5 @@ mod tests {
         assert_eq!(sample.memory_bytes, Some(9_000));
         assert_eq!(sample.memory_usage, Some(MemoryUsage { used: 70, limit: 100, short: false }));
         assert_eq!(parse(SRVR, MNTR, ENVI).unwrap().memory_usage, None);
-    }
-
-    #[test]
-    fn client_addresses_are_derived_from_the_server_entries() {
-        let config = "server.10=zk10:2888:3888:participant;0.0.0.0:2181\nserver.2=zk2:2888:3888:observer;10.0.0.2:2182\n\
-            server.3=[fd00::3]:2888:3888;2183\nserver.4=zk4:2888:3888\nversion=0\nnonsense";
-        assert_eq!(clients(config, 1), ["10.0.0.2:2182", "[fd00::3]:2183", "zk10:2181"]);
-        assert_eq!(clients("", 1), Vec::<String>::new());
-        let without_client_port = "clientPort=2185\nserver.1=zk1:2888:3888\nserver.2=[fd00::2]:2888:3888:observer\n";
-        assert_eq!(clients(without_client_port, 2185), ["zk1:2185", "[fd00::2]:2185"]);
-        assert_eq!(clients("server.1=zk1:2888:3888\nserver.2=zk1:2889:3889\n", 2185), Vec::<String>::new());
     }
 }

@@ -16,12 +16,20 @@ use ringkeeper_base::units::bytes_compact as bytes;
 /// The user's choices in the view.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ViewState {
+    /// Index of the selected server.
     pub selected: usize,
     pub paused: bool,
     /// True if colours may be used. Colour alone never carries information.
     pub colours: bool,
 }
 
+// Heights of the fixed parts of the screen, in lines.
+const HEADLINE_HEIGHT: u16 = 3;
+const DETAILS_HEIGHT: u16 = 5;
+const KEYS_HEIGHT: u16 = 1;
+
+/// With fewer lines, including its title, the transaction history is not drawn.
+const MIN_GRAPH_HEIGHT: u16 = 3;
 /// Largest height of the transaction history in lines; a taller graph shows no more.
 const MAX_GRAPH_HEIGHT: u16 = 10;
 
@@ -35,22 +43,23 @@ pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, view_state: &ViewState)
     let paths = model.hot().map(|hot| ranking_lines(&hot, MAX_PATHS)).unwrap_or_default();
     let clients = ranking_lines(&model.clients(), MAX_CLIENTS);
     let lines = |n: usize| u16::try_from(n).unwrap_or(u16::MAX);
-    let (head, table, detail, keys) = (3, lines(rows.len() + 2), 5, 1);
-    let left = frame.area().height.saturating_sub(head + detail + keys).saturating_sub(table);
+    // The titles and an empty line add two lines to the table.
+    let table = lines(rows.len() + 2);
+    let left = frame.area().height.saturating_sub(HEADLINE_HEIGHT + DETAILS_HEIGHT + KEYS_HEIGHT).saturating_sub(table);
     // Each list takes at most half of the remaining lines.
     let hot = lines(paths.len() + 1).min(left.div_ceil(2));
     let busy = if clients.is_empty() { 0 } else { lines(clients.len() + 1).min(left / 2) };
     let history = (left - hot - busy).min(MAX_GRAPH_HEIGHT);
     let constraints = [
-        Constraint::Length(head),
+        Constraint::Length(HEADLINE_HEIGHT),
         Constraint::Max(table),
-        Constraint::Length(detail),
+        Constraint::Length(DETAILS_HEIGHT),
         Constraint::Length(hot),
         Constraint::Length(busy),
         Constraint::Length(history),
         // Remaining lines stay empty, above the keys.
         Constraint::Min(0),
-        Constraint::Length(keys),
+        Constraint::Length(KEYS_HEIGHT),
     ];
     let [head, servers, detail, hot, busy, history, _, keys] = Layout::vertical(constraints).areas(frame.area());
     frame.render_widget(headline(model, view_state), head);
@@ -153,20 +162,20 @@ fn memory(resident: &str, sample: &Sample) -> String {
 }
 
 fn draw_history(frame: &mut Frame<'_>, model: &Model, area: Rect, view_state: &ViewState) {
-    if area.height < 3 {
+    if area.height < MIN_GRAPH_HEIGHT {
         return;
     }
     let [title, graph] = Layout::vertical([Constraint::Length(1), Constraint::Min(1)]).areas(area);
-    let shown = usize::from(graph.width).min(model.transactions().len());
-    let rates: Vec<u64> = model.transactions().rev().take(shown).rev().map(|rate| rate as u64).collect();
-    let limit = rates.iter().copied().max().unwrap_or(0);
+    let bar_count = usize::from(graph.width).min(model.transactions().len());
+    let rates: Vec<u64> = model.transactions().rev().take(bar_count).rev().map(|rate| rate as u64).collect();
+    let peak = rates.iter().copied().max().unwrap_or(0);
     frame.render_widget(
-        Paragraph::new(format!("transactions per second (newest on the right), peak {}", format_rate(limit as f64))),
+        Paragraph::new(format!("transactions per second (newest on the right), peak {}", format_rate(peak as f64))),
         title,
     );
     let style = if view_state.colours { Style::new().fg(Color::Cyan) } else { Style::new() };
-    let right = Rect { x: graph.right().saturating_sub(shown as u16), width: shown as u16, ..graph };
-    frame.render_widget(Sparkline::default().data(&rates).max(limit.max(1)).style(style), right);
+    let right = Rect { x: graph.right().saturating_sub(bar_count as u16), width: bar_count as u16, ..graph };
+    frame.render_widget(Sparkline::default().data(&rates).max(peak.max(1)).style(style), right);
 }
 
 #[cfg(test)]

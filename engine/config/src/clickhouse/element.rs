@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 /// Attributes that fetch the content of an element from elsewhere.
 pub(super) const SUBSTITUTIONS: [&str; 3] = ["incl", "from_env", "from_zk"];
 
+/// An XML element, or its equivalent in YAML.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct Element {
     pub name: String,
@@ -14,6 +15,7 @@ pub(super) struct Element {
     /// All text directly in the element, not trimmed.
     pub text: String,
     pub children: Vec<Element>,
+    /// Set if the content should have come from a substitution that failed.
     pub unresolved: Option<Unresolved>,
 }
 
@@ -21,7 +23,7 @@ pub(super) struct Element {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Unresolved {
     /// The rest of a sentence that begins with the element's path.
-    pub why: &'static str,
+    pub reason: &'static str,
     /// The configuration itself says what applies without the content: a default value, or nothing at all.
     pub has_fallback: bool,
 }
@@ -82,6 +84,7 @@ impl Element {
         Ok(())
     }
 
+    /// Returns the name and the attributes by which a merge pairs elements.
     fn identity(&self) -> (String, BTreeMap<String, String>) {
         let mut attributes = self.attributes.clone();
         attributes.retain(|name, _| !SUBSTITUTIONS.contains(&name.as_str()) && name != "remove" && name != "replace");
@@ -98,13 +101,13 @@ impl Element {
 /// `password:secret` without a space is a name.
 pub(super) fn printable(name: &str) -> String {
     let is_usual = |c: &char| c.is_ascii_alphanumeric() || "_-.<".contains(*c);
-    let shown: String = name.chars().take_while(is_usual).take(64).collect();
-    if shown.len() == name.len() { shown } else { shown + "..." }
+    let prefix: String = name.chars().take_while(is_usual).take(64).collect();
+    if prefix.len() == name.len() { prefix } else { prefix + "..." }
 }
 
 /// Limit on the size and depth of all documents together. Aliases and includes can expand a small file without bound.
 pub(super) struct Budget {
-    bytes: usize,
+    remaining_bytes: usize,
 }
 
 impl Budget {
@@ -114,7 +117,7 @@ impl Budget {
     const ELEMENT_BYTES: usize = 256;
 
     pub fn new() -> Budget {
-        Budget { bytes: 16 << 20 }
+        Budget { remaining_bytes: 16 << 20 }
     }
 
     /// Charges one element or attribute with this much text, at this depth.
@@ -122,8 +125,8 @@ impl Budget {
         if depth > Budget::MAX_DEPTH {
             return Err(format!("it is nested more than {} levels deep, or includes itself", Budget::MAX_DEPTH));
         }
-        let left = self.bytes.checked_sub(Budget::ELEMENT_BYTES + text_bytes);
-        self.bytes = left.ok_or("it expands to more than 16 MiB")?;
+        let left = self.remaining_bytes.checked_sub(Budget::ELEMENT_BYTES + text_bytes);
+        self.remaining_bytes = left.ok_or("it expands to more than 16 MiB")?;
         Ok(())
     }
 

@@ -32,7 +32,7 @@ pub(super) fn merged(machine: &dyn Machine, files: &[(String, Vec<u8>)]) -> Resu
     let mut document = document.unwrap_or_default();
     let includes = read_includes(machine, Path::new(main), &mut document, &mut budget)?;
     let mut substituter = Substituter { machine, includes: includes.as_ref(), budget: &mut budget };
-    substituter.resolve(&mut document, 0).map_err(|why| unmergeable(Path::new(main), why))?;
+    substituter.resolve(&mut document, 0).map_err(|reason| unmergeable(Path::new(main), reason))?;
     Ok(document)
 }
 
@@ -70,7 +70,7 @@ fn merge_file(
         let (found, expected) = (printable(&root.name), printable(&document.name));
         return Err(unmergeable(path, format!("its root element is <{found}> instead of <{expected}>")));
     }
-    document.merge(root).map_err(|why| unmergeable(path, why))
+    document.merge(root).map_err(|reason| unmergeable(path, reason))
 }
 
 fn parse(path: &Path, bytes: &[u8], budget: &mut Budget) -> Result<Element, ClickHouseConfigError> {
@@ -96,14 +96,16 @@ fn read_includes(
 ) -> Result<Option<Element>, ClickHouseConfigError> {
     let mut path = PathBuf::from(DEFAULT_INCLUDES);
     if let Some(element) = document.children.iter_mut().find(|child| child.name == "include_from") {
-        Substituter { machine, includes: None, budget }.resolve(element, 1).map_err(|why| unmergeable(main, why))?;
+        Substituter { machine, includes: None, budget }
+            .resolve(element, 1)
+            .map_err(|reason| unmergeable(main, reason))?;
         path = element.text.trim().into();
         // Keeper's working directory is unknown, so a relative path is also tried next to the main file.
         if !machine.is_file(&path) {
             path = main.with_file_name("").join(path);
         }
         if element.has_content() && !machine.is_file(&path) {
-            element.unresolved = Some(Unresolved { why: "names a file that does not exist", has_fallback: true });
+            element.unresolved = Some(Unresolved { reason: "names a file that does not exist", has_fallback: true });
         }
     }
     if !machine.is_file(&path) {
@@ -121,6 +123,6 @@ fn unreadable(path: &Path, error: &std::io::Error) -> ClickHouseConfigError {
     ClickHouseConfigError::Unreadable { file: path.display().to_string(), why: error.to_string() }
 }
 
-fn unmergeable(path: &Path, why: String) -> ClickHouseConfigError {
-    ClickHouseConfigError::Merge { file: path.display().to_string(), why }
+fn unmergeable(path: &Path, reason: String) -> ClickHouseConfigError {
+    ClickHouseConfigError::Merge { file: path.display().to_string(), why: reason }
 }

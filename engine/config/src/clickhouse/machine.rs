@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
+/// Access to files and variables, which tests replace.
 pub(super) trait Machine {
     fn read(&self, file: &Path) -> io::Result<Vec<u8>>;
     /// Returns the files in a directory, in any order; none if there is no such directory.
@@ -11,6 +12,7 @@ pub(super) trait Machine {
     fn is_directory(&self, path: &Path) -> bool;
     /// Returns a path that is the same for all names of a file.
     fn canonical(&self, path: &Path) -> PathBuf;
+    /// Returns `None` if the environment variable is not set, or is not UTF-8.
     fn variable(&self, name: &str) -> Option<String>;
 }
 
@@ -47,6 +49,7 @@ impl Machine for ThisMachine {
     }
 
     fn canonical(&self, path: &Path) -> PathBuf {
+        // The result only detects duplicates. An unusable path is reported when it is read.
         fs::canonicalize(path).unwrap_or_else(|_| path.to_owned())
     }
 

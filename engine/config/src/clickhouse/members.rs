@@ -28,16 +28,17 @@ pub(super) fn translate(source: &Source<'_>, output: &mut Output) -> bool {
     let raft = keeper_server.find("raft_configuration");
     // A YAML list below this key repeats the key, and not `server`.
     if keeper_server.children.iter().filter(|child| child.name() == "raft_configuration").count() > 1 {
-        let why = "occurs more than once, so members would be lost: list all of them under one `server` key";
-        output.reject("keeper_server.raft_configuration", why);
+        let reason = "occurs more than once, so members would be lost: list all of them under one `server` key";
+        output.reject("keeper_server.raft_configuration", reason);
     }
     let servers = raft.map(|raft| raft.all(|name| name.starts_with("server"))).unwrap_or_default();
-    let own_id = output.integer(keeper_server, "server_id", 0..=MAX_CLICKHOUSE_ID);
-    let reconfigures = output.boolean(keeper_server, "enable_reconfiguration") == Some(true);
+    let local_id = output.integer(keeper_server, "server_id", 0..=MAX_CLICKHOUSE_ID);
+    let is_reconfigurable = output.boolean(keeper_server, "enable_reconfiguration") == Some(true);
     // A single server that can be reconfigured is an ensemble, so that it can grow.
-    if servers.len() < if reconfigures { 1 } else { 2 } {
-        translate_standalone(&servers, own_id, output);
-        if reconfigures {
+    let min_ensemble_size = if is_reconfigurable { 1 } else { 2 };
+    if servers.len() < min_ensemble_size {
+        translate_standalone(&servers, local_id, output);
+        if is_reconfigurable {
             output.warn_omitted("keeper_server.enable_reconfiguration", "raft_configuration lists no server");
         }
         return false;
@@ -45,14 +46,14 @@ pub(super) fn translate(source: &Source<'_>, output: &mut Output) -> bool {
     let mut members: Vec<Member<'_>> = servers.iter().filter_map(|server| parse_member(server, output)).collect();
     // The order can differ between the files of one ensemble, and must not affect the entries.
     members.sort_by_key(|member| member.id);
-    let this_server = members.iter().find(|member| Some(member.id) == own_id);
-    if own_id.is_none() {
+    let this_server = members.iter().find(|member| Some(member.id) == local_id);
+    if local_id.is_none() {
         output.warn_difference("keeper_server.server_id", "has no value: start the server with --id N");
     } else if this_server.is_none() && members.len() == servers.len() {
         output.reject("keeper_server.server_id", "is not the id of a server in raft_configuration");
     }
     write_entries(&members, this_server, output);
-    if reconfigures {
+    if is_reconfigurable {
         output.set(&keys::RECONFIG, true);
         output.set(&keys::STANDALONE, false);
         let how = "lets any client change the members in Keeper, but only the super user in Ringkeeper: set \
@@ -67,8 +68,8 @@ pub(super) fn translate(source: &Source<'_>, output: &mut Output) -> bool {
     output.boolean(keeper_server, "raft_configuration.secure") == Some(true)
 }
 
-fn translate_standalone(servers: &[&Node<'_>], own_id: Option<u64>, output: &mut Output) {
-    match own_id.map(u8::try_from) {
+fn translate_standalone(servers: &[&Node<'_>], local_id: Option<u64>, output: &mut Output) {
+    match local_id.map(u8::try_from) {
         Some(Ok(id)) => output.set(&keys::SERVER_ID, id),
         Some(Err(_)) => {
             output.warn_omitted("keeper_server.server_id", "it is above 255, and a standalone server needs none")
@@ -83,7 +84,7 @@ fn translate_standalone(servers: &[&Node<'_>], own_id: Option<u64>, output: &mut
     for field in ["hostname", "port"] {
         server.take_at(field);
     }
-    if output.integer(server, "id", 0..=MAX_CLICKHOUSE_ID).zip(own_id).is_some_and(|(id, own_id)| id != own_id) {
+    if output.integer(server, "id", 0..=MAX_CLICKHOUSE_ID).zip(local_id).is_some_and(|(id, local_id)| id != local_id) {
         output.reject("keeper_server.server_id", "is not the id of a server in raft_configuration");
     }
 }
@@ -116,7 +117,7 @@ fn write_entries(members: &[Member<'_>], this_server: Option<&Member<'_>>, outpu
     if ids.len() < members.len() {
         output.reject("keeper_server.raft_configuration", "has two servers with the same id");
     }
-    // An ensemble cannot have both 0 and 255.
+    // An ensemble cannot have both 0 and 255, because their session IDs would collide.
     let fits = ids.last().is_none_or(|last| *last < 255 || *last == 255 && !ids.contains(&0));
     if !fits {
         let how = "has server IDs that do not fit into 0 to 254, so the servers are renumbered from 1 in ID order";
@@ -142,7 +143,7 @@ fn write_entries(members: &[Member<'_>], this_server: Option<&Member<'_>>, outpu
 fn translate_peer_listener(source: &Source<'_>, this_server: Option<&Member<'_>>, output: &mut Output) {
     let nodes = source.root.all(|name| name == "interserver_listen_host");
     let hosts: Vec<&str> = nodes.iter().filter_map(|node| node.take()).map(bare_host).collect();
-    let is_own = |host: &&str| this_server.is_some_and(|this_server| this_server.host.eq_ignore_ascii_case(host));
+    let is_local = |host: &&str| this_server.is_some_and(|this_server| this_server.host.eq_ignore_ascii_case(host));
     if nodes.is_empty() || hosts.iter().any(|host| is_wildcard(host)) {
         output.set(&keys::QUORUM_LISTEN_ON_ALL, true);
         source.keeper_server.take_if("enable_ipv6", |text| output::boolean(text) == Some(true));
@@ -150,11 +151,11 @@ fn translate_peer_listener(source: &Source<'_>, this_server: Option<&Member<'_>>
             output
                 .warn_difference("interserver_listen_host", "is 0.0.0.0, and quorumListenOnAllIPs also includes IPv6");
         }
-    } else if !hosts.iter().any(is_own) {
+    } else if !hosts.iter().any(is_local) {
         let how = "is not this server's hostname in raft_configuration, and Ringkeeper listens for other servers on \
                    that hostname: use the same address in both";
         output.record_loss(Loss::PeerAddress, "interserver_listen_host", how);
-    } else if !hosts.iter().all(is_own) {
+    } else if !hosts.iter().all(is_local) {
         let how = "has several addresses, and only this server's hostname in raft_configuration is used";
         output.warn_difference("interserver_listen_host", how);
     }

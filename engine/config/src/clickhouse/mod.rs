@@ -102,6 +102,7 @@ fn translate_on(
 /// Checks the result with the server's own parser, which also finds conflicts between settings.
 fn validate(text: &str) -> Result<(), ClickHouseConfigError> {
     let inputs = Inputs { file: Some(("converted zoo.cfg".into(), text.into())), ..Inputs::default() };
+    // The number of cores affects only defaults, so any value will do.
     let errors = Config::load(&inputs, 1).err().map(|problems| problems.errors).unwrap_or_default();
     // The ID may still come from `--id`, and a myid file on this machine may belong to another server.
     let errors = errors.iter().filter(|problem| problem.status != Status::Identity);

@@ -12,6 +12,7 @@ const HEADER: &str = "# Converted from a ClickHouse Keeper configuration. Each s
 #[derive(Default)]
 pub(super) struct Output {
     result: Translated,
+    /// Lost protections, each with the path of its setting and the explanation.
     losses: Vec<(Loss, String, &'static str)>,
     errors: Vec<String>,
 }
@@ -45,6 +46,7 @@ impl Output {
         self.result.left_out.push((path.to_owned(), advice));
     }
 
+    /// Records a lost protection, which fails the conversion unless the operator accepts it.
     pub fn record_loss(&mut self, loss: Loss, path: &str, how: &'static str) {
         self.losses.push((loss, path.to_owned(), how));
     }
@@ -77,6 +79,7 @@ impl Output {
         self.integer(parent, path, 0..=u16::MAX.into()).and_then(|port| port.try_into().ok())
     }
 
+    /// Returns the result, or all errors. An accepted loss becomes a warning, and any other loss an error.
     pub fn finish(mut self, accepted: &[Loss]) -> Result<Translated, ClickHouseConfigError> {
         for (loss, path, how) in std::mem::take(&mut self.losses) {
             if accepted.contains(&loss) {

@@ -37,8 +37,8 @@ pub(super) fn report_untranslated(source: &Source<'_>, output: &mut Output) {
     let mut names = HashSet::new();
     for node in &source.root.children {
         let is_first = names.insert(node.name());
-        let is_clickhouse_only = node.name() == "keeper_server" || WITHOUT_EFFECT.contains(&node.name());
-        if is_clickhouse_only || node.is_used() {
+        let is_reported_in_detail = node.name() == "keeper_server" || WITHOUT_EFFECT.contains(&node.name());
+        if is_reported_in_detail || node.is_used() {
             report_unused(node, is_first, output);
         } else if source.is_embedded {
             others.push(node.path.as_str());
@@ -66,9 +66,9 @@ fn report_unresolved(node: &Node<'_>, parent: &Node<'_>, output: &mut Output) {
             || affected.path.contains("_storage_disk")
             || CRITICAL_PREFIXES.iter().any(|path| affected.path.starts_with(path));
         if is_critical && affected.is_visited() && !missing.has_fallback {
-            output.record_loss(Loss::Unresolved, display_path(node), missing.why);
+            output.record_loss(Loss::Unresolved, display_path(node), missing.reason);
         } else if affected.is_visited() || parent.path.starts_with("keeper_server") || node.path == "include_from" {
-            output.warn_difference(display_path(node), missing.why);
+            output.warn_difference(display_path(node), missing.reason);
         }
     }
     node.children.iter().for_each(|child| report_unresolved(child, node, output));
@@ -97,11 +97,11 @@ fn report_unused(node: &Node<'_>, is_first: bool, output: &mut Output) {
 /// Reports the attributes of an element, and any text between its children.
 fn report_attributes_and_text(node: &Node<'_>, output: &mut Output) {
     for name in node.peek().attributes.keys().filter(|name| !MERGE_ATTRIBUTES.contains(&name.as_str())) {
-        let why = match name.as_str() {
+        let reason = match name.as_str() {
             "remove" => "it applies only in a file that overrides another, so Keeper uses the element",
             _ => "the attribute is unknown",
         };
-        output.warn_omitted(&format!("{}[@{}]", display_path(node), printable(name)), why);
+        output.warn_omitted(&format!("{}[@{}]", display_path(node), printable(name)), reason);
     }
     if !node.is_taken() && !node.peek().text.trim().is_empty() {
         output.warn_omitted(&format!("the text in {}", display_path(node)), "only elements are expected there");

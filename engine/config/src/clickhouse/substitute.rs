@@ -28,7 +28,7 @@ impl Substituter<'_> {
         }
         if element.attributes.remove("encrypted_by").is_some() {
             element.clear();
-            element.unresolved = Some(Unresolved { why: ENCRYPTED, has_fallback: false });
+            element.unresolved = Some(Unresolved { reason: ENCRYPTED, has_fallback: false });
         }
         let mut merged_later = Vec::new();
         for mut child in std::mem::take(&mut element.children) {
@@ -54,13 +54,13 @@ impl Substituter<'_> {
             [None, None, None] => return Ok(false),
             [Some(path), None, None] => self.included(&path).ok_or_else(|| {
                 // Only the file itself can show that Keeper does not find the target either.
-                Unresolved { why: NOT_INCLUDED, has_fallback: element.has("optional") && self.includes.is_some() }
+                Unresolved { reason: NOT_INCLUDED, has_fallback: element.has("optional") && self.includes.is_some() }
             }),
             [None, Some(variable), None] => self.machine.variable(&variable).map(|value| content_of(&value)).ok_or({
                 let has_fallback = element.has_content() && !element.has("optional");
-                Unresolved { why: if has_fallback { NOT_SET_WITH_DEFAULT } else { NOT_SET }, has_fallback }
+                Unresolved { reason: if has_fallback { NOT_SET_WITH_DEFAULT } else { NOT_SET }, has_fallback }
             }),
-            [None, None, Some(_)] => Err(Unresolved { why: IN_ZOOKEEPER, has_fallback: false }),
+            [None, None, Some(_)] => Err(Unresolved { reason: IN_ZOOKEEPER, has_fallback: false }),
             _ => return Err(format!("<{}> has more than one of incl, from_env and from_zk", printable(&element.name))),
         };
         let mut content = match content {

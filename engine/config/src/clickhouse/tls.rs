@@ -67,7 +67,9 @@ pub(super) fn translate_for_servers(source: &Source<'_>, peers: bool, https: boo
     let Some(server) = translate_common(source, PeerKind::Servers, &dependent_paths, output) else { return false };
     output.set(&keys::QUORUM_CERT_RELOAD, true);
     let mode = verification_mode(server, output).unwrap_or(ClientAuth::None);
-    let client = source.root.find("openSSL.client").filter(|_| peers);
+    // The lookup marks the section as visited, even if only HTTPS uses TLS.
+    let client = source.root.find("openSSL.client");
+    let client = if peers { client } else { None };
     let incoming = ca_file(source, server).or_else(|| match mode {
         ClientAuth::Need => system_cas(source, server, !peers, output),
         ClientAuth::Want | ClientAuth::None => None,
@@ -96,31 +98,44 @@ pub(super) fn translate_for_servers(source: &Source<'_>, peers: bool, https: boo
         output.set(&keys::QUORUM_TRUST_STORE, file);
     }
     if peers {
-        output.set(&keys::SSL_QUORUM, true);
-        output.set(&keys::QUORUM_CLIENT_AUTH, mode_name(mode));
-        // Keeper's certificates often do not name the hosts, since it does not require that.
-        output.set(&keys::QUORUM_VERIFY_NAME, false);
-        if let Some(certificate) = certificate(server)
-            && trust_store.is_none()
-        {
-            output.set(&keys::QUORUM_TRUST_STORE, certificate);
-            let how = "has no caConfig file, but Ringkeeper always verifies the servers that it connects to: \
-                unless all \
-                       have the same certificate, set ssl.quorum.trustStore.location to a file with their CAs";
-            output.warn_difference("keeper_server.raft_configuration.secure", how);
-        }
-        for file in ["certificateFile", "privateKeyFile"] {
-            let same = server.find(file).map(|node| node.peek().text.trim());
-            client.and_then(|client| client.take_if(file, |text| Some(text) == same));
-        }
-        let presented = client.and_then(|client| client.find("certificateFile"));
-        if mode != ClientAuth::None && !presented.is_some_and(Node::is_taken) {
-            let how = "is also presented in connections to other servers: if it has extended key usages, they must \
-                       include clientAuth";
-            output.warn_difference("openSSL.server.certificateFile", how);
-        }
+        translate_peer_links(server, client, mode, trust_store.is_some(), output);
     }
     true
+}
+
+/// Writes the settings that apply only between servers. `server` and `client` are the sections of `openSSL`.
+fn translate_peer_links(
+    server: &Node<'_>,
+    client: Option<&Node<'_>>,
+    mode: ClientAuth,
+    has_trust_store: bool,
+    output: &mut Output,
+) {
+    output.set(&keys::SSL_QUORUM, true);
+    output.set(&keys::QUORUM_CLIENT_AUTH, mode_name(mode));
+    // Keeper's certificates often do not name the hosts, since it does not require that.
+    output.set(&keys::QUORUM_VERIFY_NAME, false);
+    if let Some(certificate) = certificate(server)
+        && !has_trust_store
+    {
+        output.set(&keys::QUORUM_TRUST_STORE, certificate);
+        let how = "has no caConfig file, but Ringkeeper always verifies the servers that it connects to: unless all \
+                   have the same certificate, set ssl.quorum.trustStore.location to a file with their CAs";
+        output.warn_difference("keeper_server.raft_configuration.secure", how);
+    }
+    // Client files that equal the server's need no warning, so they are marked as translated.
+    for file in ["certificateFile", "privateKeyFile"] {
+        let server_file = server.find(file).map(|node| node.peek().text.trim());
+        if let Some(client) = client {
+            client.take_if(file, |text| Some(text) == server_file);
+        }
+    }
+    let presented = client.and_then(|client| client.find("certificateFile"));
+    if mode != ClientAuth::None && !presented.is_some_and(Node::is_taken) {
+        let how = "is also presented in connections to other servers: if it has extended key usages, they must \
+                   include clientAuth";
+        output.warn_difference("openSSL.server.certificateFile", how);
+    }
 }
 
 /// Writes the key, protocol versions and cipher suites. Returns `openSSL.server`, or `None` if TLS is not possible,

@@ -62,7 +62,9 @@ fn elements(name: &str, value: &Value, depth: usize, budget: &mut Budget) -> Res
                     Value::Scalar(text) if key.starts_with('@') || key == "#text" => {
                         budget.charge(depth, key.len() + text.len())?;
                         match key.strip_prefix('@') {
-                            Some(attribute) => drop(element.attributes.insert(attribute.to_owned(), text.clone())),
+                            Some(attribute) => {
+                                element.attributes.insert(attribute.to_owned(), text.clone());
+                            }
                             None => element.text.push_str(text),
                         }
                     }

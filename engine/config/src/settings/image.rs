@@ -65,11 +65,11 @@ pub const SERVER_ID_VARIABLES: [&str; 2] = ["ZOO_MY_ID", "ZOO_SERVER_ID"];
 const SERVERS: &str = "ZOO_SERVERS";
 const EXTRA: &str = "ZOO_CFG_EXTRA";
 /// Defaults of the images that differ from the server's own.
-const TICK_TIME: &str = "2000";
-const TLS_PORT: &str = "3181";
-const PLAIN_PORT: &str = "2181";
+const DEFAULT_TICK_TIME: &str = "2000";
+const DEFAULT_TLS_PORT: &str = "3181";
+const DEFAULT_PLAIN_PORT: &str = "2181";
 
-/// Returns the settings in those variables. They replace the configuration file and have its precedence.
+/// Returns the settings in the images' variables. They replace the configuration file and have its precedence.
 pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
     let jaas = jaas_setting(inputs, problems);
     let mut read_variable = |variable| read_variable(&inputs.env, variable, problems);
@@ -88,7 +88,7 @@ pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
         ..setting("", name, value)
     };
     let tls_variables: &[_] = if read_variable(CLIENT_TLS).is_some_and(|value| is_yes(&value)) {
-        let ports = [(keys::CLIENT_PORT.name, PLAIN_PORT), (keys::SECURE_CLIENT_PORT.name, TLS_PORT)];
+        let ports = [(keys::CLIENT_PORT.name, DEFAULT_PLAIN_PORT), (keys::SECURE_CLIENT_PORT.name, DEFAULT_TLS_PORT)];
         settings.extend(ports.map(|(name, port)| derived(CLIENT_TLS, name, port)));
         CLIENT_TLS_VARIABLES
     } else {
@@ -108,22 +108,23 @@ pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
         settings.push(setting(variable, &name.replace('_', "."), value));
     }
     settings.extend(parse_extra(env_value(&inputs.env, EXTRA).unwrap_or_default()));
-    let list = read_variable(SERVERS).filter(|_| !has_explicit_members(inputs));
-    let tick_time = list.is_some() && read_variable("ZOO_TICK_TIME").is_none();
+    let list = read_variable(SERVERS);
+    let list = if has_explicit_members(inputs) { None } else { list };
+    let needs_default_tick_time = list.is_some() && read_variable("ZOO_TICK_TIME").is_none();
     match list.as_deref().map(parse_servers).transpose() {
-        Ok(members) => settings.extend(members.iter().flatten().map(|(name, value)| setting(SERVERS, name, value))),
+        Ok(members) => settings.extend(members.into_iter().flatten()),
         Err(entry) => {
-            let remedy = "write server.N=host:2888:3888;2181 for each server, separated by spaces";
+            let hint = "write server.N=host:2888:3888;2181 for each server, separated by spaces";
             problems.reject(Problem::at(
                 Source::Env(SERVERS.to_owned()),
                 &crate::secret::redact(&entry),
                 "is not a valid server entry",
-                remedy,
+                hint,
             ));
         }
     }
-    if tick_time {
-        settings.push(derived(SERVERS, keys::TICK_TIME.name, TICK_TIME));
+    if needs_default_tick_time {
+        settings.push(derived(SERVERS, keys::TICK_TIME.name, DEFAULT_TICK_TIME));
     }
     settings
 }
@@ -132,6 +133,7 @@ pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
 /// server's credentials. It applies even with a configuration file, since it is not part of that file.
 fn jaas_setting(inputs: &Inputs, problems: &mut Problems) -> Option<Setting> {
     const CLASS: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
+    /// Each section, with the variables for its users and for their passwords.
     const SECTIONS: [(&str, &str, &str); 2] = [
         ("Server", "ZOO_SERVER_USERS", "ZOO_SERVER_PASSWORDS"),
         ("QuorumServer", "ZOO_QUORUM_SERVER_USERS", "ZOO_QUORUM_SERVER_PASSWORDS"),
@@ -224,8 +226,8 @@ fn read_variable(env: &[(String, String)], variable: &str, problems: &mut Proble
     match std::fs::read_to_string(path) {
         Ok(text) => Some(text.trim().to_owned()).filter(|text| !text.is_empty()),
         Err(error) => {
-            let remedy = format!("correct the path, or set {variable} directly");
-            problems.reject(Problem::at(Source::Env(named), path, format!("cannot be read: {error}"), remedy));
+            let hint = format!("correct the path, or set {variable} directly");
+            problems.reject(Problem::at(Source::Env(named), path, format!("cannot be read: {error}"), hint));
             None
         }
     }
@@ -246,7 +248,7 @@ fn is_member(name: &str) -> bool {
 
 /// Parses a list of `server.N=...` entries, or of bare addresses. An address ends in `::N`, or else gets its position
 /// as its ID. The error is the first item that fits neither form.
-fn parse_servers(list: &str) -> Result<Vec<(String, String)>, String> {
+fn parse_servers(list: &str) -> Result<Vec<Setting>, String> {
     let list = unquoted(list);
     if list.contains('=') {
         // A comma or semicolon before another server entry separates the two lines.
@@ -254,7 +256,7 @@ fn parse_servers(list: &str) -> Result<Vec<(String, String)>, String> {
             .iter()
             .fold(list.to_owned(), |list, separator| list.replace(separator, " server."));
         let line = |entry: &str| match entry.split_once('=') {
-            Some((name, value)) if is_member(name) => Ok((name.to_owned(), value.to_owned())),
+            Some((name, value)) if is_member(name) => Ok(setting(SERVERS, name, value)),
             _ => Err(entry.to_owned()),
         };
         return list.split_whitespace().map(line).collect();
@@ -262,9 +264,9 @@ fn parse_servers(list: &str) -> Result<Vec<(String, String)>, String> {
     let entries = list.split([' ', '\n', '\t', ',', ';']).filter(|entry| !entry.is_empty());
     let numbered = entries.zip(1..).map(|(entry, at): (&str, u32)| match entry.rsplit_once("::") {
         Some((value, number)) if number.parse::<u8>().is_ok() => {
-            Ok((format!("{}{number}", keys::SERVER.name), value.to_owned()))
+            Ok(setting(SERVERS, &format!("{}{number}", keys::SERVER.name), value))
         }
-        _ if entry.contains(':') => Ok((format!("{}{at}", keys::SERVER.name), entry.to_owned())),
+        _ if entry.contains(':') => Ok(setting(SERVERS, &format!("{}{at}", keys::SERVER.name), entry)),
         _ => Err(entry.to_owned()),
     });
     numbered.collect()

@@ -10,6 +10,7 @@ impl JavaProperties {
     /// Returns the properties that Java defines itself, as far as they are used in paths.
     pub(super) fn predefined(env: &[(String, String)]) -> JavaProperties {
         let variable = |name: &str| env.iter().find(|(given, _)| given == name).map(|(_, value)| value.clone());
+        // Without a working directory `user.dir` is unknown, which is reported where a path refers to it.
         let dir = std::env::current_dir().ok().map(|dir| dir.display().to_string());
         let all = [
             ("user.home", variable("HOME")),
@@ -21,6 +22,7 @@ impl JavaProperties {
         JavaProperties(all.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
     }
 
+    /// Sets the property in a `-Dname=value` flag, and ignores any other flag.
     pub(super) fn add_flag(&mut self, flag: &str, is_certain: bool) {
         if let Some(property) = flag.strip_prefix("-D") {
             let (name, value) = property.split_once('=').unwrap_or((property, ""));

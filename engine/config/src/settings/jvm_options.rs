@@ -51,6 +51,7 @@ pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
     settings
 }
 
+/// Returns the system properties of a server. Problems with the scripts are reported by [`settings`], not here.
 pub(super) fn server_properties(inputs: &Inputs) -> JavaProperties {
     let (variables, _) = server_variables(inputs, &mut Problems::default());
     let mut properties = JavaProperties::predefined(&inputs.env);
@@ -99,8 +100,8 @@ fn read_scripts(dir: &Path, variables: &mut Variables, problems: &mut Problems) 
                 read.push(path);
             }
             Err(reason) => {
-                let remedy = "make it readable by the server if it contains settings, or remove it";
-                problems.warn(Problem::at(Source::File { path, line: 1 }, "", reason, remedy));
+                let hint = "make it readable by the server if it contains settings, or remove it";
+                problems.warn(Problem::at(Source::File { path, line: 1 }, "", reason, hint));
             }
         }
     }
@@ -124,6 +125,7 @@ fn flags(mut words: &[Word]) -> Vec<Word> {
     flags
 }
 
+/// Returns the setting in a `-D` flag; `None` for other flags, and for those that are ignored with a warning.
 fn parse_property(word: &Word, origin: &str, problems: &mut Problems) -> Option<Setting> {
     let (name, value) = word.text.strip_prefix("-D")?.split_once('=')?;
     let location = zookeeper::find(name).map(|(location, _)| location);
@@ -131,8 +133,8 @@ fn parse_property(word: &Word, origin: &str, problems: &mut Problems) -> Option<
         return None;
     }
     let source = Source::Java(format!("{origin}, -D{name}"));
-    let mut warn_ignored = |reason: &str, remedy: &str| {
-        problems.warn(Problem::at(source.clone(), "", reason, remedy));
+    let mut warn_ignored = |reason: &str, hint: &str| {
+        problems.warn(Problem::at(source.clone(), "", reason, hint));
         None
     };
     if matches!(location, Some(SettingLocation::File | SettingLocation::Property)) {

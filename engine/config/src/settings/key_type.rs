@@ -23,7 +23,7 @@ pub struct Key {
     /// A running server applies a new value when it reads its configuration again.
     pub live: bool,
     /// Command-line flag, if it differs from the one derived from the name.
-    pub short: Option<&'static str>,
+    pub custom_flag: Option<&'static str>,
 }
 
 /// Set of valid values.
@@ -91,7 +91,7 @@ impl Key {
             family: false,
             secret: false,
             live: false,
-            short: None,
+            custom_flag: None,
         }
     }
 
@@ -143,6 +143,7 @@ impl Key {
         Key { default: Fallback::Value(default), ..self }
     }
 
+    /// Removes the default.
     pub const fn unset(self) -> Key {
         Key { default: Fallback::Unset, ..self }
     }
@@ -172,19 +173,19 @@ impl Key {
     }
 
     pub const fn with_flag(self, flag: &'static str) -> Key {
-        Key { short: Some(flag), ..self }
+        Key { custom_flag: Some(flag), ..self }
     }
 
-    pub const fn no_effect(self, why: &'static str) -> Key {
-        Key { effect: Effect::Ignored(why), ..self }
+    pub const fn no_effect(self, reason: &'static str) -> Key {
+        Key { effect: Effect::Ignored(reason), ..self }
     }
 
-    pub const fn planned(self, why: &'static str) -> Key {
-        Key { effect: Effect::Planned(why), ..self }
+    pub const fn planned(self, reason: &'static str) -> Key {
+        Key { effect: Effect::Planned(reason), ..self }
     }
 
-    pub const fn rejected(self, why: &'static str) -> Key {
-        Key { effect: Effect::Rejected(why), ..self }
+    pub const fn rejected(self, reason: &'static str) -> Key {
+        Key { effect: Effect::Rejected(reason), ..self }
     }
 
     /// Returns the name for messages and documentation: families end in `*`.
@@ -200,7 +201,7 @@ impl Key {
 
     /// Returns the command-line flag without its dashes: `dataDir` becomes `data-dir`. Families have none.
     pub fn flag(&self) -> Option<String> {
-        if self.family { None } else { Some(self.short.map_or_else(|| kebab_case(self.name), str::to_owned)) }
+        if self.family { None } else { Some(self.custom_flag.map_or_else(|| kebab_case(self.name), str::to_owned)) }
     }
 
     /// Returns the environment variable: `dataDir` becomes `RINGKEEPER_DATA_DIR`. Families have none.
@@ -209,6 +210,7 @@ impl Key {
         (!self.family).then(variable)
     }
 
+    /// Describes the valid values, for messages and documentation.
     pub fn validity(&self) -> String {
         match self.kind {
             Kind::Int { min, max } if max >= i64::from(i32::MAX) => format!("an integer, {min} or more"),

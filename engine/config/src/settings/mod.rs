@@ -1,5 +1,5 @@
-//! Resolves and validates the effective value of each setting, and finds what a reload changes. In order of precedence,
-//! a value comes from a flag, the environment, the file, a JVM option or the default.
+//! Resolves the effective value of each setting. In order of precedence, a value comes from a flag, the environment,
+//! the file, a JVM option or the default.
 
 pub mod common;
 pub(crate) mod image;
@@ -11,23 +11,27 @@ pub(crate) mod masking;
 mod plausibility;
 pub mod problem;
 pub mod reading;
+mod reload;
 mod shell;
 mod sources;
 pub mod units;
+mod validation;
 pub mod values;
 pub mod zookeeper;
 
 use crate::address::{Address, bare_host};
 use crate::secret::{Secret, redact_value};
 pub(crate) use jvm_options::client_properties;
-use key_type::{ENV_PREFIX, Effect, Fallback, Group, Key, Kind, parse_int};
+use key_type::{ENV_PREFIX, Fallback, Key, Kind, parse_int};
 use masking::MASK;
 use problem::{Problem, Problems};
-use std::collections::{BTreeMap, BTreeSet};
+pub use reload::{Change, changes};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use validation::{check_effect, check_value, report_unknown};
 use zookeeper::SettingLocation;
 
 /// Source of a value, in ascending precedence.
@@ -46,6 +50,7 @@ pub enum Source {
         /// Line number, counted from 1.
         line: u32,
     },
+    /// An environment variable, by its name.
     Env(String),
     /// A command-line flag as the user wrote it.
     Flag(String),
@@ -70,6 +75,7 @@ impl fmt::Display for Source {
     }
 }
 
+/// A name and a value, with their source.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Setting {
     /// The name as in the table; for a member of a family its full name.
@@ -104,7 +110,9 @@ pub struct Inputs {
 /// Effective values.
 #[derive(Clone, Default)]
 pub struct Settings {
+    /// Given or derived settings that belong to no family.
     exact: BTreeMap<&'static str, Setting>,
+    /// Members of families, such as `server.1`, by their full names.
     members: BTreeMap<String, Setting>,
     inputs: Arc<Inputs>,
 }
@@ -168,6 +176,7 @@ impl Settings {
         }
     }
 
+    /// Validates a setting and stores it. It replaces an earlier one of the same name.
     fn insert(&mut self, given: Setting, problems: &mut Problems) {
         let Some(key) = keys::find(&given.name) else {
             return report_unknown(&given, problems);
@@ -280,8 +289,8 @@ impl Settings {
     }
 
     /// Describes a problem with the value of a key; `None` if the setting was not given.
-    pub fn problem(&self, key: &Key, reason: impl Into<String>, remedy: impl Into<String>) -> Option<Problem> {
-        self.given(key).map(|given| Problem::new(given, reason, remedy))
+    pub fn problem(&self, key: &Key, reason: impl Into<String>, hint: impl Into<String>) -> Option<Problem> {
+        self.given(key).map(|given| Problem::new(given, reason, hint))
     }
 
     /// Returns every setting that has an effect, with its effective value (secrets masked) and its source.
@@ -296,7 +305,7 @@ impl Settings {
     }
 
     /// Returns the effective value for messages; secrets are masked.
-    pub fn shown(&self, key: &Key) -> String {
+    pub fn masked_value(&self, key: &Key) -> String {
         match self.value(key) {
             Some(_) if key.secret => MASK.to_owned(),
             Some(value) => redact_value(value).into_owned(),
@@ -306,207 +315,12 @@ impl Settings {
 
     fn masked_setting(&self, key: &Key) -> Setting {
         let source = self.given(key).map_or(Source::Default, |setting| setting.source.clone());
-        Setting { name: key.name.to_owned(), value: self.shown(key), source }
-    }
-
-    /// Returns these settings with the changes in `reloaded` that need no restart. `restart_groups` stay as they are.
-    pub fn with_live_changes(&self, reloaded: &Settings, restart_groups: &[Group]) -> Settings {
-        let mut settings = self.clone();
-        for key in keys::SUPPORTED.iter().filter(|key| is_live(key, restart_groups)) {
-            match reloaded.given(key) {
-                Some(setting) => settings.exact.insert(key.name, setting.clone()),
-                None => settings.exact.remove(key.name),
-            };
-        }
-        settings
+        Setting { name: key.name.to_owned(), value: self.masked_value(key), source }
     }
 }
 
+/// Returns true if both sources are files, flags or JVM options. A repetition there is probably a mistake.
 fn same_layer(a: &Source, b: &Source) -> bool {
     use Source::{File, Flag, Java};
     matches!((a, b), (File { .. }, File { .. }) | (Flag(_), Flag(_)) | (Java(_), Java(_)))
-}
-
-/// Reports an unknown key. In a file it is a warning, because ZooKeeper hands unknown keys on to Java and the key may
-/// have a meaning there. On the command line it is an error: the key can only be meant for this server.
-fn report_unknown(given: &Setting, problems: &mut Problems) {
-    let suggestion = match &given.source {
-        Source::Env(variable) => {
-            // The common prefix would make all variables look alike.
-            let bare = |name: &str| name.strip_prefix(ENV_PREFIX).unwrap_or(name).to_owned();
-            let names = keys::all().filter_map(|key| key.env().map(|name| bare(&name)));
-            problem::closest_match(&bare(variable), names).map(|name| format!("{ENV_PREFIX}{name}"))
-        }
-        _ => problem::closest_match(&given.name, keys::all().map(|key| key.name.to_owned())),
-    };
-    let remedy = suggestion.map_or_else(|| "remove it".to_owned(), |name| format!("did you mean {name}?"));
-    let problem = Problem::new(given, "is not a known setting", remedy);
-    match given.source {
-        Source::Flag(_) => problems.reject(problem),
-        _ => problems.warn(problem),
-    }
-}
-
-/// Checks and interprets a value; `None` if it is wrong or counts as not given.
-fn check_value(given: Setting, key: &Key, problems: &mut Problems) -> Option<Setting> {
-    if reading::is_effectively_unset(&given, key) {
-        return None;
-    }
-    let interpreted = reading::interpret(&given, key);
-    if let Some((reason, remedy)) = interpreted.as_ref().and_then(|interpreted| interpreted.warning.as_ref()) {
-        problems.warn(Problem::new(&given, reason, remedy));
-    }
-    let given = Setting { value: interpreted.map_or(given.value, |interpreted| interpreted.value), ..given };
-    let syntax_hint = reading::find_comment_or_quotes(&given);
-    if let Err(reason) = key.check(&given.value) {
-        let likely =
-            plausibility::likely_unit(key, &given.value).or_else(|| plausibility::as_integer(key, &given.value));
-        let remedy = likely.unwrap_or_else(|| describe_expected(key));
-        let (reason, remedy) =
-            syntax_hint.unwrap_or((if given.value.is_empty() { "is empty" } else { &reason }, &remedy));
-        if reading::zookeeper_starts_with(&given, key) {
-            problems.warn(Problem::new(&given, format!("is ignored, because it {reason}"), remedy));
-        } else {
-            problems.reject(Problem::new(&given, reason, remedy));
-        }
-        return None;
-    }
-    if let Some((reason, remedy)) = plausibility::warning(key, &given.value) {
-        problems.warn(Problem::new(&given, reason, remedy));
-    }
-    // The unit is resolved here, so that all readers, such as `conf`, see a plain number.
-    let has_suffix = parse_int(&given.value).is_none() && matches!(key.kind, Kind::Int { .. });
-    if has_suffix && let Ok(number) = units::parse(&given.value, key.unit) {
-        return Some(Setting { value: number.to_string(), ..given });
-    }
-    // Server entries are checked together later, and a password may contain any character.
-    if let Some((reason, remedy)) = syntax_hint
-        && !key.secret
-        && key.name != keys::SERVER.name
-    {
-        problems.warn(Problem::new(&given, reason, remedy));
-    }
-    Some(given)
-}
-
-fn check_effect(given: &Setting, key: &Key, problems: &mut Problems) {
-    match key.effect {
-        Effect::Supported => {}
-        _ if reading::is_default(given, key) => {}
-        Effect::Ignored(why) => problems.warn(Problem::new(given, format!("has no effect: {why}"), "")),
-        Effect::Planned(why) => problems.warn(Problem::new(given, format!("has no effect yet: {why}"), "")),
-        Effect::Rejected(why) => {
-            problems.reject(Problem::new(given, format!("is not supported: {why}"), "remove the setting"));
-        }
-    }
-}
-
-fn describe_expected(key: &Key) -> String {
-    let unit = if key.unit.is_empty() { String::new() } else { format!(" ({})", key.unit) };
-    let example = match key.example() {
-        "" => String::new(),
-        example => format!(", for example {}={example}", key.name),
-    };
-    format!("expected {}{unit}{example}", key.validity())
-}
-
-/// A setting whose effective value would change. Secrets are masked.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Change {
-    pub name: String,
-    /// The effective value.
-    pub before: String,
-    /// The value that is configured now; it is not applied yet.
-    pub after: String,
-    /// A running server applies the change; otherwise it needs a restart.
-    pub live: bool,
-}
-
-/// Compares the settings of a running server with reloaded ones. Changes in `restart_groups` need a restart even if
-/// their settings are live. With dynamic reconfiguration the server manages the members, so they are not compared.
-pub fn changes(running: &Settings, reloaded: &Settings, restart_groups: &[Group]) -> Vec<Change> {
-    let reconfig = running.is_on(&keys::RECONFIG) && reloaded.is_on(&keys::RECONFIG);
-    let is_list = |key: &Key| key.name == keys::DYNAMIC_CONFIG_FILE.name;
-    let exact = keys::SUPPORTED.iter().filter(|key| !key.family && running.value(key) != reloaded.value(key));
-    let exact = exact.filter(|key| !(reconfig && is_list(key)));
-    let exact = exact.map(|key| {
-        let (before, after) = (running.shown(key), reloaded.shown(key));
-        Change { name: key.name.to_owned(), before, after, live: is_live(key, restart_groups) }
-    });
-    let servers: BTreeSet<&str> = [running, reloaded]
-        .into_iter()
-        .flat_map(|all| all.members(&keys::SERVER))
-        .filter_map(Setting::printable_name)
-        .collect();
-    let members = servers.into_iter().map(|name| {
-        let value = |all: &Settings| {
-            all.members.get(name).and_then(Setting::masked).map_or("(none)".to_owned(), |member| member.value)
-        };
-        Change { name: name.to_owned(), before: value(running), after: value(reloaded), live: false }
-    });
-    exact.chain(members.filter(|change| !reconfig && change.before != change.after)).collect()
-}
-
-fn is_live(key: &Key, restart_groups: &[Group]) -> bool {
-    key.live && !restart_groups.contains(&key.group)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::tests::valid;
-    use super::*;
-
-    fn settings(text: &str) -> Settings {
-        valid(&format!("dataDir=/d\n{text}")).0.settings
-    }
-
-    #[test]
-    fn changes_are_listed_as_live_or_needing_a_restart() {
-        let running = settings("maxClientCnxns=10\ntickTime=2000\nserver.1=a:1:2");
-        let reloaded = settings("maxCnxns=500\ntickTime=3000\nserver.1=b:1:2");
-        let told = changes(&running, &reloaded, &[]);
-        let told: Vec<String> =
-            told.iter().map(|c| format!("{} {} -> {}, live {}", c.name, c.before, c.after, c.live)).collect();
-        assert_eq!(
-            told,
-            [
-                "maxClientCnxns 10 -> 60, live true",
-                "maxCnxns 0 -> 500, live true",
-                "tickTime 2000 -> 3000, live false",
-                "minSessionTimeout 4000 -> 6000, live false",
-                "maxSessionTimeout 40000 -> 60000, live false",
-                "server.1 a:1:2 -> b:1:2, live false",
-            ]
-        );
-        let after = running.with_live_changes(&reloaded, &[]);
-        assert_eq!((after.text(&keys::MAX_CNXNS), after.text(&keys::TICK_TIME)), (Some("500"), Some("2000")));
-        assert!(changes(&after, &reloaded, &[]).iter().all(|change| !change.live), "they are taken over once");
-        assert_eq!(changes(&running, &running, &[]), []);
-    }
-
-    #[test]
-    fn server_entries_are_not_reported_as_changed_with_reconfig_enabled() {
-        let running = settings("reconfigEnabled=true\nserver.1=a:1:2");
-        let reloaded = settings("reconfigEnabled=true\nserver.1=b:1:2");
-        assert_eq!(changes(&running, &reloaded, &[]), []);
-    }
-
-    #[test]
-    fn reload_does_not_apply_settings_that_need_a_restart() {
-        let running = settings("ssl.keyStore.location=/a\nmaxCnxns=1");
-        let reloaded = settings("ssl.keyStore.location=/b\nmaxCnxns=2");
-        let told = changes(&running, &reloaded, &[Group::Tls]);
-        assert_eq!(told.iter().map(|change| change.live).collect::<Vec<_>>(), [false, true], "{told:?}");
-        let after = running.with_live_changes(&reloaded, &[Group::Tls]);
-        assert_eq!(after.text(&keys::SSL_KEY_STORE), Some("/a"));
-        assert_eq!(after.text(&keys::MAX_CNXNS), Some("2"));
-    }
-
-    #[test]
-    fn changed_secrets_are_reported_without_their_values() {
-        let with = |digest| settings(&format!("DigestAuthenticationProvider.superDigest=super:{digest}"));
-        let (one, two) = (with("D/InIHSb7yEEbrWz8b9l71RjZJU="), with("AAAAAAAAAAAAAAAAAAAAAAAAAAA="));
-        let told = changes(&one, &two, &[]);
-        assert_eq!((told.len(), told[0].after.as_str()), (1, "(set, not shown)"));
-    }
 }

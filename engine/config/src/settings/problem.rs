@@ -1,10 +1,11 @@
-//! Errors and warnings about a configuration, each with its source and a remedy.
+//! Errors and warnings about a configuration, each with its source and a hint.
 
 use super::{Setting, Source};
 use crate::exit::Status;
 use crate::secret::redact_value;
 use std::fmt;
 
+/// An error or a warning about the configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     /// Source of the value.
@@ -14,7 +15,7 @@ pub struct Problem {
     /// Description of the problem; it continues the sentence that begins with the subject.
     pub reason: String,
     /// Advice for the user, or empty.
-    pub remedy: String,
+    pub hint: String,
     /// Exit status of the program if the problem is an error.
     pub status: Status,
     /// True if a change to the JAAS configuration could fix the problem.
@@ -23,17 +24,17 @@ pub struct Problem {
 
 impl Problem {
     /// Describes a problem with a given value. Secrets are not repeated.
-    pub fn new(given: &Setting, reason: impl Into<String>, remedy: impl Into<String>) -> Problem {
+    pub fn new(given: &Setting, reason: impl Into<String>, hint: impl Into<String>) -> Problem {
         // The texts may quote a part of the value, and a stray backslash makes the next line a part of it.
         let has_secret = redact_value(&given.value) != given.value.as_str();
         let safe = |text: String| if has_secret { redact_value(&text).into_owned() } else { text };
-        Problem::at(given.source.clone(), &given.printable(), safe(reason.into()), safe(remedy.into()))
+        Problem::at(given.source.clone(), &given.printable(), safe(reason.into()), safe(hint.into()))
     }
 
     /// Describes a problem whose subject is not a single setting. Nothing is redacted.
-    pub fn at(source: Source, subject: &str, reason: impl Into<String>, remedy: impl Into<String>) -> Problem {
-        let (subject, reason, remedy) = (subject.to_owned(), reason.into(), remedy.into());
-        Problem { source, subject, reason, remedy, status: Status::Configuration, depends_on_jaas: false }
+    pub fn at(source: Source, subject: &str, reason: impl Into<String>, hint: impl Into<String>) -> Problem {
+        let (subject, reason, hint) = (subject.to_owned(), reason.into(), hint.into());
+        Problem { source, subject, reason, hint, status: Status::Configuration, depends_on_jaas: false }
     }
 
     /// Replaces the exit status, which is otherwise that of a wrong configuration.
@@ -51,7 +52,26 @@ impl fmt::Display for Problem {
             write!(f, "{} ", self.subject)?;
         }
         f.write_str(&self.reason)?;
-        if self.remedy.is_empty() { Ok(()) } else { write!(f, "; {}", self.remedy) }
+        if self.hint.is_empty() { Ok(()) } else { write!(f, "; {}", self.hint) }
+    }
+}
+
+/// What is suspicious about a value. Together with its setting, it becomes a [`Problem`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ValueWarning {
+    /// Continues a sentence that begins with the setting.
+    reason: String,
+    /// Advice for the user, or empty.
+    hint: String,
+}
+
+impl ValueWarning {
+    pub(crate) fn new(reason: impl Into<String>, hint: impl Into<String>) -> ValueWarning {
+        ValueWarning { reason: reason.into(), hint: hint.into() }
+    }
+
+    pub(crate) fn to_problem(&self, given: &Setting) -> Problem {
+        Problem::new(given, &self.reason, &self.hint)
     }
 }
 
@@ -96,8 +116,11 @@ impl fmt::Display for Problems {
 /// Returns the candidate with the fewest edits from `name`, ignoring case; `None` if none is close enough to be a
 /// typing error.
 pub fn closest_match(name: &str, candidates: impl Iterator<Item = String>) -> Option<String> {
-    let lower = |name: &str| name.chars().take(200).collect::<String>().to_ascii_lowercase();
+    /// Bounds the time spent on a very long line.
+    const MAX_COMPARED_CHARS: usize = 200;
+    let lower = |name: &str| name.chars().take(MAX_COMPARED_CHARS).collect::<String>().to_ascii_lowercase();
     let wanted = lower(name.strip_prefix("zookeeper.").unwrap_or(name));
+    // One edit is allowed for every four characters.
     let tolerance = (wanted.chars().count() / 4).clamp(1, 4);
     let scored = candidates.map(|candidate| (strsim::levenshtein(&wanted, &lower(&candidate)), candidate));
     scored.filter(|(distance, _)| *distance <= tolerance).min().map(|(_, candidate)| candidate)

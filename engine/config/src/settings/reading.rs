@@ -1,6 +1,7 @@
 //! Interprets values as ZooKeeper does, and warns where the result is probably not what the operator intended.
 
 use super::key_type::{Fallback, Key, Kind, parse_int};
+use super::problem::ValueWarning;
 use super::values::list;
 use super::zookeeper::{self, SettingLocation, ValueSyntax};
 use super::{Setting, Source, keys};
@@ -26,8 +27,8 @@ const CLAMPED_SETTINGS: [&str; 12] = [
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EffectiveValue {
     pub value: String,
-    /// Warning and remedy, if the value is probably not the one that the user meant.
-    pub(crate) warning: Option<(String, String)>,
+    /// Set if the value is probably not the one that the user meant.
+    pub(crate) warning: Option<ValueWarning>,
 }
 
 /// Returns true if the value comes from a source that ZooKeeper also reads, so that its lenient syntax applies. Flags
@@ -49,11 +50,11 @@ pub fn interpret(given: &Setting, key: &Key) -> Option<EffectiveValue> {
                 None
             };
             clamp(key, min, max, decoded.as_deref().unwrap_or(value)).or(decoded.map(|decoded| EffectiveValue {
-                warning: Some((
+                warning: Some(ValueWarning::new(
                     format!(
                         "is treated as {decoded}: as in Java, a leading 0 means octal, and a leading # hexadecimal"
                     ),
-                    "write the intended value in decimal, without the prefix".to_owned(),
+                    "write the intended value in decimal, without the prefix",
                 )),
                 value: decoded,
             }))
@@ -70,7 +71,7 @@ pub fn interpret(given: &Setting, key: &Key) -> Option<EffectiveValue> {
         }
         (Kind::Text, Some(_)) if has_zookeeper_syntax && value.is_empty() && key.name.ends_with("Address") => {
             let reason = "is treated as 127.0.0.1: as in Java, an empty host is the loopback address";
-            let warning = Some((reason.to_owned(), "remove it to listen on all addresses".to_owned()));
+            let warning = Some(ValueWarning::new(reason, "remove it to listen on all addresses"));
             Some(EffectiveValue { value: "127.0.0.1".to_owned(), warning })
         }
         // Java also knows SHA-256 as SHA256.
@@ -116,7 +117,7 @@ pub(super) fn zookeeper_starts_with(given: &Setting, key: &Key) -> bool {
     }
 }
 
-/// Finds comments and quotes, which other formats allow in a line: returns the problem and the remedy.
+/// Finds comments and quotes, which other formats allow in a line: returns the problem and the hint.
 pub(crate) fn find_comment_or_quotes(given: &Setting) -> Option<(&'static str, &'static str)> {
     let value = &given.value;
     if !matches!(given.source, Source::File { .. }) {
@@ -153,6 +154,7 @@ fn decode_java_integer(value: &str) -> Option<String> {
     (parse_int(value) != Some(number)).then(|| number.to_string())
 }
 
+/// Replaces an out-of-range value of one of the `CLAMPED_SETTINGS` with the nearest bound, if it fits a Java `int`.
 fn clamp(key: &Key, min: i64, max: i64, value: &str) -> Option<EffectiveValue> {
     let number = parse_int(value).filter(|number| i32::try_from(*number).is_ok())?;
     let bound = number.clamp(min, max);
@@ -160,7 +162,7 @@ fn clamp(key: &Key, min: i64, max: i64, value: &str) -> Option<EffectiveValue> {
         return None;
     }
     // A bound of 0 or less means no limit, and so does every number below it.
-    let warning = (bound > 0).then(|| (format!("is treated as {bound}"), String::new()));
+    let warning = (bound > 0).then(|| ValueWarning::new(format!("is treated as {bound}"), ""));
     Some(EffectiveValue { value: bound.to_string(), warning })
 }
 
@@ -177,12 +179,13 @@ fn interpret_boolean(value: &str) -> Option<EffectiveValue> {
     if ["true", "false"].iter().any(|word| word.eq_ignore_ascii_case(value)) {
         return None;
     }
-    let remedy = "use true or false";
+    let hint = "use true or false";
     let warning = (intended_boolean(value) != Some(false))
-        .then(|| ("is treated as false: as in ZooKeeper, only true enables it".to_owned(), remedy.to_owned()));
+        .then(|| ValueWarning::new("is treated as false: as in ZooKeeper, only true enables it", hint));
     Some(EffectiveValue { value: "false".to_owned(), warning })
 }
 
+/// Interprets a setting that ZooKeeper compares with `word`: any other value means the default.
 fn interpret_exact_word(key: &Key, value: &str, word: &str) -> Option<EffectiveValue> {
     let Fallback::Value(default) = key.default else { return None };
     if value == word || value == default {
@@ -190,7 +193,7 @@ fn interpret_exact_word(key: &Key, value: &str, word: &str) -> Option<EffectiveV
     }
     let warning = (intended_boolean(value) != intended_boolean(default)).then(|| {
         let reason = format!("is treated as {default}: ZooKeeper recognizes only lowercase `{word}`");
-        (reason, format!("use {}={word} if that is intended, or remove it", key.name))
+        ValueWarning::new(reason, format!("use {}={word} if that is intended, or remove it", key.name))
     });
     Some(EffectiveValue { value: default.to_owned(), warning })
 }
@@ -199,7 +202,8 @@ fn drop_unknown_words(value: &str) -> Option<EffectiveValue> {
     let is_known = |word: &&str| *word == "*" || Word::named(word).is_some();
     let (known, unknown): (Vec<&str>, Vec<&str>) = list(value).partition(is_known);
     let reason = format!("contains unknown four-letter words: {}", unknown.join(", "));
-    (!unknown.is_empty()).then(|| EffectiveValue { value: known.join(","), warning: Some((reason, String::new())) })
+    (!unknown.is_empty())
+        .then(|| EffectiveValue { value: known.join(","), warning: Some(ValueWarning::new(reason, "")) })
 }
 
 /// Returns true if the value means the same as the default, or if another check reports it.

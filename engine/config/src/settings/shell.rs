@@ -41,7 +41,7 @@ const UNKNOWN: char = '\u{fffd}';
 #[derive(Debug, Default)]
 pub(crate) struct Variables {
     values: BTreeMap<String, Vec<TracedChar>>,
-    scripts: usize,
+    script_count: usize,
 }
 
 impl Variables {
@@ -49,17 +49,18 @@ impl Variables {
     pub fn from_env(env: &[(String, String)]) -> Variables {
         let traced = |c| TracedChar { c, origin: Origin::Environment, certain: true };
         let values = env.iter().map(|(name, text)| (name.clone(), text.chars().map(traced).collect()));
-        Variables { values: values.collect(), scripts: 0 }
+        Variables { values: values.collect(), script_count: 0 }
     }
 
     /// Reads a script. The first one has number 0 in [`Origin::Script`].
     pub fn read(&mut self, script: &str) {
-        let mut reader = Reader { chars: script.chars().peekable(), line: 1, script: self.scripts, variables: self };
+        let mut reader =
+            Reader { chars: script.chars().peekable(), line: 1, script: self.script_count, variables: self };
         let mut conditions = Conditions::default();
         while let Some(statement) = reader.read_statement() {
             reader.variables.evaluate(statement, &mut conditions);
         }
-        self.scripts += 1;
+        self.script_count += 1;
     }
 
     /// Splits a variable into words, as a shell does for a variable without quotes.
@@ -73,6 +74,7 @@ impl Variables {
         words.collect()
     }
 
+    /// Applies the assignments of a statement. A conditional one keeps the old words, and adds its words as uncertain.
     fn evaluate(&mut self, statement: Statement, conditions: &mut Conditions) {
         let is_conditional = conditions.is_guarded || conditions.depth > 0;
         conditions.is_guarded = statement.guards_next;
@@ -168,6 +170,7 @@ const fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_'
 }
 
+/// Splits a script into statements, and expands the variables in them.
 struct Reader<'a> {
     chars: Peekable<Chars<'a>>,
     line: u32,
@@ -297,6 +300,7 @@ impl Reader<'_> {
             }
             inner.push(c);
         }
+        // Drop the opening bracket.
         inner.split_off(1.min(inner.len()))
     }
 }

@@ -21,12 +21,12 @@ pub fn collect(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
 /// Reads the entries of a file in properties format.
 pub(crate) fn from_file(path: &Path, bytes: &[u8], problems: &mut Problems) -> Vec<Setting> {
     let source = |line| Source::File { path: path.to_owned(), line };
-    let at = |line, reason: &str, remedy| Problem::at(source(line), "", reason, remedy);
+    let at = |line, reason: &str, hint| Problem::at(source(line), "", reason, hint);
     let decoded = match properties::decode(bytes) {
         Ok(decoded) => decoded,
         Err(not_text) => {
-            let remedy = "use a UTF-8 text file with one key=value per line";
-            problems.reject(at(not_text.line, &not_text.to_string(), remedy));
+            let hint = "use a UTF-8 text file with one key=value per line";
+            problems.reject(at(not_text.line, &not_text.to_string(), hint));
             return Vec::new();
         }
     };
@@ -66,8 +66,8 @@ pub(crate) fn from_dynamic_file(
     let mut entries = match std::fs::read(path) {
         Ok(bytes) => from_file(path, &bytes, problems),
         Err(error) => {
-            let remedy = "correct the path, or put the server.N entries in the configuration file instead";
-            problems.reject(Problem::new(given, format!("cannot be read: {error}"), remedy));
+            let hint = "correct the path, or put the server.N entries in the configuration file instead";
+            problems.reject(Problem::new(given, format!("cannot be read: {error}"), hint));
             return Vec::new();
         }
     };
@@ -77,7 +77,7 @@ pub(crate) fn from_dynamic_file(
         problems.warn(Problem::new(given, reason, "add an entry for each server to that file"));
     }
     entries.retain(|entry| {
-        let (reason, remedy) = match entry.name.split_once('.').map_or(&*entry.name, |(family, _)| family) {
+        let (reason, hint) = match entry.name.split_once('.').map_or(&*entry.name, |(family, _)| family) {
             // The zxid of the reconfiguration that wrote the file; it is not used here.
             "version" => return false,
             "server" if is_in_static(&entry.name) => {
@@ -90,7 +90,7 @@ pub(crate) fn from_dynamic_file(
             entry.source.clone(),
             entry.printable_name().unwrap_or("this entry"),
             reason,
-            remedy,
+            hint,
         ));
         false
     });

@@ -86,7 +86,9 @@ pub fn check_pattern(text: &str) -> Result<(), String> {
     match regex::Regex::new(text) {
         Ok(_) => Ok(()),
         // The last line of the message says what is wrong; the lines before it point at the place.
-        Err(why) => Err(why.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()),
+        Err(error) => {
+            Err(error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned())
+        }
     }
 }
 
@@ -114,7 +116,7 @@ pub fn check_purge_interval(text: &str) -> Result<(), String> {
     parse_purge_interval(text).map(drop).ok_or_else(|| "is neither a number of hours nor a duration".to_owned())
 }
 
-/// Reads ZooKeeper's purge interval. With 0 or less nothing is purged.
+/// Reads ZooKeeper's purge interval. 0 or less disables purging, and yields `Duration::MAX`.
 pub fn parse_purge_interval(text: &str) -> Option<Duration> {
     let text = parse_int(text).map_or_else(|| text.to_owned(), |hours| hours.min(i32::MAX.into()).to_string());
     let interval = units::duration(text.strip_prefix('-').unwrap_or(&text), "h").ok()?;
@@ -125,6 +127,7 @@ pub fn check_ensemble_id(text: &str) -> Result<(), String> {
     parse_ensemble_id(text).map(drop).ok_or_else(|| "is not a valid ensemble ID".to_owned())
 }
 
+/// Parses a hexadecimal ensemble ID, which cannot be 0.
 pub fn parse_ensemble_id(text: &str) -> Option<u64> {
     u64::from_str_radix(text.strip_prefix("0x").unwrap_or(text), 16).ok().filter(|id| *id != 0)
 }

@@ -8,7 +8,7 @@ pub(crate) use ringkeeper_core::zookeeper_settings::names;
 pub(crate) use ringkeeper_core::zookeeper_settings::{SettingLocation, ValueSyntax, find};
 
 /// Returns true if the configuration names ZooKeeper's class for this scheme. With the class for SASL, ACLs may name
-/// SASL users even if no client can log in.
+/// SASL users even if no client can authenticate.
 pub(crate) fn has_provider(settings: &Settings, scheme: &str) -> bool {
     let family = KEYS.iter().find(|key| key.name == "authProvider.").expect("it is in the table");
     let class = format!("{PROVIDER_PACKAGE}{scheme}AuthenticationProvider");

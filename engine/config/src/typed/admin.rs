@@ -14,6 +14,7 @@ const NON_HTTP_PROVIDERS: [&str; 2] = [
     "org.apache.zookeeper.metrics.impl.NullMetricsProvider",
 ];
 
+/// Settings of the admin server and the metrics ports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Admin {
     /// Address of the admin server; `None`: it is off.
@@ -38,10 +39,11 @@ pub struct Admin {
     pub console: bool,
     /// Console users may make the changes that the ACLs allow them.
     pub console_writes: bool,
+    /// The command `snapshot` is enabled.
     pub snapshots: bool,
     /// The state may be replaced by a snapshot.
     pub restores: bool,
-    /// Minimum time between two snapshots, or two restores.
+    /// Rate limit interval of the commands `snapshot` and `restore`.
     pub interval: Duration,
 }
 

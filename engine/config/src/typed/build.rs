@@ -1,5 +1,5 @@
 //! Turns settings into [`Config`]: computes defaults that depend on other settings, and checks settings against each
-//! other.
+//! other. Each value has already been validated on its own, so parsing it again here cannot fail.
 
 use super::tls::PeerKind;
 use super::{
@@ -73,8 +73,8 @@ fn build_data(settings: &mut Settings, problems: &mut Problems) -> Option<Data> 
     let Some(dir) = settings.text(&keys::DATA_DIR).map(PathBuf::from) else {
         let name = keys::DATA_DIR.name;
         if !problems.errors.iter().any(|problem| problem.subject.starts_with(name)) {
-            let remedy = "pass --data-dir DIR, or set dataDir=DIR in the configuration file";
-            problems.reject(Problem::at(Source::Default, name, "is not set", remedy));
+            let hint = "pass --data-dir DIR, or set dataDir=DIR in the configuration file";
+            problems.reject(Problem::at(Source::Default, name, "is not set", hint));
         }
         return None;
     };
@@ -122,6 +122,7 @@ fn build_clients(settings: &Settings) -> Clients {
         unified,
         secure,
         address,
+        // -1 selects the server's default.
         backlog: u32::try_from(settings.int(&keys::CLIENT_PORT_LISTEN_BACKLOG)).ok(),
         keepalive: settings.is_on(&keys::CLIENT_KEEPALIVE),
         max_frame: settings.count(&keys::MAX_BUFFER),
@@ -165,8 +166,10 @@ fn build_tree_rules(settings: &Settings) -> TreeRules {
 }
 
 fn build_access(settings: &Settings, problems: &mut Problems) -> Access {
-    let (sasl, sasl_failure) =
-        sasl::build(settings, problems).map_or_else(|failure| (None, Some(failure)), |sasl| (sasl, None));
+    let (sasl, sasl_failure) = match sasl::build(settings, problems) {
+        Ok(sasl) => (sasl, None),
+        Err(failure) => (None, Some(failure)),
+    };
     if settings.is_on(&keys::SKIP_ACL) {
         problems.warn(settings.problem(&keys::SKIP_ACL, Risk::NoAcls.to_string(), ""));
     }
@@ -219,7 +222,7 @@ fn ensemble_names(settings: &Settings) -> Option<Vec<String>> {
 fn build_log(settings: &mut Settings, problems: &mut Problems) -> Log {
     let drivers = [DriverKind::UringDsync, DriverKind::UringFdatasync, DriverKind::Thread];
     let driver = drivers.into_iter().find(|driver| settings.is(&keys::LOG_DRIVER, driver_name(*driver)));
-    const BLOCK: u64 = 4096;
+    const BLOCK_BYTES: u64 = 4096;
     const DEFAULT_BATCH_BYTES: i64 = 4 << 20;
     // The default, which `doctor` also recommends, fits every segment size: a write ends with its segment anyway.
     let batch_bytes = settings.int(&keys::LOG_BATCH_MAX_BYTES);
@@ -238,7 +241,7 @@ fn build_log(settings: &mut Settings, problems: &mut Problems) -> Log {
         durability: resolve_durability(settings, problems),
         batch_max_bytes: settings.count(&keys::LOG_BATCH_MAX_BYTES),
         batch_max_delay: Duration::from_micros(settings.size(&keys::LOG_BATCH_MAX_DELAY)),
-        segment_bytes: settings.size(&keys::LOG_SEGMENT_BYTES).next_multiple_of(BLOCK),
+        segment_bytes: settings.size(&keys::LOG_SEGMENT_BYTES).next_multiple_of(BLOCK_BYTES),
         slow_write: settings.millis(&keys::FSYNC_WARNING),
     }
 }
@@ -249,11 +252,11 @@ fn resolve_durability(settings: &mut Settings, problems: &mut Problems) -> Durab
     let force = settings.is_on(&keys::FORCE_SYNC);
     let given = settings.text(&keys::LOG_DURABILITY).and_then(|text| parse_durability(text).ok());
     if !force {
-        let (reason, remedy) = match given {
+        let (reason, hint) = match given {
             Some(_) => ("is overridden by log.durability".to_owned(), "remove it"),
             None => (Risk::LostWrites.to_string(), "set log.durability=os instead if that is intended"),
         };
-        problems.warn(settings.problem(&keys::FORCE_SYNC, reason, remedy));
+        problems.warn(settings.problem(&keys::FORCE_SYNC, reason, hint));
     }
     given.unwrap_or_else(|| {
         let (durability, value, from) =
@@ -269,6 +272,7 @@ fn build_snapshots(settings: &Settings, problems: &mut Problems) -> Snapshots {
         let reason = format!("is below the minimum; {MIN_RETAINED} snapshots are kept");
         problems.warn(settings.problem(&keys::SNAP_RETAIN_COUNT, reason, ""));
     }
+    // Both -1 and 0 disable this trigger.
     let log_kib = u64::try_from(settings.int(&keys::SNAP_SIZE_LIMIT)).unwrap_or(0);
     Snapshots {
         every_transactions: settings.count(&keys::SNAP_COUNT),

@@ -33,12 +33,13 @@ impl Settings {
     }
 }
 
-/// Returns the address after an entry's second semicolon.
+/// Returns the address after an entry's second semicolon; `None` also for an invalid entry.
 pub(super) fn tls_address(line: &Setting) -> Option<Address> {
     let (host, port) = ServerLine::parse(&line.value).ok()?.tls_client?;
     Some(Address { host: host.map(str::to_owned), port })
 }
 
+/// Derives the plaintext and TLS port settings from this server's entry `line`, whose client address is `client`.
 pub(super) fn apply_client_address(
     settings: &mut Settings,
     line: &Setting,
@@ -97,12 +98,12 @@ fn derive_address(
         let is_ip = |host: &str| host.parse::<IpAddr>().is_ok();
         // An address for all interfaces includes the one in the line, which is more exact.
         if !other.eq_ignore_ascii_case(host) && !is_wildcard(other) {
-            let remedy = "set the client address in only one place";
+            let hint = "set the client address in only one place";
             if is_wildcard(host) || (is_ip(host) && is_ip(other)) {
-                return problems.reject(Problem::new(line, format!("contradicts {}", host_key.name), remedy));
+                return problems.reject(Problem::new(line, format!("contradicts {}", host_key.name), hint));
             }
             let reason = format!("is ignored: {} ({from}) specifies {host}", line.name);
-            problems.warn(Problem::new(given, reason, remedy));
+            problems.warn(Problem::new(given, reason, hint));
         }
     }
     if !(reconfig && host == WILDCARD) {

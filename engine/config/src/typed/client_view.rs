@@ -10,10 +10,12 @@ use crate::settings::{Inputs, Setting, Settings, keys};
 use ringkeeper_core::server_line::RawLine;
 use std::path::PathBuf;
 
+/// The client addresses and TLS stores in a server's configuration.
 #[derive(Debug)]
 pub struct ClientView {
+    /// `host:port` of each plaintext port.
     plaintext: Vec<String>,
-    /// `None` without `secureClientPort`.
+    /// `host:port` of each TLS port; `None` without `secureClientPort`.
     secure: Option<Vec<String>>,
     /// `None` if no client port accepts TLS.
     pub client_stores: Option<PortStores>,
@@ -32,6 +34,8 @@ pub struct PortStores {
 }
 
 impl ClientView {
+    /// Reads the configuration, and ignores invalid settings.
+    ///
     /// # Errors
     /// The file is not text, or the ports are in a dynamic file that cannot be read.
     pub fn read(inputs: &Inputs) -> Result<ClientView, String> {
@@ -54,11 +58,19 @@ impl ClientView {
         let secure = settings.given(&keys::SECURE_CLIENT_PORT).map(|_| entries.secure(&settings));
         let needs_certificate = keys::find("ssl.clientAuth").is_some_and(|key| settings.is(key, "need"));
         let is_https_only = settings.is_on(&keys::ADMIN_FORCE_HTTPS);
+        let clients_use_tls = secure.is_some() || settings.is_on(&keys::CLIENT_PORT_UNIFICATION);
+        let admin_uses_tls = is_https_only || settings.is_on(&keys::ADMIN_PORT_UNIFICATION);
         Ok(ClientView {
-            client_stores: stores("ssl.keyStore", settings.is_tls_only(), needs_certificate)
-                .filter(|_| secure.is_some() || settings.is_on(&keys::CLIENT_PORT_UNIFICATION)),
-            admin_stores: stores("ssl.quorum.keyStore", is_https_only, settings.is_on(&keys::ADMIN_NEED_CLIENT_AUTH))
-                .filter(|_| is_https_only || settings.is_on(&keys::ADMIN_PORT_UNIFICATION)),
+            client_stores: if clients_use_tls {
+                stores("ssl.keyStore", settings.is_tls_only(), needs_certificate)
+            } else {
+                None
+            },
+            admin_stores: if admin_uses_tls {
+                stores("ssl.quorum.keyStore", is_https_only, settings.is_on(&keys::ADMIN_NEED_CLIENT_AUTH))
+            } else {
+                None
+            },
             plaintext: entries.plaintext(&settings),
             secure,
         })
@@ -73,14 +85,17 @@ impl ClientView {
     }
 }
 
+/// The `server.N` entries, ordered by ID.
 struct Entries {
     all: Vec<Entry>,
 }
 
 struct Entry {
     line: Setting,
+    /// Host of the quorum address.
     host: String,
     client: Option<Address>,
+    /// True for the entry of the server that the configuration belongs to.
     is_local: bool,
 }
 
@@ -105,6 +120,7 @@ impl Entries {
             })
         };
         let mut all: Vec<Entry> = settings.members(&keys::SERVER).filter_map(entry).collect();
+        // The names are in alphabetical order, so a stable sort by length puts them in numerical order.
         all.sort_by_key(|entry| entry.line.name.len());
         let is_secure = |entry: &&Entry| entry.port().is_none() || entry.port() == settings.tls_entry_port();
         if let Some(entry) = all.iter().find(|entry| entry.is_local).or(all.iter().find(is_secure)).or(all.first()) {
@@ -113,6 +129,7 @@ impl Entries {
         Entries { all }
     }
 
+    /// Returns the plaintext addresses. If no entry has a client port and all hosts differ, they share `clientPort`.
     fn plaintext(&self, settings: &Settings) -> Vec<String> {
         let local = settings.address(&keys::CLIENT_PORT_ADDRESS, &keys::CLIENT_PORT);
         let has_common_port = self.all.iter().all(|entry| entry.port().is_none() && !self.shares_host(entry));
@@ -161,6 +178,7 @@ impl Entry {
     }
 }
 
+/// Returns the host, unless it is a wildcard address.
 fn exact_host(address: &Address) -> Option<&str> {
     address.host.as_deref().filter(|host| !is_wildcard(host))
 }

@@ -1,6 +1,7 @@
 //! Builds and validates the ensemble's configuration: its members, the ID of this server, and its timeouts.
 
 use super::client_address::apply_client_address;
+use super::entries::{self, ServerEntry};
 use super::membership::Member;
 use super::peer_sasl::{self, PeerSasl};
 use super::reconfig::{self, Reconfig};
@@ -11,10 +12,9 @@ use crate::exit::Status;
 use crate::settings::key_type::{Key, parse_int};
 use crate::settings::problem::{Problem, Problems};
 use crate::settings::{Setting, Settings, keys, reading};
-use ringkeeper_core::text::Risk;
 use std::collections::BTreeSet;
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -130,9 +130,6 @@ pub fn format_ids(ids: impl Iterator<Item = u8>) -> String {
     if ids.is_empty() { "none".to_owned() } else { ids.join(" ") }
 }
 
-/// A `server.N` entry as it was given, and as parsed.
-type ServerEntry = (Setting, Member);
-
 /// Reads the `server.N` lines and the settings that depend on them; `None` for a standalone server. A client address in
 /// this server's entry becomes a setting.
 pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Problems) -> Option<Ensemble> {
@@ -145,39 +142,20 @@ pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Proble
     }
     if given.is_empty() && !reconfig.standalone && settings.given(&keys::DYNAMIC_CONFIG_FILE).is_some() {
         let reason = "has no server entries, and standaloneEnabled=false";
-        let remedy = "add the server.N entries to it, as `ringkeeper cli config` shows them on another server";
-        problems.reject(settings.problem(&keys::DYNAMIC_CONFIG_FILE, reason, remedy));
+        let hint = "add the server.N entries to it, as `ringkeeper cli config` shows them on another server";
+        problems.reject(settings.problem(&keys::DYNAMIC_CONFIG_FILE, reason, hint));
     }
-    let mut lines = Vec::new();
-    for line in &given {
-        match Member::parse(&line.name, &line.value) {
-            Ok(member) => {
-                if reconfig.enabled {
-                    reconfig::check_line(line, &member, problems);
-                }
-                lines.push((line.clone(), member));
-            }
-            Err(reason) => {
-                let is_large = server_id::is_large_id(line.name.trim_start_matches(keys::SERVER.name));
-                let remedy =
-                    if is_large { server_id::RENUMBER_REMEDY } else { "for example server.1=localhost:2888:3888;2181" };
-                let example = (reason.as_str(), remedy);
-                let (reason, remedy) = reading::find_comment_or_quotes(line).unwrap_or(example);
-                problems.reject(Problem::new(line, reason, remedy));
-            }
-        }
-    }
-    lines.sort_by_key(|(_, member)| member.id);
+    let lines = entries::parse(&given, reconfig, problems);
     if given.len() < 2 && (reconfig.standalone || given.is_empty()) {
         configure_standalone(settings, lines.first(), data, reconfig, problems);
         return None;
     }
-    check_ids(&lines, problems);
-    check_addresses(&lines, problems);
+    entries::check_ids(&lines, problems);
+    entries::check_addresses(&lines, problems);
     let voters: Vec<u8> = lines.iter().filter(|(_, member)| member.votes).map(|(_, member)| member.id).collect();
     // A joining server has more lines than the ensemble has members.
     if !reconfig.enabled || voters.is_empty() {
-        check_voter_count(settings, &lines, voters.len(), problems);
+        entries::check_voter_count(settings, &lines, voters.len(), problems);
     }
     let groups = reconfig.enabled.then(|| groups::entries(settings, lines.iter().map(|(_, member)| member))).flatten();
     if groups.is_none() {
@@ -232,31 +210,30 @@ fn configure_standalone(
 ) {
     if let Some((line, member)) = line {
         if !member.votes {
-            let remedy = "make it a participant, or remove the line";
-            problems.reject(Problem::new(line, "is an observer without an ensemble", remedy));
+            let hint = "make it a participant, or remove the line";
+            problems.reject(Problem::new(line, "is an observer without an ensemble", hint));
         }
         let other = |id: &&Setting| parse_int(&id.value) != Some(i64::from(member.id)) && !server_id::is_from_image(id);
         if let Some(id) = settings.given(&keys::SERVER_ID).filter(other) {
             let reason = format!("does not match the only server entry, server.{}", member.id);
-            let remedy = match parse_int(&id.value).and_then(|id| u8::try_from(id).ok()) {
-                Some(id) if reconfig.enabled => reconfig.missing_entry_remedy(id),
+            let hint = match parse_int(&id.value).and_then(|id| u8::try_from(id).ok()) {
+                Some(id) if reconfig.enabled => reconfig.missing_entry_hint(id),
                 _ => "correct whichever is wrong".to_owned(),
             };
-            problems.reject(Problem::new(id, reason, remedy).with_status(Status::Identity));
+            problems.reject(Problem::new(id, reason, hint).with_status(Status::Identity));
         } else if reconfig.enabled
             && let Some(id) = data.and_then(server_id::id_in_myid).filter(|id| *id != member.id)
         {
             // A server that is to join would otherwise serve clients alone, without data.
             let reason = format!("is the only server entry, but myid identifies this server as {id}");
-            problems
-                .reject(Problem::new(line, reason, reconfig.missing_entry_remedy(id)).with_status(Status::Identity));
+            problems.reject(Problem::new(line, reason, reconfig.missing_entry_hint(id)).with_status(Status::Identity));
         }
         apply_client_address(settings, line, member.client.as_ref(), false, problems);
     }
     if !settings.is(&keys::PEER_TYPE, "participant") {
         let reason = "has no effect: a standalone server cannot be an observer";
-        let remedy = "add the server.N entries of all members, or remove peerType";
-        problems.warn(settings.problem(&keys::PEER_TYPE, reason, remedy));
+        let hint = "add the server.N entries of all members, or remove peerType";
+        problems.warn(settings.problem(&keys::PEER_TYPE, reason, hint));
     }
     let ensemble_only_keys: [&Key; 11] = [
         &keys::SSL_QUORUM,
@@ -278,112 +255,6 @@ fn configure_standalone(
     }
 }
 
-fn check_ids(lines: &[ServerEntry], problems: &mut Problems) {
-    for ((first, a), (second, b)) in lines.iter().zip(lines.iter().skip(1)) {
-        if a.id == b.id {
-            let reason = format!("has the same server ID as {} ({})", first.name, first.source);
-            problems.reject(Problem::new(second, reason, "give each server a unique ID"));
-        }
-    }
-    // The server ID is the top byte of its session IDs. There 255 marks TTL znodes, so server 255 uses the same byte as
-    // server 0.
-    if let (Some((_, first)), Some((line, last))) = (lines.first(), lines.last())
-        && (first.id, last.id) == (0, 255)
-    {
-        let reason = "cannot be in the same ensemble as server.0: their session IDs would collide";
-        let remedy =
-            "change the ID of one of them to a value from 1 to 254, in every configuration file and in its myid file";
-        problems.reject(Problem::new(line, reason, remedy));
-    }
-}
-
-/// Address that a member listens on.
-struct Endpoint {
-    host: String,
-    port: u16,
-    /// False for a loopback or wildcard address, which each machine has.
-    is_unique: bool,
-}
-
-/// Rejects port 0, and addresses that only one member can have. `reconfig` has the same rule, so the server can start
-/// with every list that an ensemble has accepted. Warns about members that could not run on one machine.
-fn check_addresses(lines: &[ServerEntry], problems: &mut Problems) {
-    let mut used: Vec<(Endpoint, &Setting)> = Vec::new();
-    for (line, member) in lines {
-        if member.peer.iter().any(|(_, port)| *port == 0) {
-            let reason = "has port 0, which other servers cannot connect to";
-            problems.reject(Problem::new(line, reason, "specify the port that it listens on"));
-        }
-        // One message for each line: an error if there is one, otherwise a warning.
-        let mut clash: Option<(bool, String)> = None;
-        for local in endpoints(member) {
-            for (used, other) in used.iter().filter(|(other, _)| (&other.host, other.port) == (&local.host, local.port))
-            {
-                let shown = address(&local.host, local.port);
-                let (is_error, reason) = match other.name == line.name {
-                    true => (false, format!("uses {shown} twice")),
-                    false => {
-                        let reason = format!("uses {shown}, which {} ({}) also uses", other.name, other.source);
-                        (local.is_unique && used.is_unique, reason)
-                    }
-                };
-                if clash.as_ref().is_none_or(|(before, _)| is_error && !before) {
-                    clash = Some((is_error, reason));
-                }
-            }
-            used.push((local, line));
-        }
-        if let Some((is_error, reason)) = clash {
-            let problem = Problem::new(line, reason, "use different ports for each server on a machine");
-            if is_error { problems.reject(problem) } else { problems.warn(problem) }
-        }
-    }
-}
-
-/// Returns the addresses in a member's line that it listens on.
-fn endpoints(member: &Member) -> Vec<Endpoint> {
-    let is_machine_local = |address: IpAddr| address.is_loopback() || address.is_unspecified();
-    let endpoint_at = |host: &str, port: u16| match host.to_ascii_lowercase().as_str() {
-        "localhost" | "::1" => Endpoint { host: "127.0.0.1".to_owned(), port, is_unique: false },
-        host => Endpoint { host: host.to_owned(), port, is_unique: !host.parse().is_ok_and(is_machine_local) },
-    };
-    let mut all: Vec<Endpoint> = member.peer.iter().map(|(host, port)| endpoint_at(host, *port)).collect();
-    if let Some(client) = &member.client {
-        let exact = client.host.as_deref().map(|host| endpoint_at(host, client.port)).filter(|client| client.is_unique);
-        let hosts: BTreeSet<&String> = member.peer.iter().map(|(host, _)| host).collect();
-        match exact {
-            Some(exact) => all.push(exact),
-            // The client port is then open at the hosts for other servers, too.
-            None => all
-                .extend(hosts.into_iter().map(|host| Endpoint { is_unique: false, ..endpoint_at(host, client.port) })),
-        }
-    }
-    all.retain(|endpoint| endpoint.port != 0);
-    all
-}
-
-fn check_voter_count(settings: &Settings, lines: &[ServerEntry], voters: usize, problems: &mut Problems) {
-    let has_oracle = settings.given(&keys::ORACLE).is_some();
-    if has_oracle && voters != 2 {
-        let reason =
-            format!("has no effect: an oracle applies only to an ensemble of 2 voters, and this one has {voters}");
-        problems.warn(settings.problem(&keys::ORACLE, reason, "remove it, since a quorum is a majority of the voters"));
-    }
-    let Some((last, _)) = lines.last() else { return };
-    let ensemble_problem = |reason: &str, remedy| Problem::at(last.source.clone(), "the ensemble", reason, remedy);
-    match voters {
-        0 => problems
-            .reject(ensemble_problem("has only observers and no voters", "make at least one server a participant")),
-        2 if has_oracle => {}
-        2 => problems.warn(ensemble_problem(&Risk::TwoVoters.to_string(), "use 3 voters to tolerate one failure")),
-        n if n % 2 == 0 => {
-            let reason = Risk::EvenVoters(n).to_string();
-            problems.warn(ensemble_problem(&reason, "make one of them an observer, or add a voter"));
-        }
-        _ => {}
-    }
-}
-
 fn find_local_entry<'a>(
     settings: &Settings,
     id: u8,
@@ -395,7 +266,7 @@ fn find_local_entry<'a>(
     if local.is_none() {
         let members = format_ids(lines.iter().map(|(_, member)| member.id));
         let reason = format!("is not among the configured server IDs ({members})");
-        let problem = settings.problem(&keys::SERVER_ID, reason, reconfig.missing_entry_remedy(id));
+        let problem = settings.problem(&keys::SERVER_ID, reason, reconfig.missing_entry_hint(id));
         problems.reject(problem.map(|problem| problem.with_status(Status::Identity)));
     }
     local
@@ -409,17 +280,17 @@ fn check_peer_type(settings: &Settings, line: &Setting, member: &Member, problem
             "has no effect: {} ({}) makes this server {description}, and takes precedence",
             line.name, line.source
         );
-        let remedy = "set the role at the end of that entry on every server, and remove peerType";
-        problems.warn(settings.problem(&keys::PEER_TYPE, reason, remedy));
+        let hint = "set the role at the end of that entry on every server, and remove peerType";
+        problems.warn(settings.problem(&keys::PEER_TYPE, reason, hint));
     }
 }
 
 /// Raises the default of `ensemble.silence.min.ms` to two heartbeats if the configured heartbeat is too long for it.
 fn adjust_default_failure_timeout(settings: &mut Settings) {
     let two_heartbeats = settings.size(&keys::HEARTBEAT).saturating_mul(2);
-    let fits =
-        two_heartbeats <= settings.size(&keys::SILENCE_MIN) || two_heartbeats > settings.size(&keys::SILENCE_MAX);
-    if settings.given(&keys::SILENCE_MIN).is_none() && !fits {
+    let is_min_too_low = two_heartbeats > settings.size(&keys::SILENCE_MIN);
+    let is_within_max = two_heartbeats <= settings.size(&keys::SILENCE_MAX);
+    if settings.given(&keys::SILENCE_MIN).is_none() && is_min_too_low && is_within_max {
         settings.derive(&keys::SILENCE_MIN, two_heartbeats.to_string(), "ensemble.heartbeat.ms");
     }
 }

@@ -37,12 +37,17 @@ pub(crate) fn warn_if_ignored(settings: &Settings, voters: &[u8], problems: &mut
          one group",
         voters.len()
     );
-    let remedy = "make a server an observer if it should not count towards the quorum, or remove these entries";
-    problems.warn(Problem::new(first, reason, remedy));
+    let hint = "make a server an observer if it should not count towards the quorum, or remove these entries";
+    problems.warn(Problem::new(first, reason, hint));
 }
 
-/// Group and weight of each voter, in the order of the voters.
-struct Groups(Vec<(i64, i64)>);
+struct Voter {
+    group: i64,
+    weight: i64,
+}
+
+/// A hierarchical quorum rule. Without `group.N` entries all voters are in one group; the default weight is 1.
+struct Groups(Vec<Voter>);
 
 impl Groups {
     /// Reads the groups; `None` if a line is malformed, or if there are groups and a voter is in none.
@@ -60,7 +65,7 @@ impl Groups {
         let group_and_weight = |voter: &u8| {
             let voter = i64::from(*voter);
             let group = if groups.is_empty() { Some(0) } else { groups.get(&voter).copied() };
-            Some((group?, weights.get(&voter).copied().unwrap_or(1)))
+            Some(Voter { group: group?, weight: weights.get(&voter).copied().unwrap_or(1) })
         };
         voters.iter().map(group_and_weight).collect::<Option<_>>().map(Groups)
     }
@@ -76,7 +81,7 @@ impl Groups {
     /// in more than half of the groups that have any (`QuorumHierarchical.containsQuorum`).
     fn is_quorum(&self, set: u32) -> bool {
         let mut groups: BTreeMap<i64, (i64, i64)> = BTreeMap::new();
-        for (at, (group, weight)) in self.0.iter().enumerate() {
+        for (at, Voter { group, weight }) in self.0.iter().enumerate() {
             let (present, total) = groups.entry(*group).or_default();
             *present += if set >> at & 1 == 1 { *weight } else { 0 };
             *total += weight;

@@ -23,6 +23,7 @@ pub(crate) struct Module {
     /// Name of the Java class.
     pub class: String,
     pub flag: ControlFlag,
+    /// Names and values, in the order of the file.
     pub options: Vec<(String, String)>,
 }
 
@@ -110,7 +111,7 @@ impl Tokens<'_> {
                     let Some(end) = rest[2..].find("*/") else {
                         return self.error("a comment is not closed".to_owned());
                     };
-                    while self.chars.next_if(|(position, _)| *position < at + end + 4).is_some() {}
+                    while self.chars.next_if(|(position, _)| *position < at + end + "/**/".len()).is_some() {}
                 }
                 '{' | '}' | ';' | '=' => return Ok(Some(Token::Symbol(c))),
                 '"' | '\'' => return self.read_quoted(c).map(Some),

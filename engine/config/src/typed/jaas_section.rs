@@ -60,6 +60,7 @@ pub(crate) struct JaasSection {
 pub struct KerberosClient {
     /// `None` for the owner of the ticket cache.
     pub principal: Option<String>,
+    /// The keytab file.
     pub key_table: Option<PathBuf>,
     pub ticket_cache: Option<TicketCache>,
 }
@@ -76,12 +77,12 @@ pub enum TicketCache {
 pub(crate) struct JaasError {
     /// Continues a sentence that begins with the file's name.
     pub(crate) reason: String,
-    pub(crate) remedy: &'static str,
+    pub(crate) hint: &'static str,
 }
 
 impl JaasError {
-    fn new(reason: String, remedy: &'static str) -> JaasError {
-        JaasError { reason, remedy }
+    fn new(reason: String, hint: &'static str) -> JaasError {
+        JaasError { reason, hint }
     }
 }
 
@@ -110,8 +111,7 @@ fn unset_property_error(name: &str) -> JaasError {
 impl JaasSection {
     /// Returns `None` if the file has no such section, or an empty one.
     pub(crate) fn from_file(path: &Path, name: &str, java: &JavaProperties) -> Result<Option<JaasSection>, JaasError> {
-        let unreadable =
-            |error: &dyn std::fmt::Display, remedy| JaasError::new(format!("cannot be read: {error}"), remedy);
+        let unreadable = |error: &dyn std::fmt::Display, hint| JaasError::new(format!("cannot be read: {error}"), hint);
         let bytes =
             fs::read(path).map_err(|error| unreadable(&error, "correct the path, or make the file readable"))?;
         let decoded = properties::decode(&bytes).map_err(|error| unreadable(&error, "save it as a text file"))?;
@@ -176,11 +176,11 @@ impl JaasSection {
 }
 
 fn unsupported_module_error(class: &str) -> JaasError {
-    let remedy =
-        "use org.apache.zookeeper.server.auth.DigestLoginModule or com.sun.security.auth.module.Krb5LoginModule";
-    JaasError::new(format!("uses the unsupported login module {class}"), remedy)
+    let hint = "use org.apache.zookeeper.server.auth.DigestLoginModule or com.sun.security.auth.module.Krb5LoginModule";
+    JaasError::new(format!("uses the unsupported login module {class}"), hint)
 }
 
+/// Replaces `${name}` in a module's options with the values of system properties.
 fn expand(module: &mut Module, java: &JavaProperties, warnings: &mut Vec<String>) -> Result<(), JaasError> {
     for (option, value) in &mut module.options {
         if !option.starts_with(USER_PREFIX) && option != "password" {
@@ -221,7 +221,8 @@ fn kerberos_client(module: &Module, java: &JavaProperties) -> KerberosClient {
 
 fn kerberos_warnings(module: &Module, section: &str, java: &JavaProperties) -> Vec<String> {
     let options = IGNORED_OPTIONS.iter().filter(|(option, _)| module.is_on(option));
-    let options = options.map(|(option, why)| format!("has {option} in section {section}, which has no effect: {why}"));
+    let options =
+        options.map(|(option, advice)| format!("has {option} in section {section}, which has no effect: {advice}"));
     let is_read = |name: &&str| [PRINCIPAL_PROPERTY, keys::KERBEROS_FILE.name].contains(name);
     let flags = java.names().filter(|name| !is_read(name) && java.get(name) != Some("false")).filter_map(|name| {
         let (_, advice) = IGNORED_PROPERTIES.iter().find(|(prefix, _)| name.starts_with(prefix))?;

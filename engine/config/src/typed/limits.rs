@@ -31,6 +31,7 @@ pub fn build(settings: &Settings, problems: &mut Problems) -> Limits {
     let connections = |key: &Key| Some(settings.count(key)).filter(|limit| *limit > 0);
     let size = |key: &Key| usize::try_from(settings.size(key)).unwrap_or(usize::MAX);
     let limit = |key: &Key| Some(size(key)).filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+    // Both -1 and 0 disable the threshold.
     let large = usize::try_from(settings.int(&keys::LARGE_REQUEST)).ok().filter(|bytes| *bytes > 0);
     Limits {
         connections_per_address: connections(&keys::MAX_CLIENT_CNXNS),

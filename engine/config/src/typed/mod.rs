@@ -5,6 +5,7 @@ mod build;
 mod client_address;
 pub mod client_view;
 pub mod ensemble;
+mod entries;
 mod groups;
 mod jaas;
 pub(crate) mod jaas_section;
@@ -58,6 +59,7 @@ pub struct Config {
     pub ensemble: Option<Ensemble>,
     /// Servers of a ZooKeeper ensemble that is to be taken over; empty if there is none.
     pub takeover: Vec<Origin>,
+    /// The allowed four-letter words.
     pub words: Whitelist,
     pub admin: Admin,
     /// Requests that take at least this long are reported; `None`: none is.
@@ -80,6 +82,7 @@ pub struct Data {
     pub create: bool,
 }
 
+/// Settings of the client ports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Clients {
     /// Address of the client port; unused if `plain` is false.
@@ -114,6 +117,7 @@ impl Clients {
     }
 }
 
+/// `tickTime`, and the bounds of the session timeout that a client can negotiate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sessions {
     pub tick: Duration,
@@ -121,6 +125,7 @@ pub struct Sessions {
     pub max_timeout: Duration,
 }
 
+/// Settings for quotas, containers and TTL znodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TreeRules {
     /// Nodes with a time to live are allowed.
@@ -135,6 +140,7 @@ pub struct TreeRules {
     pub container_max_never_used: Option<Duration>,
 }
 
+/// Settings for authentication and ACLs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Access {
     pub super_digest: Option<Secret>,
@@ -195,6 +201,7 @@ pub enum RuntimeChoice {
     Glommio,
 }
 
+/// Settings of the transaction log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Log {
     pub driver: DriverKind,
@@ -210,12 +217,14 @@ pub struct Log {
     pub slow_write: Duration,
 }
 
+/// When snapshots are taken, and how they are written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Snapshots {
     /// Transactions between two snapshots, before jitter is applied.
     pub every_transactions: u32,
     /// Bytes of log between two snapshots; `None` is no limit.
     pub every_log_bytes: Option<u64>,
+    /// Number of snapshots to keep.
     pub retain: u32,
     /// Bytes per second while a snapshot is written; `None` is no limit.
     pub max_rate: Option<u64>,
@@ -257,6 +266,7 @@ pub enum LoggingFormat {
 /// Settings of the server log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Logging {
+    /// The level or filter directives in `logging.level`.
     pub filter: String,
     pub format: LoggingFormat,
 }

@@ -19,6 +19,7 @@ pub struct PeerSasl {
     pub required: bool,
 }
 
+/// Credentials with which a client or a server authenticates to a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OwnCredentials {
     Password {
@@ -33,7 +34,7 @@ pub enum OwnCredentials {
 }
 
 impl OwnCredentials {
-    /// Returns the credentials in a section. The error continues "the section".
+    /// Returns the credentials in a section. The error is the rest of a sentence about the section.
     pub(crate) fn from_section(section: JaasSection, service: String) -> Result<OwnCredentials, &'static str> {
         match section.kerberos {
             Some(KerberosClient { principal: None, ticket_cache: None, .. }) => Err("has no principal option"),
@@ -74,38 +75,38 @@ pub fn build(settings: &Settings, problems: &mut Problems) -> Option<PeerSasl> {
     let has_names = settings.is_on(&keys::SSL_QUORUM) || dial && sasl.as_ref().is_some_and(|sasl| has_host(&sasl.own));
     if settings.text(&keys::QUORUM_SERVER_NAMES).is_some() && !has_names {
         let reason = "requires certificates or per-host Kerberos principals between servers";
-        let remedy = "set sslQuorum=true, or quorum.auth.learnerRequireSasl=true with Kerberos";
-        let problem = settings.problem(&keys::QUORUM_SERVER_NAMES, reason, remedy);
+        let hint = "set sslQuorum=true, or quorum.auth.learnerRequireSasl=true with Kerberos";
+        let problem = settings.problem(&keys::QUORUM_SERVER_NAMES, reason, hint);
         problems.reject(problem.map(|problem| Problem { depends_on_jaas: dial, ..problem }));
     }
     sasl
 }
 
 fn read_credentials(settings: &Settings, dial: bool, required: bool, problems: &mut Problems) -> Option<PeerSasl> {
-    let reject = |problems: &mut Problems, reason: String, remedy: &str| {
-        let problem = settings.problem(&keys::QUORUM_SASL, reason, remedy);
+    let reject = |problems: &mut Problems, reason: String, hint: &str| {
+        let problem = settings.problem(&keys::QUORUM_SASL, reason, hint);
         problems.reject(problem.map(|problem| Problem { depends_on_jaas: true, ..problem }));
     };
     let Some((_, source)) = jaas_source(settings) else {
-        let remedy = "set java.security.auth.login.config to a file with the sections QuorumServer and QuorumLearner";
-        reject(problems, "requires a JAAS file with the servers' credentials".to_owned(), remedy);
+        let hint = "set java.security.auth.login.config to a file with the sections QuorumServer and QuorumLearner";
+        reject(problems, "requires a JAAS file with the servers' credentials".to_owned(), hint);
         return None;
     };
     let mut read = |key: &Key| {
         let name = settings.text(key).unwrap_or_default();
-        let (reason, remedy) = match read_section(settings, name, problems) {
+        let (reason, hint) = match read_section(settings, name, problems) {
             Ok(Some(section)) => return Some((name, section)),
             Ok(None) => (format!("is missing in {source}"), "add it"),
-            Err(JaasError { reason, remedy }) => (format!("cannot be loaded: {source} {reason}"), remedy),
+            Err(JaasError { reason, hint }) => (format!("cannot be loaded: {source} {reason}"), hint),
         };
-        reject(problems, format!("requires the JAAS section {name}, which {reason}"), remedy);
+        reject(problems, format!("requires the JAAS section {name}, which {reason}"), hint);
         None
     };
     let (server, learner) = (read(&keys::QUORUM_SERVER_SECTION), read(&keys::QUORUM_LEARNER_SECTION));
     let ((server_name, server), (learner_name, learner)) = (server?, learner?);
     let service = settings.text(&keys::QUORUM_SERVICE).unwrap_or_default();
     let incomplete = |name, reason| (format!("requires the JAAS section {name}, which {reason}"), "fix that section");
-    let (reason, remedy) = match (accepted_credentials(server), learner_credentials(learner, service)) {
+    let (reason, hint) = match (accepted_credentials(server), learner_credentials(learner, service)) {
         (Err(reason), _) => incomplete(server_name, reason),
         (_, Err(reason)) => incomplete(learner_name, reason),
         (Ok(servers), Ok(own))
@@ -120,7 +121,7 @@ fn read_credentials(settings: &Settings, dial: bool, required: bool, problems: &
             (reason, "use the same mechanism in both")
         }
     };
-    reject(problems, reason, remedy);
+    reject(problems, reason, hint);
     None
 }
 
@@ -133,17 +134,21 @@ fn remove_client_users(
 ) -> Logins {
     // Problems with the clients' section are reported where it is read for clients.
     let clients = super::sasl::build(settings, &mut Problems::default()).ok().flatten().map(|sasl| sasl.logins);
-    if let (Logins::Passwords(servers), Some(Logins::Passwords(clients)), OwnCredentials::Password { user: own, .. }) =
-        (&mut servers, clients, own)
+    if let (
+        Logins::Passwords(servers),
+        Some(Logins::Passwords(clients)),
+        OwnCredentials::Password { user: local_user, .. },
+    ) = (&mut servers, clients, own)
     {
         servers.0.retain(|user, password| {
             if clients.0.get(user) != Some(password) {
                 return true;
             }
-            let effect = if user == own { "clients with it can join as servers" } else { "it is rejected as a server" };
+            let effect =
+                if user == local_user { "clients with it can join as servers" } else { "it is rejected as a server" };
             let reason = format!("has the user {user:?} with the same password for clients and servers, so {effect}");
             problems.warn(settings.problem(&keys::QUORUM_SASL, reason, "give servers a user or password of their own"));
-            user == own
+            user == local_user
         });
     }
     servers

@@ -60,7 +60,7 @@ pub(super) fn check(
 }
 
 fn conflict(listener: &Listener<'_>, earlier: &Listener<'_>) -> Problem {
-    let remedy = match (&*earlier.name, &*listener.name) {
+    let hint = match (&*earlier.name, &*listener.name) {
         ("clientPort", "secureClientPort") => {
             "use a different port, or set client.portUnification=true to accept TLS and plaintext on one port"
         }
@@ -71,7 +71,7 @@ fn conflict(listener: &Listener<'_>, earlier: &Listener<'_>) -> Problem {
     };
     let reason = format!("is the same as {}", earlier.name);
     match listener.given {
-        Some(given) => Problem::new(given, reason, remedy),
-        None => Problem::at(Source::Default, &format!("{}={}", listener.name, listener.address.port), reason, remedy),
+        Some(given) => Problem::new(given, reason, hint),
+        None => Problem::at(Source::Default, &format!("{}={}", listener.name, listener.address.port), reason, hint),
     }
 }

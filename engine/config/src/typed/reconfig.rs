@@ -27,7 +27,7 @@ impl Reconfig {
 
     /// Returns the advice for a server without a line of its own. The server needs one for its addresses, even before
     /// it is a member.
-    pub(crate) fn missing_entry_remedy(self, id: u8) -> String {
+    pub(crate) fn missing_entry_hint(self, id: u8) -> String {
         match self.enabled {
             true => format!(
                 "use the ID of this server's entry; a joining server needs its own entry in addition to those of the \
@@ -57,14 +57,14 @@ pub(crate) fn entry_of_removed_server(settings: &Settings, data: &Path, given: &
 /// Rejects an entry that cannot be stored in the replicated membership, which the first leader creates from the
 /// entries.
 pub(crate) fn check_line(line: &Setting, member: &Member, problems: &mut Problems) {
-    let (reason, remedy) = if ServerLine::parse(&line.value).is_ok_and(|line| line.has_mixed_roles) {
+    let (reason, hint) = if ServerLine::parse(&line.value).is_ok_and(|line| line.has_mixed_roles) {
         ("is both a participant and an observer", "use the same role for all of its addresses")
     } else if Membership::read(&member.zookeeper_line()).is_none() {
         ("has invalid characters in its host name", "use only letters, digits and -_.:%")
     } else {
         return;
     };
-    problems.reject(Problem::new(line, format!("{reason}, which is not allowed with reconfigEnabled=true"), remedy));
+    problems.reject(Problem::new(line, format!("{reason}, which is not allowed with reconfigEnabled=true"), hint));
 }
 
 /// Reports an error if ZooKeeper has left a `.dynamic.next` file, which marks an incomplete reconfiguration.
@@ -72,9 +72,9 @@ pub(crate) fn check_unfinished_reconfig(settings: &Settings, problems: &mut Prob
     let Some(path) = settings.inputs().file.as_ref().map(|(path, _)| dynamic_file_path(path, "next")) else { return };
     if path.exists() {
         let reason = "ZooKeeper started a membership change, and may not have completed it";
-        let remedy = "restart the ZooKeeper servers, wait until this file is gone, and then import their data; or \
+        let hint = "restart the ZooKeeper servers, wait until this file is gone, and then import their data; or \
                       delete the file if the current server.N entries are correct without that change";
-        problems.reject(Problem::at(Source::File { path, line: 1 }, "", reason, remedy));
+        problems.reject(Problem::at(Source::File { path, line: 1 }, "", reason, hint));
     }
 }
 

@@ -18,7 +18,7 @@ pub struct Sasl {
     pub super_users: Vec<String>,
     /// Name that stands for every user in ACLs.
     pub any_user: Option<String>,
-    /// A client whose login fails stays connected, without a SASL identity.
+    /// A client whose authentication fails stays connected, without a SASL identity.
     pub allow_failed: bool,
 }
 
@@ -45,7 +45,7 @@ impl Users {
 }
 
 impl Logins {
-    /// Returns the credentials that a server checks with this section. The error continues "the section".
+    /// Returns the credentials that a server checks with this section. The error says what the section lacks.
     pub(crate) fn from_section(section: JaasSection) -> Result<Logins, &'static str> {
         let Some(kerberos) = section.kerberos else { return Ok(Logins::Passwords(Users(section.users))) };
         let principal = kerberos.principal.ok_or("has no principal option")?;
@@ -80,13 +80,13 @@ pub(crate) fn read_section(
 /// Looks for a JAAS file that ZooKeeper would use although no setting here names it.
 fn check_implicit_jaas_file(settings: &Settings, problems: &mut Problems) -> Result<(), UnusablePath> {
     let (java, name) = (settings.java_properties(), keys::JAAS_FILE.name);
-    let remedy = "set it in the configuration file";
+    let hint = "set it in the configuration file";
     if java.is_uncertain(name) {
-        return Err(UnusablePath::file(name, "has a value that depends on running a script", remedy));
+        return Err(UnusablePath::file(name, "has a value that depends on running a script", hint));
     }
     if let Some(file) = default_file(&java) {
         let reason = format!("is not set, so {} is not used, which ZooKeeper would read", file.display());
-        problems.warn(Problem::at(Source::Default, name, reason, remedy));
+        problems.warn(Problem::at(Source::Default, name, reason, hint));
     }
     Ok(())
 }
@@ -100,8 +100,8 @@ pub fn build(settings: &Settings, problems: &mut Problems) -> Result<Option<Sasl
         return check_implicit_jaas_file(settings, problems).map(|()| None);
     };
     let name = settings.text(&keys::SASL_SECTION).unwrap_or("Server");
-    let unusable = |reason: String, remedy: &str| UnusablePath::file(&settings.named(key), reason, remedy);
-    let Some(section) = read_section(settings, name, problems).map_err(|error| unusable(error.reason, error.remedy))?
+    let unusable = |reason: String, hint: &str| UnusablePath::file(&settings.named(key), reason, hint);
+    let Some(section) = read_section(settings, name, problems).map_err(|error| unusable(error.reason, error.hint))?
     else {
         // ZooKeeper also starts in this case. The file may be a client's, or have only the quorum sections.
         if !settings.is_on(&keys::QUORUM_SASL) {
@@ -131,6 +131,7 @@ pub fn build(settings: &Settings, problems: &mut Problems) -> Result<Option<Sasl
 /// Returns the rules that turn Kerberos principals into user names. They have a default realm only if a setting gives
 /// one.
 pub fn names(settings: &Settings) -> NameRules {
+    // The value was validated when the settings were read.
     let mut rules =
         settings.text(&keys::AUTH_TO_LOCAL).and_then(|text| NameRules::parse(text).ok()).unwrap_or_default();
     rules.default_realm = settings.text(&keys::SERVER_REALM).map(str::to_owned);
@@ -140,7 +141,7 @@ pub fn names(settings: &Settings) -> NameRules {
 }
 
 /// Returns the schemes that satisfy mandatory authentication; `None` if authentication is optional.
-pub fn required_schemes(settings: &Settings, sasl: bool, problems: &mut Problems) -> Option<Vec<String>> {
+pub fn required_schemes(settings: &Settings, has_sasl: bool, problems: &mut Problems) -> Option<Vec<String>> {
     let (key, schemes): (_, Vec<String>) = if settings.is_on(&keys::SESSION_REQUIRE_SASL) {
         (&keys::SESSION_REQUIRE_SASL, vec!["sasl".to_owned()])
     } else if settings.is_on(&keys::ENFORCE_AUTH) {
@@ -150,15 +151,15 @@ pub fn required_schemes(settings: &Settings, sasl: bool, problems: &mut Problems
         return None;
     };
     if schemes.is_empty() {
-        let remedy = "set enforce.auth.schemes, for example enforce.auth.schemes=digest";
-        problems.reject(settings.problem(key, "requires a list of authentication schemes", remedy));
+        let hint = "set enforce.auth.schemes, for example enforce.auth.schemes=digest";
+        problems.reject(settings.problem(key, "requires a list of authentication schemes", hint));
     }
-    if !sasl && schemes.iter().any(|scheme| scheme == "sasl") {
-        let remedy = "set java.security.auth.login.config to a JAAS file that defines the users";
+    if !has_sasl && schemes.iter().any(|scheme| scheme == "sasl") {
+        let hint = "set java.security.auth.login.config to a JAAS file that defines the users";
         problems.reject(settings.problem(
             key,
             "would reject every client, because SASL authentication is not configured",
-            remedy,
+            hint,
         ));
     }
     Some(schemes)

@@ -22,9 +22,9 @@ pub fn resolve_server_id(settings: &mut Settings, data: Option<&Path>, problems:
         Ok(None) => {
             if given_id.is_none() {
                 let (subject, reason) = ("the server ID", format!("is unknown: {file} does not exist"));
-                let remedy = "check that the dataDir volume is mounted; if it is, pass --id N, or write the N of this \
+                let hint = "check that the dataDir volume is mounted; if it is, pass --id N, or write the N of this \
                               server's server.N entry to that file";
-                problems.reject(Problem::at(Source::Default, subject, reason, remedy).with_status(Status::Identity));
+                problems.reject(Problem::at(Source::Default, subject, reason, hint).with_status(Status::Identity));
             }
             return given_id;
         }
@@ -39,8 +39,8 @@ pub fn resolve_server_id(settings: &mut Settings, data: Option<&Path>, problems:
     if let Some(given) = given {
         if !is_from_image(given) {
             let reason = format!("contradicts {file}, which contains {stored_id}");
-            let remedy = "correct whichever is wrong: a data directory belongs to exactly one server";
-            problems.reject(Problem::new(given, reason, remedy).with_status(Status::Identity));
+            let hint = "correct whichever is wrong: a data directory belongs to exactly one server";
+            problems.reject(Problem::new(given, reason, hint).with_status(Status::Identity));
             return None;
         }
         let reason = format!("is ignored: {file} contains {stored_id} and takes precedence, as in the ZooKeeper image");
@@ -50,7 +50,8 @@ pub fn resolve_server_id(settings: &mut Settings, data: Option<&Path>, problems:
     Some(stored_id)
 }
 
-/// Returns the ID in `myid`, if it can be read.
+/// Returns the ID in `myid`, if it can be read. For a server that needs the file, [`resolve_server_id`] reports
+/// the error.
 pub(crate) fn id_in_myid(data: &Path) -> Option<u8> {
     read_myid(&data.join("myid")).ok().flatten()
 }
@@ -60,11 +61,12 @@ pub(crate) fn is_from_image(given: &Setting) -> bool {
     matches!(&given.source, Source::Env(name) if image::SERVER_ID_VARIABLES.contains(&&**name))
 }
 
-/// Remedy for a server ID that only ZooKeeper accepts.
-pub(super) const RENUMBER_REMEDY: &str = "ZooKeeper accepts larger IDs, but the new servers need not keep them: \
+/// Hint for a server ID that only ZooKeeper accepts.
+pub(super) const RENUMBER_HINT: &str = "ZooKeeper accepts larger IDs, but the new servers need not keep them: \
     renumber the server.N entries from 1, in the same way on every server, and write each server's new ID to its \
     myid file";
 
+/// Returns true for an ID that ZooKeeper accepts, but that does not fit into a byte.
 pub(super) fn is_large_id(text: &str) -> bool {
     parse_int(text).is_some_and(|id| id > 255)
 }
@@ -75,28 +77,29 @@ pub(super) fn parse_server_id(text: &str) -> Option<u8> {
 
 /// Reads the ID in `myid`; `None` if there is no such file.
 fn read_myid(path: &Path) -> Result<Option<u8>, Problem> {
-    let problem = |reason: String, remedy| {
+    let problem = |reason: String, hint| {
         let source = Source::File { path: path.to_owned(), line: 1 };
-        Problem::at(source, "", reason, remedy).with_status(Status::Identity)
+        Problem::at(source, "", reason, hint).with_status(Status::Identity)
     };
     let text = match std::fs::read(path) {
+        // Decoding fails only for a NUL byte, which the message below then shows as the invalid content.
         Ok(bytes) => properties::decode(&bytes).map_or_else(|_| String::from("\0"), |decoded| decoded.text),
         // If a file is in the place of the data directory, the check of that directory reports it.
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
             return Ok(None);
         }
         Err(error) => {
-            let remedy = "make the file readable by the server, or remove it and pass --id N";
-            return Err(problem(format!("cannot be read: {error}"), remedy));
+            let hint = "make the file readable by the server, or remove it and pass --id N";
+            return Err(problem(format!("cannot be read: {error}"), hint));
         }
     };
     // ZooKeeper reads only the first line.
     let line = text.trim().lines().next().unwrap_or_default().trim();
     let reason = || format!("{:?} is not an integer from 0 to 255", line.chars().take(20).collect::<String>());
-    let remedy = if is_large_id(line) {
-        RENUMBER_REMEDY
+    let hint = if is_large_id(line) {
+        RENUMBER_HINT
     } else {
         "the file must contain only the N of this server's server.N entry"
     };
-    parse_server_id(line).map(Some).ok_or_else(|| problem(reason(), remedy))
+    parse_server_id(line).map(Some).ok_or_else(|| problem(reason(), hint))
 }

@@ -126,6 +126,7 @@ pub struct Store {
 pub enum Password {
     #[default]
     None,
+    /// The password itself.
     Is(Secret),
     /// The password is the content of this file.
     In(PathBuf),
@@ -194,18 +195,18 @@ pub fn build(settings: &Settings, peer_kind: PeerKind, problems: &mut Problems) 
     };
     let key_store = store(settings, &format!("{prefix}keyStore"), problems);
     if key_store.is_none() {
-        let remedy = format!(
+        let hint = format!(
             "set {prefix}keyStore.location to a PEM file with the certificate chain (the server's own certificate \
              first) and the private key"
         );
-        problems.reject(settings.problem(key, "requires the server's key and certificate", remedy));
+        problems.reject(settings.problem(key, "requires the server's key and certificate", hint));
     }
     let trust_store = store(settings, &format!("{prefix}trustStore"), problems);
     // Each server connects to the others and must verify their certificates.
     if trust_store.is_none() && (client_auth != ClientAuth::None || peer_kind == PeerKind::Servers) {
         let peers = if peer_kind == PeerKind::Servers { "the other servers" } else { peer_kind.name() };
         let reason = format!("requires a trust store to verify the certificates of {peers}");
-        problems.reject(settings.problem(key, reason, trust_store_remedy(peer_kind)));
+        problems.reject(settings.problem(key, reason, trust_store_hint(peer_kind)));
         if peer_kind == PeerKind::Metrics {
             return None;
         }
@@ -238,18 +239,20 @@ pub fn build(settings: &Settings, peer_kind: PeerKind, problems: &mut Problems) 
         follow_files: settings.is_on(follow_files),
         handshake_timeout: settings.millis(handshake_timeout),
         max_handshakes: match peer_kind {
+            // -1 means no limit, as does 0.
             PeerKind::Clients => u32::try_from(settings.int(&keys::TLS_HANDSHAKES_MAX)).unwrap_or(0),
             PeerKind::Servers | PeerKind::Admin | PeerKind::Metrics => 0,
         },
-        own_hosts: if peer_kind == PeerKind::Servers { own_hosts(settings) } else { Vec::new() },
-        server_names: settings
-            .text(&keys::QUORUM_SERVER_NAMES)
-            .filter(|_| peer_kind == PeerKind::Servers)
-            .map(str::to_owned),
+        own_hosts: if peer_kind == PeerKind::Servers { local_hosts(settings) } else { Vec::new() },
+        server_names: if peer_kind == PeerKind::Servers {
+            settings.text(&keys::QUORUM_SERVER_NAMES).map(str::to_owned)
+        } else {
+            None
+        },
     })
 }
 
-fn trust_store_remedy(peer_kind: PeerKind) -> String {
+fn trust_store_hint(peer_kind: PeerKind) -> String {
     let (prefix, peers) = (peer_kind.prefix(), peer_kind.name());
     let set = format!("set {prefix}trustStore.location to a PEM file with the CA certificates for {peers}");
     match peer_kind {
@@ -280,14 +283,15 @@ fn revocation(settings: &Settings, prefix: &str, peer_kind: PeerKind) -> Option<
 }
 
 /// Returns the hosts in this server's entry.
-fn own_hosts(settings: &Settings) -> Vec<String> {
+fn local_hosts(settings: &Settings) -> Vec<String> {
     let name = format!("{}{}", keys::SERVER.name, settings.text(&keys::SERVER_ID).unwrap_or_default());
     let line = settings.members(&keys::SERVER).find(|line| line.name == name);
+    // An invalid entry is reported where the ensemble is built.
     let member = line.and_then(|line| Member::parse(&line.name, &line.value).ok());
     member.into_iter().flat_map(|member| member.peer).map(|(host, _)| host).collect()
 }
 
-/// Remedy for a Java key store in a format that this server cannot read.
+/// Hint for a Java key store in a format that this server cannot read.
 pub const CONVERT: &str =
     "convert it: keytool -importkeystore -srckeystore FILE -destkeystore FILE.p12 -deststoretype PKCS12";
 
@@ -299,8 +303,8 @@ pub(super) fn store(settings: &Settings, name: &str, problems: &mut Problems) ->
     };
     // The other formats are detected from the file's content.
     if settings.is(key_for("type"), "BCFKS") {
-        let remedy = format!("{CONVERT} -srcstoretype BCFKS, with the options that name its provider");
-        problems.reject(settings.problem(key_for("type"), "is a Bouncy Castle format, which is not supported", remedy));
+        let hint = format!("{CONVERT} -srcstoretype BCFKS, with the options that name its provider");
+        problems.reject(settings.problem(key_for("type"), "is a Bouncy Castle format, which is not supported", hint));
     }
     let path = PathBuf::from(settings.text(key_for("location"))?);
     let file = settings.text(key_for("passwordPath")).filter(|path| !path.is_empty());
@@ -331,9 +335,10 @@ fn protocols(settings: &Settings, prefix: &str, problems: &mut Problems) -> (boo
         problems.warn(Problem::new(given, reason, ""));
     }
     if known.is_empty() {
-        let remedy = "use TLSv1.3, TLSv1.2 or both: older versions are insecure";
-        problems.reject(Problem::new(given, "enables no supported TLS version", remedy));
+        let hint = "use TLSv1.3, TLSv1.2 or both: older versions are insecure";
+        problems.reject(Problem::new(given, "enables no supported TLS version", hint));
     }
+    // `protocol` names the highest version, so TLSv1.3 there also enables TLSv1.2.
     let v13 = known.iter().any(|version| version.ends_with('3'));
     (known.iter().any(|version| version.ends_with('2')) || (v13 && enabled.is_none()), v13)
 }

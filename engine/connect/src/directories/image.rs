@@ -17,7 +17,11 @@ const PRINT_DIRECTORIES: &str =
 /// prepares another volume. The exception is a directory that the script would choose and that already has data, for
 /// example from `restore`. The script never chooses another directory if the default one has data.
 pub fn server_environment(inputs: Inputs) -> Vec<(String, String)> {
-    apply_entry_point(&inputs).ok().flatten().filter(is_initialized).unwrap_or(inputs).env
+    match apply_entry_point(&inputs) {
+        Ok(Some(chosen)) if is_initialized(&chosen) => chosen.env,
+        // A failure of the script does not keep the server from starting with its configured directories.
+        Ok(_) | Err(_) => inputs.env,
+    }
 }
 
 /// Returns the inputs with the entry point's choice; `None` if it would make none.
@@ -53,6 +57,7 @@ pub(super) fn apply_entry_point(inputs: &Inputs) -> Result<Option<Inputs>, Strin
 
 /// Returns true if the directories hold a server's data, or the `initialize` marker.
 fn is_initialized(inputs: &Inputs) -> bool {
+    // A directory that is missing or unreadable has no data that the server could use.
     let has_file = |dir: &Path, prefix: &str| {
         dir.read_dir()
             .into_iter()

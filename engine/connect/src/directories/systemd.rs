@@ -52,6 +52,7 @@ pub(super) fn apply(inputs: &mut Inputs) {
 impl Unit {
     /// Returns the unit, if its command line names this configuration file.
     fn for_config(file: &Path) -> Option<Unit> {
+        // These calls fail if the configuration is a pipe, or the machine has no systemd. No unit applies then.
         let file = file.canonicalize().ok()?;
         let properties = "--property=ExecStart,Environment,EnvironmentFiles,WorkingDirectory";
         let output = Command::new("systemctl").args(["show", properties, UNIT]).output().ok()?;

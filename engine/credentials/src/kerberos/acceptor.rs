@@ -1,4 +1,4 @@
-//! The server's side of a Kerberos login.
+//! The server's side of Kerberos authentication.
 
 use super::gss::{self, Context, Credential, Store};
 use super::replay_cache;
@@ -6,7 +6,7 @@ use ringkeeper_protocol::sasl::{Answer, Exchange, Mechanism};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Key of this server, which decrypts clients' tickets. The keytab is read for each login, so new keys apply at once.
+/// Key of this server, which decrypts clients' tickets. The keytab is read each time, so new keys apply at once.
 #[derive(Debug)]
 pub struct Kerberos {
     key: Arc<Credential>,
@@ -41,7 +41,7 @@ impl Mechanism for Kerberos {
     }
 }
 
-/// One client's login.
+/// The exchange with one client.
 #[derive(Debug)]
 struct ServerExchange {
     key: Arc<Credential>,

@@ -136,6 +136,7 @@ impl Gss {
         if major & ERROR_MASK == 0 { Ok(major) } else { Err(self.status_text([major, minor])) }
     }
 
+    /// Describes a major and a minor status, in that order.
     fn status_text(&self, status: [u32; 2]) -> String {
         let text = |(code, kind): (u32, c_int)| {
             let (mut minor, mut more, mut text) = (0, 0, Buffer::EMPTY);
@@ -268,6 +269,7 @@ impl Credential {
             Ok::<_, String>([b"FILE:", path.as_os_str().as_encoded_bytes()].concat())
         };
         let (usage, entries): (_, Vec<(&CStr, Vec<u8>)>) = match store {
+            // `replay_cache` replaces the library's replay cache.
             Store::ServerKey(path) => (ACCEPT, vec![(c"keytab", file(path)?), (c"rcache", "none:".into())]),
             Store::ClientKey(path) => {
                 // Tickets belong to this process alone, and stay in its memory.

@@ -1,4 +1,4 @@
-//! The side of a Kerberos login that proves its identity: a tool, or a server that connects to another one.
+//! The client side of Kerberos authentication: a tool, or a server that connects to another one.
 
 use super::gss::{Context, Credential, Name, Store};
 use ringkeeper_config::{KerberosClient, OwnCredentials, TicketCache};
@@ -24,7 +24,7 @@ pub fn check_credentials_offline(credentials: &OwnCredentials) -> Result<(), Str
     acquire_credential(client, Store::ServerKey).map(drop)
 }
 
-/// Reads the first credential that is usable.
+/// Reads the first credential that is usable. `keytab` selects how the library opens a keytab.
 ///
 /// # Errors
 /// The library's error for each source.

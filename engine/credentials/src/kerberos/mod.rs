@@ -1,4 +1,4 @@
-//! Logins by Kerberos (SASL mechanism GSSAPI), of clients and between servers.
+//! Kerberos authentication (SASL mechanism GSSAPI), of clients and between servers.
 //!
 //! Source: RFC 4752. The order of tokens is that of Java's server.
 
@@ -17,9 +17,10 @@ use std::path::Path;
 /// be called before the process has a second thread.
 ///
 /// # Errors
-/// The file is not used.
+/// The file cannot be read, or the process already has threads. The library then keeps its default.
 pub fn use_configuration(file: &Path) -> Result<(), String> {
-    let unused = |why: &dyn std::fmt::Display| format!("java.security.krb5.conf={} is ignored: {why}", file.display());
+    let unused =
+        |error: &dyn std::fmt::Display| format!("java.security.krb5.conf={} is ignored: {error}", file.display());
     std::fs::read(file).map_err(|error| unused(&error))?;
     if std::fs::read_dir("/proc/self/task").is_ok_and(|threads| threads.count() > 1) {
         return Err(unused(&"the process has threads already; set KRB5_CONFIG instead"));
@@ -31,5 +32,6 @@ pub fn use_configuration(file: &Path) -> Result<(), String> {
 
 /// Returns the realm of principals that name none, if `krb5.conf` has one.
 pub fn default_realm() -> Option<String> {
+    // Any name without a realm will do. An error means that Kerberos is not installed or not configured.
     gss::realm_of("any").ok()
 }

@@ -1,13 +1,13 @@
 //! Rejects a Kerberos token that this process has accepted before.
 //!
 //! The library's own replay cache is a file in `/var/tmp`, which may be read-only, and whose lock would block an event
-//! loop. A cache is needed all the same: without mutual authentication, a recorded exchange is valid to its end.
+//! loop. A cache is needed all the same: without mutual authentication, a recorded exchange can be replayed in full.
 
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 
-/// Number of the newest logins that are always remembered. A token is valid for five minutes, so this covers 200 logins
+/// Number of the newest tokens that are always remembered. A token is valid for five minutes, so this covers 200 tokens
 /// per second.
 const GENERATION_SIZE: usize = 1 << 16;
 
@@ -31,7 +31,7 @@ impl ReplayCache {
     }
 }
 
-/// Remembers the first token of a login, which the library has accepted.
+/// Remembers the first token of an exchange, which the library has accepted.
 ///
 /// # Errors
 /// The token is a replay, or is malformed and so cannot be checked.
@@ -45,11 +45,20 @@ pub(super) fn check(token: &[u8]) -> Result<(), String> {
 ///
 /// Source: RFC 4121, section 4.1; RFC 4120, section 5.5.1.
 fn authenticator(token: &[u8]) -> Option<&[u8]> {
+    // DER tags, in the order of their nesting.
+    const GSS_TOKEN: u8 = 0x60;
+    const AP_REQ: u8 = 0x6e;
     const SEQUENCE: u8 = 0x30;
-    let (_, _mechanism, rest) = split_element(find_element(token, 0x60)?)?;
-    let request = rest.strip_prefix(&[1, 0])?;
-    // AP-REQ, its field `authenticator`, and the field `cipher` of that.
-    [0x6e, SEQUENCE, 0xa4, SEQUENCE, 0xa2, 0x04].into_iter().try_fold(request, find_element)
+    const AUTHENTICATOR_FIELD: u8 = 0xa4;
+    const CIPHER_FIELD: u8 = 0xa2;
+    const OCTET_STRING: u8 = 0x04;
+    /// Precedes the message, and is not DER.
+    const AP_REQ_TOKEN_ID: [u8; 2] = [1, 0];
+    let (_, _mechanism, rest) = split_element(find_element(token, GSS_TOKEN)?)?;
+    let request = rest.strip_prefix(&AP_REQ_TOKEN_ID)?;
+    [AP_REQ, SEQUENCE, AUTHENTICATOR_FIELD, SEQUENCE, CIPHER_FIELD, OCTET_STRING]
+        .into_iter()
+        .try_fold(request, find_element)
 }
 
 /// Returns the contents of the first DER element with this tag.
@@ -65,9 +74,11 @@ fn find_element(mut bytes: &[u8], wanted: u8) -> Option<&[u8]> {
 
 /// Splits off a DER element: its tag, its contents, and the bytes after it.
 fn split_element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
+    // Five low bits that are all set begin a tag of several bytes, which Kerberos does not use.
     let (&[tag, first], rest) = bytes.split_first_chunk().filter(|([tag, _], _)| tag & 0x1f != 0x1f)?;
     let (length, rest) = match first {
         0..=0x7f => (usize::from(first), rest),
+        // In the long form, the low bits count the bytes of the length.
         0x81..=0x84 => {
             let (digits, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
             (digits.iter().fold(0, |length, digit| length << 8 | usize::from(*digit)), rest)

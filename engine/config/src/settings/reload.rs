@@ -1,0 +1,120 @@
+//! Finds the settings that a reload changes, and applies those that need no restart.
+
+use super::key_type::{Group, Key};
+use super::{Setting, Settings, keys};
+use std::collections::BTreeSet;
+
+/// A setting whose effective value would change. Secrets are masked.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Change {
+    pub name: String,
+    /// The effective value.
+    pub before: String,
+    /// The value that is configured now; it is not applied yet.
+    pub after: String,
+    /// A running server applies the change; otherwise it needs a restart.
+    pub live: bool,
+}
+
+/// Compares the settings of a running server with reloaded ones. Changes in `restart_groups` need a restart even if
+/// their settings are live. With dynamic reconfiguration the server manages the members, so they are not compared.
+pub fn changes(running: &Settings, reloaded: &Settings, restart_groups: &[Group]) -> Vec<Change> {
+    let reconfig = running.is_on(&keys::RECONFIG) && reloaded.is_on(&keys::RECONFIG);
+    let is_dynamic_file = |key: &Key| key.name == keys::DYNAMIC_CONFIG_FILE.name;
+    let exact = keys::SUPPORTED.iter().filter(|key| !key.family && running.value(key) != reloaded.value(key));
+    let exact = exact.filter(|key| !(reconfig && is_dynamic_file(key)));
+    let exact = exact.map(|key| {
+        let (before, after) = (running.masked_value(key), reloaded.masked_value(key));
+        Change { name: key.name.to_owned(), before, after, live: is_live(key, restart_groups) }
+    });
+    let servers: BTreeSet<&str> = [running, reloaded]
+        .into_iter()
+        .flat_map(|all| all.members(&keys::SERVER))
+        .filter_map(Setting::printable_name)
+        .collect();
+    let members = servers.into_iter().map(|name| {
+        let value = |all: &Settings| {
+            all.members.get(name).and_then(Setting::masked).map_or("(none)".to_owned(), |member| member.value)
+        };
+        Change { name: name.to_owned(), before: value(running), after: value(reloaded), live: false }
+    });
+    exact.chain(members.filter(|change| !reconfig && change.before != change.after)).collect()
+}
+
+impl Settings {
+    /// Returns these settings with the changes in `reloaded` that need no restart. `restart_groups` stay as they are.
+    pub fn with_live_changes(&self, reloaded: &Settings, restart_groups: &[Group]) -> Settings {
+        let mut settings = self.clone();
+        for key in keys::SUPPORTED.iter().filter(|key| is_live(key, restart_groups)) {
+            match reloaded.given(key) {
+                Some(setting) => settings.exact.insert(key.name, setting.clone()),
+                None => settings.exact.remove(key.name),
+            };
+        }
+        settings
+    }
+}
+
+fn is_live(key: &Key, restart_groups: &[Group]) -> bool {
+    key.live && !restart_groups.contains(&key.group)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::valid;
+
+    fn settings(text: &str) -> Settings {
+        valid(&format!("dataDir=/d\n{text}")).0.settings
+    }
+
+    #[test]
+    fn changes_are_listed_as_live_or_needing_a_restart() {
+        let running = settings("maxClientCnxns=10\ntickTime=2000\nserver.1=a:1:2");
+        let reloaded = settings("maxCnxns=500\ntickTime=3000\nserver.1=b:1:2");
+        let found = changes(&running, &reloaded, &[]);
+        let found: Vec<String> =
+            found.iter().map(|c| format!("{} {} -> {}, live {}", c.name, c.before, c.after, c.live)).collect();
+        assert_eq!(
+            found,
+            [
+                "maxClientCnxns 10 -> 60, live true",
+                "maxCnxns 0 -> 500, live true",
+                "tickTime 2000 -> 3000, live false",
+                "minSessionTimeout 4000 -> 6000, live false",
+                "maxSessionTimeout 40000 -> 60000, live false",
+                "server.1 a:1:2 -> b:1:2, live false",
+            ]
+        );
+        let after = running.with_live_changes(&reloaded, &[]);
+        assert_eq!((after.text(&keys::MAX_CNXNS), after.text(&keys::TICK_TIME)), (Some("500"), Some("2000")));
+        assert!(changes(&after, &reloaded, &[]).iter().all(|change| !change.live), "they are taken over once");
+        assert_eq!(changes(&running, &running, &[]), []);
+    }
+
+    #[test]
+    fn server_entries_are_not_reported_as_changed_with_reconfig_enabled() {
+        let running = settings("reconfigEnabled=true\nserver.1=a:1:2");
+        let reloaded = settings("reconfigEnabled=true\nserver.1=b:1:2");
+        assert_eq!(changes(&running, &reloaded, &[]), []);
+    }
+
+    #[test]
+    fn reload_does_not_apply_settings_that_need_a_restart() {
+        let running = settings("ssl.keyStore.location=/a\nmaxCnxns=1");
+        let reloaded = settings("ssl.keyStore.location=/b\nmaxCnxns=2");
+        let found = changes(&running, &reloaded, &[Group::Tls]);
+        assert_eq!(found.iter().map(|change| change.live).collect::<Vec<_>>(), [false, true], "{found:?}");
+        let after = running.with_live_changes(&reloaded, &[Group::Tls]);
+        assert_eq!(after.text(&keys::SSL_KEY_STORE), Some("/a"));
+        assert_eq!(after.text(&keys::MAX_CNXNS), Some("2"));
+    }
+
+    #[test]
+    fn changed_secrets_are_reported_without_their_values() {
+        let with = |digest| settings(&format!("DigestAuthenticationProvider.superDigest=super:{digest}"));
+        let (one, two) = (with("D/InIHSb7yEEbrWz8b9l71RjZJU="), with("AAAAAAAAAAAAAAAAAAAAAAAAAAA="));
+        let found = changes(&one, &two, &[]);
+        assert_eq!((found.len(), found[0].after.as_str()), (1, "(set, not shown)"));
+    }
+}

@@ -1,0 +1,90 @@
+//! Validates a single setting: its name, its value, and whether it has an effect.
+
+use super::key_type::{ENV_PREFIX, Effect, Key, Kind, parse_int};
+use super::problem::{self, Problem, Problems};
+use super::{Setting, Source, keys, plausibility, reading, units};
+
+/// Reports an unknown key. In a file it is a warning, because ZooKeeper hands unknown keys on to Java and the key may
+/// have a meaning there. On the command line it is an error: the key can only be meant for this server.
+pub(super) fn report_unknown(given: &Setting, problems: &mut Problems) {
+    let suggestion = match &given.source {
+        Source::Env(variable) => {
+            // The common prefix would make all variables look alike.
+            let bare = |name: &str| name.strip_prefix(ENV_PREFIX).unwrap_or(name).to_owned();
+            let names = keys::all().filter_map(|key| key.env().map(|name| bare(&name)));
+            problem::closest_match(&bare(variable), names).map(|name| format!("{ENV_PREFIX}{name}"))
+        }
+        _ => problem::closest_match(&given.name, keys::all().map(|key| key.name.to_owned())),
+    };
+    let hint = suggestion.map_or_else(|| "remove it".to_owned(), |name| format!("did you mean {name}?"));
+    let problem = Problem::new(given, "is not a known setting", hint);
+    match given.source {
+        Source::Flag(_) => problems.reject(problem),
+        _ => problems.warn(problem),
+    }
+}
+
+/// Checks and interprets a value; `None` if it is wrong or counts as not given.
+pub(super) fn check_value(given: Setting, key: &Key, problems: &mut Problems) -> Option<Setting> {
+    if reading::is_effectively_unset(&given, key) {
+        return None;
+    }
+    let interpreted = reading::interpret(&given, key);
+    if let Some(warning) = interpreted.as_ref().and_then(|interpreted| interpreted.warning.as_ref()) {
+        problems.warn(warning.to_problem(&given));
+    }
+    let given = Setting { value: interpreted.map_or(given.value, |interpreted| interpreted.value), ..given };
+    let comment_or_quotes = reading::find_comment_or_quotes(&given);
+    if let Err(reason) = key.check(&given.value) {
+        let correction = plausibility::missing_unit_hint(key, &given.value)
+            .or_else(|| plausibility::float_notation_hint(key, &given.value));
+        let hint = correction.unwrap_or_else(|| describe_expected(key));
+        // A trailing comment or quotes are the likely cause, so they are reported instead.
+        let (reason, hint) =
+            comment_or_quotes.unwrap_or((if given.value.is_empty() { "is empty" } else { &reason }, &hint));
+        if reading::zookeeper_starts_with(&given, key) {
+            problems.warn(Problem::new(&given, format!("is ignored, because it {reason}"), hint));
+        } else {
+            problems.reject(Problem::new(&given, reason, hint));
+        }
+        return None;
+    }
+    if let Some(warning) = plausibility::check(key, &given.value) {
+        problems.warn(warning.to_problem(&given));
+    }
+    // The unit is resolved here, so that all readers, such as `conf`, see a plain number.
+    let has_suffix = parse_int(&given.value).is_none() && matches!(key.kind, Kind::Int { .. });
+    if has_suffix && let Ok(number) = units::parse(&given.value, key.unit) {
+        return Some(Setting { value: number.to_string(), ..given });
+    }
+    // Server entries are checked together later, and a password may contain any character.
+    if let Some((reason, hint)) = comment_or_quotes
+        && !key.secret
+        && key.name != keys::SERVER.name
+    {
+        problems.warn(Problem::new(&given, reason, hint));
+    }
+    Some(given)
+}
+
+/// Reports an ignored or unsupported setting, unless it has its default value.
+pub(super) fn check_effect(given: &Setting, key: &Key, problems: &mut Problems) {
+    match key.effect {
+        Effect::Supported => {}
+        _ if reading::is_default(given, key) => {}
+        Effect::Ignored(reason) => problems.warn(Problem::new(given, format!("has no effect: {reason}"), "")),
+        Effect::Planned(reason) => problems.warn(Problem::new(given, format!("has no effect yet: {reason}"), "")),
+        Effect::Rejected(reason) => {
+            problems.reject(Problem::new(given, format!("is not supported: {reason}"), "remove the setting"));
+        }
+    }
+}
+
+fn describe_expected(key: &Key) -> String {
+    let unit = if key.unit.is_empty() { String::new() } else { format!(" ({})", key.unit) };
+    let example = match key.example() {
+        "" => String::new(),
+        example => format!(", for example {}={example}", key.name),
+    };
+    format!("expected {}{unit}{example}", key.validity())
+}

@@ -1,0 +1,84 @@
+//! Formats the health of an ensemble as text and as JSON.
+
+use super::{Health, HealthStatus};
+use crate::model::PollResult;
+use serde_json::{Value, json};
+use std::fmt::Write;
+
+impl Health {
+    /// Returns what needs attention soon, but does not affect the health.
+    pub(super) fn notes(&self) -> Vec<String> {
+        let serving = self.servers.iter().filter_map(|(name, result)| Some((name, result.sample()?)));
+        let server_notes =
+            serving.flat_map(|(name, sample)| sample.notes.iter().map(move |note| format!("{name}: {note}")));
+        server_notes.chain(self.unchecked_note.clone()).collect()
+    }
+
+    /// Formats the health for the terminal.
+    pub fn text(&self) -> String {
+        let label = match self.status {
+            HealthStatus::Healthy => "healthy",
+            HealthStatus::Impaired => "impaired",
+            HealthStatus::Down if self.servers.iter().any(|(_, result)| result.is_rejected()) => "unknown",
+            HealthStatus::Down => "down",
+        };
+        let width = self.servers.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
+        let mut text = format!("{label}: {}\n", self.summary);
+        for (name, result) in &self.servers {
+            let _ = writeln!(text, "  {name:width$}  {}", state(result));
+        }
+        if self.samples().any(|sample| sample.is_takeover_pending) {
+            text += "takeover: not finalized, so a rollback keeps every session; `ringkeeper members finalize` \
+                     ends that, and makes session passwords random\n";
+        } else if self.samples().any(|sample| sample.is_upgrade_pending) {
+            text += "upgrade: not finalized, so a downgrade is possible; `ringkeeper members finalize`, as the \
+                     super user, enables the new formats\n";
+        }
+        for note in self.notes() {
+            let _ = writeln!(text, "note: {note}");
+        }
+        for step in &self.next {
+            let _ = writeln!(text, "next: {step}");
+        }
+        text
+    }
+
+    /// Formats the health for scripts. Keys and values are a released interface, in which `well` means healthy.
+    pub fn json(&self) -> Value {
+        let server = |(name, result): &(String, PollResult)| {
+            let sample = result.sample();
+            let zxid = sample.and_then(|sample| sample.zxid).map(|zxid| format!("{zxid:#x}"));
+            // The JSON value of a server without a known role differs from the displayed one.
+            let has_no_role = sample.is_some_and(|sample| sample.role.is_none());
+            let state = if has_no_role { "serves".to_owned() } else { state(result) };
+            json!({
+                "server": name, "serves": sample.is_some(), "state": state, "zxid": zxid,
+                "rejected": result.is_rejected(),
+            })
+        };
+        json!({
+            "health": match self.status {
+                HealthStatus::Healthy => "well",
+                HealthStatus::Impaired => "impaired",
+                HealthStatus::Down => "down",
+            },
+            "summary": self.summary,
+            "servers": self.servers.iter().map(server).collect::<Vec<_>>(),
+            "next": self.next,
+            "notes": self.notes(),
+            "upgradePending": self.samples().any(|sample| sample.is_upgrade_pending),
+            "takeoverPending": self.samples().any(|sample| sample.is_takeover_pending),
+        })
+    }
+}
+
+/// Returns the role of a server, or the reason why it does not serve.
+pub fn state(result: &PollResult) -> String {
+    match result {
+        PollResult::Serving(sample) if sample.is_leaders_view => "serving, according to the leader".to_owned(),
+        PollResult::Rejected(_, reason) => format!("running, but the connection is rejected: {reason}"),
+        PollResult::Serving(sample) => sample.role.clone().unwrap_or_else(|| "serving".to_owned()),
+        PollResult::Unavailable(reason) => reason.to_string(),
+        PollResult::Unreachable(reason) => format!("unreachable: {reason}"),
+    }
+}
