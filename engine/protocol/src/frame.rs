@@ -82,8 +82,7 @@ pub struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// Checks the frame at the start of `bytes`. Bytes after it are ignored; `as_bytes().len()` tells where they
-    /// start.
+    /// Checks the frame at the start of `bytes`. Bytes after it are ignored; they start at `as_bytes().len()`.
     pub fn parse(bytes: &'a [u8]) -> Result<Frame<'a>, FrameError> {
         if bytes.len() < HEADER_LEN {
             return Err(FrameError::Short { have: bytes.len(), need: HEADER_LEN });
@@ -185,6 +184,7 @@ impl<'a> Frame<'a> {
     #[inline]
     pub fn fingerprint(&self) -> Fingerprint {
         let fields = [self.wall().0 as u64, self.session().0 as u64, self.cxid() as u64, self.tag().0];
+        // A multiplicative hash; the factor is 2^64 divided by the golden ratio.
         let mix = |hash: u64, field: u64| (hash.rotate_left(29) ^ field).wrapping_mul(0x9E37_79B9_7F4A_7C15);
         Fingerprint { prev: self.prev_zxid(), zxid: self.zxid(), origin: fields.into_iter().fold(0, mix) }
     }
@@ -247,11 +247,15 @@ pub struct FrameBatch {
     last_len: u32,
     first: Zxid,
     last: Zxid,
+    /// Zxid of the transaction before the batch.
     prev: Zxid,
 }
 
 impl FrameBatch {
-    /// Takes a buffer of whole frames.
+    /// Takes a buffer of whole frames that this process has built or verified.
+    ///
+    /// # Panics
+    /// If it is empty, or the frames do not form a chain.
     #[inline]
     pub fn new(bytes: FrameBuf) -> FrameBatch {
         assert!(!bytes.is_empty(), "a batch holds at least one frame");
@@ -270,7 +274,7 @@ impl FrameBatch {
     ///
     /// # Errors
     /// [`FrameError`] of the first frame that is not intact; a broken chain, or no frame at all, counts as
-    /// [`FrameError::Length`].
+    /// [`FrameError::Length`] with the length 0.
     pub fn verified(bytes: FrameBuf) -> Result<FrameBatch, FrameError> {
         let (mut rest, mut last): (&[u8], Option<Zxid>) = (&bytes, None);
         while !rest.is_empty() {
@@ -416,11 +420,13 @@ fn u16_at(b: &[u8], at: usize) -> u16 {
     u16::from_le_bytes([b[at], b[at + 1]])
 }
 
+/// Reads a little-endian integer at this offset. Panics if the slice is too short.
 #[inline]
 pub fn u32_at(b: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(*b[at..].first_chunk().expect("four bytes"))
 }
 
+/// Like [`u32_at`], for eight bytes.
 #[inline]
 pub fn u64_at(b: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(*b[at..].first_chunk().expect("eight bytes"))

@@ -13,6 +13,7 @@ pub fn id_of<T: FromStr>(key: &str) -> Option<T> {
 /// The value of a server line, split at its semicolons but not checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RawLine<'a> {
+    /// The addresses for other servers, before the first semicolon.
     peers: &'a str,
     /// `[clientHost:]clientPort`; `None` without a semicolon. It is the TLS address if the line has no other.
     pub client: Option<&'a str>,
@@ -25,7 +26,8 @@ impl<'a> RawLine<'a> {
         let mut parts = value.split(';').map(str::trim);
         let (peers, client) = (parts.next().unwrap_or_default(), parts.next());
         let tls_client = parts.next().filter(|part| !part.is_empty());
-        RawLine { peers, client: client.filter(|part| !part.is_empty()).or(tls_client).or(client), tls_client }
+        let client = if client == Some("") && tls_client.is_some() { tls_client } else { client };
+        RawLine { peers, client, tls_client }
     }
 
     /// Returns each `host:quorumPort:electionPort[:role]`; at least one.
@@ -61,10 +63,10 @@ pub struct ServerLine<'a> {
     /// False for an observer.
     pub votes: bool,
     /// Addresses for other servers, in the order of the line. Elections go through the quorum port, so the election
-    /// port is only checked and shown.
+    /// port is only validated and displayed.
     pub peers: Vec<Peer<'a>>,
     /// Client address after the semicolon, perhaps without a host; the TLS address if there is no other. Only this one
-    /// is replicated and shown, because released servers reject a second semicolon.
+    /// is replicated and displayed, because released servers reject a second semicolon.
     pub client: Option<(Option<&'a str>, u16)>,
     /// TLS address after a second semicolon, as in ZooKeeper 3.10.
     pub tls_client: Option<(Option<&'a str>, u16)>,
@@ -153,7 +155,7 @@ fn parse_client_address(text: &str) -> Result<(Option<&str>, u16), String> {
     Ok((Some(host).filter(|host| !host.is_empty()), port))
 }
 
-/// Splits the text after the host. An IPv6 address has brackets, or enough fields after it to be unambiguous.
+/// Splits the text after the host. An IPv6 address has brackets, or is followed by exactly `fields` fields.
 fn split_host(text: &str, fields: usize) -> Result<(&str, &str), String> {
     let bare_ipv6 = || {
         let (end, _) = text.rmatch_indices(':').nth(fields - 1)?;

@@ -151,7 +151,7 @@ impl VoterSet {
         self.weights != [0; VoterSet::MAX_WEIGHTED]
     }
 
-    /// Returns the voters with their groups and weights; one group of equal voters if there are no groups.
+    /// Returns the ID, group index and weight of each voter. Without groups, all have group 0 and weight 1.
     pub fn shares(&self) -> impl Iterator<Item = (ServerId, usize, u32)> {
         let (groups, weights, is_weighted) = (self.groups, self.weights, self.is_weighted());
         self.voters.iter().enumerate().map(move |(index, id)| {
@@ -159,7 +159,7 @@ impl VoterSet {
         })
     }
 
-    /// Returns true for a voter that counts. One without weight is never elected.
+    /// Returns true for a voter whose weight is above 0. One without weight is never elected.
     #[inline]
     pub fn has_weight(&self, id: ServerId) -> bool {
         self.shares().any(|(voter, _, weight)| voter == id && weight > 0)
@@ -174,7 +174,8 @@ impl VoterSet {
         bytes
     }
 
-    /// Returns these voters with groups and weights from [`VoterSet::rule_to_bytes`]; `None` if no voter set has them.
+    /// Returns these voters with groups and weights from [`VoterSet::rule_to_bytes`]; `None` if the bytes are not a
+    /// valid encoding.
     #[inline]
     pub fn with_rule(voters: ServerSet, bytes: [u8; VoterSet::RULE_BYTES]) -> Option<VoterSet> {
         if bytes == [0; VoterSet::RULE_BYTES] {
@@ -183,6 +184,7 @@ impl VoterSet {
         let index = |id: ServerId| voters.iter().take_while(|voter| *voter != id).count();
         let (groups, weights) = bytes.split_at(VoterSet::MAX_WEIGHTED);
         let share_of = |id| Some((i64::from(*groups.get(index(id))?), u32::from(*weights.get(index(id))?)));
+        // A share is missing only if there are too many voters, which `weighted` rejects.
         let voter_set = VoterSet::weighted(voters, |id| share_of(id).unwrap_or_default())?;
         (voter_set.rule_to_bytes() == bytes).then_some(voter_set)
     }

@@ -9,6 +9,7 @@ use ValueSyntax::{Decimal, Number, Switch, Text, True, Word};
 /// Where ZooKeeper looks for a setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SettingLocation {
+    /// Only in `zoo.cfg`.
     File,
     /// In the file, or as the system property `zookeeper.NAME`.
     Property,
@@ -127,6 +128,7 @@ static NAMES: &[(SettingLocation, ValueSyntax, &[&str])] = &[
     (Any, True, &["leader.closeSocketAsync", "learner.asyncSending", "learner.closeSocketAsync"]),
 ];
 
+/// Where ZooKeeper looks for a setting, and how it parses the value.
 pub type Row = (SettingLocation, ValueSyntax);
 
 /// Returns the location and the syntax of a setting; `None` if ZooKeeper does not know the name.

@@ -10,12 +10,13 @@ use core::fmt;
 /// Source: ZAB (DSN'11) section IV; ZooKeeper's `acceptedEpoch` and `currentEpoch` files.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Epochs {
-    /// Newest epoch that the server has promised to follow.
+    /// Newest epoch that the server has accepted from a leader (`acceptedEpoch`).
     pub accepted: Epoch,
     /// Newest epoch whose history the server has taken over; 0 if it has none.
     pub current: Epoch,
     /// Identity of the ensemble that the history belongs to; 0: none yet.
     pub ensemble: u64,
+    /// Whether the server may vote, or must first be synchronised by a leader.
     pub standing: Standing,
     /// Other servers vote in the ensemble: committed transactions may be on their disks alone.
     pub shared: bool,
@@ -40,7 +41,7 @@ pub enum Standing {
     LostData,
 }
 
-/// Shows the standing as the three flags that the record has on disk.
+/// Prints [`Standing`] as the three flags that the record has on disk.
 impl fmt::Debug for Epochs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Epochs")

@@ -72,8 +72,11 @@ pub struct Epoch(pub u32);
 pub struct StateHead {
     /// Last transaction in the state.
     pub zxid: Zxid,
+    /// Digest of the tree.
     pub digest: u64,
+    /// Number of znodes.
     pub nodes: u64,
+    /// Number of sessions.
     pub sessions: u64,
 }
 
@@ -90,7 +93,7 @@ impl SessionId {
     /// No session: a client sends it to ask for a new one, and the server's own transactions carry it.
     pub const NONE: SessionId = SessionId(0);
 
-    /// Parses a session's number as it is shown: hexadecimal digits, with or without `0x`.
+    /// Parses a session ID: hexadecimal digits, with or without `0x`.
     pub fn parse(text: &str) -> Option<SessionId> {
         let digits = text.trim().trim_start_matches("0x");
         u64::from_str_radix(digits, 16).ok().map(|id| SessionId(id.cast_signed()))
@@ -122,13 +125,15 @@ impl Tag {
     /// Tag of the server's own transactions, which no client has requested.
     pub const NONE: Tag = Tag(0);
 
-    const NUMBER: u64 = (1 << 56) - 1;
+    /// The bits below the server ID.
+    const COUNTER_MASK: u64 = (1 << 56) - 1;
 
     /// Returns the first tag after a start of `server`. `seed` is random.
     #[inline]
     pub const fn first(server: ServerId, seed: u64) -> Tag {
-        // Half of the numbers lie ahead, so that tags do not wrap around before the next start.
-        Tag((server.0 as u64) << 56 | (seed & (Tag::NUMBER >> 1)) | 1)
+        // Half of the numbers lie ahead, so that tags do not wrap around before the next start. Setting the lowest bit
+        // rules out `NONE`.
+        Tag((server.0 as u64) << 56 | (seed & (Tag::COUNTER_MASK >> 1)) | 1)
     }
 
     /// Returns the server that received the request from its client.

@@ -336,6 +336,7 @@ impl<'a> Item<'a> for Option<&'a [u8]> {
 pub struct Part<'a>(pub Request<'a>);
 
 impl<'a> Item<'a> for Part<'a> {
+    // The shortest body is a path's length and a watch flag.
     const MIN_LEN: usize = multi::HEADER_LEN + 5;
 
     fn read(r: &mut Reader<'a>) -> Result<Self, ReadError> {

@@ -1,4 +1,4 @@
-//! Connect exchange, headers, and the records that stand outside the request cycle.
+//! The connect request and response, the headers of requests and replies, watch events, and auth packets.
 
 use super::clickhouse::{Handshake, uncounted};
 use super::primitive::{ReadError, Reader, Writer};
@@ -39,12 +39,14 @@ impl<'a> ConnectRequest<'a> {
             timeout_ms: r.i32()?,
             session_id: r.i64()?,
             passwd: r.buffer()?,
+            // The byte is optional, and its absence is the only possible error.
             read_only: r.bool().ok(),
         })
     }
 
     pub fn encode(&self, w: &mut Writer<'_>) {
         w.i32(self.protocol_version);
+        // The option flags of ClickHouse's handshake, if this version has any, are all off.
         w.raw(&[0; 2][..uncounted(self.protocol_version)]);
         w.i64(self.last_zxid_seen);
         w.i32(self.timeout_ms);
@@ -84,6 +86,7 @@ impl<'a> ConnectResponse<'a> {
             timeout_ms: r.i32()?,
             session_id: r.i64()?,
             passwd: r.buffer()?.ok_or(ReadError::Null)?,
+            // The byte is optional, and its absence is the only possible error.
             read_only: r.bool().ok(),
         })
     }
@@ -136,6 +139,7 @@ pub struct ReplyHeader {
 }
 
 impl ReplyHeader {
+    /// Xid of watch events.
     pub const NOTIFICATION: i32 = -1;
     /// Xid of pings. The reply carries it even if the request did not.
     pub const PING: i32 = -2;
@@ -160,6 +164,7 @@ impl ReplyHeader {
     }
 }
 
+/// Body of a watch notification.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WatcherEvent<'a> {
     /// Kind of event: one of the constants, or a number that only clients make.

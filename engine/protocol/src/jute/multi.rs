@@ -124,6 +124,7 @@ impl MultiOp<'_> {
 }
 
 impl<'a> Item<'a> for MultiOp<'a> {
+    // The shortest body is a path's length and a version.
     const MIN_LEN: usize = HEADER_LEN + 8;
 
     fn read(r: &mut Reader<'a>) -> Result<Self, ReadError> {
@@ -189,6 +190,7 @@ pub enum MultiRead<'a> {
 }
 
 impl<'a> Item<'a> for MultiRead<'a> {
+    // The shortest body is a path's length and a watch flag.
     const MIN_LEN: usize = HEADER_LEN + 5;
 
     fn read(r: &mut Reader<'a>) -> Result<Self, ReadError> {

@@ -7,18 +7,20 @@ use crate::frame::FORMAT_LEVEL;
 use crate::ids::{ServerId, Zxid};
 use core::str::FromStr;
 
-/// Text before the number of the next leader, among the servers to remove.
+/// Prefix of the ID of the next leader.
 const LEADER_PREFIX: &str = "leader=";
-/// Text before the number of clients.
+/// Prefix of the number of clients.
 const CLIENTS_PREFIX: &str = "clients=";
-/// Text before the format level.
+/// Prefix of the format level.
 const FINALIZE_PREFIX: &str = "finalize=";
+/// The [`Reconfig::config_id`] of an unconditional request.
+const ANY_CONFIG_VERSION: i64 = -1;
 
 impl Reconfig<'_> {
     /// Creates the request to finalize the upgrade to the leader's release.
     pub fn to_finalize() -> Reconfig<'static> {
         let leaving = Some(format!("{FINALIZE_PREFIX}{FORMAT_LEVEL}").into());
-        Reconfig { joining: None, leaving, new_members: None, config_id: -1 }
+        Reconfig { joining: None, leaving, new_members: None, config_id: ANY_CONFIG_VERSION }
     }
 
     /// Returns true if this is the request to finalize the upgrade to this release.
@@ -39,7 +41,7 @@ impl Reconfig<'_> {
             joining: None,
             leaving: Some(format!("{CLIENTS_PREFIX}{clients}").into()),
             new_members: None,
-            config_id: -1,
+            config_id: ANY_CONFIG_VERSION,
         }
     }
 
@@ -53,6 +55,7 @@ impl Reconfig<'_> {
         self.parse_argument(CLIENTS_PREFIX)
     }
 
+    /// Returns the number after `prefix`. If there is no valid one, this is not an operator request of that kind.
     fn parse_argument<N: FromStr>(&self, prefix: &str) -> Option<N> {
         let Reconfig { joining, leaving, new_members, .. } = self;
         if !joining.as_deref().unwrap_or_default().is_empty() || new_members.is_some() {

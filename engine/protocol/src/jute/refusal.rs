@@ -14,6 +14,7 @@ pub struct Refusal {
     pub error: Option<ErrorCode>,
     /// True if the reply carries the closing header of a multiRead although it is an error.
     pub multi_end: bool,
+    /// True if the connection is closed, after the reply if there is one.
     pub close: bool,
 }
 

@@ -27,7 +27,9 @@ const TYPICAL_RESULT_BYTES: usize = multi::HEADER_LEN + STAT_LEN;
 #[derive(Debug)]
 pub struct ReplyFrame<'o> {
     writer: Writer<'o>,
+    /// Offset of the reply's length prefix in the output.
     start: usize,
+    /// The reply is complete or suspended, so dropping this value does not remove it.
     finished: bool,
 }
 
@@ -43,6 +45,7 @@ pub struct Part {
 pub struct Vector {
     /// Offset of its count in the reply.
     at: usize,
+    /// Number of elements so far.
     pub len: usize,
 }
 
@@ -147,7 +150,7 @@ impl<'o> ReplyFrame<'o> {
         self.end_vector(vector);
     }
 
-    /// Makes room for the results of a multi of `count` operations.
+    /// Reserves capacity for the results of a multi of `count` operations.
     #[inline]
     pub fn reserve_results(&mut self, count: usize) {
         self.writer.reserve(count * TYPICAL_RESULT_BYTES);
@@ -169,6 +172,7 @@ impl<'o> ReplyFrame<'o> {
     /// Replaces the body of the last part by an error.
     pub fn fail_part(&mut self, part: Part, error: impl Into<i32>) {
         self.truncate(part.body);
+        // The error code is the last field of the part's header.
         self.writer.patch_i32(self.start + part.body - 4, error.into());
     }
 
@@ -210,6 +214,7 @@ impl<'o> ReplyFrame<'o> {
             err = ErrorCode::SystemError.wire();
             writer.truncate(start + PREFIX_LEN + len);
         }
+        // The layout is length (4 bytes), xid (4), zxid (8), error (4).
         writer.patch_i32(start, len as i32);
         writer.patch_i64(start + 8, zxid);
         writer.patch_i32(start + 16, err);
@@ -231,7 +236,7 @@ impl Drop for ReplyFrame<'_> {
 }
 
 /// Appends a notification. `kind` is a constant of [`WatcherEvent`]; `zxid` that of the transaction that caused it, or
-/// -1 for an event that answers setWatches.
+/// -1 for an event that setWatches has triggered.
 #[inline]
 pub fn append_notification(out: &mut Vec<u8>, zxid: i64, kind: i32, path: &str) {
     append_payload(out, |w| {

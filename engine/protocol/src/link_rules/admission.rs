@@ -4,7 +4,7 @@
 //! |---|---|
 //! | with a lower ID | This server dials. It accepts the peer's connection only while it has none of its own. |
 //! | with a higher ID | The peer dials. So does this server after a delay, in case the peer lacks its address. |
-//! | not at all | The peer is a *guest*: it may connect if guests are allowed, and is never dialled. |
+//! | not at all | The peer may connect if non-members are allowed, and is never dialled. |
 //!
 //! The two servers may therefore have different lists for a while. If both dial at once, the one with the higher ID
 //! decides which connection becomes the link, so they do not each close a different one.
@@ -41,12 +41,12 @@ pub enum AdmissionError {
 }
 
 impl InboundConnection {
-    /// Checks that the server `own_id` may accept this connection.
-    pub fn check(&self, own_id: ServerId, allows_guests: bool) -> Result<(), AdmissionError> {
+    /// Checks that the server `local_id` may accept this connection.
+    pub fn check(&self, local_id: ServerId, allows_non_members: bool) -> Result<(), AdmissionError> {
         if !self.is_member {
-            return if allows_guests { Ok(()) } else { Err(AdmissionError::NotAMember) };
+            return if allows_non_members { Ok(()) } else { Err(AdmissionError::NotAMember) };
         }
-        if dials_first(self.peer, own_id) {
+        if dials_first(self.peer, local_id) {
             return Ok(());
         }
         match self.existing_link {

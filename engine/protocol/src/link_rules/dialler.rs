@@ -44,19 +44,22 @@ enum State {
     Waiting(Instant),
     /// No address is known yet.
     Resolving,
-    /// There is a connection or a link.
+    /// An attempt is in progress, or the link is up.
     Connected,
 }
 
 /// Schedule of the connections to one peer, whose addresses have the type `A`.
 pub struct Dialler<A> {
     state: State,
+    /// The literal addresses, or the result of the last successful lookup.
     known: Vec<A>,
     /// Addresses that this round has not tried.
     untried: VecDeque<A>,
     has_names: bool,
+    /// A lookup is running.
     resolving: bool,
     up_since: Option<Instant>,
+    /// Failed rounds since the last stable link.
     failed_rounds: u32,
     connect_timeout: Duration,
     retry_min: Duration,
@@ -177,6 +180,7 @@ impl<A: Copy> Dialler<A> {
 
     /// Counts a failed round, and returns the backoff after it.
     fn next_backoff(&mut self) -> Duration {
+        // The exponent is capped so that the shift cannot overflow.
         let full = self.retry_min.saturating_mul(1 << self.failed_rounds.min(16)).min(self.retry_max);
         self.failed_rounds = self.failed_rounds.saturating_add(1);
         self.jitter(full)

@@ -22,9 +22,11 @@ const MAX_DISPLACED: usize = 4;
 /// What a server remembers of the processes that have claimed one server ID, by their incarnations.
 #[derive(Debug, Default)]
 pub struct ClaimHistory {
+    /// The process whose disk has been replaced by a newer one with the same server ID.
     superseded: Option<u64>,
     /// Processes that have lost the link to another one, newest first.
     displaced: Vec<u64>,
+    /// Set only by the simulator.
     defect: Option<ClaimDefect>,
 }
 

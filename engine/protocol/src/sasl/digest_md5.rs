@@ -20,6 +20,7 @@ const MAX_RESPONSE_BYTES: usize = 4096;
 pub struct DigestMd5(Arc<BTreeMap<String, String>>);
 
 impl DigestMd5 {
+    /// Takes pairs of user and password.
     pub fn new(passwords: impl IntoIterator<Item = (String, String)>) -> DigestMd5 {
         DigestMd5(Arc::new(passwords.into_iter().collect()))
     }
@@ -88,25 +89,26 @@ impl ServerExchange {
     }
 }
 
-/// A client that logs in with a name and a password.
+/// A client that authenticates with a name and a password.
 pub struct DigestMd5Login {
     user: String,
     password: String,
     nonce: String,
     service: &'static str,
+    /// The initial response was produced.
     is_started: bool,
     /// Proof that the server must send at the end.
-    expected: Option<String>,
+    server_proof: Option<String>,
 }
 
 impl DigestMd5Login {
     /// `nonce` must be unpredictable.
     pub fn new(user: &str, password: &str, nonce: String) -> DigestMd5Login {
         let (user, password) = (user.to_owned(), password.to_owned());
-        DigestMd5Login { user, password, nonce, service: SERVICE, is_started: false, expected: None }
+        DigestMd5Login { user, password, nonce, service: SERVICE, is_started: false, server_proof: None }
     }
 
-    /// Logs in as a server of an ensemble, and not as a client.
+    /// Authenticates as a server of an ensemble, and not as a client.
     pub fn between_servers(self) -> DigestMd5Login {
         DigestMd5Login { service: PEER_SERVICE, ..self }
     }
@@ -152,17 +154,17 @@ impl Initiator for DigestMd5Login {
         }
         let rest = unquoted.map(|(name, value)| format!("{name}={value},")).concat();
         response.extend_from_slice(format!("{rest}response={}", proofs.client).as_bytes());
-        self.expected = Some(proofs.server);
+        self.server_proof = Some(proofs.server);
         Ok(response)
     }
 
     fn has_said_all(&self) -> bool {
-        self.expected.is_some()
+        self.server_proof.is_some()
     }
 
     fn finish(&mut self, token: &[u8]) -> Result<(), String> {
         let last = Directives::parse(token)?;
-        match &self.expected {
+        match &self.server_proof {
             Some(expected) if constant_time_eq(expected.as_bytes(), last.required("rspauth")?) => Ok(()),
             _ => Err("the server did not prove that it knows the password".to_owned()),
         }
@@ -213,7 +215,7 @@ impl Directives {
         String::from_utf8(bytes.to_vec()).map_err(|_| format!("the response's {name} is not UTF-8"))
     }
 
-    /// Returns an error if the response does not answer this challenge.
+    /// Returns an error if the response does not match this challenge.
     fn check(&self, nonce: &str) -> Result<(), String> {
         let equals =
             |name: &str, value: &str| self.get(name).is_some_and(|given| given.eq_ignore_ascii_case(value.as_bytes()));

@@ -39,7 +39,7 @@ struct Keys {
 }
 
 impl Scram {
-    /// `secret`: random, and known to this server alone.
+    /// Derives the keys from pairs of user and password. `secret` must be random, and known only to this server.
     pub fn new(passwords: impl IntoIterator<Item = (String, String)>, secret: Hash) -> Scram {
         let keys = passwords.into_iter().map(|(user, password)| {
             let keys = Keys::new(&password, salt(&secret, &user));
@@ -170,6 +170,7 @@ impl ServerExchange {
             return Err("the final SCRAM message belongs to another exchange".to_owned());
         }
         let auth_message = format!("{auth_message},c={binding},r={echoed_nonce}");
+        // A malformed proof gets the same error as a wrong one.
         let proof = BASE64.decode(proof).ok().and_then(|proof| Hash::try_from(proof).ok());
         let keys = self.users.keys.get(&user);
         let is_valid = |keys: &&Keys| {
@@ -182,20 +183,27 @@ impl ServerExchange {
     }
 }
 
-/// A client, or server, that logs in with a name and a password.
+/// A client, or server, that authenticates with a name and a password.
 pub struct ScramLogin {
     user: String,
     password: String,
     nonce: String,
     /// Proof that the other side must send at the end.
-    expected: Option<String>,
+    server_proof: Option<String>,
+    /// The initial response was produced.
     is_started: bool,
 }
 
 impl ScramLogin {
     /// `nonce` must be unpredictable.
     pub fn new(user: &str, password: &str, nonce: String) -> ScramLogin {
-        ScramLogin { user: user.to_owned(), password: password.to_owned(), nonce, expected: None, is_started: false }
+        ScramLogin {
+            user: user.to_owned(),
+            password: password.to_owned(),
+            nonce,
+            server_proof: None,
+            is_started: false,
+        }
     }
 
     fn client_first_bare(&self) -> String {
@@ -214,7 +222,7 @@ impl Initiator for ScramLogin {
         if !std::mem::replace(&mut self.is_started, true) {
             return Ok(format!("{GS2_HEADER}{}", self.client_first_bare()).into());
         }
-        if self.expected.is_some() {
+        if self.server_proof.is_some() {
             return Err("unexpected challenge after the end of the SCRAM exchange".to_owned());
         }
         let [nonce, salt, iterations] = parse_fields(token, ["r", "s", "i"])?;
@@ -231,17 +239,17 @@ impl Initiator for ScramLogin {
         let client_final = format!("c={GS2_HEADER_BASE64},r={nonce}");
         let auth_message = format!("{},{},{client_final}", self.client_first_bare(), String::from_utf8_lossy(token));
         let proof = xor(&key, &hmac_sha256(&sha256(&key), auth_message.as_bytes()));
-        self.expected = Some(BASE64.encode(hmac_sha256(&server_key(&salted), auth_message.as_bytes())));
+        self.server_proof = Some(BASE64.encode(hmac_sha256(&server_key(&salted), auth_message.as_bytes())));
         Ok(format!("{client_final},p={}", BASE64.encode(proof)).into())
     }
 
     fn has_said_all(&self) -> bool {
-        self.expected.is_some()
+        self.server_proof.is_some()
     }
 
     fn finish(&mut self, token: &[u8]) -> Result<(), String> {
         let [server_signature] = parse_fields(token, ["v"])?;
-        match &self.expected {
+        match &self.server_proof {
             Some(expected) if constant_time_eq(expected.as_bytes(), server_signature.as_bytes()) => Ok(()),
             _ => Err("the peer did not prove that it knows the password".to_owned()),
         }

@@ -5,6 +5,7 @@ use core::fmt;
 
 const PREFIX: &str = "Ensemble: ";
 
+/// The content of a line such as `Ensemble: id=1 members=1,2,3 absent=3`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MemberIds {
     /// The server that responds. It may follow without being a member.
@@ -15,6 +16,8 @@ pub struct MemberIds {
 }
 
 impl MemberIds {
+    /// Parses the line in a response; `None` if there is none, as in ZooKeeper's. Unknown fields and values are
+    /// skipped, because the server may be of another release.
     pub fn find(srvr: &str) -> Option<MemberIds> {
         let line = srvr.lines().find_map(|line| line.strip_prefix(PREFIX))?;
         let ids = |name: &str| -> Vec<u8> {

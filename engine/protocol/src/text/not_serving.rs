@@ -109,10 +109,12 @@ impl<'a> Cause<'a> {
         self.mentions(NEEDS_ALL_VOTERS) || self.mentions("when all its voters are there")
     }
 
+    /// Returns true if the server has a leader, but is too far behind it to serve.
     pub fn lags(self) -> bool {
         self.mentions(LAGS)
     }
 
+    /// Returns true if an election waits for a slow disk.
     pub fn awaits_disk(self) -> bool {
         self.mentions(AWAITS_DISK)
     }

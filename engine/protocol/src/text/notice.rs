@@ -2,13 +2,16 @@
 
 use core::fmt;
 
+/// One such line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Notice<'a> {
     /// A problem of a server that serves, with how to fix it.
     Warning(&'a str),
     /// Something that needs attention, but leaves the server healthy.
     Note(&'a str),
+    /// An upgrade has not been finalized.
     UpgradePending,
+    /// A takeover from ZooKeeper has not been finalized.
     TakeoverPending,
     /// The text of a [`NotServing`](super::NotServing).
     Reason(&'a str),

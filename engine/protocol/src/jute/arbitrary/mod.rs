@@ -33,6 +33,7 @@ const TEXTS: [&str; 16] = [
     "user:x",
 ];
 
+/// Small numbers and boundary values.
 const NUMBERS: [i64; 12] = [0, 1, -1, 2, -2, 5, 31, 1000, i32::MAX as i64, i32::MIN as i64, i64::MAX, i64::MIN];
 
 /// A stream of choices, read from bytes. It yields 0 when they are used up.
@@ -85,10 +86,12 @@ impl<'b> Source<'b> {
         }
     }
 
+    /// Returns `None` for one choice in four.
     fn maybe<T>(&mut self, make: impl FnOnce(&mut Self) -> T) -> Option<T> {
         (!self.byte().is_multiple_of(4)).then(|| make(self))
     }
 
+    /// Returns up to four values.
     fn many<T>(&mut self, mut make: impl FnMut(&mut Self) -> T) -> Vec<T> {
         (0..self.below(5)).map(|_| make(self)).collect()
     }
@@ -113,6 +116,7 @@ impl<'b> Source<'b> {
 /// Parts of requests and responses, which borrow them.
 #[derive(Clone, Debug)]
 pub struct Parts {
+    /// Selects the kind of operation or result inside a multi.
     choice: usize,
     path: Cow<'static, str>,
     texts: [Option<Cow<'static, str>>; 3],
@@ -124,6 +128,7 @@ pub struct Parts {
     long: i64,
     flag: bool,
     stat: Stat,
+    /// The operations of a multi.
     nested: Vec<Parts>,
 }
 
