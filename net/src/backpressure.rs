@@ -36,7 +36,7 @@ impl Sockets {
     pub(crate) fn hold_back(&self, conn: &Rc<Connection>) {
         if !conn.held_back.replace(true) {
             self.update_stats(|stats| stats.held_back += 1);
-            self.check_soon(conn);
+            self.schedule_resume_check(conn);
             if !conn.is_in_paused_list.replace(true) {
                 self.paused_connections.borrow_mut().all.push_back(Rc::clone(conn));
             }
@@ -44,7 +44,7 @@ impl Sockets {
     }
 
     /// Makes the next [`Sockets::resume`] check the connection, if it is held back.
-    pub(crate) fn check_soon(&self, conn: &Rc<Connection>) {
+    pub(crate) fn schedule_resume_check(&self, conn: &Rc<Connection>) {
         if conn.held_back.get() {
             self.paused_connections.borrow_mut().changed.push(Rc::clone(conn));
         }

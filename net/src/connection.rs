@@ -43,13 +43,17 @@ pub(crate) enum Transport {
 /// One connection's share of the executor's input memory, and its place in the queues for it.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct InputState {
+    /// Bytes reserved for the frame that is arriving.
     pub(crate) reserved: usize,
+    /// Bytes of buffer beyond the reservation.
     pub(crate) read_ahead: usize,
-    /// Bytes received since the last check that found progress, and the checks since then.
+    /// Bytes received since the last check that found progress.
     pub(crate) progress: usize,
+    /// Consecutive checks without progress.
     pub(crate) idle_checks: u32,
     /// Waits for a reservation.
     pub(crate) waiting: bool,
+    /// Waits for the next tick's read allowance.
     pub(crate) throttled: bool,
     /// The peer has closed its side, so its waiting input is no sign of life.
     pub(crate) ended: bool,
@@ -145,7 +149,7 @@ impl Connection {
     }
 
     /// Returns the number of bytes that wait for the peer to read.
-    pub(crate) fn unsent(&self) -> usize {
+    pub(crate) fn unsent_bytes(&self) -> usize {
         self.unsent.borrow().as_ref().map_or(0, |unsent| unsent.len())
     }
 
@@ -170,7 +174,7 @@ impl Connection {
     /// none of it.
     pub(crate) fn check_output_progress(&self) -> u32 {
         self.unsent.borrow_mut().as_mut().map_or(0, |unsent| {
-            // The kernel knows of progress long before it reports room for more output.
+            // The kernel knows of progress long before it reports the socket as writable.
             let mut in_kernel: libc::c_int = 0;
             // SAFETY: the request writes one integer. If it fails, the 0 counts as progress.
             unsafe { libc::ioctl(self.fd.as_raw_fd(), libc::TIOCOUTQ, &raw mut in_kernel) };
@@ -183,7 +187,7 @@ impl Connection {
         self.unsent.borrow().as_ref().is_some_and(|unsent| unsent.is_idle())
     }
 
-    /// Shuts both directions. The readiness set reports that, even if the peer leaves no room to write.
+    /// Shuts both directions. The readiness set reports that, even if the send buffer is full.
     pub(crate) fn shutdown_both(&self) {
         self.advance(Phase::Dead);
         // It fails only if the peer has closed the connection already.

@@ -73,7 +73,7 @@ impl Sockets {
         if let Some(earlier) = conn.queued.get() {
             event.readable |= earlier.readable;
             event.writable |= earlier.writable;
-        } else if conn.is_streaming.get() || conn.unsent() > 0 || self.is_pass_exhausted() {
+        } else if conn.is_streaming.get() || conn.unsent_bytes() > 0 || self.is_pass_exhausted() {
             self.bulk.borrow_mut().push_back(conn.token);
         } else {
             return self.handle(&conn, event);
@@ -109,7 +109,7 @@ impl Sockets {
             self.charge_pass(work::SEND);
             return self.remove_connection(conn);
         }
-        if event.writable && conn.unsent() > 0 && !self.send_more(conn) {
+        if event.writable && conn.unsent_bytes() > 0 && !self.send_more(conn) {
             return self.remove_connection(conn);
         }
         self.charge_pass(work::SEND);
@@ -157,6 +157,7 @@ impl Sockets {
             };
             conn.is_streaming.set(taken == wanted);
             self.record_received(conn, taken);
+            // Decrypting is charged as a second pass over the bytes.
             self.charge_pass(work::bytes(if conn.is_tls() { 2 * taken } else { taken }));
             if conn.phase() != Phase::Open {
                 if conn.discard(taken) > MAX_DISCARDED_BYTES {
@@ -213,8 +214,8 @@ impl Sockets {
         self.memory_warnings.borrow_mut().warn(|| {
             let bytes = conn.framer.borrow().partial_frame_len(&self.config.rules);
             let limit = self.limits.get().input;
-            let why = "not enough memory for a request of this size (memory.limit.bytes)";
-            tracing::warn!(peer = %conn.peer, bytes, limit, "{why}: closing");
+            let reason = "not enough memory for a request of this size (memory.limit.bytes)";
+            tracing::warn!(peer = %conn.peer, bytes, limit, "{reason}: closing");
         });
         self.update_stats(|stats| stats.bad_frames += 1);
         self.close(conn);
@@ -225,9 +226,9 @@ impl Sockets {
         if self.flush(conn).is_err() {
             return false;
         }
-        self.check_soon(conn);
-        self.service.unsent(conn.id, conn.unsent());
-        if conn.unsent() == 0 && conn.phase() == Phase::Flushing {
+        self.schedule_resume_check(conn);
+        self.service.unsent(conn.id, conn.unsent_bytes());
+        if conn.unsent_bytes() == 0 && conn.phase() == Phase::Flushing {
             self.linger(conn);
         }
         true
@@ -315,6 +316,7 @@ impl Sockets {
             return self.remove_connection(&conn);
         }
         match protocol {
+            // On failure, `begin_tls` logs the reason and closes the connection.
             ListenerProtocol::Tls => _ = self.begin_tls(&conn),
             ListenerProtocol::Plain if is_counted => self.count_plain(&conn),
             ListenerProtocol::Plain | ListenerProtocol::Either => {}

@@ -249,6 +249,7 @@ impl Framer {
             return Some(1);
         }
         let mut ends = lines.iter().enumerate().filter(|(_, byte)| **byte == b'\n');
+        // The 2 counts the flag byte and the last newline.
         ends.nth(TRACE_LINES - 1).map(|(at, _)| at + 2)
     }
 
@@ -304,7 +305,7 @@ impl Frames<'_> {
         self.outcome
     }
 
-    /// Measures the item at the start of `bytes`; `None` if it is incomplete.
+    /// Returns the size of the item at the start of `bytes`; `None` if it is incomplete.
     fn parse_next(&mut self, bytes: &[u8]) -> Option<Extent> {
         let Prefix::Frame(len) = self.parse_prefix(bytes)? else {
             return Some(Extent { len: PREFIX_LEN, payload_len: None });

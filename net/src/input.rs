@@ -22,6 +22,9 @@ const MAX_RELEASED_PER_TICK: usize = 1024;
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(200);
 /// Bytes of a long frame that count as progress. A peer must not keep its reservation for ever by sending single bytes.
 const MIN_PROGRESS_BYTES: usize = 16 << 10;
+/// Indices into [`InputMemory::pools`].
+const SHORT_POOL: usize = 0;
+const LONG_POOL: usize = 1;
 
 /// Decision about the next read of a connection.
 pub(crate) enum ReadDecision {
@@ -35,9 +38,10 @@ pub(crate) enum ReadDecision {
 
 /// Returns the index of the pool for a reservation of this size.
 fn pool_index(bytes: usize) -> usize {
-    usize::from(bytes > READ_BYTES)
+    if bytes > READ_BYTES { LONG_POOL } else { SHORT_POOL }
 }
 
+/// A quarter of the input memory is for read-ahead, a quarter for short frames, and half for long ones.
 impl MemoryLimits {
     fn read_ahead_limit(&self) -> usize {
         self.input / 4
@@ -45,8 +49,11 @@ impl MemoryLimits {
 
     /// Returns the reserved total at which a pool grants no more reservations.
     fn pool_limit(&self, index: usize) -> usize {
-        let long = if self.accepts_long_frames { (self.input / 2).max(1) } else { 0 };
-        [(self.input / 4).max(1), long][index]
+        match index {
+            SHORT_POOL => (self.input / 4).max(1),
+            _ if self.accepts_long_frames => (self.input / 2).max(1),
+            _ => 0,
+        }
     }
 }
 
@@ -191,10 +198,10 @@ impl Sockets {
     pub fn keep_waiting_alive(&self, now: Instant, mut mark_alive: impl FnMut(ConnId)) {
         let input = &mut *self.input.borrow_mut();
         let has_blocked = input.has_waiting() || !input.throttled.is_empty();
-        if !has_blocked || now.saturating_duration_since(input.last_keep_alive) < KEEP_ALIVE_INTERVAL {
+        if !has_blocked || now.saturating_duration_since(input.last_keep_alive_at) < KEEP_ALIVE_INTERVAL {
             return;
         }
-        input.last_keep_alive = now;
+        input.last_keep_alive_at = now;
         let waits = |conn: &&Rc<Connection>| {
             let state = conn.input.get();
             (state.waiting || state.throttled) && !state.ended
@@ -206,7 +213,10 @@ impl Sockets {
 fn grant(conn: &Connection, pool: &mut Pool, bytes: usize) {
     pool.reserved += bytes;
     // A new reservation passes the next check of progress, which may come at once.
-    conn.update_input(|state| (state.reserved, state.progress) = (bytes, MIN_PROGRESS_BYTES));
+    conn.update_input(|state| {
+        state.reserved = bytes;
+        state.progress = MIN_PROGRESS_BYTES;
+    });
 }
 
 fn throttle(conn: &Connection, input: &mut InputMemory) {

@@ -28,7 +28,8 @@ where
     retry_interrupted(|| Ok(rustix::net::recv(socket, &mut *buffer, RecvFlags::DONTWAIT)?.1))
 }
 
-/// Returns the next byte that the socket has received, without taking it.
+/// Returns the next byte that the socket has received, without consuming it. Returns `None` if there is none, also at
+/// the end of the stream and after an error: epoll reports those.
 pub(crate) fn peek(socket: BorrowedFd<'_>) -> Option<u8> {
     let mut byte = [0];
     let received =

@@ -115,10 +115,10 @@ impl Chunk {
 
     /// Appends bytes if the chunk is short and its buffer is its own. Returns false otherwise.
     fn try_extend(&mut self, bytes: &[u8]) -> bool {
-        let has_room = |buffer: &&mut Buffer| {
+        let fits = |buffer: &&mut Buffer| {
             buffer.bytes.len() == self.range.end && buffer.bytes.len() + bytes.len() <= CHUNK_BYTES
         };
-        let Some(buffer) = Rc::get_mut(&mut self.buffer).filter(has_room) else { return false };
+        let Some(buffer) = Rc::get_mut(&mut self.buffer).filter(fits) else { return false };
         buffer.bytes.extend_from_slice(bytes);
         buffer.charge.set(buffer.bytes.capacity());
         self.range.end += bytes.len();
@@ -131,14 +131,22 @@ impl Chunk {
 pub(crate) struct Unsent {
     /// Bytes for the socket.
     pub(crate) ready: Chunks,
-    /// TLS only: bytes that follow `ready`. They are encrypted when the socket has room for them.
+    /// TLS only: bytes that follow `ready`. They are encrypted when the socket is writable.
     pub(crate) unencrypted: Chunks,
-    /// Bytes that the socket had taken, and those that the kernel still held, at the last check of progress.
-    last_sample: (usize, usize),
+    last_sample: ProgressSample,
     /// Checks in a row at which the peer had received nothing.
     idle_checks: u32,
     /// Accounts for the kernel's send buffer, which is assumed to be full while output is queued here.
     _full_socket: Charge,
+}
+
+/// Byte counts at a check of progress.
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
+struct ProgressSample {
+    /// Taken by the socket so far.
+    sent: usize,
+    /// Not yet acknowledged by the peer.
+    in_kernel: usize,
 }
 
 impl Unsent {
@@ -146,7 +154,7 @@ impl Unsent {
         Unsent {
             ready: Chunks::new(memory),
             unencrypted: Chunks::new(memory),
-            last_sample: (0, 0),
+            last_sample: ProgressSample::default(),
             idle_checks: 0,
             _full_socket: Charge::new(memory, FULL_SOCKET_BYTES),
         }
@@ -160,8 +168,8 @@ impl Unsent {
     /// `in_kernel` is the number of bytes that it has not acknowledged. If that is 0, the peer is waiting for this
     /// server, and is not idle.
     pub(crate) fn check_progress(&mut self, in_kernel: usize) -> u32 {
-        let now = (self.ready.consumed, in_kernel);
-        let is_idle = std::mem::replace(&mut self.last_sample, now) == now && in_kernel > 0;
+        let sample = ProgressSample { sent: self.ready.consumed, in_kernel };
+        let is_idle = std::mem::replace(&mut self.last_sample, sample) == sample && in_kernel > 0;
         self.idle_checks = if is_idle { self.idle_checks + 1 } else { 0 };
         self.idle_checks
     }
@@ -177,6 +185,7 @@ pub(crate) struct Chunks {
     memory: Rc<OutputMemory>,
     chunks: VecDeque<Chunk>,
     len: usize,
+    /// Total of the bytes that were removed; it may wrap around.
     consumed: usize,
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct Event {
     pub(crate) token: u64,
     /// There may be something to read, the end of the stream or an error included.
     pub(crate) readable: bool,
-    /// There may be room to write.
+    /// The socket may accept more output.
     pub(crate) writable: bool,
     /// The peer will send no more, or the connection has failed; reading to the end tells which.
     pub(crate) ended: bool,
@@ -39,13 +39,13 @@ pub(crate) struct Event {
 /// The epoll set.
 pub(crate) struct Readiness {
     epoll: Arrivals,
-    more: Cell<bool>,
+    has_more: Cell<bool>,
 }
 
 impl Readiness {
     pub(crate) fn new() -> io::Result<Readiness> {
         let epoll = Arrivals::new(epoll::create(CreateFlags::CLOEXEC)?)?;
-        Ok(Readiness { epoll, more: Cell::new(false) })
+        Ok(Readiness { epoll, has_more: Cell::new(false) })
     }
 
     /// Adds a connection to the set, edge-triggered. Closing its descriptor removes it.
@@ -69,15 +69,15 @@ impl Readiness {
         Ok(epoll::modify(&self.epoll, fd, EventData::new_u64(token), CONNECTION_FLAGS)?)
     }
 
-    /// Calls `handle` with every pending event, without waiting.
+    /// Calls `handle` with up to [`MAX_EVENTS`] pending events, without waiting.
     pub(crate) fn take(&self, mut handle: impl FnMut(Event)) -> io::Result<()> {
         let mut buffer = [MaybeUninit::<epoll::Event>::uninit(); MAX_EVENTS];
         let (events, _) = epoll::wait(&self.epoll, &mut buffer, Some(&Timespec { tv_sec: 0, tv_nsec: 0 }))?;
-        self.more.set(events.len() == MAX_EVENTS);
+        self.has_more.set(events.len() == MAX_EVENTS);
         for &epoll::Event { flags, data } in &*events {
             let token = data.u64();
             if token >= FIRST_LEVEL_TRIGGERED {
-                self.more.set(true);
+                self.has_more.set(true);
             }
             let ended = flags.intersects(EventFlags::RDHUP | EventFlags::HUP | EventFlags::ERR);
             let readable = ended || flags.contains(EventFlags::IN);
@@ -88,7 +88,7 @@ impl Readiness {
 
     /// Returns true if the last [`Readiness::take`] may have left events behind.
     pub(crate) fn has_more(&self) -> bool {
-        self.more.get()
+        self.has_more.get()
     }
 
     /// Waits until there may be events.

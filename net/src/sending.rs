@@ -18,13 +18,13 @@ impl Sockets {
     pub(crate) fn send_or_queue(&self, conn: &Connection, frames: &mut Vec<u8>) -> io::Result<()> {
         let is_tls = conn.is_tls();
         let mut taken = 0;
-        let mut is_writable = conn.unsent() == 0;
+        let mut is_writable = conn.unsent_bytes() == 0;
         if is_tls {
             while is_writable && taken < frames.len().min(MAX_EAGER_ENCRYPT_BYTES) {
                 let chunk = &frames[taken..frames.len().min(taken + ENCRYPT_CHUNK_BYTES)];
                 self.encrypt_and_send(conn, chunk)?;
                 taken += chunk.len();
-                is_writable = conn.unsent() == 0;
+                is_writable = conn.unsent_bytes() == 0;
             }
         } else if is_writable {
             let chunk = &frames[..frames.len().min(MAX_SEND_BYTES)];
@@ -46,7 +46,7 @@ impl Sockets {
 
     /// Sends unsent output until the socket is full or the pass has done enough work.
     pub(crate) fn flush(&self, conn: &Connection) -> io::Result<()> {
-        while conn.unsent() > 0 {
+        while conn.unsent_bytes() > 0 {
             if self.is_pass_exhausted() {
                 self.rearm(conn);
                 break;

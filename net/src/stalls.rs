@@ -15,10 +15,10 @@ impl Sockets {
     /// Closes stalled connections; call it at every tick. `is_congested`: responses are waiting for the memory that
     /// unsent output occupies. `is_closing`: the service will close this connection when the peer has read its output.
     pub fn close_stalled(&self, now: Instant, is_congested: bool, is_closing: impl Fn(ConnId) -> bool) {
-        if now.saturating_duration_since(self.stalls_checked.get()) < CHECK_INTERVAL {
+        if now.saturating_duration_since(self.stalls_checked_at.get()) < CHECK_INTERVAL {
             return;
         }
-        self.stalls_checked.set(now);
+        self.stalls_checked_at.set(now);
         self.output.sweep();
         for conn in self.table.borrow().iter().filter(|conn| conn.phase() != Phase::Dead) {
             // Both checks record a sample, so neither may be skipped.
@@ -33,7 +33,7 @@ impl Sockets {
             } else {
                 continue;
             };
-            tracing::warn!(peer = %conn.peer, unsent = conn.unsent(), "{cause}: closing");
+            tracing::warn!(peer = %conn.peer, unsent = conn.unsent_bytes(), "{cause}: closing");
             self.update_stats(|stats| stats.too_slow += 1);
             conn.reset_on_close();
             conn.drop_unsent();
@@ -50,7 +50,7 @@ impl Sockets {
     ) -> Option<&'static str> {
         if is_closing || conn.phase() == Phase::Flushing {
             Some("client is not reading the last responses of its connection")
-        } else if conn.unsent() > self.config.max_unsent {
+        } else if conn.unsent_bytes() > self.config.max_unsent {
             Some("client is not reading its responses (connection.unsent.bytes)")
         } else {
             is_congested

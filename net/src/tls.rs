@@ -57,6 +57,7 @@ pub struct TlsEndpoint(Arc<Shared>);
 
 struct Shared {
     config: Mutex<TlsConfig>,
+    /// Number of handshakes in progress. It guards no other data, so relaxed ordering is enough.
     in_progress: AtomicU32,
 }
 
@@ -186,6 +187,7 @@ fn explain(error: &rustls::Error) -> String {
 /// TLS session of one connection.
 pub(crate) struct Session {
     conn: Connection,
+    /// `None` once the completion of the handshake has been reported.
     handshake: Option<HandshakePermit>,
     config: TlsConfig,
 }
@@ -229,12 +231,12 @@ impl Session {
         Session { conn, handshake: Some(permit), config }
     }
 
-    /// Decrypts `wire`, the bytes received from the socket, into `plain`, which must have room for [`RECORD_BYTES`]
-    /// more. There may be output to send afterwards, also after an error.
+    /// Decrypts `wire`, the bytes received from the socket, into `plain`, which must be [`RECORD_BYTES`]
+    /// longer. There may be output to send afterwards, also after an error.
     ///
     /// # Errors
     /// [`TlsError`]: the connection must end.
-    pub(crate) fn open(&mut self, mut wire: &[u8], plain: &mut [u8]) -> Result<Plaintext, TlsError> {
+    pub(crate) fn decrypt(&mut self, mut wire: &[u8], plain: &mut [u8]) -> Result<Plaintext, TlsError> {
         assert!(plain.len() >= wire.len() + RECORD_BYTES, "the buffer can hold all decrypted bytes");
         let mut plaintext = Plaintext { bytes: 0, ended: false };
         while !wire.is_empty() && !plaintext.ended {
@@ -259,7 +261,7 @@ impl Session {
     }
 
     /// Encrypts these bytes, in as few records as possible. [`Session::send`] sends them.
-    pub(crate) fn seal_slices(&mut self, plain: &[IoSlice<'_>]) {
+    pub(crate) fn encrypt_slices(&mut self, plain: &[IoSlice<'_>]) {
         let len: usize = plain.iter().map(|slice| slice.len()).sum();
         let taken = self.conn.writer().write_vectored(plain);
         assert_eq!(taken.ok(), Some(len), "the session has no buffer limit");
@@ -270,8 +272,7 @@ impl Session {
         self.conn.wants_write()
     }
 
-    /// Writes encrypted output with one call of the socket. Returns the number of bytes taken; 0 if the socket has no
-    /// room.
+    /// Writes encrypted output with one call of the socket. Returns the number of bytes taken; 0 if the socket is full.
     pub(crate) fn send(&mut self, socket: &mut impl Write) -> io::Result<usize> {
         self.conn.write_tls(socket)
     }
@@ -436,7 +437,7 @@ mod tests {
             }
             let mut back = Vec::new();
             for chunk in wire.chunks(step) {
-                let plaintext = server.open(chunk, &mut plain)?;
+                let plaintext = server.decrypt(chunk, &mut plain)?;
                 received.extend_from_slice(&plain[..plaintext.bytes]);
                 server.take_output(&mut back);
             }
@@ -490,7 +491,7 @@ mod tests {
         client.writer().write_all(b"last words").unwrap();
         client.send_close_notify();
         let mut plain = vec![0; 64 << 10];
-        let plaintext = server.open(&drain_output(&mut client), &mut plain).unwrap();
+        let plaintext = server.decrypt(&drain_output(&mut client), &mut plain).unwrap();
         assert_eq!((&plain[..plaintext.bytes], plaintext.ended), (&b"last words"[..], true));
     }
 
@@ -540,7 +541,7 @@ mod tests {
         let acceptor = TlsEndpoint::new(pki.config());
         let mut plain = vec![0; 64 << 10];
         let connect = [0, 0, 0, 44, 0, 0, 0, 0, 0, 0];
-        let error = acceptor.accept().unwrap().open(&connect, &mut plain).unwrap_err();
+        let error = acceptor.accept().unwrap().decrypt(&connect, &mut plain).unwrap_err();
         assert!(error.to_string().contains("must connect to clientPort"), "{error}");
 
         // A client whose certificate is of another authority, and which trusts this server's certificate.
@@ -574,7 +575,7 @@ mod tests {
                 state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
                 (state >> 56) as u8
             }));
-            let _ = server.open(&garbage, &mut plain);
+            let _ = server.decrypt(&garbage, &mut plain);
         }
     }
 }

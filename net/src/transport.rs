@@ -67,6 +67,7 @@ impl Sockets {
             Ok(None) => return Received::WouldBlock,
             // The client has sent its request and shut its sending side; it still reads the response.
             Ok(Some(0)) if matches!(conn.phase(), Phase::InputClosed | Phase::Flushing) => return Received::WouldBlock,
+            // A reset is an ordinary way for a client to disconnect, so the error is not logged.
             Ok(Some(0)) | Err(_) => return Received::Lost,
             Ok(Some(taken)) => taken,
         };
@@ -125,7 +126,7 @@ impl Sockets {
     fn process_records(&self, conn: &Connection, scratch: &mut Scratch, taken: usize) -> io::Result<Decrypted> {
         let mut transport = conn.transport.borrow_mut();
         let Transport::Tls(session) = &mut *transport else { unreachable!("only TLS input is decrypted") };
-        let input = session.open(&scratch.wire[..taken], &mut scratch.plain);
+        let input = session.decrypt(&scratch.wire[..taken], &mut scratch.plain);
         let wire = &mut *self.wire.borrow_mut();
         session.take_output(wire);
         self.send_records(conn, wire)?;

@@ -57,7 +57,7 @@ fn truncated_handshake_creates_no_link() {
     on_executor(|| async {
         let (listen, addr) = port();
         let mut settings = config(1, listen, &[(9, addr)]);
-        settings.limits.greeting_timeout = Duration::from_millis(50);
+        settings.limits.hello_timeout = Duration::from_millis(50);
         let server = start(settings);
         for len in [0, 1, 6, 63] {
             let bytes = greeting(9, 1, |_| {})[..len].to_vec();
@@ -75,7 +75,7 @@ fn silent_connections_do_not_keep_a_peer_out() {
     on_executor(|| async {
         let (listen, addr) = port();
         let mut settings = config(1, listen, &[(9, addr)]);
-        settings.limits.greeting_timeout = Duration::from_secs(3600);
+        settings.limits.hello_timeout = Duration::from_secs(3600);
         let server = start(settings);
         let mut silent = Vec::new();
         for _ in 0..100 {

@@ -240,7 +240,7 @@ fn silent_peer_times_out_after_tls_handshake() {
         let terms = TlsConfig { handshake_timeout: NEVER, ..authority.terms(HOST, &authority, true) };
         let connect = terms.connect.clone().unwrap();
         let mut settings = with_tls(1, listen, &[(9, addr)], terms, true, ListenerProtocol::Tls);
-        settings.limits.greeting_timeout = Duration::from_secs(1);
+        settings.limits.hello_timeout = Duration::from_secs(1);
         let _server = start(settings);
         let stream = blocking(move || {
             let mut stream = connected(connect, addr);

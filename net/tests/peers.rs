@@ -125,7 +125,7 @@ pub fn config(own: u8, listen: TcpListener, peers: &[(u8, SocketAddr)]) -> Links
     let peers = peers.iter().map(|(id, addr)| (ServerId(*id), PeerAddress::from(*addr))).collect();
     // A slow peer must not be refused, unless a test says so.
     let long = Duration::from_secs(60);
-    let limits = LinkLimits { connect_timeout: long, greeting_timeout: long, ..LinkLimits::default() };
+    let limits = LinkLimits { connect_timeout: long, hello_timeout: long, ..LinkLimits::default() };
     let ensemble = ENSEMBLE.to_owned();
     LinksConfig {
         own: ServerId(own),

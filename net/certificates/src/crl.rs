@@ -12,7 +12,7 @@ use x509_parser::oid_registry::{OID_X509_EXT_DELTA_CRL_INDICATOR, OID_X509_EXT_I
 use x509_parser::revocation_list::CertificateRevocationList;
 
 /// Seconds by which the date of a CRL or an OCSP response may be ahead of this server's clock, as in Java.
-pub(super) const MAX_CLOCK_SKEW: u64 = 900;
+pub(super) const MAX_CLOCK_SKEW_SECS: u64 = 900;
 
 /// A CRL whose signature has not been verified yet.
 pub struct RevocationList {
@@ -47,7 +47,9 @@ pub(super) struct Crl {
     pub(super) scope: Scope,
     pub(super) this_update: u64,
     pub(super) next_update: Option<u64>,
+    /// The `cRLNumber` extension, which orders lists of the same date.
     number: Option<BigUint>,
+    /// Serial numbers of the revoked certificates, without leading zeros.
     serials: HashSet<Box<[u8]>>,
 }
 
@@ -66,6 +68,7 @@ impl Crl {
                 _ => {}
             }
         }
+        // A date before 1970 is clamped: it is in the past either way.
         let seconds = |time: x509_parser::time::ASN1Time| u64::try_from(time.timestamp()).unwrap_or(0);
         Ok(Crl {
             issuer: list.issuer().as_raw().to_vec(),
@@ -82,6 +85,7 @@ impl Crl {
 
     /// Returns the issuer's name without parsing the entries, which take many times their size in memory.
     pub(super) fn issuer_of<'a>(signed: &Signed<'a>) -> Option<&'a [u8]> {
+        // A `TBSCertList` has at most seven fields.
         let fields = der::split(signed.message.content, 7)?;
         // The version is optional, and the first sequence is the signature algorithm.
         fields.iter().filter(|field| field.tag == der::SEQUENCE).nth(1).map(|name| name.raw)
@@ -93,7 +97,7 @@ impl Crl {
     }
 
     pub(super) fn is_postdated(&self, now: u64) -> bool {
-        self.this_update > now + MAX_CLOCK_SKEW
+        self.this_update > now + MAX_CLOCK_SKEW_SECS
     }
 
     pub(super) fn is_expired(&self, now: u64) -> bool {

@@ -41,7 +41,7 @@ struct ConfiguredCrl {
 struct DownloadedCrl {
     crl: Arc<Crl>,
     /// Time of its last use, in seconds since 1970.
-    last_used: u64,
+    last_used_at: u64,
 }
 
 /// A list that [`CrlStore::in_use`] considers.
@@ -103,7 +103,7 @@ impl CrlStore {
             return Err(format!("the CRL has more than {MAX_ENTRIES} entries"));
         }
         let (is_expired, next_update) = (crl.is_expired(now), crl.next_update);
-        let removed = self.state().insert((signer, crl.scope.clone()), DownloadedCrl { crl, last_used: now });
+        let removed = self.state().insert((signer, crl.scope.clone()), DownloadedCrl { crl, last_used_at: now });
         // Freed outside the lock, for which handshakes wait.
         drop(removed);
         if is_expired { Err("the CRL has expired".to_owned()) } else { Ok(next_update) }
@@ -117,7 +117,9 @@ impl CrlStore {
         };
         seen.iter().for_each(|issuer| self.add_seen_issuer(issuer));
         let mut state = self.state();
-        downloaded.into_iter().for_each(|(key, list)| drop(state.insert(key, list)));
+        for (key, list) in downloaded {
+            state.insert(key, list);
+        }
     }
 
     /// Returns true if a CA of this name is known that may sign CRLs.
@@ -145,8 +147,8 @@ impl CrlStore {
     pub(super) fn in_use(&self, now: u64) -> Vec<Arc<Crl>> {
         let state = self.state();
         let mut lists = Vec::new();
-        for ((issuer, _), DownloadedCrl { crl, last_used }) in &state.downloaded {
-            let is_needed = state.configured_issuers.contains(issuer) || crl.is_expired(*last_used);
+        for ((issuer, _), DownloadedCrl { crl, last_used_at }) in &state.downloaded {
+            let is_needed = state.configured_issuers.contains(issuer) || crl.is_expired(*last_used_at);
             lists.push(Candidate { signer_key: Some(issuer.key.clone()), crl: Arc::clone(crl), is_needed });
         }
         let configured = state.configured.clone();
@@ -191,7 +193,7 @@ impl CrlStore {
         let mut state = self.state();
         let from_issuer = state.downloaded.range_mut((issuer.clone(), Scope::default())..);
         for (_, list) in from_issuer.take_while(|((signer, _), _)| signer == issuer) {
-            list.last_used = now;
+            list.last_used_at = now;
             lists.push(Arc::clone(&list.crl));
         }
         drop(state);
@@ -217,7 +219,7 @@ impl State {
         }
         let mut removed = Vec::from_iter(self.downloaded.remove(&key));
         while self.downloaded.len() >= MAX_DOWNLOADED || self.entry_count() + list.crl.entry_count() > MAX_ENTRIES {
-            let Some((oldest, _)) = self.downloaded.iter().min_by_key(|(_, other)| other.last_used) else { break };
+            let Some((oldest, _)) = self.downloaded.iter().min_by_key(|(_, other)| other.last_used_at) else { break };
             let oldest = oldest.clone();
             removed.extend(self.downloaded.remove(&oldest));
         }

@@ -19,7 +19,7 @@ pub(super) struct Element<'a> {
 }
 
 impl<'a> Element<'a> {
-    /// Returns the element at the beginning of `der`.
+    /// Returns the element at the beginning of `der`; `None` if it is malformed.
     pub(super) fn first(der: &'a [u8]) -> Option<Element<'a>> {
         let (rest, any) = Any::from_der(der).ok()?;
         Some(Element { tag: der[0], content: any.data, raw: &der[..der.len() - rest.len()] })
@@ -47,6 +47,7 @@ pub(super) fn split(mut content: &[u8], limit: usize) -> Option<Vec<Element<'_>>
 pub(super) fn encode(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let mut der = vec![tag];
+    // X.690, 8.1.3: a short length is one byte. A long one follows a byte with the top bit and its size.
     if length < 0x80 {
         der.push(length as u8);
     } else {

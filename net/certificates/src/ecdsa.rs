@@ -98,7 +98,8 @@ impl KeyProvider for KeyLoader {
     }
 }
 
-/// Re-encodes a P-256 or P-384 private key together with its public key, which `ring` requires.
+/// Re-encodes a P-256 or P-384 private key together with its public key, which `ring` requires. Returns `None` for any
+/// other key.
 fn with_public_key(der: &[u8]) -> Option<PrivatePkcs8KeyDer<'static>> {
     let p256 = || p256::SecretKey::from_der(der).ok()?.to_pkcs8_der().ok();
     let p384 = || p384::SecretKey::from_der(der).ok()?.to_pkcs8_der().ok();

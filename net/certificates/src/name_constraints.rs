@@ -8,6 +8,7 @@ use x509_parser::asn1_rs::{FromDer, Tag};
 use x509_parser::extensions::GeneralName;
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
+// DER tags of the two lists in `NameConstraints`, and of two forms of `GeneralName`.
 const PERMITTED: u8 = 0xa0;
 const EXCLUDED: u8 = 0xa1;
 const EMAIL: u8 = 0x81;
@@ -49,6 +50,7 @@ impl NameConstraints {
             };
             let mut kept = Vec::new();
             for subtree in der::split(subtrees.content, usize::MAX)? {
+                // A subtree has a base, and optionally a minimum and a maximum.
                 match der::split(subtree.content, 3)?[..] {
                     [base @ Element { tag: EMAIL | DIRECTORY_NAME, .. }] => {
                         list.push(Name::from_general_name(&GeneralName::from_der(base.raw).ok()?.1)?);
@@ -82,6 +84,7 @@ impl NameConstraints {
 
 /// Returns the certificate's directory names and email addresses; `None` if a name cannot be read.
 fn names_of(certificate: &X509<'_>) -> Option<Vec<Name>> {
+    // `alternative_names` treats a malformed extension as empty, which would bypass the constraints.
     certificate.fields.subject_alternative_name().ok()?;
     let (alternative, subject) = (certificate.alternative_names(), certificate.fields.subject());
     if alternative.iter().any(|name| matches!(name, GeneralName::Invalid(..))) {
@@ -141,18 +144,19 @@ impl Name {
 /// Returns an attribute's value so that its string type, ASCII case and insignificant spaces make no difference.
 fn canonical_value(attribute: &AttributeTypeAndValue<'_>) -> Vec<u8> {
     let value = attribute.attr_value();
-    // Bytes per character; 0 stands for UTF-8.
+    // Bytes per character; `None` for UTF-8.
     let width = match value.tag() {
-        Tag::BmpString => 2,
-        Tag::UniversalString => 4,
-        Tag::PrintableString | Tag::Ia5String | Tag::T61String | Tag::VisibleString | Tag::NumericString => 1,
-        _ => 0,
+        Tag::BmpString => Some(2),
+        Tag::UniversalString => Some(4),
+        Tag::PrintableString | Tag::Ia5String | Tag::T61String | Tag::VisibleString | Tag::NumericString => Some(1),
+        _ => None,
     };
     let code = |unit: &[u8]| unit.iter().fold(0, |code, byte| code << 8 | u32::from(*byte));
     let text: Option<String> = match width {
-        0 => str::from_utf8(value.data).ok().map(str::to_owned),
-        _ => value.data.chunks(width).map(|unit| char::from_u32(code(unit))).collect(),
+        None => str::from_utf8(value.data).ok().map(str::to_owned),
+        Some(width) => value.data.chunks(width).map(|unit| char::from_u32(code(unit))).collect(),
     };
+    // A value that is not text is compared byte for byte.
     let Some(text) = text else { return value.data.to_vec() };
     text.split_ascii_whitespace().collect::<Vec<_>>().join(" ").to_ascii_lowercase().into_bytes()
 }

@@ -16,6 +16,7 @@ use x509_parser::extensions::GeneralName;
 /// # Errors
 /// The names in the certificate, as text for the operator.
 pub fn verify_hosts(certificate: &CertificateDer<'_>, hosts: &[String]) -> Result<(), String> {
+    // A host that is neither a valid DNS name nor an address can match no certificate.
     let names = hosts.iter().filter_map(|host| ServerName::try_from(host.trim_matches(['[', ']'])).ok());
     verify_server_names(certificate, &names.collect::<Vec<_>>())
 }

@@ -1,7 +1,7 @@
 //! Rewrites certificates into the form that the path builder (`rustls-webpki`) accepts.
 //!
 //! The builder follows the rules of the public web. Private CAs issue certificates that Java and OpenSSL accept and the
-//! builder cannot parse or refuses. So it is given a copy of *every* certificate, which differs as follows:
+//! builder cannot parse or rejects. So it is given a copy of *every* certificate, which differs as follows:
 //!
 //! - The version is 3. A copy of version 1 has no basic constraints, so it cannot be an intermediate CA.
 //! - The leaf has no basic constraints, since it may have `CA:TRUE`.
@@ -29,6 +29,7 @@ use x509_parser::oid_registry::{
     OID_X509_EXT_SUBJECT_ALT_NAME,
 };
 
+// DER tags of two optional fields of a `TBSCertificate`.
 const VERSION: u8 = 0xa0;
 const EXTENSIONS: u8 = 0xa3;
 /// The algorithm of all keys and signatures in copies: 2.999, the object identifier for examples.
@@ -86,9 +87,11 @@ pub(super) fn anchor(original: &TrustAnchor<'_>) -> Option<(TrustAnchor<'static>
 
 /// Encodes the copy of a certificate, with these extensions. Returns `None` if the original is malformed.
 fn encode_copy(original: &X509<'_>, index: u8, extensions: &[&[u8]]) -> Option<CertificateDer<'static>> {
+    // A `TBSCertificate` has at most ten fields.
     let fields = der::split(original.signed.message.content, 10)?;
     let fields = if fields.first()?.tag == VERSION { &fields[1..] } else { &fields[..] };
     let [serial, algorithm, issuer, validity, subject, key, ..] = fields else { return None };
+    // Versions are encoded from 0, and only version 3 may have extensions.
     let has_valid_version = match original.fields.version().0 {
         0 | 1 => original.fields.extensions().is_empty(),
         version => version == 2,

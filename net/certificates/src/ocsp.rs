@@ -2,7 +2,7 @@
 //!
 //! Source: RFC 6960. A response must be signed by the CA itself, or by a responder to which the CA has delegated that.
 
-use super::crl::MAX_CLOCK_SKEW;
+use super::crl::MAX_CLOCK_SKEW_SECS;
 use super::der::{self, Element};
 use super::signature::{PublicKey, Signed};
 use super::x509::X509;
@@ -44,6 +44,7 @@ pub(super) struct OcspStatus {
     pub(super) is_revoked: bool,
     /// Time until which the response is valid, in seconds since 1970.
     pub(super) valid_until: u64,
+    /// Time at which the responder knew this status, in seconds since 1970.
     this_update: u64,
 }
 
@@ -55,7 +56,8 @@ impl OcspStatus {
 }
 
 impl OcspRequest {
-    /// Creates the request for a certificate; `None` if it names no responder.
+    /// Creates the request for a certificate; `None` if it names no responder, or its serial number or the issuer's key
+    /// is malformed. Its status must then come from a CRL.
     pub(super) fn for_certificate(x509: &X509<'_>, issuer_key: &[u8]) -> Option<OcspRequest> {
         let url = x509.ocsp_url()?;
         let hash = |bytes: &[u8]| OctetString::new(Sha1::digest(bytes).to_vec()).ok();
@@ -113,7 +115,7 @@ impl OcspRequest {
             return Err(format!("the OCSP response has an unsupported critical extension: {}", critical.extn_id));
         }
         let this_update = single.this_update.0.to_unix_duration().as_secs();
-        if this_update > now + MAX_CLOCK_SKEW {
+        if this_update > now + MAX_CLOCK_SKEW_SECS {
             return Err("the OCSP response is dated in the future; check the clocks".to_owned());
         }
         let valid_until =

@@ -23,7 +23,8 @@ pub struct OwnPath {
 }
 
 impl OwnPath {
-    /// Returns the path for other servers, which are taken to have the same trust store.
+    /// Returns the path for other servers, which are taken to have the same trust store. `chain` begins with the
+    /// server's certificate, and must not be empty.
     pub fn for_servers(
         chain: &[CertificateDer<'_>],
         store: &[CertificateDer<'_>],
@@ -61,6 +62,7 @@ struct Certificate<'a> {
     x509: X509<'a>,
 }
 
+/// Parses certificates. A malformed one is skipped, because it cannot be part of a path.
 fn parse<'a>(all: &'a [CertificateDer<'_>]) -> impl Iterator<Item = Certificate<'a>> {
     all.iter().filter_map(|der| Some(Certificate { der, x509: X509::read(der)? }))
 }

@@ -28,6 +28,7 @@ const MAX_INTERMEDIATES: usize = 32;
 /// Limit on the certificates that one search visits. The builder's own, 200,000, would stall an event loop.
 const MAX_VISITS: u32 = 200;
 
+// Object identifiers in DER: 1.3.6.1.5.5.7.3.1, 1.3.6.1.5.5.7.3.2 and 2.5.29.37.0.
 const SERVER_AUTH: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 1];
 const CLIENT_AUTH: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 2];
 const ANY_EXTENDED_KEY_USAGE: &[u8] = &[0x55, 0x1d, 0x25, 0];
@@ -86,6 +87,7 @@ impl PathValidator {
     ) -> Result<(), CertificateError> {
         let implied = implied_names(&leaf, role != Role::Application);
         let mut chain = vec![Normalized::leaf(leaf, &implied).ok_or(CertificateError::BadEncoding)?];
+        // Malformed certificates are skipped: a valid path may exist without them.
         for original in intermediates.take(MAX_INTERMEDIATES).filter_map(|der| X509::read(der)) {
             chain.extend(Normalized::intermediate(original, chain.len() as u8));
         }

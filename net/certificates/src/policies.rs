@@ -21,6 +21,7 @@ struct Extensions<'a> {
     policies: BTreeSet<&'a [u8]>,
     /// Pairs of the issuer's policy and the subject's.
     mappings: Vec<(&'a [u8], &'a [u8])>,
+    /// This and the next two fields are the numbers of certificates until a restriction applies, or [`UNLIMITED`].
     require_explicit: u32,
     inhibit_mapping: u32,
     inhibit_any: u32,

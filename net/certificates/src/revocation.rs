@@ -27,13 +27,14 @@ const MAX_TRACKED_CERTIFICATES: usize = 4096;
 /// A certificate's OCSP status is refreshed for this long after a peer last presented it.
 const TRACKING_PERIOD_SECS: u64 = 7 * 86_400;
 
-/// The known CRLs and OCSP responses.
+/// The known CRLs and OCSP responses. Times of type `u64` are in seconds since 1970.
 #[derive(Default)]
 pub struct Revocations {
     lists: CrlStore,
     missing_crl_urls: Mutex<BTreeSet<String>>,
     /// OCSP is used for the certificates that name a responder.
     ocsp_enabled: bool,
+    /// Certificates by [`OcspRequest::cache_key`].
     tracked: Mutex<BTreeMap<Vec<u8>, TrackedCertificate>>,
 }
 
@@ -55,7 +56,7 @@ struct TrackedCertificate {
     /// `None` until the first valid response.
     status: Option<OcspStatus>,
     /// Time at which a peer last presented the certificate, in seconds since 1970.
-    last_seen: u64,
+    last_seen_at: u64,
 }
 
 impl fmt::Debug for Revocations {
@@ -78,7 +79,7 @@ impl Revocations {
     pub fn ocsp_requests(&self, now: u64, margin_secs: u64) -> Vec<OcspRequest> {
         let is_due = |entry: &&TrackedCertificate| {
             entry.status.is_none_or(|status| status.valid_until <= now + margin_secs)
-                && now.saturating_sub(entry.last_seen) < TRACKING_PERIOD_SECS
+                && now.saturating_sub(entry.last_seen_at) < TRACKING_PERIOD_SECS
         };
         self.tracked().values().filter(is_due).map(|entry| entry.ocsp_request.clone()).collect()
     }
@@ -114,13 +115,14 @@ impl Revocations {
         let cache_key = ocsp_request.cache_key();
         let mut all = self.tracked();
         if all.len() >= MAX_TRACKED_CERTIFICATES && !all.contains_key(&cache_key) {
-            let oldest = all.iter().min_by_key(|(_, entry)| entry.last_seen).map(|(cache_key, _)| cache_key.clone());
+            let oldest = all.iter().min_by_key(|(_, entry)| entry.last_seen_at).map(|(cache_key, _)| cache_key.clone());
             if let Some(oldest) = oldest {
                 all.remove(&oldest);
             }
         }
-        let entry = all.entry(cache_key).or_insert(TrackedCertificate { ocsp_request, status: None, last_seen: now });
-        entry.last_seen = now;
+        let entry =
+            all.entry(cache_key).or_insert(TrackedCertificate { ocsp_request, status: None, last_seen_at: now });
+        entry.last_seen_at = now;
         // A revocation holds until a newer response lifts it.
         entry.status.filter(|status| status.is_revoked || status.valid_until > now)
     }

@@ -118,6 +118,7 @@ impl<'a> X509<'a> {
         Some(String::from_utf8_lossy(name.attr_value().data).into_owned())
     }
 
+    /// Returns the subject alternative names; none if the extension is absent or malformed.
     pub(super) fn alternative_names(&self) -> &[GeneralName<'a>] {
         let names = self.fields.subject_alternative_name().ok().flatten();
         names.map_or(&[][..], |names| &names.value.general_names[..])
@@ -128,7 +129,7 @@ impl<'a> X509<'a> {
         self.fields.version().0 < X509Version::V3.0
     }
 
-    /// Returns true if it has no key usage, or one with this bit.
+    /// Returns true if it has no key usage, or one with this bit. A malformed extension allows nothing.
     pub(super) fn allows(&self, bit: fn(&KeyUsage) -> bool) -> bool {
         self.fields.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| bit(usage.value)))
     }
@@ -160,6 +161,7 @@ impl<'a> X509<'a> {
 
     /// Checks that it is valid at this time.
     pub(super) fn check_time(&self, now: UnixTime) -> Result<(), CertificateError> {
+        // A date before 1970 is clamped: it is in the past either way.
         let unix = |seconds: i64| UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)));
         let validity = self.fields.validity();
         let (not_before, not_after) = (unix(validity.not_before.timestamp()), unix(validity.not_after.timestamp()));

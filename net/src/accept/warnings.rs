@@ -8,16 +8,16 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// Limits the rate of warnings, so that a flood of connections does not flood the log.
 #[derive(Default)]
 pub(crate) struct Warnings {
-    last: Option<Instant>,
+    last_logged_at: Option<Instant>,
 }
 
 impl Warnings {
-    /// Calls `write`, unless there was a warning within [`WARNING_INTERVAL`].
-    pub(crate) fn warn(&mut self, write: impl FnOnce()) {
+    /// Calls `log`, unless there was a warning within [`WARNING_INTERVAL`].
+    pub(crate) fn warn(&mut self, log: impl FnOnce()) {
         let now = Instant::now();
-        if self.last.is_none_or(|last| now - last >= WARNING_INTERVAL) {
-            self.last = Some(now);
-            write();
+        if self.last_logged_at.is_none_or(|last_logged_at| now - last_logged_at >= WARNING_INTERVAL) {
+            self.last_logged_at = Some(now);
+            log();
         }
     }
 }

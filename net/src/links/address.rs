@@ -42,11 +42,14 @@ impl PeerAddress {
         named.filter_map(|host| host.rsplit_once(':')?.1.parse().ok())
     }
 
-    /// Returns the addresses that need no name resolution, and true if those are all.
-    pub(crate) fn literals(&self) -> (Vec<SocketAddr>, bool) {
-        let literals: Vec<SocketAddr> = self.hosts.iter().filter_map(|host| host.parse().ok()).collect();
-        let all = literals.len() == self.hosts.len();
-        (literals, all)
+    /// Returns the addresses that need no name resolution.
+    pub(crate) fn literals(&self) -> Vec<SocketAddr> {
+        self.hosts.iter().filter_map(|host| host.parse().ok()).collect()
+    }
+
+    /// Returns true if at least one address has a host name, which must be resolved.
+    pub(crate) fn has_host_names(&self) -> bool {
+        self.literals().len() < self.hosts.len()
     }
 }
 
@@ -85,11 +88,12 @@ mod tests {
     fn peer_addresses_are_parsed_and_validated() {
         let two: PeerAddress = "10.0.0.1:2888|zoo2.example:2889".parse().unwrap();
         assert_eq!(two.hosts(), ["10.0.0.1:2888", "zoo2.example:2889"]);
-        assert_eq!(two.literals(), (vec!["10.0.0.1:2888".parse().unwrap()], false));
+        assert_eq!(two.literals(), vec!["10.0.0.1:2888".parse::<SocketAddr>().unwrap()]);
+        assert!(two.has_host_names());
         assert_eq!(two.to_string(), "10.0.0.1:2888|zoo2.example:2889");
         assert_eq!(two.names().iter().map(|name| name.to_str()).collect::<Vec<_>>(), ["10.0.0.1", "zoo2.example"]);
         let six: PeerAddress = "[::1]:2888".parse().unwrap();
-        assert!(six.literals().1);
+        assert!(!six.has_host_names());
         assert_eq!(six.names()[0].to_str(), "::1");
         for bad in ["", "host", "host:", ":1", "host:0", "host:70000", "a:1|", "a:1||b:2"] {
             assert_eq!(bad.parse::<PeerAddress>(), Err(BadPeerAddress(bad.to_owned())));

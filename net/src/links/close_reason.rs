@@ -64,7 +64,7 @@ pub(crate) enum CloseReason {
 }
 
 impl CloseReason {
-    /// Returns true if the peer itself has refused an attempt to connect.
+    /// Returns true if the peer itself has rejected an attempt to connect.
     pub(crate) fn is_rejection_by_peer(&self) -> bool {
         matches!(self, CloseReason::Handshake(HandshakeError::PeerShouldDial | HandshakeError::RejectedByPeer(_)))
     }
@@ -74,7 +74,7 @@ impl std::fmt::Display for CloseReason {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             CloseReason::Down(down) => down.fmt(f),
-            CloseReason::Handshake(mismatch) => mismatch.fmt(f),
+            CloseReason::Handshake(error) => error.fmt(f),
             CloseReason::ConnectTimeout => f.write_str("connection attempt timed out"),
         }
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 pub struct LinksConfig {
     /// ID of this server.
     pub own: ServerId,
-    /// Name of the ensemble: servers of different ensembles refuse each other.
+    /// Name of the ensemble: servers of different ensembles reject each other.
     pub ensemble: String,
     /// A random number of this run of the process.
     pub incarnation: u64,
@@ -37,8 +37,8 @@ pub struct LinkLimits {
     /// Time limit of an attempt to connect. Every fourth round of attempts may take four times as long, so that servers
     /// with a longer round trip find each other, too.
     pub connect_timeout: Duration,
-    /// Time limit for the other side's greeting on a new connection.
-    pub greeting_timeout: Duration,
+    /// Time limit for the other side's hello on a new connection.
+    pub hello_timeout: Duration,
     /// Backoff after the first failed attempt. It doubles with each further one.
     pub retry_min: Duration,
     /// Maximum backoff.
@@ -57,7 +57,7 @@ impl Default for LinkLimits {
     fn default() -> LinkLimits {
         LinkLimits {
             connect_timeout: Duration::from_millis(500),
-            greeting_timeout: Duration::from_secs(2),
+            hello_timeout: Duration::from_secs(2),
             retry_min: Duration::from_millis(20),
             retry_max: Duration::from_millis(250),
             max_queued: 256 << 20,
@@ -72,7 +72,7 @@ impl Default for LinkLimits {
 pub struct LinkTls {
     /// Makes the TLS sessions of both directions, so it needs a client config, too.
     pub endpoint: TlsEndpoint,
-    /// This server speaks TLS on the connections that it makes.
+    /// Outbound connections use TLS (`sslQuorum`).
     pub dial: bool,
     /// Protocol of the connections that other servers make to this one.
     pub accept: ListenerProtocol,

@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Instant;
 
+/// Connections by their epoll token. Tokens are never reused, so their order is the order of creation.
 #[derive(Default)]
 pub(crate) struct Connections {
     by_token: RefCell<BTreeMap<u64, Rc<Link>>>,
@@ -80,6 +81,7 @@ impl Connections {
             link.unflushed.set(false);
             flush(&link);
         }
+        // The empty vector is put back to reuse its capacity.
         self.unflushed.replace(unflushed);
     }
 

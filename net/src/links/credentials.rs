@@ -13,7 +13,7 @@ use x509_parser::parse_x509_certificate;
 /// Maximum number of host names of one certificate that are resolved.
 const MAX_LOOKUPS: usize = 32;
 /// Characters of a subject or of a list of names that are logged.
-const LOGGED_CHARS: usize = 256;
+const MAX_LOGGED_CHARS: usize = 256;
 
 /// Settings that say which peers are servers.
 #[derive(Clone, Debug)]
@@ -49,6 +49,7 @@ impl PeerCertificate {
         let mut uris = Vec::new();
         let mut has_server_auth = false;
         if let Ok((_, certificate)) = parse_x509_certificate(&der) {
+            // A malformed extension contributes no names, and allows no usage.
             let alternatives = certificate.subject_alternative_name().ok().flatten();
             for name in alternatives.iter().flat_map(|names| &names.value.general_names) {
                 match *name {
@@ -62,7 +63,7 @@ impl PeerCertificate {
             if hosts.is_empty() {
                 hosts.extend(common_name.map(str::to_owned));
             }
-            subject = for_log(&certificate.subject().to_string());
+            subject = escape_for_log(&certificate.subject().to_string());
             let usage = certificate.extended_key_usage();
             has_server_auth =
                 usage.is_ok_and(|usage| usage.is_none_or(|usage| usage.value.server_auth || usage.value.any));
@@ -82,8 +83,8 @@ impl PeerCertificate {
     }
 
     /// Checks that the certificate is for one of these hosts. The error lists its names.
-    pub(crate) fn is_for(&self, hosts: &[String]) -> Result<(), String> {
-        verify_hosts(&self.der, hosts).map_err(|names| names.chars().take(LOGGED_CHARS).collect())
+    pub(crate) fn verify_hosts(&self, hosts: &[String]) -> Result<(), String> {
+        verify_hosts(&self.der, hosts).map_err(|names| names.chars().take(MAX_LOGGED_CHARS).collect())
     }
 }
 
@@ -96,8 +97,8 @@ fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
     <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }
 
-fn for_log(text: &str) -> String {
-    text.escape_debug().take(LOGGED_CHARS).collect()
+fn escape_for_log(text: &str) -> String {
+    text.escape_debug().take(MAX_LOGGED_CHARS).collect()
 }
 
 /// What a peer has proved on one connection.
@@ -127,9 +128,10 @@ impl Credentials {
             return Err(format!("no name in its certificate ({subject}) matches quorum.auth.serverNameRegex"));
         }
         match self.principal_host.as_ref().filter(|host| !pattern.is_match(host)) {
-            Some(host) => {
-                Err(format!("the host in its principal ({}) does not match quorum.auth.serverNameRegex", for_log(host)))
-            }
+            Some(host) => Err(format!(
+                "the host in its principal ({}) does not match quorum.auth.serverNameRegex",
+                escape_for_log(host)
+            )),
             None => Ok(()),
         }
     }
@@ -141,7 +143,7 @@ impl Credentials {
             return Ok(());
         };
         // The server with the highest ID only opens connections, so ensembles exist in which it lacks serverAuth.
-        let is_member = verified_entry.is_some_and(|hosts| certificate.is_for(hosts).is_ok());
+        let is_member = verified_entry.is_some_and(|hosts| certificate.verify_hosts(hosts).is_ok());
         if is_member && rules.server_names.is_none() {
             return Ok(());
         }
@@ -161,7 +163,7 @@ impl Credentials {
         }
         // A wildcard cannot be resolved. If it covers a member, its holder could connect as that member anyway.
         let is_shared = |certificate: &PeerCertificate| {
-            certificate.hosts.iter().any(|host| host.contains('*')) && certificate.is_for(members).is_ok()
+            certificate.hosts.iter().any(|host| host.contains('*')) && certificate.verify_hosts(members).is_ok()
         };
         let certificate = self.certificate.as_ref().filter(|found| rules.verify_accepted && !is_shared(found));
         let certificate = certificate.map(|found| (&found.hosts[..], format!("certificate ({})", found.subject)));
@@ -172,7 +174,7 @@ impl Credentials {
             failure: format!(
                 "it is not a member, and its {credential} is for {}, which does not resolve to its source address \
                  {source}: correct the name or DNS, or set quorum.auth.serverNameRegex",
-                for_log(&hosts.join(", "))
+                escape_for_log(&hosts.join(", "))
             ),
         };
         certificate.into_iter().chain(principal).filter(|(hosts, _)| !hosts.iter().any(is_source)).map(check).collect()

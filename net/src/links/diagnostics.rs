@@ -8,22 +8,22 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
-/// Time after which a contradiction is forgotten unless it recurs. Servers retry more often than that.
+/// Time after which a failure is forgotten unless it recurs. Servers retry more often than that.
 const RETENTION: Duration = Duration::from_secs(20);
-/// Maximum number of source addresses with a contradiction, as connections may come from anywhere.
+/// Maximum number of source addresses with a failure, as connections may come from anywhere.
 const MAX_INBOUND_SOURCES: usize = 8;
 
 #[derive(Default)]
 pub(crate) struct Diagnostics {
-    contradictions: BTreeMap<Source, Contradiction>,
+    failures: BTreeMap<Source, HandshakeFailure>,
     inbound_warnings: Warnings,
     admission_warnings: BTreeMap<ServerId, Warnings>,
 }
 
 /// A handshake that failed although the other side was reachable, usually because of its identity or settings. The
 /// explanation of why there is no leader includes these.
-struct Contradiction {
-    last_seen: Instant,
+struct HandshakeFailure {
+    last_seen_at: Instant,
     message: String,
 }
 
@@ -47,14 +47,14 @@ impl Diagnostics {
         }
     }
 
-    /// Removes the contradiction with a peer that has a link now, or a new entry in the member list.
+    /// Removes the failure with a peer that has a link now, or a new entry in the member list.
     pub(crate) fn clear(&mut self, peer: ServerId) {
-        self.contradictions.remove(&Source::Dialled(peer));
+        self.failures.remove(&Source::Dialled(peer));
     }
 
-    pub(crate) fn contradictions(&self, now: Instant) -> Vec<String> {
-        let recent = self.contradictions.values().filter(|contradiction| contradiction.is_recent(now));
-        let mut messages: Vec<String> = recent.map(|contradiction| contradiction.message.clone()).collect();
+    pub(crate) fn recent_failures(&self, now: Instant) -> Vec<String> {
+        let recent = self.failures.values().filter(|failure| failure.is_recent(now));
+        let mut messages: Vec<String> = recent.map(|failure| failure.message.clone()).collect();
         messages.dedup();
         messages
     }
@@ -71,19 +71,19 @@ impl Diagnostics {
     }
 
     fn insert(&mut self, source: Source, message: String, now: Instant) {
-        self.contradictions.retain(|_, contradiction| contradiction.is_recent(now));
+        self.failures.retain(|_, failure| failure.is_recent(now));
         let is_inbound = |source: &Source| matches!(source, Source::Inbound(_));
-        let is_full = self.contradictions.keys().copied().filter(is_inbound).count() >= MAX_INBOUND_SOURCES;
-        if is_inbound(&source) && is_full && !self.contradictions.contains_key(&source) {
+        let is_full = self.failures.keys().copied().filter(is_inbound).count() >= MAX_INBOUND_SOURCES;
+        if is_inbound(&source) && is_full && !self.failures.contains_key(&source) {
             return;
         }
-        self.contradictions.insert(source, Contradiction { last_seen: now, message });
+        self.failures.insert(source, HandshakeFailure { last_seen_at: now, message });
     }
 }
 
-impl Contradiction {
+impl HandshakeFailure {
     fn is_recent(&self, now: Instant) -> bool {
-        now.saturating_duration_since(self.last_seen) < RETENTION
+        now.saturating_duration_since(self.last_seen_at) < RETENTION
     }
 }
 
@@ -92,17 +92,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn contradictions_expire_and_those_from_unknown_hosts_are_capped() {
+    fn recent_failures_expire_and_those_from_unknown_hosts_are_capped() {
         let (mut all, now) = (Diagnostics::default(), Instant::now());
         let inbound = |n: u8| Source::Inbound(IpAddr::from([10, 0, 0, n]));
         (0..20).for_each(|n| all.insert(inbound(n), "older".to_owned(), now));
         all.insert(Source::Dialled(ServerId(3)), "odd".to_owned(), now);
-        assert_eq!(all.contradictions.len(), MAX_INBOUND_SOURCES + 1);
+        assert_eq!(all.failures.len(), MAX_INBOUND_SOURCES + 1);
         all.insert(inbound(0), "newer".to_owned(), now);
-        assert_eq!(all.contradictions[&inbound(0)].message, "newer", "the newest counts");
+        assert_eq!(all.failures[&inbound(0)].message, "newer", "the newest counts");
         all.clear(ServerId(3));
-        assert_eq!(all.contradictions.len(), MAX_INBOUND_SOURCES);
+        assert_eq!(all.failures.len(), MAX_INBOUND_SOURCES);
         all.insert(Source::Dialled(ServerId(1)), "odd".to_owned(), now + RETENTION);
-        assert_eq!(all.contradictions.keys().copied().collect::<Vec<_>>(), [Source::Dialled(ServerId(1))]);
+        assert_eq!(all.failures.keys().copied().collect::<Vec<_>>(), [Source::Dialled(ServerId(1))]);
     }
 }

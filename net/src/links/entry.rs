@@ -10,13 +10,14 @@ use std::cell::{RefCell, RefMut};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+/// A member's addresses and dialling state. It adapts the clock-free [`Dialler`] to real time.
 pub(crate) struct Entry {
     address: PeerAddress,
     /// Its hosts, of which its certificate must name one.
     names: Vec<ServerName<'static>>,
     dialler: RefCell<Dialler<SocketAddr>>,
     /// Time zero of the dialler, which has no clock.
-    created: Instant,
+    created_at: Instant,
     /// Schedules connections to the addresses that other servers report for it.
     hints: RefCell<HintSchedule>,
 }
@@ -24,16 +25,16 @@ pub(crate) struct Entry {
 impl Entry {
     pub(crate) fn new(address: PeerAddress, limits: &LinkLimits, peer_dials_first: bool, seed: u64) -> Entry {
         let LinkLimits { connect_timeout, retry_min, retry_max, .. } = *limits;
-        let (literals, is_all_literal) = address.literals();
-        let config =
-            DialConfig { connect_timeout, retry_min, retry_max, has_names: !is_all_literal, peer_dials_first, seed };
-        let created = Instant::now();
+        let literals = address.literals();
+        let has_names = address.has_host_names();
+        let config = DialConfig { connect_timeout, retry_min, retry_max, has_names, peer_dials_first, seed };
+        let created_at = Instant::now();
         Entry {
             names: address.names(),
             address,
             dialler: RefCell::new(Dialler::new(literals, config, ids::Instant(0))),
-            created,
-            hints: RefCell::new(HintSchedule::new(retry_max, peer_dials_first, created)),
+            created_at,
+            hints: RefCell::new(HintSchedule::new(retry_max, peer_dials_first, created_at)),
         }
     }
 
@@ -63,7 +64,7 @@ impl Entry {
     }
 
     pub(crate) fn dial_due(&self) -> Option<Instant> {
-        self.dialler.borrow().due().map(|due| self.created + Duration::from_nanos(due.0))
+        self.dialler.borrow().due().map(|due| self.created_at + Duration::from_nanos(due.0))
     }
 
     pub(crate) fn next_dial_step(&self, now: Instant) -> Option<DialStep<SocketAddr>> {
@@ -96,6 +97,6 @@ impl Entry {
     }
 
     fn dialler_time(&self, now: Instant) -> ids::Instant {
-        ids::Instant(0).plus(now.saturating_duration_since(self.created))
+        ids::Instant(0).plus(now.saturating_duration_since(self.created_at))
     }
 }

@@ -4,7 +4,7 @@
 //!  off size field
 //!    0   4  head_len   at most MAX_HEAD
 //!    4   4  tail_len   at most MAX_TAIL
-//!    8   4  flags      0, TAIL_UNSUMMED or ADDRESS_HINTS
+//!    8   4  flags      0, NO_TAIL_CRC or ADDRESS_HINTS
 //!   12   4  crc        CRC-32C of the tail, then bytes 0..12, then the head
 //!   16  ..  head
 //!       ..  tail
@@ -19,15 +19,15 @@ use thiserror::Error;
 
 /// Longest head of a message.
 pub const MAX_HEAD: usize = 1 << 20;
-/// Longest tail of a message: the longest frame, and some room for data that comes with it.
+/// Longest tail of a message: the longest frame, and a margin for data that comes with it.
 pub const MAX_TAIL: usize = frame::MAX_LEN + (1 << 20);
 
 /// Bytes before the head.
 pub(crate) const ENVELOPE_BYTES: usize = 16;
-/// Bytes of the envelope that its checksum covers.
-const ENVELOPE_SUMMED: usize = 12;
+/// Offset of the checksum, which covers the bytes before it.
+const CRC_OFFSET: usize = 12;
 /// Flag: the checksum leaves the tail out. It consists of frames, and the receiver verifies the checksum of each.
-const TAIL_UNSUMMED: u32 = 1;
+const NO_TAIL_CRC: u32 = 1;
 /// Flag: the head is a list of address hints (`hints.rs`).
 pub(crate) const ADDRESS_HINTS: u32 = 2;
 
@@ -37,7 +37,8 @@ pub(crate) struct Envelope {
     pub(crate) head_len: usize,
     pub(crate) tail_len: usize,
     /// True if the checksum covers the tail.
-    pub(crate) sums_tail: bool,
+    pub(crate) has_tail_crc: bool,
+    /// The head is a list of address hints.
     pub(crate) has_hints: bool,
     bytes: [u8; ENVELOPE_BYTES],
 }
@@ -48,16 +49,19 @@ impl Envelope {
     ///
     /// # Panics
     /// If head or tail are over their limits.
-    pub(crate) fn seal(head: &[u8], tail_len: usize, tail_crc: Option<u32>) -> [u8; ENVELOPE_BYTES] {
-        Envelope::seal_with(tail_crc.map_or(TAIL_UNSUMMED, |_| 0), head, tail_len, tail_crc.unwrap_or(0))
+    pub(crate) fn encode(head: &[u8], tail_len: usize, tail_crc: Option<u32>) -> [u8; ENVELOPE_BYTES] {
+        match tail_crc {
+            Some(crc) => Envelope::encode_with(0, head, tail_len, crc),
+            None => Envelope::encode_with(NO_TAIL_CRC, head, tail_len, 0),
+        }
     }
 
     /// Returns the envelope of a list of address hints.
-    pub(crate) fn seal_hints(head: &[u8]) -> [u8; ENVELOPE_BYTES] {
-        Envelope::seal_with(ADDRESS_HINTS, head, 0, 0)
+    pub(crate) fn encode_hints(head: &[u8]) -> [u8; ENVELOPE_BYTES] {
+        Envelope::encode_with(ADDRESS_HINTS, head, 0, 0)
     }
 
-    fn seal_with(flags: u32, head: &[u8], tail_len: usize, tail_crc: u32) -> [u8; ENVELOPE_BYTES] {
+    fn encode_with(flags: u32, head: &[u8], tail_len: usize, tail_crc: u32) -> [u8; ENVELOPE_BYTES] {
         assert!(head.len() <= MAX_HEAD && tail_len <= MAX_TAIL, "message of {} and {tail_len} bytes", head.len());
         let mut bytes = [0; ENVELOPE_BYTES];
         bytes[0..4].copy_from_slice(&(head.len() as u32).to_le_bytes());
@@ -71,7 +75,7 @@ impl Envelope {
     /// Reads an envelope; its lengths are within their limits.
     pub(crate) fn parse(bytes: &[u8; ENVELOPE_BYTES]) -> Result<Envelope, LinkFault> {
         let (head_len, tail_len, flags) = (read_u32(bytes, 0), read_u32(bytes, 4), read_u32(bytes, 8));
-        if !matches!(flags, 0 | TAIL_UNSUMMED | ADDRESS_HINTS) {
+        if !matches!(flags, 0 | NO_TAIL_CRC | ADDRESS_HINTS) {
             return Err(LinkFault::Flags(flags));
         }
         if head_len as usize > MAX_HEAD {
@@ -83,16 +87,16 @@ impl Envelope {
         Ok(Envelope {
             head_len: head_len as usize,
             tail_len: tail_len as usize,
-            sums_tail: flags != TAIL_UNSUMMED,
+            has_tail_crc: flags != NO_TAIL_CRC,
             has_hints: flags == ADDRESS_HINTS,
             bytes: *bytes,
         })
     }
 
-    /// Checks the message's checksum. `tail_crc` must be 0 unless [`Envelope::sums_tail`].
+    /// Checks the message's checksum. `tail_crc` must be 0 unless [`Envelope::has_tail_crc`].
     pub(crate) fn check(&self, tail_crc: u32, head: &[u8]) -> Result<(), LinkFault> {
-        let (stated, computed) =
-            (read_u32(&self.bytes, ENVELOPE_SUMMED), message_checksum(&self.bytes, tail_crc, head));
+        let stated = read_u32(&self.bytes, CRC_OFFSET);
+        let computed = message_checksum(&self.bytes, tail_crc, head);
         if stated == computed { Ok(()) } else { Err(LinkFault::Checksum { stated, computed }) }
     }
 }
@@ -103,7 +107,7 @@ pub(crate) fn tail_checksum(tail: &[u8]) -> u32 {
 }
 
 fn message_checksum(envelope: &[u8; ENVELOPE_BYTES], tail_crc: u32, head: &[u8]) -> u32 {
-    checksum::append(checksum::append(tail_crc, &envelope[..ENVELOPE_SUMMED]), head)
+    checksum::append(checksum::append(tail_crc, &envelope[..CRC_OFFSET]), head)
 }
 
 fn read_u32(bytes: &[u8; ENVELOPE_BYTES], at: usize) -> u32 {
@@ -139,7 +143,7 @@ mod tests {
     #[test]
     fn every_flipped_bit_of_an_envelope_is_detected() {
         let (head, tail) = (*b"head", *b"some tail");
-        let sealed = Envelope::seal(&head, tail.len(), Some(tail_checksum(&tail)));
+        let sealed = Envelope::encode(&head, tail.len(), Some(tail_checksum(&tail)));
         let whole = [&sealed[..], &head, &tail].concat();
         let open = |bytes: &[u8]| {
             let envelope = Envelope::parse(bytes.first_chunk().unwrap())?;

@@ -1,11 +1,11 @@
-//! The greeting: the first 64 bytes that each side of a connection between servers sends. All integers are
-//! little-endian.
+//! The hello message, which opens the handshake: the first 64 bytes that each side of a connection between servers
+//! sends. All integers are little-endian.
 //!
 //! ```text
 //!  off size field
 //!    0   6  "RKPEER"
-//!    6   1  refusal       0: accepted; else the reason for closing the connection behind this greeting
-//!    7   1  flags         1: the sender takes part in a login by SASL (`login.rs`);
+//!    6   1  rejection     0: accepted; else the reason for closing the connection after this hello
+//!    7   1  flags         1: the sender authenticates with SASL (`sasl.rs`);
 //!                        2: the sender follows an address hint (`discovery.rs`); other bits are 0
 //!    8   2  version_min   versions of the link protocol that the sender speaks;
 //!   10   2  version_max   the highest that both speak is used
@@ -18,41 +18,43 @@
 //!   60   4  crc           CRC-32C of bytes 0..60
 //! ```
 //!
-//! This layout is the same in all versions. The server that connects greets first; the other one answers when it has
-//! checked that greeting.
+//! This layout is the same in all versions. The server that connects sends its hello first; the other one responds
+//! when it has checked it.
 
 use ringkeeper_protocol::checksum::{self, crc32c};
 use ringkeeper_protocol::ids::ServerId;
 use std::ops::RangeInclusive;
 
-pub(crate) const GREETING_BYTES: usize = 64;
-/// First bytes of every greeting.
+pub(crate) const HELLO_BYTES: usize = 64;
+/// First bytes of every hello.
 pub(crate) const MAGIC: [u8; 6] = *b"RKPEER";
 /// Versions of the link protocol that this program speaks.
 pub(crate) const VERSIONS: RangeInclusive<u16> = 1..=8;
 /// Version from which a tail of frames is sent without a checksum of its own.
-pub(crate) const UNSUMMED_SINCE_VERSION: u16 = 5;
+pub(crate) const NO_TAIL_CRC_SINCE_VERSION: u16 = 5;
 /// Version from which servers exchange address hints.
 pub(crate) const HINTS_SINCE_VERSION: u16 = 6;
 
 const NAME_BYTES: usize = 32;
-const SUMMED_BYTES: usize = 60;
-const LOGS_IN: u8 = 1;
-const HINTED: u8 = 2;
+const CRC_OFFSET: usize = 60;
+const FLAG_SASL: u8 = 1;
+const FLAG_HINTED: u8 = 2;
+/// The rejection code of a hello that rejects nothing. The others are in `handshake_error.rs`.
+pub(crate) const NO_REJECTION: u8 = 0;
 
-/// Name of an ensemble, as far as it fits into a greeting, and the checksum of the whole name.
+/// Name of an ensemble, as far as it fits into a hello, and the checksum of the whole name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Ensemble {
-    start: [u8; NAME_BYTES],
+    prefix: [u8; NAME_BYTES],
     crc: u32,
 }
 
 impl Ensemble {
     pub(crate) fn new(name: &str) -> Ensemble {
-        let mut start = [0; NAME_BYTES];
+        let mut prefix = [0; NAME_BYTES];
         let len = name.len().min(NAME_BYTES);
-        start[..len].copy_from_slice(&name.as_bytes()[..len]);
-        Ensemble { start, crc: crc32c(name.as_bytes()) }
+        prefix[..len].copy_from_slice(&name.as_bytes()[..len]);
+        Ensemble { prefix, crc: crc32c(name.as_bytes()) }
     }
 
     /// Returns the name in a form that only the process with this incarnation accepts, whatever the receiver's version.
@@ -62,16 +64,16 @@ impl Ensemble {
 
     /// Returns the name for a log line, escaped: it may come from an unknown peer.
     pub(crate) fn escaped_name(&self) -> String {
-        let len = self.start.iter().position(|byte| *byte == 0).unwrap_or(NAME_BYTES);
-        self.start[..len].escape_ascii().to_string()
+        let len = self.prefix.iter().position(|byte| *byte == 0).unwrap_or(NAME_BYTES);
+        self.prefix[..len].escape_ascii().to_string()
     }
 }
 
-/// Greeting of one side: its identity, and whether it rejects the other side.
+/// Hello of one side: its identity, and whether it rejects the other side. The module's table explains the fields.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Greeting {
-    pub(crate) refusal: u8,
-    pub(crate) logs_in: bool,
+pub(crate) struct Hello {
+    pub(crate) rejection: u8,
+    pub(crate) uses_sasl: bool,
     pub(crate) hinted: bool,
     pub(crate) version_min: u16,
     pub(crate) version_max: u16,
@@ -82,62 +84,62 @@ pub(crate) struct Greeting {
     pub(crate) ensemble: Ensemble,
 }
 
-/// Reason why bytes are not a greeting.
+/// Reason why bytes are not a hello.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum GreetingError {
+pub(crate) enum HelloError {
     Magic,
     Checksum,
 }
 
-impl Greeting {
-    pub(crate) fn encode(&self) -> [u8; GREETING_BYTES] {
-        let mut bytes = [0; GREETING_BYTES];
+impl Hello {
+    pub(crate) fn encode(&self) -> [u8; HELLO_BYTES] {
+        let mut bytes = [0; HELLO_BYTES];
         bytes[0..6].copy_from_slice(&MAGIC);
-        bytes[6] = self.refusal;
-        bytes[7] = (u8::from(self.logs_in) * LOGS_IN) | (u8::from(self.hinted) * HINTED);
+        bytes[6] = self.rejection;
+        bytes[7] = (u8::from(self.uses_sasl) * FLAG_SASL) | (u8::from(self.hinted) * FLAG_HINTED);
         bytes[8..10].copy_from_slice(&self.version_min.to_le_bytes());
         bytes[10..12].copy_from_slice(&self.version_max.to_le_bytes());
         bytes[12] = self.sender.0;
         bytes[13] = self.receiver.0;
         bytes[14..16].copy_from_slice(&self.port.to_le_bytes());
         bytes[16..24].copy_from_slice(&self.incarnation.to_le_bytes());
-        bytes[24..56].copy_from_slice(&self.ensemble.start);
+        bytes[24..56].copy_from_slice(&self.ensemble.prefix);
         bytes[56..60].copy_from_slice(&self.ensemble.crc.to_le_bytes());
-        let crc = crc32c(&bytes[..SUMMED_BYTES]);
+        let crc = crc32c(&bytes[..CRC_OFFSET]);
         bytes[60..64].copy_from_slice(&crc.to_le_bytes());
         bytes
     }
 
-    pub(crate) fn decode(bytes: &[u8; GREETING_BYTES]) -> Result<Greeting, GreetingError> {
-        if !is_greeting_prefix(bytes) {
-            return Err(GreetingError::Magic);
+    pub(crate) fn decode(bytes: &[u8; HELLO_BYTES]) -> Result<Hello, HelloError> {
+        if !is_hello_prefix(bytes) {
+            return Err(HelloError::Magic);
         }
-        if crc32c(&bytes[..SUMMED_BYTES]) != u32::from_le_bytes(field(bytes, 60)) {
-            return Err(GreetingError::Checksum);
+        if crc32c(&bytes[..CRC_OFFSET]) != u32::from_le_bytes(field(bytes, 60)) {
+            return Err(HelloError::Checksum);
         }
-        Ok(Greeting {
-            refusal: bytes[6],
-            logs_in: bytes[7] & LOGS_IN != 0,
-            hinted: bytes[7] & HINTED != 0,
+        Ok(Hello {
+            rejection: bytes[6],
+            uses_sasl: bytes[7] & FLAG_SASL != 0,
+            hinted: bytes[7] & FLAG_HINTED != 0,
             version_min: u16::from_le_bytes(field(bytes, 8)),
             version_max: u16::from_le_bytes(field(bytes, 10)),
             sender: ServerId(bytes[12]),
             receiver: ServerId(bytes[13]),
             port: u16::from_le_bytes(field(bytes, 14)),
             incarnation: u64::from_le_bytes(field(bytes, 16)),
-            ensemble: Ensemble { start: field(bytes, 24), crc: u32::from_le_bytes(field(bytes, 56)) },
+            ensemble: Ensemble { prefix: field(bytes, 24), crc: u32::from_le_bytes(field(bytes, 56)) },
         })
     }
 }
 
-/// Returns true if `bytes` can be the beginning of a greeting. If not, the connection can be refused without waiting
+/// Returns true if `bytes` can be the beginning of a hello. If not, the connection can be rejected without waiting
 /// for the rest.
-pub(crate) fn is_greeting_prefix(bytes: &[u8]) -> bool {
+pub(crate) fn is_hello_prefix(bytes: &[u8]) -> bool {
     let len = bytes.len().min(MAGIC.len());
     bytes[..len] == MAGIC[..len]
 }
 
-fn field<const N: usize>(bytes: &[u8; GREETING_BYTES], at: usize) -> [u8; N] {
+fn field<const N: usize>(bytes: &[u8; HELLO_BYTES], at: usize) -> [u8; N] {
     let mut field = [0; N];
     field.copy_from_slice(&bytes[at..at + N]);
     field
@@ -147,10 +149,10 @@ fn field<const N: usize>(bytes: &[u8; GREETING_BYTES], at: usize) -> [u8; N] {
 mod tests {
     use super::*;
 
-    fn sample() -> Greeting {
-        Greeting {
-            refusal: 3,
-            logs_in: true,
+    fn sample() -> Hello {
+        Hello {
+            rejection: 3,
+            uses_sasl: true,
             hinted: true,
             version_min: 1,
             version_max: 0x0203,
@@ -164,22 +166,22 @@ mod tests {
 
     #[test]
     fn handshake_round_trips() {
-        assert_eq!(Greeting::decode(&sample().encode()), Ok(sample()));
+        assert_eq!(Hello::decode(&sample().encode()), Ok(sample()));
     }
 
     #[test]
     fn every_flipped_bit_of_a_handshake_is_detected() {
-        for bit in 0..GREETING_BYTES * 8 {
+        for bit in 0..HELLO_BYTES * 8 {
             let mut bad = sample().encode();
             bad[bit / 8] ^= 1 << (bit % 8);
-            assert!(Greeting::decode(&bad).is_err(), "bit {bit}");
+            assert!(Hello::decode(&bad).is_err(), "bit {bit}");
         }
     }
 
     #[test]
     fn invalid_handshake_is_detected_from_its_first_bytes() {
-        assert!(is_greeting_prefix(b"") && is_greeting_prefix(b"RKP") && is_greeting_prefix(&sample().encode()));
-        assert!(!is_greeting_prefix(b"G") && !is_greeting_prefix(b"RKPEEr") && !is_greeting_prefix(&[0; 64]));
+        assert!(is_hello_prefix(b"") && is_hello_prefix(b"RKP") && is_hello_prefix(&sample().encode()));
+        assert!(!is_hello_prefix(b"G") && !is_hello_prefix(b"RKPEEr") && !is_hello_prefix(&[0; 64]));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Reasons why a handshake between servers fails: their texts for the operator, and their codes for the peer.
 
-use crate::links::greeting::VERSIONS;
+use crate::links::greeting::{NO_REJECTION, VERSIONS};
 use std::net::SocketAddr;
 use thiserror::Error;
 
@@ -13,7 +13,7 @@ pub(crate) enum HandshakeError {
         "the peer closed the connection without a handshake: check whether something else, such as a ZooKeeper \
          server, listens on that port"
     )]
-    ClosedWithoutGreeting,
+    ClosedWithoutHello,
     #[error("the peer's handshake is corrupt: check whether something on the network path modifies the traffic")]
     Checksum,
     #[error("the peer supports versions {min} to {max} of the peer protocol, this server {} to {}: upgrade the older \
@@ -24,12 +24,13 @@ pub(crate) enum HandshakeError {
          addresses on both"
     )]
     Ensemble { theirs: String, ours: String },
+    /// `dialled_id` is the ID that the connecting side expected to reach.
     #[error(
-        "the peer claims to be server {own}, as does this server{}: two servers have the same id; {}: correct \
+        "the peer claims to be server {local_id}, as does this server{}: two servers have the same id; {}: correct \
          server.id, or the file myid in dataDir, on one of them",
-        address_suffix(.here), same_id_hint(*.own, *.listed, *.accepted)
+        address_suffix(.local_address), same_id_hint(*.local_id, *.dialled_id, *.is_inbound)
     )]
-    SameId { own: u8, listed: u8, accepted: bool, here: Option<SocketAddr> },
+    SameId { local_id: u8, dialled_id: u8, is_inbound: bool, local_address: Option<SocketAddr> },
     #[error("the peer is this server itself: its server.N entries also list its own address for another server")]
     SelfConnection,
     #[error(
@@ -40,12 +41,12 @@ pub(crate) enum HandshakeError {
     #[error("the peer has a superseded disk of server {0}, and is not at that server's address: stop it")]
     Superseded(u8),
     #[error(
-        "the peer expects server {expected} at this address, but this is server {own}: check the IDs and addresses in \
-         its server.N entries"
+        "the peer expects server {expected} at this address, but this is server {local_id}: check the IDs and \
+         addresses in its server.N entries"
     )]
-    WrongReceiver { expected: u8, own: u8 },
+    WrongReceiver { expected: u8, local_id: u8 },
     #[error("server {0} is not in this server's member list: add it, or stop it")]
-    Unknown(u8),
+    NotAMember(u8),
     #[error(
         "the server at this address is {sender}, not {expected}: check the IDs and addresses in the server.N entries"
     )]
@@ -60,7 +61,7 @@ pub(crate) enum HandshakeError {
     #[error("the peer rejected this server because {0}: see its log")]
     RejectedByPeer(&'static str),
     #[error("timed out waiting for the peer's handshake")]
-    GreetingTimeout,
+    HelloTimeout,
     #[error(
         "the peer does not use TLS, which this server requires: set sslQuorum=true on the peer, or \
          portUnification=true on this server during the migration to TLS"
@@ -81,31 +82,31 @@ pub(crate) enum HandshakeError {
     #[error("the TLS handshake with the peer timed out (ssl.quorum.handshakeDetectionTimeoutMillis)")]
     TlsTimeout,
     #[error(
-        "the peer's certificate is for {is_for}, but server {server} is at {address}: give it a certificate with that \
-         host as subjectAltName, correct its server.N entry, or see {setting}"
+        "the peer's certificate is for {presented_names}, but server {server} is at {address}: give it a \
+         certificate with that host as subjectAltName, correct its server.N entry, or see {setting}"
     )]
-    Certificate { server: u8, address: String, is_for: String, setting: &'static str },
+    Certificate { server: u8, address: String, presented_names: String, setting: &'static str },
     #[error(
         "the peer does not authenticate with SASL, which this server requires (quorum.auth.serverRequireSasl): set \
          quorum.auth.learnerRequireSasl=true on the peer"
     )]
-    WithoutLogin,
+    WithoutSasl,
     #[error(
         "the peer tried to authenticate with SASL, which is not enabled on this server: set \
          quorum.auth.enableSasl=true on this server before setting quorum.auth.learnerRequireSasl=true on any other"
     )]
-    UnexpectedLogin,
+    UnexpectedSasl,
     #[error(
         "the peer does not have SASL authentication enabled, which this server requires \
          (quorum.auth.learnerRequireSasl): set quorum.auth.enableSasl=true on the peer"
     )]
-    LoginUnsupported,
+    SaslUnsupported,
     #[error("SASL authentication failed: {0}")]
-    Login(String),
+    Sasl(String),
     #[error("the peer rejected this server's SASL authentication: see its log")]
-    LoginRejected,
+    SaslRejected,
     #[error("SASL authentication timed out")]
-    LoginTimeout,
+    SaslTimeout,
     #[error("the peer is not accepted as a server: {0}")]
     NotAServer(String),
     #[error("the peer is not a member, and its host names could not be resolved in time: check DNS")]
@@ -117,35 +118,36 @@ pub(crate) enum HandshakeError {
 }
 
 impl HandshakeError {
-    /// Returns the code with which the other side is rejected; 0 if none is sent, as to a program that is not a server.
+    /// Returns the code with which the other side is rejected, or [`NO_REJECTION`] if none is sent. The codes are part
+    /// of the link protocol, and [`rejection_reason`] decodes them.
     pub(crate) fn code(&self) -> u8 {
         match self {
             HandshakeError::ForeignProtocol(_)
-            | HandshakeError::ClosedWithoutGreeting
+            | HandshakeError::ClosedWithoutHello
             | HandshakeError::Checksum
-            | HandshakeError::GreetingTimeout => 0,
+            | HandshakeError::HelloTimeout => NO_REJECTION,
             HandshakeError::RejectedByPeer(_)
             | HandshakeError::PeerShouldDial
             | HandshakeError::EarlyMessage
-            | HandshakeError::WrongHint => 0,
+            | HandshakeError::WrongHint => NO_REJECTION,
             HandshakeError::UnexpectedTls
             | HandshakeError::Tls(_)
             | HandshakeError::ClosedDuringTls
-            | HandshakeError::TlsTimeout => 0,
-            HandshakeError::LoginUnsupported
-            | HandshakeError::Login(_)
-            | HandshakeError::LoginRejected
-            | HandshakeError::LoginTimeout => 0,
+            | HandshakeError::TlsTimeout => NO_REJECTION,
+            HandshakeError::SaslUnsupported
+            | HandshakeError::Sasl(_)
+            | HandshakeError::SaslRejected
+            | HandshakeError::SaslTimeout => NO_REJECTION,
             HandshakeError::Versions { .. } => 1,
             HandshakeError::Ensemble { .. } => 2,
             HandshakeError::SameId { .. } | HandshakeError::SelfConnection | HandshakeError::IdInUse { .. } => 3,
             HandshakeError::WrongReceiver { .. } | HandshakeError::WrongSender { .. } => 4,
-            HandshakeError::Unknown(_) => 5,
+            HandshakeError::NotAMember(_) => 5,
             HandshakeError::Redundant(_) => 6,
             HandshakeError::Certificate { .. } => 7,
             HandshakeError::WithoutTls => 8,
-            HandshakeError::WithoutLogin => 9,
-            HandshakeError::UnexpectedLogin => 10,
+            HandshakeError::WithoutSasl => 9,
+            HandshakeError::UnexpectedSasl => 10,
             HandshakeError::Superseded(_) => 11,
             HandshakeError::NotAServer(_) => 12,
             HandshakeError::Unresolved => 13,
@@ -155,11 +157,11 @@ impl HandshakeError {
     /// Returns true if the other side is a server, and not a client or scanner that uses the wrong port.
     pub(crate) fn is_from_server(&self) -> bool {
         let is_zookeeper = matches!(self, HandshakeError::ForeignProtocol(ForeignProtocol::ZooKeeper));
-        let is_login_error =
-            matches!(self, HandshakeError::LoginUnsupported | HandshakeError::Login(_) | HandshakeError::LoginRejected);
+        let is_sasl_error =
+            matches!(self, HandshakeError::SaslUnsupported | HandshakeError::Sasl(_) | HandshakeError::SaslRejected);
         is_zookeeper
-            || is_login_error
-            || self.code() != 0
+            || is_sasl_error
+            || self.code() != NO_REJECTION
             || matches!(self, HandshakeError::UnexpectedTls | HandshakeError::Tls(_))
     }
 }
@@ -179,7 +181,7 @@ pub(crate) enum ForeignProtocol {
     Unknown,
 }
 
-/// Identifies the sender of bytes that are not a greeting.
+/// Identifies the sender of bytes that are not a hello.
 pub(crate) fn identify_protocol(prefix: &[u8]) -> HandshakeError {
     // Type and version numbers as ZooKeeper's servers send them first, to follow and to vote.
     const LEARNERS: [&[u8]; 2] = [&[0, 0, 0, 11], &[0, 0, 0, 16]];
@@ -200,16 +202,16 @@ pub(crate) fn identify_protocol(prefix: &[u8]) -> HandshakeError {
     })
 }
 
-fn address_suffix(here: &Option<SocketAddr>) -> String {
-    here.map_or_else(String::new, |here| format!(" ({here})"))
+fn address_suffix(local_address: &Option<SocketAddr>) -> String {
+    local_address.map_or_else(String::new, |address| format!(" ({address})"))
 }
 
-/// Says which of two servers with the same id probably has the wrong one.
-fn same_id_hint(own: u8, listed: u8, accepted: bool) -> String {
-    match (listed == own, accepted) {
+/// Returns a hint on which of two servers with the same ID is misconfigured.
+fn same_id_hint(local_id: u8, dialled_id: u8, is_inbound: bool) -> String {
+    match (dialled_id == local_id, is_inbound) {
         (true, _) => "one of them needs a different ID".to_owned(),
-        (false, true) => format!("the peer's configuration lists this server as server {listed}"),
-        (false, false) => format!("this server's configuration lists the peer as server {listed}"),
+        (false, true) => format!("the peer's configuration lists this server as server {dialled_id}"),
+        (false, false) => format!("this server's configuration lists the peer as server {dialled_id}"),
     }
 }
 

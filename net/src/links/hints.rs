@@ -1,4 +1,4 @@
-//! Address hints: servers tell each other where their peers are, so that two servers with outdated DNS records of each
+//! Address hints: servers exchange the addresses of their peers, so that two servers with outdated DNS records of each
 //! other get their link through what a third one knows. Pure: the message, and the schedule of attempts.
 //!
 //! A message is a list of hints, which replaces the sender's previous one. All integers are little-endian.
@@ -40,7 +40,7 @@ impl Hint {
     pub(crate) fn applies_to(&self, entry: &PeerAddress, sender: IpAddr) -> bool {
         let is_usable = match self.address.ip() {
             ip if ip.is_unspecified() || ip.is_multicast() => false,
-            // On another machine, it is another address.
+            // A loopback address is meaningful only if the sender is on this machine.
             ip if ip.is_loopback() => sender.to_canonical().is_loopback(),
             IpAddr::V4(ip) => !ip.is_link_local() && !ip.is_broadcast(),
             IpAddr::V6(ip) => !ip.is_unicast_link_local(),
@@ -69,7 +69,7 @@ pub(crate) fn encode(hints: &[Hint]) -> Vec<u8> {
     bytes
 }
 
-/// Returns `None` for a malformed message.
+/// Returns `None` for a malformed message, or one that names a server twice.
 pub(crate) fn decode(bytes: &[u8]) -> Option<Vec<Hint>> {
     if bytes.len() > MAX_HINTS * HINT_BYTES {
         return None;
@@ -97,9 +97,10 @@ fn decode_one(bytes: &[u8]) -> Option<Hint> {
 pub(crate) struct HintSchedule {
     /// The next one to try is first.
     hints: Vec<Hint>,
+    /// Attempts since the last new hint.
     attempts: u32,
     first_delay: Duration,
-    next: Instant,
+    next_attempt_at: Instant,
 }
 
 impl HintSchedule {
@@ -107,7 +108,7 @@ impl HintSchedule {
     /// peer should connect to this server.
     pub(crate) fn new(retry_max: Duration, peer_connects: bool, now: Instant) -> HintSchedule {
         let first_delay = if peer_connects { retry_max } else { retry_max / 2 };
-        HintSchedule { hints: Vec::new(), attempts: 0, first_delay, next: now }
+        HintSchedule { hints: Vec::new(), attempts: 0, first_delay, next_attempt_at: now }
     }
 
     /// Replaces the hints. A new one is tried first, and resets the backoff.
@@ -124,7 +125,7 @@ impl HintSchedule {
 
     /// Returns the time of the next attempt, if a hint is worth one.
     pub(crate) fn due(&self, is_useful: impl Fn(&Hint) -> bool) -> Option<Instant> {
-        self.hints.iter().any(is_useful).then_some(self.next)
+        self.hints.iter().any(is_useful).then_some(self.next_attempt_at)
     }
 
     /// Returns the hint for an attempt that starts now.
@@ -137,7 +138,7 @@ impl HintSchedule {
 
     /// Starts the delay before the next attempt: one has failed, or the link is lost.
     pub(crate) fn postpone(&mut self, now: Instant) {
-        self.next = now + self.first_delay.saturating_mul(1 << self.attempts.min(MAX_DOUBLINGS));
+        self.next_attempt_at = now + self.first_delay.saturating_mul(1 << self.attempts.min(MAX_DOUBLINGS));
     }
 }
 

@@ -1,13 +1,13 @@
-//! Builds this server's greetings, and checks that the other side's greeting is from the expected peer.
+//! Builds this server's hello messages, and checks that the other side's hello is from the expected peer.
 
-use crate::links::greeting::{Ensemble, GREETING_BYTES, Greeting, GreetingError, VERSIONS};
+use crate::links::greeting::{Ensemble, HELLO_BYTES, Hello, HelloError, NO_REJECTION, VERSIONS};
 use crate::links::handshake_error::{HandshakeError, identify_protocol, rejection_reason};
 use ringkeeper_protocol::ids::ServerId;
 
-/// Identity of this server in its greetings.
+/// Identity of this server in its hello messages.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Identity {
-    pub(crate) own: ServerId,
+    pub(crate) id: ServerId,
     /// First port on which this server listens for others.
     pub(crate) port: u16,
     pub(crate) incarnation: u64,
@@ -23,7 +23,7 @@ pub(crate) enum Origin {
     Dialled(ServerId),
 }
 
-/// Peer whose greeting was accepted.
+/// Peer whose hello was accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct AcceptedPeer {
     pub(crate) peer: ServerId,
@@ -32,110 +32,112 @@ pub(crate) struct AcceptedPeer {
     pub(crate) incarnation: u64,
     /// The version of the link protocol that both speak.
     pub(crate) version: u16,
-    /// The peer takes part in a login by SASL.
-    pub(crate) logs_in: bool,
+    /// The peer authenticates with SASL.
+    pub(crate) uses_sasl: bool,
 }
 
-/// A greeting that was not accepted.
-pub(crate) struct RejectedGreeting {
+/// A hello that was not accepted.
+pub(crate) struct RejectedHello {
     pub(crate) error: HandshakeError,
-    /// `None` if the greeting could not be decoded.
+    /// `None` if the hello could not be decoded.
     pub(crate) sender: Option<ServerId>,
 }
 
 impl Identity {
-    /// Returns this server's greeting for `receiver`. `logs_in`: there is a login by SASL before the link is up.
-    pub(crate) fn greeting(&self, receiver: ServerId, refusal: u8, logs_in: bool) -> [u8; GREETING_BYTES] {
-        self.greeting_to(None, receiver, refusal, logs_in)
+    /// Returns this server's hello for `receiver`. `rejection` is a [`HandshakeError::code`], or [`NO_REJECTION`].
+    pub(crate) fn hello(&self, receiver: ServerId, rejection: u8, uses_sasl: bool) -> [u8; HELLO_BYTES] {
+        self.hello_to(None, receiver, rejection, uses_sasl)
     }
 
-    /// As [`Identity::greeting`]. If an address hint has named a `process`, no other one accepts the greeting.
-    pub(crate) fn greeting_to(
+    /// As [`Identity::hello`]. If an address hint has named an incarnation, no other process accepts the hello.
+    pub(crate) fn hello_to(
         &self,
-        process: Option<u64>,
+        hinted_incarnation: Option<u64>,
         receiver: ServerId,
-        refusal: u8,
-        logs_in: bool,
-    ) -> [u8; GREETING_BYTES] {
-        let Identity { own: sender, port, incarnation, ensemble } = *self;
-        let (hinted, ensemble) = (process.is_some(), process.map_or(ensemble, |process| ensemble.for_process(process)));
+        rejection: u8,
+        uses_sasl: bool,
+    ) -> [u8; HELLO_BYTES] {
+        let Identity { id: sender, port, incarnation, ensemble } = *self;
+        let hinted = hinted_incarnation.is_some();
+        let ensemble = hinted_incarnation.map_or(ensemble, |incarnation| ensemble.for_process(incarnation));
         let (version_min, version_max) = (*VERSIONS.start(), *VERSIONS.end());
-        Greeting { refusal, logs_in, hinted, version_min, version_max, sender, receiver, port, incarnation, ensemble }
+        Hello { rejection, uses_sasl, hinted, version_min, version_max, sender, receiver, port, incarnation, ensemble }
             .encode()
     }
 
-    /// Checks the other side's greeting. `may_connect` decides whether a server with this id and incarnation may
+    /// Checks the other side's hello. `check_membership` decides whether a server with this id and incarnation may
     /// connect to this one.
     pub(crate) fn validate(
         &self,
-        bytes: &[u8; GREETING_BYTES],
+        bytes: &[u8; HELLO_BYTES],
         origin: Origin,
-        may_connect: impl Fn(ServerId, u64) -> Result<(), HandshakeError>,
-    ) -> Result<AcceptedPeer, RejectedGreeting> {
-        let greeting = Greeting::decode(bytes).map_err(|error| match error {
-            GreetingError::Magic => RejectedGreeting { error: identify_protocol(bytes), sender: None },
-            GreetingError::Checksum => RejectedGreeting { error: HandshakeError::Checksum, sender: None },
+        check_membership: impl Fn(ServerId, u64) -> Result<(), HandshakeError>,
+    ) -> Result<AcceptedPeer, RejectedHello> {
+        let hello = Hello::decode(bytes).map_err(|error| match error {
+            HelloError::Magic => RejectedHello { error: identify_protocol(bytes), sender: None },
+            HelloError::Checksum => RejectedHello { error: HandshakeError::Checksum, sender: None },
         })?;
         let version = self
-            .check(&greeting, origin, may_connect)
-            .map_err(|error| RejectedGreeting { error, sender: Some(greeting.sender) })?;
-        let Greeting { sender: peer, port, incarnation, logs_in, .. } = greeting;
-        Ok(AcceptedPeer { peer, port, incarnation, version, logs_in })
+            .check(&hello, origin, check_membership)
+            .map_err(|error| RejectedHello { error, sender: Some(hello.sender) })?;
+        let Hello { sender: peer, port, incarnation, uses_sasl, .. } = hello;
+        Ok(AcceptedPeer { peer, port, incarnation, version, uses_sasl })
     }
 
     /// Returns the protocol version to use. The most helpful error comes first: a wrong ensemble explains a wrong ID,
     /// but not the reverse.
     fn check(
         &self,
-        greeting: &Greeting,
+        hello: &Hello,
         origin: Origin,
-        may_connect: impl Fn(ServerId, u64) -> Result<(), HandshakeError>,
+        check_membership: impl Fn(ServerId, u64) -> Result<(), HandshakeError>,
     ) -> Result<u16, HandshakeError> {
-        let (sender, own) = (greeting.sender, self.own);
-        if greeting.hinted && greeting.ensemble != self.ensemble.for_process(self.incarnation) {
+        let sender = hello.sender;
+        let local_id = self.id;
+        if hello.hinted && hello.ensemble != self.ensemble.for_process(self.incarnation) {
             return Err(HandshakeError::WrongHint);
         }
-        let version = greeting.version_max.min(*VERSIONS.end());
-        if version < greeting.version_min.max(*VERSIONS.start()) {
-            return Err(HandshakeError::Versions { min: greeting.version_min, max: greeting.version_max });
+        let version = hello.version_max.min(*VERSIONS.end());
+        if version < hello.version_min.max(*VERSIONS.start()) {
+            return Err(HandshakeError::Versions { min: hello.version_min, max: hello.version_max });
         }
-        if !greeting.hinted && greeting.ensemble != self.ensemble {
+        if !hello.hinted && hello.ensemble != self.ensemble {
             return Err(HandshakeError::Ensemble {
-                theirs: greeting.ensemble.escaped_name(),
+                theirs: hello.ensemble.escaped_name(),
                 ours: self.ensemble.escaped_name(),
             });
         }
-        if sender == own && greeting.incarnation == self.incarnation {
+        if sender == local_id && hello.incarnation == self.incarnation {
             return Err(HandshakeError::SelfConnection);
         }
-        if sender == own {
-            let (listed, accepted) = match origin {
+        if sender == local_id {
+            let (dialled_id, is_inbound) = match origin {
                 Origin::Dialled(expected) => (expected.0, false),
-                Origin::Accepted => (greeting.receiver.0, true),
+                Origin::Accepted => (hello.receiver.0, true),
             };
-            return Err(HandshakeError::SameId { own: own.0, listed, accepted, here: None });
+            return Err(HandshakeError::SameId { local_id: local_id.0, dialled_id, is_inbound, local_address: None });
         }
         match origin {
             Origin::Dialled(expected) if sender != expected => {
                 return Err(HandshakeError::WrongSender { sender: sender.0, expected: expected.0 });
             }
             Origin::Dialled(_) => {}
-            Origin::Accepted => match may_connect(sender, greeting.incarnation) {
+            Origin::Accepted => match check_membership(sender, hello.incarnation) {
                 // For a member that has dialled the wrong server, the errors below are more helpful.
-                Err(mismatch) if greeting.receiver == own || matches!(mismatch, HandshakeError::Unknown(_)) => {
-                    return Err(mismatch);
+                Err(error) if hello.receiver == local_id || matches!(error, HandshakeError::NotAMember(_)) => {
+                    return Err(error);
                 }
                 _ => {}
             },
         }
-        if greeting.refusal == HandshakeError::Redundant(own.0).code() && sender > own {
+        if hello.rejection == HandshakeError::Redundant(local_id.0).code() && sender > local_id {
             return Err(HandshakeError::PeerShouldDial);
         }
-        if greeting.refusal != 0 {
-            return Err(HandshakeError::RejectedByPeer(rejection_reason(greeting.refusal)));
+        if hello.rejection != NO_REJECTION {
+            return Err(HandshakeError::RejectedByPeer(rejection_reason(hello.rejection)));
         }
-        if greeting.receiver != own {
-            return Err(HandshakeError::WrongReceiver { expected: greeting.receiver.0, own: own.0 });
+        if hello.receiver != local_id {
+            return Err(HandshakeError::WrongReceiver { expected: hello.receiver.0, local_id: local_id.0 });
         }
         Ok(version)
     }
@@ -145,48 +147,58 @@ impl Identity {
 mod tests {
     use super::*;
 
-    fn identity(own: u8, ensemble: &str) -> Identity {
-        Identity { own: ServerId(own), port: 2888, incarnation: u64::from(own) * 11, ensemble: Ensemble::new(ensemble) }
+    fn identity(local_id: u8, ensemble: &str) -> Identity {
+        Identity {
+            id: ServerId(local_id),
+            port: 2888,
+            incarnation: u64::from(local_id) * 11,
+            ensemble: Ensemble::new(ensemble),
+        }
     }
 
-    fn validate(bytes: &[u8; GREETING_BYTES], origin: Origin) -> Result<AcceptedPeer, HandshakeError> {
-        let may_connect = |id: ServerId, _| match id.0 {
-            9 => Err(HandshakeError::Unknown(9)),
+    fn validate(bytes: &[u8; HELLO_BYTES], origin: Origin) -> Result<AcceptedPeer, HandshakeError> {
+        let check_membership = |id: ServerId, _| match id.0 {
+            9 => Err(HandshakeError::NotAMember(9)),
             1 => Err(HandshakeError::Redundant(1)),
             _ => Ok(()),
         };
-        identity(2, "a").validate(bytes, origin, may_connect).map_err(|rejected| rejected.error)
+        identity(2, "a").validate(bytes, origin, check_membership).map_err(|rejected| rejected.error)
     }
 
-    fn from(own: u8, ensemble: &str, receiver: u8, refusal: u8) -> [u8; GREETING_BYTES] {
-        identity(own, ensemble).greeting(ServerId(receiver), refusal, false)
+    fn from(local_id: u8, ensemble: &str, receiver: u8, rejection: u8) -> [u8; HELLO_BYTES] {
+        identity(local_id, ensemble).hello(ServerId(receiver), rejection, false)
     }
 
     #[test]
     fn valid_peer_handshake_is_accepted() {
-        let three = AcceptedPeer { peer: ServerId(3), port: 2888, incarnation: 33, version: 8, logs_in: false };
+        let three = AcceptedPeer { peer: ServerId(3), port: 2888, incarnation: 33, version: 8, uses_sasl: false };
         assert_eq!(validate(&from(3, "a", 2, 0), Origin::Accepted), Ok(three));
-        let one = AcceptedPeer { peer: ServerId(1), port: 2888, incarnation: 11, version: 8, logs_in: false };
+        let one = AcceptedPeer { peer: ServerId(1), port: 2888, incarnation: 11, version: 8, uses_sasl: false };
         assert_eq!(validate(&from(1, "a", 2, 0), Origin::Dialled(ServerId(1))), Ok(one));
     }
 
     #[test]
     fn invalid_handshakes_are_rejected_with_the_reason() {
-        let accepted = |bytes: [u8; GREETING_BYTES]| validate(&bytes, Origin::Accepted).unwrap_err();
+        let accepted = |bytes: [u8; HELLO_BYTES]| validate(&bytes, Origin::Accepted).unwrap_err();
         let (theirs, ours) = ("b".to_owned(), "a".to_owned());
-        assert_eq!(accepted([0; GREETING_BYTES]), identify_protocol(b""));
+        assert_eq!(accepted([0; HELLO_BYTES]), identify_protocol(b""));
         assert_eq!(accepted(from(3, "b", 7, 0)), HandshakeError::Ensemble { theirs, ours });
-        assert_eq!(accepted(from(3, "a", 7, 0)), HandshakeError::WrongReceiver { expected: 7, own: 2 });
+        assert_eq!(accepted(from(3, "a", 7, 0)), HandshakeError::WrongReceiver { expected: 7, local_id: 2 });
         assert_eq!(accepted(from(2, "a", 2, 0)), HandshakeError::SelfConnection);
         let twin = Identity { incarnation: 1, ..identity(2, "a") };
-        let same_id = |listed, accepted| HandshakeError::SameId { own: 2, listed, accepted, here: None };
-        assert_eq!(accepted(twin.greeting(ServerId(3), 0, false)), same_id(3, true));
-        assert_eq!(accepted(from(9, "a", 2, 0)), HandshakeError::Unknown(9));
+        let same_id = |dialled_id, is_inbound| HandshakeError::SameId {
+            local_id: 2,
+            dialled_id,
+            is_inbound,
+            local_address: None,
+        };
+        assert_eq!(accepted(twin.hello(ServerId(3), 0, false)), same_id(3, true));
+        assert_eq!(accepted(from(9, "a", 2, 0)), HandshakeError::NotAMember(9));
         assert_eq!(accepted(from(1, "a", 2, 0)), HandshakeError::Redundant(1));
-        assert_eq!(accepted(from(1, "a", 3, 0)), HandshakeError::WrongReceiver { expected: 3, own: 2 });
-        let dialled = |bytes: [u8; GREETING_BYTES]| validate(&bytes, Origin::Dialled(ServerId(1))).unwrap_err();
+        assert_eq!(accepted(from(1, "a", 3, 0)), HandshakeError::WrongReceiver { expected: 3, local_id: 2 });
+        let dialled = |bytes: [u8; HELLO_BYTES]| validate(&bytes, Origin::Dialled(ServerId(1))).unwrap_err();
         assert_eq!(dialled(from(3, "a", 2, 0)), HandshakeError::WrongSender { sender: 3, expected: 1 });
-        assert_eq!(dialled(twin.greeting(ServerId(2), 3, false)), same_id(1, false));
+        assert_eq!(dialled(twin.hello(ServerId(2), 3, false)), same_id(1, false));
         assert_eq!(dialled(from(1, "a", 2, 5)), HandshakeError::RejectedByPeer(rejection_reason(5)));
         let asked = validate(&from(3, "a", 2, 6), Origin::Dialled(ServerId(3)));
         assert_eq!(asked, Err(HandshakeError::PeerShouldDial));
@@ -198,9 +210,9 @@ mod tests {
     #[test]
     fn the_highest_common_version_is_used() {
         let with = |min, max| {
-            let mut greeting = Greeting::decode(&from(3, "a", 2, 0)).unwrap();
-            (greeting.version_min, greeting.version_max) = (min, max);
-            validate(&greeting.encode(), Origin::Accepted).map(|greeted| greeted.version)
+            let mut hello = Hello::decode(&from(3, "a", 2, 0)).unwrap();
+            (hello.version_min, hello.version_max) = (min, max);
+            validate(&hello.encode(), Origin::Accepted).map(|peer_info| peer_info.version)
         };
         assert_eq!(with(1, 1), Ok(1));
         assert_eq!(with(1, 2), Ok(2));

@@ -17,7 +17,7 @@ const MIN_GROWTH_BYTES: usize = 2 << 20;
 /// head.
 const PEEK_BYTES: usize = 1 << 10;
 /// Short messages in a row after which long ones are no longer expected.
-const SHORT_RUN: u8 = 16;
+const MAX_SHORT_MESSAGES: u8 = 16;
 /// Capacity that is kept for the next message that comes in chunks.
 const RETAINED_CAPACITY: usize = 16 << 10;
 
@@ -42,7 +42,7 @@ pub(crate) struct Inbound {
     /// CRC-32C of `tail`.
     crc: u32,
     /// True if the checksum covers the tail that is arriving.
-    sums_tail: bool,
+    has_tail_crc: bool,
     /// Number of short messages that may still come before long ones are no longer expected.
     peeks_left: u8,
 }
@@ -73,13 +73,15 @@ impl Inbound {
         if self.peeks_left > 0 { size.min(self.tail_len - self.tail.len() + PEEK_BYTES) } else { size }
     }
 
+    /// Updates the prediction of whether the next message is long.
     fn record_length(&mut self, tail_len: usize) {
-        self.peeks_left = if tail_len >= MIN_DIRECT_BYTES { SHORT_RUN } else { self.peeks_left.saturating_sub(1) };
+        self.peeks_left =
+            if tail_len >= MIN_DIRECT_BYTES { MAX_SHORT_MESSAGES } else { self.peeks_left.saturating_sub(1) };
     }
 
     /// Adds the tail's bytes from this offset on to its checksum.
     fn update_tail_checksum(&mut self, from: usize) {
-        if self.sums_tail {
+        if self.has_tail_crc {
             self.crc = checksum::append(self.crc, &self.tail[from..]);
         }
     }
@@ -95,16 +97,16 @@ impl Inbound {
             self.tail.reserve_exact(self.tail.len().max(MIN_GROWTH_BYTES).min(missing));
         }
         let (len, capacity) = (self.tail.len(), self.tail.capacity());
-        let room = (capacity - len).min(missing);
-        // SAFETY: `room` bytes behind `len` belong to the buffer, which is borrowed for as long as the slice lives.
-        Some(unsafe { std::slice::from_raw_parts_mut(self.tail.as_mut_ptr().add(len).cast(), room) })
+        let spare_len = (capacity - len).min(missing);
+        // SAFETY: `spare_len` bytes after `len` belong to the buffer, which is borrowed for as long as the slice lives.
+        Some(unsafe { std::slice::from_raw_parts_mut(self.tail.as_mut_ptr().add(len).cast(), spare_len) })
     }
 
     /// Notes that the first `bytes` of the last [`Inbound::spare`] are filled.
     ///
     /// # Safety
     /// The caller must have initialised those bytes.
-    pub(crate) unsafe fn filled(&mut self, bytes: usize) {
+    pub(crate) unsafe fn mark_filled(&mut self, bytes: usize) {
         let len = self.tail.len();
         assert!(bytes <= self.tail.capacity() - len && len + bytes <= self.tail_len, "more than there was room for");
         // SAFETY: within the capacity, and the caller promises that the bytes are initialised.
@@ -124,7 +126,7 @@ impl Inbound {
             return Ok(None);
         }
         self.tail_len = envelope.tail_len;
-        self.sums_tail = envelope.sums_tail;
+        self.has_tail_crc = envelope.has_tail_crc;
         self.fill_tail(chunk);
         if self.tail.len() < self.tail_len {
             return Ok(None);
@@ -141,12 +143,12 @@ impl Inbound {
     /// Moves bytes from the chunk until the front has `len` of them, or the chunk is used up.
     fn fill_front(&mut self, len: usize, chunk: &mut &[u8]) {
         let take = len.saturating_sub(self.front.len());
-        self.front.extend_from_slice(split(chunk, take));
+        self.front.extend_from_slice(take_front(chunk, take));
     }
 
     fn fill_tail(&mut self, chunk: &mut &[u8]) {
         let missing = self.tail_len - self.tail.len();
-        let bytes = split(chunk, missing);
+        let bytes = take_front(chunk, missing);
         if bytes.len() > self.tail.capacity() - self.tail.len() {
             self.tail.reserve_exact(bytes.len().max(self.tail.len()).min(missing));
         }
@@ -156,9 +158,9 @@ impl Inbound {
 }
 
 fn parse_complete<'a>(envelope: &Envelope, chunk: &mut &'a [u8]) -> Result<Message<'a>, LinkFault> {
-    split(chunk, ENVELOPE_BYTES);
-    let (head, tail) = (split(chunk, envelope.head_len), split(chunk, envelope.tail_len));
-    envelope.check(if envelope.sums_tail { tail_checksum(tail) } else { 0 }, head)?;
+    take_front(chunk, ENVELOPE_BYTES);
+    let (head, tail) = (take_front(chunk, envelope.head_len), take_front(chunk, envelope.tail_len));
+    envelope.check(if envelope.has_tail_crc { tail_checksum(tail) } else { 0 }, head)?;
     let copy = |tail: &[u8]| {
         let mut buffer = FrameBuf::with_capacity(tail.len());
         buffer.extend_from_slice(tail);
@@ -168,7 +170,7 @@ fn parse_complete<'a>(envelope: &Envelope, chunk: &mut &'a [u8]) -> Result<Messa
 }
 
 /// Takes up to `len` bytes from the front.
-fn split<'a>(chunk: &mut &'a [u8], len: usize) -> &'a [u8] {
+fn take_front<'a>(chunk: &mut &'a [u8], len: usize) -> &'a [u8] {
     let (front, rest) = chunk.split_at(len.min(chunk.len()));
     *chunk = rest;
     front
@@ -182,7 +184,7 @@ mod tests {
     type Owned = (Vec<u8>, Vec<u8>);
 
     fn message(head: &[u8], tail: &[u8]) -> Vec<u8> {
-        [&Envelope::seal(head, tail.len(), Some(tail_checksum(tail))), head, tail].concat()
+        [&Envelope::encode(head, tail.len(), Some(tail_checksum(tail))), head, tail].concat()
     }
 
     fn sample() -> (Vec<u8>, Vec<Owned>) {
@@ -219,11 +221,11 @@ mod tests {
         let (mut inbound, mut got) = (Inbound::default(), Vec::new());
         let (mut rest, mut direct) = (&bytes[..], 0);
         while !rest.is_empty() {
-            if let Some(room) = inbound.spare() {
-                let n = room.len().min(40_000);
-                room[..n].write_copy_of_slice(&rest[..n]);
+            if let Some(spare_len) = inbound.spare() {
+                let n = spare_len.len().min(40_000);
+                spare_len[..n].write_copy_of_slice(&rest[..n]);
                 // SAFETY: just written.
-                unsafe { inbound.filled(n) };
+                unsafe { inbound.mark_filled(n) };
                 feed(&mut inbound, &[], &mut got).unwrap();
                 (rest, direct) = (&rest[n..], direct + n);
             } else {
@@ -245,7 +247,7 @@ mod tests {
         feed(&mut inbound, &envelope, &mut Vec::new()).unwrap();
         assert!(inbound.front.capacity() < 100 && inbound.spare().is_none());
         feed(&mut inbound, &vec![0; MAX_HEAD], &mut Vec::new()).unwrap();
-        assert!(inbound.spare().is_some_and(|room| room.len() == MIN_GROWTH_BYTES));
+        assert!(inbound.spare().is_some_and(|spare_len| spare_len.len() == MIN_GROWTH_BYTES));
     }
 
     #[test]

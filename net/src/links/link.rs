@@ -2,12 +2,12 @@
 
 use crate::links::close_reason::CloseReason;
 use crate::links::credentials::Credentials;
-use crate::links::greeting::GREETING_BYTES;
+use crate::links::greeting::HELLO_BYTES;
 use crate::links::hints::Hint;
 use crate::links::identity::{AcceptedPeer, Origin};
 use crate::links::inbound::Inbound;
-use crate::links::login::Login;
 use crate::links::outbound::send_output;
+use crate::links::sasl::SaslSession;
 use crate::links::stream::{Sent, Stream, Transport};
 use ringkeeper_protocol::ids::ServerId;
 use socket2::{SockRef, Socket};
@@ -25,10 +25,10 @@ pub(crate) enum Stage {
     Connecting,
     /// The TLS handshake is under way, or the first byte has yet to show whether there is one.
     TlsHandshake,
-    /// The other side's greeting has not arrived, or only a part of it.
-    Greeting,
-    /// Both sides have greeted, and the server that connected logs in.
-    LoggingIn,
+    /// The other side's hello has not arrived, or only a part of it.
+    Hello,
+    /// The SASL exchange is in progress.
+    Authenticating,
     /// The host names of an unlisted server are being resolved. It waits for this server's response.
     Resolving,
     /// Messages pass.
@@ -46,17 +46,17 @@ pub(crate) struct Link {
     /// The peer; that of an accepted connection is known once it is a link.
     pub(crate) peer: Cell<Option<ServerId>>,
     /// Incarnation of the expected process, if this server has connected to a hinted address.
-    pub(crate) hinted: Cell<Option<u64>>,
+    pub(crate) hinted_incarnation: Cell<Option<u64>>,
     /// The last list of address hints in each direction.
     pub(crate) hints_received: RefCell<Vec<Hint>>,
     pub(crate) hints_sent: RefCell<Vec<Hint>>,
     /// Deadline of the current stage, if it is not `Up`.
     pub(crate) deadline: Cell<Instant>,
-    pub(crate) greeting: RefCell<PartialGreeting>,
-    /// State of the login, if the connection needs one and has reached it.
-    pub(crate) login: RefCell<Option<Login>>,
+    pub(crate) hello: RefCell<PartialHello>,
+    /// State of the SASL exchange, if the connection needs one and has reached it.
+    pub(crate) sasl: RefCell<Option<SaslSession>>,
     pub(crate) credentials: RefCell<Credentials>,
-    /// The peer's greeting, once the connection has reached [`Stage::Resolving`].
+    /// The peer's hello, once the connection has reached [`Stage::Resolving`].
     pub(crate) unresolved: Cell<Option<AcceptedPeer>>,
     pub(crate) inbound: RefCell<Inbound>,
     pub(crate) stream: Arc<Stream>,
@@ -66,8 +66,8 @@ pub(crate) struct Link {
     pub(crate) unflushed: Cell<bool>,
     /// Number of idle checks since the last input.
     idle_checks: Cell<u8>,
-    last_input: Cell<Instant>,
-    /// Port on which the peer listens, by its greeting.
+    last_input_at: Cell<Instant>,
+    /// Port on which the peer listens, by its hello.
     pub(crate) peer_port: Cell<u16>,
     /// The link was reported up, so it has to be reported down.
     pub(crate) was_up: Cell<bool>,
@@ -77,16 +77,16 @@ pub(crate) struct Link {
     plain: Cell<bool>,
 }
 
-/// Received part of the other side's greeting.
-pub(crate) struct PartialGreeting {
-    pub(crate) bytes: [u8; GREETING_BYTES],
+/// Received part of the other side's hello.
+pub(crate) struct PartialHello {
+    pub(crate) bytes: [u8; HELLO_BYTES],
     pub(crate) len: usize,
 }
 
-impl PartialGreeting {
-    /// Moves the bytes of the greeting from the chunk. Returns the part received so far.
+impl PartialHello {
+    /// Moves the bytes of the hello from the chunk. Returns the part received so far.
     pub(crate) fn fill(&mut self, chunk: &mut &[u8]) -> &[u8] {
-        let take = (GREETING_BYTES - self.len).min(chunk.len());
+        let take = (HELLO_BYTES - self.len).min(chunk.len());
         let (front, rest) = chunk.split_at(take);
         self.bytes[self.len..self.len + take].copy_from_slice(front);
         self.len += take;
@@ -103,12 +103,12 @@ impl Link {
             remote,
             origin,
             peer: Cell::new(None),
-            hinted: Cell::new(None),
+            hinted_incarnation: Cell::new(None),
             hints_received: RefCell::default(),
             hints_sent: RefCell::default(),
             deadline: Cell::new(deadline),
-            greeting: RefCell::new(PartialGreeting { bytes: [0; GREETING_BYTES], len: 0 }),
-            login: RefCell::default(),
+            hello: RefCell::new(PartialHello { bytes: [0; HELLO_BYTES], len: 0 }),
+            sasl: RefCell::default(),
             credentials: RefCell::default(),
             unresolved: Cell::default(),
             inbound: RefCell::default(),
@@ -116,7 +116,7 @@ impl Link {
             blocked: Cell::new(false),
             unflushed: Cell::new(false),
             idle_checks: Cell::default(),
-            last_input: Cell::new(Instant::now()),
+            last_input_at: Cell::new(Instant::now()),
             peer_port: Cell::default(),
             was_up: Cell::new(false),
             close_reason: RefCell::default(),
@@ -140,11 +140,11 @@ impl Link {
 
     pub(crate) fn record_input(&self) {
         self.idle_checks.set(0);
-        self.last_input.set(Instant::now());
+        self.last_input_at.set(Instant::now());
     }
 
     pub(crate) fn idle_for(&self) -> Duration {
-        self.last_input.get().elapsed()
+        self.last_input_at.get().elapsed()
     }
 
     /// Counts an idle check. Returns the number of earlier ones since the last input.
@@ -152,6 +152,7 @@ impl Link {
         self.idle_checks.replace(self.idle_checks.get().saturating_add(1))
     }
 
+    /// Returns this side's address; `None` if the socket has failed. Only hints and messages use it.
     pub(crate) fn local_address(&self) -> Option<SocketAddr> {
         SockRef::from(&self.as_fd()).local_addr().ok()?.as_socket()
     }
@@ -181,7 +182,7 @@ impl Link {
     }
 
     /// Sends up to `limit` queued bytes, or as many as the socket takes. Returns true if there are more although the
-    /// socket has room.
+    /// socket is not full.
     pub(crate) fn send_queued(&self, limit: usize) -> io::Result<bool> {
         let sent = self.stream.lock().send_queued(self.as_fd(), limit)?;
         if sent == Sent::SocketFull {

@@ -36,6 +36,7 @@ impl Listeners {
         self.0.borrow_mut().clear();
     }
 
+    /// Returns the bound addresses. `getsockname` does not fail for a bound socket.
     pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
         self.0.borrow().iter().filter_map(|listener| listener.socket.local_addr().ok()).collect()
     }
@@ -66,6 +67,7 @@ impl Listeners {
         for listener in self.0.borrow_mut().iter_mut() {
             if listener.paused_until.is_some_and(|until| until <= now) {
                 let added = readiness.add_listener(listener.socket.as_fd(), listener.token);
+                // Registering fails while resources are still exhausted, so it is retried after another pause.
                 listener.paused_until = added.is_err().then(|| now + EXHAUSTED_PAUSE);
             }
         }

@@ -15,8 +15,22 @@ const MAX_RESULTS: usize = 64;
 const RESULT_LIFETIME: Duration = Duration::from_secs(4);
 
 /// Host names, and the address to which one of them must resolve.
-type Query = (Vec<String>, IpAddr);
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Query {
+    names: Vec<String>,
+    address: IpAddr,
+}
 
+impl Query {
+    /// Resolves the names, which may block. A name that cannot be resolved proves nothing, so it does not match.
+    fn run(&self) -> Lookup {
+        let mut resolved = self.names.iter().filter_map(|name| (name.as_str(), 0).to_socket_addrs().ok()).flatten();
+        let is_match = resolved.any(|found| found.ip().to_canonical() == self.address);
+        if is_match { Lookup::Match } else { Lookup::NoMatch }
+    }
+}
+
+/// State of a lookup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Lookup {
     Running,
@@ -43,7 +57,7 @@ impl Lookups {
     /// Returns the state of the lookup, and starts it if necessary.
     pub(crate) fn poll(&mut self, names: &[String], address: IpAddr, now: Instant) -> Lookup {
         self.results.retain(|_, (_, expiry)| now < *expiry);
-        let query = (names.to_vec(), address);
+        let query = Query { names: names.to_vec(), address };
         match self.results.get(&query) {
             Some((result, _)) => *result,
             None if names.is_empty() => Lookup::NoMatch,
@@ -70,13 +84,13 @@ impl Lookups {
     fn start(&mut self, query: Query) -> Lookup {
         let done = Arc::clone(&self.done);
         let waker = Arc::clone(&self.waker);
-        let (names, address) = query.clone();
+        let thread_query = query.clone();
         let work = move || {
-            let mut found = names.iter().flat_map(|name| (&**name, 0).to_socket_addrs().into_iter().flatten());
-            let is_match = found.any(|found| found.ip().to_canonical() == address);
-            done.push(((names.clone(), address), if is_match { Lookup::Match } else { Lookup::NoMatch }));
+            let result = thread_query.run();
+            done.push((thread_query, result));
             waker.wake();
         };
+        // Spawning fails only for lack of resources. The peer is rejected for now, and will retry.
         if ringkeeper_runtime::spawn_thread("resolver", work).is_err() {
             return Lookup::Busy;
         }

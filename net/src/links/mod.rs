@@ -7,7 +7,7 @@
 //! A connection becomes a link in these steps:
 //!
 //! 1. The TLS handshake, if links use TLS (`steps/tls.rs`).
-//! 2. Both sides send a *greeting* with their identity, and check the other's (`steps/handshake.rs`).
+//! 2. Both sides send a *hello* message with their identity, and check the other's (`steps/handshake.rs`).
 //! 3. SASL authentication, if it is enabled (`steps/sasl.rs`).
 //! 4. The peer's certificate and principal must be those of a server (`steps/admission.rs`).
 //!
@@ -27,7 +27,7 @@
 //! | `log_target`, `address`, `config` | settings |
 //! | `greeting`, `envelope`, `hints` | wire formats |
 //! | `handshake_error`, `close_reason`, `tls_advice` | errors |
-//! | `identity`, `credentials`, `login` | checks of who the other side is |
+//! | `identity`, `credentials`, `sasl` | checks of who the other side is |
 //! | `inbound`, `outbound`, `stream`, `link` | one connection and its buffers |
 //! | `service`, `diagnostics` | reports to the owner and the operator |
 //! | `connections`, `idle`, `listeners`, `security` | all connections, and what is required of them |
@@ -52,12 +52,12 @@ mod inbound;
 mod link;
 mod listeners;
 mod log_target;
-mod login;
 mod lookups;
 mod outbound;
 mod peer;
 mod peer_table;
 mod resolver;
+mod sasl;
 mod security;
 mod service;
 mod steps;
@@ -70,8 +70,8 @@ pub use close_reason::LinkDown;
 pub use config::{LinkLimits, LinkTls, LinksConfig};
 pub use credentials::{AdmissionRules, certificate_matches};
 pub use envelope::{LinkFault, MAX_HEAD, MAX_TAIL};
-pub use login::{LinkLogin, LinkSasl};
 pub use outbound::Tail;
+pub use sasl::{LinkLogin, LinkSasl};
 pub use security::Admission;
 pub use service::{LinkService, LinkStats, UpLink};
 pub use steps::Links;

@@ -86,11 +86,11 @@ impl Outbound {
         self.len += bytes.len();
     }
 
-    /// Queues a message. For `tail_crc`, see [`Envelope::seal`].
+    /// Queues a message. For `tail_crc`, see [`Envelope::encode`].
     pub(crate) fn push(&mut self, head: &[u8], tail: Tail, tail_crc: Option<u32>) {
         let bulk = tail.as_bytes();
         let len = ENVELOPE_BYTES + head.len() + bulk.len();
-        let envelope = Envelope::seal(head, bulk.len(), tail_crc);
+        let envelope = Envelope::encode(head, bulk.len(), tail_crc);
         let buffer = self.last_buffer();
         buffer.extend_from_slice(&envelope);
         buffer.extend_from_slice(head);
@@ -105,7 +105,7 @@ impl Outbound {
     /// Queues a message whose tail has several parts.
     pub(crate) fn push_parts(&mut self, head: &[u8], tail: &Payload) {
         let crc = tail.parts().iter().fold(0, |crc, part| checksum::append(crc, part));
-        self.push_raw(&Envelope::seal(head, tail.len(), Some(crc)));
+        self.push_raw(&Envelope::encode(head, tail.len(), Some(crc)));
         self.push_raw(head);
         for part in tail.parts() {
             if part.len() <= MAX_COPIED_TAIL {
@@ -117,7 +117,7 @@ impl Outbound {
         }
     }
 
-    /// Sends as much as one system call takes. Returns false if the socket has no room for more.
+    /// Sends as much as one system call takes. Returns false if the socket is full.
     pub(crate) fn send(&mut self, socket: BorrowedFd<'_>) -> io::Result<bool> {
         let mut slices = [IoSlice::new(&[]); MAX_SLICES];
         let (count, offered) = self.slices(&mut slices, SYSCALL_BYTES);
@@ -126,14 +126,14 @@ impl Outbound {
         Ok(taken == offered)
     }
 
-    /// Sends encrypted output; if there is none, first encrypts some of the queue. Returns false if the socket has no
-    /// room for more.
+    /// Sends encrypted output; if there is none, first encrypts some of the queue. Returns false if the socket is
+    /// full.
     pub(crate) fn send_encrypted(&mut self, session: &mut Session, socket: BorrowedFd<'_>) -> io::Result<bool> {
         if !session.has_output() {
             let mut slices = [IoSlice::new(&[]); MAX_SLICES];
-            let (count, sealed) = self.slices(&mut slices, ENCRYPT_BYTES);
-            session.seal_slices(&slices[..count]);
-            self.advance(sealed);
+            let (count, encrypted) = self.slices(&mut slices, ENCRYPT_BYTES);
+            session.encrypt_slices(&slices[..count]);
+            self.advance(encrypted);
         }
         send_output(session, socket)
     }
@@ -148,7 +148,8 @@ impl Outbound {
             }
             let bytes = &chunk.bytes()[std::mem::take(&mut skip)..];
             *slice = IoSlice::new(&bytes[..bytes.len().min(target_bytes)]);
-            (count, offered) = (count + 1, offered + slice.len());
+            count += 1;
+            offered += slice.len();
             if slice.len() < bytes.len() {
                 break;
             }
@@ -186,7 +187,7 @@ impl Outbound {
     }
 }
 
-/// Sends the session's encrypted output. Returns false if the socket has no room for more.
+/// Sends the session's encrypted output. Returns false if the socket is full.
 pub(crate) fn send_output(session: &mut Session, socket: BorrowedFd<'_>) -> io::Result<bool> {
     while session.has_output() {
         if session.send(&mut NonBlocking(socket))? == 0 {

@@ -15,18 +15,20 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Instant;
 
-/// A member, or a guest.
+/// Another server: a member, or a non-member that has connected.
 pub(crate) struct Peer {
     id: ServerId,
-    /// `None` for a guest.
+    /// `None` for a non-member.
     entry: RefCell<Option<Rc<Entry>>>,
     /// Cleared as soon as the link is closed.
     link: RefCell<Option<Rc<Link>>>,
     /// The link as the service knows it. It stays set until the link is reported down.
     up: Cell<Option<UpLink>>,
+    /// The processes that have claimed this server ID.
     claims: RefCell<ClaimHistory>,
     /// The peer has rejected a connection because it dials first, and has not connected since.
-    has_promised_to_dial: Cell<bool>,
+    is_expected_to_dial: Cell<bool>,
+    /// Number of times that a link came up.
     connects: Cell<u64>,
     last_error: RefCell<Option<String>>,
     unreachable_warnings: RefCell<Warnings>,
@@ -35,14 +37,14 @@ pub(crate) struct Peer {
 
 impl Peer {
     /// Creates a peer without an entry in the member list.
-    pub(crate) fn guest(id: ServerId) -> Peer {
+    pub(crate) fn new(id: ServerId) -> Peer {
         Peer {
             id,
             entry: RefCell::default(),
             link: RefCell::default(),
             up: Cell::default(),
             claims: RefCell::default(),
-            has_promised_to_dial: Cell::default(),
+            is_expected_to_dial: Cell::default(),
             connects: Cell::default(),
             last_error: RefCell::default(),
             unreachable_warnings: RefCell::default(),
@@ -54,15 +56,15 @@ impl Peer {
         self.id
     }
 
-    /// Returns its entry in the list; a guest has none.
+    /// Returns its entry in the list; a non-member has none.
     pub(crate) fn entry(&self) -> Option<Rc<Entry>> {
         self.entry.borrow().clone()
     }
 
-    /// Lists the peer, or makes it a guest. Earlier failures say nothing about the new entry.
+    /// Lists the peer, or makes it a non-member. Earlier failures do not apply to the new entry.
     pub(crate) fn set_entry(&self, entry: Option<Entry>) {
         *self.entry.borrow_mut() = entry.map(Rc::new);
-        self.has_promised_to_dial.set(false);
+        self.is_expected_to_dial.set(false);
     }
 
     pub(crate) fn stats(&self) -> LinkStats {
@@ -89,7 +91,7 @@ impl Peer {
     /// Returns true if this server has dialled a listed address, or the connection is with a listed host whose process
     /// listens on the listed port. A `port` of 0 matches any. Behind NAT, the result may be false for the right server.
     pub(crate) fn is_at_listed_address(&self, link: &Link, port: u16) -> bool {
-        if link.origin != Origin::Accepted && link.hinted.get().is_none() {
+        if link.origin != Origin::Accepted && link.hinted_incarnation.get().is_none() {
             return true;
         }
         let is_match = |listed: &SocketAddr| {
@@ -99,16 +101,20 @@ impl Peer {
     }
 
     /// Makes a connection that has passed all checks the link to this peer.
-    pub(crate) fn attach(&self, link: &Rc<Link>, greeted: &AcceptedPeer, now: Instant) {
+    pub(crate) fn attach(&self, link: &Rc<Link>, peer_info: &AcceptedPeer, now: Instant) {
         if let Some(entry) = self.entry() {
             entry.on_link_up(now);
         }
-        link.peer_port.set(greeted.port);
+        link.peer_port.set(peer_info.port);
         link.advance(Stage::Up);
         link.was_up.set(true);
         self.link.replace(Some(Rc::clone(link)));
-        self.up.set(Some(UpLink { remote: link.remote, incarnation: greeted.incarnation, version: greeted.version }));
-        self.has_promised_to_dial.set(false);
+        self.up.set(Some(UpLink {
+            remote: link.remote,
+            incarnation: peer_info.incarnation,
+            version: peer_info.version,
+        }));
+        self.is_expected_to_dial.set(false);
         self.connects.set(self.connects.get() + 1);
     }
 
@@ -139,8 +145,8 @@ impl Peer {
 
     /// Records that the peer has rejected a connection because it dials first. Returns true for the first time since
     /// its last link.
-    pub(crate) fn record_promise_to_dial(&self) -> bool {
-        !self.has_promised_to_dial.replace(true)
+    pub(crate) fn record_redundant_dial(&self) -> bool {
+        !self.is_expected_to_dial.replace(true)
     }
 
     pub(crate) fn set_last_error(&self, error: String) {

@@ -1,4 +1,4 @@
-//! The table of peers: all other members, and the guests that have a link.
+//! The table of peers: all other members, and the non-members that have a link.
 
 use crate::links::address::PeerAddress;
 use crate::links::config::LinkLimits;
@@ -16,16 +16,17 @@ use std::time::Instant;
 
 pub(crate) struct PeerTable {
     by_id: RefCell<BTreeMap<ServerId, Rc<Peer>>>,
-    own_id: ServerId,
-    allows_guests: bool,
-    /// Members that this server does not dial.
+    local_id: ServerId,
+    /// Servers outside the member list may connect.
+    allows_non_members: bool,
+    /// Members that this server does not dial: it may be a copy, and waits for them to connect.
     awaited: Cell<ServerSet>,
     jitter_seed: u64,
 }
 
 impl PeerTable {
-    pub(crate) fn new(own_id: ServerId, allows_guests: bool, jitter_seed: u64) -> PeerTable {
-        PeerTable { by_id: RefCell::default(), own_id, allows_guests, awaited: Cell::default(), jitter_seed }
+    pub(crate) fn new(local_id: ServerId, allows_non_members: bool, jitter_seed: u64) -> PeerTable {
+        PeerTable { by_id: RefCell::default(), local_id, allows_non_members, awaited: Cell::default(), jitter_seed }
     }
 
     pub(crate) fn get(&self, id: ServerId) -> Option<Rc<Peer>> {
@@ -60,24 +61,24 @@ impl PeerTable {
         self.by_id.borrow().values().filter_map(|peer| due(peer)).min()
     }
 
-    /// Returns the peer with this ID, which is added as a guest if it is new.
+    /// Returns the peer with this ID, which is added as a non-member if it is new.
     pub(crate) fn get_or_insert(&self, id: ServerId) -> Rc<Peer> {
-        Rc::clone(self.by_id.borrow_mut().entry(id).or_insert_with(|| Rc::new(Peer::guest(id))))
+        Rc::clone(self.by_id.borrow_mut().entry(id).or_insert_with(|| Rc::new(Peer::new(id))))
     }
 
-    /// Removes the guests whose links have been reported down.
-    pub(crate) fn remove_unlinked_guests(&self) {
+    /// Removes the non-members whose links have been reported down.
+    pub(crate) fn remove_unlinked_non_members(&self) {
         self.by_id.borrow_mut().retain(|_, peer| peer.entry().is_some() || peer.up_link().is_some());
     }
 
     pub(crate) fn new_entry(&self, id: ServerId, address: PeerAddress, limits: &LinkLimits) -> Entry {
         // Peers must not all get the same jitter.
         let seed = self.jitter_seed ^ (u64::from(id.0) << 32);
-        Entry::new(address, limits, dials_first(id, self.own_id), seed)
+        Entry::new(address, limits, dials_first(id, self.local_id), seed)
     }
 
-    pub(crate) fn allows_guests(&self) -> bool {
-        self.allows_guests
+    pub(crate) fn allows_non_members(&self) -> bool {
+        self.allows_non_members
     }
 
     pub(crate) fn awaited(&self) -> ServerSet {
@@ -97,7 +98,7 @@ impl PeerTable {
     }
 
     pub(crate) fn assert_invariants(&self, connections: &Connections) {
-        assert!(self.get(self.own_id).is_none(), "a server is not its own peer");
+        assert!(self.get(self.local_id).is_none(), "a server is not its own peer");
         for link in connections.matching(|link| link.stage() == Stage::Up) {
             let current = self.of(&link).and_then(|peer| peer.link());
             assert!(current.is_some_and(|current| Rc::ptr_eq(&current, &link)), "an ID has only one link that is up");

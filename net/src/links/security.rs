@@ -6,7 +6,7 @@ use crate::links::credentials::{AdmissionRules, Credentials};
 use crate::links::handshake_error::HandshakeError;
 use crate::links::identity::Origin;
 use crate::links::link::Link;
-use crate::links::login::LinkSasl;
+use crate::links::sasl::LinkSasl;
 use crate::tls::{TlsConfig, TlsEndpoint};
 use std::cell::RefCell;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -33,6 +33,7 @@ impl Admission {
 pub(crate) struct Security {
     tls: Option<LinkTls>,
     sasl: Option<LinkSasl>,
+    /// `None` until the owner sets rules. The TLS sessions then verify host names themselves.
     admission: RefCell<Option<Admission>>,
 }
 
@@ -68,6 +69,7 @@ impl Security {
             accept,
             connect: endpoint.client_config().map(|(connect, _)| connect),
             handshake_timeout,
+            // No limit here: `steps/accepting.rs` bounds the pending connections.
             max_handshakes: 0,
             verify_accepted: false,
             verify_connected: false,
@@ -92,19 +94,18 @@ impl Security {
         self.tls.as_ref().map_or(ListenerProtocol::Plain, |tls| tls.accept)
     }
 
-    /// Returns true if the connection needs a login before it becomes a link. `offers`: the other side takes part in
-    /// one.
-    pub(crate) fn must_log_in(&self, origin: Origin, offers: bool) -> Result<bool, HandshakeError> {
+    /// Returns true if the connection needs a SASL exchange before it becomes a link.
+    pub(crate) fn needs_sasl(&self, origin: Origin, peer_uses_sasl: bool) -> Result<bool, HandshakeError> {
         let sasl = self.sasl.as_ref();
         match origin {
-            Origin::Accepted => match (sasl, offers) {
-                (None, true) => Err(HandshakeError::UnexpectedLogin),
-                (Some(sasl), false) if sasl.required => Err(HandshakeError::WithoutLogin),
-                _ => Ok(offers),
+            Origin::Accepted => match (sasl, peer_uses_sasl) {
+                (None, true) => Err(HandshakeError::UnexpectedSasl),
+                (Some(sasl), false) if sasl.required => Err(HandshakeError::WithoutSasl),
+                _ => Ok(peer_uses_sasl),
             },
-            Origin::Dialled(_) => match (sasl.is_some_and(|sasl| sasl.dial), offers) {
-                (true, false) => Err(HandshakeError::LoginUnsupported),
-                (logs_in, _) => Ok(logs_in),
+            Origin::Dialled(_) => match (sasl.is_some_and(|sasl| sasl.dial), peer_uses_sasl) {
+                (true, false) => Err(HandshakeError::SaslUnsupported),
+                (uses_sasl, _) => Ok(uses_sasl),
             },
         }
     }

@@ -27,7 +27,7 @@ pub trait LinkService {
 
     /// The link is down; called once for each [`LinkService::up`]. Messages in flight are lost. No more messages come
     /// from this link.
-    fn down(&self, peer: ServerId, why: &LinkDown);
+    fn down(&self, peer: ServerId, reason: &LinkDown);
 
     /// Ends a pass over the sockets in which any of the calls above was made. The owner should process them now.
     fn received(&self);
@@ -49,6 +49,7 @@ pub struct LinkStats {
     pub last_error: Option<String>,
 }
 
+/// Properties of an established link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct UpLink {
     /// The peer's end of the connection.

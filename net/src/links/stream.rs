@@ -40,7 +40,7 @@ pub(crate) enum Transport {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Sent {
     All,
-    /// The limit is reached, although the socket has room.
+    /// The limit is reached, although the socket is not full.
     Limit,
     SocketFull,
 }
@@ -66,12 +66,12 @@ impl StreamState {
         let StreamState { outbound, transport, .. } = self;
         let target_len = outbound.len().saturating_sub(limit);
         loop {
-            let has_room = match transport {
+            let is_writable = match transport {
                 Transport::Tls(session) => outbound.send_encrypted(session, socket)?,
                 _ if outbound.len() == 0 => return Ok(Sent::All),
                 _ => outbound.send(socket)?,
             };
-            if !has_room {
+            if !is_writable {
                 return Ok(Sent::SocketFull);
             }
             if outbound.len() <= target_len {
@@ -92,7 +92,7 @@ pub struct Heartbeats {
 
 impl Heartbeats {
     /// Sends a message without a tail over every link that is up, after the output that is queued. Never blocks: a link
-    /// that the executor is using at this moment is skipped, and what a socket has no room for stays queued.
+    /// that the executor is using at this moment is skipped, and what a socket does not take stays queued.
     pub fn send(&self, head: &[u8]) {
         let streams: Vec<Arc<Stream>> = self.streams().values().cloned().collect();
         for stream in streams {
@@ -112,7 +112,8 @@ impl Heartbeats {
         // SAFETY: pointer and length are those of a live vector. A socket that is closed meanwhile only makes the
         // result wrong.
         let readable = unsafe { libc::poll(sockets.as_mut_ptr(), sockets.len() as libc::nfds_t, 0) };
-        // In this order: the flag is set before the sockets are emptied.
+        // The executor sets the flag before it drains the sockets, so input that the poll has missed shows in the flag.
+        // `SeqCst` keeps both sides in that order.
         readable > 0 || self.is_reading.load(Ordering::SeqCst)
     }
 

@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 /// Timer whose descriptor is readable from the set time until `reset`.
 pub(crate) struct Timer {
     timerfd: OwnedFd,
-    at: Cell<Option<Instant>>,
+    deadline: Cell<Option<Instant>>,
 }
 
 impl Timer {
     /// Creates a timer that is not set.
     pub(crate) fn new() -> io::Result<Timer> {
         let timerfd = time::timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK)?;
-        Ok(Timer { timerfd, at: Cell::new(None) })
+        Ok(Timer { timerfd, deadline: Cell::new(None) })
     }
 
     pub(crate) fn fd(&self) -> BorrowedFd<'_> {
@@ -24,14 +24,15 @@ impl Timer {
     }
 
     /// Sets the time at which the timer expires, replacing any earlier setting; `None`: never.
-    pub(crate) fn set(&self, at: Option<Instant>) {
-        if self.at.replace(at) == at {
+    pub(crate) fn set(&self, deadline: Option<Instant>) {
+        if self.deadline.replace(deadline) == deadline {
             return;
         }
         // A timer of zero would be switched off.
-        let left =
-            at.map_or(Duration::ZERO, |at| at.saturating_duration_since(Instant::now()).max(Duration::from_nanos(1)));
-        let it_value = Timespec::try_from(left).unwrap_or(Timespec { tv_sec: i64::MAX, tv_nsec: 0 });
+        let remaining = deadline.map_or(Duration::ZERO, |deadline| {
+            deadline.saturating_duration_since(Instant::now()).max(Duration::from_nanos(1))
+        });
+        let it_value = Timespec::try_from(remaining).unwrap_or(Timespec { tv_sec: i64::MAX, tv_nsec: 0 });
         let once = Itimerspec { it_interval: Timespec::default(), it_value };
         if let Err(error) = time::timerfd_settime(&self.timerfd, TimerfdTimerFlags::empty(), &once) {
             tracing::error!(%error, "cannot set a timer");
@@ -42,6 +43,6 @@ impl Timer {
     pub(crate) fn reset(&self) {
         // There is nothing to read if the timer was set again meanwhile.
         let _ = rustix::io::read(&self.timerfd, &mut [0; 8]);
-        self.at.set(None);
+        self.deadline.set(None);
     }
 }

@@ -16,7 +16,7 @@ pub(crate) struct InputMemory {
     pub(crate) pools: [Pool; 2],
     /// Tokens of connections that wait for a new allowance.
     pub(crate) throttled: VecDeque<u64>,
-    pub(crate) last_keep_alive: Instant,
+    pub(crate) last_keep_alive_at: Instant,
 }
 
 #[derive(Default)]
@@ -33,7 +33,7 @@ impl InputMemory {
             read_ahead: 0,
             pools: Default::default(),
             throttled: VecDeque::new(),
-            last_keep_alive: Instant::now(),
+            last_keep_alive_at: Instant::now(),
         }
     }
 

@@ -75,6 +75,7 @@ pub struct Sockets {
     pub(crate) handover: Arc<Handover>,
     /// The queues of the executors that share accepted connections with this one, round-robin.
     pub(crate) other_executors: RefCell<Vec<Arc<Handover>>>,
+    /// Index into `other_executors` for the next connection; their number stands for this executor.
     pub(crate) next_executor: Cell<usize>,
     /// Paused listening sockets, by token, and the time at which each accepts again: the process was out of resources.
     pub(crate) paused_listeners: RefCell<Vec<(Instant, u64)>>,
@@ -83,7 +84,7 @@ pub struct Sockets {
     pub(crate) memory_warnings: RefCell<Warnings>,
     pub(crate) input: RefCell<InputMemory>,
     pub(crate) output: Rc<OutputMemory>,
-    pub(crate) stalls_checked: Cell<Instant>,
+    pub(crate) stalls_checked_at: Cell<Instant>,
     pub(crate) paused_connections: RefCell<PausedConnections>,
     /// Encrypted output on its way to a socket.
     pub(crate) wire: RefCell<Vec<u8>>,
@@ -119,7 +120,7 @@ impl Sockets {
             memory_warnings: RefCell::default(),
             input: RefCell::new(InputMemory::new()),
             output: Rc::default(),
-            stalls_checked: Cell::new(Instant::now()),
+            stalls_checked_at: Cell::new(Instant::now()),
             paused_connections: RefCell::default(),
             wire: RefCell::default(),
             pass_budget: Cell::new(0),
@@ -143,6 +144,7 @@ impl Sockets {
         for Listening { accepted, protocol, .. } in &mut listeners {
             for stream in accepted.drain(..) {
                 let peer = prepare_accepted(stream.as_fd(), self.config.options).and_then(|()| stream.peer_addr());
+                // An error means that the client has disconnected while it waited.
                 if let Ok(peer) = peer
                     && self.try_admit(peer)
                 {
@@ -200,8 +202,8 @@ impl Sockets {
             if close {
                 self.close(&conn);
             }
-            self.check_soon(&conn);
-            conn.unsent()
+            self.schedule_resume_check(&conn);
+            conn.unsent_bytes()
         });
         if bytes.capacity() > self.limits.get().input / REUSED_BUFFER_DIVISOR {
             *bytes = Vec::new();
@@ -263,7 +265,7 @@ impl Sockets {
 
     /// Returns true if no live connection has unsent output.
     pub fn is_drained(&self) -> bool {
-        self.table.borrow().iter().all(|conn| conn.unsent() == 0 || conn.phase() == Phase::Dead)
+        self.table.borrow().iter().all(|conn| conn.unsent_bytes() == 0 || conn.phase() == Phase::Dead)
     }
 
     /// Closes the connection once its output is sent.
@@ -271,7 +273,7 @@ impl Sockets {
         if conn.phase() >= Phase::Flushing {
             return;
         }
-        if conn.unsent() > 0 {
+        if conn.unsent_bytes() > 0 {
             conn.advance(Phase::Flushing);
         } else {
             self.linger(conn);

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 /// to it.
 pub trait Service {
     /// A connection was accepted and is within the limits. The returned id identifies it from now on; its slot may be
-    /// reused as soon as the service has asked to close the connection or has been told that it is gone.
+    /// reused as soon as the service has asked to close the connection or has been notified that it is gone.
     fn opened(&self, peer: SocketAddr) -> ConnId;
 
     /// A connection was made from within this process, see [`crate::Handover::push_internal`].
@@ -40,9 +40,7 @@ pub trait Service {
 
     /// The client is alive although no frame was delivered: it has sent a partial frame, or input that is not being
     /// read. Its session must not expire.
-    fn heard(&self, conn: ConnId) {
-        _ = conn;
-    }
+    fn heard(&self, _conn: ConnId) {}
 
     /// `bytes` of the connection's output still wait for the peer to read; 0 when it has caught up.
     fn unsent(&self, conn: ConnId, bytes: usize);

@@ -3,7 +3,7 @@
 /// Counters since start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SocketStats {
-    /// Connections accepted, refused ones included.
+    /// Connections accepted, rejected ones included.
     pub accepted: u64,
     /// Connections closed at once because of [`crate::ConnectionLimits`].
     pub refused: u64,
@@ -11,7 +11,7 @@ pub struct SocketStats {
     pub too_slow: u64,
     /// Connections closed because of an impossible length or a foreign protocol.
     pub bad_frames: u64,
-    /// Connections whose peer left while they were in use.
+    /// Connections that the peer closed, or that failed, while they were in use.
     pub left: u64,
     /// Times that a connection was not read because the service did not accept input, or for lack of memory.
     pub held_back: u64,

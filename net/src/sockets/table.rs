@@ -8,6 +8,7 @@ use std::rc::Rc;
 #[derive(Default)]
 pub(crate) struct ConnectionTable {
     by_token: Vec<Option<Rc<Connection>>>,
+    /// Unused indices of `by_token`.
     free: Vec<usize>,
     /// Connections by the slot of their id. A new connection may take a slot whose former one is still closing.
     by_slot: Vec<Option<Rc<Connection>>>,

@@ -16,7 +16,7 @@ use std::time::Instant;
 
 const MAX_ACCEPTS_PER_EVENT: usize = 16;
 /// Maximum number of accepted connections that are not links yet. A new one evicts the oldest, which is the least
-/// likely to be a server: those greet at once.
+/// likely to be a server: those send their hello at once.
 const MAX_PENDING: usize = 64;
 
 impl Links {
@@ -50,15 +50,15 @@ impl Links {
         }
         let pending = self.connections.matching(|link| link.origin == Origin::Accepted && link.stage() < Stage::Up);
         if pending.len() >= MAX_PENDING {
-            self.close(&pending[0], CloseReason::Handshake(HandshakeError::GreetingTimeout));
+            self.close(&pending[0], CloseReason::Handshake(HandshakeError::HelloTimeout));
         }
         let timeout = match self.security.tls() {
             Some(tls) if tls.accept != ListenerProtocol::Plain => tls.endpoint.handshake_timeout(),
-            _ => self.limits.greeting_timeout,
+            _ => self.limits.hello_timeout,
         };
         let link = self.register(socket, remote, Origin::Accepted, Instant::now() + timeout);
         match self.security.listener_protocol() {
-            ListenerProtocol::Plain => link.advance(Stage::Greeting),
+            ListenerProtocol::Plain => link.advance(Stage::Hello),
             ListenerProtocol::Tls | ListenerProtocol::Either => link.set_transport(Transport::Undecided),
         }
     }

@@ -16,6 +16,7 @@ use crate::links::stream::Transport;
 use ringkeeper_protocol::ids::ServerId;
 use rustls::pki_types::ServerName;
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 /// Time limit for resolving the names of an unlisted server.
@@ -29,26 +30,26 @@ impl Links {
     }
 
     /// Completes the handshake of a peer that has presented all its credentials, or waits for DNS.
-    pub(super) fn admit(&self, link: &Rc<Link>, greeted: AcceptedPeer) {
-        let has_login = link.origin == Origin::Accepted && link.login.borrow().is_some();
-        match self.poll_admission(link, greeted.peer) {
-            Ok(true) => {
-                if has_login {
-                    self.accept_login(link);
+    pub(super) fn admit(&self, link: &Rc<Link>, peer_info: AcceptedPeer) {
+        let has_sasl = link.origin == Origin::Accepted && link.sasl.borrow().is_some();
+        match self.poll_admission(link, peer_info.peer) {
+            Ok(Poll::Ready(())) => {
+                if has_sasl {
+                    self.accept_sasl(link);
                 }
-                self.establish(link, greeted);
+                self.establish(link, peer_info);
                 if link.stage() == Stage::Up {
-                    self.warn_of_exception(link, greeted.peer);
+                    self.warn_if_unusual(link, peer_info.peer);
                 }
             }
-            Ok(false) if link.stage() == Stage::Resolving => {}
-            Ok(false) => {
+            Ok(Poll::Pending) if link.stage() == Stage::Resolving => {}
+            Ok(Poll::Pending) => {
                 link.advance(Stage::Resolving);
                 link.deadline.set(Instant::now() + LOOKUP_TIMEOUT);
-                link.unresolved.set(Some(greeted));
+                link.unresolved.set(Some(peer_info));
             }
-            Err(error) if has_login => self.reject_login(link, error),
-            Err(error) if link.origin == Origin::Accepted => self.send_rejection(link, greeted.peer, error),
+            Err(error) if has_sasl => self.reject_sasl(link, error),
+            Err(error) if link.origin == Origin::Accepted => self.send_rejection(link, peer_info.peer, error),
             Err(error) => self.close(link, CloseReason::Handshake(error)),
         }
     }
@@ -60,9 +61,9 @@ impl Links {
         }
         for link in self.connections.all() {
             if link.stage() == Stage::Resolving
-                && let Some(greeted) = link.unresolved.get()
+                && let Some(peer_info) = link.unresolved.get()
             {
-                self.admit(&link, greeted);
+                self.admit(&link, peer_info);
             }
         }
     }
@@ -81,15 +82,15 @@ impl Links {
     }
 
     /// Checks that the other side may claim to be server `id`: its certificate must name that server. A connection
-    /// without TLS is accepted, unless this server insists on TLS. The host of a guest is checked at the end of the
-    /// handshake.
+    /// without TLS is accepted, unless this server insists on TLS. The host of a non-member is checked at the end of
+    /// the handshake.
     pub(super) fn authenticate(&self, link: &Link, id: ServerId) -> Result<(), HandshakeError> {
         self.check_certificate(link, id)?;
         match &link.stream.lock().transport {
             Transport::Tls(session) => {
                 let Some(entry) = self.peers.entry(id) else { return Ok(()) };
                 let verified = session.verify_names(&entry.certificate_names());
-                verified.map_err(|is_for| wrong_host_error(id, &entry, is_for, link.origin))
+                verified.map_err(|presented_names| wrong_host_error(id, &entry, presented_names, link.origin))
             }
             _ if link.origin == Origin::Accepted && self.security.listener_protocol() == ListenerProtocol::Tls => {
                 Err(HandshakeError::WithoutTls)
@@ -107,8 +108,11 @@ impl Links {
         let hosts = entry.as_ref().map(|entry| to_strings(&entry.certificate_names()));
         let verifies = if link.origin == Origin::Accepted { rules.verify_accepted } else { rules.verify_connected };
         if verifies && let (Some(certificate), Some(entry), Some(hosts)) = (&credentials.certificate, &entry, &hosts) {
-            certificate.is_for(hosts).map_err(|is_for| wrong_host_error(id, entry, is_for, link.origin))?;
+            certificate
+                .verify_hosts(hosts)
+                .map_err(|presented_names| wrong_host_error(id, entry, presented_names, link.origin))?;
         }
+        // The peer's listening port may not be known yet; 0 matches any.
         let is_at_entry = peer.is_some_and(|peer| peer.is_at_listed_address(link, 0));
         let verified_hosts = if is_at_entry { hosts.as_deref() } else { None };
         let usage = credentials.check_usage(&rules, verified_hosts);
@@ -125,8 +129,8 @@ impl Links {
                 Some(entry) => to_strings(entry.names()),
                 None => credentials.principal_host.iter().cloned().collect(),
             };
-            let refused = |reason| HandshakeError::Login(format!("the peer authenticated as {principal}, {reason}"));
-            sasl.login.admits(principal, &hosts).map_err(refused)?;
+            let to_error = |reason| HandshakeError::Sasl(format!("the peer authenticated as {principal}, {reason}"));
+            sasl.login.admits(principal, &hosts).map_err(to_error)?;
         }
         if link.origin != Origin::Accepted {
             return Ok(Vec::new());
@@ -146,23 +150,23 @@ impl Links {
         Ok(credentials.address_checks(&rules, link.remote.ip().to_canonical(), &members))
     }
 
-    /// Returns true if the peer is admitted, and false if that depends on a lookup that it has started or that is still
-    /// running.
-    fn poll_admission(&self, link: &Link, id: ServerId) -> Result<bool, HandshakeError> {
-        let mut is_decided = true;
+    /// Returns `Ready` if the peer is admitted, and `Pending` if that depends on a lookup that it has started or that
+    /// is still running.
+    fn poll_admission(&self, link: &Link, id: ServerId) -> Result<Poll<()>, HandshakeError> {
+        let mut admission = Poll::Ready(());
         for AddressCheck { names, failure } in self.check_credentials(link, id)? {
             match self.lookups.borrow_mut().poll(&names, link.remote.ip().to_canonical(), Instant::now()) {
                 Lookup::Match => {}
-                Lookup::Running => is_decided = false,
+                Lookup::Running => admission = Poll::Pending,
                 Lookup::NoMatch => return Err(HandshakeError::NotAServer(failure)),
                 Lookup::Busy => return Err(HandshakeError::Unresolved),
             }
         }
-        Ok(is_decided)
+        Ok(admission)
     }
 
     /// Logs who was admitted without an entry, or without serverAuth.
-    fn warn_of_exception(&self, link: &Link, id: ServerId) {
+    fn warn_if_unusual(&self, link: &Link, id: ServerId) {
         let Credentials { certificate, principal, .. } = &*link.credentials.borrow();
         let subject = certificate.as_ref().map(|certificate| &*certificate.subject);
         let message = if self.peers.get(id).is_some_and(|peer| peer.entry().is_none()) {
@@ -180,12 +184,12 @@ impl Links {
 }
 
 /// Returns the error for a certificate that is for other hosts than those in the server's entry.
-fn wrong_host_error(server: ServerId, entry: &Entry, is_for: String, origin: Origin) -> HandshakeError {
+fn wrong_host_error(server: ServerId, entry: &Entry, presented_names: String, origin: Origin) -> HandshakeError {
     let setting = match origin {
         Origin::Dialled(_) => "ssl.quorum.hostnameVerification",
         Origin::Accepted => "ssl.quorum.clientHostnameVerification",
     };
-    HandshakeError::Certificate { server: server.0, address: entry.address().to_string(), is_for, setting }
+    HandshakeError::Certificate { server: server.0, address: entry.address().to_string(), presented_names, setting }
 }
 
 fn to_strings(names: &[ServerName<'_>]) -> Vec<String> {

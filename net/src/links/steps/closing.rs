@@ -69,7 +69,7 @@ impl Links {
                 return tracing::debug!(target: log_target::LINKS, server = peer.id().0, %reason,
                     "a redundant peer connection was closed");
             }
-            if !link.was_up.get() && link.hinted.get().is_some() {
+            if !link.was_up.get() && link.hinted_incarnation.get().is_some() {
                 return peer.record_hint_failure(link.remote, reason, Instant::now());
             }
             peer.record_failure(reason, Instant::now());
@@ -102,7 +102,7 @@ impl Links {
         let is_expected = match error {
             HandshakeError::Redundant(_) | HandshakeError::WrongHint => true,
             // A peer that has just started will have connected before this server dials it again.
-            HandshakeError::PeerShouldDial => self.peers.of(link).is_some_and(|peer| peer.record_promise_to_dial()),
+            HandshakeError::PeerShouldDial => self.peers.of(link).is_some_and(|peer| peer.record_redundant_dial()),
             _ => false,
         };
         if is_expected {

@@ -54,8 +54,8 @@ impl Links {
             return;
         };
         if !self.begin_tls(link, peer) {
-            self.await_greeting(link);
-            self.send_first_greeting(link, peer);
+            self.await_hello(link);
+            self.send_first_hello(link, peer);
         }
     }
 

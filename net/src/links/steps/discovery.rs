@@ -86,24 +86,27 @@ impl Links {
         }
         // A server that awaits its peers may be a copy. It must not attract connections, which it would take as proof
         // that it is the original.
-        let shares = has_names && self.peers.awaited().is_empty();
+        let shares_hints = has_names && self.peers.awaited().is_empty();
         let others: Vec<Hint> = neighbours.iter().filter_map(Neighbour::hint).collect();
         for receiver in &neighbours {
             let others = others.iter().copied().filter(|hint| hint.server != receiver.peer.id());
-            let list =
-                if shares { self.own_hint(&receiver.link).into_iter().chain(others).collect() } else { Vec::new() };
+            let list = if shares_hints {
+                self.local_hint(&receiver.link).into_iter().chain(others).collect()
+            } else {
+                Vec::new()
+            };
             self.send_hints(receiver, list);
         }
     }
 
     /// Returns the hint about this server, if it listens at the local address of the link.
-    fn own_hint(&self, link: &Link) -> Option<Hint> {
+    fn local_hint(&self, link: &Link) -> Option<Hint> {
         let ip = link.local_address()?.ip().to_canonical();
         let covers = |bound: &SocketAddr| {
             bound.ip().to_canonical() == ip || bound.ip().is_unspecified() && (bound.is_ipv6() || ip.is_ipv4())
         };
         let address = SocketAddr::new(ip, self.listeners.addresses().into_iter().find(covers)?.port());
-        Some(Hint { server: self.identity.own, address, incarnation: self.identity.incarnation, entry_crc: 0 })
+        Some(Hint { server: self.identity.id, address, incarnation: self.identity.incarnation, entry_crc: 0 })
     }
 
     fn send_hints(&self, Neighbour { link, .. }: &Neighbour, list: Vec<Hint>) {
@@ -112,7 +115,7 @@ impl Links {
         }
         let head = hints::encode(&list);
         link.hints_sent.replace(list);
-        link.stream.lock().outbound.push_raw(&[&Envelope::seal_hints(&head)[..], &head].concat());
+        link.stream.lock().outbound.push_raw(&[&Envelope::encode_hints(&head)[..], &head].concat());
         if !link.blocked.get() {
             self.flush_link(link);
         }
@@ -125,7 +128,8 @@ impl Links {
         }
         let entry = peer.entry()?;
         let due = entry.hints().due(|hint| is_useful(peer, &entry, hint))?;
-        let is_attempt = |link: &Link| link.origin == Origin::Dialled(peer.id()) && link.hinted.get().is_some();
+        let is_attempt =
+            |link: &Link| link.origin == Origin::Dialled(peer.id()) && link.hinted_incarnation.get().is_some();
         (!self.connections.any(is_attempt)).then_some(due)
     }
 
@@ -142,7 +146,7 @@ impl Links {
                     let deadline = now + entry.connect_timeout();
                     let link = self.register(socket, hint.address, Origin::Dialled(peer.id()), deadline);
                     link.peer.set(Some(peer.id()));
-                    link.hinted.set(Some(hint.incarnation));
+                    link.hinted_incarnation.set(Some(hint.incarnation));
                 }
                 Err(error) => peer.record_hint_failure(hint.address, &error, now),
             }

@@ -1,14 +1,14 @@
 //! Applies the rule for two processes with one server ID, which is in
 //! `engine/protocol/src/link_rules/duplicate_ids.rs`.
 //!
-//! The handshake calls [`Links::check_duplicate_id`] when the greeting arrives. An accepted connection is checked again
-//! just before it becomes the link, as a login or a lookup may have taken time.
+//! The handshake calls [`Links::check_duplicate_id`] when the hello arrives. An accepted connection is checked again
+//! just before it becomes the link, as a SASL exchange or a lookup may have taken time.
 //!
 //! - If the new process loses, its connection is closed, and it keeps retrying with backoff. This server logs the
-//!   reason, and sends it in response to the greeting, so that the other process logs it too.
+//!   reason, and sends it in response to the hello, so that the other process logs it too.
 //! - If it wins, [`Links::replace_older`] closes the old link. The service sees that go down, and the new one come up.
 //!
-//! The two processes never link with each other: a greeting with the receiver's own ID is always rejected.
+//! The two processes never link with each other: a hello with the receiver's own ID is always rejected.
 
 use super::links::Links;
 use crate::links::close_reason::{CloseReason, LinkDown};
@@ -31,11 +31,11 @@ impl Links {
     }
 
     /// Checks that the process at the other end of a new connection may have the link of its server ID.
-    pub(super) fn check_duplicate_id(&self, link: &Link, greeted: &AcceptedPeer) -> Result<(), HandshakeError> {
-        let Some(peer) = self.peers.get(greeted.peer) else { return Ok(()) };
+    pub(super) fn check_duplicate_id(&self, link: &Link, peer_info: &AcceptedPeer) -> Result<(), HandshakeError> {
+        let Some(peer) = self.peers.get(peer_info.peer) else { return Ok(()) };
         let claim = Claim {
-            incarnation: greeted.incarnation,
-            is_at_listed_address: peer.is_at_listed_address(link, greeted.port),
+            incarnation: peer_info.incarnation,
+            is_at_listed_address: peer.is_at_listed_address(link, peer_info.port),
         };
         let decision = peer.claims().decide(claim, holder(&peer), self.limits.idle_timeout);
         if matches!(decision, ClaimDecision::ReplaceIdle | ClaimDecision::RejectInUse) {
@@ -52,10 +52,10 @@ impl Links {
     }
 
     /// Closes the present link of a peer that has made a new connection.
-    pub(super) fn replace_older(&self, link: &Link, greeted: &AcceptedPeer) {
-        let Some(peer) = self.peers.get(greeted.peer) else { return };
+    pub(super) fn replace_older(&self, link: &Link, peer_info: &AcceptedPeer) {
+        let Some(peer) = self.peers.get(peer_info.peer) else { return };
         let Some(older) = peer.link() else { return };
-        if let Some(up) = peer.up_link().filter(|up| up.incarnation != greeted.incarnation) {
+        if let Some(up) = peer.up_link().filter(|up| up.incarnation != peer_info.incarnation) {
             peer.claims().record_displaced(up.incarnation);
             peer.warn_handshake(|| {
                 tracing::warn!(target: log_target::RECEIVING, server = peer.id().0, older = %older.remote,

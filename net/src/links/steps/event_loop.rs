@@ -20,7 +20,7 @@ impl Links {
             if self.needs_maintenance.get() {
                 self.run_timers();
                 self.reap_closed();
-                self.peers.remove_unlinked_guests();
+                self.peers.remove_unlinked_non_members();
             }
             self.service.finish_pass();
             if cfg!(debug_assertions) {
@@ -39,7 +39,7 @@ impl Links {
                 tracing::error!(target: log_target::LINKS, %error, "epoll_wait failed");
             }
             self.poll_resolver();
-            self.poll_logins();
+            self.poll_sasl_steps();
             self.poll_lookups();
             self.reap_closed();
         }
@@ -114,9 +114,9 @@ impl Links {
             let reason = match link.stage() {
                 Stage::Connecting => CloseReason::ConnectTimeout,
                 Stage::TlsHandshake if link.uses_tls() => CloseReason::Handshake(HandshakeError::TlsTimeout),
-                Stage::LoggingIn => CloseReason::Handshake(HandshakeError::LoginTimeout),
+                Stage::Authenticating => CloseReason::Handshake(HandshakeError::SaslTimeout),
                 Stage::Resolving => CloseReason::Handshake(HandshakeError::Unresolved),
-                _ => CloseReason::Handshake(HandshakeError::GreetingTimeout),
+                _ => CloseReason::Handshake(HandshakeError::HelloTimeout),
             };
             self.close(&link, reason);
         }

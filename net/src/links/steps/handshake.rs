@@ -1,10 +1,10 @@
-//! Exchanges and checks greetings, and makes a connection that has passed all checks the link to its peer.
+//! Exchanges and checks hello messages, and makes a connection that has passed all checks the link to its peer.
 
 use super::links::Links;
 use crate::links::close_reason::CloseReason;
-use crate::links::greeting::{GREETING_BYTES, is_greeting_prefix};
+use crate::links::greeting::{HELLO_BYTES, NO_REJECTION, is_hello_prefix};
 use crate::links::handshake_error::{HandshakeError, identify_protocol};
-use crate::links::identity::{AcceptedPeer, Origin, RejectedGreeting};
+use crate::links::identity::{AcceptedPeer, Origin, RejectedHello};
 use crate::links::link::{Link, Stage};
 use crate::links::log_target;
 use crate::tls::begins_tls;
@@ -15,90 +15,96 @@ use std::rc::Rc;
 use std::time::Instant;
 
 impl Links {
-    /// Waits for the other side's greeting, with a deadline.
-    pub(super) fn await_greeting(&self, link: &Rc<Link>) {
-        link.advance(Stage::Greeting);
-        link.deadline.set(Instant::now() + self.limits.greeting_timeout);
+    /// Waits for the other side's hello, with a deadline.
+    pub(super) fn await_hello(&self, link: &Rc<Link>) {
+        link.advance(Stage::Hello);
+        link.deadline.set(Instant::now() + self.limits.hello_timeout);
     }
 
-    pub(super) fn send_first_greeting(&self, link: &Rc<Link>, peer: ServerId) {
-        let logs_in = self.security.sasl().is_some_and(|sasl| sasl.dial);
-        link.stream.lock().outbound.push_raw(&self.identity.greeting_to(link.hinted.get(), peer, 0, logs_in));
-        if let Err(error) = link.send_queued(GREETING_BYTES) {
+    pub(super) fn send_first_hello(&self, link: &Rc<Link>, peer: ServerId) {
+        let uses_sasl = self.security.sasl().is_some_and(|sasl| sasl.dial);
+        link.stream.lock().outbound.push_raw(&self.identity.hello_to(
+            link.hinted_incarnation.get(),
+            peer,
+            NO_REJECTION,
+            uses_sasl,
+        ));
+        if let Err(error) = link.send_queued(HELLO_BYTES) {
             self.close(link, CloseReason::Down(error.into()));
         }
     }
 
-    /// Takes the greeting's bytes from the chunk, and checks the greeting when it is complete.
-    pub(super) fn receive_greeting(&self, link: &Rc<Link>, chunk: &mut &[u8]) {
+    /// Takes the hello's bytes from the chunk, and checks the hello when it is complete.
+    pub(super) fn receive_hello(&self, link: &Rc<Link>, chunk: &mut &[u8]) {
         let bytes = {
-            let mut greeting = link.greeting.borrow_mut();
-            let so_far = greeting.fill(chunk);
-            if !is_greeting_prefix(so_far) {
-                let uses_tls = link.origin == Origin::Accepted && begins_tls(so_far[0]);
-                let error = if uses_tls { HandshakeError::UnexpectedTls } else { identify_protocol(so_far) };
+            let mut hello = link.hello.borrow_mut();
+            let received = hello.fill(chunk);
+            if !is_hello_prefix(received) {
+                let uses_tls = link.origin == Origin::Accepted && begins_tls(received[0]);
+                let error = if uses_tls { HandshakeError::UnexpectedTls } else { identify_protocol(received) };
                 return self.close(link, CloseReason::Handshake(error));
             }
-            if so_far.len() < GREETING_BYTES {
+            if received.len() < HELLO_BYTES {
                 return;
             }
-            greeting.bytes
+            hello.bytes
         };
         let check_membership = |id, incarnation| self.check_membership(id, incarnation);
-        let greeted = match self.identity.validate(&bytes, link.origin, check_membership) {
-            Ok(greeted) => greeted,
-            Err(RejectedGreeting { error, sender }) => return self.reject_greeting(link, sender, error),
+        let peer_info = match self.identity.validate(&bytes, link.origin, check_membership) {
+            Ok(peer_info) => peer_info,
+            Err(RejectedHello { error, sender }) => return self.reject_hello(link, sender, error),
         };
-        let needs_login = self
-            .authenticate(link, greeted.peer)
-            .and_then(|()| self.check_duplicate_id(link, &greeted))
-            .and_then(|()| self.security.must_log_in(link.origin, greeted.logs_in));
-        match needs_login {
-            Ok(true) => self.begin_login(link, greeted),
-            Ok(false) => self.admit(link, greeted),
-            Err(error) => self.reject_greeting(link, Some(greeted.peer), error),
+        let needs_sasl = self
+            .authenticate(link, peer_info.peer)
+            .and_then(|()| self.check_duplicate_id(link, &peer_info))
+            .and_then(|()| self.security.needs_sasl(link.origin, peer_info.uses_sasl));
+        match needs_sasl {
+            Ok(true) => self.begin_sasl(link, peer_info),
+            Ok(false) => self.admit(link, peer_info),
+            Err(error) => self.reject_hello(link, Some(peer_info.peer), error),
         }
     }
 
     /// Rejects a server, and tries to send it the reason, so that the operator finds it in that server's log too.
     pub(super) fn send_rejection(&self, link: &Rc<Link>, server: ServerId, error: HandshakeError) {
-        let greeting = self.identity.greeting_to(link.hinted.get(), server, error.code(), false);
-        link.stream.lock().outbound.push_raw(&greeting);
-        let _ = link.send_queued(GREETING_BYTES);
+        let hello = self.identity.hello_to(link.hinted_incarnation.get(), server, error.code(), false);
+        link.stream.lock().outbound.push_raw(&hello);
+        // The connection is closed anyway, so a failure to send does not matter.
+        let _ = link.send_queued(HELLO_BYTES);
         self.close(link, CloseReason::Handshake(error));
     }
 
     /// Makes the connection the link to its peer, and closes an older one.
-    pub(super) fn establish(&self, link: &Rc<Link>, greeted: AcceptedPeer) {
-        // The list, or the state of this server's own attempt, may have changed during the login.
+    pub(super) fn establish(&self, link: &Rc<Link>, peer_info: AcceptedPeer) {
+        // The list, or the state of this server's own attempt, may have changed during the SASL exchange.
         if link.origin == Origin::Accepted
             && let Err(error) = self
-                .check_membership(greeted.peer, greeted.incarnation)
-                .and_then(|()| self.check_duplicate_id(link, &greeted))
+                .check_membership(peer_info.peer, peer_info.incarnation)
+                .and_then(|()| self.check_duplicate_id(link, &peer_info))
         {
             return self.close(link, CloseReason::Handshake(error));
         }
-        self.replace_older(link, &greeted);
+        self.replace_older(link, &peer_info);
         // The service must see the old link go down before the new one comes up.
         self.reap_closed();
         if link.stage() == Stage::Closed {
             return;
         }
-        let peer = self.peers.get_or_insert(greeted.peer);
+        let peer = self.peers.get_or_insert(peer_info.peer);
         if link.origin == Origin::Accepted {
             link.peer.set(Some(peer.id()));
-            // If there was a login, this server has greeted before it.
-            if link.login.borrow().is_none() {
-                link.stream.lock().outbound.push_raw(&self.identity.greeting(peer.id(), 0, false));
+            // With SASL, this server has sent its hello before the exchange.
+            if link.sasl.borrow().is_none() {
+                link.stream.lock().outbound.push_raw(&self.identity.hello(peer.id(), NO_REJECTION, false));
             }
             self.flush_link(link);
             if link.stage() == Stage::Closed {
                 return;
             }
         }
-        peer.attach(link, &greeted, Instant::now());
+        peer.attach(link, &peer_info, Instant::now());
         self.diagnostics.borrow_mut().clear(peer.id());
-        let AcceptedPeer { incarnation, version, port, .. } = greeted;
+        let AcceptedPeer { incarnation, version, port, .. } = peer_info;
         self.heartbeats.add(link.token, &link.stream);
         self.abandon_attempts(peer.id());
         self.invalidate_hints();
@@ -121,8 +127,8 @@ impl Links {
             is_member: self.peers.entry(id).is_some(),
             existing_link: self.link_state(id),
         };
-        connection.check(self.identity.own, self.peers.allows_guests()).map_err(|error| match error {
-            AdmissionError::NotAMember => HandshakeError::Unknown(id.0),
+        connection.check(self.identity.id, self.peers.allows_non_members()).map_err(|error| match error {
+            AdmissionError::NotAMember => HandshakeError::NotAMember(id.0),
             AdmissionError::Redundant => HandshakeError::Redundant(id.0),
         })
     }
@@ -140,13 +146,13 @@ impl Links {
         }
     }
 
-    fn reject_greeting(&self, link: &Rc<Link>, sender: Option<ServerId>, mut error: HandshakeError) {
+    fn reject_hello(&self, link: &Rc<Link>, sender: Option<ServerId>, mut error: HandshakeError) {
         // This server's address helps the operator to find the two servers with the same ID.
-        if let HandshakeError::SameId { here, .. } = &mut error {
-            *here = self.reachable_address(link);
+        if let HandshakeError::SameId { local_address, .. } = &mut error {
+            *local_address = self.reachable_address(link);
         }
         match sender {
-            Some(sender) if link.origin == Origin::Accepted && error.code() != 0 => {
+            Some(sender) if link.origin == Origin::Accepted && error.code() != NO_REJECTION => {
                 self.send_rejection(link, sender, error)
             }
             _ => self.close(link, CloseReason::Handshake(error)),

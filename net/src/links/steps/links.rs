@@ -7,11 +7,11 @@ use crate::links::greeting::Ensemble;
 use crate::links::identity::Identity;
 use crate::links::idle::IdleCheck;
 use crate::links::listeners::Listeners;
-use crate::links::login::{LinkSasl, LoginThreads};
 use crate::links::lookups::Lookups;
 use crate::links::outbound::TailChecksums;
 use crate::links::peer_table::PeerTable;
 use crate::links::resolver::Resolver;
+use crate::links::sasl::{LinkSasl, SaslThreads};
 use crate::links::security::Security;
 use crate::links::service::{LinkService, LinkStats, ServiceHandle};
 use crate::links::stream::Heartbeats;
@@ -29,6 +29,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
+/// Epoll token of the waker. Like that of the timer, it is above those of all connections and listeners.
 pub(super) const WAKER_TOKEN: u64 = u64::MAX - 1;
 pub(super) const TIMER_TOKEN: u64 = u64::MAX - 2;
 
@@ -51,7 +52,7 @@ pub struct Links {
     // Work on other threads.
     pub(super) resolver: Arc<Resolver>,
     pub(super) lookups: RefCell<Lookups>,
-    pub(super) login_threads: Arc<LoginThreads>,
+    pub(super) sasl_threads: Arc<SaslThreads>,
     pub(super) heartbeats: Heartbeats,
 
     /// Receive buffer that all connections share.
@@ -88,7 +89,7 @@ impl Links {
         readiness.add_listener(timer.fd(), TIMER_TOKEN)?;
         let port = listeners.addresses().first().map_or(0, SocketAddr::port);
         let links = Links {
-            identity: Identity { own, port, incarnation, ensemble: Ensemble::new(&ensemble) },
+            identity: Identity { id: own, port, incarnation, ensemble: Ensemble::new(&ensemble) },
             limits,
             security: Security::new(tls, sasl),
             service: ServiceHandle::new(service),
@@ -99,7 +100,7 @@ impl Links {
             diagnostics: RefCell::default(),
             resolver: Resolver::new(Arc::clone(&waker)),
             lookups: RefCell::new(Lookups::new(Arc::clone(&waker))),
-            login_threads: LoginThreads::new(Arc::clone(&waker)),
+            sasl_threads: SaslThreads::new(Arc::clone(&waker)),
             heartbeats: Heartbeats::default(),
             scratch: RefCell::new(vec![0; SCRATCH_BYTES]),
             wire: RefCell::default(),
@@ -126,7 +127,8 @@ impl Links {
         self.peers.link(peer).is_some()
     }
 
-    /// Returns the statistics of the link to a peer; `None` if the peer is neither in the list nor linked as a guest.
+    /// Returns the statistics of the link to a peer; `None` if the peer is neither in the list nor linked as a
+    /// non-member.
     pub fn stats(&self, peer: ServerId) -> Option<LinkStats> {
         self.peers.get(peer).map(|peer| peer.stats())
     }
@@ -139,7 +141,7 @@ impl Links {
     /// Returns the recent handshake failures that prevent links, for the operator. If there are none, the servers
     /// without a link are down or unreachable.
     pub fn contradictions(&self) -> Vec<String> {
-        self.diagnostics.borrow().contradictions(Instant::now())
+        self.diagnostics.borrow().recent_failures(Instant::now())
     }
 
     /// Checks what holds whenever the task is about to wait. Only builds with debug assertions call it.

@@ -14,12 +14,12 @@ impl Links {
     /// Replaces the list of peers; an entry for this server is ignored. New peers are dialled, or awaited, at once.
     ///
     /// A peer with the same addresses keeps its link. So does one with other addresses, if at least one address is in
-    /// both lists. A peer that is no longer listed keeps its link as a guest, and is forgotten when that ends. A guest
-    /// that becomes listed keeps its link if its credentials fit the entry.
+    /// both lists. A peer that is no longer listed keeps its link as a non-member, and is forgotten when that ends. A
+    /// non-member that becomes listed keeps its link if its credentials fit the entry.
     pub fn set_peers(&self, peers: Vec<(ServerId, PeerAddress)>) {
         let mut listed: BTreeMap<ServerId, PeerAddress> = BTreeMap::new();
         for (id, address) in peers {
-            if id != self.identity.own {
+            if id != self.identity.id {
                 listed.entry(id).or_insert(address);
             }
         }
@@ -33,7 +33,7 @@ impl Links {
         for (id, address) in listed {
             self.replace_entry(&self.peers.get_or_insert(id), None, Some(address));
         }
-        self.peers.remove_unlinked_guests();
+        self.peers.remove_unlinked_non_members();
         self.invalidate_hints();
         // The task makes the connections that are due.
         self.waker.wake();

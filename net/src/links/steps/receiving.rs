@@ -13,6 +13,14 @@ use std::rc::Rc;
 /// Maximum number of reads of one link before the other links are served.
 const MAX_READS_PER_EVENT: usize = 8;
 
+/// Outcome of one `recv` call.
+pub(super) struct ReadAttempt {
+    /// Number of bytes: 0 at the end of the stream, `None` if the call would block.
+    pub(super) received: io::Result<Option<usize>>,
+    /// Size of the buffer. A read that does not fill it has drained the socket.
+    pub(super) wanted: usize,
+}
+
 impl Links {
     /// Reads every link that is up, without waiting for the task. Unlike other calls, this one calls the service: use
     /// it when the executor has been busy, before peers are declared failed.
@@ -30,7 +38,7 @@ impl Links {
             if link.stage() == Stage::TlsHandshake && !self.handshakes.try_take() {
                 break;
             }
-            let (received, wanted) = self.receive(link);
+            let ReadAttempt { received, wanted } = self.receive(link);
             match received {
                 Ok(Some(0)) => return self.close_lost(link, LinkDown::Closed),
                 Ok(Some(n)) => {
@@ -49,22 +57,21 @@ impl Links {
         self.rearm(link);
     }
 
-    /// Closes a lost connection. If this server has made it and the other side has not greeted yet, the reason names
+    /// Closes a lost connection. If this server has made it and the other side has sent no hello yet, the reason names
     /// the step at which the other side hung up.
     fn close_lost(&self, link: &Rc<Link>, down: LinkDown) {
-        let has_sent_nothing = link.greeting.borrow().len == 0;
+        let has_sent_nothing = link.hello.borrow().len == 0;
         let reason = match link.stage() {
             _ if link.origin == Origin::Accepted => CloseReason::Down(down),
             Stage::TlsHandshake => CloseReason::Handshake(HandshakeError::ClosedDuringTls),
-            Stage::Greeting if has_sent_nothing => CloseReason::Handshake(HandshakeError::ClosedWithoutGreeting),
+            Stage::Hello if has_sent_nothing => CloseReason::Handshake(HandshakeError::ClosedWithoutHello),
             _ => CloseReason::Down(down),
         };
         self.close(link, reason);
     }
 
-    /// Receives once, and hands complete messages over. Returns the result of the system call, and the size of its
-    /// buffer.
-    fn receive(&self, link: &Rc<Link>) -> (io::Result<Option<usize>>, usize) {
+    /// Receives once, and hands complete messages over.
+    fn receive(&self, link: &Rc<Link>) -> ReadAttempt {
         if !link.is_plain() {
             return self.receive_tls(link);
         }
@@ -77,16 +84,16 @@ impl Links {
         if let Ok(Some(n)) = received {
             self.handle_bytes(link, &scratch[..n]);
         }
-        (received, wanted)
+        ReadAttempt { received, wanted }
     }
 
-    /// Handles received bytes: greeting, login, messages.
+    /// Handles received bytes: hello, SASL exchange, messages.
     pub(super) fn handle_bytes(&self, link: &Rc<Link>, mut chunk: &[u8]) {
-        if link.stage() == Stage::Greeting {
-            self.receive_greeting(link, &mut chunk);
+        if link.stage() == Stage::Hello {
+            self.receive_hello(link, &mut chunk);
         }
-        if link.stage() == Stage::LoggingIn {
-            self.receive_login(link, &mut chunk);
+        if link.stage() == Stage::Authenticating {
+            self.receive_sasl(link, &mut chunk);
         }
         if link.stage() == Stage::Resolving && !chunk.is_empty() {
             self.close(link, CloseReason::Handshake(HandshakeError::EarlyMessage));
@@ -97,23 +104,19 @@ impl Links {
     }
 
     /// Receives right into the tail of a long message; `None` if none is arriving.
-    fn receive_tail(&self, link: &Rc<Link>) -> Option<(io::Result<Option<usize>>, usize)> {
-        let (received, wanted) = {
-            let mut inbound = link.inbound.borrow_mut();
-            let spare = inbound.spare()?;
-            let wanted = spare.len();
-            let received = nonblocking::receive(link.as_fd(), spare);
-            if let Ok(Some(n)) = received {
-                // SAFETY: the kernel has filled the first `n` bytes.
-                unsafe { inbound.filled(n) };
-            }
-            (received, wanted)
-        };
+    fn receive_tail(&self, link: &Rc<Link>) -> Option<ReadAttempt> {
+        let mut inbound = link.inbound.borrow_mut();
+        let spare = inbound.spare()?;
+        let wanted = spare.len();
+        let received = nonblocking::receive(link.as_fd(), spare);
         if let Ok(Some(n)) = received {
+            // SAFETY: the kernel has filled the first `n` bytes.
+            unsafe { inbound.mark_filled(n) };
+            drop(inbound);
             // The message may be complete now.
             self.deliver(link, &[], n);
         }
-        Some((received, wanted))
+        Some(ReadAttempt { received, wanted })
     }
 
     /// Passes complete messages to the service. `received` also counts bytes that went straight into a tail.

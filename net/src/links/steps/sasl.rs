@@ -1,165 +1,168 @@
-//! Runs the SASL login of a connection. `login.rs` has its frames and its state.
+//! Drives the SASL exchange of a connection. `links/sasl.rs` has its frames and its state.
 
 use super::links::Links;
 use crate::links::close_reason::CloseReason;
-use crate::links::greeting::GREETING_BYTES;
+use crate::links::greeting::{HELLO_BYTES, NO_REJECTION};
 use crate::links::handshake_error::HandshakeError;
 use crate::links::identity::{AcceptedPeer, Origin};
 use crate::links::link::{Link, Stage};
-use crate::links::login::{
-    FRAME_HEADER_BYTES, Login, LoginFrame, MAX_TOKEN_BYTES, STATUS_ADMITTED, STATUS_CONTINUE, STATUS_REJECTED, Side,
-    StepResult, encode_frame,
+use crate::links::sasl::{
+    CompletedStep, FRAME_HEADER_BYTES, MAX_TOKEN_BYTES, Role, STATUS_ADMITTED, STATUS_CONTINUE, STATUS_REJECTED,
+    SaslFrame, SaslSession, StepResult, encode_frame,
 };
 use ringkeeper_protocol::ids::ServerId;
 use ringkeeper_protocol::sasl::Answer;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// Time limit of the whole login.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time limit of the whole SASL exchange.
+const SASL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Links {
-    /// Begins the login, after both greetings.
-    pub(super) fn begin_login(&self, link: &Rc<Link>, greeted: AcceptedPeer) {
+    /// Begins the exchange once the peer's hello has been accepted. An acceptor first responds with its hello.
+    pub(super) fn begin_sasl(&self, link: &Rc<Link>, peer_info: AcceptedPeer) {
         let Some(sasl) = self.security.sasl() else { return };
-        link.advance(Stage::LoggingIn);
-        link.deadline.set(Instant::now() + LOGIN_TIMEOUT);
-        let side = match link.origin {
+        link.advance(Stage::Authenticating);
+        link.deadline.set(Instant::now() + SASL_TIMEOUT);
+        let role = match link.origin {
             Origin::Accepted => {
-                link.stream.lock().outbound.push_raw(&self.identity.greeting(greeted.peer, 0, true));
-                Side::Acceptor(Some(sasl.login.accept()))
+                link.stream.lock().outbound.push_raw(&self.identity.hello(peer_info.peer, NO_REJECTION, true));
+                Role::Acceptor(Some(sasl.login.accept()))
             }
-            Origin::Dialled(_) => match sasl.login.initiate(&self.hosts(greeted.peer)) {
-                Ok(initiator) => Side::Initiator(Some(initiator)),
-                Err(reason) => return self.close(link, CloseReason::Handshake(HandshakeError::Login(reason))),
+            Origin::Dialled(_) => match sasl.login.initiate(&self.listed_hosts(peer_info.peer)) {
+                Ok(initiator) => Role::Initiator(Some(initiator)),
+                Err(reason) => return self.close(link, CloseReason::Handshake(HandshakeError::Sasl(reason))),
             },
         };
-        let is_initiator = matches!(side, Side::Initiator(_));
-        *link.login.borrow_mut() = Some(Login::new(greeted, side));
+        let is_initiator = matches!(role, Role::Initiator(_));
+        *link.sasl.borrow_mut() = Some(SaslSession::new(peer_info, role));
         if is_initiator {
-            self.start_login_step(link, Vec::new());
-        } else if let Err(error) = link.send_queued(GREETING_BYTES) {
+            self.start_sasl_step(link, Vec::new());
+        } else if let Err(error) = link.send_queued(HELLO_BYTES) {
             self.close(link, CloseReason::Down(error.into()));
         }
     }
 
-    /// Takes the login's frames from the chunk; leaves the bytes that belong to the link.
-    pub(super) fn receive_login(&self, link: &Rc<Link>, chunk: &mut &[u8]) {
-        while link.stage() == Stage::LoggingIn && !chunk.is_empty() {
-            let parsed = match &mut *link.login.borrow_mut() {
-                Some(login) => login.next_frame(chunk),
+    /// Takes the SASL exchange's frames from the chunk; leaves the bytes that belong to the link.
+    pub(super) fn receive_sasl(&self, link: &Rc<Link>, chunk: &mut &[u8]) {
+        while link.stage() == Stage::Authenticating && !chunk.is_empty() {
+            let parsed = match &mut *link.sasl.borrow_mut() {
+                Some(session) => session.next_frame(chunk),
                 None => return,
             };
             match parsed {
-                Ok(Some(LoginFrame { status, token })) => self.handle_login_frame(link, status, token),
+                Ok(Some(SaslFrame { status, token })) => self.handle_sasl_frame(link, status, token),
                 Ok(None) => return,
                 Err(error) => return self.close(link, CloseReason::Handshake(error)),
             }
         }
     }
 
-    /// Continues the logins whose threads have finished a step.
-    pub(super) fn poll_logins(&self) {
-        while let Some((link, result)) = self.login_threads.pop() {
+    /// Continues the SASL exchanges whose threads have finished a step.
+    pub(super) fn poll_sasl_steps(&self) {
+        while let Some(CompletedStep { connection_id, result }) = self.sasl_threads.pop_completed() {
             // The connection may have ended meanwhile.
-            let Some(link) = self.connections.get(link).filter(|link| link.stage() == Stage::LoggingIn) else {
+            let Some(link) = self.connections.get(connection_id).filter(|link| link.stage() == Stage::Authenticating)
+            else {
                 continue;
             };
-            let mut login = link.login.borrow_mut();
-            let Some(state) = &mut *login else { continue };
-            let greeted = state.peer();
-            let side = state.side_mut();
+            let mut session = link.sasl.borrow_mut();
+            let Some(state) = &mut *session else { continue };
+            let peer_info = state.peer();
+            let role = state.role_mut();
             match result {
-                StepResult::Token(initiator, token) => {
-                    *side = Side::Initiator(Some(initiator));
-                    drop(login);
-                    self.send_token(&link, token);
+                StepResult::Initiator { initiator, result } => {
+                    *role = Role::Initiator(Some(initiator));
+                    drop(session);
+                    self.send_token(&link, result);
                 }
-                StepResult::Response(exchange, response) => {
-                    *side = Side::Acceptor(Some(exchange));
-                    drop(login);
-                    self.finish_acceptor_step(&link, greeted, response);
+                StepResult::Acceptor { exchange, result } => {
+                    *role = Role::Acceptor(Some(exchange));
+                    drop(session);
+                    self.finish_acceptor_step(&link, peer_info, result);
                 }
             }
         }
     }
 
     /// Queues the last frame for a peer that has authenticated and is admitted.
-    pub(super) fn accept_login(&self, link: &Link) {
-        if let Some(login) = &*link.login.borrow() {
-            link.stream.lock().outbound.push_raw(&login.success_frame());
+    pub(super) fn accept_sasl(&self, link: &Link) {
+        if let Some(session) = &*link.sasl.borrow() {
+            link.stream.lock().outbound.push_raw(&session.success_frame());
         }
     }
 
-    /// Closes the connection of a peer that has begun a login.
-    pub(super) fn reject_login(&self, link: &Rc<Link>, error: HandshakeError) {
+    /// Closes the connection of a peer that has begun a SASL exchange.
+    pub(super) fn reject_sasl(&self, link: &Rc<Link>, error: HandshakeError) {
         link.stream.lock().outbound.push_raw(&encode_frame(STATUS_REJECTED, &[]));
         // The connection is closed anyway, so a failure to send does not matter.
         let _ = link.send_queued(FRAME_HEADER_BYTES);
         self.close(link, CloseReason::Handshake(error));
     }
 
-    fn hosts(&self, peer: ServerId) -> Vec<String> {
+    fn listed_hosts(&self, peer: ServerId) -> Vec<String> {
         let entry = self.peers.entry(peer);
         entry.map_or_else(Vec::new, |entry| entry.names().iter().map(|name| name.to_str().into_owned()).collect())
     }
 
-    fn handle_login_frame(&self, link: &Rc<Link>, status: u8, token: Vec<u8>) {
-        let mut login = link.login.borrow_mut();
-        let Some(state) = &mut *login else { return };
-        let greeted = state.peer();
-        let side = state.side_mut();
-        match side {
-            Side::Acceptor(_) => {
-                drop(login);
-                self.start_login_step(link, token);
+    fn handle_sasl_frame(&self, link: &Rc<Link>, status: u8, token: Vec<u8>) {
+        let mut session = link.sasl.borrow_mut();
+        let Some(state) = &mut *session else { return };
+        let peer_info = state.peer();
+        let role = state.role_mut();
+        match role {
+            Role::Acceptor(_) => {
+                drop(session);
+                self.start_sasl_step(link, token);
             }
-            Side::Initiator(Some(initiator)) if status == STATUS_ADMITTED => {
+            Role::Initiator(Some(initiator)) if status == STATUS_ADMITTED => {
                 let finished = initiator.finish(&token);
-                drop(login);
+                drop(session);
                 match finished {
-                    Ok(()) => self.establish(link, greeted),
-                    Err(reason) => self.close(link, CloseReason::Handshake(HandshakeError::Login(reason))),
+                    Ok(()) => self.establish(link, peer_info),
+                    Err(reason) => self.close(link, CloseReason::Handshake(HandshakeError::Sasl(reason))),
                 }
             }
-            Side::Initiator(_) => {
-                drop(login);
+            Role::Initiator(_) => {
+                drop(session);
                 match status {
-                    STATUS_CONTINUE => self.start_login_step(link, token),
-                    _ => self.close(link, CloseReason::Handshake(HandshakeError::LoginRejected)),
+                    STATUS_CONTINUE => self.start_sasl_step(link, token),
+                    _ => self.close(link, CloseReason::Handshake(HandshakeError::SaslRejected)),
                 }
             }
         }
     }
 
-    fn finish_acceptor_step(&self, link: &Rc<Link>, greeted: AcceptedPeer, response: Result<Answer, String>) {
+    /// Sends the next challenge or, once the peer has authenticated, continues with its admission.
+    fn finish_acceptor_step(&self, link: &Rc<Link>, peer_info: AcceptedPeer, response: Result<Answer, String>) {
         let (token, principal) = match response {
             Ok(Answer { token, principal }) => (token.unwrap_or_default(), principal),
-            Err(reason) => return self.reject_login(link, HandshakeError::Login(reason)),
+            Err(reason) => return self.reject_sasl(link, HandshakeError::Sasl(reason)),
         };
         let Some(principal) = principal else {
             return self.send_token(link, Ok(token));
         };
-        if let Some(login) = &mut *link.login.borrow_mut() {
-            login.set_last_token(token);
+        if let Some(session) = &mut *link.sasl.borrow_mut() {
+            session.set_final_token(token);
         }
         {
             let mut credentials = link.credentials.borrow_mut();
             credentials.principal_host = self.security.sasl().and_then(|sasl| sasl.login.host_of(&principal));
             credentials.principal = Some(principal);
         }
-        self.admit(link, greeted);
+        self.admit(link, peer_info);
     }
 
     /// Starts to compute the response to a token.
-    fn start_login_step(&self, link: &Rc<Link>, token: Vec<u8>) {
+    fn start_sasl_step(&self, link: &Rc<Link>, token: Vec<u8>) {
         let started =
-            link.login.borrow_mut().as_mut().map(|login| login.start_step(&self.login_threads, link.token, token));
+            link.sasl.borrow_mut().as_mut().map(|session| session.start_step(&self.sasl_threads, link.token, token));
         if let Some(Err(reason)) = started {
-            self.close(link, CloseReason::Handshake(HandshakeError::Login(reason)));
+            self.close(link, CloseReason::Handshake(HandshakeError::Sasl(reason)));
         }
     }
 
+    /// Sends the token that a step has produced, or closes the connection if the step has failed.
     fn send_token(&self, link: &Rc<Link>, token: Result<Vec<u8>, String>) {
         match token {
             Ok(token) if token.len() <= MAX_TOKEN_BYTES => {
@@ -171,9 +174,9 @@ impl Links {
             }
             Ok(_) => self.close(
                 link,
-                CloseReason::Handshake(HandshakeError::Login("this server's token is too long".to_owned())),
+                CloseReason::Handshake(HandshakeError::Sasl("this server's token is too long".to_owned())),
             ),
-            Err(reason) => self.close(link, CloseReason::Handshake(HandshakeError::Login(reason))),
+            Err(reason) => self.close(link, CloseReason::Handshake(HandshakeError::Sasl(reason))),
         }
     }
 }

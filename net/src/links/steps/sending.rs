@@ -2,7 +2,7 @@
 
 use super::links::Links;
 use crate::links::close_reason::{CloseReason, LinkDown};
-use crate::links::greeting::UNSUMMED_SINCE_VERSION;
+use crate::links::greeting::NO_TAIL_CRC_SINCE_VERSION;
 use crate::links::link::{Link, Stage};
 use crate::links::outbound::{Outbound, Tail};
 use crate::links::stream::FLUSH_BYTES;
@@ -18,8 +18,8 @@ impl Links {
     /// If head or tail are longer.
     pub fn send(&self, to: ServerId, head: &[u8], tail: Tail) -> bool {
         self.queue(to, |outbound, version| {
-            let is_unsummed = matches!(tail, Tail::Batch(_)) && version >= UNSUMMED_SINCE_VERSION;
-            let tail_crc = (!is_unsummed).then(|| self.tail_checksums.borrow_mut().compute(&tail));
+            let omits_checksum = matches!(tail, Tail::Batch(_)) && version >= NO_TAIL_CRC_SINCE_VERSION;
+            let tail_crc = (!omits_checksum).then(|| self.tail_checksums.borrow_mut().compute(&tail));
             outbound.push(head, tail, tail_crc);
         })
     }

@@ -1,9 +1,10 @@
 //! TLS of links: handshakes and decryption.
 //!
 //! A link without TLS pays only for one check of its transport per system call. A handshake is a stage before the
-//! greeting, with a time limit of its own; while many are under way, each pass takes only some of their steps.
+//! hello, with a time limit of its own; while many are under way, each pass takes only some of their steps.
 
 use super::links::Links;
+use super::receiving::ReadAttempt;
 use crate::links::close_reason::{CloseReason, LinkDown};
 use crate::links::credentials::PeerCertificate;
 use crate::links::handshake_error::HandshakeError;
@@ -16,7 +17,6 @@ use crate::sockets::SCRATCH_BYTES;
 use crate::tls::{RECORD_BYTES, Session, TlsError, begins_tls};
 use ringkeeper_protocol::ids::ServerId;
 use rustls::pki_types::ServerName;
-use std::io;
 use std::rc::Rc;
 use std::time::Instant;
 
@@ -39,16 +39,15 @@ impl Links {
         true
     }
 
-    /// Receives once from a connection that speaks TLS, or may turn out to. Returns the result of the system call, and
-    /// the size of its buffer.
-    pub(super) fn receive_tls(&self, link: &Rc<Link>) -> (io::Result<Option<usize>>, usize) {
+    /// Receives once from a connection that speaks TLS, or may turn out to.
+    pub(super) fn receive_tls(&self, link: &Rc<Link>) -> ReadAttempt {
         let mut wire = self.wire.borrow_mut();
         wire.resize(WIRE_BYTES, 0);
         let received = nonblocking::receive(link.as_fd(), &mut wire[..]);
         if let Ok(Some(n @ 1..)) = received {
             self.handle_tls_bytes(link, &wire[..n]);
         }
-        (received, WIRE_BYTES)
+        ReadAttempt { received, wanted: WIRE_BYTES }
     }
 
     fn attach_session(&self, link: &Rc<Link>, session: Result<Session, TlsError>) {
@@ -65,7 +64,7 @@ impl Links {
         let is_undecided = link.stage() == Stage::TlsHandshake && !link.uses_tls();
         if is_undecided && !begins_tls(wire[0]) {
             link.set_transport(Transport::Plain);
-            self.await_greeting(link);
+            self.await_hello(link);
             return self.handle_bytes(link, wire);
         }
         if is_undecided && let Some(tls) = self.security.tls() {
@@ -80,16 +79,16 @@ impl Links {
     fn decrypt(&self, link: &Rc<Link>, wire: &[u8]) {
         let mut scratch = self.scratch.borrow_mut();
         let mut state = link.stream.lock();
-        let (opened, completed) = match &mut state.transport {
-            Transport::Tls(session) => (session.open(wire, &mut scratch), session.take_completion(link.remote.ip())),
+        let (plaintext, completed) = match &mut state.transport {
+            Transport::Tls(session) => (session.decrypt(wire, &mut scratch), session.take_completion(link.remote.ip())),
             _ => unreachable!("only what speaks TLS is opened"),
         };
-        state.failed |= opened.is_err();
+        state.failed |= plaintext.is_err();
         drop(state);
         // The output is sent after a failure too: an alert tells the other side the reason.
         let sent = link.send_tls();
-        let opened = match opened {
-            Ok(opened) => opened,
+        let plaintext = match plaintext {
+            Ok(plaintext) => plaintext,
             Err(failure) if link.stage() == Stage::Up => {
                 return self.close(link, CloseReason::Down(LinkDown::Tls(explain_tls_error(&failure))));
             }
@@ -106,20 +105,20 @@ impl Links {
             self.on_tls_established(link);
         }
         if link.stage() < Stage::Closed {
-            self.handle_bytes(link, &scratch[..opened.bytes]);
+            self.handle_bytes(link, &scratch[..plaintext.bytes]);
         }
-        if opened.ended {
+        if plaintext.ended {
             self.close(link, CloseReason::Down(LinkDown::Closed));
         }
     }
 
-    /// Continues after the handshake. If this server has made the connection, it greets, provided that the certificate
-    /// is that of the expected peer.
+    /// Continues after the handshake. If this server has made the connection, it sends its hello, provided that the
+    /// certificate is that of the expected peer.
     fn on_tls_established(&self, link: &Rc<Link>) {
-        self.await_greeting(link);
+        self.await_hello(link);
         if let Origin::Dialled(peer) = link.origin {
             match self.authenticate(link, peer) {
-                Ok(()) => self.send_first_greeting(link, peer),
+                Ok(()) => self.send_first_hello(link, peer),
                 Err(error) => self.send_rejection(link, peer, error),
             }
         }
