@@ -3,23 +3,28 @@
 use ringkeeper_client::watches::Removal;
 use ringkeeper_client::{Acl, CreateMode};
 
-/// One command, complete and validated as far as that is possible without a server.
+/// The expected version that matches every version of a znode or of the configuration.
+pub const ANY_VERSION: i32 = -1;
+
+/// One command, complete and validated as far as that is possible without a server. In all variants, `watch` sets a
+/// watch, `stat` also prints the stat, and `version` is the expected version or [`ANY_VERSION`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
     AddAuth { scheme: String, auth: String },
     AddWatch { path: String, recursive: bool },
     Close,
-    // `client`: as a connect string.
+    // With `client`, prints the configuration as a connect string.
     Config { client: bool, watch: bool, stat: bool },
-    // `None`: the same servers again.
+    // Without `servers`, reconnects to the current ones.
     Connect { servers: Option<String> },
-    // `data`: `None` is null.
+    // Without `data`, the data is null. Without `acl`, the znode is open to all.
     Create { path: String, data: Option<Vec<u8>>, acl: Option<Vec<Acl>>, mode: CreateMode },
     Delete { path: String, version: i32 },
+    // Deletes a subtree in transactions of `batch` znodes.
     DeleteAll { path: String, batch: usize },
-    // In one transaction, unless there are more nodes than `limit`.
+    // Deletes a subtree in one transaction, or nothing if it has more znodes than `limit`.
     DeleteAtomically { path: String, limit: u32 },
-    // `None`: all limits.
+    // Without `limit`, removes the whole quota.
     DelQuota { path: String, limit: Option<Limit> },
     Get { path: String, watch: bool, stat: bool, format: DataFormat },
     GetAcl { path: String, stat: bool },
@@ -46,6 +51,7 @@ pub enum Command {
     WhoAmI,
 }
 
+/// The format in which `get` prints data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DataFormat {
     Plain,
@@ -54,6 +60,7 @@ pub enum DataFormat {
     Hex,
 }
 
+/// One of the four limits of a quota.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Limit {
     /// Number of nodes, above which the server warns.
@@ -66,6 +73,7 @@ pub enum Limit {
     BytesHard,
 }
 
+/// The change that `reconfig` requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MembershipChange {
     /// Servers that join (`server.N=…`), and IDs of servers that leave, each separated by commas.

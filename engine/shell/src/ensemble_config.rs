@@ -3,9 +3,18 @@
 use ringkeeper_protocol::server_line::{RawLine, id_of};
 use std::collections::BTreeMap;
 
+/// What `config -c` prints.
+#[derive(PartialEq, Eq, Default, Debug)]
+pub(crate) struct ClientConfig {
+    /// In hexadecimal; empty if the configuration has no version.
+    pub(crate) version: String,
+    /// The client addresses in the order of server IDs, separated by commas.
+    pub(crate) servers: String,
+}
+
 /// Returns version and client addresses of a configuration, which has lines such as
 /// `server.1=host:2888:3888:participant;host:2181`, and `version=…`. Servers without a client address are left out.
-pub(crate) fn connect_string(config: &str) -> (String, String) {
+pub(crate) fn client_config(config: &str) -> ClientConfig {
     let (mut version, mut clients) = (String::new(), BTreeMap::new());
     for (key, value) in parse_properties(config) {
         if key == "version" {
@@ -18,10 +27,10 @@ pub(crate) fn connect_string(config: &str) -> (String, String) {
             clients.insert(id, client);
         }
     }
-    (version, clients.into_values().collect::<Vec<_>>().join(","))
+    ClientConfig { version, servers: clients.into_values().collect::<Vec<_>>().join(",") }
 }
 
-/// Returns the server lines of a configuration file, separated by commas.
+/// Returns the `server.N`, `group.N` and `weight.N` entries of a configuration file, separated by commas.
 pub(crate) fn member_list(file: &str) -> String {
     let lines = parse_properties(file)
         .filter(|(key, _)| ["server.", "group.", "weight."].iter().any(|prefix| key.starts_with(prefix)));
@@ -45,9 +54,9 @@ mod tests {
 
     #[test]
     fn connect_string_is_derived_from_the_config_znode() {
-        let expected = ("100000003".to_owned(), "0.0.0.0:2182,h10:2181".to_owned());
-        assert_eq!(connect_string(CONFIG), expected);
-        assert_eq!(connect_string(""), (String::new(), String::new()));
+        let expected = ClientConfig { version: "100000003".to_owned(), servers: "0.0.0.0:2182,h10:2181".to_owned() };
+        assert_eq!(client_config(CONFIG), expected);
+        assert_eq!(client_config(""), ClientConfig::default());
     }
 
     #[test]

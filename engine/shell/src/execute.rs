@@ -1,7 +1,7 @@
 //! Execution of commands on a session.
 
 use crate::command::{Command, MembershipChange};
-use crate::ensemble_config::{connect_string, member_list};
+use crate::ensemble_config::{ClientConfig, client_config, member_list};
 use crate::failure::{self, Failure, status};
 use crate::output::Output;
 use crate::quotas;
@@ -15,24 +15,25 @@ type Visitor<'t> = &'t mut dyn FnMut(&str) -> Result<(), Failure>;
 
 /// Executes a command that needs a session; commands that concern the shell itself do nothing here.
 pub fn run(client: &Client, command: &Command, emit: Sink<'_>) -> Result<(), Failure> {
-    let explain = |error| failure::for_command(command, error);
+    let to_failure = |error| failure::for_command(command, error);
     match command {
-        Command::AddAuth { scheme, auth } => client.add_auth(scheme, auth.as_bytes()).map_err(explain),
-        Command::AddWatch { path, recursive } => client.add_watch(path, *recursive).map_err(explain),
+        Command::AddAuth { scheme, auth } => client.add_auth(scheme, auth.as_bytes()).map_err(to_failure),
+        Command::AddWatch { path, recursive } => client.add_watch(path, *recursive).map_err(to_failure),
         Command::Config { client: as_connect_string, watch, stat } => {
             let (data, node_stat) = client.config(*watch)?;
             emit_config(data, node_stat, *as_connect_string, *stat, emit)
         }
         Command::Create { path, data, acl, mode } => {
             let open = vec![Acl::open()];
-            let path = client.create(path, data.as_deref(), acl.as_ref().unwrap_or(&open), *mode).map_err(explain)?;
+            let path =
+                client.create(path, data.as_deref(), acl.as_ref().unwrap_or(&open), *mode).map_err(to_failure)?;
             emit(Output::Created { path })
         }
-        Command::Delete { path, version } => client.delete(path, *version).map_err(explain),
+        Command::Delete { path, version } => client.delete(path, *version).map_err(to_failure),
         Command::DeleteAll { path, batch } => delete_all(client, path, *batch, emit),
         Command::DeleteAtomically { path, limit } => {
             require_stat(client, path, false)?;
-            client.delete_recursive(path, *limit).map_err(explain)
+            client.delete_recursive(path, *limit).map_err(to_failure)
         }
         Command::DelQuota { path, limit } => quotas::delete(client, path, *limit, emit),
         Command::Get { path, watch, stat, format } => {
@@ -61,7 +62,7 @@ pub fn run(client: &Client, command: &Command, emit: Sink<'_>) -> Result<(), Fai
         }
         Command::Reconfig { change, version, stat } => reconfigure(client, change, *version, *stat, emit),
         Command::RemoveWatches { path, removal, local } => {
-            client.remove_watches(path, *removal, *local).map_err(explain)
+            client.remove_watches(path, *removal, *local).map_err(to_failure)
         }
         Command::Set { path, data, version, stat } => {
             let node_stat = client.set_data(path, data, *version)?;
@@ -100,16 +101,16 @@ fn require_stat(client: &Client, path: &str, watch: bool) -> Result<Stat, Error>
 fn emit_config(
     data: Option<Vec<u8>>,
     stat: Stat,
-    connect: bool,
+    as_connect_string: bool,
     with_stat: bool,
     emit: Sink<'_>,
 ) -> Result<(), Failure> {
     let text = data.map_or_else(|| "null".to_owned(), |data| String::from_utf8_lossy(&data).into_owned());
     let stat = with_stat.then_some(stat);
-    if !connect {
+    if !as_connect_string {
         return emit(Output::Config { text, stat, committed: false });
     }
-    let (version, servers) = connect_string(&text);
+    let ClientConfig { version, servers } = client_config(&text);
     emit(Output::Connect { version, servers })?;
     // With both flags zkCli.sh prints the stat, too.
     stat.map_or(Ok(()), |stat| emit(Output::Stat { path: "/zookeeper/config".to_owned(), stat }))
@@ -152,6 +153,7 @@ fn walk(client: &Client, root: &str, watch: bool, visit: Visitor<'_>) -> Result<
     Ok(())
 }
 
+/// Sets the ACL of a whole subtree. Continues after a rejection, and reports the first one at the end.
 fn set_acls(client: &Client, root: &str, acl: &[Acl], version: i32) -> Result<(), Failure> {
     let (mut first_error, mut rejected) = (None, 0);
     walk(client, root, false, &mut |path| {

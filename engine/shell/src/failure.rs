@@ -4,6 +4,7 @@ use crate::command::Command;
 use crate::parse::ParseError;
 use ringkeeper_client::{CreateMode, Error, code};
 
+/// Exit statuses of the shell.
 pub mod status {
     /// The server returned an error that has no dedicated status, or the shell itself failed.
     pub const FAILED: u8 = 1;
@@ -30,14 +31,16 @@ Exit status (with several commands, that of the first failure):
     3  connection failed or lost       8  permission denied
     4  znode does not exist          127  unknown command";
 
-/// Converts an exit status to zkCli.sh's, which does not tell reasons apart.
+/// Converts an exit status to zkCli.sh's, which is 1 for every failure but an unknown command.
 pub(crate) fn zkcli_status(status: u8) -> u8 {
-    if status == status::UNKNOWN_COMMAND { status } else { status.min(1) }
+    if status == status::UNKNOWN_COMMAND { status } else { status.min(status::FAILED) }
 }
 
+/// The error of a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Failure {
     pub message: String,
+    /// What the user can do about it.
     pub hint: Option<String>,
     /// ZooKeeper's error code.
     pub code: Option<i32>,
@@ -125,8 +128,8 @@ fn hint(error: &Error) -> Option<String> {
         }
         Error::SessionExpired => "the session's ephemeral znodes are gone; `connect` opens a new session".to_owned(),
         Error::AuthFailed => {
-            "unknown authentication scheme or rejected credentials (--login, --auth or addauth): the session is closed; \
-             `connect` opens a new one"
+            "unknown authentication scheme or rejected credentials (--login, --auth or addauth): the session is \
+             closed; `connect` opens a new one"
                 .to_owned()
         }
         Error::Closed => "`connect` opens a new session".to_owned(),

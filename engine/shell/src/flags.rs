@@ -4,12 +4,14 @@
 use std::slice::Iter;
 use thiserror::Error;
 
+/// A flag that a command accepts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Flag {
     /// Name without the dash.
     pub name: &'static str,
     /// Name of the flag's value, if it takes one.
     pub value: Option<&'static str>,
+    /// Description for `help`.
     pub about: &'static str,
 }
 
@@ -25,6 +27,7 @@ pub enum FlagError {
 /// Name and value of a flag.
 pub type ParsedFlag = (&'static str, Option<String>);
 
+/// The arguments of a command, separated into flags and operands.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Parsed {
     /// The flags, in the order in which they were typed.
@@ -34,12 +37,12 @@ pub struct Parsed {
 
 impl Parsed {
     pub fn has(&self, name: &str) -> bool {
-        self.flags.iter().any(|(given, _)| *given == name)
+        self.flags.iter().any(|(parsed_name, _)| *parsed_name == name)
     }
 
     /// Returns the values of a flag, in order.
     pub fn values(&self, name: &str) -> impl Iterator<Item = &str> {
-        self.flags.iter().filter(move |(given, _)| *given == name).filter_map(|(_, value)| value.as_deref())
+        self.flags.iter().filter(move |(parsed_name, _)| *parsed_name == name).filter_map(|(_, value)| value.as_deref())
     }
 }
 
@@ -68,7 +71,8 @@ fn parse_flag_word(known: &[Flag], rest: &str, words: &mut Iter<'_, String>) -> 
     let find = |name: &str| known.iter().find(|flag| flag.name == name);
     let mut value_of = |flag: &Flag| words.next().cloned().ok_or_else(|| FlagError::NoValue(flag.name.to_owned()));
     if let Some(flag) = find(rest) {
-        return Ok(vec![(flag.name, flag.value.map(|_| value_of(flag)).transpose()?)]);
+        let value = if flag.value.is_some() { Some(value_of(flag)?) } else { None };
+        return Ok(vec![(flag.name, value)]);
     }
     if let Some((flag, value)) = rest.split_once('=').and_then(|(name, value)| Some((find(name)?, value)))
         && flag.value.is_some()

@@ -26,8 +26,12 @@ pub(crate) fn run(shell: &mut Shell) -> u8 {
             return crate::status::FAILED;
         }
     };
+    // Without this printer, events go directly to standard output.
     if let Ok(mut printer) = editor.create_external_printer() {
-        shell.screen.set_prompt_printer(Box::new(move |text| drop(printer.print(text))));
+        shell.screen.set_prompt_printer(Box::new(move |text| {
+            // If the terminal has failed, reading the next line reports it.
+            let _ = printer.print(text);
+        }));
     }
     println!("Connecting to {}", shell.settings.servers);
     if let Err(failure) = shell.connect() {
@@ -41,7 +45,7 @@ pub(crate) fn run(shell: &mut Shell) -> u8 {
         // The file does not exist the first time.
         let _ = editor.load_history(file);
     }
-    let mut last = 0;
+    let mut last_status = 0;
     loop {
         let line = match editor.readline(&shell.prompt()) {
             Ok(line) => line,
@@ -57,12 +61,12 @@ pub(crate) fn run(shell: &mut Shell) -> u8 {
         }
         add_to_history(&mut editor, &line, file.as_ref());
         let (next, status) = shell.execute_line(&line);
-        last = status;
+        last_status = status;
         if next == Next::Quit {
             break;
         }
     }
-    last
+    last_status
 }
 
 fn create_editor(shell: &Shell) -> rustyline::Result<LineEditor> {
@@ -77,7 +81,8 @@ fn create_editor(shell: &Shell) -> rustyline::Result<LineEditor> {
     Ok(editor)
 }
 
-/// Adds a line to the history and its file, unless it holds a password. (The file gets all new lines of the history.)
+/// Adds a line to the history and its file, unless it holds a password. Such a line is not even kept in memory, because
+/// the next append would write it to the file.
 fn add_to_history(editor: &mut LineEditor, line: &str, file: Option<&PathBuf>) {
     let has_password = line.split_whitespace().next() == Some("addauth");
     let added = !has_password && editor.add_history_entry(line).unwrap_or(false);
@@ -89,7 +94,8 @@ fn add_to_history(editor: &mut LineEditor, line: &str, file: Option<&PathBuf>) {
     }
 }
 
-/// Returns the path of the history file, in the directory that the XDG specification names for state.
+/// Returns the path of the history file in the XDG state directory, which it creates. If that fails, the shell works
+/// without a persistent history.
 fn history_file() -> Option<PathBuf> {
     let absolute = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let state = absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")))?;
@@ -103,6 +109,7 @@ struct Completion {
 }
 
 impl Completion {
+    /// Returns the names of a znode's children. An error, as for a mistyped path, means that there are no completions.
     fn children(&self, parent: &str) -> Vec<String> {
         let session = self.session.borrow();
         // Completion must not wait for a connection.

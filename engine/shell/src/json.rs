@@ -1,13 +1,14 @@
 //! Output as JSON: one object per line, for programs.
 //!
 //! Zxids and session IDs are strings of hexadecimal digits, because not every reader of JSON has 64-bit integers; times
-//! are milliseconds since 1970. Data is text under `data`, or under `base64` if it is not UTF-8.
+//! are milliseconds since 1970. Data is text under `data`, or under `base64` if it is not UTF-8 or the command
+//! has `-b` or `-x`.
 
 use crate::acl;
 use crate::command::{DataFormat, Limit};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::quota_format::Quota;
+use crate::quota_format::{Quota, UNLIMITED};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ringkeeper_client::{Child, Event, Stat};
@@ -42,8 +43,8 @@ pub fn render(output: &Output) -> Value {
             json!({ "path": path, "limits": limits_json(limits), "used": usage_json(used) })
         }
         Output::NoQuota { path } => json!({ "path": path, "limits": null }),
-        Output::QuotaExceeded { what, used } => {
-            json!({ "warning": format!("the {what} limit is exceeded"), "used": usage_json(used) })
+        Output::QuotaExceeded { resource, used } => {
+            json!({ "warning": format!("the {resource} limit is exceeded"), "used": usage_json(used) })
         }
         Output::Identities { identities } => {
             let identities: Vec<Value> =
@@ -89,7 +90,7 @@ fn with_stat(mut object: Value, stat: Option<&Stat>) -> Value {
 }
 
 fn limits_json(quota: &Quota) -> Value {
-    let limit = |limit| Some(quota.get(limit)).filter(|value| *value != -1);
+    let limit = |limit| Some(quota.get(limit)).filter(|value| *value != UNLIMITED);
     json!({
         "count": limit(Limit::Count),
         "bytes": limit(Limit::Bytes),

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! The steps between a line and a [`command::Command`], and between an [`output::Output`] and its text, are pure. A
-//! failure has ZooKeeper's wording, a hint, and an exit status ([`print_failure`]).
+//! failure has ZooKeeper's wording, a hint, and an exit status ([`failure::Failure`]).
 
 #![forbid(unsafe_code)]
 

@@ -11,18 +11,21 @@ pub enum Output {
     Children { path: String, names: Vec<String>, stat: Option<Stat> },
     // Children with their stats and data.
     Listing { path: String, children: Vec<Child> },
+    // One path of `ls -R`.
     Node { path: String },
     Data { path: String, data: Option<Vec<u8>>, format: DataFormat, stat: Option<Stat> },
-    // Stat of a node, when it was asked for.
+    // Stat of a node, when it was requested.
     Stat { path: String, stat: Stat },
     Acl { path: String, acl: Vec<Acl>, stat: Option<Stat> },
+    // The number of descendants.
     Count { path: String, count: i32 },
     Ephemerals { paths: Vec<String> },
     // Quota of a node, and what it has in use.
     Quota { path: String, limits: Quota, used: Quota },
     NoQuota { path: String },
-    // The new quota is below what is in use.
-    QuotaExceeded { what: &'static str, used: Quota },
+    // The new limit on `resource` (`count` or `bytes`) is below the current usage.
+    QuotaExceeded { resource: &'static str, used: Quota },
+    // The scheme and user of each identity, as the client library returns them.
     Identities { identities: Vec<(String, String)> },
     Synced { path: String },
     // The ensemble's configuration; `committed` if it was just changed.

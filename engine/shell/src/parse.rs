@@ -8,7 +8,7 @@ mod tests;
 pub use error::ParseError;
 
 use crate::acl;
-use crate::command::{Command, DataFormat, Limit, MembershipChange};
+use crate::command::{ANY_VERSION, Command, DataFormat, Limit, MembershipChange};
 use crate::flags::{self, Parsed};
 use crate::table::{self, Spec};
 use base64::Engine as _;
@@ -19,7 +19,7 @@ use ringkeeper_client::watches::Removal;
 use std::time::Duration;
 
 /// Longest time to live that ZooKeeper's format can express: 40 bits of milliseconds.
-const MAX_TTL: i64 = 0xff_ffff_ffff;
+const MAX_TTL_MS: i64 = 0xff_ffff_ffff;
 const DEFAULT_DELETE_BATCH: usize = 1000;
 
 /// A parsed command, and advice on the way it was written.
@@ -53,6 +53,8 @@ pub fn parse(words: &[String], extra: ExtraArguments) -> Result<ParsedCommand, P
     Ok(ParsedCommand { command: arguments.command()?, notice })
 }
 
+/// The flags and operands of one command. Errors name the expected value, in the wording of zkCli.sh if it has one,
+/// instead of repeating the error of the number parser.
 struct Arguments {
     spec: &'static Spec,
     parsed: Parsed,
@@ -97,7 +99,7 @@ impl Arguments {
     fn command(&self) -> Result<Command, ParseError> {
         let (watch, stat) = (self.watch()?, self.has("s"));
         Ok(match self.spec.name {
-            "addWatch" => Command::AddWatch { path: self.path()?, recursive: self.is_recursive()? },
+            "addWatch" => Command::AddWatch { path: self.path()?, recursive: self.is_recursive_watch()? },
             "addauth" => Command::AddAuth {
                 scheme: self.operand(0, "a scheme")?,
                 auth: self.optional_operand(1).unwrap_or_default(),
@@ -110,7 +112,7 @@ impl Arguments {
             "deleteall" if self.has("n") => {
                 Command::DeleteAtomically { path: self.path()?, limit: self.delete_limit()? }
             }
-            "deleteall" => Command::DeleteAll { path: self.path()?, batch: self.batch()? },
+            "deleteall" => Command::DeleteAll { path: self.path()?, batch: self.batch_size()? },
             "delquota" => Command::DelQuota { path: self.path()?, limit: self.limit()?.map(|(limit, _)| limit) },
             "exit" | "quit" => Command::Quit,
             "get" => Command::Get { path: self.path()?, watch, stat, format: self.data_format() },
@@ -175,8 +177,8 @@ impl Arguments {
             Err(_) => Err(self.invalid_value("-t argument must be a long value")),
             Ok(_) if self.has("e") => Err(self.invalid_value("TTLs cannot be used with Ephemeral znodes")),
             Ok(_) if self.has("c") => Err(self.invalid_value("TTLs cannot be used with Container znodes")),
-            Ok(millis @ 1..=MAX_TTL) => Ok(Some(Duration::from_millis(millis.unsigned_abs()))),
-            Ok(_) => Err(self.invalid_value(&format!("ttl must be positive and cannot be larger than: {MAX_TTL}"))),
+            Ok(millis @ 1..=MAX_TTL_MS) => Ok(Some(Duration::from_millis(millis.unsigned_abs()))),
+            Ok(_) => Err(self.invalid_value(&format!("ttl must be positive and cannot be larger than: {MAX_TTL_MS}"))),
         }
     }
 
@@ -194,7 +196,10 @@ impl Arguments {
                 );
             }
             (Some(_), _, true) | (_, Some(_), true) => {
-                return Err(self.invalid_value("Can't use -file or -members together with -add or -remove (mixing incremental and non-incremental modes is not allowed)"));
+                return Err(self.invalid_value(
+                    "Can't use -file or -members together with -add or -remove (mixing \
+                     incremental and non-incremental modes is not allowed)",
+                ));
             }
             (Some(file), None, false) => MembershipChange::File(file),
             (None, Some(members), false) => MembershipChange::Members(members),
@@ -202,7 +207,7 @@ impl Arguments {
             (None, None, false) => return Err(self.missing_argument("-add, -remove, -members or -file")),
         };
         let version = match self.value("v")? {
-            None => -1,
+            None => i64::from(ANY_VERSION),
             Some(text) => i64::from_str_radix(text, 16)
                 .map_err(|_| self.invalid_value("-v must be followed by a long (configuration version)"))?,
         };
@@ -244,7 +249,7 @@ impl Arguments {
         }
     }
 
-    fn is_recursive(&self) -> Result<bool, ParseError> {
+    fn is_recursive_watch(&self) -> Result<bool, ParseError> {
         match self.value("m")?.map(str::to_uppercase).as_deref() {
             None | Some("PERSISTENT_RECURSIVE") => Ok(true),
             Some("PERSISTENT") => Ok(false),
@@ -268,9 +273,9 @@ impl Arguments {
             ("p", Removal::Persistent),
             ("r", Removal::PersistentRecursive),
         ];
-        let mut given = kinds.into_iter().filter(|(name, _)| self.has(name));
-        let first = given.next().map_or(Removal::Any, |(_, removal)| removal);
-        match given.next() {
+        let mut selected = kinds.into_iter().filter(|(name, _)| self.has(name));
+        let first = selected.next().map_or(Removal::Any, |(_, removal)| removal);
+        match selected.next() {
             None => Ok(first),
             Some((name, _)) => Err(self.invalid_value(&format!(
                 "-{name} cannot be combined with another watch type; omit the type to remove watches of all types"
@@ -298,7 +303,7 @@ impl Arguments {
     }
 
     fn version(&self) -> Result<i32, ParseError> {
-        self.value("v")?.map_or(Ok(-1), |text| self.number(Some(text), "a version"))
+        self.value("v")?.map_or(Ok(ANY_VERSION), |text| self.number(Some(text), "a version"))
     }
 
     /// Returns the version from `-v`, or else from the second operand, as zkCli.sh 3.4 did. Later releases ignore that
@@ -310,11 +315,11 @@ impl Arguments {
         }
     }
 
-    fn batch(&self) -> Result<usize, ParseError> {
+    fn batch_size(&self) -> Result<usize, ParseError> {
         let Some(text) = self.value("b")? else { return Ok(DEFAULT_DELETE_BATCH) };
-        let batch: i32 = text.parse().map_err(|_| self.invalid_value("-b argument must be an int value"))?;
-        // As with zkCli.sh, 0 deletes one node at a time.
-        Ok(usize::try_from(batch).unwrap_or(0).max(1))
+        let batch_size: i32 = text.parse().map_err(|_| self.invalid_value("-b argument must be an int value"))?;
+        // As with zkCli.sh, 0 or less deletes one node at a time.
+        Ok(usize::try_from(batch_size).unwrap_or(0).max(1))
     }
 
     /// Returns the largest number of nodes that may be deleted at once.
@@ -349,24 +354,24 @@ impl Arguments {
         self.parsed.operands.get(index).cloned()
     }
 
-    fn operand(&self, index: usize, what: &str) -> Result<String, ParseError> {
-        self.optional_operand(index).ok_or_else(|| self.missing_argument(what))
+    fn operand(&self, index: usize, expected: &str) -> Result<String, ParseError> {
+        self.optional_operand(index).ok_or_else(|| self.missing_argument(expected))
     }
 
     fn path(&self) -> Result<String, ParseError> {
         self.operand(0, "a path")
     }
 
-    fn number<N: std::str::FromStr>(&self, text: Option<&str>, what: &str) -> Result<N, ParseError> {
-        let text = text.ok_or_else(|| self.missing_argument(what))?;
-        text.parse().map_err(|_| self.invalid_value(&format!("'{text}' is not {what}")))
+    fn number<N: std::str::FromStr>(&self, text: Option<&str>, expected: &str) -> Result<N, ParseError> {
+        let text = text.ok_or_else(|| self.missing_argument(expected))?;
+        text.parse().map_err(|_| self.invalid_value(&format!("'{text}' is not {expected}")))
     }
 
-    fn missing_argument(&self, what: &str) -> ParseError {
-        ParseError::Usage(self.spec.name, format!("{} needs {what}", self.spec.name))
+    fn missing_argument(&self, expected: &str) -> ParseError {
+        ParseError::Usage(self.spec.name, format!("{} needs {expected}", self.spec.name))
     }
 
-    fn invalid_value(&self, what: &str) -> ParseError {
-        ParseError::Value(self.spec.name, what.to_owned())
+    fn invalid_value(&self, message: &str) -> ParseError {
+        ParseError::Value(self.spec.name, message.to_owned())
     }
 }

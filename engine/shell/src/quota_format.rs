@@ -8,15 +8,19 @@ use std::fmt;
 
 /// Root of the quotas: it has a node for each node with a quota.
 pub const QUOTA_ROOT: &str = "/zookeeper/quota";
+/// Name of the child that holds the limits.
 pub const LIMITS_NODE: &str = "zookeeper_limits";
+/// Name of the child in which the server keeps the current usage.
 pub const STATS_NODE: &str = "zookeeper_stats";
+/// The value of a limit that is not set.
+pub const UNLIMITED: i64 = -1;
 
 /// Returns the node of a path's quota.
 pub fn quota_path(path: &str) -> String {
     if path == "/" { QUOTA_ROOT.to_owned() } else { format!("{QUOTA_ROOT}{path}") }
 }
 
-/// The fields of a limits or stats znode, by name. -1 means no limit.
+/// The fields of a limits or stats znode, by name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Quota(BTreeMap<String, i64>);
 
@@ -37,42 +41,45 @@ impl Quota {
 
     pub fn unlimited() -> Quota {
         let kinds = [Limit::Count, Limit::Bytes, Limit::CountHard, Limit::BytesHard];
-        Quota(BTreeMap::from(kinds.map(|limit| (field_name(limit).to_owned(), -1))))
+        Quota(BTreeMap::from(kinds.map(|limit| (field_name(limit).to_owned(), UNLIMITED))))
     }
 
-    /// Parses a node's data. Unknown parts are ignored: other tools write here, too.
+    /// Parses a znode's data leniently, because other tools write here too. Unknown fields are kept, so that they
+    /// survive an update. A part that is not `name=value` is skipped, and a value that is no integer is [`UNLIMITED`].
     pub fn parse(text: &str) -> Quota {
-        let mut quota = Quota::new(-1, -1);
+        let mut quota = Quota::new(UNLIMITED, UNLIMITED);
         let fields = text.split([',', ';']).filter_map(|part| part.trim_end_matches('=').split_once('='));
-        quota.0.extend(fields.map(|(key, value)| (key.to_owned(), value.parse().unwrap_or(-1))));
+        quota.0.extend(fields.map(|(key, value)| (key.to_owned(), value.parse().unwrap_or(UNLIMITED))));
         quota
     }
 
+    /// Returns the value of a field; [`UNLIMITED`] if it is absent.
     pub fn get(&self, limit: Limit) -> i64 {
-        self.0.get(field_name(limit)).copied().unwrap_or(-1)
+        self.0.get(field_name(limit)).copied().unwrap_or(UNLIMITED)
     }
 
     pub fn set(&mut self, limit: Limit, value: i64) {
         self.0.insert(field_name(limit).to_owned(), value);
     }
 
-    /// Returns the kinds of limit that `used` exceeds already.
+    /// Returns the resources (`count`, `bytes`) whose soft or hard limit is below the usage in `used`.
     pub fn exceeded(&self, used: &Quota) -> Vec<&'static str> {
-        let over = |soft, hard| [soft, hard].iter().any(|limit| (0..used.get(soft)).contains(&self.get(*limit)));
+        // A usage has the field name of its soft limit. A negative limit is not set.
+        let is_exceeded = |soft, hard| [soft, hard].iter().any(|limit| (0..used.get(soft)).contains(&self.get(*limit)));
         let kinds = [(Limit::Count, Limit::CountHard), (Limit::Bytes, Limit::BytesHard)];
-        kinds.into_iter().filter(|(soft, hard)| over(*soft, *hard)).map(|(soft, _)| field_name(soft)).collect()
+        kinds.into_iter().filter(|(soft, hard)| is_exceeded(*soft, *hard)).map(|(soft, _)| field_name(soft)).collect()
     }
 }
 
 impl fmt::Display for Quota {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "count={},bytes={}", self.get(Limit::Count), self.get(Limit::Bytes))?;
-        let mut more = self.0.iter().filter(|(key, _)| !matches!(key.as_str(), "count" | "bytes")).peekable();
+        let mut other_fields = self.0.iter().filter(|(key, _)| !matches!(key.as_str(), "count" | "bytes")).peekable();
         // The second '=' hides the newer limits from the readers of older servers.
-        if more.peek().is_some() {
+        if other_fields.peek().is_some() {
             f.write_str("=")?;
         }
-        more.try_for_each(|(key, value)| write!(f, ";{key}={value}"))
+        other_fields.try_for_each(|(key, value)| write!(f, ";{key}={value}"))
     }
 }
 

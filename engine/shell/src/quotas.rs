@@ -2,11 +2,11 @@
 //!
 //! Source: `SetQuotaCommand`, `ListQuotaCommand`, `DelQuotaCommand`.
 
-use crate::command::Limit;
+use crate::command::{ANY_VERSION, Limit};
 use crate::execute::Sink;
 use crate::failure::{Failure, status};
 use crate::output::Output;
-use crate::quota_format::{LIMITS_NODE, QUOTA_ROOT, Quota, STATS_NODE, quota_path};
+use crate::quota_format::{LIMITS_NODE, QUOTA_ROOT, Quota, STATS_NODE, UNLIMITED, quota_path};
 use ringkeeper_client::{Acl, Client, CreateMode, Error, code, path};
 
 pub(crate) fn list(client: &Client, path: &str, emit: Sink<'_>) -> Result<(), Failure> {
@@ -19,6 +19,7 @@ pub(crate) fn list(client: &Client, path: &str, emit: Sink<'_>) -> Result<(), Fa
     emit(Output::Quota { path: path.to_owned(), limits, used })
 }
 
+/// Sets one limit, and creates the quota if there is none. As in ZooKeeper, quotas cannot be nested.
 pub(crate) fn set(client: &Client, path: &str, limit: Limit, value: i64, emit: Sink<'_>) -> Result<(), Failure> {
     let failure = |message: String| Failure::new(status::FAILED, message, None);
     if path == QUOTA_ROOT || path.starts_with(&format!("{QUOTA_ROOT}/")) {
@@ -40,7 +41,7 @@ pub(crate) fn set(client: &Client, path: &str, limit: Limit, value: i64, emit: S
     limits.set(limit, value);
     let text = limits.to_string();
     if exists {
-        client.set_data(&limits_path, text.as_bytes(), -1)?;
+        client.set_data(&limits_path, text.as_bytes(), ANY_VERSION)?;
     } else {
         client.create(&limits_path, Some(text.as_bytes()), &[Acl::open()], CreateMode::Persistent)?;
         client.create(
@@ -51,7 +52,10 @@ pub(crate) fn set(client: &Client, path: &str, limit: Limit, value: i64, emit: S
         )?;
     }
     let used = read_quota(client, &stats_path)?;
-    limits.exceeded(&used).into_iter().try_for_each(|what| emit(Output::QuotaExceeded { what, used: used.clone() }))
+    limits
+        .exceeded(&used)
+        .into_iter()
+        .try_for_each(|resource| emit(Output::QuotaExceeded { resource, used: used.clone() }))
 }
 
 /// Removes one limit, or the whole quota.
@@ -64,20 +68,20 @@ pub(crate) fn delete(client: &Client, path: &str, limit: Option<Limit>, emit: Si
     }
     if let Some(limit) = limit {
         let mut limits = read_quota(client, &limits_path)?;
-        limits.set(limit, -1);
-        client.set_data(&limits_path, limits.to_string().as_bytes(), -1)?;
+        limits.set(limit, UNLIMITED);
+        client.set_data(&limits_path, limits.to_string().as_bytes(), ANY_VERSION)?;
         return Ok(());
     }
     for name in [LIMITS_NODE, STATS_NODE] {
-        client.delete(&path::child(&node, name), -1).or_else(ignore_no_node)?;
+        client.delete(&path::child(&node, name), ANY_VERSION).or_else(ignore_no_node)?;
     }
     delete_empty_ancestors(client, &node)
 }
 
-/// Deletes the parent nodes of a removed quota that have no other children.
+/// Deletes `node` and then its ancestors below the quota root, up to the first one that has children.
 fn delete_empty_ancestors(client: &Client, mut node: &str) -> Result<(), Failure> {
     while node != QUOTA_ROOT && client.children(node, false)?.0.is_empty() {
-        client.delete(node, -1).or_else(ignore_no_node)?;
+        client.delete(node, ANY_VERSION).or_else(ignore_no_node)?;
         node = node.rsplit_once('/').map_or(QUOTA_ROOT, |(parent, _)| parent);
     }
     Ok(())
@@ -91,8 +95,8 @@ fn create_quota_path(client: &Client, path: &str) -> Result<String, Failure> {
     }
     for node in nodes {
         match client.create(&node, None, &[Acl::open()], CreateMode::Persistent) {
-            Err(Error::Refused { code: code::NODE_EXISTS, .. }) => {}
-            other => drop(other?),
+            Ok(_) | Err(Error::Refused { code: code::NODE_EXISTS, .. }) => {}
+            Err(error) => return Err(error.into()),
         }
     }
     Ok(quota_path(path))
@@ -118,8 +122,8 @@ fn find_descendant_quota(client: &Client, path: &str) -> Result<Option<String>, 
         Err(Error::Refused { code: code::NO_NODE, .. }) => return Ok(None),
         other => other?,
     };
-    let other = found.iter().find(|at| **at != limits_path && at.ends_with(&format!("/{LIMITS_NODE}")));
-    Ok(other.map(|at| at[QUOTA_ROOT.len()..].trim_end_matches(LIMITS_NODE).trim_end_matches('/').to_owned()))
+    let other = found.iter().find(|node| **node != limits_path && node.ends_with(&format!("/{LIMITS_NODE}")));
+    Ok(other.map(|node| node[QUOTA_ROOT.len()..].trim_end_matches(LIMITS_NODE).trim_end_matches('/').to_owned()))
 }
 
 fn read_quota(client: &Client, node: &str) -> Result<Quota, Error> {

@@ -8,9 +8,11 @@ use std::io::BufRead;
 
 /// Source of the commands.
 pub enum Source {
-    Words(Vec<String>),
+    /// A single command from the command line.
+    Arguments(Vec<String>),
     /// A file or a pipe: one command a line. Empty lines and lines that begin with `#` are ignored.
     Lines(Box<dyn BufRead>),
+    /// An interactive prompt.
     Terminal,
 }
 
@@ -22,7 +24,7 @@ pub fn run(settings: &Settings, source: Source) -> u8 {
             let format = if settings.format == Format::ZkCli { Format::Text } else { settings.format };
             interactive::run(&mut Shell::new(&Settings { format, ..settings.clone() }, true))
         }
-        Source::Words(words) => run_noninteractive(settings, "", |shell| shell.run_words(&words)),
+        Source::Arguments(arguments) => run_noninteractive(settings, "", |shell| shell.execute_arguments(&arguments)),
         Source::Lines(lines) => {
             run_noninteractive(settings, "Welcome to ZooKeeper!\n", |shell| run_script(shell, lines))
         }
@@ -38,7 +40,8 @@ fn run_noninteractive(settings: &Settings, welcome: &str, commands: impl FnOnce(
         let _ = shell.screen.print(format!("Connecting to {}\n{welcome}", settings.servers).as_bytes());
     }
     if let Err(failure) = shell.connect() {
-        return shell.report(Err(failure)).1;
+        let (_, status) = shell.report(Err(failure));
+        return status;
     }
     let status = commands(&mut shell);
     if zkcli {
@@ -52,6 +55,7 @@ fn run_noninteractive(settings: &Settings, welcome: &str, commands: impl FnOnce(
 /// imitating zkCli.sh, that of the last command.
 fn run_script(shell: &mut Shell, lines: Box<dyn BufRead>) -> u8 {
     let zkcli = shell.settings.format == Format::ZkCli;
+    // Write errors of prompts and banners are ignored: printing a result reports them.
     let echo = |shell: &Shell, line: &str| {
         if zkcli {
             let _ = shell.screen.print(format!("{}{line}", shell.prompt()).as_bytes());
@@ -88,7 +92,7 @@ fn run_script(shell: &mut Shell, lines: Box<dyn BufRead>) -> u8 {
         if status == 0 || zkcli {
             status = line_status;
         }
-        if shell.screen.is_closed() || (shell.settings.stop && line_status != 0) {
+        if shell.screen.is_closed() || (shell.settings.stop_on_failure && line_status != 0) {
             return status;
         }
     }

@@ -21,7 +21,7 @@ pub enum Format {
     Text,
     /// One JSON object per line.
     Json,
-    /// Line for line the output that zkCli.sh has for scripts, on the same channels: with its greeting, events of the
+    /// Line for line the output that zkCli.sh has for scripts, on the same channels: with its banner, events of the
     /// session, and prompts.
     ZkCli,
 }
@@ -30,7 +30,9 @@ pub enum Format {
 pub(crate) struct Screen {
     pub(crate) format: Format,
     pub(crate) style: Style,
+    /// Set in an interactive shell.
     printer: Mutex<Option<PromptPrinter>>,
+    /// True once standard output has reported a broken pipe. It guards no other data, so relaxed ordering is enough.
     closed: AtomicBool,
 }
 
@@ -78,9 +80,10 @@ impl Screen {
             Some(hint) if self.format == Format::Text => format!("\n  hint: {hint}"),
             _ => String::new(),
         };
-        let _ = writeln!(io::stderr(), "{}{hint}", failure.message);
+        self.print_notice(&format!("{}{hint}", failure.message));
     }
 
+    /// Prints a line to standard error. If that fails, there is nowhere to report it.
     pub(crate) fn print_notice(&self, message: &str) {
         let _ = writeln!(io::stderr(), "{message}");
     }
@@ -94,7 +97,10 @@ impl Screen {
         let mut printer = self.printer.lock().unwrap_or_else(PoisonError::into_inner);
         match printer.as_mut() {
             Some(print) => print(text),
-            None => drop(self.write(text.as_bytes())),
+            None => {
+                // An event has no command that could fail. `write` records a closed output.
+                let _ = self.write(text.as_bytes());
+            }
         }
     }
 

@@ -14,13 +14,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Number of commands that `history` lists before the present one.
-const HISTORY_LINES_SHOWN: usize = 10;
+const HISTORY_LIST_LENGTH: usize = 10;
 /// Longest time that a command waits for a server, unless a longer one is requested.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The present session, shared with the completion of paths.
 pub(crate) type SharedSession = Rc<RefCell<Option<Client>>>;
 
+/// What the shell does after a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Next {
     Continue,
@@ -32,13 +33,15 @@ pub(crate) struct Shell {
     pub(crate) screen: Arc<Screen>,
     pub(crate) session: SharedSession,
     history: Vec<String>,
+    /// The `printwatches` setting, shared with the session's thread. It guards no other data, so relaxed ordering is
+    /// enough.
     print_watches: Arc<AtomicBool>,
     /// True if events of the session itself are printed.
-    session_events: bool,
+    prints_session_events: bool,
     /// True if the session has created ephemeral nodes.
     has_ephemerals: bool,
     /// True once the session has the identity in the settings.
-    has_auth: Cell<bool>,
+    is_authenticated: Cell<bool>,
 }
 
 impl Shell {
@@ -49,33 +52,42 @@ impl Shell {
             session: Rc::new(RefCell::new(None)),
             history: Vec::new(),
             print_watches: Arc::new(AtomicBool::new(true)),
-            session_events: interactive || settings.format == Format::ZkCli,
+            prints_session_events: interactive || settings.format == Format::ZkCli,
             has_ephemerals: false,
-            has_auth: Cell::new(false),
+            is_authenticated: Cell::new(false),
         }
     }
 
     /// Opens a session with the servers of the command line, or of the last `connect`.
     pub(crate) fn connect(&self) -> Result<(), Failure> {
         // There is only one session at a time: the former one closes first.
-        self.session.replace(None);
-        self.has_auth.set(false);
+        self.close_session();
+        self.is_authenticated.set(false);
         let mut options = Options::new(self.settings.servers.clone())
-            .with_session_timeout(self.settings.timeout)
-            .with_connection_timeout(CONNECTION_TIMEOUT.min(self.settings.timeout));
+            .with_session_timeout(self.settings.session_timeout)
+            .with_connection_timeout(CONNECTION_TIMEOUT.min(self.settings.session_timeout));
         options.tls.clone_from(&self.settings.tls);
         options.login.clone_from(&self.settings.login);
         options.read_only = self.settings.read_only;
-        let (screen, print, session_events) =
-            (Arc::clone(&self.screen), Arc::clone(&self.print_watches), self.session_events);
+        let (screen, print, prints_session_events) =
+            (Arc::clone(&self.screen), Arc::clone(&self.print_watches), self.prints_session_events);
         let client = Client::open(options, move |event| {
-            if print.load(Ordering::Relaxed) && (session_events || event.kind != EventKind::None) {
+            if print.load(Ordering::Relaxed) && (prints_session_events || event.kind != EventKind::None) {
                 screen.print_event(&event);
             }
         });
-        let waited = if self.settings.wait { client.wait_connected(self.settings.timeout) } else { Ok(()) };
+        let waited = if self.settings.wait_for_connection {
+            client.wait_connected(self.settings.session_timeout)
+        } else {
+            Ok(())
+        };
         self.session.replace(Some(client));
         waited.map_err(Failure::from)
+    }
+
+    /// Closes the session by dropping its client.
+    fn close_session(&self) {
+        self.session.take();
     }
 
     /// Tries all servers once, so that the first prompt shows whether there is a connection.
@@ -89,10 +101,10 @@ impl Shell {
     /// Adds the identity in the settings, once there is a connection. The client repeats it when it reconnects.
     fn authenticate(&self, client: &Client) -> Result<(), Error> {
         if let Some((scheme, credential)) = self.settings.auth.as_ref()
-            && !self.has_auth.get()
+            && !self.is_authenticated.get()
         {
             client.add_auth(scheme, credential)?;
-            self.has_auth.set(true);
+            self.is_authenticated.set(true);
         }
         Ok(())
     }
@@ -105,12 +117,12 @@ impl Shell {
 
     /// Executes a line, and adds it to the history, whatever its result. Returns whether to continue, and the status.
     pub(crate) fn execute_line(&mut self, line: &str) -> (Next, u8) {
-        let result = self.execute_numbered_line(line, self.history.len());
+        let result = self.dispatch_line(line);
         self.history.push(self.history_entry(line));
         self.report(result)
     }
 
-    /// Returns the history's entry for a line: for a redo the line that it repeats.
+    /// Returns the history entry for a line: for a valid `redo` the line that it repeats, otherwise the line itself.
     fn history_entry(&self, line: &str) -> String {
         if !is_redo(line) {
             return line.to_owned();
@@ -119,20 +131,20 @@ impl Shell {
         number.and_then(|number| self.history.get(number)).map_or_else(|| line.to_owned(), String::clone)
     }
 
-    fn execute_numbered_line(&mut self, line: &str, number: usize) -> Result<Next, Failure> {
-        let usage_error = |words: &str, hint| Failure::new(status::USAGE, words, hint);
+    fn dispatch_line(&mut self, line: &str) -> Result<Next, Failure> {
+        let usage_error = |message: &str, hint| Failure::new(status::USAGE, message, hint);
         let words = tokenize::split(line).map_err(|error| {
             usage_error(&error.to_string(), Some("an argument that begins with a quote must end with the same quote"))
         })?;
         match self.parse_command(&words)? {
             Command::Redo { number: index } => {
-                let Some(repeated) = self.history.get(index).filter(|_| index < number).cloned() else {
+                let Some(repeated) = self.history.get(index).cloned() else {
                     return Err(usage_error("Command index out of range", Some("`history` lists the numbers")));
                 };
                 if is_redo(&repeated) {
                     return Err(usage_error("No redoing redos", None));
                 }
-                self.execute_numbered_line(&repeated, number)
+                self.dispatch_line(&repeated)
             }
             Command::History => self.emit(Output::Text(self.format_history(line))),
             command => self.execute_command(&command),
@@ -141,15 +153,17 @@ impl Shell {
 
     fn format_history(&self, current: &str) -> String {
         let all: Vec<&str> = self.history.iter().map(String::as_str).chain([current]).collect();
-        let first = all.len().saturating_sub(HISTORY_LINES_SHOWN + 1);
+        let first = all.len().saturating_sub(HISTORY_LIST_LENGTH + 1);
         let lines: Vec<String> =
             all[first..].iter().enumerate().map(|(at, line)| format!("{} - {line}", first + at)).collect();
         lines.join("\n")
     }
 
-    pub(crate) fn run_words(&mut self, words: &[String]) -> u8 {
+    /// Executes a command from the command line, and returns its exit status.
+    pub(crate) fn execute_arguments(&mut self, words: &[String]) -> u8 {
         let result = self.parse_command(words).and_then(|command| self.execute_command(&command));
-        self.report(result).1
+        let (_, status) = self.report(result);
+        status
     }
 
     fn parse_command(&self, words: &[String]) -> Result<Command, Failure> {
@@ -162,7 +176,9 @@ impl Shell {
             }
             error => error.into(),
         })?;
-        notice.into_iter().for_each(|words| self.screen.print_notice(words));
+        if let Some(notice) = notice {
+            self.screen.print_notice(notice);
+        }
         Ok(command)
     }
 
@@ -174,10 +190,10 @@ impl Shell {
         }
         match command {
             Command::Quit => {
-                drop(self.session.replace(None));
+                self.close_session();
                 return Ok(Next::Quit);
             }
-            Command::Close => drop(self.session.replace(None)),
+            Command::Close => self.close_session(),
             Command::Connect { servers } => {
                 if let Some(servers) = servers {
                     self.settings.servers = HostList::parse(servers).map_err(Error::from)?;
@@ -233,6 +249,7 @@ impl Shell {
     pub(crate) fn detach_session(&self) {
         self.print_watches.store(false, Ordering::Relaxed);
         if self.has_ephemerals {
+            // Dropping the client would close the session.
             std::mem::forget(self.session.replace(None));
         }
     }
@@ -275,16 +292,17 @@ pub struct Settings {
     /// The servers, and an optional chroot.
     pub servers: HostList,
     /// Session timeout to request.
-    pub timeout: Duration,
+    pub session_timeout: Duration,
     /// True if a read-only server is acceptable.
     pub read_only: bool,
     /// True to wait for a server, for at most the session timeout, before the first command.
-    pub wait: bool,
+    pub wait_for_connection: bool,
     /// Format of results and failures.
     pub format: Format,
     /// True if commands from a file or a pipe end at the first failure.
-    pub stop: bool,
+    pub stop_on_failure: bool,
     pub tls: Option<Tls>,
+    /// SASL credentials.
     pub login: Option<Login>,
     /// Scheme and credential to add to each session.
     pub auth: Option<(String, Vec<u8>)>,

@@ -2,6 +2,7 @@
 
 use crate::flags::Flag;
 
+/// The syntax and help of one command.
 #[derive(Clone, Copy, Debug)]
 pub struct Spec {
     pub name: &'static str,
@@ -22,7 +23,7 @@ const fn flag(name: &'static str, about: &'static str) -> Flag {
     Flag { name, value: None, about }
 }
 
-const fn value(name: &'static str, value: &'static str, about: &'static str) -> Flag {
+const fn value_flag(name: &'static str, value: &'static str, about: &'static str) -> Flag {
     Flag { name, value: Some(value), about }
 }
 
@@ -38,7 +39,7 @@ const fn spec(
 
 const STAT: Flag = flag("s", "Also print the znode's stat");
 const WATCH: Flag = flag("w", "Set a watch: the next change is printed as an event");
-const VERSION: Flag = value("v", "version", "Only if the znode has this version");
+const VERSION: Flag = value_flag("v", "version", "Only if the znode has this version");
 
 /// All commands, in the order in which `help` lists them.
 pub const COMMANDS: &[Spec] = &[
@@ -46,7 +47,7 @@ pub const COMMANDS: &[Spec] = &[
         "addWatch",
         "[-m mode] path",
         "Set a persistent watch on a znode; recursive by default",
-        &[value(
+        &[value_flag(
             "m",
             "mode",
             "PERSISTENT (the znode and its list of children) or PERSISTENT_RECURSIVE (the whole subtree, the default)",
@@ -77,7 +78,7 @@ pub const COMMANDS: &[Spec] = &[
             flag("s", "Sequential: the server appends a number"),
             flag("e", "Ephemeral: the znode is deleted when this session ends"),
             flag("c", "Container: the server deletes it some time after its last child is deleted"),
-            value(
+            value_flag(
                 "t",
                 "ttl",
                 "The server deletes it if it has no children and has not been modified for this long (in ms)",
@@ -97,8 +98,16 @@ pub const COMMANDS: &[Spec] = &[
         "path [-b batch size] [-n nodes]",
         "Delete a znode and all its descendants",
         &[
-            value("b", "batch size", "Number of znodes per batch (default 1000); each batch is deleted atomically"),
-            value("n", "nodes", "Delete the subtree in one transaction, or nothing if it has more znodes than this"),
+            value_flag(
+                "b",
+                "batch size",
+                "Number of znodes per batch (default 1000); each batch is deleted atomically",
+            ),
+            value_flag(
+                "n",
+                "nodes",
+                "Delete the subtree in one transaction, or nothing if it has more znodes than this",
+            ),
         ],
         &["deleteall /app", "deleteall -n 100 /app/queue"],
     ),
@@ -148,11 +157,11 @@ pub const COMMANDS: &[Spec] = &[
         "Change the ensemble's membership",
         &[
             flag("s", "Also print the stat of the configuration znode"),
-            value("v", "version", "Only if the configuration has this version (hexadecimal)"),
-            value("file", "path", "All members, from the server.N entries in a file"),
-            value("members", "list", "All members: server.1=host:port:port;clientport,..."),
-            value("add", "list", "Servers to add: server.4=host:port:port;clientport,..."),
-            value("remove", "list", "IDs of the servers to remove: 2,3"),
+            value_flag("v", "version", "Only if the configuration has this version (hexadecimal)"),
+            value_flag("file", "path", "All members, from the server.N entries in a file"),
+            value_flag("members", "list", "All members: server.1=host:port:port;clientport,..."),
+            value_flag("add", "list", "Servers to add: server.4=host:port:port;clientport,..."),
+            value_flag("remove", "list", "IDs of the servers to remove: 2,3"),
         ],
         &["reconfig -add server.4=host4:2888:3888;2181", "reconfig -remove 4"],
     ),
@@ -184,7 +193,7 @@ pub const COMMANDS: &[Spec] = &[
         "Replace a znode's ACL",
         &[
             STAT,
-            value("v", "version", "Only if the znode has this ACL version"),
+            value_flag("v", "version", "Only if the znode has this ACL version"),
             flag("R", "Recursive: also apply to all descendants"),
         ],
         &["setAcl /app world:anyone:r,auth::cdrwa"],
@@ -194,10 +203,10 @@ pub const COMMANDS: &[Spec] = &[
         "-n|-b|-N|-B val path",
         "Limit the number of znodes or bytes in a subtree",
         &[
-            value("n", "val", "Soft limit on znodes: the server logs a warning"),
-            value("b", "val", "Soft limit on bytes: the server logs a warning"),
-            value("N", "val", "Hard limit on znodes: the server rejects the write (requires enforceQuota)"),
-            value("B", "val", "Hard limit on bytes: the server rejects the write (requires enforceQuota)"),
+            value_flag("n", "val", "Soft limit on znodes: the server logs a warning"),
+            value_flag("b", "val", "Soft limit on bytes: the server logs a warning"),
+            value_flag("N", "val", "Hard limit on znodes: the server rejects the write (requires enforceQuota)"),
+            value_flag("B", "val", "Hard limit on bytes: the server rejects the write (requires enforceQuota)"),
         ],
         &["setquota -n 1000 /app"],
     ),
@@ -228,11 +237,11 @@ pub fn help(command: Option<&'static Spec>) -> String {
         );
     };
     let mut text = format!("{}\n  {}", spec.usage(), spec.about);
-    let named =
+    let label =
         |flag: &Flag| flag.value.map_or_else(|| format!("-{}", flag.name), |value| format!("-{} {value}", flag.name));
-    let width = spec.flags.iter().map(|flag| named(flag).len()).max().unwrap_or(0);
+    let width = spec.flags.iter().map(|flag| label(flag).len()).max().unwrap_or(0);
     for flag in spec.flags {
-        text += &format!("\n    {:width$}  {}", named(flag), flag.about);
+        text += &format!("\n    {:width$}  {}", label(flag), flag.about);
     }
     for example in spec.examples {
         text += &format!("\n  e.g. {example}");
@@ -247,9 +256,9 @@ mod tests {
     #[test]
     fn every_command_of_zookeepers_shell_is_there() {
         // `zkCli.sh` of 3.9 lists these.
-        let theirs = "addWatch addauth close config connect create delete deleteall delquota get getAcl getAllChildrenNumber \
-            getEphemerals history listquota ls printwatches quit reconfig redo removewatches set setAcl setquota stat sync \
-            version whoami";
+        let theirs = "addWatch addauth close config connect create delete deleteall delquota get getAcl \
+            getAllChildrenNumber getEphemerals history listquota ls printwatches quit reconfig redo removewatches set \
+            setAcl setquota stat sync version whoami";
         for name in theirs.split_whitespace() {
             assert!(find(name).is_some(), "{name}");
         }

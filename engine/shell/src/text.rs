@@ -10,8 +10,13 @@ use jiff::tz::TimeZone;
 use ringkeeper_client::{Acl, Child, Event, Stat};
 use std::fmt::Write as _;
 
+/// Width of the middle column of a hex dump: three characters for each of 16 bytes, and a final space.
+const HEX_COLUMN_WIDTH: usize = 49;
+
+/// The properties of the environment that affect the text.
 #[derive(Clone, Debug)]
 pub struct Style {
+    /// Time zone in which timestamps are printed.
     pub zone: TimeZone,
     /// True if a terminal shows the text: control characters in data are escaped then.
     pub terminal: bool,
@@ -43,9 +48,9 @@ pub fn render(output: &Output, style: &Style) -> Vec<u8> {
             format!("Output quota for {path} {limits}\nOutput stat for {path} {used}\n")
         }
         Output::NoQuota { path } => format!("Quota does not exist for {path}\n"),
-        Output::QuotaExceeded { what, used } => {
-            let used = used.get(if *what == "count" { Limit::Count } else { Limit::Bytes });
-            format!("[Warning]: the {what} quota you create is less than the existing {what}:{used}\n")
+        Output::QuotaExceeded { resource, used } => {
+            let used = used.get(if *resource == "count" { Limit::Count } else { Limit::Bytes });
+            format!("[Warning]: the {resource} quota you create is less than the existing {resource}:{used}\n")
         }
         Output::Identities { identities } => {
             let lines: String = identities.iter().map(|(scheme, user)| format!("{scheme}: {user}\n")).collect();
@@ -126,9 +131,9 @@ fn hex_dump(data: &[u8]) -> String {
     if data.is_empty() {
         return String::new();
     }
-    let rule = format!("+--------+{}+----------------+", "-".repeat(49));
+    let rule = format!("+--------+{}+----------------+", "-".repeat(HEX_COLUMN_WIDTH));
     let columns: String = (0..16).map(|column| format!("  {column:x}")).collect();
-    let mut text = format!("{:9}+{}+\n{:9}|{columns} |\n{rule}", "", "-".repeat(49), "");
+    let mut text = format!("{:9}+{}+\n{:9}|{columns} |\n{rule}", "", "-".repeat(HEX_COLUMN_WIDTH), "");
     for (row, bytes) in data.chunks(16).enumerate() {
         let hex: String = bytes.iter().map(|byte| format!(" {byte:02x}")).collect();
         let printable = |byte: &u8| if (0x20..0x7f).contains(byte) { char::from(*byte) } else { '.' };
@@ -210,7 +215,7 @@ mod tests {
             ("getEphemerals", Output::Ephemerals { paths: vec!["/a/eph".into(), "/a/e-0000000002".into()] }),
             ("getAllChildrenNumber", Output::Count { path: path(), count: 4 }),
             ("listquota", Output::Quota { path: path(), limits, used: used.clone() }),
-            ("setquota below use", Output::QuotaExceeded { what: "count", used }),
+            ("setquota below use", Output::QuotaExceeded { resource: "count", used }),
             ("delquota of none", Output::NoQuota { path: "/nope".into() }),
             ("whoami", Output::Identities { identities: vec![("ip".into(), "127.0.0.1".into())] }),
             ("sync", Output::Synced { path: path() }),

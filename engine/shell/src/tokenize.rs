@@ -10,6 +10,7 @@ use thiserror::Error;
 #[error("unterminated quote: {quote} at column {column}")]
 pub struct UnterminatedQuote {
     quote: char,
+    /// Position of the quote in characters, starting at 1.
     column: usize,
 }
 

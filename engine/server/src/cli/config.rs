@@ -14,6 +14,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+/// Limit on the padding of a column, so that one long value does not widen every line.
+const MAX_COLUMN_WIDTH: usize = 60;
+
 const EXAMPLES: &str = "\
 Examples:
   Show the effective settings and their sources:
@@ -43,6 +46,7 @@ pub(super) struct Arguments {
     /// Treat warnings as errors
     #[arg(long, requires = "check")]
     strict: bool,
+    // Prints the reference page of the settings.
     #[arg(long, hide = true)]
     docs: bool,
     /// Convert a ClickHouse Keeper configuration (XML or YAML, with its .d directories and includes) to zoo.cfg, and
@@ -128,6 +132,7 @@ fn convert_keeper_config(files: &[PathBuf], accepted: &[Loss]) -> Result<ExitCod
     Ok(print(&translated.text))
 }
 
+/// Formats the name, value and source of each setting in aligned columns.
 fn format_settings(config: &Config) -> String {
     let mut settings = config.settings.effective();
     if let Some(port) =
@@ -136,7 +141,7 @@ fn format_settings(config: &Config) -> String {
         "(none)".clone_into(&mut port.value);
     }
     let width = |column: fn(&Setting) -> &str| {
-        settings.iter().map(|setting| column(setting).chars().count()).max().unwrap_or(0).min(60)
+        settings.iter().map(|setting| column(setting).chars().count()).max().unwrap_or(0).min(MAX_COLUMN_WIDTH)
     };
     let (names, values) = (width(|setting| &setting.name), width(|setting| &setting.value));
     settings

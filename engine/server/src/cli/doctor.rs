@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const EXIT_WARNING: u8 = 3;
 /// Exit status if an error was found.
 const EXIT_ERROR: u8 = 4;
+/// 128 + SIGINT, by shell convention.
 const EXIT_INTERRUPTED: u8 = 130;
 
 /// Directory that is examined if none is given.
@@ -74,6 +75,7 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCode, Failure> {
     let inputs = inputs(&arguments.file, flags)?;
+    // The flag guards no other data, so relaxed ordering is enough.
     let stop = Arc::new(AtomicBool::new(false));
     install_signal_handlers(&stop).context("cannot install signal handlers")?;
     let mut progress = Progress::new("");
@@ -85,7 +87,7 @@ pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCo
         return Ok(ExitCode::from(EXIT_INTERRUPTED));
     }
     let printed = print(&if arguments.json { report.json() } else { report.text() });
-    Ok(match report.worst() {
+    Ok(match report.highest_severity() {
         _ if printed != ExitCode::SUCCESS => printed,
         Severity::Error => ExitCode::from(EXIT_ERROR),
         Severity::Warning if arguments.fail_if == "warning" => ExitCode::from(EXIT_WARNING),
@@ -109,6 +111,7 @@ fn build_options(arguments: &Arguments, mut inputs: Inputs, stop: &Arc<AtomicBoo
         PathBuf::from(DEFAULT_DATA_DIR)
     });
     let config = Config::load(&inputs, super::cores());
+    // The host checks need a valid configuration. The errors of an invalid one are reported through `config`.
     let findings = config.as_ref().map(|(config, _)| super::machine::check(config)).unwrap_or_default();
     DoctorOptions {
         config,

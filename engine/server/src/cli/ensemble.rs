@@ -11,6 +11,8 @@ use ringkeeper_top::health::Scope;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+const MAX_DURATION: Duration = Duration::from_secs(3600);
+
 #[derive(Args)]
 pub(super) struct Ensemble {
     /// One or more servers, or a configuration file with their addresses and TLS stores; with a file, `--server`
@@ -36,16 +38,18 @@ pub(super) struct PropertiesFile {
 pub(super) fn seconds_parser() -> impl TypedValueParser<Value = Duration> {
     |text: &str| {
         let duration = units::duration(text, "s").map_err(|error| format!("it {error}"))?;
-        let is_allowed = (Duration::from_secs(1)..=Duration::from_secs(3600)).contains(&duration);
-        is_allowed.then_some(duration).ok_or_else(|| "it is not from 1 to 3600 seconds".to_owned())
+        let is_allowed = (Duration::from_secs(1)..=MAX_DURATION).contains(&duration);
+        is_allowed.then_some(duration).ok_or_else(|| format!("it is not from 1 to {} seconds", MAX_DURATION.as_secs()))
     }
 }
 
 /// Servers that the command line names.
 pub(super) struct Targets {
     pub(super) servers: HostList,
+    /// Determines whether the other members are discovered and queried too.
     pub(super) scope: Scope,
     pub(super) credentials: Credentials,
+    /// The resolved connection options, from which the other fields are derived.
     pub(super) connection: Connection,
 }
 

@@ -1,5 +1,5 @@
-//! Checks this machine for `config --check`: directories, TLS and Kerberos files, host names and listen addresses. It
-//! changes nothing and accepts no connection.
+//! Checks this machine for `config --check` and `doctor`: directories, TLS and Kerberos files, host names and listen
+//! addresses. It changes nothing and accepts no connection.
 
 use crate::doctor::Certificates;
 use ringkeeper_config::exit::Status;
@@ -41,9 +41,10 @@ pub(super) fn check(config: &Config) -> Findings {
     findings.warnings.extend(world_readable_secrets(config));
     let names = host_names(config);
     for (name, result) in names.iter().zip(resolve(&names.iter().map(|name| &*name.host).collect::<Vec<_>>())) {
-        let Err(why) = result else { continue };
+        let Err(reason) = result else { continue };
         let HostName { host, setting, is_listener } = name;
-        let message = format!("{setting}: the name {host} cannot be resolved: {why}; correct it, or use an IP address");
+        let message =
+            format!("{setting}: the name {host} cannot be resolved: {reason}; correct it, or use an IP address");
         if *is_listener {
             findings.errors.push((Status::Name, message));
         } else {
@@ -78,7 +79,7 @@ fn check_tls(config: &Config, Findings { errors, warnings, certificates }: &mut 
     certificates.first_expiry = expiries.first().filter(|first| !first.is_due(now)).map(|first| first.message(now));
 }
 
-/// Returns the reason why the audit log cannot be opened.
+/// Returns an error message if the audit log can be neither opened nor created.
 fn audit_file_error(config: &Config) -> Option<String> {
     let file = config.audit.as_ref()?.file.as_ref()?;
     let error = match fs::File::options().append(true).open(file).err()? {
@@ -104,14 +105,16 @@ fn world_readable_secrets(config: &Config) -> Vec<String> {
             || name.ends_with("keyStore.keyPath")
             || name.strip_suffix("keyStore.location").is_some_and(|store| !has_key_file(store))
     };
-    let given = settings.iter().filter(|setting| has_secrets(&setting.name));
+    let secret_files = settings.iter().filter(|setting| has_secrets(&setting.name));
+    // A file that cannot be examined is reported by the check that loads it.
     let is_world_readable =
-        |path: &str| fs::metadata(path).is_ok_and(|file| file.is_file() && file.mode() & 0o004 != 0);
-    let open = given.filter(|setting| is_world_readable(&setting.value));
-    open.map(|Setting { name, value, .. }| {
-        format!("{name}={value}: the file contains passwords or keys and is world-readable; run chmod o= {value}")
-    })
-    .collect()
+        |path: &str| fs::metadata(path).is_ok_and(|file| file.is_file() && file.mode() & libc::S_IROTH != 0);
+    let exposed = secret_files.filter(|setting| is_world_readable(&setting.value));
+    exposed
+        .map(|Setting { name, value, .. }| {
+            format!("{name}={value}: the file contains passwords or keys and is world-readable; run chmod o= {value}")
+        })
+        .collect()
 }
 
 /// A host name of the configuration.
@@ -136,8 +139,8 @@ fn host_names(config: &Config) -> Vec<HostName> {
     if let Some(ensemble) = &config.ensemble {
         for member in &ensemble.members {
             let line = format!("{}{}", keys::SERVER.name, member.id);
-            let given = config.settings.members(&keys::SERVER).find(|given| given.name == line);
-            let setting = given.map_or(line, ToString::to_string);
+            let entry = config.settings.members(&keys::SERVER).find(|entry| entry.name == line);
+            let setting = entry.map_or(line, ToString::to_string);
             let is_listener = member.id == ensemble.id && !ensemble.listen_on_all;
             names.extend(member.peer.iter().map(|(host, _)| HostName {
                 host: host.clone(),
@@ -189,8 +192,8 @@ mod tests {
             check(&Config::load(&Inputs { file, ..Inputs::default() }, 1).unwrap().0).warnings
         };
         assert_eq!(warnings(0o640), Vec::<String>::new());
-        let open = warnings(0o644);
-        assert!(open.len() == 1 && open[0].contains("world-readable"), "{open:?}");
+        let exposed = warnings(0o644);
+        assert!(exposed.len() == 1 && exposed[0].contains("world-readable"), "{exposed:?}");
     }
 
     #[test]

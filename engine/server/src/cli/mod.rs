@@ -78,9 +78,10 @@ enum Invocation {
     Completions(pages::Completions),
 }
 
+/// Runs the command on the command line, prints its error if it fails, and returns the exit status.
 pub fn main() -> ExitCode {
-    let words = shell::with_long_flags(std::env::args_os());
-    let matches = parse(&words).unwrap_or_else(|error| with_tip(error, &words).exit());
+    let arguments = shell::with_long_flags(std::env::args_os());
+    let matches = parse(&arguments).unwrap_or_else(|error| with_tip(error, &arguments).exit());
     let (_, subcommand) = matches.subcommand().expect("clap requires a subcommand");
     let outcome = match Invocation::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
         Invocation::Serve(file) => serve(file, setting_flags::collect(subcommand)),
@@ -151,9 +152,10 @@ fn with_tip(mut error: clap::Error, arguments: &[OsString]) -> clap::Error {
 }
 
 /// `ringkeeper help serve` lists the flags of all settings, as the manual pages do; `--help` only the common ones.
-fn parse(words: &[OsString]) -> Result<ArgMatches, clap::Error> {
-    let lists_all = words.get(1).is_some_and(|word| word == "help");
-    (if lists_all { command() } else { command().mut_subcommands(with_common_settings) }).try_get_matches_from(words)
+fn parse(arguments: &[OsString]) -> Result<ArgMatches, clap::Error> {
+    let lists_all = arguments.get(1).is_some_and(|word| word == "help");
+    (if lists_all { command() } else { command().mut_subcommands(with_common_settings) })
+        .try_get_matches_from(arguments)
 }
 
 fn command() -> Command {
@@ -204,6 +206,7 @@ fn print(text: &str) -> ExitCode {
     }
 }
 
+/// Reads and validates the configuration. Returns it with its warnings.
 fn load(file: &ConfigFile, flags: &[SettingFlag]) -> Result<(Config, Problems), Failure> {
     validate(&inputs(file, flags)?)
 }
@@ -212,11 +215,12 @@ fn validate(inputs: &Inputs) -> Result<(Config, Problems), Failure> {
     Ok(Config::load(inputs, cores())?)
 }
 
-/// Returns the number of cores that this process may use.
+/// Returns the number of cores that this process may use; 1 if that is unknown.
 fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
+/// Gathers the sources of settings for a command other than `serve`: file, environment and flags.
 fn inputs(file: &ConfigFile, flags: &[SettingFlag]) -> Result<Inputs, Failure> {
     directories::command_inputs(file.read()?, flags.to_vec()).map_err(|error| Failure::new(Status::Failed, error))
 }
@@ -286,8 +290,8 @@ mod tests {
     #[test]
     fn the_help_flag_shows_the_common_settings_and_the_help_command_shows_all() {
         for name in ["serve", "config"] {
-            let help = |words: [&str; 2]| {
-                parse(&["ringkeeper", words[0], words[1]].map(OsString::from)).unwrap_err().to_string()
+            let help = |arguments: [&str; 2]| {
+                parse(&["ringkeeper", arguments[0], arguments[1]].map(OsString::from)).unwrap_err().to_string()
             };
             let (short, all) = (help([name, "--help"]), help(["help", name]));
             let shown = keys::all().filter(|key| key.effect == Effect::Supported);

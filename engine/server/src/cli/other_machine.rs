@@ -6,7 +6,8 @@ use std::io::ErrorKind;
 use std::net::UdpSocket;
 use std::path::Path;
 
-/// Returns `None` if this machine may be one of the servers.
+/// Validates the file alone. Returns `None` if this machine may be one of the servers, or if the `server.N` entries or
+/// `dataDir` are unusable, which the local check reports.
 pub(super) fn check(inputs: &Inputs) -> Option<(Problems, Findings)> {
     let settings = Settings::resolve(inputs, &mut Problems::default());
     let entries = settings.members(&keys::SERVER).map(|line| Member::parse(&line.name, &line.value).ok());
@@ -18,20 +19,22 @@ pub(super) fn check(inputs: &Inputs) -> Option<(Problems, Findings)> {
         return None;
     }
     // Without an ID, the file must be right for one of its servers.
-    let results = members.iter().map(|member| {
-        let id = (keys::SERVER_ID.name.to_owned(), member.id.to_string(), "--id".to_owned());
+    let (mut results, mut failing_ids) = (Vec::new(), Vec::new());
+    for member in &members {
         let mut inputs = inputs.clone();
-        inputs.flags.extend(settings.given(&keys::SERVER_ID).is_none().then_some(id));
-        (member.id, check_file(&inputs, settings.given(&keys::JAAS_FILE).is_some()))
-    });
-    let results: Vec<_> = results.collect();
-    let failing = results.iter().filter(|(_, (problems, _))| !problems.errors.is_empty());
-    let failing: Vec<String> = failing.map(|(id, _)| id.to_string()).collect();
-    if (1..results.len()).contains(&failing.len()) {
-        eprintln!("note: the file is not valid for the servers {}; pass --id to see why", failing.join(" "));
+        if settings.given(&keys::SERVER_ID).is_none() {
+            inputs.flags.push((keys::SERVER_ID.name.to_owned(), member.id.to_string(), "--id".to_owned()));
+        }
+        let (problems, findings) = check_file(&inputs, settings.given(&keys::JAAS_FILE).is_some());
+        if !problems.errors.is_empty() {
+            failing_ids.push(member.id.to_string());
+        }
+        results.push((problems, findings));
     }
-    let (_, best) =
-        results.into_iter().min_by_key(|(_, (problems, _))| (problems.errors.len(), problems.warnings.len()))?;
+    if (1..results.len()).contains(&failing_ids.len()) {
+        eprintln!("note: the file is not valid for the servers {}; pass --id to see why", failing_ids.join(" "));
+    }
+    let best = results.into_iter().min_by_key(|(problems, _)| (problems.errors.len(), problems.warnings.len()))?;
     eprintln!(
         "note: only the file was checked, because no server.N entry has an address of this machine and {} does not \
          exist; not checked: directories, key stores, the JAAS file, host names, addresses and the runtime",
@@ -40,6 +43,7 @@ pub(super) fn check(inputs: &Inputs) -> Option<(Problems, Findings)> {
     Some(best)
 }
 
+/// Returns true if a member's address can be bound here. A name that does not resolve counts as remote.
 fn is_any_local(members: &[Member]) -> bool {
     let hosts: Vec<&str> = members.iter().flat_map(|member| &member.peer).map(|(host, _)| &**host).collect();
     resolve(&hosts).into_iter().flatten().flatten().any(|address| UdpSocket::bind(address).is_ok())

@@ -9,48 +9,52 @@ pub(super) fn with_progress<T>(label: &'static str, work: impl FnOnce(&mut dyn F
     work(&mut || progress.step())
 }
 
+/// Moves the cursor to the start of the line, and erases the line.
+const CLEAR_LINE: &str = "\r\x1b[K";
 /// Number of steps between checks of the clock.
 const STEPS_PER_CLOCK_CHECK: u64 = 1024;
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A line on the terminal that is overwritten as work goes on, and removed when the value is dropped.
+/// A line on the terminal that is overwritten as work proceeds, and removed when the value is dropped. Write errors are
+/// ignored, because they must not fail the work.
 pub(super) struct Progress {
     label: &'static str,
     is_terminal: bool,
-    done: u64,
-    last_drawn: Option<Instant>,
+    steps: u64,
+    last_drawn_at: Option<Instant>,
 }
 
 impl Progress {
     /// `label` is shown before the number of steps.
     pub(super) fn new(label: &'static str) -> Progress {
-        Progress { label, is_terminal: stderr().is_terminal(), done: 0, last_drawn: None }
+        Progress { label, is_terminal: stderr().is_terminal(), steps: 0, last_drawn_at: None }
     }
 
+    /// Counts one step, and redraws the line if that is due.
     pub(super) fn step(&mut self) {
-        self.done += 1;
+        self.steps += 1;
         if self.is_terminal
-            && self.done.is_multiple_of(STEPS_PER_CLOCK_CHECK)
-            && self.last_drawn.is_none_or(|last_drawn| last_drawn.elapsed() >= REDRAW_INTERVAL)
+            && self.steps.is_multiple_of(STEPS_PER_CLOCK_CHECK)
+            && self.last_drawn_at.is_none_or(|last_drawn_at| last_drawn_at.elapsed() >= REDRAW_INTERVAL)
         {
-            self.last_drawn = Some(Instant::now());
-            let _ = write!(stderr(), "\r\x1b[K{} {}", self.label, self.done);
+            self.last_drawn_at = Some(Instant::now());
+            let _ = write!(stderr(), "{CLEAR_LINE}{} {}", self.label, self.steps);
         }
     }
 
     /// Shows a text instead of the number of steps.
-    pub(super) fn show(&mut self, label: &str) {
+    pub(super) fn show(&mut self, text: &str) {
         if self.is_terminal {
-            self.last_drawn = Some(Instant::now());
-            let _ = write!(stderr(), "\r\x1b[K{label}");
+            self.last_drawn_at = Some(Instant::now());
+            let _ = write!(stderr(), "{CLEAR_LINE}{text}");
         }
     }
 }
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        if self.last_drawn.is_some() {
-            let _ = write!(stderr(), "\r\x1b[K");
+        if self.last_drawn_at.is_some() {
+            let _ = write!(stderr(), "{CLEAR_LINE}");
         }
     }
 }

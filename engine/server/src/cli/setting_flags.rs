@@ -14,13 +14,14 @@ pub(super) fn definitions() -> Vec<Arg> {
     std::iter::once(set).chain(keys::all().filter_map(define_flag)).collect()
 }
 
-/// A setting on the command line: key, value, and the flag as written.
+/// A setting on the command line: key, value, and the flag as written. This is the form that `Inputs` takes.
 pub(super) type SettingFlag = (String, String, String);
 
 /// Returns the settings that the command line sets.
 pub(super) fn collect(arguments: &ArgMatches) -> Vec<SettingFlag> {
-    let set = arguments.get_many::<(String, String)>(SET).into_iter().flatten();
-    let mut all: Vec<_> = set.map(|(key, value)| (key.clone(), value.clone(), format!("--{SET} {key}"))).collect();
+    let set = arguments.get_many::<KeyValue>(SET).into_iter().flatten();
+    let mut all: Vec<_> =
+        set.map(|KeyValue { key, value }| (key.clone(), value.clone(), format!("--{SET} {key}"))).collect();
     for key in keys::all().filter(|key| !key.family) {
         if let (Some(value), Some(flag)) = (arguments.get_one::<String>(key.name), key.flag()) {
             all.push((key.name.to_owned(), value.clone(), format!("--{flag}")));
@@ -53,7 +54,7 @@ pub(super) fn with_common_settings(command: Command) -> Command {
 
 fn placeholder(key: &Key) -> String {
     match (key.kind, key.unit) {
-        (Kind::OneOf(words), _) => words.join("|"),
+        (Kind::OneOf(choices), _) => choices.join("|"),
         (Kind::Bool, _) => "true|false".to_owned(),
         (Kind::YesNo, _) => "yes|no".to_owned(),
         (Kind::Path, _) => "PATH".to_owned(),
@@ -76,13 +77,22 @@ fn default_suffix(key: &Key) -> String {
         Fallback::Required => " [required]".to_owned(),
         Fallback::Unset => String::new(),
         Fallback::Value(value) => format!(" [default: {value}]"),
-        Fallback::Derived(how) => format!(" [default: {how}]"),
+        Fallback::Derived(rule) => format!(" [default: {rule}]"),
     }
 }
 
-fn parse_key_value(text: &str) -> Result<(String, String), String> {
+/// The argument of one `--set`.
+#[derive(Clone)]
+struct KeyValue {
+    key: String,
+    value: String,
+}
+
+fn parse_key_value(text: &str) -> Result<KeyValue, String> {
     match text.split_once('=') {
-        Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.trim().to_owned())),
+        Some((key, value)) if !key.trim().is_empty() => {
+            Ok(KeyValue { key: key.trim().to_owned(), value: value.trim().to_owned() })
+        }
         _ => Err("expected KEY=VALUE, for example --set tickTime=2000".to_owned()),
     }
 }

@@ -89,15 +89,16 @@ pub fn with_long_flags(arguments: impl Iterator<Item = OsString>) -> Vec<OsStrin
     if arguments.get(1).is_none_or(|name| name != "cli") {
         return arguments;
     }
+    // Skip the program name and `cli`.
     let mut index = 2;
-    while let Some(word) = arguments.get(index).and_then(|word| word.to_str()).map(str::to_owned) {
-        if !word.starts_with('-') || word == "--" {
+    while let Some(argument) = arguments.get(index).and_then(|argument| argument.to_str()).map(str::to_owned) {
+        if !argument.starts_with('-') || argument == "--" {
             break;
         }
-        if SINGLE_DASH_FLAGS.contains(&word.as_str()) {
-            arguments[index] = format!("-{word}").into();
+        if SINGLE_DASH_FLAGS.contains(&argument.as_str()) {
+            arguments[index] = format!("-{argument}").into();
         }
-        let name = word.trim_start_matches('-');
+        let name = argument.trim_start_matches('-');
         let takes_value =
             FLAGS.contains(&name) || ["servers", "s", "timeout", "client-configuration", "file", "f"].contains(&name);
         index += if takes_value { 2 } else { 1 };
@@ -121,14 +122,14 @@ fn try_run(arguments: &Arguments) -> Result<u8, String> {
     };
     let settings = Settings {
         servers: connection.servers()?,
-        timeout: Duration::from_millis(u64::from(arguments.timeout)),
+        session_timeout: Duration::from_millis(u64::from(arguments.timeout)),
         read_only: arguments.read_only,
-        wait: arguments.wait,
+        wait_for_connection: arguments.wait,
         format,
         tls: connection.tls()?.map(Tls::new),
         login: connection.login_or_java_flags()?.map(Login::from),
         auth: connection.shell_auth()?.map(|(scheme, credential)| (scheme, credential.expose().into())),
-        stop: arguments.stop,
+        stop_on_failure: arguments.stop,
         version: match format {
             Format::ZkCli => format!("ZooKeeper CLI version: {}", version::zookeeper()),
             Format::Text | Format::Json => format!("Ringkeeper CLI version: {}", version::long()),
@@ -139,7 +140,7 @@ fn try_run(arguments: &Arguments) -> Result<u8, String> {
 
 fn command_source(arguments: &Arguments) -> Result<Source, String> {
     if !arguments.command.is_empty() {
-        return Ok(Source::Words(arguments.command.clone()));
+        return Ok(Source::Arguments(arguments.command.clone()));
     }
     let input = || Source::Lines(Box::new(BufReader::new(std::io::stdin())));
     match &arguments.file {
@@ -159,7 +160,7 @@ mod tests {
 
     fn long(line: &str) -> String {
         let words = with_long_flags(line.split(' ').map(OsString::from));
-        words.iter().map(|word| word.to_str().unwrap()).collect::<Vec<_>>().join(" ")
+        words.iter().map(|argument| argument.to_str().unwrap()).collect::<Vec<_>>().join(" ")
     }
 
     #[test]

@@ -9,48 +9,63 @@ use std::path::Path;
 
 /// Default of `jute.maxbuffer`.
 pub(super) const DEFAULT_MAX_BUFFER: usize = 0xF_FFFF;
+/// Allowance for the path, the ACL and the header of a request.
+const REQUEST_OVERHEAD_BYTES: usize = 64 << 10;
+const MIB: usize = 1 << 20;
+
+/// A type of znode that some ZooKeeper servers delete.
+pub(super) struct UnsupportedType {
+    pub(super) name: &'static str,
+    pub(super) advice: &'static str,
+}
 
 /// Describes the largest znode if it may exceed ZooKeeper's `jute.maxbuffer`. That JVM flag cannot be read here, but
 /// znodes that ZooKeeper wrote itself, up to `zookeeper_epoch`, give a lower bound.
 pub(super) fn oversized_znode(tree: &Tree, zookeeper_epoch: Option<i64>) -> Option<String> {
-    let (mut limit, mut largest) = (DEFAULT_MAX_BUFFER, (0, String::new()));
+    let mut limit = DEFAULT_MAX_BUFFER;
+    let mut largest_size = 0;
+    let mut largest_path = String::new();
     for (path, node) in nodes(tree) {
         let size = node.data().map_or(0, <[u8]>::len);
+        // The high 32 bits of a zxid are its epoch.
         if zookeeper_epoch.is_some_and(|epoch| node.stat().mzxid >> 32 <= epoch) {
             limit = limit.max(size);
-        } else if size > largest.0 {
-            largest = (size, path);
+        } else if size > largest_size {
+            largest_size = size;
+            largest_path = path;
         }
     }
-    let (size, path) = largest;
-    // Leave room for the path, the ACL and the request header.
-    let suggested_limit = (size + (64 << 10)).next_multiple_of(1 << 20);
-    (size > limit).then(|| {
+    let suggested_limit = (largest_size + REQUEST_OVERHEAD_BYTES).next_multiple_of(MIB);
+    (largest_size > limit).then(|| {
         format!(
-            "{path:?} has {size} bytes, more than ZooKeeper loads by default: start ZooKeeper with \
+            "{largest_path:?} has {largest_size} bytes, more than ZooKeeper loads by default: start ZooKeeper with \
              -Djute.maxbuffer={suggested_limit} or higher, as a plain number"
         )
     })
 }
 
 /// Returns each type of znode in the tree that not every ZooKeeper server keeps, with advice.
-pub(super) fn unsupported_znode_types(tree: &Tree) -> impl Iterator<Item = (&'static str, &'static str)> {
+pub(super) fn unsupported_znode_types(tree: &Tree) -> impl Iterator<Item = UnsupportedType> {
     let present = super::offline::count_by_kind(tree);
-    let ttl = "the data contains TTL znodes: start ZooKeeper 3.5 or later with -Dzookeeper.extendedTypesEnabled=true, or it \
-               deletes them with their children";
-    let container = "the data contains container znodes: use ZooKeeper 3.5 or later, because 3.4 deletes them with their \
-                     children";
-    [("TTL", ttl), ("container", container)]
+    let ttl = "the data contains TTL znodes: start ZooKeeper 3.5 or later with -Dzookeeper.extendedTypesEnabled=true, \
+               or it deletes them with their children";
+    let container = "the data contains container znodes: use ZooKeeper 3.5 or later, because 3.4 deletes them with \
+                     their children";
+    [UnsupportedType { name: "TTL", advice: ttl }, UnsupportedType { name: "container", advice: container }]
         .into_iter()
-        .filter(move |(kind, _)| present.contains_key(&*kind.to_lowercase()))
+        .filter(move |kind| present.contains_key(&*kind.name.to_lowercase()))
 }
 
 /// Describes each value in a `zoo.cfg` that has a unit, where ZooKeeper expects a plain number.
 pub(super) fn values_with_units(file: &Path) -> Vec<String> {
+    // The path may be a data directory instead of a configuration. There is nothing to warn about then.
     let text = std::fs::read(file).ok().and_then(|bytes| properties::decode(&bytes).ok());
     let entries = text.and_then(|decoded| properties::parse(&decoded.text).ok()).unwrap_or_default();
     let describe = |entry: &properties::Entry| {
-        let key = keys::find(&entry.key).filter(|_| parse_int(&entry.value).is_none())?;
+        if parse_int(&entry.value).is_some() {
+            return None;
+        }
+        let key = keys::find(&entry.key)?;
         let effect = match find(key.name)?.1 {
             ValueSyntax::Decimal => "does not start with",
             ValueSyntax::Number => "ignores",

@@ -23,6 +23,7 @@ impl Severity {
     }
 }
 
+/// The field names are keys of `doctor --json`, and must stay stable.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct CheckResult {
     pub severity: Severity,
@@ -31,7 +32,7 @@ pub(super) struct CheckResult {
     /// Consequence for the server; empty if the check passed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub why: String,
-    /// Steps to solve it, each a sentence or a command.
+    /// Steps of the fix, each a sentence or a command.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub remedy: Vec<String>,
 }
@@ -57,8 +58,9 @@ impl CheckResult {
         CheckResult::new(Severity::Error, found)
     }
 
-    pub(super) fn because(mut self, why: impl Into<String>) -> CheckResult {
-        self.why = why.into();
+    /// Sets the consequence for the server.
+    pub(super) fn because(mut self, reason: impl Into<String>) -> CheckResult {
+        self.why = reason.into();
         self
     }
 
@@ -74,6 +76,7 @@ impl CheckResult {
     }
 }
 
+/// A result, with the check that produced it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct Finding {
     /// Part of the host.

@@ -49,6 +49,7 @@ pub(crate) struct DoctorOptions {
     pub(crate) stop: Arc<AtomicBool>,
 }
 
+/// The output of `doctor`. It serializes to that of `--json`.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
     version: &'static str,
@@ -59,13 +60,13 @@ pub(crate) struct Report {
 
 /// Examines this host. `progress` gets the number of timed log writes, and the total.
 pub(crate) fn examine(options: &DoctorOptions, progress: impl FnMut(u32, u32)) -> Report {
-    let mut wanted = match &options.config {
+    let mut requirements = match &options.config {
         Ok((config, problems)) => Requirements::from_config(config, problems),
         Err(problems) => Requirements::from_invalid_config(problems, &options.data_dir, &options.log_dir),
     };
-    wanted.refused.extend_from_slice(&options.host_errors);
-    wanted.warned.extend_from_slice(&options.host_warnings);
-    let mut facts = Facts::read(&Host, wanted, &options.unit);
+    requirements.refused.extend_from_slice(&options.host_errors);
+    requirements.warned.extend_from_slice(&options.host_warnings);
+    let mut facts = Facts::read(&Host, requirements, &options.unit);
     facts.certificates = options.certificates.clone();
     facts.probe(&Host, options.config.as_ref().ok().map(|(config, _)| config));
     measure_log_latency(&mut facts, options, progress);
@@ -90,7 +91,7 @@ impl Report {
         Report { version: ringkeeper_status::version::long(), findings, recommendation, facts }
     }
 
-    pub(crate) fn worst(&self) -> Severity {
+    pub(crate) fn highest_severity(&self) -> Severity {
         self.findings.iter().map(|finding| finding.result.severity).max().unwrap_or(Severity::Ok)
     }
 

@@ -1,7 +1,7 @@
 //! Recommends a configuration for a host, with reasons.
 
 use super::facts::{Cpus, Facts, Reachability};
-use super::rules::{fastest_driver, micros};
+use super::rules::{TIMEOUT_STEP_MS, fastest_driver, format_micros};
 use super::timing::Percentiles;
 use ringkeeper_daemon::executor::DEDICATED_CORES;
 use serde::Serialize;
@@ -22,43 +22,47 @@ const SLOW_SYNC_US: f64 = 5_000.0;
 pub(super) struct Recommendation {
     /// Kind of machine: shared or dedicated.
     pub profile: &'static str,
+    /// Reason for this choice.
     pub why: String,
     /// Recommended settings; all others keep their defaults.
     pub settings: Vec<Advice>,
 }
 
+/// One recommended setting.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct Advice {
     pub key: &'static str,
     pub value: String,
+    /// Reason for this choice.
     pub why: String,
     /// Effective value, if it differs.
     pub in_force: Option<String>,
 }
 
 pub(super) fn recommend(facts: &Facts) -> Recommendation {
-    let (profile, why) = profile(&facts.processors);
+    let (profile, reason) = profile(&facts.processors);
     let mut settings = vec![log_driver(facts)];
     settings.extend(batching());
     if profile == "dedicated" {
-        let why = "pins each executor to a CPU; use it only if no other process needs them";
-        settings.push(advice("profile", profile, why));
+        let reason = "pins each executor to a CPU; use it only if no other process needs them";
+        settings.push(advice("profile", profile, reason));
     }
     settings.push(client_cores(facts));
-    settings.extend(history(facts).into_iter().chain(snapshot_rate(facts)).chain(failure_timeout(facts)));
+    settings.extend(history_size(facts).into_iter().chain(snapshot_rate(facts)).chain(failure_timeout(facts)));
     for advice in &mut settings {
-        let in_force = facts.wanted.in_force.get(advice.key).cloned();
-        advice.in_force = in_force.filter(|value| *value != advice.value);
+        let effective = facts.wanted.in_force.get(advice.key).cloned();
+        advice.in_force = effective.filter(|value| *value != advice.value);
     }
-    Recommendation { profile, why, settings }
+    Recommendation { profile, why: reason, settings }
 }
 
-fn advice(key: &'static str, value: impl ToString, why: impl Into<String>) -> Advice {
-    Advice { key, value: value.to_string(), why: why.into(), in_force: None }
+fn advice(key: &'static str, value: impl ToString, reason: impl Into<String>) -> Advice {
+    Advice { key, value: value.to_string(), why: reason.into(), in_force: None }
 }
 
-fn profile(processors: &Cpus) -> (&'static str, String) {
-    let usable = processors.usable();
+/// Returns the name of the recommended profile, and the reason for it.
+fn profile(cpus: &Cpus) -> (&'static str, String) {
+    let usable = cpus.usable();
     let cores = if usable == 1 { "1 core".to_owned() } else { format!("{usable} cores") };
     match usable < DEDICATED_CORES {
         true => ("shared", format!("{cores}, shared by the server, disk I/O completions and all other work")),
@@ -67,7 +71,7 @@ fn profile(processors: &Cpus) -> (&'static str, String) {
 }
 
 fn log_driver(facts: &Facts) -> Advice {
-    let driver = |value, why: String| advice("log.driver", value, why);
+    let driver = |value, reason: String| advice("log.driver", value, reason);
     if facts.log_storage().is_some_and(|storage| storage.direct == Some(false)) {
         return driver("auto", "the file system does not support direct I/O, so auto selects the thread driver".into());
     }
@@ -81,24 +85,25 @@ fn log_driver(facts: &Facts) -> Advice {
         return driver("auto", "this is the default; write latency was not measured".into());
     };
     if facts.processors.are_busy() {
-        let why = "this is the default; the CPUs were busy during the measurement, so the results say little about \
+        let reason = "this is the default; the CPUs were busy during the measurement, so the results say little about \
                    the disk";
-        return driver("auto", why.into());
+        return driver("auto", reason.into());
     }
     if p50 < default_p50 * DRIVER_SWITCH_RATIO {
-        let why = format!(
+        let reason = format!(
             "median write latency is {} with this driver, compared with {} with uring-dsync",
-            micros(p50),
-            micros(default_p50)
+            format_micros(p50),
+            format_micros(default_p50)
         );
-        return driver(name, why);
+        return driver(name, reason);
     }
-    let thread = median("thread").map_or(String::new(), |us| format!(" and {} with the thread driver", micros(us)));
-    let why = format!(
+    let thread =
+        median("thread").map_or(String::new(), |us| format!(" and {} with the thread driver", format_micros(us)));
+    let reason = format!(
         "median write latency is {} with uring-dsync{thread}; auto selects uring-dsync if the kernel supports it",
-        micros(default_p50)
+        format_micros(default_p50)
     );
-    driver("auto", why)
+    driver("auto", reason)
 }
 
 /// Recommends limits for the log's batches, as measured in bench-results/README.md.
@@ -117,33 +122,34 @@ fn batching() -> [Advice; 2] {
 fn client_cores(facts: &Facts) -> Advice {
     let usable = facts.processors.usable();
     let has_enough_memory = facts.memory.usable().is_none_or(|bytes| bytes >= CLIENT_EXECUTOR_MIN_MEMORY);
-    let cores = |value: usize, why: &str| advice("client.cores", value, why);
+    let cores = |value: usize, reason: &str| advice("client.cores", value, reason);
     if usable < DEDICATED_CORES {
         return cores(0, "with few cores, passing requests between threads costs more than it gains");
     }
     if !has_enough_memory {
         return cores(0, "client executors need about 150 more bytes per znode, and this host has too little memory");
     }
-    let why = "this leaves cores to order and log writes, for peer connections and for the kernel. The value is an \
+    let reason = "this leaves cores to order and log writes, for peer connections and for the kernel. The value is an \
                estimate, not measured on this kind of machine: verify it with loadgen compare, and use 0 if there are \
                few clients";
-    cores(((usable - 2) / 2).min(MAX_CLIENT_CORES), why)
+    // Set two cores aside, and give half of the rest to clients.
+    cores(((usable - 2) / 2).min(MAX_CLIENT_CORES), reason)
 }
 
-fn history(facts: &Facts) -> Option<Advice> {
+fn history_size(facts: &Facts) -> Option<Advice> {
     let is_low_on_memory = facts.memory.usable().is_some_and(|bytes| bytes < LOW_MEMORY_BYTES);
-    let why =
+    let reason =
         "this host has little memory; followers that lag further behind catch up from the transaction log on disk";
-    (is_low_on_memory && facts.wanted.history_bytes > 0).then(|| advice("ensemble.history.bytes", 16 << 20, why))
+    (is_low_on_memory && facts.wanted.history_bytes > 0).then(|| advice("ensemble.history.bytes", 16 << 20, reason))
 }
 
 fn snapshot_rate(facts: &Facts) -> Option<Advice> {
     let (_, times) = fastest_driver(&facts.log)?;
-    let why = format!(
+    let reason = format!(
         "median write latency is {}: limit the snapshot rate to leave disk bandwidth for the transaction log",
-        micros(times.p50)
+        format_micros(times.p50)
     );
-    (times.p50 > SLOW_SYNC_US).then(|| advice("snapshot.rate.bytes", 32 << 20, why))
+    (times.p50 > SLOW_SYNC_US).then(|| advice("snapshot.rate.bytes", 32 << 20, reason))
 }
 
 /// Recommends a longer failure-detection timeout if retransmissions to the farthest peer could exceed the configured
@@ -153,8 +159,9 @@ fn failure_timeout(facts: &Facts) -> Option<Advice> {
         facts.network.peers.iter().filter(|peer| matches!(peer.outcome, Reachability::Open | Reachability::Refused));
     let farthest = peers.max_by_key(|peer| peer.required_timeout_ms(&facts.wanted))?;
     let needed = farthest.required_timeout_ms(&facts.wanted);
-    let why = format!("the round-trip time to the farthest server is {}", micros(farthest.round_trip_us?));
-    (needed > facts.wanted.silence_max_ms).then(|| advice("ensemble.silence.max.ms", needed.next_multiple_of(500), why))
+    let reason = format!("the round-trip time to the farthest server is {}", format_micros(farthest.round_trip_us?));
+    (needed > facts.wanted.silence_max_ms)
+        .then(|| advice("ensemble.silence.max.ms", needed.next_multiple_of(TIMEOUT_STEP_MS), reason))
 }
 
 #[cfg(test)]

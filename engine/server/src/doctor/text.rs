@@ -4,7 +4,7 @@ use super::Report;
 use super::facts::Facts;
 use super::finding::{Finding, Severity};
 use super::recommend::Recommendation;
-use super::rules::{bytes, micros};
+use super::rules::{bytes, format_micros};
 use super::timing::Timing;
 use std::fmt::Write as _;
 
@@ -12,6 +12,8 @@ use std::fmt::Write as _;
 const WIDTH: usize = 110;
 /// Column in which the text of a finding begins.
 const INDENT: usize = 11;
+/// Column in which the reason for a recommended setting begins.
+const REASON_INDENT: usize = 6;
 
 pub(super) fn render(report: &Report) -> String {
     let mut text = format_header(&report.facts);
@@ -70,9 +72,9 @@ fn format_finding(finding: &Finding) -> String {
 }
 
 /// Breaks text into lines of at most [`WIDTH`] columns. A longer word gets a line of its own.
-fn wrap(text: &str, first: usize, hanging_indent: usize) -> String {
+fn wrap(text: &str, first_indent: usize, hanging_indent: usize) -> String {
     let mut out = String::new();
-    let mut line = " ".repeat(first);
+    let mut line = " ".repeat(first_indent);
     for word in text.split_whitespace() {
         let is_empty = line.trim_start().is_empty();
         if !is_empty && line.chars().count() + 1 + word.chars().count() > WIDTH {
@@ -99,7 +101,8 @@ fn format_timings(log: &[Timing]) -> String {
     let _ = writeln!(text, "  {:<18}{:>10}{:>10}{:>10}{:>10}{:>9}", "driver", "p50", "p90", "p99", "max", "writes");
     for timing in log {
         let Some(times) = timing.latency_us else { continue };
-        let cells = [times.p50, times.p90, times.p99, times.max].map(|us| format!("{:>10}", micros(us))).concat();
+        let cells =
+            [times.p50, times.p90, times.p99, times.max].map(|us| format!("{:>10}", format_micros(us))).concat();
         let _ = writeln!(text, "  {:<18}{cells}{:>9}", timing.driver, timing.writes);
     }
     text
@@ -109,18 +112,18 @@ fn format_recommendation(advice: &Recommendation) -> String {
     let mut text = format!("\nrecommended configuration; profile {}: {}\n", advice.profile, advice.why);
     for setting in &advice.settings {
         let _ = writeln!(text, "  {}={}", setting.key, setting.value);
-        let mut why = to_sentence(&setting.why);
+        let mut reason = to_sentence(&setting.why);
         if let Some(value) = &setting.in_force {
-            let _ = write!(why, " Current value: {value}.");
+            let _ = write!(reason, " Current value: {value}.");
         }
-        text += &wrap(&why, 6, 6);
+        text += &wrap(&reason, REASON_INDENT, REASON_INDENT);
     }
     text + "  leave all other settings at their defaults\n"
 }
 
 fn format_summary(findings: &[Finding]) -> String {
     let count = |severity| findings.iter().filter(|finding| finding.result.severity == severity).count();
-    let plural = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
+    let plural = |n: usize, noun: &str| format!("{n} {noun}{}", if n == 1 { "" } else { "s" });
     format!(
         "\n{}, {}, {}, {} ok\n",
         plural(count(Severity::Error), "error"),

@@ -30,7 +30,7 @@ const MAX_DURATION: Duration = Duration::from_secs(15);
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Segments are small here, because each is filled with zeros first.
 const SEGMENT_BYTES: u64 = 8 << 20;
-/// Bytes of a transaction. With its header it fills one block of the log.
+/// Bytes of a transaction. With its header it fits into one block of the log.
 const BODY_BYTES: usize = 200;
 const EPOCH: Epoch = Epoch(1);
 
@@ -55,11 +55,13 @@ pub(super) struct Percentiles {
 }
 
 impl Percentiles {
-    fn from_samples(mut times: Vec<f64>) -> Option<Percentiles> {
-        times.sort_by(f64::total_cmp);
-        let max = *times.last()?;
+    fn from_samples(mut latencies_us: Vec<f64>) -> Option<Percentiles> {
+        latencies_us.sort_by(f64::total_cmp);
+        let max = *latencies_us.last()?;
         // Returns the smallest time that at least this share of the writes did not exceed.
-        let at = |share: f64| times[((times.len() as f64 * share).ceil() as usize).clamp(1, times.len()) - 1];
+        let at = |share: f64| {
+            latencies_us[((latencies_us.len() as f64 * share).ceil() as usize).clamp(1, latencies_us.len()) - 1]
+        };
         Some(Percentiles { p50: at(0.5), p90: at(0.9), p99: at(0.99), max })
     }
 }
@@ -92,12 +94,13 @@ pub(super) fn measure(
     }
     match thread.join() {
         Ok(result) => Ok(result?),
+        // The panic hook has already printed the cause.
         Err(_) => bail!("the write latency test in {} panicked", dir.display()),
     }
 }
 
 async fn measure_drivers(dir: &Path, writes: u32, stop: &AtomicBool, sender: &Sender<u32>) -> Vec<Timing> {
-    let started = std::time::Instant::now();
+    let started_at = std::time::Instant::now();
     let mut timed = Vec::new();
     for kind in DRIVERS {
         let name = driver_name(kind);
@@ -109,7 +112,8 @@ async fn measure_drivers(dir: &Path, writes: u32, stop: &AtomicBool, sender: &Se
         let share = |round: u32| writes * round / ROUNDS;
         for (_, driver) in &mut timed {
             for _ in share(round)..share(round + 1) {
-                if stop.load(Ordering::Relaxed) || started.elapsed() > MAX_DURATION {
+                // The flag guards no other data, so relaxed ordering is enough.
+                if stop.load(Ordering::Relaxed) || started_at.elapsed() > MAX_DURATION {
                     break;
                 }
                 if let Ok(open) = driver
@@ -119,7 +123,7 @@ async fn measure_drivers(dir: &Path, writes: u32, stop: &AtomicBool, sender: &Se
                 }
                 done += 1;
             }
-            // The receiver is gone if it has given up waiting.
+            // The receiver is gone if it has timed out.
             let _ = sender.send(done);
         }
     }
@@ -127,7 +131,7 @@ async fn measure_drivers(dir: &Path, writes: u32, stop: &AtomicBool, sender: &Se
     for (driver, timed) in timed {
         timings.push(match timed {
             Ok(timed) => {
-                let (writes, latency_us) = (timed.times.len(), Percentiles::from_samples(timed.times));
+                let (writes, latency_us) = (timed.latencies_us.len(), Percentiles::from_samples(timed.latencies_us));
                 // The log is deleted anyway, so an error while closing does no harm.
                 let _ = timed.log.close(now).await;
                 Timing { driver, writes, latency_us, unavailable: None }
@@ -141,8 +145,9 @@ async fn measure_drivers(dir: &Path, writes: u32, stop: &AtomicBool, sender: &Se
 /// Log that is timed.
 struct TimedLog {
     log: Log,
-    last: u32,
-    times: Vec<f64>,
+    /// Counter of the last zxid; 0 before the first write.
+    last_counter: u32,
+    latencies_us: Vec<f64>,
 }
 
 impl TimedLog {
@@ -155,21 +160,21 @@ impl TimedLog {
         let mut log = Log::go_live(recovery, &disk, kind, now()).await?;
         log.save_epochs(Epochs { accepted: EPOCH, current: EPOCH, ..Epochs::default() });
         poll_until(&mut log, |_, event| matches!(event, Some(LogEvent::EpochsSaved(_)))).await?;
-        let mut timed = TimedLog { log, last: 0, times: Vec::new() };
+        let mut timed = TimedLog { log, last_counter: 0, latencies_us: Vec::new() };
         // The first write also pays for the set-up, so it is not counted.
         timed.write().await?;
-        timed.times.clear();
+        timed.latencies_us.clear();
         Ok(timed)
     }
 
     async fn write(&mut self) -> Result<()> {
-        let frame = build_frame(self.last, self.last + 1);
-        self.last += 1;
-        let last = Zxid::new(EPOCH, self.last);
-        let started = std::time::Instant::now();
+        let frame = build_frame(self.last_counter, self.last_counter + 1);
+        self.last_counter += 1;
+        let last = Zxid::new(EPOCH, self.last_counter);
+        let started_at = std::time::Instant::now();
         self.log.append(frame);
         poll_until(&mut self.log, |log, _| log.durable() >= last).await?;
-        self.times.push(started.elapsed().as_nanos() as f64 / 1e3);
+        self.latencies_us.push(started_at.elapsed().as_nanos() as f64 / 1e3);
         self.log.committed(last);
         Ok(())
     }
@@ -195,6 +200,8 @@ async fn poll_until(log: &mut Log, mut is_done: impl FnMut(&Log, Option<&LogEven
     }
 }
 
+/// Builds a transaction that follows the one with the counter `previous`, or none if that is 0. It is never applied, so
+/// its session, type and body are arbitrary.
 fn build_frame(previous: u32, counter: u32) -> Arc<FrameBatch> {
     let mut buf = FrameBuf::new();
     let header = FrameHeader {
@@ -210,6 +217,7 @@ fn build_frame(previous: u32, counter: u32) -> Arc<FrameBatch> {
     Arc::new(FrameBatch::new(buf))
 }
 
+/// Returns the monotonic time since the first call, in the log's time type.
 fn now() -> Instant {
     static START: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
     let elapsed = START.get_or_init(std::time::Instant::now).elapsed();
@@ -222,9 +230,9 @@ mod tests {
 
     #[test]
     fn percentiles_are_actual_samples() {
-        let times = (1..=200).rev().map(f64::from).collect();
+        let latencies_us = (1..=200).rev().map(f64::from).collect();
         let expected = Percentiles { p50: 100.0, p90: 180.0, p99: 198.0, max: 200.0 };
-        assert_eq!(Percentiles::from_samples(times), Some(expected));
+        assert_eq!(Percentiles::from_samples(latencies_us), Some(expected));
         assert_eq!(Percentiles::from_samples(vec![7.0]).unwrap().p50, 7.0);
         assert_eq!(Percentiles::from_samples(Vec::new()), None);
     }

@@ -16,7 +16,7 @@ pub enum ParseError {
     Unknown(String),
     #[error("{1}")]
     Flag(&'static str, FlagError),
-    /// A part is missing, or there are too many words. The text says which.
+    /// An argument is missing, or there are too many.
     #[error("{1}")]
     Usage(&'static str, String),
     /// The arguments contradict each other, or one is out of range.
@@ -27,12 +27,14 @@ pub enum ParseError {
 }
 
 impl ParseError {
+    /// Returns the suggestion that is printed below the error.
     pub fn hint(&self) -> String {
         let usage = |name: &str| table::find(name).map_or_else(String::new, |spec| format!("usage: {}", spec.usage()));
         match self {
             ParseError::Unknown(words) if is_whole_command(words) => {
                 "pass the command and its arguments separately: leave out the quotes around the command".to_owned()
             }
+            // `rmr` and `ls2` are commands of older ZooKeeper releases.
             ParseError::Unknown(word) if word == "rmr" => "use `deleteall` instead".to_owned(),
             ParseError::Unknown(word) if word == "ls2" => "use `ls -s` instead".to_owned(),
             ParseError::Unknown(word)
@@ -51,11 +53,11 @@ impl ParseError {
                 format!("{flag} goes before the command, as in `ringkeeper cli {flag} ...`")
             }
             ParseError::Flag(name, FlagError::Unknown(flag)) if flag.trim_start_matches('-').len() == 1 => {
-                let other =
+                let other_case =
                     if flag.chars().any(char::is_uppercase) { flag.to_lowercase() } else { flag.to_uppercase() };
-                let other = other.trim_start_matches('-');
-                let known = table::find(name).is_some_and(|spec| spec.flags.iter().any(|flag| flag.name == other));
-                let suggestion = if known { format!("did you mean -{other}? ") } else { String::new() };
+                let other_case = other_case.trim_start_matches('-');
+                let known = table::find(name).is_some_and(|spec| spec.flags.iter().any(|flag| flag.name == other_case));
+                let suggestion = if known { format!("did you mean -{other_case}? ") } else { String::new() };
                 format!("{suggestion}{}; put -- before data that begins with a dash", usage(name))
             }
             ParseError::Flag(name, _) | ParseError::Usage(name, _) => usage(name),
@@ -95,14 +97,14 @@ fn is_program_flag(flag: &str) -> bool {
     name.is_some_and(|name| PROGRAM_FLAGS.split(' ').any(|known| known == name))
 }
 
-/// Returns the name that is nearest to the written one, if one is near: a typo or two, or another case.
-fn nearest<'n>(written: &str, names: impl IntoIterator<Item = &'n str>) -> Option<&'n str> {
-    let written = written.to_lowercase();
-    let allowed = if written.chars().count() > 4 { 2 } else { 1 };
+/// Returns the name that is nearest to `input`, ignoring case: within two typos, or one for a short input.
+fn nearest<'n>(input: &str, names: impl IntoIterator<Item = &'n str>) -> Option<&'n str> {
+    let input = input.to_lowercase();
+    let max_distance = if input.chars().count() > 4 { 2 } else { 1 };
     names
         .into_iter()
-        .map(|name| (strsim::damerau_levenshtein(&written, &name.to_lowercase()), name))
-        .filter(|(distance, _)| *distance <= allowed)
+        .map(|name| (strsim::damerau_levenshtein(&input, &name.to_lowercase()), name))
+        .filter(|(distance, _)| *distance <= max_distance)
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, name)| name)
 }
@@ -114,7 +116,7 @@ mod tests {
     #[test]
     fn typos_suggest_the_nearest_command() {
         let names = ["get", "getAcl", "getAllChildrenNumber", "ls", "delete", "deleteall"];
-        let nearest = |written| nearest(written, names);
+        let nearest = |input| nearest(input, names);
         assert_eq!(nearest("getacl"), Some("getAcl"));
         assert_eq!(nearest("gte"), Some("get"));
         assert_eq!(nearest("lss"), Some("ls"));

@@ -5,21 +5,21 @@ use crate::acl;
 use crate::table::Spec;
 use crate::tokenize::quote;
 
-/// Creates the error for extra operands, which zkCli.sh would ignore. `taken` is the number that the command accepts.
-pub(super) fn extra_arguments_error(spec: &Spec, operands: &[String], taken: usize) -> ParseError {
-    let (taken, extra) = operands.split_at(taken);
-    let what = match (spec.name, extra) {
+/// Creates the error for extra operands, which zkCli.sh would ignore. `limit` is the number that the command accepts.
+pub(super) fn extra_arguments_error(spec: &Spec, operands: &[String], limit: usize) -> ParseError {
+    let (accepted, extra) = operands.split_at(limit);
+    let message = match (spec.name, extra) {
         // The words may be parts of a password.
         ("addauth", _) => "unexpected arguments after the credentials".to_owned(),
         (_, [word]) => format!("unexpected argument: {word}"),
         (_, words) => format!("{} unexpected arguments: {}", words.len(), words.join(" ")),
     };
     let suggestion =
-        suggest_correction(spec.name, taken, extra).map_or_else(String::new, |suggestion| format!("; {suggestion}"));
-    ParseError::Usage(spec.name, what + &suggestion)
+        suggest_correction(spec.name, accepted, extra).map_or_else(String::new, |suggestion| format!("; {suggestion}"));
+    ParseError::Usage(spec.name, message + &suggestion)
 }
 
-/// Returns the number of operands that a command takes, those of old forms included.
+/// Returns the number of operands that a command takes, including those of ZooKeeper 3.4's syntax.
 pub(super) fn max_operands(name: &str) -> usize {
     match name {
         "close" | "config" | "exit" | "history" | "quit" | "reconfig" | "version" | "whoami" => 0,
@@ -30,29 +30,29 @@ pub(super) fn max_operands(name: &str) -> usize {
 }
 
 /// Names the form that was probably meant.
-fn suggest_correction(name: &str, taken: &[String], extra: &[String]) -> Option<String> {
+fn suggest_correction(name: &str, accepted: &[String], extra: &[String]) -> Option<String> {
     let joined = |words: &[String], more: &[String]| quote(&[words, more].concat().join(" "));
-    match (name, taken) {
+    match (name, accepted) {
         ("addauth", _) => Some("quote credentials that contain spaces".to_owned()),
         ("set", [path, data]) => {
             let path = quote(path);
-            let whole = format!("quote data that contains spaces: set {path} {}", joined(&taken[1..], extra));
+            let quoting_hint = format!("quote data that contains spaces: set {path} {}", joined(&accepted[1..], extra));
             Some(match extra {
                 [version] if version.parse::<i32>().is_ok() => {
-                    format!("{whole}; to specify a version, use -v: set {path} {} -v {version}", quote(data))
+                    format!("{quoting_hint}; to specify a version, use -v: set {path} {} -v {version}", quote(data))
                 }
-                _ => whole,
+                _ => quoting_hint,
             })
         }
         ("create", [_, _, acl]) if acl::parse(acl).is_ok() => Some("ACL entries are separated by commas".to_owned()),
         ("create", [path, ..]) => {
-            Some(format!("quote data that contains spaces: create {} {}", quote(path), joined(&taken[1..], extra)))
+            Some(format!("quote data that contains spaces: create {} {}", quote(path), joined(&accepted[1..], extra)))
         }
         ("setAcl", _) => Some("ACL entries are separated by commas; to specify a version, use -v".to_owned()),
         ("connect", _) => Some("servers are separated by commas".to_owned()),
         (_, [path, ..]) if path.starts_with('/') => Some(match extra.iter().any(|word| word.starts_with('/')) {
             true => "the command takes only one path".to_owned(),
-            false => format!("quote a path that contains spaces: {name} {}", joined(taken, extra)),
+            false => format!("quote a path that contains spaces: {name} {}", joined(accepted, extra)),
         }),
         _ => None,
     }

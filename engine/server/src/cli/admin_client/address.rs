@@ -23,10 +23,11 @@ pub(in crate::cli) struct Address {
     /// `host:port`.
     pub(in crate::cli) authority: String,
     /// URL path prefix of the commands.
-    pub(in crate::cli) commands: String,
+    pub(in crate::cli) command_path: String,
     /// Value of the header `Authorization`, if the caller has credentials.
     pub(in crate::cli) authorization: Option<Secret>,
-    /// The server has responded like an admin server. Clones share this.
+    /// True once the server has responded like an admin server. Clones share the flag. Relaxed ordering is enough: a
+    /// stale value only repeats the probe.
     pub(in crate::cli) is_identified: Arc<AtomicBool>,
     /// TLS settings, and the name that the server's certificate must have; `None` for plain HTTP.
     pub(in crate::cli) tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
@@ -83,7 +84,7 @@ impl Address {
         Ok(Address {
             tls,
             authority: if has_port { authority.to_owned() } else { format!("{authority}:{DEFAULT_PORT}") },
-            commands: if path.is_empty() { DEFAULT_COMMAND_PATH.to_owned() } else { format!("/{path}") },
+            command_path: if path.is_empty() { DEFAULT_COMMAND_PATH.to_owned() } else { format!("/{path}") },
             authorization: credentials.authorization.clone(),
             is_identified: Arc::default(),
             timeout: IO_TIMEOUT,
@@ -105,6 +106,7 @@ fn tls_for(
     Ok((tls, name))
 }
 
+/// Formats the value of the `Authorization` header.
 fn authorization(auth: AdminAuth) -> anyhow::Result<Secret> {
     let auth = match &auth {
         AdminAuth::Scheme(auth) => auth.expose(),
@@ -129,9 +131,11 @@ mod tests {
     #[test]
     fn omitted_port_and_path_get_their_defaults() {
         let parsed = |url| {
-            Address::parse(url, &AdminCredentials::default()).map(|address| (address.authority, address.commands)).ok()
+            Address::parse(url, &AdminCredentials::default())
+                .map(|address| (address.authority, address.command_path))
+                .ok()
         };
-        let expected = |authority: &str, commands: &str| Some((authority.to_owned(), commands.to_owned()));
+        let expected = |authority: &str, command_path: &str| Some((authority.to_owned(), command_path.to_owned()));
         assert_eq!(parsed("http://zk1:9000/zk/"), expected("zk1:9000", "/zk"));
         assert_eq!(parsed("zk1"), expected("zk1:8080", "/commands"));
         assert_eq!(parsed("http://[::1]"), expected("[::1]:8080", "/commands"));

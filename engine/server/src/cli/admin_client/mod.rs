@@ -30,12 +30,19 @@ const AUTHENTICATED_COMMANDS: [&str; 7] =
 /// starting or overloaded.
 const PROBE_COMMAND: &str = "identify";
 
+/// A response whose head has been read. The body is read on demand.
 pub(super) struct HttpResponse {
     pub(super) status: u16,
-    headers: Vec<(String, String)>,
+    headers: Vec<Header>,
     /// Part of the body that arrived with the head.
     buffered_body: Vec<u8>,
     stream: Box<dyn Stream>,
+}
+
+struct Header {
+    /// In lowercase.
+    name: String,
+    value: String,
 }
 
 /// A connection, with TLS or without.
@@ -70,12 +77,13 @@ pub(super) fn request(
 ) -> anyhow::Result<HttpResponse> {
     let needs_credentials = AUTHENTICATED_COMMANDS.contains(&command.split('?').next().unwrap_or_default());
     let authorization = if needs_credentials { to.authorization.as_ref().map(Secret::expose) } else { None };
-    if authorization.is_some_and(|text| text.contains(':')) {
+    let has_password = authorization.is_some_and(|text| text.contains(':'));
+    if has_password {
         identify(to)?;
     }
     let name = &to.authority;
     let mut stream = connect(to).with_context(|| format!("connecting to the admin server {name}"))?;
-    let mut head = format!("{method} {}/{command} HTTP/1.1\r\nHost: {name}\r\n", to.commands);
+    let mut head = format!("{method} {}/{command} HTTP/1.1\r\nHost: {name}\r\n", to.command_path);
     if let Some(authorization) = authorization {
         head.push_str(&format!("Authorization: {authorization}\r\n"));
     }
@@ -89,7 +97,7 @@ pub(super) fn request(
     match (read_head(stream), sent) {
         // A server that rejects a request may respond before it has received the whole body.
         (Ok(response), _) => Ok(response),
-        (Err(error), _) if let Some(advice) = tls_advice(&error) => anyhow::bail!("{name}: TLS: {error}; {advice}"),
+        (Err(error), _) if let Some(hint) = tls_hint(&error) => anyhow::bail!("{name}: TLS: {error}; {hint}"),
         (Err(_), Err(error)) => Err(error).with_context(|| format!("sending to {name}")),
         (Err(error), Ok(())) => Err(error).with_context(|| format!("waiting for the response from {name}")),
     }
@@ -102,8 +110,8 @@ fn identify(to: &Address) -> anyhow::Result<()> {
         return Ok(());
     }
     let not_sent = || {
-        let Address { authority, commands, .. } = to;
-        format!("{authority}{commands} does not respond like an admin server, so the password was not sent")
+        let Address { authority, command_path, .. } = to;
+        format!("{authority}{command_path} does not respond like an admin server, so the password was not sent")
     };
     let response = to.get(PROBE_COMMAND)?;
     let fields = response.error_for_status().and_then(HttpResponse::json).with_context(not_sent)?;
@@ -112,6 +120,8 @@ fn identify(to: &Address) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Connects to the first of the host's addresses that accepts, and completes the TLS handshake. If none accepts,
+/// returns the last error.
 fn connect(to: &Address) -> anyhow::Result<Box<dyn Stream>> {
     let mut stream = Err(io::Error::other("the host name resolves to no address"));
     for address in to.authority.to_socket_addrs()? {
@@ -124,14 +134,14 @@ fn connect(to: &Address) -> anyhow::Result<Box<dyn Stream>> {
     let mut secure = StreamOwned::new(ClientConnection::new(Arc::clone(config), name.clone())?, stream);
     while secure.conn.is_handshaking() {
         if let Err(error) = secure.conn.complete_io(&mut secure.sock).context("TLS handshake") {
-            let Some(advice) = tls_advice(&error) else { return Err(error) };
-            anyhow::bail!("{error:#}; {advice}");
+            let Some(hint) = tls_hint(&error) else { return Err(error) };
+            anyhow::bail!("{error:#}; {hint}");
         }
     }
     Ok(Box::new(secure))
 }
 
-fn tls_advice(error: &anyhow::Error) -> Option<&'static str> {
+fn tls_hint(error: &anyhow::Error) -> Option<&'static str> {
     Some(match HandshakeFailure::of(error.downcast_ref()?)? {
         HandshakeFailure::Plaintext => "if this admin server has no TLS, begin its address with http://",
         failure => failure.advice(),
@@ -164,10 +174,12 @@ fn read_head(mut stream: Box<dyn Stream>) -> anyhow::Result<HttpResponse> {
                 anyhow::ensure!(bytes.len() < MAX_HEAD_BYTES, "the response headers are too long")
             }
             httparse::Status::Complete(length) => {
-                let header = |h: &httparse::Header<'_>| {
-                    (h.name.to_ascii_lowercase(), String::from_utf8_lossy(h.value).trim().to_owned())
+                let to_owned = |header: &httparse::Header<'_>| Header {
+                    name: header.name.to_ascii_lowercase(),
+                    value: String::from_utf8_lossy(header.value).trim().to_owned(),
                 };
-                let (status, headers) = (head.code.unwrap_or(0), head.headers.iter().map(header).collect());
+                let status = head.code.expect("a complete head has a status code");
+                let headers = head.headers.iter().map(to_owned).collect();
                 return Ok(HttpResponse { status, headers, buffered_body: bytes.split_off(length), stream });
             }
         }
@@ -177,7 +189,7 @@ fn read_head(mut stream: Box<dyn Stream>) -> anyhow::Result<HttpResponse> {
 impl HttpResponse {
     /// Returns the value of a header. `name` must be lowercase.
     pub(super) fn header(&self, name: &str) -> Option<&str> {
-        self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+        self.headers.iter().find(|header| header.name == name).map(|header| header.value.as_str())
     }
 
     /// Returns the zxid of the last transaction in the body, from the `last_zxid` header.
@@ -229,7 +241,8 @@ impl HttpResponse {
             return Ok(self);
         }
         let mut body = Vec::new();
-        self.save(&mut body, &mut |_| {}).unwrap_or_default();
+        // The status is the error to report, even if the body is truncated or is not JSON.
+        let _ = self.save(&mut body, &mut |_| {});
         let json: Value = serde_json::from_slice(&body).unwrap_or_default();
         let text =
             json["error"].as_str().map_or_else(|| String::from_utf8_lossy(&body).trim().to_owned(), str::to_owned);
@@ -239,8 +252,8 @@ impl HttpResponse {
 
 /// Explains an HTTP error with command-line flags instead of headers. `scheme` is the value of `WWW-Authenticate`.
 fn describe_rejection(status: u16, scheme: Option<&str>, text: &str) -> String {
-    const AUTHORIZED_CALLERS: &str = "the super user (DigestAuthenticationProvider.superDigest, or superUser), or a user that the \
-        ACL of / names with all permissions (cdrwa)";
+    const AUTHORIZED_CALLERS: &str = "the super user (DigestAuthenticationProvider.superDigest, or superUser), or a \
+        user that the ACL of / names with all permissions (cdrwa)";
     match status {
         401 => format!(
             "authentication required (401; the server expects {}): pass --auth digest:user:password, --auth ip, or \

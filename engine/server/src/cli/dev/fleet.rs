@@ -1,6 +1,6 @@
 //! Supervises the child processes of `ringkeeper dev`: starts, restarts and stops them.
 
-use super::messages::{describe_exit, print_line, tail, welcome_message};
+use super::messages::{ReadyServer, describe_exit, print_line, tail, welcome_message};
 use super::plan::Plan;
 use anyhow::Context;
 use ringkeeper_client::four_letter;
@@ -25,6 +25,8 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval between messages that name the servers that do not serve yet.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(10);
+/// Time to wait for a signal when nothing is scheduled. Any long time would do.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Number of log lines that are shown for a server that could not start.
 const LOG_TAIL_LINES: usize = 10;
 
@@ -47,12 +49,13 @@ pub(super) struct Fleet {
     plan: Plan,
     servers: Vec<Server>,
     signals: Receiver<i32>,
-    welcomed: bool,
+    has_printed_welcome: bool,
+    /// Time of the next message about servers that are not serving yet.
     remind_at: Instant,
     /// Deadline for a graceful shutdown, set when SIGTERM is sent.
     kill_at: Option<Instant>,
     /// True if the ensemble has failed. The reason has already been printed.
-    failed: bool,
+    has_failed: bool,
 }
 
 impl Fleet {
@@ -63,7 +66,8 @@ impl Fleet {
         print_line(&format!("Starting {} in {}", format_server_count(ids.len()), plan.dir.display()));
         let remind_at = Instant::now() + REMINDER_INTERVAL;
         let servers = Vec::new();
-        let mut fleet = Fleet { plan, servers, signals, welcomed: false, remind_at, kill_at: None, failed: false };
+        let mut fleet =
+            Fleet { plan, servers, signals, has_printed_welcome: false, remind_at, kill_at: None, has_failed: false };
         for id in ids {
             let state = State::Running { child: spawn(&fleet.plan, id)?, mode: None };
             fleet.servers.push(Server { id, state, has_served: false });
@@ -76,11 +80,11 @@ impl Fleet {
         loop {
             self.reap()?;
             if !self.servers.iter().any(Server::is_running_or_restarting) {
-                return Ok(!self.failed);
+                return Ok(!self.has_failed);
             }
             self.restart()?;
             self.probe();
-            match self.signals.recv_timeout(self.next_wake()) {
+            match self.signals.recv_timeout(self.time_until_next_task()) {
                 Ok(SIGCHLD) => {}
                 Ok(_) => self.stop()?,
                 Err(RecvTimeoutError::Timeout) => self.kill_if_overdue()?,
@@ -116,18 +120,19 @@ impl Fleet {
         }
         let (id, has_served) = (server.id, server.has_served);
         if has_served {
-            self.failed |= !self.servers.iter().any(Server::is_running_or_restarting);
+            self.has_failed |= !self.servers.iter().any(Server::is_running_or_restarting);
             return Ok(());
         }
         // A server that never served would probably fail again, and the others may wait for it.
         let log = self.plan.log_path(id);
+        // If the log cannot be read, the message still names its path.
         let log_bytes = std::fs::read(&log).unwrap_or_default();
         print_line(&format!(
             "Last lines of {}:\n{}",
             log.display(),
             tail(&String::from_utf8_lossy(&log_bytes), LOG_TAIL_LINES)
         ));
-        self.failed = true;
+        self.has_failed = true;
         self.stop()
     }
 
@@ -151,7 +156,7 @@ impl Fleet {
         for server in &mut self.servers {
             let port = self.plan.ports[usize::from(server.id) - 1].client;
             let State::Running { child, mode: mode @ None } = &mut server.state else { continue };
-            *mode = self::query_mode(port);
+            *mode = query_mode(port);
             if let Some(mode) = mode {
                 let again = if server.has_served { " again" } else { "" };
                 print_line(&format!(
@@ -166,10 +171,10 @@ impl Fleet {
         if has_rejoined && self.servers.len() > 1 {
             self.print_leader();
         }
-        let serving: Vec<(u32, &str)> = self.servers.iter().filter_map(Server::serving).collect();
-        if !self.welcomed && serving.len() == self.servers.len() {
-            print_line(&welcome_message(&self.plan, &serving));
-            self.welcomed = true;
+        let ready: Vec<ReadyServer<'_>> = self.servers.iter().filter_map(Server::as_ready).collect();
+        if !self.has_printed_welcome && ready.len() == self.servers.len() {
+            print_line(&welcome_message(&self.plan, &ready));
+            self.has_printed_welcome = true;
         }
         if Instant::now() >= self.remind_at {
             for server in self.servers.iter().filter(|server| matches!(server.state, State::Running { mode: None, .. }))
@@ -185,7 +190,7 @@ impl Fleet {
     fn print_leader(&self) {
         for server in &self.servers {
             let State::Running { child, .. } = &server.state else { continue };
-            if self::query_mode(self.plan.ports[usize::from(server.id) - 1].client).as_deref() == Some("leader") {
+            if query_mode(self.plan.ports[usize::from(server.id) - 1].client).as_deref() == Some("leader") {
                 print_line(&format!("the leader is server {} (pid {})", server.id, child.id()));
             }
         }
@@ -224,14 +229,14 @@ impl Fleet {
     }
 
     /// Returns the time until the next probe, restart or kill is due.
-    fn next_wake(&self) -> Duration {
+    fn time_until_next_task(&self) -> Duration {
         let wake = |server: &Server| match server.state {
             State::Running { mode: None, .. } if self.kill_at.is_none() => Some(Instant::now() + PROBE_INTERVAL),
             State::Dead { restart_at } => restart_at,
             State::Running { .. } => None,
         };
         let next = self.servers.iter().filter_map(wake).chain(self.kill_at).min();
-        next.map_or(Duration::from_secs(3600), |at| at.saturating_duration_since(Instant::now()))
+        next.map_or(IDLE_TIMEOUT, |at| at.saturating_duration_since(Instant::now()))
     }
 }
 
@@ -239,6 +244,7 @@ impl Drop for Fleet {
     fn drop(&mut self) {
         for server in &mut self.servers {
             if let State::Running { child, .. } = &mut server.state {
+                // Errors are ignored: the child may have exited already.
                 let _ = child.kill();
                 let _ = child.wait();
             }
@@ -251,9 +257,9 @@ impl Server {
         !matches!(self.state, State::Dead { restart_at: None })
     }
 
-    fn serving(&self) -> Option<(u32, &str)> {
+    fn as_ready(&self) -> Option<ReadyServer<'_>> {
         match &self.state {
-            State::Running { child, mode: Some(mode) } => Some((child.id(), mode)),
+            State::Running { child, mode: Some(mode) } => Some(ReadyServer { pid: child.id(), mode }),
             _ => None,
         }
     }
@@ -263,7 +269,7 @@ fn format_server_count(servers: usize) -> String {
     if servers == 1 { "one server".to_owned() } else { format!("{servers} servers") }
 }
 
-/// Receives signals on a thread of its own.
+/// Starts a thread that forwards signals to the returned channel.
 fn forward_signals() -> io::Result<Receiver<i32>> {
     let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP, SIGCHLD])?;
     let (sender, receiver) = channel();
@@ -296,12 +302,14 @@ fn spawn(plan: &Plan, id: u8) -> anyhow::Result<Child> {
 fn forward_log(id: u8, messages: impl io::Read, mut log: File) {
     for line in BufReader::new(messages).split(b'\n').map_while(Result::ok) {
         let line = String::from_utf8_lossy(&line);
+        // Keep reading after a failed write, so that the server can still write to the pipe.
         let _ = writeln!(log, "{line}");
         let _ = writeln!(io::stderr(), "[{id}] {line}");
     }
 }
 
-/// Returns the server's role (`standalone`, `leader`, `follower`); `None` if it does not serve.
+/// Returns the server's role (`standalone`, `leader`, `follower`); `None` if it is not serving. Connection errors are
+/// normal while it starts.
 fn query_mode(port: u16) -> Option<String> {
     let response = four_letter::send_command((Ipv4Addr::LOCALHOST, port).into(), "srvr", PROBE_TIMEOUT).ok()?;
     four_letter::Fields::from_srvr(&response).mode().map(str::to_owned)

@@ -5,22 +5,29 @@ use std::io::{self, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 
+/// A server that is serving clients.
+pub(super) struct ReadyServer<'a> {
+    pub(super) pid: u32,
+    /// Its role, as `srvr` reports it.
+    pub(super) mode: &'a str,
+}
+
 /// Prints a line for the user. A closed output is not a failure.
 pub(super) fn print_line(line: &str) {
     let mut out = io::stdout().lock();
     let _ = writeln!(out, "{line}").and_then(|()| out.flush());
 }
 
-/// Returns the instructions that are printed once all servers are ready. `servers` has their process IDs and roles.
-pub(super) fn welcome_message(plan: &Plan, servers: &[(u32, &str)]) -> String {
+/// Returns the instructions that are printed once all servers are ready. `servers` is in ID order, and not empty.
+pub(super) fn welcome_message(plan: &Plan, servers: &[ReadyServer<'_>]) -> String {
     let connect = plan.connection_string();
     let mut text = format!("\nConnect to {connect}\n\n");
-    for (id, (pid, mode)) in (1..).zip(servers) {
+    for (id, ReadyServer { pid, mode }) in (1..).zip(servers) {
         text += &format!("  server {id}: pid {pid}, {mode}, log in {}\n", plan.log_path(id).display());
     }
-    let admin = plan.ports.first().map_or(0, |ports| ports.admin);
-    let leader = servers.iter().find(|(_, mode)| *mode == "leader");
-    let victim = leader.or(servers.last()).map_or(0, |(pid, _)| *pid);
+    let admin_port = plan.ports.first().map_or(0, |ports| ports.admin);
+    let leader = servers.iter().find(|server| server.mode == "leader");
+    let pid_to_kill = leader.or(servers.last()).map_or(0, |server| server.pid);
     let kill = if leader.is_some() { "Kill leader: " } else { "Kill it:     " };
     let outcome = match (servers.len(), plan.restart) {
         (1, true) => "It restarts after a second, with all acknowledged writes.",
@@ -32,12 +39,12 @@ pub(super) fn welcome_message(plan: &Plan, servers: &[(u32, &str)]) -> String {
         "\n\
          Shell:        ringkeeper cli --server {connect}\n\
          Live view:    ringkeeper top {connect}\n\
-         Console:      http://127.0.0.1:{admin}/console/\n\
-         Metrics:      curl http://127.0.0.1:{admin}/metrics, and more at http://127.0.0.1:{admin}/commands\n\
+         Console:      http://127.0.0.1:{admin_port}/console/\n\
+         Metrics:      curl http://127.0.0.1:{admin_port}/metrics, and more at http://127.0.0.1:{admin_port}/commands\n\
          From Python:  python3 -c 'from kazoo.client import KazooClient; zk = KazooClient(\"{connect}\"); zk.start(); \
          print(zk.get_children(\"/\"))'\n\
          Load test:    loadgen run --servers {connect} --connections 64 --depth 16 --duration 10s\n\
-         {kill} kill -9 {victim}\n              {outcome}\n\
+         {kill} kill -9 {pid_to_kill}\n              {outcome}\n\
          Stop all:     Ctrl-C\n"
     );
     text
@@ -52,6 +59,7 @@ pub(super) fn describe_exit(status: ExitStatus) -> String {
     }
 }
 
+/// Returns the last `lines` lines of a text.
 pub(super) fn tail(text: &str, lines: usize) -> String {
     let all: Vec<&str> = text.lines().collect();
     all[all.len().saturating_sub(lines)..].join("\n")

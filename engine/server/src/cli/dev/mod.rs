@@ -170,7 +170,14 @@ mod tests {
     #[test]
     fn welcome_message_has_addresses_pids_and_examples() {
         let mut plan = plan(3);
-        let text = welcome_message(&plan, &[(71, "follower"), (72, "leader"), (73, "follower")]);
+        let text = welcome_message(
+            &plan,
+            &[
+                messages::ReadyServer { pid: 71, mode: "follower" },
+                messages::ReadyServer { pid: 72, mode: "leader" },
+                messages::ReadyServer { pid: 73, mode: "follower" },
+            ],
+        );
         for part in [
             "Connect to 127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183\n",
             "server 2: pid 72, leader, log in /dev/x/server-2.log\n",
@@ -183,6 +190,9 @@ mod tests {
             assert!(text.contains(part), "{part}: {text}");
         }
         plan.restart = false;
-        assert!(!welcome_message(&plan, &[(71, "standalone")]).contains("after a second"));
+        assert!(
+            !welcome_message(&plan, &[messages::ReadyServer { pid: 71, mode: "standalone" }])
+                .contains("after a second")
+        );
     }
 }

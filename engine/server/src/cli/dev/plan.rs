@@ -10,6 +10,8 @@ use std::path::PathBuf;
 const FIRST_PORT: u16 = 10_000;
 /// Number of ports in that range.
 const PORT_COUNT: u16 = 22_000;
+/// A prime that spreads consecutive seeds (process IDs) over the range, so that concurrent runs rarely collide.
+const SEED_STRIDE: u32 = 7919;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Ports {
@@ -21,11 +23,15 @@ pub(super) struct Ports {
 /// Settings that do not change while the servers run.
 #[derive(Debug)]
 pub(super) struct Plan {
+    /// The `ringkeeper` executable.
     pub(super) program: PathBuf,
+    /// Directory that holds the data directory and the server log of each server.
     pub(super) dir: PathBuf,
     /// Ports of server 1, 2, …
     pub(super) ports: Vec<Ports>,
+    /// True if a server that exits is started again.
     pub(super) restart: bool,
+    /// True if the server logs are also copied to standard error.
     pub(super) show_logs: bool,
     /// Additional arguments of every server.
     pub(super) arguments: Vec<OsString>,
@@ -87,7 +93,7 @@ pub(super) fn allocate_ports(
     if let Some(port) = clients.iter().find(|port| admins.contains(port)) {
         bail!("port {port} would be both a client port and an admin port; choose base ports at least {servers} apart");
     }
-    let start = seed.wrapping_mul(7919) % u32::from(PORT_COUNT);
+    let start = seed.wrapping_mul(SEED_STRIDE) % u32::from(PORT_COUNT);
     let candidates = (0..PORT_COUNT).map(|n| FIRST_PORT + ((start + u32::from(n)) % u32::from(PORT_COUNT)) as u16);
     let mut free = candidates.filter(|port| !clients.contains(port) && !admins.contains(port) && is_free(*port));
     let mut ports = Vec::new();

@@ -3,7 +3,8 @@
 //! Balancing is not automatic, because only an operator knows whether the clients' connection strings list other
 //! servers.
 
-use super::connector::{CommittedConfig, Connector};
+use super::committed_config::CommittedConfig;
+use super::connector::Connector;
 use super::survey::{Server, Survey};
 use super::{Report, errors, fetch_config};
 use ringkeeper_client::{Client, Error};
@@ -17,6 +18,10 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(270);
 /// In one round, a server sheds at most its connection count divided by this.
 const SHED_DIVISOR: u64 = 10;
+/// A server may exceed its share of the clients by that share divided by this.
+const TOLERANCE_DIVISOR: u64 = 10;
+/// Lower bound of that tolerance, which allows for the connections of this command.
+const MIN_TOLERANCE: u64 = 2;
 /// Rounds without progress after which the command stops: enough to try every client twice.
 const MAX_STALLED_ROUNDS: u64 = 2 * SHED_DIVISOR;
 
@@ -37,16 +42,15 @@ pub(super) fn balance(connector: &Connector) -> Result<Report, String> {
         for (server, surplus) in surplus.into_iter().filter(|(_, surplus)| *surplus > 0) {
             let clients: u64 = surplus.min(server.connections().unwrap_or_default().div_ceil(SHED_DIVISOR));
             shed_clients(connector, server, u16::try_from(clients).unwrap_or(u16::MAX)).map_err(|error| {
-                let why: String = errors::describe_admin_error(&error);
-                format!("cannot move clients away from server {}: {why}", server.id)
+                let reason: String = errors::describe_admin_error(&error);
+                format!("cannot move clients away from server {}: {reason}", server.id)
             })?;
         }
         thread::sleep(if stalled_rounds == 0 { ROUND_INTERVAL } else { RETRY_INTERVAL });
     }
 }
 
-/// Returns the number of clients above its share for each server that serves; 0 if that is less than a tenth of the
-/// share.
+/// Returns the number of clients above its share for each server that is serving; 0 if that is within the tolerance.
 fn surplus_by_server(survey: &Survey) -> Result<Vec<(&Server, u64)>, String> {
     let serving: Vec<(&Server, u64)> =
         survey.servers.iter().filter_map(|server| Some((server, server.connections()?))).collect();
@@ -55,8 +59,7 @@ fn surplus_by_server(survey: &Survey) -> Result<Vec<(&Server, u64)>, String> {
     }
     let total: u64 = serving.iter().map(|(_, clients)| clients).sum();
     let share: u64 = total.div_ceil(serving.len() as u64);
-    // The minimum margin allows for this command's own connections.
-    let tolerated: u64 = share + (share / 10).max(2);
+    let tolerated: u64 = share + (share / TOLERANCE_DIVISOR).max(MIN_TOLERANCE);
     let excess = |clients: u64| if clients > tolerated { clients - share } else { 0 };
     Ok(serving.into_iter().map(|(server, clients)| (server, excess(clients))).collect())
 }

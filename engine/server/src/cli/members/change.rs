@@ -34,13 +34,14 @@ impl ServerEntry {
     }
 }
 
-/// Change that the operator asks for.
+/// The change that the command line requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum RequestedChange {
     Add(Vec<ServerEntry>),
     Remove(Vec<u8>),
+    /// Removes the server with this ID, and adds the entry.
     Replace(u8, ServerEntry),
-    /// Observers become participants, or the other way round.
+    /// Promotes these servers to voters (true), or demotes them to observers (false).
     SetVoting(Vec<u8>, bool),
 }
 
@@ -55,25 +56,25 @@ pub(super) struct Change {
 }
 
 impl Change {
-    /// Validates the requested change against the current members in `lines`, and builds the request.
-    pub(super) fn plan(requested: RequestedChange, lines: &MembersById) -> Result<Change, String> {
+    /// Validates the requested change against the current members, and builds the request.
+    pub(super) fn plan(requested: RequestedChange, members: &MembersById) -> Result<Change, String> {
         let mut change = Change::default();
         match requested {
             RequestedChange::Add(new) => change.joining.extend(new.into_iter().map(|line| (line.id, line.value))),
             RequestedChange::Replace(old, new) => {
-                find_member(lines, old)?;
+                find_member(members, old)?;
                 change.leaving.insert(old);
                 change.joining.insert(new.id, new.value);
             }
             RequestedChange::Remove(ids) => {
                 for id in ids {
-                    find_member(lines, id)?;
+                    find_member(members, id)?;
                     change.leaving.insert(id);
                 }
             }
             RequestedChange::SetVoting(ids, votes) => {
                 for id in ids {
-                    let member: &Member = find_member(lines, id)?;
+                    let member: &Member = find_member(members, id)?;
                     if member.votes == votes {
                         let role: &str = if votes { "a participant" } else { "an observer" };
                         return Err(format!("server {id} is already {role}"));
@@ -113,9 +114,9 @@ impl Change {
     }
 }
 
-pub(super) fn find_member(lines: &MembersById, id: u8) -> Result<&Member, String> {
-    lines.get(&id).ok_or_else(|| {
-        let ids: Vec<String> = lines.keys().map(u8::to_string).collect();
+pub(super) fn find_member(members: &MembersById, id: u8) -> Result<&Member, String> {
+    members.get(&id).ok_or_else(|| {
+        let ids: Vec<String> = members.keys().map(u8::to_string).collect();
         format!("server {id} is not a member; the members are {}", ids.join(" "))
     })
 }

@@ -1,7 +1,8 @@
 //! Preflight checks that keep a membership change from costing the ensemble its quorum.
 
 use super::change::Change;
-use super::connector::{CommittedConfig, Connector, session_server_id};
+use super::committed_config::CommittedConfig;
+use super::connector::{Connector, is_same_server_id, session_server_id};
 use super::errors;
 use super::survey::{Survey, client_address};
 use ringkeeper_client::{Client, Error};
@@ -19,13 +20,14 @@ pub(super) fn check(
     change: &Change,
 ) -> Result<(), String> {
     let mut ready = ServerSet::default();
-    let old: ServerSet = current.members.members().map(|(id, _)| id).collect();
+    let current_ids: ServerSet = current.members.members().map(|(id, _)| id).collect();
     // An existing member that becomes an observer may be down, because no quorum needs it.
-    let must_follow = |id: ServerId, votes: bool| change.joining.contains_key(&id.0) && (votes || !old.contains(id));
+    let must_follow =
+        |id: ServerId, votes: bool| change.joining.contains_key(&id.0) && (votes || !current_ids.contains(id));
     for (id, member) in next.members().filter(|(id, member)| must_follow(*id, member.votes)) {
         let Some(address) = client_address(member) else { continue };
         // A member whose address has changed does not connect to its peers until the change is committed.
-        if old.contains(id) && matches!(connector.poll(&address).cause(), Some(Cause::Moved(_))) {
+        if current_ids.contains(id) && matches!(connector.poll(&address).cause(), Some(Cause::Moved(_))) {
             continue;
         }
         let mut other_addresses =
@@ -37,13 +39,14 @@ pub(super) fn check(
             );
         }
         check_joining_server(connector, id, &address, current.version)
-            .map_err(|why| format!("server {} cannot join yet: {why}; --force skips this check", id.0))?;
+            .map_err(|reason| format!("server {} cannot join yet: {reason}; --force skips this check", id.0))?;
         ready.insert(id);
     }
-    let counts_for_quorum =
-        survey.servers.iter().filter(|server| server.counts_for_quorum()).map(|server| ServerId(server.id));
-    counts_for_quorum.for_each(|id| ready.insert(id));
-    let (voters, needed) = (next.voters(), next.voters().len() / 2 + 1);
+    for server in survey.servers.iter().filter(|server| server.counts_for_quorum()) {
+        ready.insert(ServerId(server.id));
+    }
+    let voters = next.voters();
+    let needed = voters.len() / 2 + 1;
     let missing: ServerSet = voters.iter().filter(|id| !ready.contains(*id)).collect();
     if voters.len() - missing.len() >= needed {
         return Ok(());
@@ -63,8 +66,7 @@ fn check_joining_server(connector: &Connector, id: ServerId, address: &str, vers
         error => format!("{address}: {}", errors::describe(&error)),
     })?;
     let actual_id: u8 = session_server_id(&client);
-    // Sessions of servers 0 and 255 have the same first byte.
-    if actual_id % 255 != id.0 % 255 {
+    if !is_same_server_id(actual_id, id.0) {
         return Err(format!("{address} is server {actual_id}; correct the entry, or that server's myid"));
     }
     let caught_up = client.sync("/").and_then(|()| client.config(false));

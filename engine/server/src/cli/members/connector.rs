@@ -1,21 +1,21 @@
-//! Opens sessions and polls servers with the credentials of the command line, and parses the membership they return.
+//! Opens sessions and polls servers with the credentials of the command line.
 
 use super::errors;
 use ringkeeper_client::{Client, Error, HostList, Login, Options, Tls};
 use ringkeeper_config::secret::Secret;
-use ringkeeper_core::ids::Zxid;
-use ringkeeper_core::membership::Membership;
 use ringkeeper_net::HandshakeFailure;
 use ringkeeper_top::model::PollResult;
 use ringkeeper_top::{discovery, health, sample};
 use std::time::Duration;
 
-/// Session timeout to ask for. A session lives for one command.
+/// Session timeout to request. A session lives for one command.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The servers and credentials of the command line.
 pub(super) struct Connector {
     pub(super) servers: HostList,
     pub(super) tls: Option<Tls>,
+    /// SASL credentials.
     pub(super) login: Option<Login>,
     /// Scheme and credential for `addauth`.
     pub(super) auth: Option<(String, Secret)>,
@@ -30,12 +30,15 @@ impl Connector {
         self.authenticate(self.open(&self.servers, self.tls.clone(), true)?)
     }
 
-    /// As [`Access::session`]. An error names the credential that is missing or wrong.
+    /// As [`Connector::session`]. An error names the credential that is missing or wrong.
     pub(super) fn session_with_diagnosis(&self) -> Result<Client, String> {
         self.session().map_err(|error| {
             let rejection = |name: String| {
                 let result = sample::poll(&name, self.tls.as_ref(), self.timeout);
-                let advice = health::next_step(&name, &result).filter(|_| result.is_rejected())?;
+                if !result.is_rejected() {
+                    return None;
+                }
+                let advice = health::next_step(&name, &result)?;
                 Some(format!("{name}: {}; {advice}", health::state(&result)))
             };
             let rejections = discovery::in_parallel(self.servers.names(), rejection);
@@ -67,6 +70,7 @@ impl Connector {
         let server: HostList = HostList::parse(address)?;
         match self.open(&server, self.tls.clone(), false) {
             Ok(client) if self.tls.is_some() => self.authenticate(client),
+            // If both attempts fail, report the TLS error, because the operator has chosen TLS.
             Err(error) if self.tls.is_some() => self.open(&server, None, false).map_err(|_| error),
             result => result,
         }
@@ -84,7 +88,7 @@ impl Connector {
         Ok(client)
     }
 
-    /// Returns the ID of the server that listens on an address.
+    /// Returns the ID of the server that listens on an address; `None` if it allows neither `conf` nor a session.
     pub(super) fn id_at(&self, address: &str) -> Option<u8> {
         let by_conf =
             discovery::id_in_conf(address, self.tls.as_ref(), self.timeout).and_then(|id| u8::try_from(id).ok());
@@ -105,19 +109,7 @@ pub(super) fn session_server_id(client: &Client) -> u8 {
     client.session_id().to_be_bytes()[0]
 }
 
-/// Members that an ensemble has agreed on.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct CommittedConfig {
-    pub(super) members: Membership,
-    /// Transaction that set them; 0 if configuration files name them.
-    pub(super) version: Zxid,
-}
-
-impl CommittedConfig {
-    /// Parses the data of `/zookeeper/config`. Returns `None` for a standalone server.
-    pub(super) fn parse(text: Option<Vec<u8>>) -> Option<CommittedConfig> {
-        let text: Vec<u8> = text.unwrap_or_default();
-        let (members, version) = Membership::read(&String::from_utf8_lossy(&text))?;
-        Some(CommittedConfig { members, version: version.unwrap_or(Zxid::ZERO) })
-    }
+/// Compares server IDs of which one may come from [`session_server_id`], which cannot distinguish servers 0 and 255.
+pub(super) fn is_same_server_id(left: u8, right: u8) -> bool {
+    left % u8::MAX == right % u8::MAX
 }

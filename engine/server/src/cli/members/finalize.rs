@@ -30,6 +30,7 @@ pub(super) fn finalize(connector: &Connector) -> Result<Report, String> {
     }
 }
 
+/// Polls the servers of the command line. Returns true if one is serving and satisfies `predicate`.
 fn any_server(connector: &Connector, predicate: impl Fn(&Sample) -> bool) -> bool {
     connector.servers.names().iter().any(|name| connector.poll(name).sample().is_some_and(&predicate))
 }

@@ -1,6 +1,7 @@
 //! `ringkeeper members lead`: moves the leadership to a named server.
 
-use super::connector::{CommittedConfig, Connector};
+use super::committed_config::CommittedConfig;
+use super::connector::Connector;
 use super::survey::Survey;
 use super::{Report, errors, fetch_config, retry_while};
 use ringkeeper_client::{Client, Error, code};

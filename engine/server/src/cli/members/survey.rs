@@ -1,7 +1,8 @@
 //! Polls all servers of an ensemble, and formats their state as a table or as JSON.
 
 use super::change::{MembersById, find_member};
-use super::connector::{CommittedConfig, Connector, session_server_id};
+use super::committed_config::CommittedConfig;
+use super::connector::{Connector, is_same_server_id, session_server_id};
 use ringkeeper_client::{HostList, address_name};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::membership::{ClientAddress, Member};
@@ -17,9 +18,10 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 /// State of an ensemble's servers.
 #[derive(Default)]
 pub(super) struct Survey {
+    /// Version of the configuration.
     version: Zxid,
     /// The `group.N` and `weight.N` lines of the configuration.
-    rule: String,
+    groups_and_weights: String,
     pub(super) servers: Vec<Server>,
 }
 
@@ -49,17 +51,11 @@ impl Survey {
         let poll_results: Vec<(u8, PollResult)> =
             in_parallel(&addresses, |(id, address)| (*id, connector.poll(address)));
         let mut poll_results: BTreeMap<u8, PollResult> = poll_results.into_iter().collect();
-        // An address such as 127.0.0.1 or 0.0.0.0 leads to whichever server runs here.
-        let serving = addresses.iter().filter(|(id, _)| matches!(poll_results.get(id), Some(PollResult::Serving(_))));
-        let responder_ids: Vec<(u8, Option<u8>)> =
-            in_parallel(serving, |(id, address)| (*id, connector.id_at(address)));
-        let misrouted = responder_ids
-            .into_iter()
-            .filter_map(|(id, other)| Some((id, other.filter(|other| other % 255 != id % 255)?)));
-        let misrouted: BTreeMap<u8, u8> = misrouted.collect();
+        let misrouted = find_misrouted(connector, &addresses, &poll_results);
         poll_results.retain(|id, _| !misrouted.contains_key(id));
         addresses.retain(|id, _| !misrouted.contains_key(id));
         let others: Vec<Option<Server>> = in_parallel(&others, |name| {
+            // A server that grants no session cannot be identified, and is left out.
             let id: u8 = session_server_id(&connector.session_at(name).ok()?);
             Some(Server {
                 id,
@@ -83,7 +79,7 @@ impl Survey {
                 None => servers.push(other),
             }
         }
-        Survey { version: current.version, rule: current.members.rule(), servers }
+        Survey { version: current.version, groups_and_weights: current.members.rule(), servers }
     }
 
     /// Returns the members. An entry without a client address gets the port on which the server responded.
@@ -140,7 +136,7 @@ impl Survey {
         (!others.is_empty() && named.names().iter().all(leaves)).then(|| others.join(","))
     }
 
-    /// Returns how many servers follow the leader that are neither members nor listed here.
+    /// Returns the number of non-members that follow the leader and are missing from this survey.
     fn unlisted_followers(&self) -> u64 {
         let reported = self.servers.iter().filter_map(Server::sample).find_map(|sample| sample.non_voting_followers);
         reported
@@ -167,14 +163,14 @@ impl Survey {
             1 => text += "one more server follows without being a member\n",
             more => text += &format!("{more} more servers follow without being members\n"),
         }
-        text + &self.rule + &format!("version {:x}\n", self.version.0)
+        text + &self.groups_and_weights + &format!("version {:x}\n", self.version.0)
     }
 
     pub(super) fn json(&self) -> Value {
         json!({
             "version": format!("{:x}", self.version.0),
             "servers": self.servers.iter().map(Server::json).collect::<Vec<_>>(),
-            "groupsAndWeights": self.rule.lines().collect::<Vec<_>>(),
+            "groupsAndWeights": self.groups_and_weights.lines().collect::<Vec<_>>(),
             "furtherFollowers": self.unlisted_followers(),
         })
     }
@@ -256,6 +252,22 @@ impl Server {
     }
 }
 
+/// Maps each member whose client address reaches a different server to the ID of that server. An address such as
+/// 127.0.0.1 leads to whichever server runs on this machine.
+fn find_misrouted(
+    connector: &Connector,
+    addresses: &BTreeMap<u8, String>,
+    poll_results: &BTreeMap<u8, PollResult>,
+) -> BTreeMap<u8, u8> {
+    let serving = addresses.iter().filter(|(id, _)| matches!(poll_results.get(id), Some(PollResult::Serving(_))));
+    let misrouted = in_parallel(serving, |(id, address)| {
+        let responder_id = connector.id_at(address)?;
+        (!is_same_server_id(responder_id, *id)).then_some((*id, responder_id))
+    });
+    misrouted.into_iter().flatten().collect()
+}
+
+/// Resolves a name in order to compare addresses. A name that does not resolve matches nothing.
 fn resolve(name: &str) -> Vec<SocketAddr> {
     name.to_socket_addrs().map(Iterator::collect).unwrap_or_default()
 }

@@ -76,22 +76,25 @@ pub(in crate::cli) struct Arguments {
 
 /// Parses a duration into milliseconds. It needs a unit: a misread number, or `m` for months, would delete backups.
 fn parse_age(text: &str) -> Result<i64, String> {
-    let has_unit =
-        text.ends_with(char::is_alphabetic) && !text.ends_with(['m', 'M']) && !text.contains(['x', 'X', '#']);
-    let millis = units::parse(text, "ms").ok().filter(|_| has_unit);
-    millis.ok_or_else(|| "expected a number with one of the units d, h, min or s, such as 7d".to_owned())
+    let has_unit = text.ends_with(char::is_alphabetic) && !text.ends_with(['m', 'M']);
+    // A hexadecimal number can end in a letter too.
+    let is_hexadecimal = text.contains(['x', 'X', '#']);
+    match units::parse(text, "ms") {
+        Ok(millis) if has_unit && !is_hexadecimal => Ok(millis),
+        _ => Err("expected a number with one of the units d, h, min or s, such as 7d".to_owned()),
+    }
 }
 
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let now = jiff::Timestamp::now().as_millisecond();
-    let keep_from = arguments.keep.map(|age| WallMs(now.saturating_sub(age)));
+    let now_ms = jiff::Timestamp::now().as_millisecond();
+    let keep_from = arguments.keep.map(|age| WallMs(now_ms.saturating_sub(age)));
     let (to, outcome, snapshot_field) = match (arguments.remote.address()?, &arguments.into) {
         (Some(server), None) => return download_snapshot(&server, arguments),
-        (Some(server), Some(to)) => (to, take(&mut RemoteSource(&server), to, keep_from), "snapshot_received"),
+        (Some(server), Some(to)) => (to, take_backup(&mut RemoteSource(&server), to, keep_from), "snapshot_received"),
         (None, _) => {
             let (from, to) = arguments.data_dir.as_ref().zip(arguments.backup.as_ref()).expect("clap requires them");
             let from = locate::ringkeeper_dirs(from, arguments.log_dir.as_deref())?;
-            (to, take_local(&from, to, keep_from), "snapshot_copied")
+            (to, take_local_backup(&from, to, keep_from), "snapshot_copied")
         }
     };
     let stale = outcome.as_ref().err().and_then(anyhow::Error::downcast_ref::<StaleBackup>);
@@ -106,19 +109,19 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         "new_transactions": result.transactions,
         "bytes": result.bytes,
         "reaches_zxid": result.last.to_string(),
-        "deleted_files": keep_from.map(|_| result.deleted),
+        "deleted_files": keep_from.is_some().then_some(result.deleted),
     });
     let status = print_result([summary, locate::written_directories([to])], arguments.json)?;
     error.map_or(Ok(status), Err)
 }
 
-fn take_local(from: &Directories, to: &Path, keep_from: Option<WallMs>) -> anyhow::Result<BackupResult> {
+fn take_local_backup(from: &Directories, to: &Path, keep_from: Option<WallMs>) -> anyhow::Result<BackupResult> {
     // A run by root must not leave files that the next scheduled run, as the server's user, cannot read.
     let needs_chown = is_root() && non_root_owner(to).is_some_and(|owner| non_root_owner(&from.data) == Some(owner));
     let existing: Option<HashSet<String>> = needs_chown.then(|| names(to)).transpose()?.map(HashSet::from_iter);
     let (result, omitted) = with_progress("transactions:", |progress| {
         let mut source = LocalSource { from, progress, omitted: None };
-        (take(&mut source, to, keep_from), source.omitted)
+        (take_backup(&mut source, to, keep_from), source.omitted)
     });
     if let Some(end) = omitted {
         eprintln!("warning: {}", end.describe_omitted());
@@ -131,7 +134,12 @@ fn take_local(from: &Directories, to: &Path, keep_from: Option<WallMs>) -> anyho
     result
 }
 
-pub(super) fn take(source: &mut dyn Source, to: &Path, keep_from: Option<WallMs>) -> anyhow::Result<BackupResult> {
+/// Creates or extends a backup, and prints its warnings. States from before `keep_from` may be deleted.
+pub(super) fn take_backup(
+    source: &mut dyn Source,
+    to: &Path,
+    keep_from: Option<WallMs>,
+) -> anyhow::Result<BackupResult> {
     backup::take(source, to, keep_from, &mut |warning| eprintln!("warning: {warning}"))
 }
 

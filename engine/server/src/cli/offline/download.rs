@@ -30,6 +30,7 @@ impl Source for RemoteSource<'_> {
         let response = self.0.get("hash")?;
         // A proxy may allow only the commands that download data.
         let is_denied = (400..500).contains(&response.status);
+        // The checkpoint is optional, so a response that is not JSON does not fail the backup.
         let hash = response.json().unwrap_or_default();
         if hash["error"].is_string() && !is_denied {
             return Ok(ServerState::Stale("was not serving when the run began".to_owned()));
@@ -40,6 +41,7 @@ impl Source for RemoteSource<'_> {
     }
 
     fn directories(&self) -> Option<Directories> {
+        // The directories matter only if the server runs on this host, so the backup continues without them.
         let configuration = self.0.get("configuration").ok()?.json().ok()?;
         let path = |name| configuration[name].as_str().map(Path::new);
         Some(Directories::new(path("data_dir")?, path("data_log_dir")))
@@ -91,8 +93,8 @@ pub(super) fn receive(response: &mut HttpResponse, mut file: &mut dyn Write) -> 
     response.save(&mut file, &mut |done| progress.show(&format!("received {} MiB", done / MIB)))
 }
 
-/// Saves a snapshot that `fill` writes. The file gets its name only when it is on the disk and has passed all
-/// checksums.
+/// Saves a snapshot that `fill` writes. The file gets its name only when it is durable and has passed all checksums. If
+/// it shares a file system with the directories in `server`, it leaves the server a reserve of disk space.
 pub(super) fn save_snapshot<T>(
     to: &Path,
     server: Option<&Directories>,
@@ -102,6 +104,7 @@ pub(super) fn save_snapshot<T>(
     let reserve = server.map(|server| Reserve::for_backups(server, directory_of(to))).unwrap_or_default();
     let mut file = create(&partial).with_context(|| partial.display().to_string())?;
     let result = fill(&mut reserve.guard(&mut file)).and_then(|result| Ok(file.sync_all().map(|()| result)?));
+    // A partial file must not keep the disk full. If it cannot be removed, the error below names it.
     if result.as_ref().is_err_and(is_disk_full) && fs::remove_file(&partial).is_ok() {
         return result.with_context(|| format!("writing {}", to.display()));
     }

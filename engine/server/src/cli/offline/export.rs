@@ -58,7 +58,8 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     from.must_exist()?;
     zookeeper::must_be_empty(&target_dirs)?;
     // If the target is a zoo.cfg, omit the digest: a JVM flag may disable it there, and ZooKeeper can start without it.
-    let (to, with_digest) = (&target_dirs.data, !arguments.no_digest && !arguments.zookeeper_dir.is_file());
+    let with_digest = !arguments.no_digest && !arguments.zookeeper_dir.is_file();
+    let to = &target_dirs.data;
     let mut progress = Progress::new("reading");
     progress.show("reading");
     let stored = source::read_whole_log(&from)?;
@@ -88,15 +89,15 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     if let Some(end) = stored.uncommitted {
         eprintln!("warning: {}", end.describe_included());
     }
-    let types = unsupported_znode_types(&stored.tree).map(|(_, advice)| advice.to_owned());
+    let types = unsupported_znode_types(&stored.tree).map(|kind| kind.advice.to_owned());
     for warning in types.chain(oversized_znode(&stored.tree, None)).chain(values_with_units(&arguments.zookeeper_dir)) {
         eprintln!("warning: {warning}");
     }
     let expiring = zookeeper::unresumable_sessions(&stored.tree);
     if expiring > 0 {
         eprintln!(
-            "warning: {expiring} of {} sessions have random passwords, which ZooKeeper does not accept: their clients need \
-             new sessions, and their ephemeral znodes are deleted after the session timeout",
+            "warning: {expiring} of {} sessions have random passwords, which ZooKeeper does not accept: their clients \
+             need new sessions, and their ephemeral znodes are deleted after the session timeout",
             stored.tree.session_count()
         );
     }

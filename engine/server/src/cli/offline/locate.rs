@@ -18,8 +18,9 @@ pub(super) fn ringkeeper_dirs(path: &Path, log: Option<&Path>) -> anyhow::Result
     let Some(file) = read_configuration(path)? else { return Ok(Directories::new(path, log)) };
     let in_file = configured_dirs(path, &file, log);
     let effective = configured_dirs(path, &command_inputs(file.file, Vec::new()).map_err(anyhow::Error::msg)?, log)?;
+    // A file without a dataDir has nothing that the environment could override.
     if in_file.is_ok_and(|in_file| in_file != effective) {
-        let dirs: Vec<String> = effective.each().map(absolute).collect();
+        let dirs: Vec<String> = effective.each().map(display_absolute).collect();
         eprintln!(
             "note: the environment overrides the directories in {} (variables, volumes or the systemd unit): using {}",
             path.display(),
@@ -43,31 +44,32 @@ pub(super) fn is_configuration(path: &Path) -> bool {
 
 /// Returns the `directories` field of a command's result.
 pub(super) fn written_directories(dirs: impl IntoIterator<Item = impl AsRef<Path>>) -> Value {
-    json!({"directories": dirs.into_iter().map(absolute).collect::<Vec<_>>()})
+    json!({"directories": dirs.into_iter().map(display_absolute).collect::<Vec<_>>()})
 }
 
-pub(super) fn absolute(dir: impl AsRef<Path>) -> String {
+/// Formats a path as an absolute one. It stays relative if the working directory is unknown.
+pub(super) fn display_absolute(dir: impl AsRef<Path>) -> String {
     // The parent of a bare file name is empty.
     let dir = Path::new(".").join(dir);
     std::path::absolute(&dir).unwrap_or(dir).display().to_string()
 }
 
-/// Reads the argument as a configuration file; `None` if it names a directory.
+/// Reads the argument as a configuration file; `None` if it is a directory, which need not exist yet.
 fn read_configuration(path: &Path) -> anyhow::Result<Option<Inputs>> {
-    let shown = path.display();
+    let name = path.display();
     if path.is_file() {
         let mut bytes = Vec::new();
         let read = File::open(path).and_then(|opened| opened.take(MAX_CONFIG_BYTES).read_to_end(&mut bytes));
-        read.with_context(|| shown.to_string())?;
+        read.with_context(|| name.to_string())?;
         return Ok(Some(Inputs { file: Some((path.to_owned(), bytes)), ..Inputs::default() }));
     }
     if is_named_like_configuration(path) {
         if let Err(error) = path.metadata() {
-            anyhow::bail!("{shown}: {error}: correct the name of the file, or write {shown}/ for a directory");
+            anyhow::bail!("{name}: {error}: correct the name of the file, or write {name}/ for a directory");
         }
         anyhow::ensure!(
             !(path.ends_with("zoo.cfg") && path.read_dir().is_ok_and(|mut entries| entries.next().is_none())),
-            "{shown} is an empty directory, which Docker creates if the file to mount is missing: check the mount"
+            "{name} is an empty directory, which Docker creates if the file to mount is missing: check the mount"
         );
     }
     Ok(None)

@@ -15,10 +15,11 @@ const MAX_EXAMPLES: usize = 20;
 pub(in crate::cli) struct Lockout {
     /// Number of znodes that grant permissions to SASL users only.
     sasl_only: usize,
-    /// Number of nodes on which other users have some permissions, but not all that the list gives.
+    /// Number of znodes on which other users have some permissions, but SASL users have additional ones.
     partly_sasl: usize,
-    /// Sample paths with their ACLs: first for `sasl_only`, then for `partly_sasl`.
-    examples: [Vec<String>; 2],
+    /// Paths and ACLs of the first znodes of each of the two kinds.
+    sasl_only_examples: Vec<String>,
+    partly_sasl_examples: Vec<String>,
 }
 
 impl Lockout {
@@ -26,19 +27,23 @@ impl Lockout {
         let mut lockout = Lockout::default();
         for (path, node) in nodes(tree) {
             let list = node.acl();
-            let (mut usable, mut needs_sasl) = (0, 0);
+            let (mut other_perms, mut sasl_perms) = (0, 0);
             for entry in list.as_deref().unwrap_or_default() {
                 let granted = entry.perms & perms::ALL;
                 if has_built_in_scheme(entry) {
-                    usable |= granted;
+                    other_perms |= granted;
                 } else {
-                    needs_sasl |= granted;
+                    sasl_perms |= granted;
                 }
             }
-            if needs_sasl & !usable != 0 {
-                let count = if usable == 0 { &mut lockout.sasl_only } else { &mut lockout.partly_sasl };
-                *count += 1;
-                let examples = &mut lockout.examples[usize::from(usable != 0)];
+            if sasl_perms & !other_perms != 0 {
+                let examples = if other_perms == 0 {
+                    lockout.sasl_only += 1;
+                    &mut lockout.sasl_only_examples
+                } else {
+                    lockout.partly_sasl += 1;
+                    &mut lockout.partly_sasl_examples
+                };
                 if examples.len() < MAX_EXAMPLES {
                     let path = super::absolute(&path);
                     examples.push(format!("{path} {}", describe::acl_of(list.as_deref()).as_str().unwrap_or_default()));
@@ -69,7 +74,8 @@ impl Lockout {
 
     /// Returns the first paths and ACLs, and the number of further ones.
     fn format_examples(&self) -> Vec<String> {
-        let mut names: Vec<String> = self.examples.iter().flatten().take(MAX_EXAMPLES).cloned().collect();
+        let mut names: Vec<String> =
+            self.sasl_only_examples.iter().chain(&self.partly_sasl_examples).take(MAX_EXAMPLES).cloned().collect();
         if let more @ 1.. = self.sasl_only + self.partly_sasl - names.len() {
             names.push(format!("and {more} more"));
         }
@@ -107,7 +113,8 @@ mod tests {
         let one = slice::from_ref;
         let found = lockout(&[one(&reader), &[sasl.clone(), reader.clone()], one(&sasl), &[sasl.clone(), all]]);
         assert_eq!((found.sasl_only, found.partly_sasl), (1, 1), "the last one can be used in full by somebody else");
-        assert_eq!(found.examples, [vec!["/n02 sasl:kafka:cdrwa"], vec!["/n01 sasl:kafka:cdrwa,world:anyone:r"]]);
+        assert_eq!(found.sasl_only_examples, ["/n02 sasl:kafka:cdrwa"]);
+        assert_eq!(found.partly_sasl_examples, ["/n01 sasl:kafka:cdrwa,world:anyone:r"]);
         assert!(found.warning().unwrap().starts_with("2 znodes"));
         assert!(lockout(&[]).warning().is_none());
     }

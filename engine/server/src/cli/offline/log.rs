@@ -1,5 +1,6 @@
 //! `ringkeeper log`: prints or checks a transaction log.
 
+use super::log_scan::{Location, LogScan, read_log};
 use super::output::{fail_on_defects, print_result};
 use super::{JSON_HELP, locate};
 use crate::cli::progress::{Progress, with_progress};
@@ -7,15 +8,11 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
-use ringkeeper_offline::backup::{read_frames, read_head};
-use ringkeeper_offline::describe::{self, Object};
+use ringkeeper_offline::describe;
 use ringkeeper_offline::source::verify_history;
 use ringkeeper_offline::zookeeper::{self, Unsupported, ZooKeeperDirs};
-use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
-use ringkeeper_txnlog::recovery::Recovery;
-use ringkeeper_zookeeper_files::{Files as _, Finding, LogEnd, LogReader, follows, log_zxid, snapshot_zxid};
+use ringkeeper_zookeeper_files::{Files as _, Finding, snapshot_zxid};
 use serde_json::json;
-use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -79,7 +76,7 @@ pub(super) fn run(action: &Action) -> anyhow::Result<ExitCode> {
 
 fn dump(input: &Input, from: u64, through: u64) -> anyhow::Result<ExitCode> {
     let mut out = BufWriter::new(io::stdout().lock());
-    let read = read_log(&Location::from_input(input)?, &mut |zxid, describe| {
+    let read = read_log(&locate_log(input)?, &mut |zxid, describe| {
         if zxid < from || zxid > through {
             return Ok(());
         }
@@ -94,7 +91,7 @@ fn dump(input: &Input, from: u64, through: u64) -> anyhow::Result<ExitCode> {
 }
 
 fn check(input: &Input) -> anyhow::Result<ExitCode> {
-    let location = Location::from_input(input)?;
+    let location = locate_log(input)?;
     let mut progress = Progress::new("checking transactions:");
     let scan = read_log(&location, &mut |_, _| {
         progress.step();
@@ -156,124 +153,10 @@ fn check_history(location: &Location, scan: &LogScan) -> anyhow::Result<(Option<
     Ok((end, findings))
 }
 
-/// A log file or directory, and the server's dataDir if the command line names it.
-struct Location {
-    log: PathBuf,
-    data: Option<PathBuf>,
-}
-
-impl Location {
-    fn from_input(input: &Input) -> anyhow::Result<Location> {
-        if !locate::is_configuration(&input.source) {
-            return Ok(Location { log: input.source.clone(), data: input.data_dir.clone() });
-        }
-        let Directories { data, log } = locate::ringkeeper_dirs(&input.source, None)?;
-        Ok(Location { log, data: input.data_dir.clone().or(Some(data)) })
+fn locate_log(input: &Input) -> anyhow::Result<Location> {
+    if !locate::is_configuration(&input.source) {
+        return Ok(Location { log: input.source.clone(), data: input.data_dir.clone() });
     }
-
-    fn directories(&self) -> Directories {
-        Directories::new(self.data.as_ref().unwrap_or(&self.log), Some(&self.log))
-    }
-}
-
-#[derive(Default)]
-struct LogScan {
-    transactions: u64,
-    first: u64,
-    last: u64,
-    /// Transactions that ZooKeeper has logged more than once.
-    repeated: u64,
-    /// Last transaction that is known to be committed; only for logs of Ringkeeper.
-    committed: Option<Zxid>,
-    /// Positions of unfinished transactions at the end of a log.
-    torn: Vec<String>,
-    /// Positions at which ZooKeeper's zxids are not consecutive.
-    gaps: Vec<String>,
-}
-
-impl LogScan {
-    fn record(&mut self, zxid: u64) {
-        if self.transactions == 0 {
-            self.first = zxid;
-        }
-        self.transactions += 1;
-        self.repeated += u64::from(zxid <= self.last);
-        self.last = self.last.max(zxid);
-    }
-}
-
-/// Receives the zxid of a transaction, and a function that describes it.
-type Visitor<'a> = &'a mut dyn FnMut(u64, &dyn Fn() -> Object) -> io::Result<()>;
-
-/// Calls `visit` for every transaction.
-fn read_log(location: &Location, visit: Visitor<'_>) -> anyhow::Result<LogScan> {
-    let path = location.log.as_path();
-    let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-    let mut scan = LogScan::default();
-    if path.is_file() && log_zxid(&name).is_some() {
-        let file = File::open(path).with_context(|| path.display().to_string())?;
-        read_zookeeper_log(&path.display().to_string(), file, &mut scan, visit)?;
-    } else if path.is_file() && File::open(path).is_ok_and(|mut file| read_head(&mut file).is_ok()) {
-        let read = read_frames(File::open(path)?, &mut |frame| {
-            scan.record(frame.zxid().0);
-            Ok(visit(frame.zxid().0, &|| describe::frame(frame, true)).map(|()| true)?)
-        });
-        read.with_context(|| path.display().to_string())?;
-    } else if path.is_file() {
-        let hint = match ringkeeper_offline::source::is_snapshot_file(path) {
-            true => "is a snapshot: read it with `ringkeeper snapshot dump`",
-            false => "cannot be read alone: for a log segment, pass its directory or the server's zoo.cfg",
-        };
-        anyhow::bail!("{} {hint}", path.display());
-    } else if zookeeper::is_zookeeper_dir(path) {
-        let dirs = ZooKeeperDirs::find(path, None)?;
-        let mut names = dirs.names()?;
-        names.retain(|name| log_zxid(name).is_some());
-        names.sort_by_key(|name| log_zxid(name));
-        for name in names {
-            read_zookeeper_log(&name, dirs.open(&name)?, &mut scan, visit)
-                .with_context(|| dirs.describe_with_ignored())?;
-        }
-    } else {
-        read_ringkeeper_log(&location.directories(), &mut scan, visit)?;
-    }
-    Ok(scan)
-}
-
-fn read_zookeeper_log(name: &str, file: impl io::Read, scan: &mut LogScan, visit: Visitor<'_>) -> anyhow::Result<()> {
-    let mut reader = LogReader::open(name, io::BufReader::with_capacity(1 << 20, file))?;
-    while let Some(entry) = reader.next_entry()? {
-        let zxid = entry.header.zxid as u64;
-        if scan.transactions > 0 && zxid > scan.last && !follows(scan.last.cast_signed(), entry.header.zxid) {
-            scan.gaps.push(format!("in {name}, transaction 0x{zxid:x} follows 0x{:x}", scan.last));
-        }
-        scan.record(zxid);
-        visit(zxid, &|| describe::entry(&entry))?;
-    }
-    if let Some(LogEnd::Torn { offset, what }) = reader.end() {
-        scan.torn.push(format!("{name} at offset {offset}: {what}"));
-    }
-    Ok(())
-}
-
-fn read_ringkeeper_log(directories: &Directories, scan: &mut LogScan, visit: Visitor<'_>) -> anyhow::Result<()> {
-    let dirs = directories.open_read_only()?;
-    let context = || directories.log.display().to_string();
-    let recovery = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default()).with_context(context)?;
-    let mut visit_error = None;
-    let is_all_committed = directories.is_committed(recovery.epochs());
-    let read = recovery.frames(None, |frame, committed| {
-        let committed = committed || is_all_committed;
-        scan.record(frame.zxid().0);
-        visit(frame.zxid().0, &|| describe::frame(frame, committed))
-            .map_err(|error| visit_error.insert(error).to_string())
-    });
-    if let Some(error) = visit_error {
-        return Err(error.into());
-    }
-    if let Some(summary) = read.with_context(context)? {
-        scan.committed = Some(if is_all_committed { summary.last } else { summary.committed });
-        scan.torn.extend(summary.torn.map(|(file, offset)| format!("{file} at offset {offset}")));
-    }
-    Ok(())
+    let Directories { data, log } = locate::ringkeeper_dirs(&input.source, None)?;
+    Ok(Location { log, data: input.data_dir.clone().or(Some(data)) })
 }

@@ -1,12 +1,16 @@
-//! Commands for stored state. Only `backup` and `restore` can talk to a server, and only if one is given.
+//! Dispatches the commands for stored state, and holds the help texts, parsers and summaries that they share.
+//!
+//! Only `backup` and `restore` can talk to a server, and only if one is given.
 
 mod backup;
+mod diff;
 mod download;
 mod export;
 mod import;
 mod locate;
 mod lockout;
 mod log;
+mod log_scan;
 mod output;
 mod plan;
 mod remote;
@@ -88,13 +92,14 @@ fn absolute(path: &str) -> &str {
     if path.is_empty() { "/" } else { path }
 }
 
-/// Parses a zxid: `0x100000005`, or a decimal number.
+/// Parses a zxid: `0x100000005`, or a decimal number. It must fit into ZooKeeper's signed 64 bits.
 fn parse_zxid(text: &str) -> Result<u64, String> {
     let parsed = text.strip_prefix("0x").map_or_else(|| text.parse(), |hex| u64::from_str_radix(hex, 16));
     let parsed = parsed.ok().filter(|zxid| i64::try_from(*zxid).is_ok());
     parsed.ok_or_else(|| "expected a zxid, for example 0x100000005".to_owned())
 }
 
+/// Returns the fields that describe a tree in a command's result.
 pub(super) fn tree_summary(tree: &Tree) -> Value {
     let kinds = count_by_kind(tree);
     let count = |kind| kinds.get(kind).copied().unwrap_or(0);

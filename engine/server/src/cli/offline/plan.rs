@@ -52,9 +52,10 @@ impl fmt::Display for Difference {
 
 /// The state to restore, compared with the present one.
 pub(super) struct Plan {
+    /// Last transaction of the state to restore.
     pub(super) zxid: Zxid,
-    /// Time of its last transaction, if known.
-    pub(super) wall: Option<WallMs>,
+    /// Time of that transaction, if known.
+    pub(super) written_at: Option<WallMs>,
     /// The newest state, and its differences from the restored one.
     pub(super) newest: Option<(Zxid, Difference)>,
     /// Number of transactions between the two states, if known.
@@ -64,8 +65,8 @@ pub(super) struct Plan {
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "plan: restore the state after transaction {}", self.zxid)?;
-        if let Some(wall) = self.wall {
-            write!(f, " of {}", moment(wall))?;
+        if let Some(written_at) = self.written_at {
+            write!(f, " of {}", moment(written_at))?;
         }
         let Some((newest, difference)) = &self.newest else { return Ok(()) };
         match self.undone {
@@ -76,18 +77,17 @@ impl fmt::Display for Plan {
     }
 }
 
-/// Shows the plan. At a terminal the user must confirm it, unless `yes` is set.
-/// Fails if the user does not confirm.
-pub(super) fn confirm(plan: &Plan, yes: bool) -> anyhow::Result<()> {
+/// Prints the plan. At a terminal, fails unless the user confirms it or `skip_prompt` is set.
+pub(super) fn confirm(plan: &Plan, skip_prompt: bool) -> anyhow::Result<()> {
     eprintln!("{plan}");
-    if yes || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    if skip_prompt || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(());
     }
     eprint!("restore this state? [y/N] ");
     io::stderr().flush()?;
-    let mut answer = String::new();
-    io::stdin().lock().read_line(&mut answer)?;
-    let is_confirmed = ["y", "yes"].contains(&answer.trim().to_lowercase().as_str());
+    let mut reply = String::new();
+    io::stdin().lock().read_line(&mut reply)?;
+    let is_confirmed = ["y", "yes"].contains(&reply.trim().to_lowercase().as_str());
     anyhow::ensure!(is_confirmed, "nothing was changed");
     Ok(())
 }
@@ -112,7 +112,7 @@ mod tests {
         let counts =
             Difference::between(&tree(&[("a", 1), ("b", 1), ("c", 5)]), &tree(&[("a", 1), ("c", 2), ("d", 1)]));
         assert_eq!((counts.nodes_deleted, counts.nodes_recreated, counts.nodes_changed), (1, 1, 1));
-        let plan = Plan { zxid: Zxid(7), wall: None, newest: Some((Zxid(9), counts)), undone: Some(2) };
+        let plan = Plan { zxid: Zxid(7), written_at: None, newest: Some((Zxid(9), counts)), undone: Some(2) };
         let message = plan.to_string();
         assert!(
             message.contains("2 transactions are undone, through 0x9") && message.contains("1 deleted, 1 recreated"),

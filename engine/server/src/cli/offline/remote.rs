@@ -7,7 +7,7 @@ use super::restore::{Arguments, print_restore_warnings};
 use crate::cli::admin_client::{self, Address, AdminCredentials, Body};
 use crate::cli::progress::{Progress, with_progress};
 use anyhow::Context as _;
-use clap::Args;
+use clap::{Arg, Args};
 use ringkeeper_connect::CredentialArgs;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_host::scratch::private_dir;
@@ -26,13 +26,17 @@ const FLAGS_REQUIRING_SERVER: [&str; 4] = ["tls_ca", "tls_cert", "tls_key", "log
 
 /// The arguments that `backup` and `restore` have for a server.
 #[derive(Args)]
-#[command(mut_args = |argument| if FLAGS_REQUIRING_SERVER.contains(&argument.get_id().as_str()) { argument.requires("server") } else { argument })]
+#[command(mut_args = require_server)]
 pub(super) struct Remote {
     #[arg(short, long, value_name = "URL", help_heading = "Connection")]
     #[arg(help = "A running server's admin server: [http[s]://]HOST[:8080][/commands]; HTTPS by default with a CA")]
     server: Option<String>,
     #[command(flatten)]
     credentials: CredentialArgs,
+}
+
+fn require_server(argument: Arg) -> Arg {
+    if FLAGS_REQUIRING_SERVER.contains(&argument.get_id().as_str()) { argument.requires("server") } else { argument }
 }
 
 impl Remote {
@@ -47,7 +51,7 @@ impl Remote {
 struct Snapshot {
     path: PathBuf,
     /// Time of its last transaction, if known.
-    wall: Option<WallMs>,
+    written_at: Option<WallMs>,
 }
 
 /// Replaces the state of an ensemble.
@@ -68,7 +72,7 @@ pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -
             "{} is a single snapshot: --to-zxid and --to-time require a backup directory",
             from.display()
         );
-        Snapshot { path: from.to_owned(), wall: None }
+        Snapshot { path: from.to_owned(), written_at: None }
     };
     confirm_restore(server, &snapshot, from, arguments)?;
     let mut progress = Progress::new("");
@@ -98,9 +102,13 @@ fn build_snapshot(from: &Path, target: Target, dir: &Path) -> anyhow::Result<Sna
     print_restore_warnings(&restored);
     let epoch = restored.tree.last_zxid().epoch();
     bootstrap(&Directories::new(dir, None), &mut restored.tree, epoch)?;
+    // If the snapshot cannot be listed, the error below reports it as missing.
     let mut entries = fs::read_dir(dir)?.filter_map(Result::ok);
     let snapshot = entries.find(|entry| snapshot_zxid(&entry.file_name().to_string_lossy()).is_some());
-    Ok(Snapshot { path: snapshot.context("no snapshot could be built from the backup")?.path(), wall: restored.wall })
+    Ok(Snapshot {
+        path: snapshot.context("no snapshot could be built from the backup")?.path(),
+        written_at: restored.wall,
+    })
 }
 
 /// As [`build_snapshot`], for a time after the end of the backup: first adds the transactions that the ensemble has
@@ -122,7 +130,7 @@ fn extend_and_build_snapshot(server: &Address, from: &Path, target: Target, dir:
 /// user must confirm.
 fn confirm_restore(server: &Address, snapshot: &Snapshot, from: &Path, arguments: &Arguments) -> anyhow::Result<()> {
     let restored = read_snapshot(&snapshot.path, &mut || ())?;
-    let mut plan = Plan { zxid: restored.last_zxid(), wall: snapshot.wall, newest: None, undone: None };
+    let mut plan = Plan { zxid: restored.last_zxid(), written_at: snapshot.written_at, newest: None, undone: None };
     if arguments.no_safety_copy {
         eprintln!("warning: the current state is not saved, so the changes cannot be listed");
     } else {
@@ -162,5 +170,5 @@ fn save_safety_copy(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
 
 /// Extends a backup until it has everything that the server has applied, and returns its last zxid.
 fn extend_backup(server: &Address, to: &Path) -> anyhow::Result<Zxid> {
-    Ok(super::backup::take(&mut RemoteSource(server), to, None)?.last)
+    Ok(super::backup::take_backup(&mut RemoteSource(server), to, None)?.last)
 }

@@ -53,35 +53,6 @@ true` together with servers that have empty directories. Servers of the old ense
 ID differs.
 Exit status: 0 restored or verified, 1 failed, 2 invalid command line.";
 
-/// Warns about corrupt backup files, and about clock skew that makes the restore point uncertain.
-pub(super) fn print_restore_warnings(restored: &Restored) {
-    warn_of_corrupt_files(&restored.damaged);
-    if let contradicting @ 1.. = restored.contradicting {
-        eprintln!(
-            "warning: the timestamps of {contradicting} transactions contradict this restore point, because the \
-             servers' clocks differed: if the exact transaction matters, find it with `ringkeeper log dump` and pass \
-             --to-zxid"
-        );
-    }
-}
-
-/// Compares a restored state with the newest one of its backup.
-fn build_plan(from: &BackupDir, restored: &Restored) -> Plan {
-    let newest = with_progress("comparing:", |step| backup::rebuild(from, Target::Newest, step)).ok();
-    Plan {
-        zxid: restored.tree.last_zxid(),
-        wall: restored.wall,
-        undone: backup::count_after(from, restored.tree.last_zxid()).ok().flatten(),
-        newest: newest.map(|newest| (newest.tree.last_zxid(), Difference::between(&newest.tree, &restored.tree))),
-    }
-}
-
-fn warn_of_corrupt_files(damaged: &[String]) {
-    for file in damaged {
-        eprintln!("warning: skipped a corrupt backup file: {file}");
-    }
-}
-
 /// Restore a backup to a point in time, into a new data directory or a running ensemble
 #[derive(Args)]
 #[command(after_help = EXAMPLES)]
@@ -153,6 +124,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         );
         return restore_snapshot(from, arguments);
     }
+    // Anything but a data directory is opened as a backup below, which reports the error.
     if is_salvage && Directories::new(from, None).must_exist().is_ok() {
         return salvage(&Directories::new(from, from_log), arguments);
     }
@@ -184,9 +156,10 @@ fn salvage(from: &Directories, arguments: &Arguments) -> anyhow::Result<ExitCode
     let to = destination(arguments)?;
     let data = from.data.display().to_string();
     anyhow::ensure!(!from.in_use(), "a server is running on {data}: back it up with `ringkeeper backup` instead");
-    Directories::new(&from.data, None)
-        .must_exist()
-        .or_else(|error| if from.has_log() { Ok(()) } else { Err(error) })?;
+    if !from.has_log() {
+        // Report a wrong path as such, and not as a missing log.
+        Directories::new(&from.data, None).must_exist()?;
+    }
     anyhow::ensure!(
         from.has_log(),
         "{} has no transaction log, so all writes after the last snapshot would be missing: if the server has a \
@@ -231,11 +204,11 @@ fn restore_snapshot(from: &Path, arguments: &Arguments) -> anyhow::Result<ExitCo
 
 fn restore_target(arguments: &Arguments) -> Target {
     let zxid = arguments.to_zxid.map(|zxid| Target::Zxid(Zxid(zxid)));
-    let when = arguments.to_time.as_ref();
-    if let Some(assumed) = when.and_then(|when| when.assumed.as_ref()) {
-        eprintln!("note: --to-time {assumed}");
+    let to_time = arguments.to_time.as_ref();
+    if let Some(zone_note) = to_time.and_then(|to_time| to_time.zone_note.as_ref()) {
+        eprintln!("note: --to-time {zone_note}");
     }
-    zxid.or(when.map(|when| Target::Time(when.at))).unwrap_or(Target::Newest)
+    zxid.or(to_time.map(|to_time| Target::Time(to_time.at))).unwrap_or(Target::Newest)
 }
 
 fn list(from: &BackupDir, json: bool) -> anyhow::Result<ExitCode> {
@@ -243,14 +216,14 @@ fn list(from: &BackupDir, json: bool) -> anyhow::Result<ExitCode> {
     warn_of_corrupt_files(&contents.damaged);
     let (ranges, reached) = (contents.ranges(), contents.reached());
     for (n, range) in ranges.iter().enumerate() {
-        let missing = n + 1 == ranges.len() && range.last() < reached;
+        let has_missing_tail = n + 1 == ranges.len() && range.last() < reached;
         let summary = json!({
             "from_zxid": range.first().to_string(),
             "through_zxid": range.last().to_string(),
             "snapshot_at": range.base.map(|base| moment(contents.snapshot_wall(base))),
             "last_transaction_at": moment(contents.last_wall(range)),
             "transactions": contents.transactions(range),
-            "missing_through_zxid": missing.then(|| reached.to_string()),
+            "missing_through_zxid": has_missing_tail.then(|| reached.to_string()),
         });
         print_result([summary], json)?;
     }
@@ -270,4 +243,34 @@ fn verify(from: &BackupDir, json: bool) -> anyhow::Result<ExitCode> {
         "matches_the_server_at": compared.map(|zxid| zxid.to_string()),
     });
     print_result([summary, tree_summary(&tree)], json)
+}
+
+/// Warns about corrupt backup files, and about clock skew that makes the restore point uncertain.
+pub(super) fn print_restore_warnings(restored: &Restored) {
+    warn_of_corrupt_files(&restored.damaged);
+    if let contradicting @ 1.. = restored.contradicting {
+        eprintln!(
+            "warning: the timestamps of {contradicting} transactions contradict this restore point, because the \
+             servers' clocks differed: if the exact transaction matters, find it with `ringkeeper log dump` and pass \
+             --to-zxid"
+        );
+    }
+}
+
+/// Compares a restored state with the newest one of its backup. The comparison is omitted if it fails: corruption in
+/// later files must not prevent the restore of an earlier state.
+fn build_plan(from: &BackupDir, restored: &Restored) -> Plan {
+    let newest = with_progress("comparing:", |step| backup::rebuild(from, Target::Newest, step)).ok();
+    Plan {
+        zxid: restored.tree.last_zxid(),
+        written_at: restored.wall,
+        undone: backup::count_after(from, restored.tree.last_zxid()).ok().flatten(),
+        newest: newest.map(|newest| (newest.tree.last_zxid(), Difference::between(&newest.tree, &restored.tree))),
+    }
+}
+
+fn warn_of_corrupt_files(files: &[String]) {
+    for file in files {
+        eprintln!("warning: skipped a corrupt backup file: {file}");
+    }
 }

@@ -1,11 +1,12 @@
 //! `ringkeeper snapshot`: summarises, prints, checks and compares stored state.
 
+use super::diff::print_diff;
 use super::output::{fail_on_defects, print_findings, print_result};
-use super::stats::TreeStats;
-use super::{JSON_HELP, LOG_DIR_HELP, absolute, tree_summary};
+use super::stats::{RankedNode, TreeStats};
+use super::{JSON_HELP, LOG_DIR_HELP, tree_summary};
 use crate::cli::progress::with_progress;
 use clap::{Args, Subcommand};
-use ringkeeper_core::tree::{Node, Tree};
+use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::describe;
 use ringkeeper_offline::directories::names;
 use ringkeeper_offline::source::{Source, read_snapshot};
@@ -13,14 +14,10 @@ use ringkeeper_offline::zookeeper::ZooKeeperDirs;
 use ringkeeper_txnlog::snapshot::snapshot_zxid;
 use ringkeeper_zookeeper_files as files;
 use ringkeeper_zookeeper_files::{Files as _, Finding, nodes};
-use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use serde_json::json;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-
-/// Exit status if two states differ.
-const EXIT_DIFFERENT: u8 = 3;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -99,7 +96,7 @@ pub(super) fn run(action: &Action) -> anyhow::Result<ExitCode> {
         Action::Dump { input, path, no_data } => dump(input, path, !no_data),
         Action::Check(input) => check(input),
         Action::Diff { log_dir, json, left, right } => {
-            diff(&read_tree(left, log_dir.as_deref())?, &read_tree(right, log_dir.as_deref())?, *json)
+            print_diff(&read_tree(left, log_dir.as_deref())?, &read_tree(right, log_dir.as_deref())?, *json)
         }
     }
 }
@@ -145,19 +142,19 @@ fn print_stats(stats: &TreeStats, top: usize) -> io::Result<()> {
         [("largest znodes (bytes of data)", &stats.largest), ("widest znodes (children)", &stats.widest)]
     {
         writeln!(out, "\n{title}")?;
-        for (n, path) in list {
-            writeln!(out, "{n:>12}  {path}")?;
+        for RankedNode { value, path } in list {
+            writeln!(out, "{value:>12}  {path}")?;
         }
     }
-    writeln!(out, "\ndeepest znode\n{:>12}  {}", stats.deepest.0, stats.deepest.1)
+    writeln!(out, "\ndeepest znode\n{:>12}  {}", stats.deepest.value, stats.deepest.path)
 }
 
-fn dump(input: &Input, top: &str, with_data: bool) -> anyhow::Result<ExitCode> {
+fn dump(input: &Input, root: &str, with_data: bool) -> anyhow::Result<ExitCode> {
     let (tree, json) = (read_tree(&input.source, input.log_dir.as_deref())?, input.json);
-    anyhow::ensure!(tree.get(top).is_some(), "znode {top} does not exist");
-    let top = if top == "/" { "" } else { top };
+    anyhow::ensure!(tree.get(root).is_some(), "znode {root} does not exist");
+    let root = if root == "/" { "" } else { root };
     let mut out = BufWriter::new(io::stdout().lock());
-    if top.is_empty() {
+    if root.is_empty() {
         for (id, entry) in tree.sessions() {
             let session = json!({"session": id.to_string(), "timeout_ms": entry.timeout_ms});
             match json {
@@ -167,7 +164,7 @@ fn dump(input: &Input, top: &str, with_data: bool) -> anyhow::Result<ExitCode> {
         }
     }
     for (path, node) in nodes(&tree) {
-        if path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
+        if path.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
             describe::write(&mut out, describe::node(&path, &node, with_data), json)?;
         }
     }
@@ -236,59 +233,4 @@ fn print_check_result(path: &Path, read: anyhow::Result<Tree>, json: bool) -> io
         (Err(error), false) => writeln!(out, "{path}: NOT INTACT: {error:#}")?,
     }
     Ok(is_intact)
-}
-
-fn diff(left: &Tree, right: &Tree, json: bool) -> anyhow::Result<ExitCode> {
-    let mut out = BufWriter::new(io::stdout().lock());
-    let mut is_identical = true;
-    let mut print_change = |sign: &str, path: &str, changes: Vec<Value>| {
-        is_identical = false;
-        let path = absolute(path);
-        match json {
-            true => writeln!(out, "{}", json!({"change": sign, "path": path, "fields": changes})),
-            false => {
-                let changes: Vec<String> = changes.iter().map(format_change).collect();
-                let gap = if changes.is_empty() { "" } else { "  " };
-                writeln!(out, "{sign} {path}{gap}{}", changes.join(" "))
-            }
-        }
-    };
-    let sessions = |tree: &Tree| -> BTreeMap<String, i32> {
-        tree.sessions().map(|(id, entry)| (format!("session {id}"), entry.timeout_ms)).collect()
-    };
-    let (before, after) = (sessions(left), sessions(right));
-    for (sign, these, others) in [("-", &before, &after), ("+", &after, &before)] {
-        these
-            .keys()
-            .filter(|name| !others.contains_key(*name))
-            .try_for_each(|name| print_change(sign, name, Vec::new()))?;
-    }
-    for (path, node) in nodes(left) {
-        match right.get(absolute(&path)).map(|other| changed_fields(&node, &other)) {
-            None => print_change("-", &path, Vec::new())?,
-            Some(changes) if changes.is_empty() => {}
-            Some(changes) => print_change("~", &path, changes)?,
-        }
-    }
-    for (path, _) in nodes(right).filter(|(path, _)| left.get(absolute(path)).is_none()) {
-        print_change("+", &path, Vec::new())?;
-    }
-    out.flush()?;
-    Ok(if is_identical { ExitCode::SUCCESS } else { ExitCode::from(EXIT_DIFFERENT) })
-}
-
-/// Returns the fields that differ, each with both values.
-fn changed_fields(left: &Node<'_>, right: &Node<'_>) -> Vec<Value> {
-    let (before, after) = (describe::node("", left, true), describe::node("", right, true));
-    let differs = |name: &String| before[name] != after[name];
-    before.keys().filter(|name| differs(name)).map(|n| json!({"field": n, "from": before[n], "to": after[n]})).collect()
-}
-
-fn format_change(change: &Value) -> String {
-    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let field = text(&change["field"]);
-    match field.as_str() {
-        "data" => field,
-        _ => format!("{field}:{}->{}", text(&change["from"]), text(&change["to"])),
-    }
 }

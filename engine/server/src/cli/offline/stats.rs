@@ -10,7 +10,15 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) struct SubtreeSize {
     pub(super) nodes: u64,
+    /// Bytes of paths and data.
     pub(super) bytes: u64,
+}
+
+/// A znode, and the value by which it is ranked: data length, number of children, or depth.
+#[derive(PartialEq, Eq, Default, Debug)]
+pub(super) struct RankedNode {
+    pub(super) value: u64,
+    pub(super) path: String,
 }
 
 /// Statistics about a tree: its largest parts, and the number of nodes of each kind.
@@ -18,13 +26,14 @@ pub(super) struct SubtreeSize {
 pub(super) struct TreeStats {
     /// Subtrees by the path of their root, down to a given depth.
     pub(super) subtrees: BTreeMap<String, SubtreeSize>,
+    /// Number of znodes of each kind.
     pub(super) kinds: BTreeMap<&'static str, u64>,
     /// The nodes with the most data, the largest first.
-    pub(super) largest: Vec<(u64, String)>,
+    pub(super) largest: Vec<RankedNode>,
     /// The nodes with the most children, the widest first.
-    pub(super) widest: Vec<(u64, String)>,
+    pub(super) widest: Vec<RankedNode>,
     /// Depth of the deepest node, and its path.
-    pub(super) deepest: (usize, String),
+    pub(super) deepest: RankedNode,
 }
 
 impl TreeStats {
@@ -34,7 +43,7 @@ impl TreeStats {
         let mut stats = TreeStats { kinds: count_by_kind(tree), ..TreeStats::default() };
         for (path, node) in nodes(tree) {
             let (len, children) = (node.data().map_or(0, <[u8]>::len) as u64, u64::from(node.child_count()));
-            let level = path.matches('/').count();
+            let level = path.matches('/').count() as u64;
             for end in prefix_lengths(&path).take(depth + 1) {
                 let size = stats.subtrees.entry(absolute(&path[..end]).to_owned()).or_default();
                 size.nodes += 1;
@@ -42,8 +51,8 @@ impl TreeStats {
             }
             insert_ranked(&mut stats.largest, top, len, &path);
             insert_ranked(&mut stats.widest, top, children, &path);
-            if level > stats.deepest.0 {
-                stats.deepest = (level, path);
+            if level > stats.deepest.value {
+                stats.deepest = RankedNode { value: level, path };
             }
         }
         stats
@@ -51,7 +60,8 @@ impl TreeStats {
 
     /// Returns the subtrees with the most bytes, largest first, without the whole tree.
     pub(super) fn largest_subtrees(&self, top: usize) -> Vec<(&str, SubtreeSize)> {
-        let mut all: Vec<_> = self.subtrees.iter().filter(|(path, _)| *path != "/").map(|(p, e)| (&**p, *e)).collect();
+        let mut all: Vec<_> =
+            self.subtrees.iter().filter(|(path, _)| *path != "/").map(|(path, size)| (path.as_str(), *size)).collect();
         all.sort_by(|(a_path, a), (b_path, b)| (b.bytes, a_path).cmp(&(a.bytes, b_path)));
         all.truncate(top);
         all
@@ -61,15 +71,15 @@ impl TreeStats {
         let subtrees: Vec<Value> = (self.largest_subtrees(top).into_iter())
             .map(|(path, size)| json!({"path": path, "nodes": size.nodes, "bytes": size.bytes}))
             .collect();
-        let list = |list: &[(u64, String)], name: &str| -> Vec<Value> {
-            list.iter().map(|(value, path)| json!({"path": path, name: value})).collect()
+        let list = |list: &[RankedNode], name: &str| -> Vec<Value> {
+            list.iter().map(|RankedNode { value, path }| json!({"path": path, name: value})).collect()
         };
         json!({
             "kinds": self.kinds,
             "largest_subtrees": subtrees,
             "largest_nodes": list(&self.largest, "length"),
             "widest_nodes": list(&self.widest, "children"),
-            "deepest": {"depth": self.deepest.0, "path": absolute(&self.deepest.1)},
+            "deepest": {"depth": self.deepest.value, "path": absolute(&self.deepest.path)},
         })
     }
 }
@@ -80,10 +90,10 @@ fn prefix_lengths(path: &str) -> impl Iterator<Item = usize> {
 }
 
 /// Inserts a node into a list of the `top` largest; among equal ones the first are kept.
-fn insert_ranked(list: &mut Vec<(u64, String)>, top: usize, value: u64, path: &str) {
-    let rank = list.partition_point(|(other, _)| *other >= value);
+fn insert_ranked(list: &mut Vec<RankedNode>, top: usize, value: u64, path: &str) {
+    let rank = list.partition_point(|other| other.value >= value);
     if value > 0 && rank < top {
-        list.insert(rank, (value, absolute(path).to_owned()));
+        list.insert(rank, RankedNode { value, path: absolute(path).to_owned() });
         list.truncate(top);
     }
 }
@@ -114,8 +124,9 @@ mod tests {
         assert_eq!(stats.largest_subtrees(9), expected);
         assert_eq!(stats.subtrees["/"].nodes, 5);
         assert_eq!(stats.kinds, BTreeMap::from([("persistent", 4), ("container", 1)]));
-        assert_eq!(stats.largest, [(5, "/a".to_owned()), (3, "/a/b".to_owned())]);
-        assert_eq!(stats.widest, [(2, "/".to_owned()), (1, "/a".to_owned())]);
-        assert_eq!(stats.deepest, (3, "/a/b/c".to_owned()));
+        let ranked = |value, path: &str| RankedNode { value, path: path.to_owned() };
+        assert_eq!(stats.largest, [ranked(5, "/a"), ranked(3, "/a/b")]);
+        assert_eq!(stats.widest, [ranked(2, "/"), ranked(1, "/a")]);
+        assert_eq!(stats.deepest, ranked(3, "/a/b/c"));
     }
 }

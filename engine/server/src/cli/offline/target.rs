@@ -1,6 +1,6 @@
 //! Writes data directories so that the server's user can open them, also when root runs the command.
 
-use super::locate::absolute;
+use super::locate::display_absolute;
 use ringkeeper_core::ids::Epoch;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::directories::IGNORED_NAMES;
@@ -13,7 +13,8 @@ pub(super) fn bootstrap(to: &Directories, tree: &mut Tree, epoch: Epoch) -> anyh
     write(to, "ringkeeper", || source::bootstrap(to, tree, epoch))
 }
 
-/// Runs `fill` on directories that were found empty. `package_user` is the user that the server's package creates.
+/// Runs `fill` on empty directories, and then gives the new files to each directory's owner. If they stay root's,
+/// suggests a `chown`, by default to `package_user`.
 pub(super) fn write<T>(
     to: &Directories,
     package_user: &str,
@@ -58,7 +59,8 @@ pub(super) fn non_root_owner(dir: &Path) -> Option<String> {
         .map(|metadata| format!("{}:{}", metadata.uid(), metadata.gid()))
 }
 
+/// Quotes a path for a suggested command. Quoting fails only on a NUL byte, which no real path has.
 fn shell_quote(dir: &Path) -> String {
-    let dir = absolute(dir);
+    let dir = display_absolute(dir);
     shlex::try_quote(&dir).map_or_else(|_| dir.clone(), Into::into)
 }

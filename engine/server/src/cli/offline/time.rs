@@ -9,8 +9,8 @@ use ringkeeper_core::ids::WallMs;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ParsedTime {
     pub(super) at: WallMs,
-    /// The moment in local time and in UTC, if the text named no zone.
-    pub(super) assumed: Option<String>,
+    /// A message that names the assumed time zone, if the text had none.
+    pub(super) zone_note: Option<String>,
 }
 
 /// Parses a time of RFC 3339 (`2026-11-26T12:00:00+01:00`, or `Z` for UTC), with `T` or a space before the time of day.
@@ -21,8 +21,9 @@ pub(super) fn parse(text: &str) -> Result<ParsedTime, String> {
 
 fn parse_in(text: &str, zone: &TimeZone) -> Result<ParsedTime, String> {
     let normalized = normalize(text);
-    let (at, assumed) = match normalized.parse::<Timestamp>() {
+    let (at, zone_note) = match normalized.parse::<Timestamp>() {
         Ok(at) => (at, None),
+        // The text may only lack a zone. If it is no local time either, the error shows the expected format.
         Err(_) => {
             let (at, description) = parse_local(&normalized, zone)
                 .ok_or("expected a time such as 2026-11-26T12:00:00+01:00, or with Z for UTC")?;
@@ -32,7 +33,7 @@ fn parse_in(text: &str, zone: &TimeZone) -> Result<ParsedTime, String> {
     if at < Timestamp::UNIX_EPOCH {
         return Err("expected a time after 1970".to_owned());
     }
-    Ok(ParsedTime { at: WallMs(at.as_millisecond()), assumed })
+    Ok(ParsedTime { at: WallMs(at.as_millisecond()), zone_note })
 }
 
 /// Parses a local time; returns it with a text that shows it with its zone and in UTC.
@@ -74,7 +75,7 @@ mod tests {
             "2026-11-26 12:00:00 +0100",
             "2026-11-26T01:30:00-09:30",
         ] {
-            assert_eq!(parse_in(text, &berlin()), Ok(ParsedTime { at: NOON, assumed: None }), "{text}");
+            assert_eq!(parse_in(text, &berlin()), Ok(ParsedTime { at: NOON, zone_note: None }), "{text}");
         }
         assert_eq!(parse_in("2026-11-26T11:00:00.123Z", &berlin()).unwrap().at, WallMs(NOON.0 + 123));
     }
@@ -83,7 +84,7 @@ mod tests {
     fn time_without_a_zone_is_local_and_the_assumption_is_reported() {
         for text in ["2026-11-26T12:00:00", "2026-11-26 12:00"] {
             let when = parse_in(text, &berlin()).unwrap();
-            let message = when.assumed.unwrap();
+            let message = when.zone_note.unwrap();
             assert_eq!(when.at, NOON, "{text}");
             assert!(
                 message.contains("2026-11-26T12:00:00+01:00") && message.contains("2026-11-26T11:00:00Z"),

@@ -14,16 +14,24 @@ use std::path::Path;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+const OWNER_ONLY_MODE: u32 = 0o600;
+
 /// Files of the archive, and a list of the missing ones.
 #[derive(Default)]
 pub(super) struct Collected {
-    /// Paths and contents.
-    pub(super) files: Vec<(String, String)>,
+    pub(super) files: Vec<ArchiveFile>,
     /// Missing items by reason.
     pub(super) missing: BTreeMap<String, Vec<String>>,
 }
 
+pub(super) struct ArchiveFile {
+    /// Relative to the archive's top folder.
+    path: String,
+    text: String,
+}
+
 impl Collected {
+    /// Adds a file, with its secrets masked.
     pub(super) fn add(&mut self, path: &str, text: String) {
         let text = match serde_json::from_str(&text) {
             Ok(mut json) if path.ends_with(".json") => {
@@ -32,7 +40,7 @@ impl Collected {
             }
             _ => mask_secrets(&text),
         };
-        self.files.push((path.to_owned(), text));
+        self.files.push(ArchiveFile { path: path.to_owned(), text });
     }
 
     pub(super) fn record_missing(&mut self, items: String, reason: impl ToString) {
@@ -66,20 +74,20 @@ fn mask_json(json: &mut Value) {
     }
 }
 
-/// Writes a new file that only its owner can read.
-pub(super) fn write_archive(to: &Path, folder: &str, files: &[(String, String)], now: Duration) -> anyhow::Result<()> {
+/// Writes a new file that only its owner can read. `mtime` is the time since the Unix epoch.
+pub(super) fn write_archive(to: &Path, folder: &str, files: &[ArchiveFile], mtime: Duration) -> anyhow::Result<()> {
     let file = OpenOptions::new()
         .write(true)
         .create_new(true)
-        .mode(0o600)
+        .mode(OWNER_ONLY_MODE)
         .open(to)
         .context("cannot create the archive as a new file")?;
     let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::default()));
-    for (path, text) in files {
+    for ArchiveFile { path, text } in files {
         let mut header = tar::Header::new_gnu();
         header.set_size(text.len() as u64);
-        header.set_mode(0o600);
-        header.set_mtime(now.as_secs());
+        header.set_mode(OWNER_ONLY_MODE);
+        header.set_mtime(mtime.as_secs());
         archive.append_data(&mut header, format!("{folder}/{path}"), text.as_bytes())?;
     }
     archive.into_inner()?.finish()?.sync_all()?;
@@ -98,9 +106,9 @@ mod tests {
         collected.add("settings.json", json.to_string());
         collected
             .add("log.txt", "zoo.cfg:3: ssl.pw=a hunter2 has no effect: why\nsuperDigest=a hunter2\nok".to_owned());
-        let json: serde_json::Value = serde_json::from_str(&collected.files[0].1).unwrap();
+        let json: serde_json::Value = serde_json::from_str(&collected.files[0].text).unwrap();
         let file = "snapCount=7\nssl.key.pw=(set, not shown)\nssl.trustStore.password=(set, not shown)\n";
         assert_eq!(json, serde_json::json!({"initial_configuration": file, "paths": ["/secret=***"]}));
-        assert_eq!(collected.files[1].1, "zoo.cfg:3: ssl.pw=*** has no effect: why\nsuperDigest=***\nok");
+        assert_eq!(collected.files[1].text, "zoo.cfg:3: ssl.pw=*** has no effect: why\nsuperDigest=***\nok");
     }
 }

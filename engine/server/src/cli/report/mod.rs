@@ -55,20 +55,22 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     let targets = Targets::resolve(&arguments.ensemble, None)?;
-    let (timeout, file) = (arguments.timeout, targets.connection.config_file().map(|(path, _)| path));
+    let timeout = arguments.timeout;
+    let file = targets.connection.config_file().map(|(path, _)| path);
     let admin = AdminOptions {
         credentials: AdminCredentials::from_connection(&targets.connection)?,
         port: arguments.admin_port,
-        file: file.map(read_settings).transpose()?.unwrap_or_default(),
+        settings: file.map(read_settings).transpose()?.unwrap_or_default(),
         timeout,
     };
     let health = health::check(&targets.servers, targets.scope, &targets.credentials, timeout);
-    let (addressed, others): (Vec<_>, Vec<_>) = health.servers.iter().partition(|(name, _)| name.contains(':'));
+    // A server is named `host:port` if its client address is known.
+    let (addressed, unaddressed): (Vec<_>, Vec<_>) = health.servers.iter().partition(|(name, _)| name.contains(':'));
     let collected =
         in_parallel(addressed, |(name, _)| collect_from_server(name, targets.credentials.tls.as_ref(), &admin));
     let mut all = Collected::default();
     collected.into_iter().for_each(|one| all.append(one));
-    others.into_iter().for_each(|(name, _)| all.record_missing(name.clone(), "its address is not known: name it"));
+    unaddressed.into_iter().for_each(|(name, _)| all.record_missing(name.clone(), "its address is not known: name it"));
     all.append(collect_from_this_machine(file));
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let name = format!("ringkeeper-report-{}", date::compact(WallMs(now.as_millis() as i64)));
@@ -92,6 +94,7 @@ fn read_settings(file: &Path) -> anyhow::Result<Settings> {
 
 /// Runs the commands that an operator would run on this machine. Without a configuration file only the journal is read.
 fn collect_from_this_machine(file: Option<&Path>) -> Collected {
+    // If the path of this program is unknown, it is looked up in PATH.
     let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("ringkeeper")).display().to_string();
     let journal = "journalctl --unit ringkeeper --lines 5000 --no-pager --output short-iso".split(' ');
     let mut commands = vec![("journal", journal.map(str::to_owned).collect::<Vec<_>>())];

@@ -16,12 +16,14 @@ const ADMIN_COMMANDS: [&str; 7] =
 /// Port and credentials for the admin servers.
 pub(super) struct AdminOptions {
     pub(super) credentials: AdminCredentials,
+    /// The value of `--admin-port`.
     pub(super) port: Option<u16>,
     /// Settings of the configuration file; the defaults if none was given.
-    pub(super) file: Settings,
+    pub(super) settings: Settings,
     pub(super) timeout: Duration,
 }
 
+/// Collects from the server with the client address `name`. Failures are recorded as missing items.
 pub(super) fn collect_from_server(name: &str, tls: Option<&Tls>, admin: &AdminOptions) -> Collected {
     let (mut collected, mut conf, mut not_allowed) = (Collected::default(), String::new(), Vec::new());
     let mut is_reachable = false;
@@ -52,8 +54,8 @@ pub(super) fn collect_from_server(name: &str, tls: Option<&Tls>, admin: &AdminOp
     let reported_port = conf.lines().find_map(|line| line.strip_prefix("admin.serverPort=")?.trim().parse().ok());
     let port = match admin.port.or(reported_port) {
         Some(port) => Port::Known(port),
-        None => match u16::try_from(admin.file.int(&keys::ADMIN_PORT)).expect("the table bounds ports") {
-            port if admin.file.given(&keys::ADMIN_PORT).is_some() => Port::Configured(port),
+        None => match u16::try_from(admin.settings.int(&keys::ADMIN_PORT)).expect("the table bounds ports") {
+            port if admin.settings.given(&keys::ADMIN_PORT).is_some() => Port::Configured(port),
             port if is_reachable => Port::Default(port),
             _ => {
                 collected.record_missing(format!("admin server of {name}"), "its port is not known: pass --admin-port");
@@ -72,10 +74,11 @@ enum Port {
     Known(u16),
     /// From the configuration file, which may be that of another server.
     Configured(u16),
+    /// The default port, where an unrelated service may listen.
     Default(u16),
 }
 
-/// Returns whether an admin server belongs to the server with this client port; `None` if it does not say.
+/// Returns whether an admin server belongs to the server with this client port; `None` if it reports no port.
 fn has_client_port(server: &Address, port: &str) -> Option<bool> {
     // The first command fails without a quorum. ZooKeeper has its ports only there.
     let sources = [
@@ -84,6 +87,7 @@ fn has_client_port(server: &Address, port: &str) -> Option<bool> {
     ];
     let mut is_same = None;
     for (command, names) in sources {
+        // A failed command reports no port. The caller records the errors of its later requests.
         let fields: Value = fetch(server, command).ok().and_then(|text| text.parse().ok()).unwrap_or_default();
         for value in names.iter().filter_map(|name| fields.get(name)) {
             if value.to_string().trim_matches('"') == port {
@@ -99,7 +103,7 @@ fn collect_from_admin_server(name: &str, port: Port, folder: &str, admin: &Admin
     let (host, client_port) = name.rsplit_once(':').unwrap_or((name, ""));
     let (Port::Known(number) | Port::Configured(number) | Port::Default(number)) = port;
     let server = &address_name(host.trim_matches(['[', ']']), number);
-    let url = format!("{server}{}", admin.file.text(&keys::ADMIN_COMMAND_URL).unwrap_or_default());
+    let url = format!("{server}{}", admin.settings.text(&keys::ADMIN_COMMAND_URL).unwrap_or_default());
     let mut address = match Address::parse(&url, &admin.credentials) {
         Ok(address) => Address { timeout: admin.timeout, ..address },
         Err(error) => return collected.record_missing(format!("admin server {server}"), format!("{error:#}")),
@@ -107,19 +111,20 @@ fn collect_from_admin_server(name: &str, port: Port, folder: &str, admin: &Admin
     if !matches!(port, Port::Known(_)) {
         match has_client_port(&address, client_port) {
             Some(false) => {
-                let why = format!("{server} reports another client port: pass --admin-port");
-                return collected.record_missing(format!("admin server of {name}"), why);
+                let reason = format!("{server} reports another client port: pass --admin-port");
+                return collected.record_missing(format!("admin server of {name}"), reason);
             }
+            // Send no credentials to an unidentified server on a guessed port.
             None if matches!(port, Port::Default(_)) => address.authorization = None,
             _ => {}
         }
     }
-    match fetch(&Address { commands: String::new(), ..address.clone() }, "metrics") {
+    match fetch(&Address { command_path: String::new(), ..address.clone() }, "metrics") {
         Ok(metrics) => collected.add(&format!("{folder}/metrics.txt"), metrics),
         Err(error) => {
             let cause = error.root_cause();
-            let why = format!("log, slow requests and metrics need the admin server (admin.enableServer): {cause}");
-            return collected.record_missing(server.to_owned(), why);
+            let reason = format!("log, slow requests and metrics need the admin server (admin.enableServer): {cause}");
+            return collected.record_missing(server.to_owned(), reason);
         }
     }
     for command in ADMIN_COMMANDS {
@@ -136,6 +141,7 @@ fn collect_from_admin_server(name: &str, port: Port, folder: &str, admin: &Admin
 /// Returns the response body. Also fails if that is JSON with an `error` field.
 fn fetch(server: &Address, command: &str) -> anyhow::Result<String> {
     let text = String::from_utf8_lossy(&server.get(command)?.error_for_status()?.bytes()?).into_owned();
+    // The body need not be JSON: metrics are plain text.
     match text.parse::<Value>().unwrap_or_default()["error"].as_str() {
         Some(error) => anyhow::bail!("{error}"),
         None => Ok(text),

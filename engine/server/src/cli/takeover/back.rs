@@ -1,11 +1,12 @@
 //! `ringkeeper takeover back`: runs on the machine of a fenced ZooKeeper server. It permanently stops Ringkeeper from
 //! serving, and gives the old server everything that was written since the takeover.
 
-use super::survey::{NewServer, Survey};
+use super::new_server::NewServer;
+use super::survey::Survey;
 use super::{Credentials, TO_HELP, sleep_with_jitter};
 use crate::cli::admin_client::{self, Address};
 use crate::cli::offline::give_to_owner;
-use crate::cli::zookeeper_limits::{oversized_znode, unsupported_znode_types};
+use crate::cli::zookeeper_limits::{UnsupportedType, oversized_znode, unsupported_znode_types};
 use anyhow::Context as _;
 use clap::{ArgAction, Args};
 use ringkeeper_core::frame::{Frame, FrameBuf, FrameHeader, encode};
@@ -60,10 +61,10 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut survey = Survey::collect(addresses?)?;
     let decided = find_decision(&fence, &survey, force)?;
     survey.check_release()?;
-    let has_ended = |server: &NewServer| server.status["has_ended"] == true;
-    let source = wait_for_server(&mut survey, decided.as_ref(), |server| server.is_serving() || has_ended(server))?;
+    let source =
+        wait_for_server(&mut survey, decided.as_ref(), |server| server.is_serving() || server.is_rolled_back())?;
     let has_stopped =
-        survey.servers.iter().any(|server| server.address.authority == source.authority && has_ended(server));
+        survey.servers.iter().any(|server| server.address.authority == source.authority && server.is_rolled_back());
     let tree = download_tree(&source, !has_stopped)?;
     check_state(&server, &tree, force)?;
     // Once Ringkeeper has stopped, aborting the rollback would not save any session.
@@ -83,18 +84,9 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let tree = if has_stopped {
         tree
     } else {
+        // Free the rehearsal tree before the final one is loaded.
         drop(tree);
-        let rejection = std::cell::Cell::new(None);
-        let request_stop = |server: &NewServer| {
-            // A failed request is retried in the next polling round.
-            if server.is_serving() && !has_ended(server) {
-                let response = admin_client::request(&server.address, "POST", "takeover?back", None, &mut |_| {});
-                rejection.set(response.ok().and_then(|response| response.error_for_status().err()));
-            }
-            has_ended(server)
-        };
-        let source = wait_for_server(&mut survey, decided.as_ref(), request_stop)
-            .map_err(|error| rejection.take().unwrap_or(error))?;
+        let source = stop_writes(&mut survey, decided.as_ref())?;
         download_tree(&source, false).context("Ringkeeper has stopped: run this command again")?
     };
     println!("stopped    Ringkeeper accepts no more writes");
@@ -113,6 +105,21 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         );
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Permanently stops the writes of the ensemble. Returns a server that has applied the request.
+fn stop_writes(survey: &mut Survey, decided: Option<&Fences>) -> anyhow::Result<Address> {
+    let rejection = std::cell::Cell::new(None);
+    let request_stop = |server: &NewServer| {
+        // A failed request is retried in the next polling round.
+        if server.is_serving() && !server.is_rolled_back() {
+            let response = admin_client::request(&server.address, "POST", "takeover?back", None, &mut |_| {});
+            rejection.set(response.ok().and_then(|response| response.error_for_status().err()));
+        }
+        server.is_rolled_back()
+    };
+    // A rejection by a server explains more than the timeout.
+    wait_for_server(survey, decided, request_stop).map_err(|error| rejection.take().unwrap_or(error))
 }
 
 /// Returns the fences of the takeover that this fence belongs to; `None` if any ensemble is accepted.
@@ -139,7 +146,7 @@ fn wait_for_server(
     decided: Option<&Fences>,
     predicate: impl Fn(&NewServer) -> bool,
 ) -> anyhow::Result<Address> {
-    let started = Instant::now();
+    let started_at = Instant::now();
     loop {
         for server in survey.servers.iter().filter(|server| decided.is_none_or(|fences| server.is_successor(fences))) {
             if predicate(server) {
@@ -147,7 +154,7 @@ fn wait_for_server(
             }
         }
         anyhow::ensure!(
-            started.elapsed() < STOP_TIMEOUT,
+            started_at.elapsed() < STOP_TIMEOUT,
             "Ringkeeper has no quorum, so it cannot stop its writes{}: start a majority of its servers. Without one, \
              see docs/reference/takeover.md",
             survey.error_suffix()
@@ -171,12 +178,12 @@ fn check_state(server: &OldServer, tree: &Tree, force: bool) -> anyhow::Result<(
 /// Checks that ZooKeeper will accept the passwords of all sessions, including those that are opened until the service
 /// ends.
 fn check_sessions<'a>(tree: &Tree, mut servers: impl Iterator<Item = &'a NewServer>) -> anyhow::Result<()> {
-    let lost = unresumable_sessions(tree);
+    let expiring = unresumable_sessions(tree);
     anyhow::ensure!(
-        lost == 0 && servers.all(NewServer::derives_passwords),
-        "{lost} of {} sessions, and possibly new ones, have random passwords, as after `ringkeeper members finalize`. \
-         ZooKeeper would reject their clients, and delete their ephemeral znodes after the session timeout. Nothing was \
-         changed: add --expire-sessions to roll back anyway",
+        expiring == 0 && servers.all(NewServer::derives_passwords),
+        "{expiring} of {} sessions, and possibly new ones, have random passwords, as after `ringkeeper members \
+         finalize`. ZooKeeper would reject their clients, and delete their ephemeral znodes after the session timeout. \
+         Nothing was changed: add --expire-sessions to roll back anyway",
         tree.session_count()
     );
     Ok(())
@@ -184,12 +191,14 @@ fn check_sessions<'a>(tree: &Tree, mut servers: impl Iterator<Item = &'a NewServ
 
 /// Reports what ZooKeeper will not keep.
 fn report_differences(tree: &Tree) {
-    for (kind, advice) in unsupported_znode_types(tree) {
-        println!("{kind:<10} {advice}");
+    for UnsupportedType { name, advice } in unsupported_znode_types(tree) {
+        println!("{name:<10} {advice}");
     }
-    let (lost, all) = (unresumable_sessions(tree), tree.session_count());
-    if lost > 0 {
-        println!("sessions   {lost} of {all} will expire, because ZooKeeper does not accept their random passwords");
+    let (expiring, all) = (unresumable_sessions(tree), tree.session_count());
+    if expiring > 0 {
+        println!(
+            "sessions   {expiring} of {all} will expire, because ZooKeeper does not accept their random passwords"
+        );
     }
 }
 
@@ -202,10 +211,16 @@ fn download_tree(from: &Address, is_rehearsal: bool) -> anyhow::Result<Tree> {
     let path = scratch.path().join(snapshot_name(response.last_zxid()?));
     response.save(&mut File::create(&path)?, &mut |_| {})?;
     let mut tree = read_snapshot(&path, &mut || ())?;
-    if tree.get(ENDED_PATH).is_none() {
-        return Ok(tree);
+    if tree.get(ENDED_PATH).is_some() {
+        delete_stop_marker(&mut tree)?;
     }
-    let (last, mut frame) = (tree.last_zxid(), FrameBuf::new());
+    Ok(tree)
+}
+
+/// Deletes [`ENDED_PATH`] by applying one more transaction.
+fn delete_stop_marker(tree: &mut Tree) -> anyhow::Result<()> {
+    let last = tree.last_zxid();
+    let mut frame = FrameBuf::new();
     let header = FrameHeader {
         zxid: Zxid(last.0 + 1),
         prev_zxid: last,
@@ -217,5 +232,5 @@ fn download_tree(from: &Address, is_rehearsal: bool) -> anyhow::Result<Tree> {
     };
     encode(&mut frame, &header, |out| txn::write_delete(out, &v1::Delete { path: ENDED_PATH }));
     tree.apply(&Frame::trusted(&frame), &mut Applied::default())?;
-    Ok(tree)
+    Ok(())
 }

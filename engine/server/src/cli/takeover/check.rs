@@ -1,6 +1,6 @@
 //! `ringkeeper takeover check`: copies a ZooKeeper ensemble into memory, and reports what would affect a takeover.
 
-use super::super::offline::{Lockout, tree_summary};
+use crate::cli::offline::{Lockout, tree_summary};
 use crate::cli::zookeeper_limits::DEFAULT_MAX_BUFFER;
 use anyhow::Context as _;
 use clap::Args;
@@ -66,8 +66,9 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     }
     // Ignore Ctrl-Z: the leader would queue every write for a suspended learner until its heap is full.
     signal_hook::flag::register(libc::SIGTSTP, std::sync::Arc::default())?;
-    let started = Instant::now();
+    let started_at = Instant::now();
     let (leader, stream, _) = old.connect_to_leader()?;
+    // Join with zxid 0, as a learner without data.
     let Joined { start, epoch, membership, .. } =
         Learner::join(stream, old.own, 0).with_context(|| format!("following {leader}"))?;
     let members = OldMembers::parse(&membership.unwrap_or_default());
@@ -78,7 +79,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let digest = state.digest();
     state.adopt_orphans(ORPHAN_TIMEOUT_MS);
     let (tree, repairs) = into_tree(*state).context("Ringkeeper cannot load this tree")?;
-    let (summary, seconds) = (tree_summary(&tree), started.elapsed().as_secs_f64());
+    let (summary, seconds) = (tree_summary(&tree), started_at.elapsed().as_secs_f64());
     let [nodes, sessions, bytes] = ["nodes", "sessions", "bytes_of_paths_and_data"].map(|name| &summary[name]);
     let [ephemeral, containers, with_ttl] = ["ephemeral_nodes", "containers", "ttl_nodes"].map(|name| &summary[name]);
     let mib = bytes.as_f64().unwrap_or_default() / f64::from(1 << 20);
@@ -87,17 +88,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     println!("{:<10} {ephemeral} ephemeral, {containers} containers, {with_ttl} with a TTL", "");
     let is_same = tree.zookeeper_digest() == digest.value;
     anyhow::ensure!(is_same, "the copy differs from what the leader sent: please report this");
-    let schemes = count_acl_schemes(&tree);
-    let counts: Vec<String> = schemes.iter().map(|(scheme, count)| format!("{scheme} {count}")).collect();
-    let counts = if counts.is_empty() { "no restrictions".to_owned() } else { counts.join(", ") };
-    println!("{:<10} {counts}", "access");
-    for (scheme, count) in schemes.iter().filter(|(scheme, _)| !SUPPORTED_SCHEMES.contains(&&***scheme)) {
-        println!(
-            "{:<10} {count} ACL entries use the scheme {scheme}, which Ringkeeper does not support: no client can \
-             authenticate as these users",
-            "warning"
-        );
-    }
+    print_acl_schemes(&tree);
     for warning in repairs.findings().into_iter().map(|finding| finding.text).chain(Lockout::scan(&tree).warning()) {
         println!("{:<10} {warning}", "warning");
     }
@@ -110,6 +101,21 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     }
     println!("{:<10} nothing was changed", "ready");
     Ok(ExitCode::SUCCESS)
+}
+
+/// Prints the ACL schemes in use, with a warning for each unsupported one.
+fn print_acl_schemes(tree: &Tree) {
+    let schemes = count_acl_schemes(tree);
+    let counts: Vec<String> = schemes.iter().map(|(scheme, count)| format!("{scheme} {count}")).collect();
+    let counts = if counts.is_empty() { "no restrictions".to_owned() } else { counts.join(", ") };
+    println!("{:<10} {counts}", "access");
+    for (scheme, count) in schemes.iter().filter(|(scheme, _)| !SUPPORTED_SCHEMES.contains(&scheme.as_ref())) {
+        println!(
+            "{:<10} {count} ACL entries use the scheme {scheme}, which Ringkeeper does not support: no client can \
+             authenticate as these users",
+            "warning"
+        );
+    }
 }
 
 /// Returns what clients will notice of a takeover.
@@ -169,7 +175,8 @@ fn query_version(vote: &Vote, origin: &Origin) -> String {
     version.unwrap_or("3.5 or later").to_owned()
 }
 
-/// Sends a four-letter word to a server, if its client port is known.
+/// Sends a four-letter word to a server. Returns `None` if its client port is unknown or the request fails: the
+/// response only adds detail to the report.
 fn send_four_letter_word(origin: &Origin, members: &OldMembers, command: &str) -> Option<String> {
     let has_ports = |address: &Origin| (address.quorum, address.election) == (origin.quorum, origin.election);
     let port = members.servers.values().find(|member| member.addresses.iter().any(has_ports));

@@ -1,9 +1,15 @@
 //! `ringkeeper takeover`: takes over a running ZooKeeper ensemble.
+//!
+//! The *old* servers run ZooKeeper, and the *new* ones Ringkeeper. Each new server replicates ZooKeeper's data into its
+//! *copy*. A *fence* keeps a stopped old server from restarting, and its *receipt* proves that to the new servers.
 
 mod back;
 mod check;
+mod cutover;
 mod fence;
+mod new_server;
 mod preflight;
+mod requests;
 mod status;
 mod survey;
 mod undo;
@@ -20,6 +26,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+const MIN_RETRY_DELAY_MS: u64 = 5;
+const RETRY_JITTER_MS: u64 = 20;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -84,6 +92,7 @@ fn load_config(file: &Path) -> anyhow::Result<Config> {
         directories::command_inputs(Some((file.to_owned(), bytes)), Vec::new()).map_err(anyhow::Error::msg)?;
     // On a ZooKeeper host, the other variables describe the old server.
     inputs.env.retain(|(name, _)| directories::is_variable(name));
+    // No executors are started, so the number of cores does not matter.
     match Config::load(&inputs, 1) {
         Ok((config, _)) => Ok(config),
         Err(problems) => anyhow::bail!("{}", problems.to_string().trim_start_matches("error: ").trim_end()),
@@ -97,7 +106,9 @@ fn print_directory(dir: &Path) {
 
 /// Sleeps before a retry. The jitter keeps concurrent commands from preempting each other's ballots forever.
 fn sleep_with_jitter() {
-    std::thread::sleep(Duration::from_millis(5 + ringkeeper_daemon::takeover::record::random() % 20));
+    std::thread::sleep(Duration::from_millis(
+        MIN_RETRY_DELAY_MS + ringkeeper_daemon::takeover::record::random() % RETRY_JITTER_MS,
+    ));
 }
 
 /// Fetches a server's takeover status.
@@ -111,6 +122,7 @@ fn zxid_field(status: &Value, name: &str) -> i64 {
     text.and_then(|hex| i64::from_str_radix(hex, 16).ok()).unwrap_or(0)
 }
 
+/// Reads a list of server IDs from a status. It is empty if the field is missing.
 fn ids_field(status: &Value, name: &str) -> Vec<i64> {
     status[name].as_array().into_iter().flatten().filter_map(Value::as_i64).collect()
 }

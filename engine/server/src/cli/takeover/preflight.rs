@@ -1,7 +1,8 @@
 //! Everything that `takeover fence` checks before it writes. All but [`wait_until_stopped`] works while ZooKeeper runs.
 
 use super::format_ids;
-use super::survey::{NewServer, Survey};
+use super::new_server::NewServer;
+use super::survey::Survey;
 use anyhow::Context as _;
 use ringkeeper_config::origin::origin;
 use ringkeeper_daemon::takeover::fence::{OldServer, STOP_TIMEOUT};
@@ -12,6 +13,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Size of the length that precedes each transaction in a receipt.
+const LENGTH_PREFIX_BYTES: u64 = 4;
 
 /// Checks that the new servers can take over, or already have. Returns the name of their ensemble.
 pub(super) fn check_new_servers(survey: &Survey) -> anyhow::Result<String> {
@@ -20,7 +23,7 @@ pub(super) fn check_new_servers(survey: &Survey) -> anyhow::Result<String> {
     let name = names.first().with_context(|| {
         format!("no Ringkeeper server is replicating a ZooKeeper ensemble (takeover.from){}", survey.error_suffix())
     })?;
-    if let Some(server) = survey.servers.iter().find(|server| server.status["has_ended"] == true) {
+    if let Some(server) = survey.servers.iter().find(|server| server.is_rolled_back()) {
         anyhow::bail!("{} was rolled back: empty its data directory for a new takeover", server.address.authority);
     }
     survey.check_release()?;
@@ -28,11 +31,12 @@ pub(super) fn check_new_servers(survey: &Survey) -> anyhow::Result<String> {
         if let Some(server) = survey.servers.iter().find(|server| server.is_in_state("own_data")) {
             let address = &server.address.authority;
             anyhow::bail!(
-                "{address} has data of its own instead of a copy. If that data is in use, as after a takeover by release \
-                 0.1, there is nothing to fence. Only if it can be discarded, restart with an empty data directory"
+                "{address} has data of its own instead of a copy. If that data is in use, as after a takeover by \
+                 release 0.1, there is nothing to fence. Only if it can be discarded, restart with an empty data \
+                 directory"
             );
         }
-        let (copies, voters) = (survey.count(NewServer::has_copy), survey.voters());
+        let (copies, voters) = (survey.count_voters(NewServer::has_copy), survey.voter_count());
         anyhow::ensure!(
             copies * 2 > voters,
             "only {copies} of {voters} new servers have a usable copy, but a majority is needed: see `ringkeeper \
@@ -65,26 +69,28 @@ pub(super) fn check_lost_servers(server: &OldServer, lost: &BTreeSet<i64>) -> an
 
 /// Reads the end of the server's log, and checks that it belongs to the history that was copied.
 pub(super) fn read_log_end(server: &OldServer, survey: &Survey) -> anyhow::Result<LogEnd> {
-    let copies = || survey.servers.iter().filter(|copy| copy.has_copy()).map(NewServer::last_zxid);
+    let copied_zxids = survey.servers.iter().filter(|copy| copy.has_copy()).map(NewServer::last_zxid);
     let marks: Vec<_> = survey.decision_states().flat_map(|decision| decision.progress.marks.clone()).collect();
-    let log = LogEnd::read(&server.dirs()?, copies().min().unwrap_or(i64::MAX), &marks)?;
-    let other = format!("server {} belongs to another ensemble than the one that was copied", server.id());
+    // Read from the copy that is furthest behind. Without a copy, only the last transaction is needed.
+    let log = LogEnd::read(&server.dirs()?, copied_zxids.min().unwrap_or(i64::MAX), &marks)?;
+    let mismatch = format!("server {} belongs to another ensemble than the one that was copied", server.id());
     let copied = survey.decision_states().map(|decision| OldMembers::parse(&decision.record.membership));
     match (log.history_match(), copied.max_by_key(|members| (members.version, members.servers.len()))) {
-        (HistoryMatch::Differs(zxid), _) => anyhow::bail!("{other}: its transaction 0x{zxid:x} differs"),
+        (HistoryMatch::Differs(zxid), _) => anyhow::bail!("{mismatch}: its transaction 0x{zxid:x} differs"),
         (HistoryMatch::Unknown, Some(copied)) => {
             if let Some(id) = server.config.members.conflict_with(&copied) {
-                anyhow::bail!("{other}: it has another address for server {id}");
+                anyhow::bail!("{mismatch}: it has another address for server {id}");
             }
         }
         _ => {}
     }
-    let fits = |copy: &NewServer| {
+    let fits_in_receipt = |copy: &NewServer| {
         copy.has_copy()
-            && log.from(copy.last_zxid()).map(|payload| payload.len() as u64 + 4).sum::<u64>() < MAX_RECEIPT_BYTES
+            && log.from(copy.last_zxid()).map(|payload| payload.len() as u64 + LENGTH_PREFIX_BYTES).sum::<u64>()
+                < MAX_RECEIPT_BYTES
     };
     anyhow::ensure!(
-        survey.decided().is_some() || survey.is_majority(fits),
+        survey.decided().is_some() || survey.is_majority(fits_in_receipt),
         "the copies are more than {} MiB behind: let them catch up with ZooKeeper first",
         MAX_RECEIPT_BYTES >> 20
     );
@@ -99,10 +105,11 @@ pub(super) fn wait_until_stopped(server: &OldServer, survey: &mut Survey) -> any
     }
     let others = server.config.members.servers.iter().filter(|(id, _)| **id != server.id());
     let others: Vec<_> = others.flat_map(|(_, member)| &member.addresses).collect();
+    // To be safe, an address that cannot be parsed or attributed to another member counts as this server.
     let may_be_this_server = |address: &&str| {
         !origin(address).is_ok_and(|address| others.iter().any(|other| is_same(other, &address) == Some(true)))
     };
-    let started = Instant::now();
+    let started_at = Instant::now();
     loop {
         survey.refresh("probe")?;
         let probes: Vec<_> = survey.servers.iter().filter_map(|copy| copy.status["running"].as_array()).collect();
@@ -117,7 +124,7 @@ pub(super) fn wait_until_stopped(server: &OldServer, survey: &mut Survey) -> any
             return Ok(());
         };
         anyhow::ensure!(
-            started.elapsed() < STOP_TIMEOUT,
+            started_at.elapsed() < STOP_TIMEOUT,
             "ZooKeeper is still running at {address}: stop it, then retry"
         );
         std::thread::sleep(POLL_INTERVAL);

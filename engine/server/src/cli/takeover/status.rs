@@ -1,6 +1,7 @@
 //! `ringkeeper takeover status`: shows the progress of each server, and the operator's next step.
 
-use super::survey::{NewServer, Survey};
+use super::new_server::NewServer;
+use super::survey::Survey;
 use super::{Credentials, TO_HELP, fetch_status, format_ids, ids_field, zxid_field};
 use clap::{ArgAction, Args};
 use ringkeeper_core::takeover::committed;
@@ -15,8 +16,8 @@ const MAX_LAG: i64 = 1000;
 const MIN_LEADER_AGE_SECONDS: u64 = 30;
 const FENCE_HINT: &str = "run `ringkeeper takeover fence ZOO_CFG --to ...`";
 const UNDO_HINT: &str = "run `ringkeeper takeover fence ZOO_CFG --undo` on each fenced machine, and start ZooKeeper";
-const DERIVED_PASSWORDS_NOTE: &str = "Session passwords can be computed from session IDs, so that a rollback keeps every session; \
-                       `ringkeeper members finalize` makes them random";
+const DERIVED_PASSWORDS_NOTE: &str = "Session passwords can be computed from session IDs, so that a rollback keeps \
+                       every session; `ringkeeper members finalize` makes them random";
 const RANDOM_PASSWORDS_NOTE: &str = "Session passwords are random, so sessions would expire in a rollback";
 
 /// Show the replication progress and the next step
@@ -42,6 +43,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         }
         return Ok(ExitCode::SUCCESS);
     }
+    // The errors of the other servers are printed below.
     let reachable = addresses.iter().zip(&responses).filter_map(|(to, status)| Some((to, status.as_ref().ok()?)));
     let survey =
         Survey::from_servers(reachable.map(|(to, status)| NewServer::new(to.clone(), status.clone())).collect());
@@ -54,32 +56,34 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     if !survey.servers.is_empty() {
         println!("{:width$}   {}", "next", next_step(&survey));
     }
-    Ok(ExitCode::from(u8::from(survey.servers.is_empty())))
+    Ok(if survey.servers.is_empty() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
 /// Describes one server. A successor has the data of the takeover, whether or not it knows the decision.
 fn describe_server(status: &Value, is_successor: bool) -> String {
-    let is_over = is_successor || status["state"] == "over";
-    let fixed = match status["state"].as_str() {
+    let has_taken_over = is_successor || status["state"] == "over";
+    let state_text = match status["state"].as_str() {
         _ if status["has_ended"] == true => Some("was rolled back, and accepts no more writes"),
-        _ if is_over && status["serving"] == true => Some("has taken over, and is serving"),
-        _ if is_over => Some("has taken over, and is waiting for a leader"),
+        _ if has_taken_over && status["serving"] == true => Some("has taken over, and is serving"),
+        _ if has_taken_over => Some("has taken over, and is waiting for a leader"),
         Some("none") => Some("no takeover is configured (takeover.from)"),
         Some("own_data") => Some("has data of its own, and copies nothing"),
         Some("completing") => Some("is taking over"),
         _ => None,
     };
-    if let Some(line) = fixed {
+    if let Some(line) = state_text {
         return line.to_owned();
     }
+    // `contradiction` is the reason why the copy cannot be completed, and `trouble` is the replication error.
     let source = match (status["contradiction"].as_str().or(status["trouble"].as_str()), status["leader"].as_str()) {
         (Some(error), _) => error.to_owned(),
         (None, Some(leader)) => format!("follows {leader}, {} transactions behind", replication_lag(status)),
         (None, None) => "looking for the leader".to_owned(),
     };
     let differs = status["digests_differ_since"].as_str().map(|zxid| format!("; digests differ since {zxid}"));
-    let (last, agree) = (status["last_zxid"].as_str().unwrap_or("0x0"), status["digests_agree"].as_u64().unwrap_or(0));
-    format!("at {last}: {source}; {agree} digests match{}", differs.unwrap_or_default())
+    let (last, matching_digests) =
+        (status["last_zxid"].as_str().unwrap_or("0x0"), status["digests_agree"].as_u64().unwrap_or(0));
+    format!("at {last}: {source}; {matching_digests} digests match{}", differs.unwrap_or_default())
 }
 
 fn replication_lag(status: &Value) -> i64 {
@@ -89,7 +93,7 @@ fn replication_lag(status: &Value) -> i64 {
 /// Returns what the operator should do next, or what there is to wait for.
 fn next_step(survey: &Survey) -> String {
     let any = |predicate: &dyn Fn(&NewServer) -> bool| survey.servers.iter().any(predicate);
-    if any(&|server| server.status["has_ended"] == true) {
+    if any(&|server| server.is_rolled_back()) {
         return "run `ringkeeper takeover back ZOO_CFG` on each machine that is still fenced, and start ZooKeeper"
             .into();
     }
@@ -130,13 +134,13 @@ fn next_step(survey: &Survey) -> String {
         (false, true) => format!("{start}. If they will never serve, stop them all, and {UNDO_HINT}, with --force"),
         (true, true) => next_step_after_fence(survey),
         (true, false) if any(&NewServer::has_unusable_source) => {
-            "renumber that ZooKeeper server, or upgrade it if it is 3.4.5 or older. Restart a new server that has copied \
-             anything with an empty data directory"
+            "renumber that ZooKeeper server, or upgrade it if it is 3.4.5 or older. Restart a new server that has \
+             copied anything with an empty data directory"
                 .into()
         }
         (true, false) if is_stopped => format!(
-            "make ZooKeeper reachable at takeover.from. If you have stopped it for the cutover, {FENCE_HINT} on each of its \
-             machines; if you want it back, {UNDO_HINT}"
+            "make ZooKeeper reachable at takeover.from. If you have stopped it for the cutover, {FENCE_HINT} on each \
+             of its machines; if you want it back, {UNDO_HINT}"
         ),
         (true, false) => next_step_before_cutover(survey),
     }
@@ -178,15 +182,19 @@ fn next_step_before_cutover(survey: &Survey) -> String {
     if any(&|status| replication_lag(status) > MAX_LAG) {
         return format!("wait until every server is less than {MAX_LAG} transactions behind");
     }
-    let age = survey.servers.iter().filter_map(|copy| copy.status["following_seconds"].as_u64()).max().unwrap_or(0);
-    if age < MIN_LEADER_AGE_SECONDS {
-        return format!("wait {} s: the leader may have been elected only recently", MIN_LEADER_AGE_SECONDS - age);
+    let leader_age_seconds =
+        survey.servers.iter().filter_map(|copy| copy.status["following_seconds"].as_u64()).max().unwrap_or(0);
+    if leader_age_seconds < MIN_LEADER_AGE_SECONDS {
+        return format!(
+            "wait {} s: the leader may have been elected only recently",
+            MIN_LEADER_AGE_SECONDS - leader_age_seconds
+        );
     }
-    let which = match &ids_field(&survey.servers[0].status, "voters")[..] {
+    let old_servers = match &ids_field(&survey.servers[0].status, "voters")[..] {
         [] => "all ZooKeeper servers".to_owned(),
         voters => format!("ZooKeeper servers {}", format_ids(voters)),
     };
-    format!("stop {which}, and run `ringkeeper takeover fence ZOO_CFG` on each, at the same time")
+    format!("stop {old_servers}, and run `ringkeeper takeover fence ZOO_CFG` on each, at the same time")
 }
 
 #[cfg(test)]

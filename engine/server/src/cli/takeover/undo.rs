@@ -1,7 +1,8 @@
 //! `ringkeeper takeover fence --undo`: removes a fence, once a majority of the new servers has agreed never to take
 //! over with it.
 
-use super::survey::{NewServer, Survey};
+use super::new_server::NewServer;
+use super::survey::{RoundOutcome, Survey};
 use super::{Credentials, sleep_with_jitter};
 use ringkeeper_core::takeover::{Blocked, Goal};
 use ringkeeper_daemon::takeover::fence::{Fence, OldServer};
@@ -9,8 +10,9 @@ use std::process::ExitCode;
 
 /// A round can fail because of a concurrent command. After this many, the cause is assumed to be a missing majority.
 const MAX_ROUNDS: usize = 20;
-const ALREADY_TAKEN_OVER: &str = "Ringkeeper has taken over, or is about to: its servers may have acknowledged writes. To roll \
-                        back, complete the takeover with `ringkeeper takeover fence`, then run `ringkeeper takeover back`";
+const ALREADY_TAKEN_OVER: &str = "Ringkeeper has taken over, or is about to: its servers may have acknowledged writes. \
+                        To roll back, complete the takeover with `ringkeeper takeover fence`, then run \
+                        `ringkeeper takeover back`";
 
 pub(super) fn run(
     server: &OldServer,
@@ -19,6 +21,7 @@ pub(super) fn run(
     force: bool,
 ) -> anyhow::Result<ExitCode> {
     let Some(mut fence) = server.fence()? else {
+        // An interrupted command may have left part of a fence.
         server.remove()?;
         println!("undone     server {} is not fenced", server.id());
         return Ok(ExitCode::SUCCESS);
@@ -44,18 +47,20 @@ pub(super) fn run(
 pub(super) fn revoke(server: &OldServer, fence: &mut Fence, survey: &mut Survey, force: bool) -> anyhow::Result<bool> {
     let is_legacy_fence = fence.disks.is_none();
     for _ in 0..MAX_ROUNDS {
-        // Release 0.1 has recorded no decision, so any ensemble may come from its fence.
+        // A nonzero ensemble ID means that the server belongs to an ensemble. That may result from this fence if the
+        // decision is unknown: release 0.1 recorded none, and with `force` the servers that have it may be down.
         let may_be_successor = |copy: &NewServer| (force || is_legacy_fence) && copy.status["ensemble_id"] != 0;
         if survey.decided().is_some() || survey.servers.iter().any(may_be_successor) {
             return Ok(false);
         }
         survey.record_disks(fence);
+        // With `force`, only the servers that respond have to agree.
         let only = force.then(|| survey.replies().iter().map(|reply| reply.server).collect());
         let goal = Goal::Undo { fence: fence.id(), disks: fence.disks.clone().unwrap_or_default(), only };
         match survey.decide(goal, || server.write_fence(&Fence { is_undoing: true, ..fence.clone() }))? {
-            Ok(_) => return Ok(true),
-            Err(Blocked::Committed) => return Ok(false),
-            Err(_) => sleep_with_jitter(),
+            RoundOutcome::Chosen(_) => return Ok(true),
+            RoundOutcome::Blocked(Blocked::Committed) => return Ok(false),
+            RoundOutcome::Blocked(_) => sleep_with_jitter(),
         }
         survey.refresh("check")?;
     }

@@ -5,8 +5,15 @@ use ringkeeper_host::cgroup::{quota, throttled};
 use ringkeeper_host::procfs::{Files, status_field};
 use serde::Serialize;
 
+// The CPUs count as busy above any of these thresholds.
+const BUSY_LOAD_PER_CPU: f64 = 0.8;
+const BUSY_PRESSURE_PERCENT: f64 = 25.0;
+const BUSY_STEAL_PERCENT: f64 = 3.0;
+
+/// A fact is empty or `None` if the host does not expose it.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(in crate::doctor) struct Cpus {
+    /// IDs of the CPUs that are online.
     pub online: Vec<usize>,
     /// CPUs on which this process may run.
     pub allowed: Vec<usize>,
@@ -20,7 +27,7 @@ pub(in crate::doctor) struct Cpus {
     pub governors: Vec<String>,
     /// Longest time to wake from an enabled idle state, microseconds.
     pub wake_up_us: Option<u64>,
-    /// NUMA nodes with CPUs or memory.
+    /// Number of online NUMA nodes.
     pub nodes: usize,
     /// True if the kernel moves memory between nodes by itself.
     pub numa_balancing: bool,
@@ -62,9 +69,9 @@ impl Cpus {
 
     /// Returns true if other work leaves little CPU time: completions of the disk then wait for a time slice.
     pub(in crate::doctor) fn are_busy(&self) -> bool {
-        self.load.is_some_and(|load| load > self.online.len() as f64 * 0.8)
-            || self.pressure.is_some_and(|share| share > 25.0)
-            || self.stolen.is_some_and(|share| share > 3.0)
+        self.load.is_some_and(|load| load > self.online.len() as f64 * BUSY_LOAD_PER_CPU)
+            || self.pressure.is_some_and(|share| share > BUSY_PRESSURE_PERCENT)
+            || self.stolen.is_some_and(|share| share > BUSY_STEAL_PERCENT)
     }
 
     /// Returns the number of CPUs that a server can use here.
@@ -101,15 +108,16 @@ fn parse_steal_percent(text: &str) -> Option<f64> {
     let line = text.lines().find_map(|line| line.strip_prefix("cpu "))?;
     let times: Vec<f64> = line.split_ascii_whitespace().take(8).filter_map(|time| time.parse().ok()).collect();
     let all: f64 = times.iter().sum();
-    (all > 0.0).then(|| times.get(7).map(|stolen| stolen / all * 100.0))?
+    let steal = times.get(7)?;
+    (all > 0.0).then(|| steal / all * 100.0)
 }
 
 /// Adds up the interrupts of devices, by CPU: the lines that begin with a number. The head has one column for each
 /// CPU.
 fn count_device_interrupts(text: &str) -> Vec<u64> {
     let mut lines = text.lines();
-    let processors = lines.next().map_or(0, |head| head.split_ascii_whitespace().count());
-    let mut sums = vec![0; processors];
+    let cpus = lines.next().map_or(0, |head| head.split_ascii_whitespace().count());
+    let mut sums = vec![0; cpus];
     let named = lines.filter_map(|line| line.split_once(':'));
     for (_, counts) in named.filter(|(name, _)| name.trim().parse::<u32>().is_ok()) {
         for (sum, count) in sums.iter_mut().zip(counts.split_ascii_whitespace()) {

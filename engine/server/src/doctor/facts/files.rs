@@ -10,9 +10,9 @@ pub(in crate::doctor) fn nearest_existing_dir(files: &dyn Files, dir: &str) -> O
     paths.find_map(|path| files.resolve(path)).or_else(|| files.resolve("."))
 }
 
-/// Parses a list such as `0-3,8`.
+/// Parses a list such as `0-3,8`. Malformed parts are skipped.
 pub(super) fn parse_range_list(list: &str) -> Vec<usize> {
-    /// More CPUs than any machine has, so that a broken file cannot fill the memory.
+    /// Limit that keeps a malformed file from exhausting the memory.
     const MAX_ENTRIES: usize = 8192;
     let ranges = list.trim().split(',').filter_map(|range| {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
@@ -23,8 +23,8 @@ pub(super) fn parse_range_list(list: &str) -> Vec<usize> {
 
 /// Returns the active choice of a sysfs file such as `always [madvise] never`.
 pub(super) fn selected_option(text: &str) -> Option<String> {
-    let (word, _) = text.split_once('[')?.1.split_once(']')?;
-    Some(word.to_owned())
+    let (option, _) = text.split_once('[')?.1.split_once(']')?;
+    Some(option.to_owned())
 }
 
 #[cfg(test)]

@@ -72,6 +72,7 @@ impl Kernel {
         }
     }
 
+    /// Adds the facts that need system calls.
     pub(super) fn probe(&mut self) {
         self.uring.refused = executor::uring_refusal();
         self.clock.read_ns = Some(measure_clock_read_ns());
@@ -119,7 +120,7 @@ fn measure_clock_read_ns() -> f64 {
     started.elapsed().as_nanos() as f64 / f64::from(READINGS)
 }
 
-/// Asks the kernel whether its clock is synchronised.
+/// Returns whether the kernel considers its clock synchronised; `None` if the system call fails.
 fn is_clock_synchronised() -> Option<bool> {
     // SAFETY: `timex` has only integer fields, so all zeros is a valid value. With `modes` 0, the call changes nothing.
     let state = unsafe {

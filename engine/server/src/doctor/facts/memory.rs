@@ -39,7 +39,7 @@ impl Memory {
         }
     }
 
-    /// Returns the memory that a server can have: all that is available, within the group's limit.
+    /// Returns the memory that a server can have: all that is available, within the cgroup's limit.
     pub(in crate::doctor) fn usable(&self) -> Option<u64> {
         self.available.into_iter().chain(self.limit).min()
     }

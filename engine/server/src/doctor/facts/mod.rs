@@ -33,9 +33,11 @@ use serde::Serialize;
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Facts {
+    /// What the configuration requires of the host.
     pub wanted: Requirements,
     pub certificates: Certificates,
     pub kernel: Kernel,
+    /// The CPUs.
     pub processors: Cpus,
     pub memory: Memory,
     /// Directories of data and log; one entry if they are the same.
@@ -77,6 +79,7 @@ impl Facts {
         }
     }
 
+    /// Returns the directory of the transaction log, which is always the last entry.
     pub(super) fn log_storage(&self) -> Option<&Storage> {
         self.storage.last()
     }
@@ -87,6 +90,7 @@ impl Facts {
 pub(crate) struct Certificates {
     /// Reasons for which new connections fail.
     pub rejected: Vec<String>,
+    /// Certificates and CRLs that expire soon.
     pub expiring: Vec<String>,
     /// The earliest expiry, unless it is among the above.
     pub first_expiry: Option<String>,

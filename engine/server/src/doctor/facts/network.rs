@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of connections that are timed for each address.
 const RTT_SAMPLES: usize = 5;
+/// Round trips that the failure-detection timeout must allow for, if a packet is lost twice.
+const TIMEOUT_ROUND_TRIPS: u64 = 4;
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub(in crate::doctor) struct Network {
@@ -37,7 +39,7 @@ pub(in crate::doctor) struct Listener {
     /// As configured.
     pub address: String,
     pub port: u16,
-    /// Error when listening on it.
+    /// The error from binding the address; `None` if that succeeded.
     pub refused: Option<String>,
     /// True if another process listens on it.
     pub taken: bool,
@@ -84,7 +86,7 @@ impl Network {
         }
     }
 
-    /// Tries to listen on the server's own addresses, and to connect to all other servers at once.
+    /// Tries to listen on the server's addresses, and to connect to all other servers at once.
     pub(super) fn probe(&mut self, config: &Config) {
         let addresses = [
             ("clients", config.clients.plain.then_some(&config.clients.address)),
@@ -117,8 +119,8 @@ impl Listener {
     ) -> Listener {
         // One usable address is enough, as when the server starts.
         let result = resolved.and_then(|addresses| {
-            let none = Err(io::Error::from(io::ErrorKind::AddrNotAvailable));
-            addresses.into_iter().fold(none, |before, address| before.or_else(|_| listen(address, 1).map(drop)))
+            let no_address = Err(io::Error::from(io::ErrorKind::AddrNotAvailable));
+            addresses.into_iter().fold(no_address, |before, address| before.or_else(|_| listen(address, 1).map(drop)))
         });
         let taken = result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse);
         Listener { purpose, address, port, refused: result.err().map(|error| error.to_string()), taken }
@@ -131,15 +133,16 @@ fn probe_peers(ensemble: &Ensemble) -> Vec<Peer> {
     std::thread::scope(|scope| {
         let threads: Vec<_> =
             endpoints.map(|(id, host, port)| scope.spawn(move || Peer::probe(id, host, port))).collect();
+        // A probe that panics has printed its message. The other peers are still reported.
         threads.into_iter().filter_map(|thread| thread.join().ok()).collect()
     })
 }
 
 impl Peer {
     /// Returns the failure-detection timeout that tolerates losing the same packet twice.
-    pub fn required_timeout_ms(&self, wanted: &Requirements) -> u64 {
+    pub fn required_timeout_ms(&self, requirements: &Requirements) -> u64 {
         let round_trip_ms = self.round_trip_us.map_or(0, |us| (us / 1e3).ceil() as u64);
-        wanted.silence_min_ms + 4 * round_trip_ms
+        requirements.silence_min_ms + TIMEOUT_ROUND_TRIPS * round_trip_ms
     }
 
     pub(super) fn probe(id: u8, host: &str, port: u16) -> Peer {
@@ -154,6 +157,8 @@ impl Peer {
     }
 }
 
+/// Returns the reachability and the median handshake time, in microseconds, of the first address that responds. A
+/// refused connection also takes one round trip.
 fn measure_round_trip(addresses: &[SocketAddr]) -> (Reachability, Option<f64>) {
     let mut outcome = Reachability::Unreachable("the host name resolves to no address".to_owned());
     for address in addresses {

@@ -5,6 +5,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+/// The field names are keys of `doctor --json`, and must stay stable.
 #[derive(Clone, Debug, Serialize)]
 pub(in crate::doctor) struct Requirements {
     /// Errors of the configuration, with which the server would not start.
@@ -13,16 +14,19 @@ pub(in crate::doctor) struct Requirements {
     pub warned: Vec<String>,
     pub data_dir: PathBuf,
     pub log_dir: PathBuf,
+    /// The value of `log.driver`.
     pub driver: &'static str,
     /// True if an acknowledged write survives a loss of power.
     pub durable: bool,
+    /// Number of client executors; 0 if the executor that orders writes also serves the clients.
     pub client_cores: u16,
+    /// True if peer connections have a separate executor.
     pub(in crate::doctor) has_link_executor: bool,
     /// Size of a log file, bytes.
     pub segment_bytes: u64,
     /// Recent transactions in memory, bytes; 0 for a standalone server.
     pub history_bytes: u64,
-    /// Other members of the ensemble.
+    /// Number of other members of the ensemble.
     pub peers: usize,
     /// Lower bound of the failure-detection timeout.
     pub silence_min_ms: u64,
@@ -32,11 +36,12 @@ pub(in crate::doctor) struct Requirements {
     pub connections: Option<u32>,
     /// Length of the queue of connections that are not yet accepted.
     pub backlog: u32,
-    /// Value of every setting; empty if the configuration is invalid. Secrets are masked.
+    /// Effective value of every setting; empty if the configuration is invalid. Secrets are masked.
     pub in_force: BTreeMap<String, String>,
 }
 
 impl Default for Requirements {
+    /// Returns the values that are assumed without a valid configuration: a standalone server with default settings.
     fn default() -> Requirements {
         Requirements {
             refused: Vec::new(),

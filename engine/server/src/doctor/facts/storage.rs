@@ -24,6 +24,7 @@ pub(in crate::doctor) struct Storage {
     pub devices: Vec<Device>,
     /// Free space for users other than root, bytes.
     pub free: Option<u64>,
+    /// Size of the file system, bytes.
     pub size: Option<u64>,
     /// Number of files that can still be created; `None` if the file system has no fixed limit.
     pub free_inodes: Option<u64>,
@@ -52,6 +53,7 @@ pub(in crate::doctor) struct Device {
     pub write_cache: Option<String>,
     /// True for a spinning disk. Virtual devices often report this wrongly.
     pub rotational: Option<bool>,
+    /// The active I/O scheduler.
     pub scheduler: Option<String>,
     /// Smallest unit of the device, bytes.
     pub block: Option<u64>,
@@ -66,6 +68,7 @@ impl Storage {
         Storage { purpose, exists: files.resolve(&dir).is_some(), dir, examined, mount, devices, ..Storage::default() }
     }
 
+    /// Adds the facts that need system calls. A failed write is recorded; other failures leave their fact unknown.
     pub(super) fn probe(&mut self, files: &dyn Files) {
         let path = PathBuf::from(&self.examined);
         if let Ok(space) = statvfs(&path) {
@@ -132,7 +135,7 @@ fn collect_devices(files: &dyn Files, dir: &str, depth: u32, found: &mut Vec<Dev
         }
     }
     if slaves.is_empty() {
-        let queue = |what: &str| files.text(&format!("{dir}/queue/{what}"));
+        let queue = |attribute: &str| files.text(&format!("{dir}/queue/{attribute}"));
         let device = Device {
             name: dir.rsplit('/').next().unwrap_or_default().to_owned(),
             write_cache: queue("write_cache"),
@@ -152,10 +155,11 @@ fn whole_device_dir(files: &dyn Files, dir: &str) -> Option<String> {
     candidates.into_iter().flatten().find(|dir| !files.names(&format!("{dir}/queue")).is_empty()).map(str::to_owned)
 }
 
-fn file_lengths(dir: &Path, is_wanted: fn(&str) -> bool) -> impl Iterator<Item = u64> {
+/// Returns the lengths of the matching files. Unreadable entries are skipped: a running server may delete files.
+fn file_lengths(dir: &Path, matches_name: fn(&str) -> bool) -> impl Iterator<Item = u64> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    let wanted = entries.filter(move |entry| is_wanted(&entry.file_name().to_string_lossy()));
-    wanted.filter_map(|entry| Some(entry.metadata().ok()?.len()))
+    let matching = entries.filter(move |entry| matches_name(&entry.file_name().to_string_lossy()));
+    matching.filter_map(|entry| Some(entry.metadata().ok()?.len()))
 }
 
 /// Returns the process that holds a lock on a file. Fields of `/proc/locks`: number, kind, mode, access, process,

@@ -8,6 +8,12 @@ use crate::doctor::finding::CheckResult;
 const SLOW_WAKE_UP_US: u64 = 100;
 /// With fewer interrupts their distribution means nothing.
 const MIN_INTERRUPT_SAMPLE: u64 = 1_000_000;
+/// Interrupts are unevenly spread if one core handles more than this share.
+const UNEVEN_INTERRUPT_PERCENT: f64 = 80.0;
+/// With fewer cores, spreading the interrupts gains little.
+const MIN_CORES_TO_BALANCE: usize = 4;
+/// Less steal time than this is noise.
+const MIN_REPORTED_STEAL_PERCENT: f64 = 0.5;
 
 pub(super) fn cores(facts: &Facts) -> Vec<CheckResult> {
     let (cpus, usable) = (&facts.processors, facts.processors.usable());
@@ -16,24 +22,24 @@ pub(super) fn cores(facts: &Facts) -> Vec<CheckResult> {
     }
     let online_suffix =
         if usable < cpus.online.len() { format!(" of {} online", cpus.online.len()) } else { String::new() };
-    let why = "the server, disk I/O completions and interrupts compete for one core; at least two cores are \
+    let impact = "the server, disk I/O completions and interrupts compete for one core; at least two cores are \
                recommended";
-    let count = CheckResult::note(format!("{usable}{online_suffix}")).because(why).only_if(usable == 1);
+    let count = CheckResult::note(format!("{usable}{online_suffix}")).because(impact).only_if(usable == 1);
     if cpus.isolated.is_empty() || cpus.isolated.iter().any(|core| cpus.allowed.contains(core)) {
         return vec![count];
     }
     let isolated = cpus.isolated.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let found = format!("isolated cores ({isolated}) are outside the CPU affinity of this process");
-    let why = "isolated cores give the most consistent latency, but a process runs on them only if it is assigned to \
-               them";
+    let impact = "isolated cores give the most consistent latency, but a process runs on them only if it is assigned \
+               to them";
     let fix = format!("set CPUAffinity={isolated} in the systemd unit if these cores are meant for this server");
-    vec![count, CheckResult::note(found).because(why).with_fix(fix)]
+    vec![count, CheckResult::note(found).because(impact).with_fix(fix)]
 }
 
 pub(super) fn quota(facts: &Facts) -> Vec<CheckResult> {
     let Some(quota) = facts.processors.quota else { return vec![CheckResult::ok("none")] };
-    let why = "a cgroup that exhausts its CPU quota is throttled for the rest of the period, typically up to 100 ms: \
-               responses are delayed, and a leader can be declared failed";
+    let impact = "a cgroup that exhausts its CPU quota is throttled for the rest of the period, typically up to 100 \
+               ms: responses are delayed, and a leader can be declared failed";
     let fix = "use CPU weights instead of quotas: CPUWeight= in the systemd unit; in Kubernetes, a CPU request \
                   without a limit";
     let result = match facts.processors.throttled {
@@ -43,23 +49,26 @@ pub(super) fn quota(facts: &Facts) -> Vec<CheckResult> {
         _ if quota < 1.0 => CheckResult::warning(format!("{quota:.2} CPUs")),
         _ => CheckResult::note(format!("{quota:.1} CPUs")),
     };
-    vec![result.because(why).with_fix(fix)]
+    vec![result.because(impact).with_fix(fix)]
 }
 
 pub(super) fn other_load(facts: &Facts) -> Vec<CheckResult> {
     let cpus = &facts.processors;
     let load = cpus.load.map(|load| format!("load average {load:.1} on {} cores", cpus.online.len()));
     let pressure = cpus.pressure.map(|pressure| format!("CPU pressure {pressure:.0} % over the last minute"));
-    let stolen = cpus.stolen.filter(|stolen| *stolen >= 0.5).map(|stolen| format!("CPU steal time {stolen:.1} %"));
+    let stolen = cpus
+        .stolen
+        .filter(|stolen| *stolen >= MIN_REPORTED_STEAL_PERCENT)
+        .map(|stolen| format!("CPU steal time {stolen:.1} %"));
     let found: Vec<String> = [load, pressure, stolen].into_iter().flatten().collect();
     if found.is_empty() {
         return Vec::new();
     }
-    let why = "disk I/O completions wait for a time slice: in a test with a CPU-bound process on every core, \
+    let impact = "disk I/O completions wait for a time slice: in a test with a CPU-bound process on every core, \
                single-client write latency rose from 0.3 ms to 4 ms";
     let fix = "move other workloads off this host, or raise the server's CPU weight: CPUWeight=1000 in the systemd \
                   unit, as in deploy/systemd";
-    vec![CheckResult::warning(found.join(", ")).because(why).with_fix(fix).only_if(cpus.are_busy())]
+    vec![CheckResult::warning(found.join(", ")).because(impact).with_fix(fix).only_if(cpus.are_busy())]
 }
 
 pub(super) fn frequency(facts: &Facts) -> Vec<CheckResult> {
@@ -70,19 +79,19 @@ pub(super) fn frequency(facts: &Facts) -> Vec<CheckResult> {
     if governors.iter().all(|governor| governor == "performance") {
         return vec![CheckResult::ok("performance")];
     }
-    let why = "a server that mostly waits for the disk appears idle, so the CPU runs at a low frequency when the I/O \
-               completes";
+    let impact = "a server that mostly waits for the disk appears idle, so the CPU runs at a low frequency when the \
+               I/O completes";
     let fix = "or until the next boot: cpupower frequency-set -g performance";
-    vec![CheckResult::note(governors.join(" and ")).because(why).with_fix(APPLY_PROFILE).with_fix(fix)]
+    vec![CheckResult::note(governors.join(" and ")).because(impact).with_fix(APPLY_PROFILE).with_fix(fix)]
 }
 
 pub(super) fn idle_states(facts: &Facts) -> Vec<CheckResult> {
     let Some(us) = facts.processors.wake_up_us else { return Vec::new() };
     let found = format!("the deepest state has an exit latency of {us} µs");
-    let why = "a single write wakes a core several times in a row on each server, and each wake-up can add this \
+    let impact = "a single write wakes a core several times in a row on each server, and each wake-up can add this \
                latency";
     let fix = "or until the next boot: cpupower idle-set --disable-by-latency 50";
-    vec![CheckResult::note(found).because(why).with_fix(APPLY_PROFILE).with_fix(fix).only_if(us > SLOW_WAKE_UP_US)]
+    vec![CheckResult::note(found).because(impact).with_fix(APPLY_PROFILE).with_fix(fix).only_if(us > SLOW_WAKE_UP_US)]
 }
 
 pub(super) fn numa(facts: &Facts) -> Vec<CheckResult> {
@@ -92,10 +101,11 @@ pub(super) fn numa(facts: &Facts) -> Vec<CheckResult> {
     }
     let balancing = if cpus.numa_balancing { ", automatic NUMA balancing is enabled" } else { "" };
     let found = format!("{} nodes{balancing}", cpus.nodes);
-    let why = "access to memory on another NUMA node takes about twice as long, and page migration stalls the server";
+    let impact =
+        "access to memory on another NUMA node takes about twice as long, and page migration stalls the server";
     let fix = "bind the server to the NUMA node of its disk and network card: NUMAPolicy=bind, NUMAMask=0 and \
                   CPUAffinity= in the systemd unit";
-    vec![CheckResult::note(found).because(why).with_fix(fix).with_fix("sysctl -w kernel.numa_balancing=0")]
+    vec![CheckResult::note(found).because(impact).with_fix(fix).with_fix("sysctl -w kernel.numa_balancing=0")]
 }
 
 pub(super) fn interrupts(facts: &Facts) -> Vec<CheckResult> {
@@ -106,9 +116,9 @@ pub(super) fn interrupts(facts: &Facts) -> Vec<CheckResult> {
     }
     let share = busiest as f64 / total as f64 * 100.0;
     let found = format!("{share:.0} % of device interrupts are handled by one of {} cores", counts.len());
-    let is_uneven = share > 80.0 && counts.len() >= 4 && !cpus.irqbalance;
-    let why = "that core handles most disk and network interrupts, which delays any thread that runs on it";
+    let is_uneven = share > UNEVEN_INTERRUPT_PERCENT && counts.len() >= MIN_CORES_TO_BALANCE && !cpus.irqbalance;
+    let impact = "that core handles most disk and network interrupts, which delays any thread that runs on it";
     let fix = "apt install irqbalance, or route interrupts to cores that the server does not use: \
                   /proc/irq/N/smp_affinity_list";
-    vec![CheckResult::note(found).because(why).with_fix(fix).only_if(is_uneven)]
+    vec![CheckResult::note(found).because(impact).with_fix(fix).only_if(is_uneven)]
 }

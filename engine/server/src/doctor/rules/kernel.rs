@@ -9,7 +9,7 @@ pub(super) const RAISE_MEMLOCK: &str = "raise the limit: LimitMEMLOCK=64M in the
 /// First kernel with all operations of io_uring that the server uses.
 const MIN_URING_VERSION: (u32, u32) = (5, 8);
 /// From this version on rings count as memory of the cgroup, and not as locked memory.
-const CGROUP_ACCOUNTING_VERSION: (u32, u32) = (5, 12);
+pub(super) const CGROUP_ACCOUNTING_VERSION: (u32, u32) = (5, 12);
 /// A slower clock read suggests a system call instead of the vDSO.
 const SLOW_CLOCK_NS: f64 = 250.0;
 
@@ -46,6 +46,7 @@ pub(super) fn uring(facts: &Facts) -> Vec<CheckResult> {
         _ if facts.wanted.driver == "thread" && !facts.wanted.requires_uring() => {
             CheckResult::ok("not used: log.driver=thread")
         }
+        // The probe succeeded, but io_uring is restricted to one group. The default, -1, means no group.
         (None, Some(1)) => {
             let group = uring.group.as_deref().unwrap_or("-1");
             CheckResult::note(format!(
@@ -86,11 +87,11 @@ pub(super) fn container(facts: &Facts) -> Vec<CheckResult> {
     let Some(kind) = &facts.kernel.container else {
         return vec![CheckResult::ok(if facts.kernel.virtual_machine { "none (virtual machine)" } else { "none" })];
     };
-    let why = "kernel settings belong to the host and can only be changed there; data written outside a volume is lost \
-               when the container is removed";
+    let impact = "kernel settings belong to the host and can only be changed there; data written outside a volume is \
+               lost when the container is removed";
     let fix = "put the data directory and the transaction log on a volume; apply kernel settings on every host that \
                   may run this container";
-    vec![CheckResult::note(kind.as_str()).because(why).with_fix(fix)]
+    vec![CheckResult::note(kind.as_str()).because(impact).with_fix(fix)]
 }
 
 pub(super) fn clock_source(facts: &Facts) -> Vec<CheckResult> {
@@ -120,9 +121,9 @@ pub(super) fn clock_source(facts: &Facts) -> Vec<CheckResult> {
 pub(super) fn time_of_day(facts: &Facts) -> Vec<CheckResult> {
     let Some(is_synchronised) = facts.kernel.clock.synchronised else { return Vec::new() };
     let found = if is_synchronised { "synchronized" } else { "not synchronized, according to the kernel" };
-    let why = "consensus and sessions do not depend on the wall clock, but znode timestamps, TTL znodes and server log \
-               timestamps do";
+    let impact = "consensus and sessions do not depend on the wall clock, but znode timestamps, TTL znodes and server \
+               log timestamps do";
     let fix = "apt install chrony, or timedatectl set-ntp true; a virtual machine may already be synchronized by \
                   its host";
-    vec![CheckResult::note(found).because(why).with_fix(fix).only_if(!is_synchronised)]
+    vec![CheckResult::note(found).because(impact).with_fix(fix).only_if(!is_synchronised)]
 }

@@ -1,7 +1,7 @@
 //! Rules about limits of the process, and about the unit that starts the server.
 
 use super::bytes;
-use super::kernel::{RAISE_MEMLOCK, uring_unavailable};
+use super::kernel::{CGROUP_ACCOUNTING_VERSION, RAISE_MEMLOCK, uring_unavailable};
 use crate::doctor::facts::{Facts, Unit, UnitLimit};
 use crate::doctor::finding::CheckResult;
 use ringkeeper_runtime::MEMLOCK_BYTES;
@@ -11,7 +11,7 @@ const MIN_OPEN_FILES: u64 = 8192;
 /// Open files for log, snapshots and executors.
 const RESERVED_FILES: u64 = 128;
 
-/// Returns a limit and its origin: the unit's if it sets one, else that of this shell.
+/// Returns a limit (`None` if unlimited) and its origin: the unit's if it sets one, else that of this shell.
 fn effective_limit(facts: &Facts, key: &str, process_limit: Option<u64>) -> (Option<u64>, &'static str) {
     match facts.limits.unit.as_ref().and_then(|unit| unit.limit(key)) {
         Some(UnitLimit::Finite(limit)) => (Some(limit), "in the systemd unit"),
@@ -26,7 +26,8 @@ pub(super) fn locked_memory(facts: &Facts) -> Vec<CheckResult> {
     }
     let executors = 1 + u64::from(facts.wanted.client_cores) + u64::from(facts.wanted.has_link_executor);
     // Only old kernels count the rings, which need the same amount again.
-    let required = MEMLOCK_BYTES * executors * if facts.kernel.version < Some((5, 12)) { 2 } else { 1 };
+    let required =
+        MEMLOCK_BYTES * executors * if facts.kernel.version < Some(CGROUP_ACCOUNTING_VERSION) { 2 } else { 1 };
     let (limit, origin) = effective_limit(facts, "LimitMEMLOCK", facts.limits.locked_memory);
     let Some(limit) = limit else { return vec![CheckResult::ok(format!("unlimited {origin}"))] };
     let found = format!("{} {origin}, {} needed", bytes(limit), bytes(required));
@@ -42,9 +43,9 @@ pub(super) fn open_files(facts: &Facts) -> Vec<CheckResult> {
     if limit >= required {
         return vec![CheckResult::ok(format!("limit {limit} {origin}, for connections and files"))];
     }
-    let why = "every connection uses a file descriptor; connections beyond the limit are closed immediately";
+    let impact = "every connection uses a file descriptor; connections beyond the limit are closed immediately";
     let fix = "set LimitNOFILE=1048576 in the systemd unit, or raise nofile in /etc/security/limits.d for a shell";
-    vec![CheckResult::warning(format!("limit {limit} {origin}, {required} recommended")).because(why).with_fix(fix)]
+    vec![CheckResult::warning(format!("limit {limit} {origin}, {required} recommended")).because(impact).with_fix(fix)]
 }
 
 pub(super) fn unit(facts: &Facts) -> Vec<CheckResult> {
@@ -56,6 +57,7 @@ pub(super) fn unit(facts: &Facts) -> Vec<CheckResult> {
 
 fn check_syscall_filter(facts: &Facts, unit: &Unit) -> Option<CheckResult> {
     let filter = unit.settings.get("SystemCallFilter").filter(|filter| !filter.is_empty())?;
+    // A leading `~` makes it a deny list, which is assumed not to include io_uring.
     let allows = filter.starts_with('~') || filter.contains("io_uring_setup");
     (!allows).then(|| {
         // Older releases of systemd have io_uring's calls in no group.

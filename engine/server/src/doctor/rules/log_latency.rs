@@ -1,6 +1,6 @@
 //! Rules about the measured write latency of the transaction log.
 
-use super::micros;
+use super::format_micros;
 use crate::doctor::facts::Facts;
 use crate::doctor::finding::CheckResult;
 use crate::doctor::timing::{Percentiles, Timing};
@@ -41,8 +41,9 @@ pub(super) fn log_writes(facts: &Facts) -> Vec<CheckResult> {
 
 fn check_latency(facts: &Facts, driver: &str, times: Percentiles) -> CheckResult {
     let Percentiles { p50, p99, max, .. } = times;
-    let found = format!("p50 {} with {driver}, p99 {}, max {}", micros(p50), micros(p99), micros(max));
-    let why = "a durable write is acknowledged only after an fsync on a quorum, so disk latency adds to every write";
+    let found =
+        format!("p50 {} with {driver}, p99 {}, max {}", format_micros(p50), format_micros(p99), format_micros(max));
+    let impact = "a durable write is acknowledged only after an fsync on a quorum, so disk latency adds to every write";
     let fix = "put the transaction log (dataLogDir) on a device with power-loss protection (enterprise NVMe), \
                   where an fsync takes 20 to 50 µs";
     if max > facts.wanted.silence_min_ms as f64 * 1e3 && facts.wanted.peers > 0 {
@@ -51,7 +52,7 @@ fn check_latency(facts: &Facts, driver: &str, times: Percentiles) -> CheckResult
             .with_fix("check for other I/O on the disk (iostat -x 1), or for a failing disk (smartctl -a, dmesg)")
             .with_fix(fix);
     }
-    let result = CheckResult::warning(found).because(why).with_fix(fix);
+    let result = CheckResult::warning(found).because(impact).with_fix(fix);
     result.with_fix("check for other I/O on the disk: iostat -x 1").only_if(p50 > SLOW_P50_US || p99 > SLOW_P99_US)
 }
 
@@ -59,10 +60,11 @@ fn check_latency(facts: &Facts, driver: &str, times: Percentiles) -> CheckResult
 fn check_flush_plausible(facts: &Facts, times: Percentiles) -> Option<CheckResult> {
     let devices = &facts.log_storage()?.devices;
     let is_volatile = devices.iter().any(|device| device.write_cache.as_deref() == Some("write back"));
-    let found = format!("an fsync takes only {}, although the device has a volatile cache", micros(times.p50));
-    let why = "a volatile cache cannot be flushed that quickly: the device or the hypervisor (cache=unsafe) may be \
+    let found = format!("an fsync takes only {}, although the device has a volatile cache", format_micros(times.p50));
+    let impact = "a volatile cache cannot be flushed that quickly: the device or the hypervisor (cache=unsafe) may be \
                ignoring flushes, so a power failure could lose acknowledged writes";
     let fix = "ask the operator of the hypervisor or storage array whether flushes are honored; test it by cutting \
                   the power under load";
-    (is_volatile && times.p50 < MIN_PLAUSIBLE_FLUSH_US).then(|| CheckResult::warning(found).because(why).with_fix(fix))
+    (is_volatile && times.p50 < MIN_PLAUSIBLE_FLUSH_US)
+        .then(|| CheckResult::warning(found).because(impact).with_fix(fix))
 }

@@ -6,29 +6,34 @@ use crate::doctor::finding::CheckResult;
 
 /// Resident memory of a node with 100 bytes of data (bench-results/README.md).
 const NODE_BYTES: u64 = 258;
-/// Memory of a server without any node, with room for its connections and a snapshot in progress.
+/// Memory of a server without any node, including its connections and a snapshot in progress.
 const BASE_BYTES: u64 = 128 << 20;
+/// Memory for fewer znodes than this causes a warning.
+const MIN_NODE_CAPACITY: u64 = 100_000;
 
 pub(super) fn capacity(facts: &Facts) -> Vec<CheckResult> {
-    let (memory, wanted) = (&facts.memory, &facts.wanted);
+    let (memory, requirements) = (&facts.memory, &facts.wanted);
     let Some(usable) = memory.usable() else { return Vec::new() };
-    let base = BASE_BYTES + wanted.history_bytes;
-    let copies = if wanted.client_cores > 0 { 2 } else { 1 };
+    let base = BASE_BYTES + requirements.history_bytes;
+    // Client executors need a second copy of the tree's index. Doubling is an upper bound.
+    let copies = if requirements.client_cores > 0 { 2 } else { 1 };
     let nodes = usable.saturating_sub(base) / (NODE_BYTES * copies);
     let origin = if memory.limit == Some(usable) { "within the cgroup limit" } else { "available" };
     let found = format!("{} {origin}", bytes(usable));
-    let why = "the entire data tree is held in memory; if the kernel's OOM killer terminates the server, all its \
+    let impact = "the entire data tree is held in memory; if the kernel's OOM killer terminates the server, all its \
                clients are disconnected";
     let fix = "add memory, raise the limit (MemoryMax= in the systemd unit, or the container's memory limit), or \
                   lower ensemble.history.bytes";
     let result = match nodes {
         0 => CheckResult::error(format!("{found}; the server needs {} even with no znodes", bytes(base))),
-        n if n < 100_000 => CheckResult::warning(format!("{found}: enough for about {n} znodes of 100 bytes")),
+        n if n < MIN_NODE_CAPACITY => {
+            CheckResult::warning(format!("{found}: enough for about {n} znodes of 100 bytes"))
+        }
         n => {
             return vec![CheckResult::ok(format!("{found}: enough for about {} znodes of 100 bytes", format_count(n)))];
         }
     };
-    vec![result.because(why).with_fix(fix)]
+    vec![result.because(impact).with_fix(fix)]
 }
 
 pub(super) fn swap(facts: &Facts) -> Vec<CheckResult> {
@@ -41,13 +46,13 @@ pub(super) fn swap(facts: &Facts) -> Vec<CheckResult> {
     if unit.is_some_and(|max| max == "0") {
         return vec![CheckResult::ok(format!("{found}; the systemd unit disables swap for the server"))];
     }
-    let why = "the server stalls while swapped-out data is read back from disk, which can expire sessions and trigger \
-               a leader election";
+    let impact = "the server stalls while swapped-out data is read back from disk, which can expire sessions and \
+               trigger a leader election";
     let in_unit = "set MemorySwapMax=0 in the systemd unit, as in deploy/systemd";
     let on_host = "or for the whole host: sysctl -w vm.swappiness=1 (add it to /etc/sysctl.d to persist it), or \
                    swapoff -a";
     let may_swap = !matches!(swappiness, Some(0 | 1));
-    vec![CheckResult::warning(found).because(why).with_fix(in_unit).with_fix(on_host).only_if(may_swap)]
+    vec![CheckResult::warning(found).because(impact).with_fix(in_unit).with_fix(on_host).only_if(may_swap)]
 }
 
 pub(super) fn huge_pages(facts: &Facts) -> Vec<CheckResult> {
@@ -55,12 +60,13 @@ pub(super) fn huge_pages(facts: &Facts) -> Vec<CheckResult> {
     let defrag = facts.memory.huge_pages_defrag.as_deref().unwrap_or("?");
     let found = format!("{mode}, defrag {defrag}");
     let result = if defrag == "always" { CheckResult::warning(found) } else { CheckResult::note(found) };
-    let why = "the kernel may stall the server to assemble a huge page, and small znodes spread over huge pages use \
+    let impact = "the kernel may stall the server to assemble a huge page, and small znodes spread over huge pages use \
                more memory";
     let fix = "or until the next boot: echo madvise > /sys/kernel/mm/transparent_hugepage/enabled";
-    vec![result.because(why).with_fix(super::APPLY_PROFILE).with_fix(fix).only_if(mode == "always")]
+    vec![result.because(impact).with_fix(super::APPLY_PROFILE).with_fix(fix).only_if(mode == "always")]
 }
 
+/// Formats a rounded count of at least 1,000.
 fn format_count(n: u64) -> String {
     match n {
         n if n >= 10_000_000 => format!("{} million", n / 1_000_000),

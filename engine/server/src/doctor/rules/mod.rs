@@ -19,6 +19,9 @@ use super::finding::{CheckResult, Finding};
 
 pub(super) use ringkeeper_base::units::bytes;
 
+/// A recommended failure-detection timeout is rounded up to a multiple of this.
+pub(super) const TIMEOUT_STEP_MS: u64 = 500;
+
 /// Fix for everything that the project's profile for tuned sets.
 const APPLY_PROFILE: &str = "tuned-adm profile ringkeeper (the profile is in the package, and in deploy/tuned)";
 
@@ -26,6 +29,7 @@ const APPLY_PROFILE: &str = "tuned-adm profile ringkeeper (the profile is in the
 /// them.
 type Rule = (&'static str, &'static str, fn(&Facts) -> Vec<CheckResult>);
 
+/// The areas and names are stable values in `doctor --json`. The text report has its own titles for some of them.
 const RULES: [Rule; 32] = [
     ("configuration", "configuration", configuration),
     ("configuration", "certificates", certificates),
@@ -68,14 +72,14 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
 }
 
 fn configuration(facts: &Facts) -> Vec<CheckResult> {
-    let wanted = &facts.wanted;
-    let refused = wanted.refused.iter().map(|problem| {
+    let requirements = &facts.wanted;
+    let errors = requirements.refused.iter().map(|problem| {
         CheckResult::error(problem.as_str())
             .because("the server will not start with this configuration")
             .with_fix("run ringkeeper config --check to list all problems")
     });
-    let warned = wanted.warned.iter().map(|problem| CheckResult::note(problem.as_str()));
-    let results: Vec<_> = refused.chain(warned).collect();
+    let warnings = requirements.warned.iter().map(|problem| CheckResult::note(problem.as_str()));
+    let results: Vec<_> = errors.chain(warnings).collect();
     if results.is_empty() { vec![CheckResult::ok("valid")] } else { results }
 }
 
@@ -91,7 +95,7 @@ fn certificates(facts: &Facts) -> Vec<CheckResult> {
 }
 
 /// Formats a duration in µs or ms.
-pub(super) fn micros(us: f64) -> String {
+pub(super) fn format_micros(us: f64) -> String {
     match us {
         us if us < 10.0 => format!("{us:.1} µs"),
         us if us < 1_000.0 => format!("{us:.0} µs"),

@@ -1,6 +1,6 @@
 //! Rules about listening ports, and about connectivity to the other servers.
 
-use super::micros;
+use super::{TIMEOUT_STEP_MS, format_micros};
 use crate::doctor::facts::{Facts, Listener, Peer, Reachability, Requirements};
 use crate::doctor::finding::CheckResult;
 
@@ -24,15 +24,19 @@ pub(super) fn listening_ports(facts: &Facts) -> Vec<CheckResult> {
 }
 
 fn check_listener(listener: &Listener, server_pid: Option<u32>) -> CheckResult {
-    let Listener { purpose, address, port, refused, taken } = listener;
-    match (refused, server_pid) {
+    let Listener { purpose, address, port, refused: bind_error, taken: is_in_use } = listener;
+    match (bind_error, server_pid) {
         (None, _) => CheckResult::ok(format!("{address} is available for {purpose}")),
-        (Some(_), Some(pid)) if *taken => {
+        (Some(_), Some(pid)) if *is_in_use => {
             CheckResult::ok(format!("{address} is in use, as expected: the server is running (process {pid})"))
         }
-        (Some(_), _) if *taken => CheckResult::error(format!("{address} for {purpose} is in use by another process"))
-            .because("the server will not start if it cannot bind this address")
-            .with_fix(format!("find the process with ss -ltnp 'sport = :{port}' and stop it, or choose another port")),
+        (Some(_), _) if *is_in_use => {
+            CheckResult::error(format!("{address} for {purpose} is in use by another process"))
+                .because("the server will not start if it cannot bind this address")
+                .with_fix(format!(
+                    "find the process with ss -ltnp 'sport = :{port}' and stop it, or choose another port"
+                ))
+        }
         (Some(reason), _) => CheckResult::error(format!("{address} for {purpose}: {reason}"))
             .because(
                 "the server cannot bind an address that does not belong to this host, or a privileged port without \
@@ -48,21 +52,21 @@ fn check_listener(listener: &Listener, server_pid: Option<u32>) -> CheckResult {
 
 pub(super) fn listen_backlog(facts: &Facts) -> Vec<CheckResult> {
     let Some(somaxconn) = facts.network.somaxconn else { return Vec::new() };
-    let wanted = u64::from(facts.wanted.backlog);
-    let found = format!("net.core.somaxconn={somaxconn}, the server requests {wanted}");
-    let why = "when a server fails, all its clients reconnect to the others at once; connections that overflow the \
+    let backlog = u64::from(facts.wanted.backlog);
+    let found = format!("net.core.somaxconn={somaxconn}, the server requests {backlog}");
+    let impact = "when a server fails, all its clients reconnect to the others at once; connections that overflow the \
                backlog are delayed by a second or more";
-    let fix = format!("sysctl -w net.core.somaxconn={wanted}; add the setting to /etc/sysctl.d to persist it");
-    vec![CheckResult::note(found).because(why).with_fix(fix).only_if(somaxconn < wanted)]
+    let fix = format!("sysctl -w net.core.somaxconn={backlog}; add the setting to /etc/sysctl.d to persist it");
+    vec![CheckResult::note(found).because(impact).with_fix(fix).only_if(somaxconn < backlog)]
 }
 
 pub(super) fn peers(facts: &Facts) -> Vec<CheckResult> {
     facts.network.peers.iter().map(|peer| check_peer(peer, &facts.wanted)).collect()
 }
 
-fn check_peer(peer: &Peer, wanted: &Requirements) -> CheckResult {
+fn check_peer(peer: &Peer, requirements: &Requirements) -> CheckResult {
     let name = format!("server.{} at {}", peer.id, peer.address);
-    let trip = peer.round_trip_us.map_or(String::new(), |us| format!(", round-trip time {}", micros(us)));
+    let rtt_suffix = peer.round_trip_us.map_or(String::new(), |us| format!(", round-trip time {}", format_micros(us)));
     match &peer.outcome {
         Reachability::Unresolved(reason) => CheckResult::error(format!(
             "{name}: cannot resolve the host name: {reason}"
@@ -78,24 +82,29 @@ fn check_peer(peer: &Peer, wanted: &Requirements) -> CheckResult {
                 "check that the host is up, and that its firewall allows connections from this host to that port",
             ),
         _ if peer.resolve_us > SLOW_DNS_US => {
-            CheckResult::warning(format!("{name}: the DNS lookup took {}", micros(peer.resolve_us)))
+            CheckResult::warning(format!("{name}: the DNS lookup took {}", format_micros(peer.resolve_us)))
                 .because(
                     "host names are resolved again after a lost connection, and the peer is unreachable until the \
                      lookup completes",
                 )
                 .with_fix("add the addresses to /etc/hosts, or run a caching resolver on this host")
         }
-        _ if peer.required_timeout_ms(wanted) > wanted.silence_max_ms => CheckResult::warning(format!("{name}{trip}"))
-            .because(format!(
-                "with ensemble.silence.max.ms={}, a few lost packets are enough to declare this peer failed",
-                wanted.silence_max_ms
-            ))
-            .with_fix(format!("ensemble.silence.max.ms={}", peer.required_timeout_ms(wanted).next_multiple_of(500))),
-        _ if peer.round_trip_us.is_some_and(|us| us > WAN_RTT_US) => CheckResult::note(format!("{name}{trip}"))
+        _ if peer.required_timeout_ms(requirements) > requirements.silence_max_ms => {
+            CheckResult::warning(format!("{name}{rtt_suffix}"))
+                .because(format!(
+                    "with ensemble.silence.max.ms={}, a few lost packets are enough to declare this peer failed",
+                    requirements.silence_max_ms
+                ))
+                .with_fix(format!(
+                    "ensemble.silence.max.ms={}",
+                    peer.required_timeout_ms(requirements).next_multiple_of(TIMEOUT_STEP_MS)
+                ))
+        }
+        _ if peer.round_trip_us.is_some_and(|us| us > WAN_RTT_US) => CheckResult::note(format!("{name}{rtt_suffix}"))
             .because("every write waits for a round trip to the nearest quorum"),
         Reachability::Refused => {
-            CheckResult::ok(format!("{name} is reachable{trip}; nothing is listening on the port yet"))
+            CheckResult::ok(format!("{name} is reachable{rtt_suffix}; nothing is listening on the port yet"))
         }
-        Reachability::Open => CheckResult::ok(format!("{name} is listening{trip}")),
+        Reachability::Open => CheckResult::ok(format!("{name} is listening{rtt_suffix}")),
     }
 }

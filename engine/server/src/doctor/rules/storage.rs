@@ -18,38 +18,48 @@ const MIN_FREE_INODES: u64 = 10_000;
 /// File systems that suit a log.
 const SUITABLE_FILE_SYSTEMS: [&str; 4] = ["ext4", "xfs", "ext3", "f2fs"];
 
-/// Other file systems: names (one that ends in a dot is a prefix), severity, reason, remedy.
-const UNSUITABLE_FILE_SYSTEMS: [(&[&str], Severity, &str, &str); 5] = [
-    (
-        &["tmpfs", "ramfs"],
-        Severity::Error,
-        "this file system is in memory: all data is lost on reboot",
-        "choose a directory on a disk",
-    ),
-    (
-        &["overlay", "aufs"],
-        Severity::Warning,
-        "this is the container's writable layer: it is deleted with the container, and writes have extra overhead",
-        "mount a volume there: docker run -v /srv/ringkeeper:/var/lib/ringkeeper, or a volumeClaimTemplate",
-    ),
-    (
-        &["nfs", "nfs4", "cifs", "smb3", "9p", "virtiofs", "ceph", "glusterfs", "lustre"],
-        Severity::Warning,
-        "fsync durability and latency depend on a remote machine; if that machine is unavailable, so is this server",
-        "use a local disk: the ensemble already replicates the data",
-    ),
-    (
-        &["fuse", "fuseblk", "fuse."],
-        Severity::Warning,
-        "fsync durability depends on a user-space (FUSE) program",
-        "use a local disk with ext4 or xfs",
-    ),
-    (
-        &["btrfs", "zfs", "bcachefs"],
-        Severity::Warning,
-        "this file system is copy-on-write, so every transaction log write also updates file system metadata",
-        "put the transaction log on ext4 or xfs (dataLogDir); on btrfs, chattr +C on the empty directory helps",
-    ),
+/// File systems that share a drawback.
+struct UnsuitableFileSystem {
+    /// A name that ends in a dot is a prefix.
+    names: &'static [&'static str],
+    severity: Severity,
+    impact: &'static str,
+    fix: &'static str,
+}
+
+const UNSUITABLE_FILE_SYSTEMS: [UnsuitableFileSystem; 5] = [
+    UnsuitableFileSystem {
+        names: &["tmpfs", "ramfs"],
+        severity: Severity::Error,
+        impact: "this file system is in memory: all data is lost on reboot",
+        fix: "choose a directory on a disk",
+    },
+    UnsuitableFileSystem {
+        names: &["overlay", "aufs"],
+        severity: Severity::Warning,
+        impact: "this is the container's writable layer: it is deleted with the container, and writes have \
+            extra overhead",
+        fix: "mount a volume there: docker run -v /srv/ringkeeper:/var/lib/ringkeeper, or a volumeClaimTemplate",
+    },
+    UnsuitableFileSystem {
+        names: &["nfs", "nfs4", "cifs", "smb3", "9p", "virtiofs", "ceph", "glusterfs", "lustre"],
+        severity: Severity::Warning,
+        impact: "fsync durability and latency depend on a remote machine; if that machine is unavailable, \
+            so is this server",
+        fix: "use a local disk: the ensemble already replicates the data",
+    },
+    UnsuitableFileSystem {
+        names: &["fuse", "fuseblk", "fuse."],
+        severity: Severity::Warning,
+        impact: "fsync durability depends on a user-space (FUSE) program",
+        fix: "use a local disk with ext4 or xfs",
+    },
+    UnsuitableFileSystem {
+        names: &["btrfs", "zfs", "bcachefs"],
+        severity: Severity::Warning,
+        impact: "this file system is copy-on-write, so every transaction log write also updates file system metadata",
+        fix: "put the transaction log on ext4 or xfs (dataLogDir); on btrfs, chattr +C on the empty directory helps",
+    },
 ];
 
 /// Applies a rule to each directory. If there are two, each result begins with the directory's purpose.
@@ -103,8 +113,8 @@ fn check_mount(mount: &Mount, durable: bool) -> CheckResult {
     let matches_kind = |names: &[&str]| {
         names.iter().any(|name| kind.as_str() == *name || name.ends_with('.') && kind.starts_with(*name))
     };
-    match UNSUITABLE_FILE_SYSTEMS.iter().find(|(names, ..)| matches_kind(names)) {
-        Some((_, severity, why, fix)) => CheckResult::new(*severity, found).because(*why).with_fix(*fix),
+    match UNSUITABLE_FILE_SYSTEMS.iter().find(|entry| matches_kind(entry.names)) {
+        Some(entry) => CheckResult::new(entry.severity, found).because(entry.impact).with_fix(entry.fix),
         None => CheckResult::note(found)
             .because("the transaction log has not been tested on this file system; ext4 and xfs are tested"),
     }
@@ -142,8 +152,9 @@ pub(super) fn write_cache(facts: &Facts) -> Vec<CheckResult> {
             return None;
         }
         let is_volatile = devices.into_iter().any(|(_, cache)| cache == "write back");
-        let what = if is_volatile { "volatile cache, flushed by every fsync" } else { "completed writes are durable" };
-        Some(CheckResult::ok(format!("{}: {what}", descriptions.join(", "))))
+        let meaning =
+            if is_volatile { "volatile cache, flushed by every fsync" } else { "completed writes are durable" };
+        Some(CheckResult::ok(format!("{}: {meaning}", descriptions.join(", "))))
     })
 }
 
@@ -185,18 +196,20 @@ pub(super) fn space(facts: &Facts) -> Vec<CheckResult> {
         let (segment, reserve) = (facts.wanted.segment_bytes, RESERVE_SEGMENTS * facts.wanted.segment_bytes);
         // The space of an existing log is reused.
         let required = (segment * MIN_SEGMENTS).saturating_sub(storage.log).max(reserve) + snapshots;
-        let why = "when space is low, the server deletes old snapshots and transaction logs early; when the disk is full, \
-                   it rejects writes and continues to serve reads";
+        let impact = "when space is low, the server deletes old snapshots and transaction logs early; when the disk is \
+                   full, it rejects writes and continues to serve reads";
         Some(if free < required {
             CheckResult::error(format!("{found}; the transaction log and snapshots need {}", bytes(required)))
-                .because(why)
+                .because(impact)
                 .with_fix(format!("free disk space in {}, or choose another directory", storage.examined))
         } else if free < 2 * reserve + snapshots || (free as f64) < size as f64 * MIN_FREE_RATIO {
             CheckResult::warning(found)
-                .because(why)
+                .because(impact)
                 .with_fix("free disk space: a nearly full file system is also slower")
-        } else if storage.free_inodes.is_some_and(|inodes| inodes < MIN_FREE_INODES) {
-            CheckResult::warning(format!("{found}, but only {} free inodes", storage.free_inodes.unwrap_or(0)))
+        } else if let Some(inodes) = storage.free_inodes
+            && inodes < MIN_FREE_INODES
+        {
+            CheckResult::warning(format!("{found}, but only {inodes} free inodes"))
                 .because("no file can be created without a free inode, even if there is free space")
                 .with_fix("delete unneeded small files; df -i shows inode usage")
         } else {

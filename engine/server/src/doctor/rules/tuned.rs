@@ -15,6 +15,7 @@ pub(super) fn profile(facts: &Facts) -> Vec<CheckResult> {
         ("frequency governor", fails(cpus::frequency)),
         ("idle states", fails(cpus::idle_states)),
         ("transparent huge pages", fails(memory::huge_pages)),
+        // The profile sets it to 1. Without the profile, a higher value matters only if the server can be swapped out.
         ("vm.swappiness", facts.memory.swappiness.is_some_and(|value| value > 1) && (is_active || fails(memory::swap))),
         ("net.core.somaxconn", fails(network::listen_backlog)),
         ("kernel.numa_balancing", facts.processors.numa_balancing && facts.processors.nodes > 1),

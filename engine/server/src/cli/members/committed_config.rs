@@ -1,0 +1,29 @@
+//! Reads an ensemble's membership from `/zookeeper/config`.
+
+use super::errors;
+use ringkeeper_client::{Client, Error, code};
+use ringkeeper_core::ids::Zxid;
+use ringkeeper_core::membership::Membership;
+
+/// Members that an ensemble has agreed on.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct CommittedConfig {
+    pub(super) members: Membership,
+    /// Transaction that set them; 0 if configuration files name them.
+    pub(super) version: Zxid,
+}
+
+impl CommittedConfig {
+    /// Parses the data of `/zookeeper/config`. Returns `None` for a standalone server.
+    pub(super) fn parse(text: Option<Vec<u8>>) -> Option<CommittedConfig> {
+        let text: Vec<u8> = text.unwrap_or_default();
+        let (members, version) = Membership::read(&String::from_utf8_lossy(&text))?;
+        Some(CommittedConfig { members, version: version.unwrap_or(Zxid::ZERO) })
+    }
+}
+
+/// Fetches the configuration. A standalone server has none, and gives the same error as for a `reconfig` request.
+pub(super) fn fetch_config(client: &Client) -> Result<CommittedConfig, String> {
+    let (text, _) = client.config(false).map_err(|error| errors::describe(&error))?;
+    CommittedConfig::parse(text).ok_or_else(|| errors::describe(&Error::refused(code::UNIMPLEMENTED, None)))
+}

@@ -1,0 +1,71 @@
+//! `ringkeeper snapshot diff`: prints the differences between two trees.
+
+use super::absolute;
+use ringkeeper_core::tree::{Node, Tree};
+use ringkeeper_offline::describe;
+use ringkeeper_zookeeper_files::nodes;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::io::{self, BufWriter, Write};
+use std::process::ExitCode;
+
+/// Exit status if two states differ.
+const EXIT_DIFFERENT: u8 = 3;
+
+/// Prints a line for each session or znode that is only in `left` (`-`) or only in `right` (`+`), and for each znode
+/// that has changed (`~`).
+pub(super) fn print_diff(left: &Tree, right: &Tree, json: bool) -> anyhow::Result<ExitCode> {
+    let mut out = BufWriter::new(io::stdout().lock());
+    let mut is_identical = true;
+    let mut print_change = |sign: &str, path: &str, changes: Vec<Value>| {
+        is_identical = false;
+        let path = absolute(path);
+        match json {
+            true => writeln!(out, "{}", json!({"change": sign, "path": path, "fields": changes})),
+            false => {
+                let changes: Vec<String> = changes.iter().map(format_change).collect();
+                let gap = if changes.is_empty() { "" } else { "  " };
+                writeln!(out, "{sign} {path}{gap}{}", changes.join(" "))
+            }
+        }
+    };
+    let sessions =
+        |tree: &Tree| -> BTreeSet<String> { tree.sessions().map(|(id, _)| format!("session {id}")).collect() };
+    let (before, after) = (sessions(left), sessions(right));
+    for (sign, these, others) in [("-", &before, &after), ("+", &after, &before)] {
+        these.difference(others).try_for_each(|name| print_change(sign, name, Vec::new()))?;
+    }
+    for (path, node) in nodes(left) {
+        match right.get(absolute(&path)).map(|other| changed_fields(&node, &other)) {
+            None => print_change("-", &path, Vec::new())?,
+            Some(changes) if changes.is_empty() => {}
+            Some(changes) => print_change("~", &path, changes)?,
+        }
+    }
+    for (path, _) in nodes(right).filter(|(path, _)| left.get(absolute(path)).is_none()) {
+        print_change("+", &path, Vec::new())?;
+    }
+    out.flush()?;
+    Ok(if is_identical { ExitCode::SUCCESS } else { ExitCode::from(EXIT_DIFFERENT) })
+}
+
+/// Returns the fields that differ, each with both values.
+fn changed_fields(left: &Node<'_>, right: &Node<'_>) -> Vec<Value> {
+    let (before, after) = (describe::node("", left, true), describe::node("", right, true));
+    let differs = |name: &String| before[name] != after[name];
+    before
+        .keys()
+        .filter(|name| differs(name))
+        .map(|name| json!({"field": name, "from": before[name], "to": after[name]}))
+        .collect()
+}
+
+/// Formats a changed field as `name:old->new`. Data may be large, so it is only named.
+fn format_change(change: &Value) -> String {
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let field = text(&change["field"]);
+    match field.as_str() {
+        "data" => field,
+        _ => format!("{field}:{}->{}", text(&change["from"]), text(&change["to"])),
+    }
+}

@@ -1,0 +1,169 @@
+//! The second half of `takeover fence`: delivers the fence receipt to the new servers, proposes to complete the
+//! takeover, and waits until they serve.
+
+use super::new_server::NewServer;
+use super::requests::Request;
+use super::survey::{RoundOutcome, Survey};
+use super::{format_ids, ids_field, sleep_with_jitter};
+use ringkeeper_core::takeover::{Goal, Proposal};
+use ringkeeper_daemon::takeover::fence::{Fence, OldServer};
+use ringkeeper_daemon::takeover::log_end::LogEnd;
+use ringkeeper_daemon::takeover::receipt::Receipt;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+/// Time for which the command waits for fences that are being made at the same time.
+const CONCURRENT_FENCE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for which the command waits for servers that do not take part yet.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
+/// Delay before a receipt, which may be large, is sent again after a failure.
+const RESEND_DELAY: Duration = Duration::from_millis(500);
+/// Time that a complete takeover has until a server is serving.
+const SERVE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The steps after the fence is made.
+pub(super) struct Cutover<'a> {
+    server: &'a OldServer,
+    fence: Fence,
+    receipt: Receipt,
+    /// The tail of ZooKeeper's transaction log, which is sent with the receipt.
+    log: LogEnd,
+    survey: Survey,
+    /// IDs of the data directories to which this command has delivered the receipt.
+    delivered: BTreeSet<u64>,
+    /// Time of the last delivery that has failed.
+    last_failed_at: Option<Instant>,
+}
+
+impl<'a> Cutover<'a> {
+    pub(super) fn new(server: &'a OldServer, fence: Fence, receipt: Receipt, log: LogEnd, survey: Survey) -> Self {
+        Cutover { server, fence, receipt, log, survey, delivered: BTreeSet::new(), last_failed_at: None }
+    }
+
+    /// Runs until Ringkeeper serves, or until it is clear that other ZooKeeper servers must be fenced first.
+    pub(super) fn run(&mut self) -> anyhow::Result<()> {
+        let started_at = Instant::now();
+        let mut serving_since = None;
+        loop {
+            self.deliver_receipt()?;
+            self.survey.refresh("check")?;
+            let survey = &self.survey;
+            match survey.decided() {
+                Some(fences) => survey.announce(fences)?,
+                None => {
+                    if let RoundOutcome::Chosen(Proposal::Complete(fences)) =
+                        survey.decide(Goal::Complete, || Ok(()))?
+                    {
+                        survey.announce(&fences)?;
+                        continue;
+                    }
+                    self.check_completable()?;
+                }
+            }
+            let serving_count = survey.successors().filter(|server| server.is_serving()).count();
+            if serving_count > 0 && serving_since.is_none() {
+                println!("serving    Ringkeeper has taken over");
+                serving_since = Some(Instant::now());
+            }
+            if serving_since.is_some_and(|serving_since| {
+                serving_count == survey.servers.len() || serving_since.elapsed() > JOIN_TIMEOUT
+            }) {
+                if serving_count < survey.servers.len() + survey.errors.len() {
+                    let error_suffix = survey.error_suffix();
+                    eprintln!(
+                        "warning: not every server has joined yet; the others will once they are running{error_suffix}"
+                    );
+                }
+                return Ok(());
+            }
+            let missing = self.unfenced_servers();
+            if serving_since.is_none() && !missing.is_empty() && started_at.elapsed() > CONCURRENT_FENCE_TIMEOUT {
+                println!(
+                    "missing    server {}: not fenced yet; the last fence completes the takeover",
+                    format_ids(&missing)
+                );
+                return Ok(());
+            }
+            anyhow::ensure!(
+                serving_since.is_some() || started_at.elapsed() < SERVE_TIMEOUT,
+                "Ringkeeper is not serving: see `ringkeeper takeover status`{}",
+                survey.error_suffix()
+            );
+            sleep_with_jitter();
+        }
+    }
+
+    /// Sends the receipt to each server that lacks it and still has the data directory that the fence records.
+    fn deliver_receipt(&mut self) -> anyhow::Result<()> {
+        let mut fence = self.fence.clone();
+        self.survey.record_disks(&mut fence);
+        if fence != self.fence {
+            self.server.write_fence(&fence)?;
+        }
+        let disks = fence.disks.clone().unwrap_or_default();
+        self.fence = fence;
+        if self.last_failed_at.is_some_and(|last_failed_at| last_failed_at.elapsed() < RESEND_DELAY) {
+            return Ok(());
+        }
+        let responses = self.survey.post(|copy| {
+            if !copy.is_copying() {
+                return None;
+            }
+            let decision = copy.decision.as_ref()?;
+            let disk = decision.record.disk;
+            if disks.get(&decision.server) != Some(&disk) || self.delivered.contains(&disk) {
+                return None;
+            }
+            // No log can complete an empty copy (zxid 0), so it gets only the last transaction.
+            let log = self.log.from(if copy.last_zxid() == 0 { i64::MAX } else { copy.last_zxid() });
+            let body = Receipt { disk, ..self.receipt.clone() }.encode(log);
+            Some(Request { query: String::new(), body: Some(body) })
+        });
+        if !responses.errors.is_empty() {
+            if self.last_failed_at.is_none() {
+                eprintln!("warning: cannot deliver the fence receipt: {}", responses.errors.join("; "));
+            }
+            self.last_failed_at = Some(Instant::now());
+        }
+        self.delivered.extend(responses.servers.iter().filter_map(|copy| Some(copy.decision.as_ref()?.record.disk)));
+        Ok(())
+    }
+
+    /// Returns the other ZooKeeper servers whose fences the copies wait for.
+    fn unfenced_servers(&self) -> Vec<i64> {
+        let has_copy_and_receipt = |copy: &&NewServer| {
+            let has_receipt =
+                copy.decision.as_ref().is_some_and(|decision| decision.progress.held.contains(&self.fence.id()));
+            copy.has_copy() && has_receipt
+        };
+        let copies = || self.survey.servers.iter().filter(has_copy_and_receipt);
+        let majority_has_all_fences = self
+            .survey
+            .is_majority(|copy| has_copy_and_receipt(&copy) && ids_field(&copy.status, "missing").is_empty());
+        let holds_undone_fence =
+            self.survey.replies().iter().any(|reply| !reply.held.iter().all(|id| reply.votes.counts(*id)));
+        let is_waiting = (!majority_has_all_fences || holds_undone_fence)
+            && self.survey.successors().all(|server| !server.is_serving());
+        if !is_waiting {
+            return Vec::new();
+        }
+        let missing = copies().flat_map(|copy| ids_field(&copy.status, "missing"));
+        missing.collect::<BTreeSet<i64>>().into_iter().collect()
+    }
+
+    /// Returns an error if too many copies cannot be completed.
+    fn check_completable(&self) -> anyhow::Result<()> {
+        let is_stuck = |copy: &NewServer| copy.status["contradiction"].is_string();
+        if self.survey.count_voters(is_stuck) * 2 < self.survey.voter_count() {
+            return Ok(());
+        }
+        let reason =
+            |copy: &NewServer| Some(format!("{}: {}", copy.address.authority, copy.status["contradiction"].as_str()?));
+        let reasons: Vec<String> = self.survey.servers.iter().filter_map(reason).collect();
+        anyhow::bail!(
+            "Ringkeeper has not taken over ({}). Fix that and run this command again on each machine, or return to \
+             ZooKeeper with --undo",
+            reasons.join("; ")
+        )
+    }
+}

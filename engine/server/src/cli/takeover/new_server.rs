@@ -1,0 +1,68 @@
+//! Interprets the takeover status of one Ringkeeper server. Its *copy* is its replica of ZooKeeper's data.
+
+use super::zxid_field;
+use crate::cli::admin_client::Address;
+use ringkeeper_core::takeover::Fences;
+use ringkeeper_core::text::ErrorPhrase;
+use ringkeeper_daemon::takeover::record::{DecisionState, is_successor};
+use serde_json::Value;
+
+/// A new server that has responded.
+pub(super) struct NewServer {
+    pub(super) address: Address,
+    /// Its response to the admin command `takeover`.
+    pub(super) status: Value,
+    /// Its state in the vote on the takeover. `None` if it has never had a copy, or runs a release whose status lacks
+    /// the field or has it in another format.
+    pub(super) decision: Option<DecisionState>,
+}
+
+impl NewServer {
+    pub(super) fn new(address: Address, status: Value) -> NewServer {
+        NewServer { address, decision: serde_json::from_value(status["decision"].clone()).ok(), status }
+    }
+
+    pub(super) fn is_in_state(&self, state: &str) -> bool {
+        self.status["state"] == state
+    }
+
+    /// Returns true if it replicates ZooKeeper, or is completing the takeover and still reports its copy.
+    pub(super) fn is_copying(&self) -> bool {
+        self.is_in_state("copying") || self.is_in_state("completing") && self.status["last_zxid"].is_string()
+    }
+
+    /// Returns true if `takeover back` has permanently stopped its writes.
+    pub(super) fn is_rolled_back(&self) -> bool {
+        self.status["has_ended"] == true
+    }
+
+    pub(super) fn is_serving(&self) -> bool {
+        self.status["serving"] == true
+    }
+
+    /// Returns true if its data comes from the takeover with these fences.
+    pub(super) fn is_successor(&self, fences: &Fences) -> bool {
+        self.status["ensemble_id"].as_u64().is_some_and(|ensemble| is_successor(ensemble, fences))
+    }
+
+    /// Returns true if it gives new sessions the passwords that ZooKeeper expects.
+    pub(super) fn derives_passwords(&self) -> bool {
+        self.status["session_passwords"] != "random"
+    }
+
+    /// Returns true if it cannot copy the ZooKeeper ensemble because of the ID of one of its servers.
+    pub(super) fn has_unusable_source(&self) -> bool {
+        self.status["trouble"].as_str().is_some_and(|error| ErrorPhrase::UnusableServerId.is_in(error))
+    }
+
+    /// Returns the last transaction of its copy; 0 if the copy is empty.
+    pub(super) fn last_zxid(&self) -> i64 {
+        zxid_field(&self.status, "last_zxid")
+    }
+
+    /// Returns true if it has a copy that can be completed.
+    pub(super) fn has_copy(&self) -> bool {
+        let is_intact = self.status["digests_differ_since"].is_null() && self.status["cannot_store"] != true;
+        self.is_copying() && self.last_zxid() > 0 && is_intact
+    }
+}
