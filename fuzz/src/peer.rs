@@ -11,7 +11,7 @@ use ringkeeper_core::ids::{Epoch, ServerId, Zxid};
 use ringkeeper_core::peer;
 use ringkeeper_core::sasl::{Exchange, Initiator};
 use ringkeeper_core::zab::Message;
-use ringkeeper_net::links::{LinkDown, LinkLimits, LinkLogin, LinkSasl, LinkService, Links, LinksConfig};
+use ringkeeper_net::links::{LinkDown, LinkLimits, LinkSasl, LinkService, Links, LinksConfig, PeerAuthenticator};
 use ringkeeper_runtime::{Executor, Runtime, spawn_local, yield_to_io};
 use socket2::SockRef;
 use std::cell::{Cell, RefCell};
@@ -219,7 +219,7 @@ fn message(data: &[u8]) -> Vec<u8> {
 #[derive(Debug)]
 struct Passwords;
 
-impl LinkLogin for Passwords {
+impl PeerAuthenticator for Passwords {
     fn accept(&self) -> Box<dyn Exchange> {
         SCRAM.mechanism.begin(SERVER_NONCE.to_owned())
     }

@@ -167,7 +167,10 @@ fn variables_select_no_mode() {
     let ran = files.loadgen(variables, "probe --dir @/ -n 8").expect(0);
     assert!(ran.result()["servers"][0].is_null());
     files
-        .loadgen(variables, concat!("verify --check ", env!("CARGO_MANIFEST_DIR"), "/src/verify/check/good.jsonl"))
+        .loadgen(
+            variables,
+            concat!("verify --check ", env!("CARGO_MANIFEST_DIR"), "/src/commands/verify/check/good.jsonl"),
+        )
         .expect(0);
 }
 

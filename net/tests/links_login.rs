@@ -3,7 +3,7 @@
 use crate::peers::{
     Seen, Server, blocking, config, greeting, incarnation, on_executor, port, read_rest, start_logging_in,
 };
-use ringkeeper_net::links::{LinkLogin, LinkSasl, LinksConfig, Tail};
+use ringkeeper_net::links::{LinkSasl, LinksConfig, PeerAuthenticator, Tail};
 use ringkeeper_protocol::sasl::scram::{Scram, ScramLogin};
 use ringkeeper_protocol::sasl::{Exchange, Initiator, Mechanism};
 use std::io::{Read, Write};
@@ -19,7 +19,7 @@ struct Password {
     servers: &'static [&'static str],
 }
 
-impl LinkLogin for Password {
+impl PeerAuthenticator for Password {
     fn accept(&self) -> Box<dyn Exchange> {
         self.users.begin("theirs".to_owned())
     }

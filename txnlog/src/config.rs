@@ -75,7 +75,7 @@ settings! {
         /// A write or sync that takes longer is counted and reported.
         pub slow_write: Duration = Duration::from_secs(1),
         /// Time between two checks for files that were removed from outside. `None`: no checks.
-        pub look_every: Option<Duration> = Some(Duration::from_secs(60)),
+        pub file_check_interval: Option<Duration> = Some(Duration::from_secs(60)),
         #[doc(hidden)]
         pub bug: InjectedBug = InjectedBug::default(),
     }

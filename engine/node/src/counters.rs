@@ -9,7 +9,7 @@ use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::ids::{Instant, ServerId, Zxid};
 use ringkeeper_core::replica::ReplicaMeasures;
 use ringkeeper_core::zab::{LeaderChange, LearnerStatus};
-use ringkeeper_txnlog::writer::LogMeasures;
+use ringkeeper_txnlog::writer::LogMetrics;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub struct ReplicaIoStats {
     /// Durations of the stages of writes.
     pub stages: StageStats,
     /// Latencies and sizes of the transaction log's writes.
-    pub log: LogMeasures,
+    pub log: LogMetrics,
     /// Changes of this server's role in the ensemble.
     pub role: RoleStats,
     /// Durations of the snapshots that were taken, in nanoseconds.

@@ -157,7 +157,7 @@ impl LinkLoop {
             Command::SetMembers(members) => self.links.set_members(&members),
             Command::UseConfiguredMembers => self.links.use_configured_members(),
             Command::StopDialling(peers) => self.links.stop_dialling(peers),
-            Command::TolerateSilence(peers) => self.links.tolerate_silence(peers),
+            Command::TolerateSilence(peers) => self.links.set_idle_exempt(peers),
             Command::RecordAddresses => self.links.record_addresses(),
             Command::MarkAsMember => self.links.mark_as_member(),
         }
@@ -247,7 +247,7 @@ impl PeerLinks for QueuedLinks {
         self.push(Command::UseConfiguredMembers);
     }
 
-    fn tolerate_silence(&self, peers: ServerSet) {
+    fn set_idle_exempt(&self, peers: ServerSet) {
         self.push(Command::TolerateSilence(peers));
     }
 

@@ -26,7 +26,7 @@ pub trait PeerLinks {
     /// Stops dialling these servers, and dials all others again.
     fn stop_dialling(&self, _peers: ServerSet) {}
     /// Keeps the links to these servers open even if nothing arrives on them. Replaces the previous set.
-    fn tolerate_silence(&self, _peers: ServerSet) {}
+    fn set_idle_exempt(&self, _peers: ServerSet) {}
     /// Records the configured `server.N` entries in the data directory, so that the next start can detect a move.
     fn record_addresses(&self) {}
     /// Ends the link to a server with a superseded disk, and rejects further connections of that process.

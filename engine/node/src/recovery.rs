@@ -183,7 +183,7 @@ fn accept_loss(recovery: Recovery, recovered: &Recovered, on_corruption: OnCorru
     }
     let loss = loss.to_string();
     let through = recovered.summary.last;
-    let epochs = recovery.go_on_without()?;
+    let epochs = recovery.accept_loss()?;
     match epochs.has_lost_data() {
         true => tracing::error!(
             loss, %through,

@@ -312,7 +312,7 @@ impl ReplicaIo {
     fn update_snapshot_peers(&mut self) {
         let peers = self.replica.snapshot_peers();
         if std::mem::replace(&mut self.snapshot_peers, peers) != peers {
-            self.peers().tolerate_silence(peers);
+            self.peers().set_idle_exempt(peers);
         }
     }
 

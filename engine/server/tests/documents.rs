@@ -324,7 +324,7 @@ fn guides_and_reference_leave_earlier_releases_to_the_changelog() {
 fn the_table_of_versions_starts_with_this_version() {
     let read = |file: &str| fs::read_to_string(root().join(file)).unwrap();
     let version = env!("CARGO_PKG_VERSION");
-    let handshake = read("net/src/links/greeting.rs");
+    let handshake = read("net/src/links/hello.rs");
     let (_, range) = handshake.split_once("const VERSIONS: RangeInclusive<u16> = 1..=").unwrap();
     let (link_protocol, _) = range.split_once(';').unwrap();
 

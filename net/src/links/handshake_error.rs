@@ -1,6 +1,6 @@
 //! Reasons why a handshake between servers fails: their texts for the operator, and their codes for the peer.
 
-use crate::links::greeting::{NO_REJECTION, VERSIONS};
+use crate::links::hello::{NO_REJECTION, VERSIONS};
 use std::net::SocketAddr;
 use thiserror::Error;
 

@@ -1,7 +1,7 @@
 //! Builds this server's hello messages, and checks that the other side's hello is from the expected peer.
 
-use crate::links::greeting::{Ensemble, HELLO_BYTES, Hello, HelloError, NO_REJECTION, VERSIONS};
 use crate::links::handshake_error::{HandshakeError, identify_protocol, rejection_reason};
+use crate::links::hello::{Ensemble, HELLO_BYTES, Hello, HelloError, NO_REJECTION, VERSIONS};
 use ringkeeper_protocol::ids::ServerId;
 
 /// Identity of this server in its hello messages.

@@ -2,7 +2,7 @@
 
 use crate::links::close_reason::CloseReason;
 use crate::links::credentials::Credentials;
-use crate::links::greeting::HELLO_BYTES;
+use crate::links::hello::HELLO_BYTES;
 use crate::links::hints::Hint;
 use crate::links::identity::{AcceptedPeer, Origin};
 use crate::links::inbound::Inbound;

@@ -25,7 +25,7 @@
 //! | Modules | Job |
 //! |---|---|
 //! | `log_target`, `address`, `config` | settings |
-//! | `greeting`, `envelope`, `hints` | wire formats |
+//! | `hello`, `envelope`, `hints` | wire formats |
 //! | `handshake_error`, `close_reason`, `tls_advice` | errors |
 //! | `identity`, `credentials`, `sasl` | checks of who the other side is |
 //! | `inbound`, `outbound`, `stream`, `link` | one connection and its buffers |
@@ -43,8 +43,8 @@ mod credentials;
 mod diagnostics;
 mod entry;
 mod envelope;
-mod greeting;
 mod handshake_error;
+mod hello;
 mod hints;
 mod identity;
 mod idle;
@@ -71,7 +71,7 @@ pub use config::{LinkLimits, LinkTls, LinksConfig};
 pub use credentials::{AdmissionRules, certificate_matches};
 pub use envelope::{LinkFault, MAX_HEAD, MAX_TAIL};
 pub use outbound::Tail;
-pub use sasl::{LinkLogin, LinkSasl};
+pub use sasl::{LinkSasl, PeerAuthenticator};
 pub use security::Admission;
 pub use service::{LinkService, LinkStats, UpLink};
 pub use steps::Links;

@@ -30,12 +30,12 @@ pub(crate) const STATUS_ADMITTED: u8 = 1;
 pub(crate) const STATUS_REJECTED: u8 = 2;
 
 /// The SASL mechanism and the credentials with which servers authenticate each other.
-pub trait LinkLogin: Debug + Send + Sync {
+pub trait PeerAuthenticator: Debug + Send + Sync {
     /// Creates the acceptor's side of an exchange, for an inbound connection.
     fn accept(&self) -> Box<dyn Exchange>;
 
     /// Checks that an authenticated `principal` is authorized to act as the server with these hosts. For a non-member,
-    /// `hosts` is the result of [`LinkLogin::host_of`].
+    /// `hosts` is the result of [`PeerAuthenticator::host_of`].
     ///
     /// # Errors
     /// The reason for the rejection, worded to follow "the peer authenticated as `principal`,".
@@ -57,7 +57,7 @@ pub trait LinkLogin: Debug + Send + Sync {
 #[derive(Clone, Debug)]
 pub struct LinkSasl {
     /// The mechanism and the credentials.
-    pub login: Arc<dyn LinkLogin>,
+    pub login: Arc<dyn PeerAuthenticator>,
     /// Outbound connections use SASL, and fail if the peer has not enabled it (`quorum.auth.learnerRequireSasl`).
     pub dial: bool,
     /// Inbound connections must use SASL; otherwise it is optional for them (`quorum.auth.serverRequireSasl`).

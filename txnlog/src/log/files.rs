@@ -56,7 +56,7 @@ impl Log {
             // If the job cannot start, this segment is recorded together with the next one.
             self.files.recording = self.background.start(job).is_ok();
         }
-        let Some(interval) = self.log_config.look_every else { return };
+        let Some(interval) = self.log_config.file_check_interval else { return };
         if now < self.files.check_at {
             return;
         }

@@ -46,7 +46,7 @@ use crate::reader::{ReadOutcome, ReadTicket};
 use crate::recovery::{Dirs, Recovery, Repaired};
 use crate::sim::SimDevice;
 use crate::snapshot::StateCheck;
-use crate::writer::{Done, LogMeasures, LogWriter, WriteError};
+use crate::writer::{Done, LogMetrics, LogWriter, WriteError};
 use epoch_record::Saving;
 use files::Files;
 use history::Snapshot;
@@ -320,7 +320,7 @@ impl Log {
         );
     }
 
-    pub fn measures(&self) -> &LogMeasures {
+    pub fn measures(&self) -> &LogMetrics {
         self.writer.measures()
     }
 
@@ -372,7 +372,7 @@ impl Log {
     /// Returns the time at which [`poll`](Self::poll) is due even if nothing happens, and the reason.
     pub fn next_deadline(&self) -> Option<(Instant, &'static str)> {
         let retry = self.saving.retry_at.map(|at| (at, "epoch record retry"));
-        let file_check = self.log_config.look_every.map(|_| (self.files.check_at, "data directory check"));
+        let file_check = self.log_config.file_check_interval.map(|_| (self.files.check_at, "data directory check"));
         let space = self.reserve_deadline().map(|at| (at, "disk space check"));
         self.writer.next_deadline().into_iter().chain(retry).chain(file_check).chain(space).min()
     }
@@ -387,7 +387,7 @@ impl Log {
     pub fn finish(&mut self) {
         self.abort_snapshot();
         // On a slow disk one check of the directories could follow another, and the log would never be finished.
-        self.log_config.look_every = None;
+        self.log_config.file_check_interval = None;
         self.saving.cancel_retry();
         self.writer.finish();
     }

@@ -260,7 +260,7 @@ impl Log {
         }
         let pause = match self.writer.segments.is_held() {
             true => Some(self.log_config.retry_after),
-            false => self.log_config.look_every.map(|_| self.log_config.retry_after * LONG_PAUSE_FACTOR),
+            false => self.log_config.file_check_interval.map(|_| self.log_config.retry_after * LONG_PAUSE_FACTOR),
         };
         self.reserve.measure_at = pause.map(|pause| now.plus(pause));
     }

@@ -92,7 +92,7 @@ impl Recovery {
     ///
     /// # Panics
     /// If nothing was read, or nothing is lost.
-    pub fn go_on_without(self) -> Result<Epochs, OpenError> {
+    pub fn accept_loss(self) -> Result<Epochs, OpenError> {
         let outcome = self.outcome.as_ref().expect("what is stored was read");
         let loss = outcome.summary.loss.as_ref().expect("something is lost");
         let (data, bug) = (&*self.dirs.data, self.log_config.bug);
@@ -128,7 +128,7 @@ impl Recovery {
         }
         // A copy from before the server joined an ensemble says nothing of the history that has come since.
         let is_copy_outdated = loss.epochs.is_some() && !known.is_member() && known.current < newest;
-        if is_copy_outdated || !known.stands_alone() {
+        if is_copy_outdated || !known.is_standalone() {
             // The last transaction alone tells which history is the longest.
             epochs.current = epochs.current.min(newest);
             // Without the ensemble's identity it is unknown whose history this is.

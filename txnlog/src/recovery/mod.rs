@@ -117,7 +117,7 @@ pub struct Summary {
     /// Name and offset of a torn tail that is to be wiped.
     pub torn: Option<(String, u64)>,
     /// Data that is missing. The log continues only after the caller has accepted the loss: see
-    /// [`Recovery::go_on_without`].
+    /// [`Recovery::accept_loss`].
     pub loss: Option<Loss>,
 }
 

@@ -492,7 +492,7 @@ fn recovery_continues_without_the_epoch_record_or_the_log_tail() {
             let mut recovery = world.open(&trial).unwrap();
             recovery.replay(&mut world::State::default()).unwrap();
             trial.crash_after(step);
-            let done = recovery.go_on_without().is_ok();
+            let done = recovery.accept_loss().is_ok();
             trial.power_loss(world.rng.pick(&CrashStyle::ALL));
             let mut recovery = world.open(&trial).unwrap();
             let mut again = world::State::default();

@@ -105,7 +105,7 @@ impl World {
             retry_after: Duration::from_millis(5),
             prepare_rate: 0,
             slow_write: Duration::from_millis(1),
-            look_every: None,
+            file_check_interval: None,
             bug,
         };
         let snapshot = SnapshotConfig {

@@ -7,7 +7,7 @@ use std::time::Duration;
 /// Counters since start or the last reset. Times are in nanoseconds, from the iteration that submits a request to the
 /// iteration that processes its completion: that is how long a commit waits for the log.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct LogMeasures {
+pub struct LogMetrics {
     /// Writes that are on stable storage when they end, and syncs of earlier writes.
     pub synced: Histogram,
     /// Writes that are not synced by themselves (`log.durability` other than `always`).
@@ -20,7 +20,7 @@ pub struct LogMeasures {
     pub slow: u64,
 }
 
-impl LogMeasures {
+impl LogMetrics {
     pub(super) fn record_latency(&mut self, now: Instant, started_at: Instant, synced: bool, slow_threshold: Duration) {
         let latency = now.since(started_at);
         self.slow += u64::from(latency > slow_threshold);

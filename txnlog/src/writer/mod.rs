@@ -9,7 +9,7 @@ mod ops;
 mod queue;
 mod segments;
 
-pub use metrics::LogMeasures;
+pub use metrics::LogMetrics;
 pub use ops::{BatchWrite, Done, LogOp, PrepareOp, WriteError, WriteOp};
 pub use segments::{Chain, CurrentSegment, FirstBatch, SegmentStart, ValidSegment};
 
@@ -132,7 +132,7 @@ pub struct LogWriter {
     /// Completion time of the last write or sync, from which the delay of a seal counts.
     idle_since: Instant,
     failed: Option<LogFailed>,
-    metrics: LogMeasures,
+    metrics: LogMetrics,
     /// Bytes of the batches since [`LogWriter::take_growth`], padding included.
     growth: u64,
 }
@@ -290,7 +290,7 @@ impl LogWriter {
         self.syncing.iter_mut().for_each(|syncing| syncing.stalled += stall);
     }
 
-    pub fn measures(&self) -> &LogMeasures {
+    pub fn measures(&self) -> &LogMetrics {
         &self.metrics
     }
 
@@ -299,7 +299,7 @@ impl LogWriter {
     }
 
     pub fn reset_measures(&mut self) {
-        self.metrics = LogMeasures::default();
+        self.metrics = LogMetrics::default();
     }
 
     /// Advances the clock. Call it before appending, and when [`next_deadline`](Self::next_deadline) has come.

@@ -304,7 +304,7 @@ fn a_directory_that_is_removed_under_a_running_log_is_made_again() {
     let tmp = tempfile::tempdir().unwrap();
     let dir = tmp.path().join("data");
     on_executor(Runtime::Epoll, move || async move {
-        let log_config = LogConfig { look_every: Some(Duration::from_millis(100)), ..config() };
+        let log_config = LogConfig { file_check_interval: Some(Duration::from_millis(100)), ..config() };
         let (recovery, disk, ..) = recover(&dir, log_config.clone());
         let mut log = Log::go_live(recovery, &disk, DriverKind::Thread, now()).await.unwrap();
         drop(disk);

@@ -26,11 +26,11 @@ pub(super) fn handle(name: &str, call: Call<'_>, upload: &Upload<'_>) -> Result<
     call.admit("the server has no leader, so it does not know yet which state is committed")?;
     upload.protect_connection();
     if !context.snapshots.try_acquire(Instant::now()) {
-        context.server.live.count_admin(|metrics| metrics.snapshots_too_soon += 1);
+        context.server.live.update_admin_metrics(|metrics| metrics.snapshots_too_soon += 1);
         return Err(context.rate_limit_exceeded("one snapshot"));
     }
     let (zxid, file, size) = take_snapshot(context)
-        .inspect_err(|_| context.server.live.count_admin(|metrics| metrics.snapshot_errors += 1))?;
+        .inspect_err(|_| context.server.live.update_admin_metrics(|metrics| metrics.snapshot_errors += 1))?;
     let streams = call.request.argument("streaming").is_none_or(|text| !text.eq_ignore_ascii_case("false"));
     info!(peer = %call.caller.addr, %zxid, size, streams, "snapshot taken for the admin server");
     let headers = vec![("last_zxid", zxid.to_string()), ("snapshot_size", size.to_string())];

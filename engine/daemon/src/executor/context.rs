@@ -21,8 +21,8 @@ use ringkeeper_runtime::Runtime;
 use ringkeeper_status::four_letter::Environment;
 use ringkeeper_status::metrics::{QuantileWindow, extra_mntr_lines, resident_bytes};
 use ringkeeper_status::{
-    AdminMeasures, ClientsStatus, ConsensusStatus, Deadlines, Descriptors, Directories, LeaderChangeTimes,
-    Measurements, Members, Mode, Needs, ProcessStatus, ServerStatus, StorageStatus, TreeStatus,
+    AdminMetrics, ClientsStatus, ConsensusStatus, Deadlines, Descriptors, Directories, LeaderChangeTimes, Measurements,
+    Members, Mode, Needs, ProcessStatus, ServerStatus, StorageStatus, TreeStatus,
 };
 use std::sync::Arc;
 
@@ -65,7 +65,7 @@ impl ServerContext {
     pub(crate) fn reset_stats(&self, replica: &mut ReplicaIo) {
         replica.reset_stats();
         *self.quantile_window.lock() = QuantileWindow::default();
-        self.live.count_admin(|stats| *stats = AdminMeasures::default());
+        self.live.update_admin_metrics(|stats| *stats = AdminMetrics::default());
     }
 
     fn mode(&self, status: &ReplicaStatus, members: Option<&Members>) -> Mode {
@@ -195,7 +195,7 @@ impl ServerContext {
         }
         if needs.metrics {
             server.measures.memory = self.live.memory();
-            server.measures.admin = self.live.admin_measures();
+            server.measures.admin = self.live.admin_metrics();
             server.measures.loaded = self.live.loaded();
             server.measures.handshakes = self.tls.as_ref().map_or(0, TlsEndpoint::handshakes_in_progress);
             let seconds_until = |at: WallMs| (at.0 - now.0).div_euclid(1000);

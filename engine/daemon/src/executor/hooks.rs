@@ -7,7 +7,7 @@ use super::{Progress, ServerContext};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::peer::ConsoleMessage;
 use ringkeeper_core::replica::{CopyReport, Input};
-use ringkeeper_status::{ClientLoad, Needs, ServerStatus, TakeoverMeasures};
+use ringkeeper_status::{ClientLoad, Needs, ServerStatus, TakeoverMetrics};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::io;
@@ -33,7 +33,7 @@ pub(crate) trait ExternalSource: Debug + Send + Sync {
     fn is_unused(&self) -> bool;
 
     /// Returns the metrics of the copy. `ensemble` is the ID of the ensemble that this server's data belongs to.
-    fn measures(&self, ensemble: u64) -> TakeoverMeasures;
+    fn measures(&self, ensemble: u64) -> TakeoverMetrics;
 }
 
 /// Client ports that this server shares with another on its machine.

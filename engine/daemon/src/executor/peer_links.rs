@@ -257,8 +257,8 @@ impl PeerLinks for Peers {
         self.set_peers(self.configured_peers.to_vec());
     }
 
-    fn tolerate_silence(&self, peers: ServerSet) {
-        self.links.tolerate_silence(peers);
+    fn set_idle_exempt(&self, peers: ServerSet) {
+        self.links.set_idle_exempt(peers);
     }
 
     fn stop_dialling(&self, peers: ServerSet) {

@@ -19,7 +19,7 @@ use ringkeeper_config::four_letter::Whitelist;
 use ringkeeper_config::{Config, Limits, Settings};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_core::sasl::Sasl;
-use ringkeeper_status::{AdminMeasures, Loaded, MemoryUse};
+use ringkeeper_status::{AdminMetrics, Loaded, MemoryUse};
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -73,7 +73,7 @@ pub(crate) struct Live {
     has_reload_failed: AtomicBool,
     /// Milliseconds by which this server's clock is ahead of those of most servers.
     clock_difference_ms: AtomicI64,
-    admin: Mutex<AdminMeasures>,
+    admin: Mutex<AdminMetrics>,
     loaded: OnceLock<Loaded>,
 }
 
@@ -156,12 +156,12 @@ impl Live {
         *self.expiries.lock() = Arc::new(expiries);
     }
 
-    pub(crate) fn admin_measures(&self) -> AdminMeasures {
+    pub(crate) fn admin_metrics(&self) -> AdminMetrics {
         self.admin.lock().clone()
     }
 
     /// Updates the metrics of the admin server.
-    pub(crate) fn count_admin(&self, change: impl FnOnce(&mut AdminMeasures)) {
+    pub(crate) fn update_admin_metrics(&self, change: impl FnOnce(&mut AdminMetrics)) {
         change(&mut self.admin.lock());
     }
 
@@ -220,7 +220,7 @@ impl LiveView {
     }
 
     /// Returns whether the oracle permits this server to continue alone, if that has changed since the last call.
-    pub(crate) fn oracle_changed(&self) -> Option<bool> {
+    pub(crate) fn take_oracle_change(&self) -> Option<bool> {
         let oracle = self.live.oracle.load(Ordering::Relaxed);
         (self.oracle.replace(oracle) != oracle).then_some(oracle == ORACLE_PERMITS)
     }
@@ -231,7 +231,7 @@ impl LiveView {
     }
 
     /// Returns whether the leader knows the dialect, if that has changed since the last call.
-    pub(crate) fn leader_knows_clickhouse_changed(&self) -> Option<bool> {
+    pub(crate) fn take_leader_knows_clickhouse_change(&self) -> Option<bool> {
         let lacks = self.live.leader_lacks_clickhouse.load(Ordering::Relaxed);
         (self.leader_lacks_clickhouse.replace(lacks) != lacks).then_some(!lacks)
     }
@@ -245,7 +245,7 @@ impl LiveView {
     }
 
     /// Returns whether there is memory pressure, if that has changed since the last call.
-    pub(crate) fn memory_changed(&self, memory: &Measurement) -> Option<bool> {
+    pub(crate) fn take_memory_change(&self, memory: &Measurement) -> Option<bool> {
         (self.under_pressure.replace(memory.short) != memory.short).then_some(memory.short)
     }
 }
@@ -269,15 +269,16 @@ mod tests {
             executor.apply_changes(|current| connections = current.limits.connections);
             connections
         };
-        assert!(applied_version(&one).is_none() && one.memory_changed(&one.measure_memory()).is_none());
+        assert!(applied_version(&one).is_none() && one.take_memory_change(&one.measure_memory()).is_none());
         live.publish(load("maxCnxns=7"));
         assert!(!live.is_applied(1), "the first has clients and goes on as before");
         live.memory.set_bound(MemoryBound { limit: 10, percent: 90 });
         for executor in [&one, &two] {
             assert_eq!(applied_version(executor), Some(7));
-            assert_eq!(executor.memory_changed(&executor.measure_memory()), Some(true));
+            assert_eq!(executor.take_memory_change(&executor.measure_memory()), Some(true));
             assert!(
-                applied_version(executor).is_none() && executor.memory_changed(&executor.measure_memory()).is_none()
+                applied_version(executor).is_none()
+                    && executor.take_memory_change(&executor.measure_memory()).is_none()
             );
             assert!(live.is_applied(1), "the second had no clients before");
         }

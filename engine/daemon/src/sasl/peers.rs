@@ -8,7 +8,7 @@ use ringkeeper_config::{Logins, OwnCredentials, PeerSasl};
 use ringkeeper_core::sasl::names::Principal;
 use ringkeeper_core::sasl::scram::{Scram, ScramLogin};
 use ringkeeper_core::sasl::{Exchange, Initiator, Mechanism};
-use ringkeeper_net::links::LinkLogin;
+use ringkeeper_net::links::PeerAuthenticator;
 use std::io;
 use std::sync::Arc;
 
@@ -66,7 +66,7 @@ impl PeerLogin {
     }
 }
 
-impl LinkLogin for PeerLogin {
+impl PeerAuthenticator for PeerLogin {
     fn accept(&self) -> Box<dyn Exchange> {
         self.current().mechanism.begin(nonce())
     }

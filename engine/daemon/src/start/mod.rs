@@ -29,7 +29,7 @@ use ringkeeper_core::frontend::FrontendConfig;
 use ringkeeper_core::replica::ReplicaConfig;
 use ringkeeper_core::session::PasswordKey;
 use ringkeeper_host::clock::wall;
-use ringkeeper_net::links::{Admission, LinkLogin, LinkSasl};
+use ringkeeper_net::links::{Admission, LinkSasl, PeerAuthenticator};
 use ringkeeper_net::{ConnectionLimiter, raise_fd_limit};
 use ringkeeper_offline::Directories;
 use ringkeeper_status::four_letter::Environment;
@@ -67,7 +67,7 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     let peer_sasl = config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref());
     let peer_authenticator = peer_sasl.map(PeerLogin::new).transpose()?;
     let link_sasl = |(sasl, login): (&PeerSasl, &Arc<PeerLogin>)| LinkSasl {
-        login: Arc::clone(login) as Arc<dyn LinkLogin>,
+        login: Arc::clone(login) as Arc<dyn PeerAuthenticator>,
         dial: sasl.dial,
         required: sasl.required,
     };

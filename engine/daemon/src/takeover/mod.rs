@@ -42,7 +42,7 @@ use ringkeeper_core::takeover::{Acceptor, Fences};
 use ringkeeper_net::TlsEndpoint;
 use ringkeeper_node::REPLICA;
 use ringkeeper_offline::directories::names;
-use ringkeeper_status::TakeoverMeasures;
+use ringkeeper_status::TakeoverMetrics;
 use ringkeeper_status::four_letter::Environment;
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -288,7 +288,7 @@ impl ExternalSource for Takeover {
         self.is_unused.load(Ordering::Relaxed)
     }
 
-    fn measures(&self, ensemble: u64) -> TakeoverMeasures {
+    fn measures(&self, ensemble: u64) -> TakeoverMetrics {
         self.metrics(ensemble)
     }
 }

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use ringkeeper_config::Origin;
 use ringkeeper_core::takeover::Proposal;
 use ringkeeper_offline::directories::write_atomically;
-use ringkeeper_status::{TakeoverMeasures, TakeoverStage};
+use ringkeeper_status::{TakeoverMetrics, TakeoverStage};
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io::Write as _;
@@ -42,9 +42,9 @@ impl Takeover {
     }
 
     /// `ensemble` is the ID of the ensemble that this server's data belongs to.
-    pub(super) fn metrics(&self, ensemble: u64) -> TakeoverMeasures {
+    pub(super) fn metrics(&self, ensemble: u64) -> TakeoverMetrics {
         let shared = self.shared.lock();
-        TakeoverMeasures {
+        TakeoverMetrics {
             stage: self.stage(&shared, ensemble),
             is_following: shared.source.following_since.is_some() && shared.store_failure.is_none(),
             lag: if shared.report.is_some() { lag(shared.last(), shared.source.proposed) } else { 0 },

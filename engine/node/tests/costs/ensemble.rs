@@ -101,7 +101,8 @@ pub struct Server {
 
 impl Server {
     fn start(id: ServerId, client_loops: u8, now: Instant) -> Server {
-        let log = LogConfig { segment_bytes: 48 << 20, prepare_rate: 0, look_every: None, ..LogConfig::default() };
+        let log =
+            LogConfig { segment_bytes: 48 << 20, prepare_rate: 0, file_check_interval: None, ..LogConfig::default() };
         let dirs = Dirs::one(Arc::new(SimDisk::new(1)));
         let (recovery, recovered) =
             recover_or_discard(&dirs, &log, &SnapshotConfig::default(), OnCorruption::Discard).expect("an empty disk");

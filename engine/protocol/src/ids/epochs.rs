@@ -72,7 +72,7 @@ impl Epochs {
     /// Returns true for a standalone server, whose own disk is the quorum. A server that has an ensemble ID but is not
     /// yet a member depends on other servers.
     #[inline]
-    pub fn stands_alone(&self) -> bool {
+    pub fn is_standalone(&self) -> bool {
         !self.shared && !self.has_lost_data() && (self.is_member() || self.ensemble == 0)
     }
 

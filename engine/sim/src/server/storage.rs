@@ -46,7 +46,7 @@ pub fn log_config(segment_bytes: u64, batch_bytes: usize) -> LogConfig {
         reserve_bytes: 8 << 10,
         retry_after: Duration::from_millis(20),
         prepare_rate: 0,
-        look_every: None,
+        file_check_interval: None,
         ..LogConfig::default()
     }
 }

@@ -62,7 +62,7 @@ fn write_counters(server: &ServerStatus, out: &mut String) {
     line!(out, "Outstanding: {}", server.clients.outstanding);
     line!(out, "Zxid: {}", server.tree.zxid);
     line!(out, "Mode: {}", server.mode.name());
-    line!(out, "Node count: {}", server.shown_node_count());
+    line!(out, "Node count: {}", server.zookeeper_node_count());
     if server.mode == Mode::Leader {
         let sizes = server.consensus.proposal_size;
         line!(out, "Proposal sizes last/min/max: {}/{}/{}", sizes.last, sizes.min, sizes.max);

@@ -1,9 +1,9 @@
 //! Metrics of a server with `takeover.from`.
 
 use super::Family;
-use crate::model::{TakeoverMeasures, TakeoverStage};
+use crate::model::{TakeoverMetrics, TakeoverStage};
 
-pub(super) fn families(takeover: TakeoverMeasures) -> [Family; 5] {
+pub(super) fn families(takeover: TakeoverMetrics) -> [Family; 5] {
     [
         Family::gauges(
             "ringkeeper_takeover_state",

@@ -3,7 +3,7 @@
 use super::page::{EXTRA_MNTR_LINES, page};
 use super::{Series, extra_mntr_lines, families, prometheus};
 use crate::model::{
-    AdminMeasures, ClientLoad, ExecutorLoad, LeaderChangeTimes, Loaded, Measurements, Members, MemoryUse, Mode,
+    AdminMetrics, ClientLoad, ExecutorLoad, LeaderChangeTimes, Loaded, Measurements, Members, MemoryUse, Mode,
     ServerStatus,
 };
 use crate::model::{ClientsStatus, ConsensusStatus, TreeStatus};
@@ -16,7 +16,7 @@ use ringkeeper_core::tree::NamespaceQuota;
 use ringkeeper_core::zab::{LearnerStatus, RoleChange};
 use ringkeeper_net::SocketStats;
 use ringkeeper_node::{Learner, ReplicaIoStats, RoleStats, StageStats};
-use ringkeeper_txnlog::writer::LogMeasures;
+use ringkeeper_txnlog::writer::LogMetrics;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
@@ -83,10 +83,10 @@ fn measures() -> Measurements {
         ..SocketStats::default()
     };
     let role = RoleStats { until_leading: seen(137), ..RoleStats::default() };
-    let log = LogMeasures { synced: seen(138), ..LogMeasures::default() };
+    let log = LogMetrics { synced: seen(138), ..LogMetrics::default() };
     let backend = ReplicaIoStats { replica, stages, role, log, snapshot_failures: 126, ..ReplicaIoStats::default() };
     let memory = MemoryUse { used: 127, limit: 128, short: true };
-    let admin = AdminMeasures {
+    let admin = AdminMetrics {
         snapshot_errors: 129,
         snapshots_too_soon: 130,
         restore_errors: 131,
@@ -287,7 +287,7 @@ fn leader_with_all_metrics() -> ServerStatus {
     measures.frontend.quota_exceeded.insert("app".into(), 1);
     let stage = crate::model::TakeoverStage::Copying;
     measures.takeover =
-        Some(crate::model::TakeoverMeasures { stage, is_following: true, lag: 1, differs: false, fenced: 1 });
+        Some(crate::model::TakeoverMetrics { stage, is_following: true, lag: 1, differs: false, fenced: 1 });
     let (name, busy) = ("replica".to_owned(), Duration::ZERO);
     measures.executors.push(ExecutorLoad { name, iterations: 1, busy, long_iterations: 0, long_time: Duration::ZERO });
     measures.io.heartbeat_gaps.insert(ServerId(2), 1);

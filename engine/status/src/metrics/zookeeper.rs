@@ -36,7 +36,7 @@ pub fn gauges(server: &ServerStatus) -> Vec<Gauge> {
         ("num_alive_connections", "Open client connections.", &clients.alive_connections),
         ("avg_latency", "Mean request latency, in milliseconds.", &decimals(latency.avg_us / 1000.0)),
         ("outstanding_requests", "Requests awaiting a response.", &clients.outstanding),
-        ("znode_count", "Number of znodes. As in ZooKeeper, the root counts twice.", &server.shown_node_count()),
+        ("znode_count", "Number of znodes. As in ZooKeeper, the root counts twice.", &server.zookeeper_node_count()),
         ("global_sessions", "Sessions in the ensemble.", &clients.global_sessions),
         (
             "non_mtls_remote_conn_count",

@@ -1,6 +1,6 @@
 //! Measurements in a server's status: counters, histograms and loads, before they are named as metrics.
 
-use super::takeover::TakeoverMeasures;
+use super::takeover::TakeoverMetrics;
 use ringkeeper_core::frontend::{FrontendMeasures, LimitCounts};
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_net::SocketStats;
@@ -34,12 +34,12 @@ pub struct Measurements {
     /// Milliseconds by which this server's clock is ahead of those of most servers; `None` for a standalone server.
     pub clock_difference_ms: Option<i64>,
     /// Snapshots and restores over HTTP.
-    pub admin: AdminMeasures,
+    pub admin: AdminMetrics,
     /// Cost of loading the stored state; `None` until that is done.
     pub loaded: Option<Loaded>,
     pub executors: Vec<ExecutorLoad>,
     /// `None` without `takeover.from`.
-    pub takeover: Option<TakeoverMeasures>,
+    pub takeover: Option<TakeoverMetrics>,
 }
 
 /// Load of one executor since its start.
@@ -70,7 +70,7 @@ pub struct MemoryUse {
 /// Counters of the admin server since the start or the last reset. Requests without permission, or for a command that
 /// is switched off, are not counted.
 #[derive(Debug, Clone, Default)]
-pub struct AdminMeasures {
+pub struct AdminMetrics {
     /// Snapshots that could not be taken or sent.
     pub snapshot_errors: u64,
     /// Snapshots rejected because they were requested too soon after another one.

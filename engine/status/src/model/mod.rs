@@ -15,7 +15,7 @@ pub use clocks::Clocks;
 pub use leader_change::LeaderChangeTimes;
 pub(crate) use leader_change::micros;
 pub use listings::{Connection, ConnectionSession, Deadlines, Latency, WatchCounts, Watches};
-pub use measurements::{AdminMeasures, ClientLoad, ExecutorLoad, Loaded, Measurements, MemoryUse};
+pub use measurements::{AdminMetrics, ClientLoad, ExecutorLoad, Loaded, Measurements, MemoryUse};
 pub use members::Members;
 pub use needs::{Needs, Reset};
 pub use resources::{Descriptors, Directories};
@@ -23,4 +23,4 @@ pub use server::{
     ClientsStatus, ConsensusStatus, Listings, Mode, ProcessStatus, ServerStatus, StorageStatus, TreeStatus,
 };
 pub use slow_request::{SlowEntry, named_stages};
-pub use takeover::{TakeoverMeasures, TakeoverStage};
+pub use takeover::{TakeoverMetrics, TakeoverStage};

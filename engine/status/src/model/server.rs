@@ -68,7 +68,7 @@ impl ServerStatus {
     }
 
     /// Returns the number of nodes as ZooKeeper counts them: its table holds the root twice, as "" and as "/".
-    pub fn shown_node_count(&self) -> u64 {
+    pub fn zookeeper_node_count(&self) -> u64 {
         self.tree.node_count + 1
     }
 }

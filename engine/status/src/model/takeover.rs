@@ -30,7 +30,7 @@ impl TakeoverStage {
 
 /// The metrics of a takeover.
 #[derive(Clone, Copy, Debug)]
-pub struct TakeoverMeasures {
+pub struct TakeoverMetrics {
     pub stage: TakeoverStage,
     /// True while the server follows ZooKeeper's leader.
     pub is_following: bool,

@@ -4,13 +4,13 @@
 //! only if it is the link's remote address: behind NAT or a proxy, neither of the two is known to work for others.
 //!
 //! A hint proves nothing. It never counts as a resolved address, the connection passes the usual checks, and only the
-//! process that the hint names accepts it (`greeting.rs`). A failed attempt is not reported: it says nothing about the
+//! process that the hint names accepts it (`hello.rs`). A failed attempt is not reported: it says nothing about the
 //! configuration.
 
 use super::links::Links;
 use crate::links::entry::Entry;
 use crate::links::envelope::{ADDRESS_HINTS, Envelope, LinkFault};
-use crate::links::greeting::HINTS_SINCE_VERSION;
+use crate::links::hello::HINTS_SINCE_VERSION;
 use crate::links::hints::{self, Hint};
 use crate::links::identity::Origin;
 use crate::links::inbound::Message;

@@ -2,8 +2,8 @@
 
 use super::links::Links;
 use crate::links::close_reason::CloseReason;
-use crate::links::greeting::{HELLO_BYTES, NO_REJECTION, is_hello_prefix};
 use crate::links::handshake_error::{HandshakeError, identify_protocol};
+use crate::links::hello::{HELLO_BYTES, NO_REJECTION, is_hello_prefix};
 use crate::links::identity::{AcceptedPeer, Origin, RejectedHello};
 use crate::links::link::{Link, Stage};
 use crate::links::log_target;

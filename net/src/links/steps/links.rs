@@ -3,7 +3,7 @@
 use crate::links::config::{LinkLimits, LinksConfig};
 use crate::links::connections::Connections;
 use crate::links::diagnostics::Diagnostics;
-use crate::links::greeting::Ensemble;
+use crate::links::hello::Ensemble;
 use crate::links::identity::Identity;
 use crate::links::idle::IdleCheck;
 use crate::links::listeners::Listeners;
@@ -134,7 +134,7 @@ impl Links {
     }
 
     /// Exempts the links to these peers from [`LinkLimits::idle_timeout`], and no others.
-    pub fn tolerate_silence(&self, peers: ServerSet) {
+    pub fn set_idle_exempt(&self, peers: ServerSet) {
         self.idle_check.set_exempt(peers);
     }
 

@@ -2,8 +2,8 @@
 
 use super::links::Links;
 use crate::links::close_reason::CloseReason;
-use crate::links::greeting::{HELLO_BYTES, NO_REJECTION};
 use crate::links::handshake_error::HandshakeError;
+use crate::links::hello::{HELLO_BYTES, NO_REJECTION};
 use crate::links::identity::{AcceptedPeer, Origin};
 use crate::links::link::{Link, Stage};
 use crate::links::sasl::{

@@ -2,7 +2,7 @@
 
 use super::links::Links;
 use crate::links::close_reason::{CloseReason, LinkDown};
-use crate::links::greeting::NO_TAIL_CRC_SINCE_VERSION;
+use crate::links::hello::NO_TAIL_CRC_SINCE_VERSION;
 use crate::links::link::{Link, Stage};
 use crate::links::outbound::{Outbound, Tail};
 use crate::links::stream::FLUSH_BYTES;

@@ -439,7 +439,7 @@ fn corruption_is_reported_with_file_and_offset() {
 /// The job keeps the directories locked, so they could not be opened again right after the log is closed.
 #[test]
 fn a_log_is_not_finished_while_its_directories_are_checked() {
-    let every = config(64 << 10).look_every.unwrap();
+    let every = config(64 << 10).file_check_interval.unwrap();
     let mut bench = Bench::with(5);
     let now = Instant(1).plus(every);
     bench.poll_at(now);
@@ -467,7 +467,7 @@ fn snapshot_compensates_for_a_deleted_active_segment() {
     let in_use = bench.log.writer().segments.newest().unwrap().segment;
     bench.disk.lose_file(&segment_name(in_use));
     bench.disk.lose_file(EPOCHS);
-    bench.settle_at(Instant(1).plus(config.look_every.unwrap()));
+    bench.settle_at(Instant(1).plus(config.file_check_interval.unwrap()));
     assert!(bench.disk.names().iter().any(|name| name == EPOCHS), "what the server has promised is written again");
     assert!(bench.events.contains(&LogEvent::SnapshotNeeded), "{:?}", bench.events);
     bench.append(6, 6, 100);

@@ -140,7 +140,7 @@ async fn serve_socket(socket: TcpStream, addr: SocketAddr, port: &Port, slot: Ar
     };
     let Some(tls) = tls else {
         if port.tls.as_ref().is_some_and(|tls| tls.or_plain) {
-            context.server.live.count_admin(|metrics| metrics.without_tls += 1);
+            context.server.live.update_admin_metrics(|metrics| metrics.without_tls += 1);
         }
         // On a port that requires TLS, the response is an error that says so.
         return serve_request(socket, caller(None, false), port, &slot).await;

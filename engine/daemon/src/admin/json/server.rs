@@ -92,7 +92,7 @@ pub(in crate::admin) fn server_stats(input: &CommandInput<'_>) -> Fields {
     if server.mode == Mode::Leader {
         fields["proposal_stats"] = size_fields(server.consensus.proposal_size);
     }
-    fields["node_count"] = server.shown_node_count().into();
+    fields["node_count"] = server.zookeeper_node_count().into();
     Ok(fields)
 }
 

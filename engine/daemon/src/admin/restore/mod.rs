@@ -48,11 +48,11 @@ fn restore(call: Call<'_>, upload: &mut Upload<'_>) -> Result<Value, Rejection> 
     let _guard = lock_or_reject(&context.restoring, "another restore is in progress")?;
     let started = Instant::now();
     if !context.restores.try_acquire(started) {
-        context.server.live.count_admin(|metrics| metrics.restores_too_soon += 1);
+        context.server.live.update_admin_metrics(|metrics| metrics.restores_too_soon += 1);
         return Err(context.rate_limit_exceeded("two restores"));
     }
     let restored = receive_and_replace(upload, context);
-    context.server.live.count_admin(|metrics| match restored {
+    context.server.live.update_admin_metrics(|metrics| match restored {
         Ok(_) => metrics.restores.record_time(started.elapsed()),
         Err(_) => metrics.restore_errors += 1,
     });

@@ -23,7 +23,7 @@ impl Worker {
             self.context.progress.set_loading(replica.io.loading());
         }
         let memory = self.live.measure_memory();
-        let pressure_change = self.live.memory_changed(&memory);
+        let pressure_change = self.live.take_memory_change(&memory);
         if let Some(audit) = &self.context.audit {
             audit.set_headroom(memory.bound.headroom(memory.used));
         }
@@ -39,7 +39,7 @@ impl Worker {
         if let (Some(replica), Some(is_under_pressure)) = (event_loop.replica(), pressure_change) {
             replica.io.inputs.push(Input::MemoryShort(is_under_pressure));
         }
-        if let (Some(replica), Some(permits)) = (event_loop.replica(), self.live.oracle_changed()) {
+        if let (Some(replica), Some(permits)) = (event_loop.replica(), self.live.take_oracle_change()) {
             replica.io.inputs.push(Input::Oracle { permits });
         }
         if let (Some(ensemble), Some(replica)) = (self.role.ensemble(), event_loop.replica())
@@ -67,7 +67,7 @@ impl Worker {
         if let Some(is_under_pressure) = pressure_change {
             frontend.set_memory_short(is_under_pressure);
         }
-        if let Some(knows) = self.live.leader_knows_clickhouse_changed() {
+        if let Some(knows) = self.live.take_leader_knows_clickhouse_change() {
             frontend.set_leader_knows_clickhouse(knows);
         }
         clients.warnings.log(now, frontend.limit_counts());
