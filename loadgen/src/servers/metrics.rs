@@ -68,6 +68,11 @@ impl fmt::Display for Source {
     }
 }
 
+/// Serializes a URL with its credentials masked.
+pub fn url_without_credentials<S: serde::Serializer>(url: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {
+    serde::Serialize::serialize(&url.as_deref().map(without_credentials), serializer)
+}
+
 /// Masks the `user:password@` of a URL.
 fn without_credentials(url: &str) -> String {
     let masked = url.split_once("://").and_then(|(scheme, rest)| {
@@ -318,6 +323,9 @@ mod tests {
         let source: Source = "http://user:secret@zk1:7000/a@b".parse().unwrap();
         assert_eq!(source.to_string(), "http://***@zk1:7000/a@b");
         assert_eq!(serde_json::to_value(&source).unwrap(), source.to_string());
+        let commands: crate::servers::variant::Commands =
+            toml::from_str("addresses = ['zk1:2181']\nmetrics = 'http://user:secret@{host}:7000'").unwrap();
+        assert_eq!(serde_json::to_value(commands).unwrap()["metrics"], "http://***@{host}:7000");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Variants, the systems and settings that a command compares: how they are defined, checked, named and ordered.
 
-use super::metrics::Source;
+use super::metrics::{Source, url_without_credentials};
 use super::settings::{Settings, check_key, jvm_without_passwords, leaves, redact_words, scalar_to_string};
 use crate::arguments::addresses::resolve;
 use anyhow::{Context, Result, bail, ensure};
@@ -50,6 +50,7 @@ pub struct Commands {
     /// Command that prints the process IDs of the servers.
     pub pids: Option<String>,
     /// URL of a server's metrics, with the placeholders of `start_each`.
+    #[serde(serialize_with = "url_without_credentials")]
     pub metrics: Option<String>,
     #[serde(default)]
     pub software: Software,

@@ -162,6 +162,10 @@ fn possibly_uncommitted_transactions_are_exported_but_not_backed_up() {
     let error = assert_fails(&[&"backup", &data, &at("backup")], "the server is not running");
     assert!(error.contains("are omitted"), "{error}");
     json_object(&[&"restore", &at("backup"), &at("restored")]);
+    // A listing needs no server, and must never restore into one.
+    let stopped = format!("http://{}", ensemble[leader].addr());
+    let listed = json_object(&[&"restore", &"--server", &stopped, &"--from", &at("backup"), &"--list"]);
+    assert!(listed["through_zxid"].is_string(), "{listed}");
     let dump = ringkeeper(&[&"snapshot", &"dump", &data]);
     assert!(dump.err.contains("are omitted") && !dump.out.contains("/pending"), "{dump:?}");
     for (command, to) in [("export", "exported"), ("restore", "saved")] {

@@ -105,6 +105,11 @@ fn destination(arguments: &Arguments) -> anyhow::Result<Directories> {
 }
 
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    if arguments.list
+        && let Some(from) = &arguments.from
+    {
+        return list(&BackupDir::open(from)?, arguments.json);
+    }
     if let Some(server) = arguments.remote.address()? {
         return remote::restore(&server, arguments, restore_target(arguments));
     }
