@@ -89,12 +89,12 @@ async fn play(input: &[u8], [own_port, peer_port]: &[TcpListener; 2]) -> usize {
     let address = |port: &TcpListener| port.local_addr().expect("a bound socket");
     let long = Duration::from_secs(3600);
     let config = LinksConfig {
-        own: ServerId(OWN),
+        local_id: ServerId(OWN),
         ensemble: ENSEMBLE.to_owned(),
         incarnation: 1,
         listen: vec![own_port.try_clone().expect("a free descriptor")],
         peers: LISTED.map(|id| (ServerId(id), address(peer_port).into())).into(),
-        guests: has(UNLISTED_ALLOWED),
+        allows_non_members: has(UNLISTED_ALLOWED),
         seed: 1,
         tls: None,
         limits: LinkLimits { retry_min: long, retry_max: long, ..LinkLimits::default() },
@@ -224,7 +224,7 @@ impl PeerAuthenticator for Passwords {
         SCRAM.mechanism.begin(SERVER_NONCE.to_owned())
     }
 
-    fn admits(&self, _principal: &str, _hosts: &[String]) -> Result<(), String> {
+    fn authorize(&self, _principal: &str, _hosts: &[String]) -> Result<(), String> {
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 use crate::arguments::credentials::Variables;
 use crate::commands::AnyCommand;
 use crate::commands::command::Command;
-use crate::results::document::print_unless_closed;
+use crate::results::output::print_unless_closed;
 use anyhow::Result;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, FromArgMatches, Parser};
@@ -42,7 +42,7 @@ fn with_server_tip(mut error: clap::Error) -> clap::Error {
 
 impl Cli {
     /// Returns the command to run. Exits the process if the command line is invalid or requests help.
-    pub fn read() -> Box<dyn Command> {
+    pub fn parse_or_exit() -> Box<dyn Command> {
         // clap would wrap the examples to the terminal, in the middle of commands, so they are printed here.
         let without_examples = Cli::command().mut_subcommands(|command| command.after_long_help(""));
         let parsed = without_examples.try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches));

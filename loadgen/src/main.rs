@@ -40,6 +40,7 @@ mod servers;
 mod units;
 
 use cli::Cli;
+use commands::exit_code::{EXIT_ERROR_REPLIES, EXIT_INTERRUPTED, EXIT_THRESHOLD_VIOLATED};
 use loadgen_driver::engine::{Failure, Stop};
 use results::status::Exit;
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -47,13 +48,8 @@ use signal_hook::flag;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-const EXIT_ERROR_REPLIES: u8 = 3;
-const EXIT_THRESHOLD_VIOLATED: u8 = 4;
-/// 128 + SIGINT, as shells report it.
-const EXIT_INTERRUPTED: u8 = 130;
-
 fn main() -> ExitCode {
-    let command = Cli::read();
+    let command = Cli::parse_or_exit();
     let stop = Stop::default();
     for signal in [SIGINT, SIGTERM] {
         // The first signal makes the command stop and report; the second one exits the process. The shutdown handler is

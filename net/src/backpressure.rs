@@ -14,27 +14,27 @@ impl Sockets {
     /// with [`crate::Service::accepts_input`]. Call this at the end of an iteration.
     pub fn resume(&self, accepts_input: impl Fn(ConnId) -> bool) {
         let paused = &mut *self.paused_connections.borrow_mut();
-        let check = |conn: &Connection| {
-            if conn.held_back.get() && (conn.phase() != Phase::Open || accepts_input(conn.id)) {
-                conn.held_back.set(false);
+        let try_resume = |conn: &Connection| {
+            if conn.is_paused.get() && (conn.phase() != Phase::Open || accepts_input(conn.id)) {
+                conn.is_paused.set(false);
                 self.continue_reading(conn);
             }
         };
-        paused.changed.drain(..).for_each(|conn| check(&conn));
+        paused.changed.drain(..).for_each(|conn| try_resume(&conn));
         let limit = if std::mem::take(&mut paused.check_all) { usize::MAX } else { MAX_CHECKS_PER_ITERATION };
         for _ in 0..paused.all.len().min(limit) {
             let conn = paused.all.pop_front().expect("the loop is bounded by the queue's length");
-            check(&conn);
-            conn.is_in_paused_list.set(conn.held_back.get());
-            if conn.held_back.get() {
+            try_resume(&conn);
+            conn.is_in_paused_list.set(conn.is_paused.get());
+            if conn.is_paused.get() {
                 paused.all.push_back(conn);
             }
         }
     }
 
     /// Stops reading from the connection until the service accepts its input again.
-    pub(crate) fn hold_back(&self, conn: &Rc<Connection>) {
-        if !conn.held_back.replace(true) {
+    pub(crate) fn pause_reading(&self, conn: &Rc<Connection>) {
+        if !conn.is_paused.replace(true) {
             self.update_stats(|stats| stats.held_back += 1);
             self.schedule_resume_check(conn);
             if !conn.is_in_paused_list.replace(true) {
@@ -43,9 +43,9 @@ impl Sockets {
         }
     }
 
-    /// Makes the next [`Sockets::resume`] check the connection, if it is held back.
+    /// Makes the next [`Sockets::resume`] check the connection, if it is paused.
     pub(crate) fn schedule_resume_check(&self, conn: &Rc<Connection>) {
-        if conn.held_back.get() {
+        if conn.is_paused.get() {
             self.paused_connections.borrow_mut().changed.push(Rc::clone(conn));
         }
     }

@@ -56,7 +56,7 @@ pub(crate) struct InputState {
     /// Waits for the next tick's read allowance.
     pub(crate) throttled: bool,
     /// The peer has closed its side, so its waiting input is no sign of life.
-    pub(crate) ended: bool,
+    pub(crate) peer_closed: bool,
 }
 
 /// One accepted connection.
@@ -69,8 +69,8 @@ pub(crate) struct Connection {
     /// Plain, TLS, or not decided yet.
     pub(crate) transport: RefCell<Transport>,
     /// Back-pressure: input has arrived that the service does not accept yet.
-    pub(crate) held_back: Cell<bool>,
-    /// The connection has an entry in `PausedConnections`, which may outlast `held_back`.
+    pub(crate) is_paused: Cell<bool>,
+    /// The connection has an entry in `PausedConnections`, which may outlast `is_paused`.
     pub(crate) is_in_paused_list: Cell<bool>,
     pub(crate) input: Cell<InputState>,
     /// The last read filled its buffer, so more input is likely.
@@ -95,7 +95,7 @@ impl Connection {
             token,
             framer: RefCell::default(),
             transport: RefCell::new(transport),
-            held_back: Cell::new(false),
+            is_paused: Cell::new(false),
             is_in_paused_list: Cell::new(false),
             input: Cell::default(),
             is_streaming: Cell::new(false),
@@ -128,7 +128,7 @@ impl Connection {
     }
 
     /// Counts discarded input bytes; returns their total.
-    pub(crate) fn discard(&self, bytes: usize) -> usize {
+    pub(crate) fn count_discarded(&self, bytes: usize) -> usize {
         self.discarded.set(self.discarded.get() + bytes);
         self.discarded.get()
     }
@@ -176,7 +176,8 @@ impl Connection {
         self.unsent.borrow_mut().as_mut().map_or(0, |unsent| {
             // The kernel knows of progress long before it reports the socket as writable.
             let mut in_kernel: libc::c_int = 0;
-            // SAFETY: the request writes one integer. If it fails, the 0 counts as progress.
+            // If the call fails, the 0 counts as progress, so the client is not disconnected for it.
+            // SAFETY: the descriptor is open, and `TIOCOUTQ` writes one `c_int` through a pointer to a live local.
             unsafe { libc::ioctl(self.fd.as_raw_fd(), libc::TIOCOUTQ, &raw mut in_kernel) };
             unsent.check_progress(usize::try_from(in_kernel).unwrap_or(0))
         })

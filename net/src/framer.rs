@@ -10,6 +10,7 @@
 //! ClickHouse's client can send bytes that the length prefix does not cover: option bytes in its handshake, and a trace
 //! context after each request. The former are handed out with the frame, and the latter is dropped.
 
+use crate::foreign_protocol::ForeignProtocol;
 use crate::receive_buffer::ReceiveBuffer;
 use ringkeeper_protocol::jute::clickhouse;
 use ringkeeper_protocol::shared_bytes::Shareable;
@@ -24,18 +25,12 @@ const MIN_DIRECT_READ_BYTES: usize = 512;
 /// Spare capacity after a long frame. A read that does not fill it shows that the socket is empty, without another
 /// system call.
 const SLACK_BYTES: usize = 16;
-/// Bytes that a telnet client sends on interrupt: IAC IP IAC DM without its last byte.
+/// First bytes that a telnet client sends on interrupt: IAC IP IAC DO.
 const TELNET_INTERRUPT: [u8; PREFIX_LEN] = [0xFF, 0xF4, 0xFF, 0xFD];
 /// Maximum length of the trace context after a request.
 const MAX_TRACE_BYTES: usize = 64 << 10;
 /// Number of text lines in a trace context.
 const TRACE_LINES: usize = 4;
-
-/// First bytes of HTTP requests; the last entry is that of HTTP/2.
-const HTTP_PREFIXES: [&[u8; PREFIX_LEN]; 10] =
-    [b"GET ", b"HEAD", b"POST", b"PUT ", b"DELE", b"OPTI", b"PATC", b"CONN", b"TRAC", b"PRI "];
-/// First bytes of both versions of the PROXY protocol, by which load balancers announce the client's address.
-const PROXY_PREFIXES: [&[u8; PREFIX_LEN]; 2] = [b"PROX", b"\r\n\r\n"];
 
 /// Frame limit and four-letter words of a port, for all its connections.
 #[derive(Clone, Debug)]
@@ -78,45 +73,6 @@ pub enum Fault {
     /// A user pressed ^C in telnet.
     #[error("telnet interrupt")]
     Interrupt,
-}
-
-/// Protocols other than ZooKeeper's, recognised by the first four bytes of a connection. As lengths these would stand
-/// for hundreds of megabytes, which no client begins with.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-pub enum ForeignProtocol {
-    /// A browser, a health check, a scraper of metrics.
-    #[error(
-        "the client sent HTTP to the ZooKeeper client port: HTTP is served on admin.serverPort, and metrics also on \
-         metricsProvider.httpPort"
-    )]
-    Http,
-    /// A client with TLS, on a port without.
-    #[error(
-        "the client sent a TLS handshake to a plaintext port: connect TLS clients to secureClientPort, or set \
-         client.portUnification=true"
-    )]
-    Tls,
-    /// A load balancer that sends the client's address ahead.
-    #[error("the client sent a PROXY protocol header, which is not supported: disable it at the load balancer")]
-    Proxy,
-    /// Printable text, probably typed by a user.
-    #[error("the client sent the text {:?}, which is not a four-letter command", String::from_utf8_lossy(.0))]
-    Text([u8; PREFIX_LEN]),
-}
-
-impl ForeignProtocol {
-    fn detect(first: [u8; PREFIX_LEN]) -> Option<ForeignProtocol> {
-        match first {
-            // A handshake record of any version of TLS.
-            [0x16, 3, ..] => Some(ForeignProtocol::Tls),
-            _ if HTTP_PREFIXES.contains(&&first) => Some(ForeignProtocol::Http),
-            _ if PROXY_PREFIXES.contains(&&first) => Some(ForeignProtocol::Proxy),
-            _ if first.iter().all(|byte| matches!(byte, b' '..=b'~' | b'\r' | b'\n')) => {
-                Some(ForeignProtocol::Text(first))
-            }
-            _ => None,
-        }
-    }
 }
 
 /// Result of a pass over received bytes.
@@ -236,7 +192,7 @@ impl Framer {
         if self.is_past_handshake || len < size_of::<i32>() {
             return Some(0);
         }
-        payload.first_chunk().map(|version| clickhouse::uncounted(i32::from_be_bytes(*version)))
+        payload.first_chunk().map(|version| clickhouse::handshake_flag_bytes(i32::from_be_bytes(*version)))
     }
 
     /// Returns the number of bytes that belong to the trace context after a frame; `None` if it is not complete.

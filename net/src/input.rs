@@ -58,8 +58,9 @@ impl MemoryLimits {
 }
 
 impl Sockets {
-    /// Decides about the next read of a connection that has no complete frame. `ended`: the peer will send no more.
-    pub(crate) fn admit_read(&self, conn: &Connection, ended: bool) -> ReadDecision {
+    /// Sizes the next read of a connection that has no complete frame. It reserves memory for the frame, or queues the
+    /// connection until there is some. `peer_closed`: the peer will send no more.
+    pub(crate) fn admit_read(&self, conn: &Connection, peer_closed: bool) -> ReadDecision {
         if conn.phase() != Phase::Open {
             return ReadDecision::Bytes(READ_BYTES);
         }
@@ -72,7 +73,7 @@ impl Sockets {
         if length <= read_size && !conn.input.get().waiting {
             return ReadDecision::Bytes(read_size);
         }
-        conn.update_input(|state| state.ended = ended);
+        conn.update_input(|state| state.peer_closed = peer_closed);
         if framer.reserved() == 0 {
             if length > limits.input {
                 return ReadDecision::Reject;
@@ -185,7 +186,7 @@ impl Sockets {
         let is_needed = reserved > 0 && !self.input.borrow().pools[pool_index(reserved)].waiting.is_empty();
         // Unread input means that the delay is this server's, unless reading was paused because the peer does not read
         // its responses.
-        let is_delayed_here = || !(conn.held_back.get() && conn.is_output_idle()) && conn.has_input();
+        let is_delayed_here = || !(conn.is_paused.get() && conn.is_output_idle()) && conn.has_input();
         let is_idle = is_needed && progress < MIN_PROGRESS_BYTES && !is_delayed_here();
         conn.update_input(|state| {
             (state.progress, state.idle_checks) = if is_idle { (progress, state.idle_checks + 1) } else { (0, 0) };
@@ -204,7 +205,7 @@ impl Sockets {
         input.last_keep_alive_at = now;
         let waits = |conn: &&Rc<Connection>| {
             let state = conn.input.get();
-            (state.waiting || state.throttled) && !state.ended
+            (state.waiting || state.throttled) && !state.peer_closed
         };
         self.table.borrow().iter().filter(waits).for_each(|conn| mark_alive(conn.id));
     }

@@ -12,16 +12,17 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | `nonblocking`, `readiness`, `wake` | system calls: send and receive, epoll, wake-ups |
+//! | `nonblocking`, `readiness`, `wake`, `signal` | system calls: send and receive, epoll, wake-ups |
 //! | `tls` | TLS sessions, without I/O |
 //! | `accept` | listening sockets, connection limits, handover between executors |
-//! | `receive_buffer`, `framer` | buffers a client's input, and splits it into frames |
+//! | `receive_buffer`, `foreign_protocol`, `framer` | buffers a client's input, and splits it into frames |
 //! | `output` | queues the output that a socket has not taken |
 //! | `connection` | the state of one client connection |
 //! | `sockets` | the state of [`Sockets`], and the calls of its owner |
+//! | `client_ports`, `closing` | methods of [`Sockets`] that manage listeners and close connections |
 //! | `transport`, `sending` | methods of [`Sockets`] that receive and send |
 //! | `input`, `backpressure`, `stalls` | methods of [`Sockets`] that bound memory |
-//! | `events` | the event loop of [`Sockets`] |
+//! | `registration`, `events` | the event loop of [`Sockets`] |
 //! | `links` | connections between servers |
 
 mod accept;
@@ -29,8 +30,11 @@ mod accept;
 #[path = "../../engine/runtime/tests/available/mod.rs"]
 mod available;
 mod backpressure;
+mod client_ports;
+mod closing;
 mod connection;
 mod events;
+mod foreign_protocol;
 mod framer;
 mod input;
 pub mod links;
@@ -38,7 +42,9 @@ mod nonblocking;
 mod output;
 mod readiness;
 mod receive_buffer;
+mod registration;
 mod sending;
+mod signal;
 #[cfg(test)]
 #[path = "../../tests/harness/src/skip.rs"]
 mod skip;
@@ -52,11 +58,12 @@ pub use accept::{
     ConnectionLimiter, ConnectionLimits, DEFAULT_BACKLOG, Handover, ListenOptions, ListenerProtocol, SocketOptions,
     listen, listen_on_first, raise_fd_limit,
 };
-pub use framer::{Fault, ForeignProtocol, Framer, Frames, Outcome, Rules, Word};
+pub use foreign_protocol::ForeignProtocol;
+pub use framer::{Fault, Framer, Frames, Outcome, Rules, Word};
 pub use ringkeeper_certificates::{
     BadRevocationList, CrlValidity, HandshakeFailure, OcspRequest, OwnPath, RevocationList, Revocations, Trust,
     certificate_has_address, crypto_provider, verify_hosts,
 };
+pub use signal::Signal;
 pub use sockets::{Listening, MemoryLimits, Service, SocketStats, Sockets, SocketsConfig};
 pub use tls::{TlsConfig, TlsEndpoint, begins_tls};
-pub use wake::Signal;

@@ -3,7 +3,7 @@
 //! Sockets are watched edge-triggered and registered once: an event is reported when something *arrives*. A reader that
 //! stops before the socket is empty calls [`Readiness::rearm`] to get an event for the rest.
 
-use ringkeeper_runtime::Arrivals;
+use ringkeeper_runtime::AsyncFd;
 use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 use std::cell::Cell;
@@ -14,8 +14,8 @@ use std::time::Duration;
 
 /// Maximum number of events per `epoll_wait`; the set stays ready while there are more.
 const MAX_EVENTS: usize = 256;
-/// Lowest token of the level-triggered descriptors: listeners, wakers and timers. They stay ready until they are
-/// handled, but the runtime's wait ends only when something new arrives.
+/// An event with this token or a higher one sets [`Readiness::has_more`]. These tokens are for level-triggered
+/// descriptors, which may stay ready after their event, while the runtime's wait ends only when something new arrives.
 const FIRST_LEVEL_TRIGGERED: u64 = u64::MAX - 16;
 /// Pause if waiting for the set fails, because the process is out of file descriptors.
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(1);
@@ -38,13 +38,13 @@ pub(crate) struct Event {
 
 /// The epoll set.
 pub(crate) struct Readiness {
-    epoll: Arrivals,
+    epoll: AsyncFd,
     has_more: Cell<bool>,
 }
 
 impl Readiness {
     pub(crate) fn new() -> io::Result<Readiness> {
-        let epoll = Arrivals::new(epoll::create(CreateFlags::CLOEXEC)?)?;
+        let epoll = AsyncFd::new(epoll::create(CreateFlags::CLOEXEC)?)?;
         Ok(Readiness { epoll, has_more: Cell::new(false) })
     }
 

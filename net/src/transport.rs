@@ -1,4 +1,4 @@
-//! Receives from client sockets, in plaintext or through TLS, and drives their TLS handshakes and encryption.
+//! The transport layer of client connections, which hides from the event loop whether a connection uses TLS.
 //!
 //! Without TLS nothing is copied: a connection receives straight into the buffer from which its frames are cut, and
 //! sends from the buffer of the iteration. Its only cost is one check of its transport per system call.
@@ -13,12 +13,13 @@ use std::time::Instant;
 
 /// Result of one receive.
 pub(crate) enum Received {
-    /// `taken` bytes were read from the socket, which put `bytes` of plaintext into the scratch buffer. That is 0 if
-    /// they went directly into the connection's framer. `ended` is true if the peer will send no more.
     Bytes {
-        bytes: usize,
-        taken: usize,
-        ended: bool,
+        /// Bytes of plaintext in the scratch buffer; 0 if the input went directly into the connection's framer.
+        plain_len: usize,
+        /// Bytes read from the socket.
+        wire_len: usize,
+        /// The peer has closed its TLS session.
+        is_eof: bool,
     },
     WouldBlock,
     /// The connection is lost.
@@ -63,18 +64,18 @@ impl Sockets {
         } else {
             nonblocking::receive(conn.fd(), &mut scratch.plain[..wanted])
         };
-        let taken = match received {
+        let wire_len = match received {
             Ok(None) => return Received::WouldBlock,
             // The client has sent its request and shut its sending side; it still reads the response.
             Ok(Some(0)) if matches!(conn.phase(), Phase::InputClosed | Phase::Flushing) => return Received::WouldBlock,
             // A reset is an ordinary way for a client to disconnect, so the error is not logged.
             Ok(Some(0)) | Err(_) => return Received::Lost,
-            Ok(Some(taken)) => taken,
+            Ok(Some(wire_len)) => wire_len,
         };
         if is_tls {
-            return self.decrypt_input(conn, scratch, taken);
+            return self.decrypt_input(conn, scratch, wire_len);
         }
-        Received::Bytes { bytes: if is_direct { 0 } else { taken }, taken, ended: false }
+        Received::Bytes { plain_len: if is_direct { 0 } else { wire_len }, wire_len, is_eof: false }
     }
 
     /// Begins a handshake. If that is not possible, closes the connection and returns false.
@@ -99,10 +100,10 @@ impl Sockets {
         }
     }
 
-    /// Decrypts the `taken` bytes of the socket that are in the scratch.
-    fn decrypt_input(&self, conn: &Rc<Connection>, scratch: &mut Scratch, taken: usize) -> Received {
+    /// Decrypts the `wire_len` received bytes in the scratch buffer.
+    fn decrypt_input(&self, conn: &Rc<Connection>, scratch: &mut Scratch, wire_len: usize) -> Received {
         // The service may send from within its callback, and closing sends too: nothing may be borrowed from here on.
-        let Ok(Decrypted { input, handshake }) = self.process_records(conn, scratch, taken) else {
+        let Ok(Decrypted { input, handshake }) = self.process_records(conn, scratch, wire_len) else {
             return Received::Lost;
         };
         let error = match (input, handshake) {
@@ -110,9 +111,9 @@ impl Sockets {
             (Ok(_), Some(HandshakeOutcome::AddressMismatch)) => TlsError::AddressMismatch,
             (Ok(Plaintext { bytes, ended }), handshake) => {
                 if let Some(HandshakeOutcome::Accepted { certificate }) = handshake {
-                    self.service.secured(conn.id, certificate.as_deref());
+                    self.service.on_tls_established(conn.id, certificate.as_deref());
                 }
-                return Received::Bytes { bytes, taken, ended };
+                return Received::Bytes { plain_len: bytes, wire_len, is_eof: ended };
             }
         };
         self.update_stats(|stats| stats.handshakes_failed += 1);
@@ -123,10 +124,10 @@ impl Sockets {
 
     /// Passes the received bytes to the TLS session, and sends its handshake messages or alerts. Only socket errors are
     /// returned as `Err`.
-    fn process_records(&self, conn: &Connection, scratch: &mut Scratch, taken: usize) -> io::Result<Decrypted> {
+    fn process_records(&self, conn: &Connection, scratch: &mut Scratch, wire_len: usize) -> io::Result<Decrypted> {
         let mut transport = conn.transport.borrow_mut();
         let Transport::Tls(session) = &mut *transport else { unreachable!("only TLS input is decrypted") };
-        let input = session.decrypt(&scratch.wire[..taken], &mut scratch.plain);
+        let input = session.decrypt(&scratch.wire[..wire_len], &mut scratch.plain);
         let wire = &mut *self.wire.borrow_mut();
         session.take_output(wire);
         self.send_records(conn, wire)?;

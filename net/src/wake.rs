@@ -1,12 +1,9 @@
-//! Wakes an executor from another thread, and a task from the same executor.
+//! Wakes an executor from another thread.
 
 use rustix::event::{EventfdFlags, eventfd};
-use std::cell::{Cell, RefCell};
 use std::fs::File;
-use std::future::poll_fn;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::task::{Poll, Waker};
 
 /// Wakes an executor from another thread: an eventfd in its readiness set, readable from `wake` until `reset`.
 #[derive(Debug)]
@@ -32,97 +29,5 @@ impl ThreadWaker {
     pub(crate) fn reset(&self) {
         // It fails only if the counter is 0 already.
         let _ = (&self.eventfd).read(&mut [0; 8]);
-    }
-}
-
-/// Wakes its waiter once, even if it was raised several times. The waiter is queued behind every task that was ready
-/// when the signal was raised, so that one iteration sees all events that the kernel has reported by then.
-#[derive(Debug, Default)]
-pub struct Signal {
-    raised: Cell<bool>,
-    waiter: RefCell<Option<Waker>>,
-    /// False while the waiter runs or waits for something else. Waking it then would cut short its yield to the
-    /// runtime.
-    is_awaited: Cell<bool>,
-}
-
-impl Signal {
-    /// Wakes the waiter, or lets its next wait return at once.
-    pub fn raise(&self) {
-        self.raised.set(true);
-        if self.is_awaited.take()
-            && let Some(waiter) = self.waiter.borrow().as_ref()
-        {
-            waiter.wake_by_ref();
-        }
-    }
-
-    /// Returns true if the signal was raised and the waiter has not run since.
-    pub fn is_raised(&self) -> bool {
-        self.raised.get()
-    }
-
-    /// Waits until the signal has been raised, and lowers it. Only one task may wait.
-    pub async fn wait(&self) {
-        poll_fn(|cx| {
-            if self.raised.replace(false) {
-                return Poll::Ready(());
-            }
-            self.is_awaited.set(true);
-            let mut waiter = self.waiter.borrow_mut();
-            match waiter.as_mut() {
-                Some(waiter) => waiter.clone_from(cx.waker()),
-                None => *waiter = Some(cx.waker().clone()),
-            }
-            Poll::Pending
-        })
-        .await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use ringkeeper_runtime::{Arrivals, Executor, spawn_local, yield_now, yield_to_io};
-    use std::io::Write;
-    use std::os::unix::net::UnixStream;
-    use std::rc::Rc;
-
-    /// Runs the loop of an executor that always has work left, and returns its iterations until another task sees
-    /// input.
-    async fn iterations_until_input() -> usize {
-        let (mut writer, reader) = UnixStream::pair().expect("sockets");
-        let (due, seen) = (Rc::new(Signal::default()), Rc::new(Cell::new(false)));
-        let (arrivals, raised, has_seen) = (Arrivals::new(reader.into()).expect("a socket"), due.clone(), seen.clone());
-        let reading = spawn_local(async move {
-            yield_now().await;
-            raised.raise();
-            arrivals.wait().await.expect("input");
-            has_seen.set(true);
-        });
-        let working = spawn_local(async move {
-            due.wait().await;
-            writer.write_all(b"x").expect("room");
-            for iteration in 0.. {
-                if seen.get() {
-                    return iteration;
-                }
-                due.raise();
-                yield_to_io().await;
-                due.wait().await;
-            }
-            unreachable!("the range has no end")
-        });
-        reading.await;
-        working.await
-    }
-
-    #[test]
-    fn a_loop_that_raises_its_own_signal_still_lets_the_runtime_poll() {
-        for runtime in crate::available::runtimes("a busy loop") {
-            let executor = Executor::start(runtime, "test", iterations_until_input).expect("an executor");
-            let iterations = executor.join().expect("no panic");
-            assert!(iterations <= 3, "{runtime:?}: {iterations}");
-        }
     }
 }

@@ -147,15 +147,15 @@ impl Echo {
 }
 
 impl Service for Echo {
-    fn opened(&self, _: SocketAddr) -> ConnId {
+    fn on_opened(&self, _: SocketAddr) -> ConnId {
         ConnId { frontend: 0, slot: self.next.replace(self.next.get() + 1), generation: 0 }
     }
 
-    fn opened_internal(&self) -> ConnId {
+    fn on_opened_internal(&self) -> ConnId {
         ConnId { frontend: 0, slot: self.next.replace(self.next.get() + 1), generation: 0 }
     }
 
-    fn secured(&self, conn: ConnId, certificate: Option<&[u8]>) {
+    fn on_tls_established(&self, conn: ConnId, certificate: Option<&[u8]>) {
         // The client's certificate is the first reply.
         self.reply(conn, certificate.unwrap_or_default(), false);
     }
@@ -179,7 +179,7 @@ impl Service for Echo {
         }
     }
 
-    fn heard(&self, conn: ConnId) {
+    fn on_activity(&self, conn: ConnId) {
         // One unread report is enough.
         _ = self.hears.as_ref().map(|hears| hears.try_send(conn));
     }
@@ -188,12 +188,12 @@ impl Service for Echo {
         !self.held.borrow().contains(&conn)
     }
 
-    fn word(&self, conn: ConnId, word: [u8; 4], rest: &[u8]) {
+    fn on_four_letter_word(&self, conn: ConnId, word: [u8; 4], rest: &[u8]) {
         self.output(conn, &word, false);
         self.output(conn, rest, true);
     }
 
-    fn unsent(&self, _: ConnId, _: usize) {}
+    fn on_output_backlog(&self, _: ConnId, _: usize) {}
 
-    fn gone(&self, _: ConnId) {}
+    fn on_closed(&self, _: ConnId) {}
 }

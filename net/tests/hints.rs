@@ -80,7 +80,7 @@ fn only_direct_links_of_members_are_reported_and_only_to_members_that_know_hints
     on_executor(|| async {
         let (listen, addr) = port();
         let entries = [2, 3, 4, 5].map(|id| (id, outdated(addr)));
-        let one = start(LinksConfig { guests: true, ..with_entries(1, listen, &entries) });
+        let one = start(LinksConfig { allows_non_members: true, ..with_entries(1, listen, &entries) });
         let (receiver, mut old) = (connect(addr, 2, 1, 6).await, connect(addr, 5, 1, 5).await);
         assert_eq!(hinted_servers(&receiver).await, [1]);
         let translated = SocketAddr::from((Ipv4Addr::new(127, 0, 0, 9), addr.port()));
@@ -110,7 +110,7 @@ fn hints_from_guests_about_awaited_peers_or_for_other_entries_are_not_followed()
         let from_guest = about(1, &entries[0].1);
         let from_member = [about(2, &entries[1].1), about(3, "clone3:2888"), about(4, &entries[3].1)].concat();
         entries.push((8, outdated(addr)));
-        let server = start(LinksConfig { guests: true, ..with_entries(7, listen, &entries) });
+        let server = start(LinksConfig { allows_non_members: true, ..with_entries(7, listen, &entries) });
         server.links.await_peers([ServerId(2)].into_iter().collect());
         let (mut guest, mut member) = (connect(addr, 9, 7, 6).await, connect(addr, 8, 7, 6).await);
         guest.write_all(&hints_message(&from_guest)).unwrap();

@@ -24,7 +24,7 @@ impl PeerAuthenticator for Password {
         self.users.begin("theirs".to_owned())
     }
 
-    fn admits(&self, principal: &str, hosts: &[String]) -> Result<(), String> {
+    fn authorize(&self, principal: &str, hosts: &[String]) -> Result<(), String> {
         // The host of a guest is not known.
         assert!(hosts.is_empty() || hosts == ["127.0.0.1"]);
         if self.servers.contains(&principal) { Ok(()) } else { Err("and no server".to_owned()) }
@@ -74,7 +74,7 @@ fn a_guest_logs_in_too() {
         for (password, lower_is_guest) in [("secret", true), ("secret", false), ("guess", true)] {
             let ((listen1, addr1), (listen2, addr2)) = (port(), port());
             let (list1, list2) = if lower_is_guest { (vec![(2, addr2)], vec![]) } else { (vec![], vec![(1, addr1)]) };
-            let open = |own, listen, list: &[_]| LinksConfig { guests: true, ..config(own, listen, list) };
+            let open = |own, listen, list: &[_]| LinksConfig { allows_non_members: true, ..config(own, listen, list) };
             let one = start_logging_in(open(1, listen1, &list1), sasl(password, true, true));
             let two = start_logging_in(open(2, listen2, &list2), sasl("secret", true, true));
             if password == "guess" {

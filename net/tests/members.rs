@@ -16,7 +16,7 @@ type List = Vec<(ServerId, PeerAddress)>;
 
 /// Settings of a server that lets guests in.
 fn open(own: u8, listen: TcpListener, peers: &[(u8, SocketAddr)]) -> LinksConfig {
-    LinksConfig { guests: true, ..config(own, listen, peers) }
+    LinksConfig { allows_non_members: true, ..config(own, listen, peers) }
 }
 
 fn list(peers: &[(u8, SocketAddr)]) -> List {
@@ -45,12 +45,12 @@ fn remote(server: &Server, peer: ServerId) -> SocketAddr {
 #[test]
 fn a_guest_is_linked_whatever_its_id_and_forgotten_when_it_leaves() {
     on_executor(|| async {
-        // Either the server with the lower id or the other one is the guest; released servers have `guests` off.
+        // Either the server with the lower id or the other one is the guest; released servers have `allows_non_members` off.
         for (guest, released) in [(1, false), (2, false), (1, true), (2, true)] {
             let ((listen1, addr1), (listen2, addr2)) = (port(), port());
             let (list1, list2) = if guest == 1 { (vec![(2, addr2)], vec![]) } else { (vec![], vec![(1, addr1)]) };
             let (mut settings1, mut settings2) = (open(1, listen1, &list1), open(2, listen2, &list2));
-            (if guest == 1 { &mut settings1 } else { &mut settings2 }).guests = !released;
+            (if guest == 1 { &mut settings1 } else { &mut settings2 }).allows_non_members = !released;
             let (one, two) = (start(settings1), start(settings2));
             linked(&one, &two).await;
             exchange(&one, &two).await;
@@ -85,17 +85,17 @@ fn a_guest_that_is_listed_keeps_its_link_and_is_dialled_for_the_next() {
 #[test]
 fn removed_peer_keeps_its_link_until_it_disconnects() {
     on_executor(|| async {
-        for guests in [false, true] {
+        for allows_non_members in [false, true] {
             let ((listen1, addr1), (listen2, addr2)) = (port(), port());
             let all = [(1, addr1), (2, addr2)];
-            let one = start(LinksConfig { guests, ..config(1, listen1, &all) });
+            let one = start(LinksConfig { allows_non_members, ..config(1, listen1, &all) });
             let two = start(config(2, listen2, &all));
             linked(&one, &two).await;
             one.links.set_peers(list(&all[..1]));
             exchange(&one, &two).await;
             one.links.disconnect(TWO);
             assert_eq!((one.down(2).await, two.down(1).await), (LinkDown::Dropped, LinkDown::Closed));
-            if guests {
+            if allows_non_members {
                 linked(&one, &two).await;
                 exchange(&one, &two).await;
             } else {
@@ -168,9 +168,9 @@ fn servers_with_different_lists_are_linked() {
                 Missing => vec![],
             };
             // A stale DNS cache gives outdated addresses to servers that take no guests, too.
-            let guests = [of_two, of_one].contains(&Missing);
-            let one = start(LinksConfig { guests, ..config(1, listen1, &entry(2, addr2, of_two)) });
-            let two = start(LinksConfig { guests, ..config(2, listen2, &entry(1, addr1, of_one)) });
+            let allows_non_members = [of_two, of_one].contains(&Missing);
+            let one = start(LinksConfig { allows_non_members, ..config(1, listen1, &entry(2, addr2, of_two)) });
+            let two = start(LinksConfig { allows_non_members, ..config(2, listen2, &entry(1, addr1, of_one)) });
             linked(&one, &two).await;
             exchange(&one, &two).await;
             assert_eq!(one.links.stats(TWO).unwrap().connects, 1, "server 1 has {of_two:?}, server 2 has {of_one:?}");

@@ -128,12 +128,12 @@ pub fn config(own: u8, listen: TcpListener, peers: &[(u8, SocketAddr)]) -> Links
     let limits = LinkLimits { connect_timeout: long, hello_timeout: long, ..LinkLimits::default() };
     let ensemble = ENSEMBLE.to_owned();
     LinksConfig {
-        own: ServerId(own),
+        local_id: ServerId(own),
         ensemble,
         incarnation: incarnation(own),
         listen: vec![listen],
         peers,
-        guests: false,
+        allows_non_members: false,
         seed: 1,
         tls: None,
         limits,

@@ -124,7 +124,7 @@ fn a_reload_keeps_downloaded_crls_and_drops_those_of_the_previous_file() {
     before.download(&second.crl(CURRENT, &[])).unwrap();
     for (file, expected) in [(vec![], UNKNOWN), (vec![first.crl(CURRENT, &[])], ACCEPTED)] {
         let after = Checker::new(&[&first, &second], &file);
-        after.revocations.take_over(&before.revocations);
+        after.revocations.inherit_downloads(&before.revocations);
         assert_eq!(leaves.each_ref().map(|leaf| after.check(leaf, &[])), [expected, ACCEPTED]);
     }
 }

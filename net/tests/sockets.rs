@@ -7,7 +7,7 @@ use ringkeeper_net::{
     SocketStats, Sockets, SocketsConfig, TlsConfig, TlsEndpoint,
 };
 use ringkeeper_protocol::ids::ConnId;
-use ringkeeper_runtime::{Arrivals, Executor, Runtime, spawn_local};
+use ringkeeper_runtime::{AsyncFd, Executor, Runtime, spawn_local};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use std::cell::Cell;
@@ -323,13 +323,13 @@ struct Reader {
 }
 
 impl Service for Reader {
-    fn opened(&self, _: SocketAddr) -> ConnId {
+    fn on_opened(&self, _: SocketAddr) -> ConnId {
         ConnId { frontend: 0, slot: 0, generation: 0 }
     }
-    fn opened_internal(&self) -> ConnId {
+    fn on_opened_internal(&self) -> ConnId {
         unreachable!("nobody hands over any")
     }
-    fn secured(&self, _: ConnId, _: Option<&[u8]>) {}
+    fn on_tls_established(&self, _: ConnId, _: Option<&[u8]>) {}
     fn has_pending_updates(&self) -> bool {
         self.news.is_raised()
     }
@@ -343,9 +343,9 @@ impl Service for Reader {
     fn accepts_input(&self, _: ConnId) -> bool {
         true
     }
-    fn word(&self, _: ConnId, _: [u8; 4], _: &[u8]) {}
-    fn unsent(&self, _: ConnId, _: usize) {}
-    fn gone(&self, _: ConnId) {}
+    fn on_four_letter_word(&self, _: ConnId, _: [u8; 4], _: &[u8]) {}
+    fn on_output_backlog(&self, _: ConnId, _: usize) {}
+    fn on_closed(&self, _: ConnId) {}
 }
 
 #[test]
@@ -359,7 +359,7 @@ fn input_that_arrived_before_a_request_is_processed_before_it() {
         spawn_local(sockets.run()).detach();
         let (mut teller, told) = UnixStream::pair().unwrap();
         let (hears, learns) = (Rc::clone(&reader), Rc::clone(&reader));
-        let told = Arrivals::new(told.into()).unwrap();
+        let told = AsyncFd::new(told.into()).unwrap();
         spawn_local(async move {
             told.wait().await.unwrap();
             hears.news.raise();
@@ -423,7 +423,7 @@ fn other_descriptors_are_polled_while_many_connections_have_input() {
             clients.iter_mut().for_each(|client| client.write_all(&frame(b"")).unwrap());
             received(CLIENTS).await;
             let (mut peer, link) = UnixStream::pair().unwrap();
-            let link = Arrivals::new(link.into()).unwrap();
+            let link = AsyncFd::new(link.into()).unwrap();
             clients.iter_mut().for_each(|client| client.write_all(&frame(&[7; 32_000])).unwrap());
             received(CLIENTS + 1).await;
             peer.write_all(b"!").unwrap();

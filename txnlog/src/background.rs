@@ -1,13 +1,15 @@
 //! Background jobs, which may block on the disk. A server runs them on threads; a simulation steps them itself.
 
 use crate::driver::{Completion, Completions};
-use crate::segment::Pacer;
+use crate::pacer::Pacer;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Wake, Waker};
 use std::thread::Thread;
 use std::time::Instant;
+
+const UNLIMITED_RATE: u64 = 0;
 
 /// Runs the log's jobs alongside its writes, such as saving the epoch record, making snapshots and reading back.
 pub trait Background {
@@ -60,8 +62,8 @@ impl Job {
         work: impl FnOnce() -> Completion + Send + 'static,
     ) -> Job {
         let mut work = Some(work);
-        let step = move || Step::Done(work.take().expect("a job of one piece is done after it")());
-        Job::new(name, 0, Box::new(step), completions)
+        let step = move || Step::Done(work.take().expect("a single-step job is stepped only once")());
+        Job::new(name, UNLIMITED_RATE, Box::new(step), completions)
     }
 
     /// Runs the next step, which may block on the disk.

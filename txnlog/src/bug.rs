@@ -46,7 +46,7 @@ impl InjectedBug {
         InjectedBug(Some(bug))
     }
 
-    /// Only for `inject_bug!`: a bug must not be a term of a real condition.
+    /// Only for `inject_bug!`: production conditions must not depend on an injected bug.
     pub(crate) fn is(self, bug: Bug) -> bool {
         cfg!(test) && self.0 == Some(bug)
     }

@@ -2,12 +2,25 @@
 
 use crate::bug::InjectedBug;
 use crate::format::BLOCK;
-use ringkeeper_base::progress::Stage;
+use crate::recovery_progress::RecoveryProgress;
+use crate::snapshot::MAX_BLOCK;
 use ringkeeper_base::settings;
 use ringkeeper_base::workers::{Serial, Workers};
 use ringkeeper_runtime::AllCores;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
+
+// Valid values of the settings.
+const SEGMENT_BYTES: RangeInclusive<u64> = (16 << 10)..=(1 << 40);
+const BATCH_BYTES: RangeInclusive<usize> = BLOCK..=(16 << 20);
+const WRITES_IN_FLIGHT: RangeInclusive<usize> = 1..=64;
+const ZSTD_LEVELS: RangeInclusive<i32> = -7..=19;
+const SNAPSHOT_BLOCK_BYTES: RangeInclusive<usize> = 256..=MAX_BLOCK;
+
+// Snapshot blocks that are loaded at once.
+const CHUNK_BLOCKS_PER_WORKER: usize = 16;
+const MAX_CHUNK_BLOCKS: usize = 128;
 
 /// When an appended transaction counts as durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -76,6 +89,7 @@ settings! {
         pub slow_write: Duration = Duration::from_secs(1),
         /// Time between two checks for files that were removed from outside. `None`: no checks.
         pub file_check_interval: Option<Duration> = Some(Duration::from_secs(60)),
+        /// Has an effect only in this crate's unit tests.
         #[doc(hidden)]
         pub bug: InjectedBug = InjectedBug::default(),
     }
@@ -83,14 +97,13 @@ settings! {
 
 impl LogConfig {
     pub fn check(&self) -> Result<(), String> {
-        let block = BLOCK as u64;
-        if !self.segment_bytes.is_multiple_of(block) || self.segment_bytes < 4 * block || self.segment_bytes > 1 << 40 {
+        if !self.segment_bytes.is_multiple_of(BLOCK as u64) || !SEGMENT_BYTES.contains(&self.segment_bytes) {
             return Err(format!("segment size {} is not a multiple of 4096 from 16 KiB to 1 TiB", self.segment_bytes));
         }
-        if !self.batch_bytes.is_multiple_of(BLOCK) || self.batch_bytes < BLOCK || self.batch_bytes > 16 << 20 {
+        if !self.batch_bytes.is_multiple_of(BLOCK) || !BATCH_BYTES.contains(&self.batch_bytes) {
             return Err(format!("batch size {} is not a multiple of 4096 from 4 KiB to 16 MiB", self.batch_bytes));
         }
-        if self.writes_in_flight == 0 || self.writes_in_flight > 64 {
+        if !WRITES_IN_FLIGHT.contains(&self.writes_in_flight) {
             return Err(format!("{} writes in flight: must be from 1 to 64", self.writes_in_flight));
         }
         if matches!(self.durability, Durability::Interval(d) if d.is_zero()) {
@@ -118,22 +131,9 @@ settings! {
         pub parallel: bool = true,
         /// Receives the progress of a recovery.
         pub recovery_progress: Arc<RecoveryProgress> = Arc::default(),
+        /// Has an effect only in this crate's unit tests.
         #[doc(hidden)]
         pub bug: InjectedBug = InjectedBug::default(),
-    }
-}
-
-/// The stage of a recovery, with the bytes that it has read and that it has to read, for another thread to report.
-#[derive(Debug, Default)]
-pub struct RecoveryProgress(Mutex<Option<(Stage, u64, u64)>>);
-
-impl RecoveryProgress {
-    pub fn get(&self) -> Option<(Stage, u64, u64)> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn set(&self, stage: Stage, (done, total): (u64, u64)) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((stage, done, total));
     }
 }
 
@@ -145,23 +145,19 @@ impl SnapshotConfig {
 
     /// Returns the bytes of state that are loaded at once: enough to be worth a thread for each worker, and few enough
     /// for an iteration of an event loop to scan them.
-    pub fn piece_bytes(&self) -> usize {
-        self.block_bytes * (16 * self.workers().count()).min(128)
+    pub fn chunk_bytes(&self) -> usize {
+        self.block_bytes * (CHUNK_BLOCKS_PER_WORKER * self.workers().count()).min(MAX_CHUNK_BLOCKS)
     }
 
     pub fn check(&self) -> Result<(), String> {
         if self.keep == 0 {
             return Err("at least one snapshot must be kept".into());
         }
-        if !(-7..=19).contains(&self.level) {
+        if !ZSTD_LEVELS.contains(&self.level) {
             return Err(format!("zstd level {}: must be from -7 to 19", self.level));
         }
-        if self.block_bytes < 256 || self.block_bytes > crate::snapshot::MAX_BLOCK {
-            return Err(format!(
-                "snapshot block of {} bytes: must be from 256 to {}",
-                self.block_bytes,
-                crate::snapshot::MAX_BLOCK
-            ));
+        if !SNAPSHOT_BLOCK_BYTES.contains(&self.block_bytes) {
+            return Err(format!("snapshot block of {} bytes: must be from 256 to {MAX_BLOCK}", self.block_bytes,));
         }
         Ok(())
     }

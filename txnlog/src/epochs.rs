@@ -4,8 +4,8 @@
 use crate::bug::InjectedBug;
 use crate::disk::{Disk, is_full};
 use crate::error::{Corruption, OpenError};
-use crate::format::{BLOCK, BlockBuf, check_head, head_block, u32_at, u64_at, zeros};
-use crate::segment::{sync_before_rename, sync_dir};
+use crate::format::{BLOCK, BlockBuf, check_header, header_block, header_field, u32_at, u64_at, zeros};
+use crate::fsync::{sync_before_rename, sync_dir};
 use ringkeeper_protocol::ids::Epoch;
 pub use ringkeeper_protocol::ids::{Epochs, Standing};
 use ringkeeper_protocol::voters::VoterSets;
@@ -29,6 +29,20 @@ const VERSION: u32 = 1;
 /// Version of a record whose voters have groups or weights: a release that does not know them must not count
 /// majorities.
 const VERSION_WITH_GROUPS: u32 = 2;
+
+/// Byte positions of the fields that follow the common file header.
+mod field {
+    use core::ops::Range;
+
+    pub(super) const ACCEPTED: Range<usize> = 16..20;
+    pub(super) const CURRENT: Range<usize> = 20..24;
+    pub(super) const ENSEMBLE: Range<usize> = 24..32;
+    pub(super) const MEMBER: usize = 32;
+    pub(super) const LOST_DATA: usize = 33;
+    pub(super) const SHARED: usize = 34;
+    pub(super) const LOST_TAIL: usize = 35;
+}
+
 /// Bytes of the voter sets.
 const VOTER_SETS: core::ops::Range<usize> = 64..64 + VoterSets::BYTES;
 /// Bytes of their groups and weights.
@@ -63,20 +77,22 @@ pub(crate) fn assert_follows(epochs: &Epochs, before: &Epochs) {
 
 pub(crate) fn encode(epochs: Epochs) -> BlockBuf {
     let version = if epochs.voter_sets.are_weighted() { VERSION_WITH_GROUPS } else { VERSION };
-    head_block(MAGIC, version, BLOCK, |block| {
-        block[16..20].copy_from_slice(&epochs.accepted.0.to_le_bytes());
-        block[20..24].copy_from_slice(&epochs.current.0.to_le_bytes());
-        block[24..32].copy_from_slice(&epochs.ensemble.to_le_bytes());
-        let flags = [epochs.is_member(), epochs.has_lost_data(), epochs.shared, epochs.standing == Standing::LostTail];
-        block[32..36].copy_from_slice(&flags.map(u8::from));
+    header_block(MAGIC, version, BLOCK, |block| {
+        block[field::ACCEPTED].copy_from_slice(&epochs.accepted.0.to_le_bytes());
+        block[field::CURRENT].copy_from_slice(&epochs.current.0.to_le_bytes());
+        block[field::ENSEMBLE].copy_from_slice(&epochs.ensemble.to_le_bytes());
+        block[field::MEMBER] = epochs.is_member().into();
+        block[field::LOST_DATA] = epochs.has_lost_data().into();
+        block[field::SHARED] = epochs.shared.into();
+        block[field::LOST_TAIL] = (epochs.standing == Standing::LostTail).into();
         block[VOTER_SETS].copy_from_slice(&epochs.voter_sets.to_bytes());
         block[RULES].copy_from_slice(&epochs.voter_sets.rules_to_bytes());
     })
 }
 
 /// Decodes the flags of a record, and rejects invalid combinations.
-fn decode_standing(member: bool, lost_data: bool, lost_tail: bool) -> Result<Standing, &'static str> {
-    match (member, lost_data, lost_tail) {
+fn decode_standing(block: &[u8]) -> Result<Standing, &'static str> {
+    match (block[field::MEMBER] != 0, block[field::LOST_DATA] != 0, block[field::LOST_TAIL] != 0) {
         (false, false, false) => Ok(Standing::Joining),
         (true, false, false) => Ok(Standing::Member),
         (false, true, true) => Ok(Standing::LostTail),
@@ -93,15 +109,15 @@ fn decode(block: &[u8]) -> Result<Epochs, OpenError> {
     if block.len() != BLOCK {
         return Err(bad("the epoch record is not exactly one block long"));
     }
-    let known = if u32_at(block, 8) == VERSION { VERSION } else { VERSION_WITH_GROUPS };
-    check_head(block, MAGIC, known, EPOCHS, "the epoch record fails its checksum")?;
+    let known = if u32_at(block, header_field::VERSION.start) == VERSION { VERSION } else { VERSION_WITH_GROUPS };
+    check_header(block, MAGIC, known, EPOCHS, "the epoch record fails its checksum")?;
     let voter_sets = block[VOTER_SETS].first_chunk().zip(block[RULES].first_chunk()).expect("ranges of these lengths");
     let epochs = Epochs {
-        accepted: Epoch(u32_at(block, 16)),
-        current: Epoch(u32_at(block, 20)),
-        ensemble: u64_at(block, 24),
-        standing: decode_standing(block[32] != 0, block[33] != 0, block[35] != 0).map_err(bad)?,
-        shared: block[34] != 0,
+        accepted: Epoch(u32_at(block, field::ACCEPTED.start)),
+        current: Epoch(u32_at(block, field::CURRENT.start)),
+        ensemble: u64_at(block, field::ENSEMBLE.start),
+        standing: decode_standing(block).map_err(bad)?,
+        shared: block[field::SHARED] != 0,
         voter_sets: VoterSets::from_bytes(voter_sets.0, voter_sets.1)
             .ok_or_else(|| bad("the groups do not match the voter set"))?,
     };
@@ -120,23 +136,27 @@ pub enum SaveError {
 /// Replaces the record. When this returns, the new one is durable; before, either may be found. After an error, too,
 /// either may be found, and the process must not continue as if it knew which.
 pub fn save(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug) -> io::Result<()> {
-    replace(disk, epochs, bug, &mut false)
+    stage(disk, epochs, bug)?;
+    commit(disk, epochs, bug)
 }
 
-/// Implements [`save`]. Sets `rename_started` once the old record may have been replaced.
-fn replace(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug, rename_started: &mut bool) -> io::Result<()> {
+/// Writes the new record under its temporary name, and frees the reserve if necessary. The old record stays intact.
+fn stage(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug) -> io::Result<()> {
     assert_eq!(violation(&epochs), None, "{epochs:?}");
     match write_temporary(disk, epochs, bug) {
         Err(error) if is_full(&error) && disk.remove(RESERVE).is_ok() => {
             sync_dir(disk, bug)?;
-            write_temporary(disk, epochs, bug)?;
+            write_temporary(disk, epochs, bug)
         }
-        written => written?,
+        written => written,
     }
-    *rename_started = true;
+}
+
+/// Replaces the old record with the staged one.
+fn commit(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug) -> io::Result<()> {
     disk.rename(EPOCHS_TMP, EPOCHS)?;
     sync_dir(disk, bug)?;
-    // The record is safe without these.
+    // The record is durable now. The copy and the reserve are optional, so their errors are ignored.
     let _ = disk.create(COPY).and_then(|file| file.write_at(0, &encode(epochs)));
     ensure_reserve(disk);
     Ok(())
@@ -164,11 +184,12 @@ fn ensure_reserve(disk: &dyn Disk) {
 /// Like [`save`], but distinguishes a full disk, after which the old record is intact and the caller can retry. Some
 /// file systems report that only when the new record is synced.
 pub(crate) fn try_save(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug) -> Result<(), SaveError> {
-    let mut rename_started = false;
-    replace(disk, epochs, bug, &mut rename_started).map_err(|e| {
-        let what = format!("saving {}: {e}", disk.describe(EPOCHS));
-        if is_full(&e) && !rename_started { SaveError::NoSpace(what) } else { SaveError::Failed(what) }
-    })
+    let describe = |error: &io::Error| format!("saving {}: {error}", disk.describe(EPOCHS));
+    match stage(disk, epochs, bug) {
+        Ok(()) => commit(disk, epochs, bug).map_err(|error| SaveError::Failed(describe(&error))),
+        Err(error) if is_full(&error) => Err(SaveError::NoSpace(describe(&error))),
+        Err(error) => Err(SaveError::Failed(describe(&error))),
+    }
 }
 
 /// Reads the record; `None` if there has never been one.
@@ -245,8 +266,8 @@ mod tests {
     fn every_flipped_bit_is_detected() {
         let block = encode(epochs(7));
         assert_eq!(decode(&block).unwrap(), epochs(7));
-        let lapsed = Epochs { standing: Standing::LostData, ..epochs(7) };
-        assert_eq!(decode(&encode(lapsed)).unwrap(), lapsed);
+        let lost_data = Epochs { standing: Standing::LostData, ..epochs(7) };
+        assert_eq!(decode(&encode(lost_data)).unwrap(), lost_data);
         for bit in 0..BLOCK * 8 {
             let mut bad = block.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
@@ -260,8 +281,8 @@ mod tests {
         let mut block = encode(Epochs { accepted: Epoch(3), current: Epoch(2), ..Epochs::default() });
         assert!(block[24..].iter().all(|&b| b == 0), "as it was written then");
         assert_eq!(decode(&block).unwrap(), Epochs { accepted: Epoch(3), current: Epoch(2), ..Epochs::default() });
-        block[32] = 1;
-        let crc = crate::format::head_crc(&block, BLOCK);
+        block[field::MEMBER] = 1;
+        let crc = crate::format::header_crc(&block, BLOCK);
         block[12..16].copy_from_slice(&crc.to_le_bytes());
         assert!(decode(&block).is_err(), "a member of no ensemble");
     }
@@ -270,23 +291,23 @@ mod tests {
     fn only_valid_epoch_record_transitions_are_allowed() {
         let violation = |before: Epochs, after: Epochs| transition_violation(&after, &before).is_some();
         let member = epochs(5);
-        let guest = Epochs { standing: Standing::Joining, ..member };
-        assert!(!violation(Epochs::default(), guest) && !violation(guest, member) && !violation(member, epochs(6)));
-        assert!(!violation(member, guest), "a member can be put back");
+        let joining = Epochs { standing: Standing::Joining, ..member };
+        assert!(!violation(Epochs::default(), joining) && !violation(joining, member) && !violation(member, epochs(6)));
+        assert!(!violation(member, joining), "a member can be put back");
         assert!(violation(member, Epochs { accepted: Epoch(5), ..member }), "accepted falls");
         assert!(violation(member, Epochs { current: Epoch(4), ..member }), "current falls");
-        assert!(violation(guest, Epochs { current: Epoch(7), ..guest }), "current above accepted");
+        assert!(violation(joining, Epochs { current: Epoch(7), ..joining }), "current above accepted");
         assert!(violation(member, Epochs { ensemble: 9, ..member }), "a member moves");
         let alone = Epochs { ensemble: 9, shared: false, ..member };
         assert!(
             !violation(member, alone) && !violation(alone, Epochs { ensemble: 10, ..alone }),
             "it leaves its ensemble"
         );
-        assert!(!violation(guest, Epochs { ensemble: 9, ..guest }), "a guest may");
-        assert!(violation(guest, Epochs { ensemble: 0, ..member }), "a member of nothing");
-        let lapsed = Epochs { standing: Standing::LostData, ..guest };
+        assert!(!violation(joining, Epochs { ensemble: 9, ..joining }), "a joining server may");
+        assert!(violation(joining, Epochs { ensemble: 0, ..member }), "a member of nothing");
+        let lost_data = Epochs { standing: Standing::LostData, ..joining };
         assert!(
-            !violation(member, lapsed) && !violation(lapsed, guest) && !violation(lapsed, member),
+            !violation(member, lost_data) && !violation(lost_data, joining) && !violation(lost_data, member),
             "until it is brought up to date"
         );
     }
@@ -295,8 +316,9 @@ mod tests {
     fn a_record_with_contradictory_flags_is_corrupt() {
         for flags in 0..8_u8 {
             let mut block = encode(epochs(7));
-            (block[32], block[33], block[35]) = (flags & 1, flags >> 1 & 1, flags >> 2);
-            let crc = crate::format::head_crc(&block, BLOCK);
+            (block[field::MEMBER], block[field::LOST_DATA], block[field::LOST_TAIL]) =
+                (flags & 1, flags >> 1 & 1, flags >> 2);
+            let crc = crate::format::header_crc(&block, BLOCK);
             block[12..16].copy_from_slice(&crc.to_le_bytes());
             match decode(&block) {
                 Ok(epochs) => assert_eq!(encode(epochs)[..], block[..], "flags {flags:03b}"),

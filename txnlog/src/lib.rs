@@ -14,10 +14,10 @@
 //!      └──────── Log ────────┘             ties them together for the server's executor
 //! ```
 //!
-//! [`LogWriter`](writer::LogWriter), [`recovery::decide`], [`snapshot::purge::plan`], [`space`] and [`segment::Pacer`]
+//! [`LogWriter`](writer::LogWriter), [`recovery::decide`], [`snapshot::purge::plan`], [`space`] and [`pacer::Pacer`]
 //! are pure. Recovery, snapshots, the epoch record and segment preparation see the disk through [`disk::Disk`] alone,
-//! so that a simulated one (`sim`) can stand in for it; what runs beside the writes is handed out as
-//! [`background::Job`]s. Only `driver`, `disk::fs` and [`background::Threads`] know the operating system.
+//! so that a simulated one (`sim`) can stand in for it; work that runs concurrently with the writes is done in
+//! [`background::Job`]s. Only `driver`, `disk` and [`background::Threads`] know the operating system.
 
 pub mod background;
 #[doc(hidden)]
@@ -29,13 +29,16 @@ pub mod epochs;
 pub mod error;
 pub mod format;
 pub mod frames_header;
+mod fsync;
 #[cfg(test)]
 mod golden;
 pub mod inventory;
 pub mod log;
+pub mod pacer;
 pub mod reader;
 pub mod recovery;
-pub mod segment;
+pub mod recovery_progress;
+mod segment;
 pub mod snapshot;
 pub mod space;
 #[cfg(test)]

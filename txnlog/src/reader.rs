@@ -11,11 +11,13 @@ use crate::driver::Completion;
 use crate::error::{Corruption, OpenError};
 use crate::format::{BLOCK, BatchHeader};
 use crate::recovery::BatchFrames;
-use crate::recovery::scan::{Expected, Found, Scanner, Segment};
+use crate::recovery::scan::{Expected, Found, Scanner};
+use crate::recovery::segment_file::Segment;
 use crate::writer::ValidSegment;
 use ringkeeper_protocol::frame::{Fingerprint, Frame, FrameBatch, FrameBuf};
 use ringkeeper_protocol::ids::Zxid;
 use std::io;
+use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Reader that follows the log to its end in several reads. It remembers the position in the files where the last read
@@ -50,9 +52,9 @@ pub enum ReadOutcome {
     Frames(Arc<FrameBatch>),
     /// There were none: the requested one was the last that was durable.
     End,
-    /// The requested one is no transaction of this log, whose newest one before it is this.
+    /// The requested transaction is not in this log. The value is the log's last transaction before it.
     Diverged(Zxid),
-    /// The log does not reach back to it, it is not durable yet, or the log was cut back or restarted meanwhile. The
+    /// The log does not reach back to it, it is not durable yet, or the log was truncated or restarted meanwhile. The
     /// state must come from a snapshot.
     Gone,
     /// The transactions after the requested one cannot be read any more.
@@ -64,9 +66,8 @@ pub enum ReadOutcome {
 struct ReadPosition {
     /// Generation of the log, which counts its resets.
     log_generation: u32,
-    /// Generation and number of the segment.
-    generation: u64,
-    sequence: u64,
+    segment_generation: u64,
+    segment_sequence: u64,
     /// The next batch to read.
     expected: Expected,
     /// See [`LogReader::fingerprint`].
@@ -74,7 +75,7 @@ struct ReadPosition {
 }
 
 /// The background job of one read: the transactions after `after`, at most through `through`.
-pub(crate) struct Reading {
+pub(crate) struct ReadJob {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) bug: InjectedBug,
     pub(crate) ticket: ReadTicket,
@@ -90,7 +91,7 @@ pub(crate) struct Reading {
 }
 
 pub(crate) struct Progress {
-    /// Index into `Reading::segments`.
+    /// Index into `ReadJob::segments`.
     index: usize,
     segment: Segment,
     expected: Expected,
@@ -108,24 +109,23 @@ struct Collected {
     before: Option<Fingerprint>,
 }
 
-impl Reading {
+impl ReadJob {
     /// Opens a segment, or reads one.
     pub(crate) fn step(&mut self) -> Step<Completion> {
         let outcome = match self.advance() {
-            Ok(None) => return Step::More { written: 0 },
-            Ok(Some(frames)) => ReadOutcome::Frames(Arc::new(frames)),
+            Ok(ControlFlow::Continue(())) => return Step::More { written: 0 },
+            Ok(ControlFlow::Break(frames)) => ReadOutcome::Frames(Arc::new(frames)),
             Err(outcome) => outcome,
         };
         self.progress = None;
-        let (ticket, generation) = (self.ticket, self.log_generation);
-        Step::Done(Completion::Read { ticket, generation, outcome })
+        Step::Done(Completion::Read { ticket: self.ticket, generation: self.log_generation, outcome })
     }
 
     /// Runs one step. Returns the frames once there are enough, or as an error the outcome that ends the read early.
-    fn advance(&mut self) -> Result<Option<FrameBatch>, ReadOutcome> {
+    fn advance(&mut self) -> Result<ControlFlow<FrameBatch>, ReadOutcome> {
         let Some(mut progress) = self.progress.take() else {
             self.progress = Some(self.begin()?);
-            return Ok(None);
+            return Ok(ControlFlow::Continue(()));
         };
         let mut next = self.read_segment(&mut progress).and_then(|()| self.next_segment(&progress));
         if next.is_err() && !progress.collected.bytes.is_empty() {
@@ -136,13 +136,17 @@ impl Reading {
         if let Some(segment) = next? {
             let expected = Expected { offset: BLOCK as u64, ..expected };
             self.progress = Some(Progress { index: index + 1, segment, expected, collected });
-            return Ok(None);
+            return Ok(ControlFlow::Continue(()));
         }
-        let (log_generation, generation, sequence) =
-            (self.log_generation, segment.header.generation, segment.sequence());
-        let position = ReadPosition { log_generation, generation, sequence, expected, before: collected.before };
+        let position = ReadPosition {
+            log_generation: self.log_generation,
+            segment_generation: segment.header.generation,
+            segment_sequence: segment.sequence(),
+            expected,
+            before: collected.before,
+        };
         *self.reader.position.lock().unwrap_or_else(PoisonError::into_inner) = Some(position);
-        Ok(Some(FrameBatch::new(collected.bytes)))
+        Ok(ControlFlow::Break(FrameBatch::new(collected.bytes)))
     }
 
     /// Opens the next segment, unless there are enough frames.
@@ -152,7 +156,7 @@ impl Reading {
 
     fn begin(&self) -> Result<Progress, ReadOutcome> {
         let (index, position) = self.find_start().ok_or(ReadOutcome::Gone)?;
-        let segment = self.open(index, position.map(|p| p.generation))?;
+        let segment = self.open(index, position.map(|position| position.segment_generation))?;
         let expected = match position {
             Some(position) => position.expected,
             None => self.first_position(index, &segment)?,
@@ -168,17 +172,18 @@ impl Reading {
         if self.reader.wants_fingerprint && remembered.is_none() {
             return Some((self.segments.iter().rposition(|s| s.prev < self.after).unwrap_or(index), None));
         }
-        let fits = |p: &ReadPosition| {
-            let here = p.sequence == self.segments[index].sequence && p.log_generation == self.log_generation;
-            here && p.expected.last <= self.after
+        let can_resume = |position: &ReadPosition| {
+            position.segment_sequence == self.segments[index].sequence
+                && position.log_generation == self.log_generation
+                && position.expected.last <= self.after
         };
-        Some((index, remembered.filter(fits)))
+        Some((index, remembered.filter(can_resume)))
     }
 
     /// Returns the last valid transaction of this segment, which a later one may have truncated.
     fn limit(&self, index: usize) -> Zxid {
-        let cuts = self.segments[index + 1..].iter().map(|s| s.prev);
-        cuts.min().unwrap_or(self.through).min(self.through)
+        let truncations = self.segments[index + 1..].iter().map(|s| s.prev);
+        truncations.min().unwrap_or(self.through).min(self.through)
     }
 
     fn open(&self, index: usize, generation: Option<u64>) -> Result<Segment, ReadOutcome> {
@@ -228,6 +233,7 @@ impl Reading {
                 }
             };
             match self.collect_frames(&header, payload, limit, collected) {
+                // The position stays at this batch, because it may have more frames for the next read.
                 Ok(()) if collected.full => return Ok(()),
                 Ok(()) => {}
                 Err(FrameMismatch::Diverged(before)) => return Err(ReadOutcome::Diverged(before)),
@@ -239,7 +245,7 @@ impl Reading {
         }
     }
 
-    /// Collects frames of a batch. When that is enough, the position stays at the batch: something may be left of it.
+    /// Collects the requested frames of a batch, until the read is full.
     fn collect_frames(
         &self,
         header: &BatchHeader,

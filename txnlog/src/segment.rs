@@ -1,15 +1,15 @@
-//! Creates, wipes and deletes segment files, and limits the rate of such background writes. Each function leaves, if it
-//! is interrupted anywhere, a directory that recovery accepts; `docs/internals/formats.md` lists the states.
+//! The life cycle of segment files. Wherever a function is interrupted, it leaves a directory that recovery accepts;
+//! `docs/internals/formats.md` lists the states.
 
-use crate::bug::{InjectedBug, inject_bug};
+use crate::bug::InjectedBug;
 use crate::disk::{Disk, DiskFile, is_full};
 use crate::error::OpenError;
 use crate::format::{BLOCK, SegmentHeader, segment_name, segment_tmp_name, zeros};
+use crate::fsync::{sync_before_rename, sync_dir};
 use crate::space::RESERVE_SEGMENTS;
 use crate::writer::{PrepareOp, WriteError, WriteOp};
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Bytes of zeros written at once. Commits wait for each such write.
 const ZERO_WRITE_BYTES: usize = 256 << 10;
@@ -23,11 +23,11 @@ pub(crate) fn prepare(
     pace: &mut dyn FnMut(u64),
 ) -> Result<Arc<dyn DiskFile>, WriteError> {
     create(disk, op, bug, pace).map_err(|error| {
-        // The next attempt starts afresh; a file that stays because even this fails is removed at the next start.
         if !is_full(&error) {
             quarantine(disk, op);
             return WriteError::Failed(error.to_string());
         }
+        // If this fails too, the next start removes the file.
         let _ = disk.remove(&segment_tmp_name(op.segment));
         WriteError::NoSpace
     })
@@ -42,9 +42,9 @@ fn quarantine(disk: &dyn Disk, op: &PrepareOp) {
     let (segment, tmp) = (op.segment, segment_tmp_name(op.segment));
     let has_space = disk.space().is_none_or(|space| space.free >= (RESERVE_SEGMENTS + 1) * op.len);
     let names = (1..=MAX_BAD_FILES).map(|n| format!("{}.unusable.{n}.damaged", segment_name(segment)));
-    let free = names.into_iter().find(|name| disk.open(name).is_err());
+    let unused_name = names.into_iter().find(|name| disk.open(name).is_err());
     // The caller reports the write error. If the temporary file stays, the next start removes it.
-    let _ = match free {
+    let _ = match unused_name {
         Some(name) if has_space => disk.rename(&tmp, &name),
         _ => disk.remove(&tmp),
     };
@@ -126,47 +126,6 @@ pub(crate) fn write_zeros(file: &dyn DiskFile, from: u64, to: u64, pace: &mut dy
     Ok(())
 }
 
-pub(crate) fn sync_file(file: &dyn DiskFile, bug: InjectedBug) -> io::Result<()> {
-    let result = file.sync_data();
-    inject_bug!(bug, SyncErrorIgnored => return Ok(()));
-    result
-}
-
-/// Syncs a new file. Otherwise a crash could leave its final name with incomplete content.
-pub(crate) fn sync_before_rename(file: &dyn DiskFile, bug: InjectedBug) -> io::Result<()> {
-    inject_bug!(bug, RenameBeforeSync => return Ok(()));
-    sync_file(file, bug)
-}
-
-pub(crate) fn sync_dir(disk: &dyn Disk, bug: InjectedBug) -> io::Result<()> {
-    inject_bug!(bug, DirectoryNotSynced => return Ok(()));
-    disk.sync_dir()
-}
-
-/// A rate limiter for background writes. The caller reads the clock and sleeps.
-#[derive(Clone, Copy, Debug)]
-pub struct Pacer {
-    /// Bytes per second; 0 for no bound.
-    rate: u64,
-    written: u64,
-}
-
-impl Pacer {
-    pub fn new(rate: u64) -> Pacer {
-        Pacer { rate, written: 0 }
-    }
-
-    /// Counts `bytes` as written and returns the pause that keeps the rate. `elapsed` is the time since the start.
-    pub fn pause(&mut self, bytes: u64, elapsed: Duration) -> Duration {
-        self.written = self.written.saturating_add(bytes);
-        if self.rate == 0 {
-            return Duration::ZERO;
-        }
-        let due = u128::from(self.written) * 1_000_000 / u128::from(self.rate);
-        Duration::from_micros(u64::try_from(due).unwrap_or(u64::MAX)).saturating_sub(elapsed)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -231,15 +190,5 @@ mod tests {
         assert!(content.len() as u64 == op.len && content[BLOCK..].iter().all(|&b| b == 0));
         // A file system that reserves nothing gets its zeros.
         assert!(written == 0 || written == op.len - BLOCK as u64);
-    }
-
-    #[test]
-    fn pacing_adds_up_to_the_rate() {
-        let mut pacer = Pacer::new(1_000_000);
-        let ms = Duration::from_millis;
-        assert_eq!(pacer.pause(500_000, ms(0)), ms(500));
-        assert_eq!(pacer.pause(500_000, ms(900)), ms(100));
-        assert_eq!(pacer.pause(0, ms(2000)), ms(0));
-        assert_eq!(Pacer::new(0).pause(1 << 40, ms(0)), ms(0));
     }
 }

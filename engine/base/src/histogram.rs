@@ -83,12 +83,12 @@ impl Histogram {
         self.max = self.max.max(other.max);
         self.count += other.count;
         self.sum += other.sum;
-        for (mine, theirs) in self.buckets.iter_mut().zip(&other.buckets) {
-            *mine += theirs;
+        for (count, added) in self.buckets.iter_mut().zip(&other.buckets) {
+            *count += added;
         }
     }
 
-    /// Returns the values that were recorded since this histogram was as `before`; all if it was reset since. The
+    /// Returns the values that were recorded since the earlier copy `before`, or all values after a reset. The
     /// extremes are still those of all values.
     #[inline]
     pub fn since(&self, before: &Histogram) -> Histogram {

@@ -47,7 +47,7 @@ impl fmt::Display for Progress {
             Stage::ReplayingLog => f.write_str("replaying the transaction log, ")?,
         }
         match self.ratio().zip(self.total) {
-            // Work remains after the last byte.
+            // 100% is never shown, because work remains after the last byte is read.
             Some((ratio, total)) => write!(f, "{:.0}% of {}", (ratio * 100.0).min(99.0), bytes(total))?,
             None => f.write_str(&bytes(self.done))?,
         }

@@ -46,6 +46,7 @@ impl SplitMix64 {
     /// Returns a number that is at least 0 and less than 1.
     #[inline]
     pub fn unit(&mut self) -> f64 {
+        // An f64 holds 53 bits exactly.
         (self.next_u64() >> 11) as f64 / (1u64 << 53) as f64
     }
 

@@ -11,7 +11,7 @@ pub trait Workers: Sync {
     /// Returns when all tasks have run.
     fn run(&self, tasks: Vec<Task<'_>>);
     /// Runs `local` in the calling thread, and `other` meanwhile or afterwards.
-    fn run_beside(&self, local: &mut dyn FnMut(), other: &mut (dyn FnMut() + Send)) {
+    fn run_both(&self, local: &mut dyn FnMut(), other: &mut (dyn FnMut() + Send)) {
         local();
         other();
     }

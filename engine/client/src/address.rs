@@ -126,11 +126,11 @@ mod tests {
 
     #[test]
     fn invalid_connect_strings_are_rejected() {
-        for invalid_port in ["", ",", "a,,b", ":2181", "/app"] {
-            assert!(matches!(HostList::parse(invalid_port), Err(AddressError::NoHost(_))), "{invalid_port:?}");
+        for text in ["", ",", "a,,b", ":2181", "/app"] {
+            assert!(matches!(HostList::parse(text), Err(AddressError::NoHost(_))), "{text:?}");
         }
-        for invalid_port in ["a:", "a:x", "a:70000", "a:0", "::1", "[::1", "[::1]x"] {
-            assert!(matches!(HostList::parse(invalid_port), Err(AddressError::Port(_))), "{invalid_port:?}");
+        for text in ["a:", "a:x", "a:70000", "a:0", "::1", "[::1", "[::1]x"] {
+            assert!(matches!(HostList::parse(text), Err(AddressError::Port(_))), "{text:?}");
         }
         assert!(matches!(HostList::parse("a/app/"), Err(AddressError::Chroot(_))));
     }

@@ -1,12 +1,10 @@
-//! The handle of a session, and the options with which it is opened.
+//! The handle of a session.
 
-use crate::address::HostList;
-use crate::connection::Login;
 use crate::error::Error;
 use crate::event::{Event, State};
+use crate::options::Options;
 use crate::pending::{PendingReply, Registration, Reply};
 use crate::session::{Listener, RECHECK_INTERVAL, Session, Shared};
-use crate::stream::Tls;
 use ringkeeper_protocol::jute::Request;
 use std::io;
 use std::net::SocketAddr;
@@ -16,59 +14,6 @@ use std::time::{Duration, Instant};
 
 /// Time that a server has to confirm the end of a session before the connection is simply closed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Settings of a session.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// The servers, tried in this order, and the root of all paths.
-    pub servers: HostList,
-    /// Session timeout to request; the server may grant another.
-    pub timeout: Duration,
-    /// True to accept a read-only server, which has lost its quorum.
-    pub read_only: bool,
-    /// The [connection timeout](Options::connection_timeout).
-    #[deprecated(since = "0.2.0", note = "use `connection_timeout` and `with_connection_timeout`")]
-    pub patience: Duration,
-    /// TLS settings; `None` for a plain connection.
-    pub tls: Option<Tls>,
-    /// SASL credentials, used on every connection; `None` disables SASL.
-    pub login: Option<Login>,
-}
-
-#[allow(deprecated, reason = "a public field cannot have an alias, so `patience` still holds the connection timeout")]
-impl Options {
-    /// Creates options with ZooKeeper's default session timeout (30 s), and a 1 s wait for a connection.
-    pub const fn new(servers: HostList) -> Options {
-        Options {
-            servers,
-            timeout: Duration::from_secs(30),
-            read_only: false,
-            patience: Duration::from_secs(1),
-            tls: None,
-            login: None,
-        }
-    }
-
-    /// Returns how long a request waits for a connection before it fails with [`Error::NoServer`]. All servers are
-    /// tried at least once, even if that takes longer.
-    pub const fn connection_timeout(&self) -> Duration {
-        self.patience
-    }
-
-    /// Sets the [connection timeout](Options::connection_timeout).
-    #[must_use]
-    pub const fn with_connection_timeout(mut self, timeout: Duration) -> Options {
-        self.patience = timeout;
-        self
-    }
-
-    /// Sets the session timeout to request.
-    #[must_use]
-    pub const fn with_session_timeout(mut self, timeout: Duration) -> Options {
-        self.timeout = timeout;
-        self
-    }
-}
 
 /// A session.
 pub struct Client {
@@ -156,7 +101,7 @@ impl Client {
                 return Ok(shared);
             }
             if shared.rounds > rounds && started.elapsed() >= timeout {
-                return Err(Error::NoServer { path: path.map(str::to_owned), tried: shared.failure.clone() });
+                return Err(Error::NoServer { path: path.map(str::to_owned), tried: shared.last_failure.clone() });
             }
             shared = self.session.wait(shared, RECHECK_INTERVAL);
         }
@@ -170,7 +115,7 @@ impl Client {
         registration: Option<Registration>,
     ) -> Result<PendingReply, Error> {
         let mut shared = self.lock_when_connected(self.session.options.connection_timeout(), path)?;
-        Ok(shared.request(request, path, registration))
+        Ok(shared.send_request(request, path, registration))
     }
 
     /// Sends a request and waits for the response.
@@ -211,7 +156,7 @@ impl Client {
         let pending_reply = {
             let mut shared = self.session.lock();
             shared.closing = true;
-            shared.state.is_connected().then(|| shared.request(&Request::CloseSession, None, None))
+            shared.state.is_connected().then(|| shared.send_request(&Request::CloseSession, None, None))
         };
         if let Some(pending_reply) = pending_reply {
             pending_reply.wait_timeout(CLOSE_TIMEOUT);
@@ -230,6 +175,7 @@ impl Drop for Client {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::HostList;
 
     #[test]
     fn requests_report_that_the_thread_did_not_start() {

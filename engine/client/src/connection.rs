@@ -1,23 +1,19 @@
-//! One connection to one server: framing, the session handshake and SASL authentication.
+//! One connection to one server: the session handshake, and the frames that follow it.
 
-use crate::client::Options;
+use crate::options::Options;
 use crate::stream::Stream;
-use ringkeeper_protocol::jute::{
-    ConnectRequest, ConnectResponse, Reader, ReplyHeader, Request, append_connect_request, append_request,
-    first_payload,
-};
-use ringkeeper_protocol::sasl::Initiator;
+use ringkeeper_protocol::jute::{ConnectRequest, ConnectResponse, append_connect_request, first_payload};
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpStream};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Longest payload that is accepted, in bytes: far above what servers send (a list of all children can be long), far
 /// below a length that could exhaust the memory of a tool's machine.
 const MAX_PAYLOAD: usize = 512 << 20;
+const READ_CHUNK_BYTES: usize = 64 << 10;
 
-/// Reading half of a connection.
+/// A connection, which the session's thread reads. Other threads write through [`Connection::writer`].
 pub(crate) struct Connection {
     stream: Stream,
     /// Received bytes that were not yet returned as a frame.
@@ -38,13 +34,6 @@ pub(crate) enum Opened {
     Granted(Connection, Granted),
     /// The session has expired.
     Expired,
-}
-
-/// Result of a SASL exchange on a working connection.
-pub(crate) enum SaslOutcome {
-    Authenticated,
-    /// The credentials are unusable or rejected, or the server did not prove its identity. Holds the reason.
-    Failed(String),
 }
 
 impl Connection {
@@ -80,51 +69,6 @@ impl Connection {
         Ok(Opened::Granted(connection, granted))
     }
 
-    /// Authenticates the client by SASL, before any other request.
-    ///
-    /// # Errors
-    /// The connection has failed or timed out, so another server may be tried.
-    pub(crate) fn authenticate_sasl(
-        &mut self,
-        host: &str,
-        login: &Login,
-        timeout: Duration,
-    ) -> io::Result<SaslOutcome> {
-        let deadline = Instant::now() + timeout;
-        let mut initiator = match (login.0)(host) {
-            Ok(initiator) => initiator,
-            Err(reason) => return Ok(SaslOutcome::Failed(reason)),
-        };
-        let mut challenge = Vec::new();
-        loop {
-            let response = match initiator.answer(&challenge) {
-                Ok(response) => response,
-                Err(reason) => return Ok(SaslOutcome::Failed(reason)),
-            };
-            let mut out = Vec::new();
-            append_request(&mut out, 0, &Request::Sasl { token: Some(&response) });
-            self.stream.write_all(&out)?;
-            let frame = self.read_frame_until(deadline)?;
-            let frame = frame
-                .ok_or_else(|| io::Error::new(ErrorKind::TimedOut, "server does not respond to SASL authentication"))?;
-            let (header, body) = ReplyHeader::decode(&frame).map_err(protocol_error)?;
-            if header.err != 0 {
-                return Ok(SaslOutcome::Failed("wrong user name, password or ticket".to_owned()));
-            }
-            let token = Reader::new(body).buffer().map_err(protocol_error)?;
-            if initiator.has_said_all() {
-                return Ok(match initiator.finish(token.unwrap_or_default()) {
-                    Ok(()) => SaslOutcome::Authenticated,
-                    Err(reason) => SaslOutcome::Failed(reason),
-                });
-            }
-            let Some(token) = token else {
-                return Ok(SaslOutcome::Failed("SASL authentication is not enabled on the server".to_owned()));
-            };
-            challenge = token.to_vec();
-        }
-    }
-
     /// Returns a handle for writing.
     pub(crate) fn writer(&self) -> Stream {
         self.stream.clone()
@@ -144,7 +88,7 @@ impl Connection {
                 return Ok(None);
             }
             self.stream.set_read_timeout(remaining)?;
-            let mut chunk = [0; 64 << 10];
+            let mut chunk = [0; READ_CHUNK_BYTES];
             match self.stream.read(&mut chunk) {
                 Ok(0) => return Err(io::Error::new(ErrorKind::UnexpectedEof, "the server closed the connection")),
                 Ok(n) => self.buffer.extend_from_slice(&chunk[..n]),
@@ -156,25 +100,6 @@ impl Connection {
     }
 }
 
-fn protocol_error(error: impl fmt::Display) -> io::Error {
+pub(crate) fn protocol_error(error: impl fmt::Display) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, format!("not the ZooKeeper protocol: {error}"))
-}
-
-type InitiatorFactory = dyn Fn(&str) -> Result<Box<dyn Initiator>, String> + Send + Sync;
-
-/// SASL credentials of a client, in the form of a function that starts an authentication exchange.
-#[derive(Clone)]
-pub struct Login(Arc<InitiatorFactory>);
-
-impl fmt::Debug for Login {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Login(..)")
-    }
-}
-
-impl Login {
-    /// Creates the credentials. `begin` is called for each connection, with the host of the server.
-    pub fn new(begin: impl Fn(&str) -> Result<Box<dyn Initiator>, String> + Send + Sync + 'static) -> Login {
-        Login(Arc::new(begin))
-    }
 }

@@ -24,36 +24,44 @@
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
+mod acl;
 mod address;
 mod client;
 mod connection;
+mod create_mode;
+mod ensemble;
 mod error;
 mod event;
 mod extensions;
 pub mod four_letter;
 mod multi;
 mod operations;
+mod options;
 pub mod path;
 mod pending;
 mod probe;
+mod sasl;
 mod session;
 mod stream;
 mod subtree;
 pub mod watches;
 
+pub use acl::Acl;
 pub use address::{AddressError, DEFAULT_PORT, HostList, name as address_name};
-pub use client::{Client, Options};
-pub use connection::Login;
+pub use client::Client;
+pub use create_mode::CreateMode;
+pub use ensemble::Change;
 pub use error::{Error, code, code_message, io_error_message};
 pub use event::{Event, EventKind, State};
 pub use extensions::Child;
 pub use multi::{MultiError, Op, OpResult};
-pub use operations::{Acl, Change, CreateMode};
+pub use options::Options;
 pub use probe::ProbeError;
 pub use ringkeeper_protocol::ids::Stat;
 pub use ringkeeper_protocol::jute::ReadError;
 pub use ringkeeper_protocol::sasl::{Initiator, digest_md5::DigestMd5Login};
 pub use rustls;
+pub use sasl::Login;
 pub use stream::Tls;
 pub use subtree::Deletion;
 

@@ -1,8 +1,9 @@
 //! Transactions: several operations that are applied together or not at all.
 
+use crate::acl::{Acl, acl_items};
 use crate::client::Client;
+use crate::create_mode::{CreateEncoding, CreateMode};
 use crate::error::Error;
-use crate::operations::{Acl, CreateMode, acl_items};
 use crate::{Stat, path};
 use ringkeeper_protocol::jute::{AclItem, AclList, Create, List, MultiOp, MultiResult, Request, Response, SetData};
 
@@ -155,7 +156,7 @@ impl Client {
         let path = self.to_server(op.path()).into();
         match *op {
             Op::Create { data, mode, .. } => {
-                let (op, flags, ttl) = mode.encoding();
+                let CreateEncoding { op, flags, ttl } = mode.encoding();
                 MultiOp::Create(Create { op, path: Some(path), data, acl: Some(AclList::new(acl)), flags, ttl })
             }
             Op::Delete { version, .. } => MultiOp::Delete { path, version },

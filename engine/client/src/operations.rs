@@ -1,78 +1,16 @@
-//! The operations that take a single request, and the types of their arguments.
+//! ZooKeeper's basic operations, each of which takes a single request.
 
+use crate::acl::{Acl, acl_items};
 use crate::client::Client;
+use crate::create_mode::{CreateEncoding, CreateMode};
 use crate::error::{Error, code};
 use crate::event::Event;
 use crate::path;
 use crate::pending::{Registration, Reply};
 use crate::watches::{Removal, Watch};
-use ringkeeper_protocol::ids::{ServerId, Stat, Zxid};
-use ringkeeper_protocol::jute::{AclItem, AclList, Create, OpCode, Reconfig, Request, Response, SetData};
+use ringkeeper_protocol::ids::Stat;
+use ringkeeper_protocol::jute::{AclList, Create, Request, Response, SetData};
 use std::borrow::Cow;
-use std::time::Duration;
-
-/// One entry of an ACL.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Acl {
-    /// Permission bits: read 1, write 2, create 4, delete 8, admin 16.
-    pub perms: i32,
-    /// Authentication scheme.
-    pub scheme: String,
-    /// Identity within the scheme.
-    pub id: String,
-}
-
-impl Acl {
-    /// The entry that allows everything to everyone.
-    pub fn open() -> Acl {
-        Acl { perms: 31, scheme: "world".to_owned(), id: "anyone".to_owned() }
-    }
-}
-
-/// Kind of a node that is to be created.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CreateMode {
-    /// Stays until it is deleted.
-    Persistent,
-    /// Stays until it is deleted; its name gets a sequence number.
-    PersistentSequential,
-    /// Deleted with the session.
-    Ephemeral,
-    /// Deleted with the session; its name gets a sequence number.
-    EphemeralSequential,
-    /// Deleted some time after its last child.
-    Container,
-    /// Deleted when it has no children and was not changed for this time.
-    Ttl(Duration),
-    /// As [`CreateMode::Ttl`]; its name gets a sequence number.
-    SequentialTtl(Duration),
-}
-
-impl CreateMode {
-    pub(crate) const fn is_sequential(self) -> bool {
-        matches!(
-            self,
-            CreateMode::PersistentSequential | CreateMode::EphemeralSequential | CreateMode::SequentialTtl(_)
-        )
-    }
-
-    /// Returns opcode, flags and time to live of the request.
-    pub(crate) fn encoding(self) -> (OpCode, i32, Option<i64>) {
-        let millis = |ttl: Duration| Some(i64::try_from(ttl.as_millis()).unwrap_or(i64::MAX));
-        match self {
-            CreateMode::Persistent => (OpCode::Create, 0, None),
-            CreateMode::Ephemeral => (OpCode::Create, 1, None),
-            CreateMode::PersistentSequential => (OpCode::Create, 2, None),
-            CreateMode::EphemeralSequential => (OpCode::Create, 3, None),
-            CreateMode::Container => (OpCode::CreateContainer, 4, None),
-            CreateMode::Ttl(ttl) => (OpCode::CreateTtl, 5, millis(ttl)),
-            CreateMode::SequentialTtl(ttl) => (OpCode::CreateTtl, 6, millis(ttl)),
-        }
-    }
-}
-
-/// Path of the ensemble's configuration, which does not depend on the client's root.
-const CONFIG_NODE: &str = "/zookeeper/config";
 
 impl Client {
     /// Converts a path of this client to the server's path.
@@ -91,7 +29,7 @@ impl Client {
         } else {
             path::validate(path)?
         }
-        let (op, flags, ttl) = mode.encoding();
+        let CreateEncoding { op, flags, ttl } = mode.encoding();
         let items = acl_items(acl);
         let acl = Some(AclList::new(&items));
         let server_path = Some(Cow::Owned(self.to_server(path)));
@@ -125,17 +63,6 @@ impl Client {
         path::validate(path)?;
         let (server_path, registration) = self.prepare_watch(path, Watch::Data, watch);
         decode_data(&self.call(&Request::GetData { path: server_path.into(), watch }, Some(path), registration)?)
-    }
-
-    /// Returns the ensemble's configuration: text and stat of `/zookeeper/config`.
-    pub fn config(&self, watch: bool) -> Result<(Option<Vec<u8>>, Stat), Error> {
-        let registration =
-            watch.then(|| Registration { path: CONFIG_NODE.into(), watch: Watch::Data, watches_missing_node: false });
-        decode_data(&self.call(
-            &Request::GetData { path: CONFIG_NODE.into(), watch },
-            Some(CONFIG_NODE),
-            registration,
-        )?)
     }
 
     /// Replaces the data of a node if it has this version; -1 for any.
@@ -233,6 +160,7 @@ impl Client {
         let request = Request::RemoveWatches { path: server_path.as_str().into(), kind: removal as i32 };
         match self.call(&request, Some(path), None) {
             Err(error) if !local => return Err(error),
+            // With `local`, the watches are removed here even if the request failed.
             _ => {}
         }
         let (kinds, state) = {
@@ -245,70 +173,12 @@ impl Client {
         Ok(())
     }
 
-    /// Changes the membership of the ensemble, if its configuration has this `version`; -1 for any. Returns the new
-    /// configuration.
-    pub fn reconfigure(&self, change: &Change<'_>, version: i64) -> Result<(Option<Vec<u8>>, Stat), Error> {
-        let text = |text: Option<&str>| text.map(|text| Cow::Owned(text.to_owned()));
-        let (joining, leaving, new_members) = (text(change.joining), text(change.leaving), text(change.members));
-        decode_data(&self.call(
-            &Request::Reconfig(Reconfig { joining, leaving, new_members, config_id: version }),
-            None,
-            None,
-        )?)
-    }
-
-    /// Transfers the leadership to the server with this ID, and returns once it leads. Fails with `BadVersion` if the
-    /// leader has changed since the last response. Only Ringkeeper supports this.
-    pub fn transfer_leadership(&self, server: u8) -> Result<(), Error> {
-        let seen = Zxid(self.last_zxid().cast_unsigned());
-        self.call(&Request::Reconfig(Reconfig::to_lead(ServerId(server), seen)), None, None).map(drop)
-    }
-
-    /// Finalizes an upgrade: the servers may write formats that the previous release cannot read. Only Ringkeeper's
-    /// servers know the request. It is rejected with `NoNode` while a member is unreachable or runs an older release.
-    pub fn finalize_upgrade(&self) -> Result<(), Error> {
-        self.call(&Request::Reconfig(Reconfig::to_finalize()), None, None).map(drop)
-    }
-
-    /// Makes the connected server close up to `clients` idle connections, so that their clients move to other servers.
-    /// Only Ringkeeper supports this.
-    pub fn shed_clients(&self, clients: u16) -> Result<(), Error> {
-        self.call(&Request::Reconfig(Reconfig::to_rebalance(clients)), None, None).map(drop)
-    }
-
-    /// Former name of [`Client::transfer_leadership`].
-    #[deprecated(since = "0.2.0", note = "renamed to `transfer_leadership`")]
-    pub fn lead(&self, server: u8) -> Result<(), Error> {
-        self.transfer_leadership(server)
-    }
-
-    /// Former name of [`Client::shed_clients`].
-    #[deprecated(since = "0.2.0", note = "renamed to `shed_clients`")]
-    pub fn send_away(&self, clients: u16) -> Result<(), Error> {
-        self.shed_clients(clients)
-    }
-
     /// Returns the server's path, and the watch to register if the request succeeds.
     fn prepare_watch(&self, path: &str, watch: Watch, wanted: bool) -> (String, Option<Registration>) {
         let path = self.to_server(path);
         let registration = wanted.then(|| Registration { path: path.clone(), watch, watches_missing_node: false });
         (path, registration)
     }
-}
-
-/// A change of an ensemble's membership: servers that join and leave, or all members.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Change<'a> {
-    /// Servers to add or change: `server.5=host:port:port;clientport`, separated by commas.
-    pub joining: Option<&'a str>,
-    /// IDs of the servers to remove, separated by commas.
-    pub leaving: Option<&'a str>,
-    /// All members, instead of the two above.
-    pub members: Option<&'a str>,
-}
-
-pub(crate) fn acl_items(acl: &[Acl]) -> Vec<AclItem<'_>> {
-    acl.iter().map(|acl| AclItem::new(acl.perms, &acl.scheme, &acl.id)).collect()
 }
 
 fn decode_stat(reply: &Reply) -> Result<Stat, Error> {

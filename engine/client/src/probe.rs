@@ -29,7 +29,7 @@ impl ProbeError {
     /// Evaluates the response to `srvr`. `None`: the server is serving.
     pub fn from_srvr(srvr: &str) -> Option<ProbeError> {
         if four_letter::is_not_serving(srvr) {
-            return Some(ProbeError::NotServing(Notice::reason(srvr).to_owned()));
+            return Some(ProbeError::NotServing(Notice::reason(srvr).unwrap_or_default().to_owned()));
         }
         match srvr.chars().next() {
             // First byte of a TLS alert.
@@ -49,15 +49,16 @@ impl ProbeError {
         }
     }
 
-    /// Classifies the error of a four-letter word. Returns `None` if the server cannot be reached.
+    /// Classifies the error of a four-letter word, which may take another connection. Returns `None` unless the server
+    /// had reset the connection.
     pub fn from_io_error(error: &std::io::Error, server: SocketAddr, timeout: Duration) -> Option<ProbeError> {
         // The kernel resets a connection that is closed with unread input.
         matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe)
             .then(|| ProbeError::from_empty_response(server, timeout))
     }
 
-    /// Evaluates a connection without a response. A server with too many connections closes a new one before any
-    /// request; other programs wait for one.
+    /// Connects again to find out why there was no response. A server with too many connections closes a new one before
+    /// any request; other programs wait for one.
     pub fn from_empty_response(server: SocketAddr, timeout: Duration) -> ProbeError {
         let connect_and_read = || {
             let mut stream = TcpStream::connect_timeout(&server, timeout)?;

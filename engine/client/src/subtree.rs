@@ -56,8 +56,8 @@ impl Client {
         Ok(found)
     }
 
-    /// Deletes a node and everything below it, in multis of at most `batch` nodes, fewer if their paths are long. Ends
-    /// at the first multi that is rejected.
+    /// Deletes a node and everything below it, in multis of at most `batch` nodes, fewer if their paths are long. After
+    /// a rejection no further multi is sent, but those in flight may still succeed.
     ///
     /// # Errors
     /// [`Error`] if the subtree cannot be listed, or the connection is lost.

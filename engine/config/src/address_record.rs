@@ -2,15 +2,26 @@
 
 use crate::properties;
 use ringkeeper_core::membership::Membership;
-use std::fs;
 use std::path::Path;
+use std::{fs, io};
 
 /// Name of the record in the data directory.
 pub const FILE: &str = "addresses";
 
-/// Reads the record; `None` if it is missing, unreadable or corrupt. Callers treat all three as having no record.
-pub fn recorded(dir: &Path) -> Option<Membership> {
-    let text = properties::decode(&fs::read(dir.join(FILE)).ok()?).ok()?.text;
-    let lines: Vec<&str> = text.lines().filter(|line| line.starts_with("server.")).collect();
-    Some(Membership::read(&lines.join("\n"))?.0)
+/// Reads the record in a data directory; `None` if there is none.
+///
+/// # Errors
+/// The record cannot be read, or is corrupt. The error names the file.
+pub fn read(dir: &Path) -> io::Result<Option<Membership>> {
+    let path = dir.join(FILE);
+    let bytes = match fs::read(&path) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display()))),
+    };
+    let corrupt = || io::Error::new(io::ErrorKind::InvalidData, format!("{} is corrupt", path.display()));
+    let text = properties::decode(&bytes).map_err(|_| corrupt())?.text;
+    let entries: Vec<&str> = text.lines().filter(|line| line.starts_with("server.")).collect();
+    let (membership, _) = Membership::read(&entries.join("\n")).ok_or_else(corrupt)?;
+    Ok(Some(membership))
 }

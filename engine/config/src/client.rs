@@ -5,8 +5,8 @@
 use crate::properties;
 use crate::settings::java::JavaProperties;
 use crate::settings::{client_properties, keys};
+use crate::typed::credentials::OwnCredentials;
 use crate::typed::jaas_section::{JaasError, JaasSection, default_file, parse_jaas_path};
-use crate::typed::peer_sasl::OwnCredentials;
 use std::path::{Path, PathBuf};
 
 /// A client's system properties.
@@ -25,19 +25,11 @@ impl ClientProperties {
     /// # Errors
     /// The file cannot be read or parsed.
     pub fn read(env: &[(String, String)], file: Option<&Path>, is_zkcli: bool) -> Result<ClientProperties, String> {
-        let is_relevant = |(name, _): &&(String, String)| is_zkcli || !name.ends_with("_OPTIONS");
-        let mut merged = client_properties(&env.iter().filter(is_relevant).cloned().collect::<Vec<_>>());
-        if !is_zkcli {
-            merged.set("zookeeper.client.secure".to_owned(), "false".to_owned());
-        } else if let (None, Some(default)) = (merged.get(keys::JAAS_FILE.name), default_file(&merged)) {
-            merged.set(keys::JAAS_FILE.name.to_owned(), default.display().to_string());
-        }
+        let mut merged = if is_zkcli { zkcli_properties(env) } else { native_properties(env) };
         if let Some(file) = file {
-            let file_error = |error: &dyn std::fmt::Display| format!("{}: {error}", file.display());
-            let bytes = std::fs::read(file).map_err(|error| file_error(&format!("cannot be read: {error}")))?;
-            let text = properties::decode(&bytes).map_err(|error| file_error(&error))?.text;
-            let entries = properties::parse(&text).map_err(|error| file_error(&error))?;
-            entries.into_iter().for_each(|entry| merged.set(entry.key, entry.value));
+            for entry in read_entries(file).map_err(|reason| format!("{}: {reason}", file.display()))? {
+                merged.set(entry.key, entry.value);
+            }
         }
         Ok(ClientProperties(merged))
     }
@@ -74,21 +66,50 @@ impl ClientProperties {
     /// # Errors
     /// The file cannot be read or parsed, or its section is missing or incomplete.
     pub fn login(&self, file: &Path) -> Result<ClientLogin, String> {
-        let (name, path) = (self.get("zookeeper.sasl.clientconfig").unwrap_or("Client"), file.display());
+        let name = self.get("zookeeper.sasl.clientconfig").unwrap_or("Client");
+        let path = file.display();
         let section = JaasSection::from_file(file, name, &self.0)
             .map_err(|JaasError { reason, .. }| format!("{path}: {reason}"))?;
         let mut section = section.ok_or_else(|| format!("{path} has no section {name}"))?;
         let warnings = section.warnings.drain(..).map(|warning| format!("{path} {warning}")).collect();
+        let credentials = OwnCredentials::from_section(section, self.server_principal())
+            .map_err(|reason| format!("{path}: the section {name} {reason}"))?;
+        Ok(ClientLogin { credentials, warnings })
+    }
+
+    /// Returns the Kerberos principal of the servers, in which `_HOST` stands for a server's host name.
+    fn server_principal(&self) -> String {
         let user = self.get("zookeeper.sasl.client.username").unwrap_or("zookeeper");
         let service = self.get("zookeeper.server.principal").map_or_else(|| format!("{user}/_HOST"), str::to_owned);
-        let service = match self.get("zookeeper.server.realm") {
+        match self.get("zookeeper.server.realm") {
             Some(realm) if !service.contains('@') => format!("{service}@{realm}"),
             _ => service,
-        };
-        let credentials = OwnCredentials::from_section(section, service);
-        Ok(ClientLogin {
-            credentials: credentials.map_err(|reason| format!("{path}: the section {name} {reason}"))?,
-            warnings,
-        })
+        }
     }
+}
+
+/// Returns the properties that `zkCli.sh` has in this environment.
+fn zkcli_properties(env: &[(String, String)]) -> JavaProperties {
+    let mut properties = client_properties(env);
+    if properties.get(keys::JAAS_FILE.name).is_none()
+        && let Some(default) = default_file(&properties)
+    {
+        properties.set(keys::JAAS_FILE.name.to_owned(), default.display().to_string());
+    }
+    properties
+}
+
+/// Returns the properties for commands that do not emulate `zkCli.sh`. They ignore the variables that every JVM reads,
+/// such as `JAVA_TOOL_OPTIONS`, and a JVM option cannot enable TLS for them.
+fn native_properties(env: &[(String, String)]) -> JavaProperties {
+    let env: Vec<_> = env.iter().filter(|(name, _)| !name.ends_with("_OPTIONS")).cloned().collect();
+    let mut properties = client_properties(&env);
+    properties.set("zookeeper.client.secure".to_owned(), "false".to_owned());
+    properties
+}
+
+fn read_entries(file: &Path) -> Result<Vec<properties::Entry>, String> {
+    let bytes = std::fs::read(file).map_err(|error| format!("cannot be read: {error}"))?;
+    let text = properties::decode(&bytes).map_err(|error| error.to_string())?.text;
+    properties::parse(&text).map_err(|error| error.to_string())
 }

@@ -40,14 +40,16 @@ pub use settings::values::server_names;
 pub use settings::{Change, Inputs, Setting, Settings, Source, changes, common, key_type, keys, units, values};
 pub use typed::admin::Admin;
 pub use typed::client_view::{ClientView, PortStores};
+pub use typed::credentials::{Logins, OwnCredentials};
 pub use typed::ensemble::Ensemble;
 pub use typed::jaas_section::{KerberosClient, TicketCache};
 pub use typed::limits::Limits;
 pub use typed::membership::Member;
-pub use typed::peer_sasl::{OwnCredentials, PeerSasl};
+pub use typed::peer_sasl::PeerSasl;
 pub use typed::reconfig::dynamic_file_path;
-pub use typed::sasl::{Logins, Sasl};
-pub use typed::tls::{CONVERT, ClientAuth, Password, PeerKind, PeerTls, Revocation, Store, Tls};
+pub use typed::sasl::Sasl;
+pub use typed::store::{CONVERT_HINT, Password, Store};
+pub use typed::tls::{ClientAuth, PeerKind, PeerTls, Revocation, Tls};
 pub use typed::{
     Access, AlternativeName, Audit, Clients, Config, Data, Executors, Log, Logging, LoggingFormat, Profile,
     RuntimeChoice, Sessions, Snapshots, TreeRules, driver_name, needs_uring,

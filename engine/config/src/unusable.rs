@@ -20,7 +20,11 @@ pub struct UnusablePath {
 impl UnusablePath {
     /// Describes a file from the configuration that does not have the expected content.
     pub fn file(setting: &str, reason: impl Into<String>, remedy: impl Into<String>) -> UnusablePath {
-        let (reason, remedy, status) = (reason.into(), remedy.into(), Status::Configuration);
-        UnusablePath { setting: setting.to_owned(), reason, remedy, status }
+        UnusablePath {
+            setting: setting.to_owned(),
+            reason: reason.into(),
+            remedy: remedy.into(),
+            status: Status::Configuration,
+        }
     }
 }

@@ -31,11 +31,10 @@ impl ClientTls {
             return Ok(None);
         }
         if has_value("ssl.hostnameVerification", "false") {
-            return Err(
-            "zookeeper.ssl.hostnameVerification=false is not supported: anyone with a certificate from the same CA \
-             could impersonate the server; issue the server a certificate for the host name that clients connect to"
-                .to_owned(),
-        );
+            let reason = "zookeeper.ssl.hostnameVerification=false is not supported: anyone with a certificate from \
+                          the same CA could impersonate the server; issue the server a certificate for the host name \
+                          that clients connect to";
+            return Err(reason.to_owned());
         }
         let store = |store_name| store_in_properties(&property, store_name);
         let trust_store = store("trustStore")
@@ -80,8 +79,8 @@ pub(crate) fn store_in_properties<'a>(property: impl Fn(&str) -> Option<&'a str>
     let get = |name: &str| property(&format!("zookeeper.ssl.{store_name}.{name}"));
     let location = get("location")?;
     let password = match (get("passwordPath"), get("password")) {
-        (Some(path), _) => Password::In(path.into()),
-        (None, Some(password)) => Password::Is(password.into()),
+        (Some(path), _) => Password::File(path.into()),
+        (None, Some(password)) => Password::Literal(password.into()),
         (None, None) => Password::None,
     };
     let setting = format!("zookeeper.ssl.{store_name}.location={location}");
@@ -104,7 +103,7 @@ mod tests {
         assert_eq!((tls.trust_stores[0].path.to_str(), tls.key_store), (Some("/t"), None));
         let more = "zookeeper.ssl.keyStore.location=/k\nzookeeper.ssl.keyStore.password=p";
         let tls = read(&format!("{secure}{more}")).unwrap().unwrap();
-        assert_eq!(tls.key_store.unwrap().password, Password::Is("p".into()));
+        assert_eq!(tls.key_store.unwrap().password, Password::Literal("p".into()));
         assert!(read("zookeeper.client.secure=true").unwrap_err().contains("trustStore"));
         assert!(
             read(&format!("{secure}zookeeper.ssl.hostnameVerification=false")).unwrap_err().contains("impersonate")

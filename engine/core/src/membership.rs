@@ -8,7 +8,7 @@ pub(crate) use clickhouse::has_clickhouse_form;
 use crate::acl::host_address;
 use crate::error_code::ErrorCode;
 use crate::ids::{ServerId, Zxid};
-use crate::server_line::ServerLine;
+use crate::server_line::{PeerAddress, ServerLine};
 use crate::voters::{ServerSet, VoterSet};
 use core::fmt;
 use core::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -336,7 +336,7 @@ fn member(value: &str) -> Result<Member, ErrorCode> {
         return Err(ErrorCode::BadArguments);
     }
     let mut peers: Vec<QuorumAddress> = Vec::with_capacity(line.peers.len());
-    for (host, quorum_port, election_port) in line.peers {
+    for PeerAddress { host, quorum_port, election_port } in line.peers {
         // No other server could connect to port 0, and a configuration file with it is refused at the next start.
         if quorum_port == 0 {
             return Err(ErrorCode::BadArguments);
@@ -572,7 +572,11 @@ mod tests {
     fn servers_that_do_not_know_an_operator_request_reject_it_as_a_change() {
         use crate::jute::Reconfig;
         let (members, _) = Membership::read("server.1=a:1:2;3\nserver.2=b:1:2;3").unwrap();
-        for request in [Reconfig::to_lead(ServerId(2), Zxid(7)), Reconfig::to_rebalance(300), Reconfig::to_finalize()] {
+        for request in [
+            Reconfig::transfer_leadership(ServerId(2), Zxid(7)),
+            Reconfig::rebalance(300),
+            Reconfig::finalize_upgrade(),
+        ] {
             let changed = members.changed(request.joining.as_deref(), request.leaving.as_deref());
             assert_eq!(changed.unwrap_err(), ErrorCode::MarshallingError);
         }

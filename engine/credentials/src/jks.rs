@@ -48,11 +48,10 @@ pub(super) enum JksError {
 impl Jks {
     /// Reads a store. Without a password it returns no keys, and cannot check that the file is intact.
     pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Jks, JksError> {
-        let (entries, digest) =
-            bytes.split_at_checked(bytes.len().wrapping_sub(DIGEST_BYTES)).ok_or(JksError::Corrupt)?;
+        let (entries, digest) = bytes.split_last_chunk::<DIGEST_BYTES>().ok_or(JksError::Corrupt)?;
         let password = password.map(|password| password.encode_utf16().flat_map(u16::to_be_bytes).collect::<Vec<u8>>());
         if let Some(password) = &password
-            && sha1_of(&[password, DIGEST_PHRASE, entries])[..] != *digest
+            && sha1_of(&[password, DIGEST_PHRASE, entries]) != *digest
         {
             return Err(JksError::Password);
         }
@@ -125,14 +124,14 @@ fn sha1_of(parts: &[&[u8]]) -> [u8; DIGEST_BYTES] {
 fn decrypt_key(envelope: &[u8], password: &[u8]) -> Result<Vec<u8>, JksError> {
     let encrypted_data = encrypted_data(envelope).ok_or(JksError::Corrupt)?;
     let (salt, rest) = encrypted_data.split_at_checked(DIGEST_BYTES).ok_or(JksError::Corrupt)?;
-    let (ciphertext, digest) = rest.split_at_checked(rest.len().wrapping_sub(DIGEST_BYTES)).ok_or(JksError::Corrupt)?;
+    let (ciphertext, digest) = rest.split_last_chunk::<DIGEST_BYTES>().ok_or(JksError::Corrupt)?;
     let mut key = Vec::with_capacity(ciphertext.len());
     let mut keystream = salt.to_vec();
     for chunk in ciphertext.chunks(DIGEST_BYTES) {
         keystream = sha1_of(&[password, &keystream]).to_vec();
         key.extend(chunk.iter().zip(&keystream).map(|(ciphertext, mask)| ciphertext ^ mask));
     }
-    if sha1_of(&[password, &key])[..] == *digest { Ok(key) } else { Err(JksError::KeyPassword) }
+    if sha1_of(&[password, &key]) == *digest { Ok(key) } else { Err(JksError::KeyPassword) }
 }
 
 /// Returns the `encryptedData` of an `EncryptedPrivateKeyInfo`.

@@ -52,7 +52,7 @@ impl Pem {
         all.map(|certificate| certificate.map(strip_trust_settings).map_err(|error| error.to_string())).collect()
     }
 
-    /// Returns the first private key, or an error if its block is malformed.
+    /// Returns the private key, or an error if its block is malformed. An encrypted key has precedence.
     pub(super) fn key(&self) -> Result<Option<Key<'_>>, String> {
         if let Some(block) = self.block("ENCRYPTED PRIVATE KEY") {
             return Ok(Some(Key::Encrypted(block)));

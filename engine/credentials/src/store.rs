@@ -5,7 +5,7 @@ use super::jks::{self, Jks, JksError};
 use super::pem::{Key, Pem};
 use p12_keystore::Pkcs12Archive;
 use pkcs8::{EncryptedPrivateKeyInfoRef, SecretDocument};
-use ringkeeper_config::{CONVERT, Password, Store, UnusablePath};
+use ringkeeper_config::{CONVERT_HINT, Password, Store, UnusablePath};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::path::Path;
 use std::{fs, io};
@@ -48,9 +48,9 @@ impl StoreReader<'_> {
             Contents::Pkcs12(mut archive) => {
                 archive.keys.sort_by(|one, other| one.friendly_name.cmp(&other.friendly_name));
                 let certificates = archive.certs.iter().map(|bag| to_der(&bag.cert)).collect();
-                self.first_key(archive.keys.iter().map(|bag| bag.key.as_der().to_vec()), certificates)?
+                self.identity_of_first_key(archive.keys.iter().map(|bag| bag.key.as_der().to_vec()), certificates)?
             }
-            Contents::Jks(Jks { keys, chains, .. }) => self.first_key(keys.into_iter(), chains)?,
+            Contents::Jks(Jks { keys, chains, .. }) => self.identity_of_first_key(keys.into_iter(), chains)?,
         };
         if identity.certificates.is_empty() {
             let hint = "put the certificate before its key: cat cert.pem key.pem > FILE";
@@ -90,7 +90,7 @@ impl StoreReader<'_> {
         match bytes.first() {
             _ if bytes.starts_with(&jks::MAGIC) => self.parse_jks(&bytes).map(Contents::Jks),
             _ if bytes.starts_with(&JCEKS_MAGIC) => {
-                let hint = format!("{CONVERT} -srcstoretype JCEKS");
+                let hint = format!("{CONVERT_HINT} -srcstoretype JCEKS");
                 Err(self.store_error("is in a format that only Java reads (JCEKS)", &hint))
             }
             Some(&SEQUENCE) => self.parse_pkcs12(&bytes).map(Contents::Pkcs12),
@@ -125,8 +125,8 @@ impl StoreReader<'_> {
     fn password(&self) -> Result<Option<String>, UnusablePath> {
         match &self.0.password {
             Password::None => Ok(None),
-            Password::Is(password) => Ok(Some(password.expose().to_owned())),
-            Password::In(path) => {
+            Password::Literal(password) => Ok(Some(password.expose().to_owned())),
+            Password::File(path) => {
                 // Editors end the last line, and some begin the file with a byte order mark.
                 let trim = |text: String| text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned();
                 fs::read_to_string(path).map(|text| Some(trim(text))).map_err(|error| {
@@ -137,7 +137,7 @@ impl StoreReader<'_> {
         }
     }
 
-    fn first_key(
+    fn identity_of_first_key(
         &self,
         mut keys: impl Iterator<Item = Vec<u8>>,
         certificates: Vec<CertificateDer<'static>>,
@@ -221,9 +221,9 @@ impl StoreReader<'_> {
     }
 }
 
-/// Kinds of keys that the server can use.
-pub(super) const SUPPORTED_KEYS_HINT: &str = "use an RSA (2048 to 4096 bits), ECDSA (P-256, P-384, P-521) or Ed25519 key in \
-     PKCS8, PKCS1 or SEC1 format; keys of type RSASSA-PSS are not supported";
+/// Hint that lists the supported key types.
+pub(super) const SUPPORTED_KEYS_HINT: &str = "use an RSA (2048 to 4096 bits), ECDSA (P-256, P-384, P-521) or Ed25519 \
+     key in PKCS8, PKCS1 or SEC1 format; keys of type RSASSA-PSS are not supported";
 
 enum Contents {
     Pem(Pem),
@@ -283,7 +283,7 @@ mod tests {
     }
 
     fn is(password: &str) -> Password {
-        Password::Is(password.into())
+        Password::Literal(password.into())
     }
 
     #[test]
@@ -318,7 +318,7 @@ mod tests {
         let path = fixture.dir.path().join("password");
         for text in ["changeit", "changeit\n", "changeit\r\n", "\u{feff}changeit\r\n"] {
             fs::write(&path, text).unwrap();
-            let store = Store { password: Password::In(path.clone()), ..fixture.store.clone() };
+            let store = Store { password: Password::File(path.clone()), ..fixture.store.clone() };
             assert!(StoreReader(&store).identity().is_ok(), "{text:?}");
         }
     }

@@ -1,9 +1,12 @@
 //! Errors that keep a server from starting or stop it, with their messages and exit statuses.
 
+mod uring;
+
+pub use uring::UringUnavailable;
+
 use crate::directory;
 use ringkeeper_config::UnusablePath;
 use ringkeeper_config::exit::Status;
-use ringkeeper_runtime::Unavailable;
 use ringkeeper_txnlog::error::{LogFailed, OpenError};
 use std::io;
 use thiserror::Error;
@@ -34,14 +37,14 @@ pub enum ServerFailed {
         setting: String,
         /// Peers that the port is for: clients, or the other servers.
         audience: &'static str,
-        /// As configured.
+        /// The address as it is written in the configuration.
         address: String,
         source: io::Error,
     },
     /// The server cannot listen on the address of the admin server or of the metrics.
     #[error("cannot listen on {address} ({key}): {source}; choose another port, or remove the setting")]
     ListenHttp {
-        /// As configured.
+        /// The address as it is written in the configuration.
         address: String,
         /// Setting of the port.
         key: &'static str,
@@ -58,8 +61,9 @@ pub enum ServerFailed {
     Damaged { error: OpenError, advice: &'static str },
     /// The server would leave its ensemble without `--leave`.
     #[error(
-        "the data belongs to an ensemble of several servers, but the configuration names no other voter: restore its server.N entries. \
-         To continue without the others, and never rejoin them with this data, start once with --leave {ensemble:016x}"
+        "the data belongs to an ensemble of several servers, but the configuration names no other voter: restore its \
+         server.N entries. To continue without the others, and never rejoin them with this data, start once \
+         with --leave {ensemble:016x}"
     )]
     WouldLeave { ensemble: u64 },
     /// An executor failed.
@@ -116,36 +120,4 @@ fn storage_message(error: &OpenError) -> String {
         OpenError::InUse(_) => format!("{error}; stop that process, or give each server its own directory"),
         _ => error.to_string(),
     }
-}
-
-/// A setting asks for io_uring, and the machine does not offer it.
-#[derive(Debug, Error)]
-#[error("{setting}: {cause}. {hint}", hint = uring_hint(.cause, *.is_runtime))]
-pub struct UringUnavailable {
-    /// Reason why there is no io_uring.
-    pub(crate) cause: Unavailable,
-    /// Setting that asks for it, with its source and value.
-    pub(crate) setting: String,
-    /// True for the setting `runtime`, false for the log's driver.
-    pub(crate) is_runtime: bool,
-}
-
-fn uring_hint(cause: &Unavailable, is_runtime: bool) -> String {
-    let hint = match cause {
-        Unavailable::Refused(_) => {
-            "In a container, the usual cause is the seccomp profile: allow io_uring_setup, io_uring_enter and \
-             io_uring_register (docker run --security-opt seccomp=PROFILE, or =unconfined for a test). Otherwise, \
-             check sysctl kernel.io_uring_disabled (0 allows io_uring) and the kernel version (5.8 or later)"
-        }
-        Unavailable::TooOld(_) => "Upgrade to Linux 5.8 or later",
-        Unavailable::Memlock(_) => {
-            "Raise the limit with ulimit -l, LimitMEMLOCK= in a systemd unit, or docker run --ulimit memlock=-1"
-        }
-    };
-    let alternative = if is_runtime {
-        "Alternatively, set runtime=auto, which selects epoll"
-    } else {
-        "Alternatively, set log.driver=auto, which does not require io_uring"
-    };
-    format!("{hint}. {alternative}")
 }

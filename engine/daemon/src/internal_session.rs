@@ -14,7 +14,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 use thiserror::Error;
 
-/// Timeout for a reply. It spans many elections, so a reply that takes longer will never arrive.
+/// Timeout for a reply. It is long enough for many elections, so a later reply is considered lost.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(600);
 /// Session timeout to ask for; the server applies its bounds.
 const SESSION_TIMEOUT_MS: i32 = 60_000;
@@ -25,7 +25,7 @@ const NO_PASSWORD: [u8; 16] = [0; 16];
 
 #[derive(Debug, Error)]
 pub(crate) enum InternalSessionError {
-    /// The leader rejected the request.
+    /// The server rejected the request.
     #[error("{what}: {}", .code.map_or_else(|| "request rejected".to_owned(), |code| format!("{code:?}")))]
     Rejected {
         /// Description of the request.
@@ -33,7 +33,7 @@ pub(crate) enum InternalSessionError {
         /// Error code; `None` if the number is unknown.
         code: Option<ErrorCode>,
     },
-    /// The session ended before the reply, so the outcome is unknown.
+    /// The session could not be opened, or no valid reply arrived, so the outcome is unknown.
     #[error("the server closed the internal session, possibly because it lost its leader: {0}")]
     Lost(#[from] io::Error),
 }
@@ -66,11 +66,11 @@ impl InternalSession {
         progress: &Progress,
         timeout: Duration,
         client: SocketAddr,
-        who: &[Id],
+        identities: &[Id],
     ) -> Result<InternalSession, InternalSessionError> {
         let session = InternalSession::connect(progress, timeout, SessionId::NONE, &NO_PASSWORD)?;
         let mut session = session.ok_or_else(|| io::Error::other("cannot open an internal session"))?;
-        session.write(|bytes, xid| append_act_for_request(bytes, xid, client, who))?;
+        session.write(|bytes, xid| append_act_for_request(bytes, xid, client, identities))?;
         session.reply(|| "acting on behalf of a client".to_owned())?;
         Ok(session)
     }
@@ -89,10 +89,10 @@ impl InternalSession {
         password: &[u8; 16],
     ) -> Result<Option<InternalSession>, InternalSessionError> {
         let handover = progress.handover().ok_or_else(|| io::Error::other("the server is starting"))?;
-        let (stream, other) = UnixStream::pair()?;
+        let (stream, server_end) = UnixStream::pair()?;
         stream.set_read_timeout(Some(timeout))?;
         stream.set_write_timeout(Some(timeout))?;
-        handover.push_internal(other.into());
+        handover.push_internal(server_end.into());
         let mut opened = InternalSession { stream, id: 0, xid: 0 };
         let request = ConnectRequest {
             protocol_version: 0,
@@ -108,7 +108,7 @@ impl InternalSession {
         let payload = opened.read_payload()?;
         opened.id = ConnectResponse::decode(&payload).map_err(io::Error::other)?.session_id;
         // The server responds with session ID 0 if the session is closed or expired.
-        Ok(Some(opened).filter(|opened| opened.id != 0))
+        Ok((opened.id != 0).then_some(opened))
     }
 
     #[cfg(test)]

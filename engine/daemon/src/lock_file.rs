@@ -1,11 +1,15 @@
-//! Writes heartbeats to the lock file, from which a backup of the data directory learns whether the server is current.
+//! Communicates with backups through the lock file of the data directory. Heartbeats in the file show a backup whether
+//! the server is current, and a backup locks the file to request a snapshot.
+//!
 //! A dedicated thread does this, because a write to a stalled disk blocks.
 
 use crate::executor::{AdminCommand, Executors, ServerContext};
 use parking_lot::Mutex;
 use ringkeeper_offline::backup::Checkpoint;
-use ringkeeper_offline::backup::heartbeat::{Heartbeat, INTERVAL, is_snapshot_requested, record_shutdown};
+use ringkeeper_offline::backup::heartbeat::{Heartbeat, INTERVAL, record_shutdown};
+use ringkeeper_offline::backup::is_snapshot_requested;
 use ringkeeper_status::Needs;
+use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -19,6 +23,7 @@ const START_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Longest wait for the executors.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Handle of the heartbeat thread.
 pub(crate) struct LockFile {
     data_dir: PathBuf,
     /// True after the shutdown. It is locked during each write, so that no heartbeat overwrites the shutdown record.
@@ -40,48 +45,45 @@ pub(crate) fn start(context: Arc<ServerContext>, executors: Executors, defers_fs
     let is_finished = Arc::<Mutex<bool>>::default();
     let lock_file = LockFile { data_dir: context.data.dir.clone(), is_finished: Arc::clone(&is_finished) };
     thread::Builder::new().name("lock-file".to_owned()).spawn(move || {
-        // Until then, the directory may belong to another process.
+        // Until startup is complete, the directory may belong to another process.
         while !context.progress.is_started() {
             thread::sleep(START_POLL_INTERVAL);
         }
-        let file = match Heartbeat::open(&context.data.dir) {
-            Ok(file) => file,
-            Err(error) => {
-                return warn!(%error, "cannot open the lock file: a backup cannot tell if this server is current");
-            }
-        };
-        let mut previous_at = Instant::now();
-        let mut was_requested = false;
-        loop {
-            let at = SystemTime::now();
-            let is_requested = is_snapshot_requested(&file);
-            let is_new_request = is_requested && !was_requested;
-            was_requested = is_requested;
-            if is_new_request {
-                warn!("a backup has found corruption in the transaction log: taking a snapshot; check the disk");
-            }
-            let server = executors
-                .query(Needs::default(), is_new_request.then_some(AdminCommand::TakeSnapshot))
-                .wait(QUERY_TIMEOUT);
-            // A process that was suspended may still report that it is serving although it has fallen behind.
-            let was_paused = std::mem::replace(&mut previous_at, Instant::now()).elapsed() > 2 * INTERVAL;
-            let serving = server.as_ref().is_some_and(|server| server.serving);
-            if let Some(&(zxid, digest)) = server.as_ref().and_then(|server| server.tree.digests.last()) {
-                let is_finished = is_finished.lock();
-                if *is_finished {
-                    return;
-                }
-                // After a failed write, the backup reports that the heartbeat is old.
-                let _ = Heartbeat {
-                    at,
-                    serving: serving && !was_paused,
-                    applied: Checkpoint { zxid, digest },
-                    defers_fsync,
-                }
-                .write(&file);
-            }
-            thread::sleep(if serving { INTERVAL } else { SHORT_INTERVAL });
+        match Heartbeat::open(&context.data.dir) {
+            Ok(file) => heartbeat_loop(&file, &executors, &is_finished, defers_fsync),
+            Err(error) => warn!(%error, "cannot open the lock file: a backup cannot tell if this server is current"),
         }
     })?;
     Ok(lock_file)
+}
+
+/// Writes heartbeats until the shutdown. Each round also passes on a snapshot request, if a backup has made a new one.
+fn heartbeat_loop(file: &File, executors: &Executors, is_finished: &Mutex<bool>, defers_fsync: bool) {
+    let mut previous_at = Instant::now();
+    let mut was_requested = false;
+    loop {
+        let at = SystemTime::now();
+        let is_requested = is_snapshot_requested(file);
+        let is_new_request = is_requested && !was_requested;
+        was_requested = is_requested;
+        if is_new_request {
+            warn!("a backup has found corruption in the transaction log: taking a snapshot; check the disk");
+        }
+        let server =
+            executors.query(Needs::default(), is_new_request.then_some(AdminCommand::TakeSnapshot)).wait(QUERY_TIMEOUT);
+        // A process that was suspended may still report that it is serving although it has fallen behind.
+        let was_paused = std::mem::replace(&mut previous_at, Instant::now()).elapsed() > 2 * INTERVAL;
+        let serving = server.as_ref().is_some_and(|server| server.serving);
+        if let Some(&(zxid, digest)) = server.as_ref().and_then(|server| server.tree.digests.last()) {
+            let is_finished = is_finished.lock();
+            if *is_finished {
+                return;
+            }
+            // After a failed write, the backup reports that the heartbeat is old.
+            let _ =
+                Heartbeat { at, serving: serving && !was_paused, applied: Checkpoint { zxid, digest }, defers_fsync }
+                    .write(file);
+        }
+        thread::sleep(if serving { INTERVAL } else { SHORT_INTERVAL });
+    }
 }

@@ -23,7 +23,7 @@ pub struct Readings {
     pub started_at: ids::Instant,
 }
 
-/// Readings of the monotonic clock, from an origin shortly before the start, and of the wall clock.
+/// The real time source. Its monotonic time counts from an origin shortly before [`Clock::start`].
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     start: std::time::Instant,

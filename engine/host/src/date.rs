@@ -19,7 +19,7 @@ pub fn compact(at: WallMs) -> String {
 }
 
 fn format_utc(at: WallMs, format: &str) -> String {
-    // A certificate without an end is valid until slightly after the last time that can be formatted.
+    // A certificate without an expiry date has the last second of the year 9999, which is beyond `Timestamp::MAX`.
     let at = Timestamp::from_millisecond(at.0).unwrap_or(Timestamp::MAX);
     at.strftime(format).to_string()
 }

@@ -1,4 +1,7 @@
 //! Reads the files of `/proc` and `/sys`. Tests substitute recorded files through [`Files`].
+//!
+//! Kernels and sandboxes differ in which files they show, so a file that cannot be read is not an error: its value is
+//! unknown.
 
 use std::fs;
 
@@ -45,7 +48,7 @@ pub fn status_field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
 }
 
-/// Returns the bytes after a name in a file of `/proc`, which counts in KiB.
-pub fn kib(text: &str, name: &str) -> Option<u64> {
+/// Returns the value of a line such as `MemTotal: 1024 kB`, in bytes.
+pub fn field_bytes(text: &str, name: &str) -> Option<u64> {
     status_field(text, name)?.strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1024)
 }

@@ -5,14 +5,19 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+const OWNER_ONLY: u32 = 0o700;
+
 /// A directory that is removed when this value is dropped. It may hold a copy of the tree, so unlike `tempfile`'s it
 /// reports if that fails.
 #[derive(Debug)]
 pub struct TempDir(PathBuf);
 
-/// Creates a directory in `parent`, with a name that begins with `purpose`. An error does not name the random path.
+/// Creates a directory in `parent`, with a name that begins with `purpose`.
+///
+/// # Errors
+/// The error omits the random path, so that a repeated failure has the same text. The caller adds the context.
 pub fn private_dir(parent: &Path, purpose: &str) -> io::Result<TempDir> {
-    let create = |path: &Path| DirBuilder::new().mode(0o700).create(path);
+    let create = |path: &Path| DirBuilder::new().mode(OWNER_ONLY).create(path);
     let made = tempfile::Builder::new().prefix(&format!("{purpose}-")).make_in(parent, create)?;
     Ok(TempDir(made.into_temp_path().keep()?))
 }

@@ -1,8 +1,9 @@
 //! The clients' part of an iteration, on an executor without the replica.
 
 use crate::progress::StallDetector;
-use crate::published_tree::{HeldTree, PublishedTree, TreeRef};
-use crate::queues::{Queues, ToReplica, VersionedBatch};
+use crate::published_tree::{HeldTree, PublishedTree};
+use crate::queues::{Queues, ToReplica, VersionedBatch, executor_of};
+use crate::trees::TreeRef;
 use crate::{Clock, ReplicaLoop};
 use ringkeeper_core::applied_batch::AppliedBatch;
 use ringkeeper_core::exchange::{ClientSink, Inbox};
@@ -76,14 +77,14 @@ impl ClientLoop {
 
     /// Shows the replica that this loop is not hung.
     pub(crate) fn record_progress(&mut self, now: Instant, clock: &dyn Clock) {
-        self.stall_detector.begin_iteration(now, clock, &self.queues.deadlines[usize::from(self.index) + 1]);
+        self.stall_detector.begin_iteration(now, clock, &self.queues.deadlines[executor_of(self.index)]);
     }
 
     /// Runs its part of an iteration: delivers the replica's batches, and submits the requests that only the replica
     /// can decide.
     pub(crate) fn iterate(&mut self, now: Instant) {
         self.frontend.begin_iteration(now);
-        // Read before the tree, which then shows their effects.
+        // The count is read before the tree, so that the tree shows the effects of all these arrivals.
         let processed = self.queues.arrivals.processed();
         // If the replica is overdue, all reads are released.
         let released = if self.stall.is_overdue(processed) { u64::MAX } else { processed };
@@ -108,7 +109,7 @@ impl ClientLoop {
             && (has_batches || self.unpublished_batch.is_some())
             && is_published()
         {
-            self.queues.wake(usize::from(self.index) + 1);
+            self.queues.wake(executor_of(self.index));
         }
         let slow = self.frontend.take_slow();
         if !slow.is_empty() {
@@ -146,7 +147,7 @@ impl ClientLoop {
         }
     }
 
-    /// Returns the published tree, after everything that it shows was reported to the frontend.
+    /// Delivers the batches that the published tree shows to the frontend, and returns both frontend and tree.
     pub(crate) fn catch_up(&mut self) -> (&mut Frontend, TreeRef<'_>) {
         let ClientLoop { frontend, index, queues, published_tree, unpublished_batch, batches, stall, .. } = self;
         let arrived = queues.arrivals.latest();
@@ -178,7 +179,8 @@ impl ClientLoop {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::published_tree::{Changes, Trees};
+    use crate::published_tree::Changes;
+    use crate::trees::Trees;
     use ringkeeper_core::applied_batch::Outbox;
     use ringkeeper_core::exchange::Answer;
     use ringkeeper_core::tree::Tree;

@@ -54,18 +54,30 @@ impl Record {
         Some(Record { ensemble_id, starts: starts.collect() })
     }
 
+    /// Returns `None` if there is no file.
+    fn read(disk: &dyn Disk) -> io::Result<Option<Record>> {
+        let file = match disk.open(FILE_NAME) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            opened => opened?,
+        };
+        let mut block = [0; BLOCK];
+        file.read_at(0, &mut block)?;
+        let invalid = || io::Error::new(io::ErrorKind::InvalidData, "wrong checksum or unknown format version");
+        Record::decode(&block).map(Some).ok_or_else(invalid)
+    }
+
     fn write(&self, disk: &dyn Disk) -> io::Result<()> {
         replace_file(disk, (TEMP_FILE_NAME, FILE_NAME), &self.encode())
     }
 }
 
-/// Returns the stored fingerprints through the snapshot that a start has loaded. The file may be a leftover of other
-/// data.
+/// Returns the stored fingerprints through the snapshot that a start has loaded. There are none if the file is
+/// missing, unreadable, or left over from another ensemble.
 pub(crate) fn load(disk: &dyn Disk, ensemble_id: u64, snapshot: Zxid) -> impl Iterator<Item = Fingerprint> + use<> {
-    let mut block = [0; BLOCK];
-    // The file is optional, so one that is missing or unreadable counts as empty.
-    let record =
-        disk.open(FILE_NAME).and_then(|file| file.read_at(0, &mut block)).ok().and_then(|_| Record::decode(&block));
+    let record = Record::read(disk).unwrap_or_else(|error| {
+        tracing::warn!(file = disk.describe(FILE_NAME), %error, "ignoring the fingerprints of earlier epochs");
+        None
+    });
     let starts = record.filter(|record| record.ensemble_id == ensemble_id).unwrap_or_default().starts;
     starts.into_iter().filter(move |start| start.zxid <= snapshot)
 }

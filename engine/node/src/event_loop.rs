@@ -1,30 +1,17 @@
 //! Iterations of an executor. Input that arrives while an iteration runs is processed together in the next one, so
 //! batches form by themselves.
 
-use crate::published_tree::TreeRef;
-use crate::{ClientLoop, Halted, ReplicaLoop, Stages};
+use crate::trees::TreeRef;
+use crate::{ClientLoop, Clock, Halted, ReplicaLoop, Stages};
 use ringkeeper_core::frontend::{Frontend, SlowRequest};
-use ringkeeper_core::ids::{Instant, WallMs};
+use ringkeeper_core::ids::Instant;
 use ringkeeper_core::replica::Input;
-use std::time::Duration;
-
-/// Time source of the event loops.
-pub trait Clock {
-    /// Returns the monotonic clock, by which every period is measured.
-    fn now(&self) -> Instant;
-    /// Returns the wall clock, which is only recorded and shown.
-    fn wall(&self) -> WallMs;
-    /// Returns the CPU time of the calling thread. Simulated iterations take none.
-    fn cpu_time(&self) -> Duration {
-        Duration::ZERO
-    }
-}
 
 /// An executor's part of the server.
 #[allow(clippy::large_enum_variant, reason = "there is one for each executor")]
 pub enum EventLoop {
-    /// Both parts (`client.cores=0`): the replica reports to its clients by plain calls, and there is one copy of the
-    /// tree.
+    /// The replica and its clients (`client.cores=0`). The replica calls the frontend directly, and there is one copy
+    /// of the tree.
     Whole(ReplicaLoop, Frontend),
     /// The replica; clients are on other executors.
     Replica(ReplicaLoop),
@@ -37,7 +24,7 @@ impl EventLoop {
     /// it, so that sending and writing overlap; a reply exists only once the replica has released it.
     ///
     /// # Errors
-    /// The process must end.
+    /// The log has failed, or an invariant is broken. The process must exit.
     pub fn iterate(&mut self, clock: &dyn Clock) -> Result<(), Halted> {
         let now = clock.now();
         match self {
@@ -58,7 +45,7 @@ impl EventLoop {
     /// Runs background work after the replies were sent. Returns true if another iteration is due at once.
     ///
     /// # Errors
-    /// The process must end.
+    /// The log has failed, or an invariant is broken. The process must exit.
     pub fn end_iteration(&mut self, clock: &dyn Clock) -> Result<bool, Halted> {
         let due = match self {
             EventLoop::Whole(replica, _) | EventLoop::Replica(replica) => replica.end_iteration(clock)?,
@@ -98,11 +85,11 @@ impl EventLoop {
         }
     }
 
-    /// Returns the connections with the tree that they read. Everything that the tree shows has been reported to them.
+    /// Delivers the published transactions that the frontend has not seen, and returns it with the tree to read from.
     ///
     /// # Panics
     /// If this executor has no connections.
-    pub fn reading(&mut self) -> (&mut Frontend, TreeRef<'_>) {
+    pub fn prepare_reads(&mut self) -> (&mut Frontend, TreeRef<'_>) {
         match self {
             EventLoop::Whole(replica, frontend) => (frontend, replica.tree()),
             EventLoop::Clients(clients) => clients.catch_up(),

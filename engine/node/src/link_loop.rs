@@ -8,90 +8,14 @@
 
 use crate::PeerLinks;
 use crate::arrivals::may_commit;
-use crate::queues::{Queues, REPLICA};
-use crossbeam::queue::SegQueue;
-use ringkeeper_core::ids::ServerId;
-use ringkeeper_core::membership::Membership;
+use crate::link_queues::{Command, LinkCommand, LinkNumbers, LinkQueues};
+use crate::queues::REPLICA;
 use ringkeeper_core::replica::Input;
-use ringkeeper_core::voters::ServerSet;
 use ringkeeper_core::zab::Message;
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
 
-/// The links stop reading when the replica has this many received bytes waiting.
-const CONGESTED_BYTES: usize = 8 << 20;
-
-/// A call of the replica to its links.
-enum Command {
-    /// A command for one link, identified by its peer and its number in [`LinkNumbers`].
-    Link(ServerId, u64, LinkCommand),
-    SetMembers(Box<Membership>),
-    UseConfiguredMembers,
-    StopDialling(ServerSet),
-    TolerateSilence(ServerSet),
-    RecordAddresses,
-    MarkAsMember,
-}
-
-enum LinkCommand {
-    Send(Message),
-    Unlink,
-    Reject,
-}
-
-/// The queues between the two executors.
-pub struct LinkQueues {
-    commands: SegQueue<Vec<Command>>,
-    /// Batches of inputs for the replica, each with its size in bytes.
-    inputs: SegQueue<(Vec<Input>, usize)>,
-    /// Total size of `inputs`. It only steers backpressure, so relaxed accesses suffice.
-    input_bytes: AtomicUsize,
-    /// The last result of [`PeerLinks::contradictions`].
-    contradictions: Mutex<Vec<String>>,
-    /// The last result of [`PeerLinks::clock_correction`], in milliseconds.
-    clock_correction: AtomicI64,
-    executors: Arc<Queues>,
-}
-
-impl LinkQueues {
-    /// Creates the queues. `wake_links` makes the links' executor run [`LinkLoop::iterate`].
-    pub fn new(executors: Arc<Queues>, wake_links: impl Fn() + Send + Sync + 'static) -> Arc<LinkQueues> {
-        assert!(executors.wake_links.set(Box::new(wake_links)).is_ok(), "a server has one executor for its links");
-        Arc::new(LinkQueues {
-            commands: SegQueue::new(),
-            inputs: SegQueue::new(),
-            input_bytes: AtomicUsize::new(0),
-            contradictions: Mutex::default(),
-            clock_correction: AtomicI64::new(0),
-            executors,
-        })
-    }
-
-    /// Returns true if the replica is so far behind that the links should not be read.
-    pub fn is_congested(&self) -> bool {
-        self.input_bytes.load(Ordering::Relaxed) >= CONGESTED_BYTES
-    }
-}
-
-/// Numbers the links to each peer. Both executors count the same inputs, and so agree.
-#[derive(Default)]
-struct LinkNumbers(BTreeMap<ServerId, u64>);
-
-impl LinkNumbers {
-    fn observe(&mut self, input: &Input) {
-        if let Input::LinkUp(peer) = input {
-            *self.0.entry(*peer).or_default() += 1;
-        }
-    }
-
-    fn current(&self, peer: ServerId) -> u64 {
-        self.0.get(&peer).copied().unwrap_or(0)
-    }
-}
-
-/// The side of the links' executor.
+/// Drives the links for a replica on another executor, which uses them through [`crate::QueuedLinks`].
 pub struct LinkLoop {
     links: Box<dyn PeerLinks>,
     queues: Arc<LinkQueues>,
@@ -125,8 +49,8 @@ impl LinkLoop {
 
     /// Publishes the links' problems for the replica's status. The driver calls it every few milliseconds.
     pub fn tick(&self) {
-        let contradictions = self.links.contradictions();
-        *self.queues.contradictions.lock().unwrap_or_else(PoisonError::into_inner) = contradictions;
+        let link_errors = self.links.contradictions();
+        *self.queues.link_errors.lock().unwrap_or_else(PoisonError::into_inner) = link_errors;
     }
 
     /// Queues the received inputs for the replica. Returns false if there are none.
@@ -157,7 +81,7 @@ impl LinkLoop {
             Command::SetMembers(members) => self.links.set_members(&members),
             Command::UseConfiguredMembers => self.links.use_configured_members(),
             Command::StopDialling(peers) => self.links.stop_dialling(peers),
-            Command::TolerateSilence(peers) => self.links.set_idle_exempt(peers),
+            Command::SetIdleExempt(peers) => self.links.set_idle_exempt(peers),
             Command::RecordAddresses => self.links.record_addresses(),
             Command::MarkAsMember => self.links.mark_as_member(),
         }
@@ -174,113 +98,13 @@ fn approximate_size(input: &Input) -> usize {
         }
 }
 
-/// The replica's side.
-pub struct QueuedLinks {
-    queues: Arc<LinkQueues>,
-    numbers: RefCell<LinkNumbers>,
-    /// Peers whose link the replica has ended, and which has not been reported down yet.
-    ended_links: RefCell<BTreeSet<ServerId>>,
-    unflushed_commands: RefCell<Vec<Command>>,
-}
-
-impl QueuedLinks {
-    pub fn new(queues: Arc<LinkQueues>) -> QueuedLinks {
-        QueuedLinks {
-            queues,
-            numbers: RefCell::default(),
-            ended_links: RefCell::default(),
-            unflushed_commands: RefCell::default(),
-        }
-    }
-
-    fn push(&self, command: Command) {
-        self.unflushed_commands.borrow_mut().push(command);
-    }
-
-    fn push_for_link(&self, peer: ServerId, command: LinkCommand) {
-        self.push(Command::Link(peer, self.numbers.borrow().current(peer), command));
-    }
-}
-
-impl PeerLinks for QueuedLinks {
-    fn deliver(&self, inputs: &mut Vec<Input>) {
-        let mut numbers = self.numbers.borrow_mut();
-        let mut ended = self.ended_links.borrow_mut();
-        // What arrives meanwhile is left to the next iteration, or this one might never end.
-        for _ in 0..self.queues.inputs.len() {
-            let Some((arrived, bytes)) = self.queues.inputs.pop() else { break };
-            self.queues.input_bytes.fetch_sub(bytes, Ordering::Relaxed);
-            for input in arrived {
-                numbers.observe(&input);
-                match &input {
-                    Input::Message(peer, _) if ended.contains(peer) => continue,
-                    Input::LinkUp(peer) | Input::LinkDown(peer) => _ = ended.remove(peer),
-                    _ => {}
-                }
-                inputs.push(input);
-            }
-        }
-    }
-
-    fn send(&self, to: ServerId, message: &Message) {
-        self.push_for_link(to, LinkCommand::Send(message.clone()));
-    }
-
-    fn unlink(&self, peer: ServerId) {
-        self.ended_links.borrow_mut().insert(peer);
-        self.push_for_link(peer, LinkCommand::Unlink);
-    }
-
-    fn flush(&self) {
-        let commands = self.unflushed_commands.take();
-        if !commands.is_empty() {
-            self.queues.commands.push(commands);
-            self.queues.executors.wake_links();
-        }
-    }
-
-    fn set_members(&self, members: &Membership) {
-        self.push(Command::SetMembers(Box::new(members.clone())));
-    }
-
-    fn use_configured_members(&self) {
-        self.push(Command::UseConfiguredMembers);
-    }
-
-    fn set_idle_exempt(&self, peers: ServerSet) {
-        self.push(Command::TolerateSilence(peers));
-    }
-
-    fn stop_dialling(&self, peers: ServerSet) {
-        self.push(Command::StopDialling(peers));
-    }
-
-    fn record_addresses(&self) {
-        self.push(Command::RecordAddresses);
-    }
-
-    fn reject(&self, peer: ServerId) {
-        self.ended_links.borrow_mut().insert(peer);
-        self.push_for_link(peer, LinkCommand::Reject);
-    }
-
-    fn mark_as_member(&self) {
-        self.push(Command::MarkAsMember);
-    }
-
-    fn contradictions(&self) -> Vec<String> {
-        self.queues.contradictions.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    fn clock_correction(&self) -> i64 {
-        self.queues.clock_correction.load(Ordering::Relaxed)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringkeeper_core::ids::Epoch;
+    use crate::link_queues::CONGESTED_BYTES;
+    use crate::{QueuedLinks, Queues};
+    use ringkeeper_core::ids::{Epoch, ServerId};
+    use std::cell::RefCell;
     use std::rc::Rc;
 
     const PEER: ServerId = ServerId(2);

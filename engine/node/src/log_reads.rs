@@ -38,7 +38,7 @@ impl ReplicaIo {
     /// Begins to read the log, unless sending a full snapshot is clearly cheaper. An existing snapshot is always
     /// cheaper for an empty learner, which has nothing to discard.
     pub(crate) fn read_log(&mut self, read: LogRead, tree: &Tree) {
-        let prefers_snapshot = read.after == Zxid::ZERO && self.newest_snapshot() > Some(Zxid::ZERO);
+        let prefers_snapshot = read.after == Zxid::ZERO && self.newest_snapshot().is_some_and(|zxid| zxid > Zxid::ZERO);
         if read.first && prefers_snapshot {
             return self.inputs.push(Input::LogRead(read, LogOutcome::TooExpensive(None)));
         }
@@ -62,7 +62,7 @@ impl ReplicaIo {
     }
 
     /// Returns true if the log after a transaction is so long that a new snapshot is cheaper. It is measured in whole
-    /// segments behind the one that a read begins in.
+    /// segments, without the one in which the read would begin.
     pub(crate) fn is_log_too_long(&mut self, after: Zxid, tree: &Tree) -> bool {
         let always_read_bytes = ALWAYS_READ_BLOCKS * self.log().snapshot_config().block_bytes as u64;
         self.can_take_snapshots() && self.log().bytes_behind(after) > always_read_bytes.max(tree.approximate_memory())

@@ -12,7 +12,7 @@ use ringkeeper_core::zab::{LossOutcome, LostWrites};
 use ringkeeper_txnlog::config::Durability;
 use ringkeeper_txnlog::disk::{Disk, replace_file};
 use ringkeeper_txnlog::format::BLOCK;
-use ringkeeper_txnlog::frames_header::Head;
+use ringkeeper_txnlog::frames_header::FramesHeader;
 use ringkeeper_txnlog::log::Pending;
 use ringkeeper_txnlog::reader::{LogReader, ReadOutcome, ReadTicket};
 use std::io;
@@ -149,7 +149,7 @@ fn write_file(disk: &dyn Disk, name: &str, batch: &FrameBatch, ensemble: u64) ->
     let frames = batch.count().into();
     let bytes = batch.as_bytes().len() as u64;
     let wall = batch.last_frame().wall();
-    let head = Head { prev: batch.prev(), last: batch.last(), frames, bytes, ensemble, wall };
+    let head = FramesHeader { prev: batch.prev(), last: batch.last(), frames, bytes, ensemble, wall };
     let mut content = [&head.encode()[..], batch.as_bytes()].concat();
     content.resize(content.len().next_multiple_of(BLOCK), 0);
     replace_file(disk, (TEMP_FILE_NAME, name), &content)

@@ -1,5 +1,4 @@
-//! Copies of the tree: one if its readers are on the replica's executor, and two if they are on others. Then one copy
-//! is read while the other is written (left-right).
+//! Shares the tree with readers on other executors: of two copies, one is read while the other is written (left-right).
 //!
 //! The writer applies an iteration's transactions to the copy without readers, publishes it, and catches the other copy
 //! up when it next writes. A whole iteration, and with it a whole multi, appears at once. The copies share their
@@ -12,7 +11,7 @@ use crate::Halted;
 use crate::queues::{Queues, REPLICA};
 use ringkeeper_core::applied_batch::AppliedBatch;
 use ringkeeper_core::tree::{Journal, Tree};
-use std::ops::{Deref, DerefMut};
+use std::ops::Deref;
 use std::sync::Arc;
 use sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering, fence};
 use sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -22,150 +21,11 @@ use loom::{hint, sync};
 #[cfg(not(all(test, feature = "loom")))]
 use std::{hint, sync};
 
-/// The writing side, with one copy or two.
-#[allow(clippy::large_enum_variant, reason = "there is one in a server")]
-pub(crate) enum Trees {
-    One(Tree),
-    Two(Publisher),
-}
-
-/// A tree to be read. Hold it for one batch of requests, never across an await: committed transactions may be waiting.
-pub enum TreeRef<'a> {
-    Only(&'a Tree),
-    Published(PublishedGuard<'a>),
-}
-
-/// A tree to be written.
-pub(crate) enum TreeMut<'a> {
-    Only(&'a mut Tree),
-    Unpublished(RwLockWriteGuard<'a, Tree>),
-}
-
-impl Deref for TreeRef<'_> {
-    type Target = Tree;
-
-    fn deref(&self) -> &Tree {
-        match self {
-            TreeRef::Only(tree) => tree,
-            TreeRef::Published(guard) => &guard.tree,
-        }
-    }
-}
-
-impl TreeRef<'_> {
-    /// Returns the version of this copy, which rises with each published change; 0 if there is only one copy.
-    pub(crate) fn version(&self) -> u64 {
-        match self {
-            TreeRef::Only(_) => 0,
-            TreeRef::Published(guard) => guard.version(),
-        }
-    }
-}
-
-impl Deref for TreeMut<'_> {
-    type Target = Tree;
-
-    fn deref(&self) -> &Tree {
-        match self {
-            TreeMut::Only(tree) => tree,
-            TreeMut::Unpublished(tree) => tree,
-        }
-    }
-}
-
-impl DerefMut for TreeMut<'_> {
-    fn deref_mut(&mut self) -> &mut Tree {
-        match self {
-            TreeMut::Only(tree) => tree,
-            TreeMut::Unpublished(tree) => tree,
-        }
-    }
-}
-
-/// What the unpublished copy lacks, in this order.
+/// Changes that the unpublished copy still lacks. The replacement is applied before the transactions.
 pub(crate) struct Changes {
-    /// The twin of a tree that has replaced the published one.
+    /// The second copy of a tree that has replaced the published one.
     pub(crate) replacement: Option<Box<Tree>>,
     pub(crate) transactions: Option<(Arc<AppliedBatch>, Journal)>,
-}
-
-/// A tree that is ready to replace all copies at once.
-pub(crate) struct NewTree {
-    pub(crate) tree: Tree,
-    /// The second copy, if the server has two.
-    pub(crate) twin: Option<Box<Tree>>,
-}
-
-impl NewTree {
-    /// Takes time in proportion to the tree if there are two `copies`.
-    pub(crate) fn of(mut tree: Tree, copies: usize) -> NewTree {
-        let twin = (copies > 1).then(|| {
-            tree.begin_journal();
-            Box::new(tree.twin())
-        });
-        NewTree { tree, twin }
-    }
-}
-
-impl Trees {
-    pub(crate) fn new(tree: Tree, queues: &Arc<Queues>) -> Trees {
-        if queues.client_loops() > 0 { Trees::Two(Publisher::new(tree, Arc::clone(queues))) } else { Trees::One(tree) }
-    }
-
-    pub(crate) fn copies(&self) -> usize {
-        if matches!(self, Trees::One(_)) { 1 } else { 2 }
-    }
-
-    /// Takes the second copy of a tree that was replaced. Freeing a large one takes too long for an event loop.
-    pub(crate) fn take_replaced(&mut self) -> Option<Box<Tree>> {
-        if let Trees::Two(publisher) = self { publisher.replaced_tree.take() } else { None }
-    }
-
-    /// Returns the tree as clients see it.
-    pub(crate) fn read(&self) -> TreeRef<'_> {
-        match self {
-            Trees::One(tree) => TreeRef::Only(tree),
-            Trees::Two(publisher) => TreeRef::Published(publisher.published_tree.read()),
-        }
-    }
-
-    /// Returns the tree to write to, with everything that was written before, and the index of its copy. Returns `None`
-    /// while readers hold that copy; the replica's executor is woken when they have left.
-    pub(crate) fn write(&mut self) -> Result<Option<(TreeMut<'_>, usize)>, Halted> {
-        match self {
-            Trees::One(tree) => Ok(Some((TreeMut::Only(tree), 0))),
-            Trees::Two(publisher) => {
-                let index = publisher.write_index();
-                Ok(publisher.write()?.map(|tree| (TreeMut::Unpublished(tree), index)))
-            }
-        }
-    }
-
-    /// Returns the tree as [`Trees::write`] does, but of the wanted copy, if any. If that is the published one, the
-    /// copies swap roles.
-    pub(crate) fn write_copy(&mut self, wanted: Option<usize>) -> Result<Option<(TreeMut<'_>, usize)>, Halted> {
-        if let Trees::Two(publisher) = self
-            && wanted.is_some_and(|copy| copy != publisher.write_index())
-        {
-            if publisher.write()?.is_none() {
-                return Ok(None);
-            }
-            publisher.swap();
-        }
-        self.write()
-    }
-
-    /// Returns the writing side of the two copies.
-    pub(crate) fn publisher(&mut self) -> &mut Publisher {
-        let Trees::Two(publisher) = self else { unreachable!("client loops come with two copies") };
-        publisher
-    }
-
-    /// Returns the reading side, for a client loop.
-    pub(crate) fn published(&self) -> PublishedTree {
-        let Trees::Two(publisher) = self else { unreachable!("client loops come with two copies") };
-        publisher.published_tree.clone()
-    }
 }
 
 struct TreeCopy {
@@ -197,6 +57,9 @@ impl Copies {
     }
 }
 
+/// The writer's hold on the copy that is not published.
+pub(crate) type UnpublishedGuard<'a> = RwLockWriteGuard<'a, Tree>;
+
 /// A reader's hold on a copy.
 pub struct PublishedGuard<'a> {
     /// Dropped before `wake_on_drop`.
@@ -213,6 +76,15 @@ struct WakeOnDrop<'a> {
 impl Drop for WakeOnDrop<'_> {
     fn drop(&mut self) {
         self.copies.wake_writer(self.index);
+    }
+}
+
+impl Deref for PublishedGuard<'_> {
+    type Target = Tree;
+
+    #[inline]
+    fn deref(&self) -> &Tree {
+        &self.tree
     }
 }
 
@@ -276,7 +148,7 @@ pub(crate) struct Publisher {
 }
 
 impl Publisher {
-    fn new(mut tree: Tree, queues: Arc<Queues>) -> Publisher {
+    pub(crate) fn new(mut tree: Tree, queues: Arc<Queues>) -> Publisher {
         tree.begin_journal();
         let copies = [tree.twin(), tree].map(|tree| TreeCopy {
             tree: RwLock::new(tree),
@@ -292,8 +164,17 @@ impl Publisher {
         self.version
     }
 
+    pub(crate) fn published(&self) -> &PublishedTree {
+        &self.published_tree
+    }
+
+    /// Takes the copy that a replacement has displaced.
+    pub(crate) fn take_replaced(&mut self) -> Option<Box<Tree>> {
+        self.replaced_tree.take()
+    }
+
     /// Returns the index of the copy to write to.
-    fn write_index(&self) -> usize {
+    pub(crate) fn write_index(&self) -> usize {
         1 - self.published_tree.0.published_index.load(Ordering::Relaxed)
     }
 
@@ -301,7 +182,7 @@ impl Publisher {
     ///
     /// # Errors
     /// A transaction that the other copy has taken does not fit this one: the copies have diverged.
-    fn write(&mut self) -> Result<Option<RwLockWriteGuard<'_, Tree>>, Halted> {
+    pub(crate) fn write(&mut self) -> Result<Option<UnpublishedGuard<'_>>, Halted> {
         let copy = &self.published_tree.0.copies[self.write_index()];
         let lock = || match copy.tree.try_write() {
             Ok(tree) if copy.holds.load(Ordering::Relaxed) == 0 => Some(tree),
@@ -332,7 +213,8 @@ impl Publisher {
         self.pending_changes = Some(changes);
     }
 
-    fn swap(&mut self) {
+    /// Makes readers use the other copy from now on.
+    pub(crate) fn swap(&mut self) {
         assert!(self.pending_changes.is_none(), "a copy is caught up before it is published");
         let index = self.write_index();
         self.published_tree.0.copies[index].version.store(self.version, Ordering::Relaxed);
@@ -347,6 +229,7 @@ mod loom_tests;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::trees::{TreeRef, Trees};
     use ringkeeper_core::applied_batch::Outbox;
     use ringkeeper_core::exchange::{ClientSink, Committed};
     use ringkeeper_core::frame::{Frame, FrameBatch, FrameBuf, FrameHeader, encode};

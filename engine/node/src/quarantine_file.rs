@@ -11,16 +11,10 @@ const FILE_NAME: &str = "diverged";
 
 /// Quarantines a replica whose directory has the file, or removes a file that no longer applies.
 pub(crate) fn resume(disk: &dyn Disk, replica: &mut Replica) {
-    // Recovery has just listed this directory, so an error is not expected. It counts as a missing file.
-    if !disk.list().is_ok_and(|entries| entries.iter().any(|entry| entry.name == FILE_NAME)) {
+    if !exists(disk) {
         return;
     }
-    let mut block = [0; BLOCK];
-    // The content is only the reason, so an unreadable file still quarantines the server.
-    let len = disk.open(FILE_NAME).and_then(|file| file.read_at(0, &mut block)).unwrap_or(0);
-    let text = String::from_utf8_lossy(&block[..len]);
-    let reason = text.split_once('\n').map_or("this server's data differs from that of a quorum", |(line, _)| line);
-    if !replica.resume_quarantine(reason.to_owned())
+    if !replica.resume_quarantine(read_reason(disk))
         && let Err(error) = disk.remove(FILE_NAME).and_then(|()| disk.sync_dir())
     {
         let file = disk.describe(FILE_NAME);
@@ -28,18 +22,40 @@ pub(crate) fn resume(disk: &dyn Disk, replica: &mut Replica) {
     }
 }
 
-/// Writes the file in the background, unless the process `halts` and would not wait for that.
-pub(crate) fn record(log: &Log, reason: String, halts: bool) {
-    let disk = log.data_dir();
-    if halts {
-        write(&*disk, &reason);
-    } else {
-        // The job logs its own errors, so nothing waits for its result.
-        log.run_job("diverged", move || write(&*disk, &reason));
+/// Returns true if the directory lists the file. Recovery has just listed it, so an error is unlikely.
+fn exists(disk: &dyn Disk) -> bool {
+    match disk.list() {
+        Ok(entries) => entries.iter().any(|entry| entry.name == FILE_NAME),
+        Err(error) => {
+            let file = disk.describe(FILE_NAME);
+            tracing::warn!(file, %error, "cannot check for the quarantine file: assuming that there is none");
+            false
+        }
     }
 }
 
-fn write(disk: &dyn Disk, reason: &str) {
+/// Returns the first line of the file, or a general reason if it has none.
+fn read_reason(disk: &dyn Disk) -> String {
+    let mut block = [0; BLOCK];
+    // The content is only the reason, so an unreadable file still quarantines the server.
+    let len = disk.open(FILE_NAME).and_then(|file| file.read_at(0, &mut block)).unwrap_or(0);
+    let text = String::from_utf8_lossy(&block[..len]);
+    let reason = text.split_once('\n').map_or("this server's data differs from that of a quorum", |(line, _)| line);
+    reason.to_owned()
+}
+
+/// Logs the divergence and writes the file: in the background, unless the process `halts` and would not wait for that.
+pub(crate) fn record(log: &Log, reason: String, halts: bool) {
+    let disk = log.data_dir();
+    if halts {
+        log_and_write(&*disk, &reason);
+    } else {
+        // The job logs its own errors, so nothing waits for its result.
+        log.run_job("diverged", move || log_and_write(&*disk, &reason));
+    }
+}
+
+fn log_and_write(disk: &dyn Disk, reason: &str) {
     let file = disk.describe(FILE_NAME);
     tracing::error!(
         reason,
@@ -53,6 +69,7 @@ fn write(disk: &dyn Disk, reason: &str) {
         file.write_at(0, &block).and_then(|()| file.sync_data())
     });
     if let Err(error) = written {
-        tracing::error!(file, %error, "cannot record the divergence: copy this server's directories before you restart it");
+        tracing::error!(file, %error,
+            "cannot record the divergence: copy this server's directories before you restart it");
     }
 }

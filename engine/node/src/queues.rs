@@ -14,6 +14,11 @@ use std::sync::{Arc, OnceLock};
 /// Index of the replica's executor. Those of client loops follow, in order.
 pub const REPLICA: usize = 0;
 
+/// Returns the index of a client loop's executor.
+pub(crate) fn executor_of(client_loop: u8) -> usize {
+    REPLICA + 1 + usize::from(client_loop)
+}
+
 /// A message from a client loop.
 pub(crate) enum ToReplica {
     /// Requests that only the replica can decide.
@@ -39,7 +44,7 @@ struct Interests {
     /// The next change of [`ArrivalTracker::processed`].
     processed_arrivals: AtomicBool,
     /// The client loop is behind with its watch events, and a leader waits for it.
-    slows_replica: AtomicBool,
+    is_behind_with_events: AtomicBool,
 }
 
 /// Queues between the replica's executor and those of client loops. Unused with `client.cores=0`.
@@ -110,7 +115,7 @@ impl Queues {
         for (client_loop, interests) in (0..=u8::MAX).zip(&self.interests) {
             let wants_all = interests.all_transactions.load(Ordering::Relaxed) && batch.has_transactions();
             if batch.is_for(client_loop) || wants_all || batch.may_fire(&interests.watches) {
-                self.wake(usize::from(client_loop) + 1);
+                self.wake(executor_of(client_loop));
             }
         }
     }
@@ -136,7 +141,7 @@ impl Queues {
         if !self.arrivals.advance_processed(through) {
             return;
         }
-        for (executor, Interests { processed_arrivals, .. }) in (1..).zip(&self.interests) {
+        for (executor, Interests { processed_arrivals, .. }) in (executor_of(0)..).zip(&self.interests) {
             if processed_arrivals.load(Ordering::SeqCst) && processed_arrivals.swap(false, Ordering::SeqCst) {
                 self.wake(executor);
             }
@@ -148,25 +153,29 @@ impl Queues {
         // With `SeqCst` on both sides, either `set_processed` finds the flag, or the check below finds its number.
         self.interests[usize::from(client_loop)].processed_arrivals.store(true, Ordering::SeqCst);
         if self.arrivals.processed() != seen {
-            self.wake(usize::from(client_loop) + 1);
+            self.wake(executor_of(client_loop));
         }
     }
 
     /// Sets whether a client loop is behind with its watch events, at the end of its iteration. The replica may be
     /// waiting for that iteration.
     pub(crate) fn set_behind_with_events(&self, client_loop: u8, is_behind: bool) {
-        let flag = &self.interests[usize::from(client_loop)].slows_replica;
+        let flag = &self.interests[usize::from(client_loop)].is_behind_with_events;
         if flag.load(Ordering::Relaxed) || is_behind {
             flag.store(is_behind, Ordering::SeqCst);
             self.wake(REPLICA);
         }
     }
 
-    /// Returns, for each client loop that is behind with its watch events, whether it has a batch that it has not
-    /// taken.
-    pub(crate) fn behind_with_events(&self) -> impl Iterator<Item = bool> {
-        let all = self.interests.iter().zip(&self.to_clients);
-        all.filter(|(interests, _)| interests.slows_replica.load(Ordering::SeqCst)).map(|(_, queue)| !queue.is_empty())
+    /// Returns true if any client loop is behind with its watch events.
+    pub(crate) fn is_any_behind_with_events(&self) -> bool {
+        self.interests.iter().any(|interests| interests.is_behind_with_events.load(Ordering::SeqCst))
+    }
+
+    /// Returns true if a client loop that is behind with its watch events has a batch that it has not taken.
+    pub(crate) fn has_batch_for_lagging_loop(&self) -> bool {
+        let mut loops = self.interests.iter().zip(&self.to_clients);
+        loops.any(|(interests, queue)| interests.is_behind_with_events.load(Ordering::SeqCst) && !queue.is_empty())
     }
 
     pub(crate) fn next_batch(&self, client_loop: u8) -> Option<VersionedBatch> {

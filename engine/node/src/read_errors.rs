@@ -3,24 +3,25 @@
 
 use ringkeeper_txnlog::disk::Disk;
 use ringkeeper_txnlog::error::OpenError;
+use ringkeeper_txnlog::format::BLOCK;
 use std::io;
 
 /// A file of one block, whose first byte is the number of consecutive starts that have failed.
 const FILE_NAME: &str = "read-errors";
 /// Number of starts that may fail before the data counts as corrupt. A service manager uses them up in about a
 /// minute.
-const MAX_FAILED_STARTS: u8 = 20;
-const BLOCK: usize = 4096;
+pub(crate) const MAX_FAILED_STARTS: u8 = 20;
 
-/// Counts a failed start. Returns true while the error may still be transient.
-pub(crate) fn record_failure(disk: &dyn Disk) -> bool {
+/// Counts a failed start. Returns the number of consecutive ones, including this one.
+pub(crate) fn record_failure(disk: &dyn Disk) -> u8 {
     let mut block = [0; BLOCK];
     // A missing or unreadable file counts as no failed starts, which errs towards keeping the data.
     let _ = disk.open(FILE_NAME).and_then(|file| file.read_at(0, &mut block));
     block[0] = block[0].saturating_add(1);
-    // If the count cannot be written either, the disk is failing, and the count stays as it is.
-    let _ = disk.create(FILE_NAME).and_then(|file| file.write_at(0, &block));
-    block[0] <= MAX_FAILED_STARTS
+    if let Err(error) = disk.create(FILE_NAME).and_then(|file| file.write_at(0, &block)) {
+        tracing::warn!(file = disk.describe(FILE_NAME), %error, "cannot count this failed start");
+    }
+    block[0]
 }
 
 /// Resets the count, after the stored data could be read.

@@ -1,6 +1,8 @@
 //! Passes events of the log, the snapshots and the links to the replica, and carries out the replica's effects.
 
 use crate::epoch_starts::EpochStarts;
+use crate::learner_syncs::SyncCounts;
+use crate::link_settings::LinkSettings;
 use crate::local_snapshot::LocalSnapshot;
 use crate::log_reads::LogReads;
 use crate::lost_writes::SaveState;
@@ -13,9 +15,8 @@ use crate::{BusyPeriod, Clock, PeerLinks, quarantine_file};
 use ringkeeper_core::exchange::{ClientSink, Inbox};
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::ids::{Instant, WallMs, Zxid};
-use ringkeeper_core::progress::{LOG_INTERVAL, Progress};
+use ringkeeper_core::progress::LOG_INTERVAL;
 use ringkeeper_core::replica::{Effect, Input, LentTree, Replica};
-use ringkeeper_core::voters::ServerSet;
 use ringkeeper_core::zab::{Notice, RoleChange};
 use ringkeeper_txnlog::space::DiskUse;
 use ringkeeper_txnlog::{Log, LogEvent};
@@ -26,18 +27,8 @@ use std::time::Duration;
 #[derive(Debug)]
 pub struct Halted(pub String);
 
-/// Source of the members that the links know.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum KnownMembers {
-    /// This server has not followed any leader yet.
-    None,
-    /// The ensemble goes by the servers' configurations.
-    Configured,
-    /// The ensemble has agreed on them with this transaction.
-    Agreed(Zxid),
-}
-
-/// The replica, and the data in transit between it, its disk and the other servers. The tree is lent.
+/// The replica, and the data in transit between it, its disk and the other servers. The caller owns the tree, and
+/// lends it for each step.
 pub struct ReplicaIo {
     /// State machine for all ordered work.
     pub replica: Replica,
@@ -51,24 +42,18 @@ pub struct ReplicaIo {
     /// Copies of the tree whose snapshot walk must be aborted, because the snapshot has failed or was cancelled.
     pub(crate) abandoned_walks: BTreeSet<usize>,
     pub(crate) role_log: RoleLog,
+    pub(crate) learner_syncs: SyncCounts,
     pub(crate) slowness: Slowness,
     pub(crate) timeline: Timeline,
     pub(crate) snapshot_times: Histogram,
     pub(crate) snapshot_failures: u64,
     /// A snapshot was requested, and is not begun yet.
     pub(crate) is_snapshot_requested: bool,
-    /// The log has asked for one since the last [`ReplicaIo::act`]. Writes may be waiting for it.
-    has_snapshot_request: bool,
+    /// Makes another iteration due at once: the log has just requested a snapshot, and writes may be waiting for it.
+    needs_iteration: bool,
     /// Time at which the current iteration began.
     pub(crate) now: Instant,
-    /// Members that were last passed to the links; `None` before the first iteration.
-    members: Option<KnownMembers>,
-    /// Servers that the links must not dial.
-    peers_not_to_dial: ServerSet,
-    /// Servers whose links must not time out, because of a snapshot transfer.
-    snapshot_peers: ServerSet,
-    /// True until the configured entries may be recorded.
-    has_unrecorded_addresses: bool,
+    pub(crate) link_settings: LinkSettings,
     /// Links to the other servers, if there are any.
     pub(crate) peers: Option<Box<dyn PeerLinks>>,
     /// The watchdog's heartbeats that the replica does not know of yet.
@@ -77,7 +62,7 @@ pub struct ReplicaIo {
     pub(crate) reads: LogReads,
     pub(crate) epoch_starts: EpochStarts,
     pub(crate) lost_writes: Option<SaveState>,
-    /// The leader's snapshot, until it is the tree.
+    /// The leader's snapshot, while it is being received or loaded.
     pub(crate) install: Option<Install>,
     /// Time at which a leader's snapshot was last rejected as unloadable.
     pub(crate) unloadable_at: Option<Instant>,
@@ -85,7 +70,7 @@ pub struct ReplicaIo {
     pub(crate) copies: usize,
     /// Time since which transfers have been running without a log line.
     progress_logged_at: Instant,
-    /// Effects of the last step, until [`ReplicaIo::act`] carries them out.
+    /// Effects of the last step, until [`ReplicaIo::run_effects`] carries them out.
     effects: Vec<Effect>,
     /// Reused buffer of [`ReplicaIo::poll_log`].
     events: Vec<LogEvent>,
@@ -96,8 +81,7 @@ impl ReplicaIo {
     pub(crate) fn new(mut replica: Replica, log: Log, copies: usize) -> ReplicaIo {
         quarantine_file::resume(&*log.data_dir(), &mut replica);
         ReplicaIo {
-            peers_not_to_dial: replica.peers_not_to_dial(),
-            has_unrecorded_addresses: !replica.is_at_home() || replica.has_edited_addresses(),
+            link_settings: LinkSettings::new(&replica),
             replica,
             inbox: Inbox::new(),
             inputs: Vec::new(),
@@ -105,15 +89,14 @@ impl ReplicaIo {
             snapshot: None,
             abandoned_walks: BTreeSet::new(),
             role_log: RoleLog::default(),
+            learner_syncs: SyncCounts::default(),
             slowness: Slowness::default(),
-            snapshot_peers: ServerSet::default(),
             timeline: Timeline::default(),
             snapshot_times: Histogram::default(),
             snapshot_failures: 0,
             is_snapshot_requested: false,
-            has_snapshot_request: false,
+            needs_iteration: false,
             now: Instant::default(),
-            members: None,
             peers: None,
             busy_period: None,
             senders: Senders::default(),
@@ -178,40 +161,46 @@ impl ReplicaIo {
         let growth = self.log().take_growth();
         self.replica.log_grew(growth);
         for event in events.drain(..) {
-            let is_install = self.install.as_ref().is_some_and(Install::is_being_written);
-            match &event {
-                LogEvent::SnapshotDone { .. } if is_install => {
-                    self.on_install_written(Ok(()));
-                    continue;
-                }
-                LogEvent::SnapshotFailed { reason, .. } if is_install => {
-                    self.on_install_written(Err(reason));
-                    continue;
-                }
-                LogEvent::SnapshotNeeded => {
-                    self.is_snapshot_requested = true;
-                    self.has_snapshot_request = true;
-                    continue;
-                }
-                LogEvent::Durable { through, .. } => self.timeline.record_durable(now, *through),
-                LogEvent::SnapshotDone { .. } => self.on_snapshot_ended(now, None),
-                LogEvent::SnapshotFailed { reason, .. } => self.on_snapshot_ended(now, Some(&reason.to_string())),
-                LogEvent::Read { ticket, outcome }
-                    if self.lost_writes.as_ref().is_some_and(|save| save.is_waiting_for(*ticket)) =>
-                {
-                    self.on_lost_writes_read(outcome);
-                    continue;
-                }
-                LogEvent::Read { ticket, outcome } => {
-                    self.on_log_read(*ticket, outcome.clone());
-                    continue;
-                }
-                _ => {}
-            }
-            self.inputs.push(to_input(event).map_err(Halted)?);
+            self.on_log_event(now, event)?;
         }
         self.events = events;
         self.poll_lost_writes();
+        Ok(())
+    }
+
+    fn on_log_event(&mut self, now: Instant, event: LogEvent) -> Result<(), Halted> {
+        let is_install = self.install.as_ref().is_some_and(Install::is_being_written);
+        match event {
+            LogEvent::Durable { through, generation } => {
+                self.timeline.record_durable(now, through);
+                self.inputs.push(Input::LogDurable { through, generation });
+            }
+            LogEvent::Room(room) => self.inputs.push(Input::LogRoom(room)),
+            LogEvent::SpaceLow(is_low) => self.inputs.push(Input::LogSpaceLow(is_low)),
+            LogEvent::EpochsSaved(epochs) => self.inputs.push(Input::EpochsSaved(epochs)),
+            LogEvent::SnapshotNeeded => {
+                self.is_snapshot_requested = true;
+                self.needs_iteration = true;
+            }
+            LogEvent::SnapshotDone { .. } if is_install => self.on_install_written(Ok(())),
+            LogEvent::SnapshotFailed { reason, .. } if is_install => self.on_install_written(Err(&reason)),
+            LogEvent::SnapshotDone { .. } => {
+                self.on_snapshot_ended(now, None);
+                self.inputs.push(Input::SnapshotEnded);
+            }
+            LogEvent::SnapshotFailed { reason, .. } => {
+                self.on_snapshot_ended(now, Some(&reason.to_string()));
+                self.inputs.push(Input::SnapshotEnded);
+            }
+            LogEvent::Read { ticket, outcome } => {
+                if self.lost_writes.as_ref().is_some_and(|save| save.is_waiting_for(ticket)) {
+                    self.on_lost_writes_read(&outcome);
+                } else {
+                    self.on_log_read(ticket, outcome);
+                }
+            }
+            LogEvent::Failed(failure) => return Err(Halted(failure.to_string())),
+        }
         Ok(())
     }
 
@@ -231,8 +220,8 @@ impl ReplicaIo {
             self.update_snapshot_peers();
         }
         if self.peers.is_some() {
-            let contradictions = || self.peers.as_ref().map_or_else(Vec::new, |peers| peers.contradictions());
-            self.role_log.watch_role(now, tree.last_zxid(), &self.replica, contradictions);
+            let link_errors = || self.peers.as_ref().map_or_else(Vec::new, |peers| peers.contradictions());
+            self.role_log.watch_role(now, tree.last_zxid(), &self.replica, link_errors);
             self.update_link_members();
             self.update_relocation();
         }
@@ -242,12 +231,12 @@ impl ReplicaIo {
     ///
     /// # Errors
     /// The replica has found an invariant broken, or the log cannot be truncated.
-    pub(crate) fn act(&mut self, mut tree: LentTree<'_>, copy: usize, clock: &dyn Clock) -> Result<(), Halted> {
+    pub(crate) fn run_effects(&mut self, mut tree: LentTree<'_>, copy: usize, clock: &dyn Clock) -> Result<(), Halted> {
         const WRITABLE: &str = "a step with a read-only tree neither takes nor installs a snapshot";
         if let Some(tree) = tree.writable() {
             self.drop_abandoned_walk(tree, copy);
         }
-        self.has_snapshot_request = false;
+        self.needs_iteration = false;
         let mut effects = std::mem::take(&mut self.effects);
         let halts = effects.iter().any(|effect| matches!(effect, Effect::Halt(_)));
         for effect in effects.drain(..) {
@@ -260,16 +249,16 @@ impl ReplicaIo {
                 Effect::Truncate(to) => self.truncate(to)?,
                 Effect::Send(to, message) => self.peers().send(to, &message),
                 Effect::Unlink(peer) => self.peers().unlink(peer),
-                Effect::SendSnapshot { to, at_least } => self.send_snapshot(to, at_least, &tree),
+                Effect::SendSnapshot { to, at_least } => self.queue_snapshot_transfer(to, at_least, &tree),
                 Effect::ReadLog(read) => self.read_log(read, &tree),
                 Effect::BeginInstall(head) => self.begin_install(head, tree.writable().expect(WRITABLE), clock),
                 Effect::InstallChunk(chunk) => self.install_chunk(chunk),
                 Effect::AbortInstall => self.abort_install(),
                 Effect::TakeSnapshot => self.begin_snapshot(tree.writable().expect(WRITABLE), copy, clock),
-                Effect::Synchronised(sync) => self.role_log.record_learner_sync(&sync),
+                Effect::Synchronised(sync) => self.learner_syncs.record(&sync),
                 Effect::RoleEnded(ended) => self.role_log.log_role_end(ended),
                 Effect::Notice(notice @ Notice::MissedHeartbeats { peer, silence }) => {
-                    if self.slowness.record_gap(self.now, peer, silence) {
+                    if self.slowness.heartbeat_gaps.record(self.now, peer, silence) {
                         tracing::warn!("{notice}");
                     }
                 }
@@ -306,84 +295,6 @@ impl ReplicaIo {
     /// Connects the replica to these servers.
     pub fn link(&mut self, peers: Box<dyn PeerLinks>) {
         self.peers = Some(peers);
-    }
-
-    /// Exempts the links that carry a snapshot from timeouts.
-    fn update_snapshot_peers(&mut self) {
-        let peers = self.replica.snapshot_peers();
-        if std::mem::replace(&mut self.snapshot_peers, peers) != peers {
-            self.peers().set_idle_exempt(peers);
-        }
-    }
-
-    /// For a server at a new address, updates which peers it may dial, and records the address once it is accepted. It
-    /// follows [`ReplicaIo::update_link_members`], so that no address of the original is left when the links begin to
-    /// dial.
-    fn update_relocation(&mut self) {
-        let peers_not_to_dial = self.replica.peers_not_to_dial();
-        if std::mem::replace(&mut self.peers_not_to_dial, peers_not_to_dial) != peers_not_to_dial {
-            self.peers().stop_dialling(peers_not_to_dial);
-        }
-        // A leader may apply the new addresses before its own log has them.
-        let is_durable = || self.replica.membership().is_none_or(|current| current.version <= self.durable());
-        let is_accepted = || self.replica.is_at_home() && !self.replica.has_edited_addresses();
-        if self.has_unrecorded_addresses && is_accepted() && is_durable() {
-            self.has_unrecorded_addresses = false;
-            self.peers().record_addresses();
-        }
-    }
-
-    /// Passes a changed membership to the links, except while this server catches up: it applies former memberships
-    /// then, and would leave the present members for addresses that are out of date.
-    fn update_link_members(&mut self) {
-        if matches!(self.members, Some(KnownMembers::Agreed(_))) && self.replica.membership().is_none() {
-            self.members = Some(KnownMembers::None);
-            self.peers().use_configured_members();
-        }
-        let is_looking = self.replica.role() == RoleChange::Looking;
-        let members = match self.replica.membership() {
-            Some(current) => KnownMembers::Agreed(current.version),
-            None if is_looking => KnownMembers::None,
-            None => KnownMembers::Configured,
-        };
-        if self.members == Some(members) || self.members.is_some() && is_looking {
-            return;
-        }
-        let is_first = self.members.replace(members).is_none();
-        let Some(peers) = &self.peers else { return };
-        // Its own data has these members, or it has followed a leader that goes by the configuration.
-        if members == KnownMembers::Configured || is_first && members != KnownMembers::None {
-            peers.mark_as_member();
-        }
-        if let Some(members) = self.replica.members_to_link() {
-            peers.set_members(&members);
-        }
-    }
-
-    /// Returns the reason that there is no leader, for operators.
-    pub fn explain_no_leader(&self) -> String {
-        if let Some(install) = &self.install {
-            return install.progress(self.now).to_string();
-        }
-        let mut obstacles = self.peers.as_ref().map_or_else(Vec::new, |peers| peers.contradictions());
-        obstacles.extend(self.learner_warning());
-        obstacles.extend(self.unloadable_snapshot_warning());
-        if self.lacks_space_to_install() {
-            obstacles
-                .push("this server's disk is full, so it cannot store the leader's snapshot: free some space".into());
-        }
-        self.replica.explain_no_leader(&obstacles)
-    }
-
-    /// Returns the progress of the snapshots that this server sends, receives or loads.
-    pub fn progress(&self) -> Vec<Progress> {
-        self.install.iter().map(|install| install.progress(self.now)).chain(self.senders.progress(self.now)).collect()
-    }
-
-    /// Returns the progress of loading a leader's snapshot, while an empty tree stands in for it.
-    pub fn loading(&self) -> Option<Progress> {
-        let install = self.install.as_ref()?;
-        self.replica.is_loading().then(|| install.progress(self.now))
     }
 
     fn log_progress(&mut self) {
@@ -441,24 +352,8 @@ impl ReplicaIo {
     /// Returns true if another iteration is due at once.
     pub(crate) fn is_due(&self) -> bool {
         !self.inputs.is_empty()
-            || self.has_snapshot_request
+            || self.needs_iteration
             || self.replica.is_due()
             || self.install.as_ref().is_some_and(Install::replaces_tree)
     }
-}
-
-/// Translates an event of the log into an input of the replica.
-///
-/// # Errors
-/// The reason why the process must end.
-fn to_input(event: LogEvent) -> Result<Input, String> {
-    Ok(match event {
-        LogEvent::Durable { through, generation } => Input::LogDurable { through, generation },
-        LogEvent::Room(room) => Input::LogRoom(room),
-        LogEvent::SpaceLow(is_low) => Input::LogSpaceLow(is_low),
-        LogEvent::EpochsSaved(epochs) => Input::EpochsSaved(epochs),
-        LogEvent::SnapshotDone { .. } | LogEvent::SnapshotFailed { .. } => Input::SnapshotEnded,
-        LogEvent::Read { .. } | LogEvent::SnapshotNeeded => unreachable!("`poll_log` handles these events"),
-        LogEvent::Failed(failure) => return Err(failure.to_string()),
-    })
 }

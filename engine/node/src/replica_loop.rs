@@ -2,8 +2,9 @@
 
 use crate::arrivals::may_commit;
 use crate::progress::StallDetector;
-use crate::published_tree::{Changes, NewTree, PublishedTree, TreeRef, Trees};
+use crate::published_tree::{Changes, PublishedTree};
 use crate::queues::{Queues, REPLICA, ToReplica, VersionedBatch};
+use crate::trees::{NewTree, TreeRef, Trees};
 use crate::{Clock, Halted, ReplicaIo, Stages};
 use ringkeeper_core::applied_batch::Outbox;
 use ringkeeper_core::exchange::ClientSink;
@@ -95,7 +96,7 @@ impl ReplicaLoop {
             tracker.finish_link_read(through);
         }
         // The count is read first, so that the input taken below includes all counted arrivals.
-        let mut taken_through = tracker.available();
+        let taken_through = tracker.available();
         self.io.take_messages();
         self.check_progress(now, clock);
         self.io.poll_log(now)?;
@@ -103,30 +104,37 @@ impl ReplicaLoop {
             frontend.take_requests(&mut self.io.inbox);
             self.step(now, clock, frontend)?;
         } else {
-            if self.io.peers.is_some() && self.io.inputs.iter().any(may_commit) {
-                // The log's events were not counted yet, nor were those of links on this executor. If something else
-                // has arrived since, the next iteration is due and includes this arrival.
-                let arrival = self.queues.arrivals.record_arrival();
-                if arrival == taken_through + 1 {
-                    taken_through = arrival;
-                }
+            self.step_for_client_loops(now, clock, taken_through)?;
+        }
+        Ok(())
+    }
+
+    /// Runs the step with the client loops' requests, and publishes its results to them. The replica's inputs include
+    /// all arrivals up to `taken_through`.
+    fn step_for_client_loops(&mut self, now: Instant, clock: &dyn Clock, mut taken_through: u64) -> Result<(), Halted> {
+        if self.io.peers.is_some() && self.io.inputs.iter().any(may_commit) {
+            // The log's events were not counted yet, nor were those of links on this executor. If something else
+            // has arrived since, the next iteration is due and includes this arrival.
+            let arrival = self.queues.arrivals.record_arrival();
+            if arrival == taken_through + 1 {
+                taken_through = arrival;
             }
-            self.take_requests();
-            if self.is_slice_overdue {
-                self.continue_snapshot(clock)?;
-            }
-            let mut outbox = std::mem::take(&mut self.outbox);
-            outbox.is_behind_with_events = self.queues.behind_with_events().next().is_some();
-            let written = self.step(now, clock, &mut outbox)?;
-            self.distribute(&mut outbox, written);
-            self.outbox = outbox;
-            // A reader that never leaves can keep the replica from its steps. The other client loops must notice that.
-            if !self.awaits_readers || !self.io.needs_writable_tree() {
-                self.queues.iterations.fetch_add(1, Ordering::Relaxed);
-            }
-            if !self.awaits_readers {
-                self.queues.set_processed(taken_through);
-            }
+        }
+        self.take_requests();
+        if self.is_slice_overdue {
+            self.continue_snapshot(clock)?;
+        }
+        let mut outbox = std::mem::take(&mut self.outbox);
+        outbox.is_behind_with_events = self.queues.is_any_behind_with_events();
+        let written = self.step(now, clock, &mut outbox)?;
+        self.distribute(&mut outbox, written);
+        self.outbox = outbox;
+        // A reader that never leaves can keep the replica from its steps. The other client loops must notice that.
+        if !self.awaits_readers || !self.io.needs_writable_tree() {
+            self.queues.iterations.fetch_add(1, Ordering::Relaxed);
+        }
+        if !self.awaits_readers {
+            self.queues.set_processed(taken_through);
         }
         Ok(())
     }
@@ -166,16 +174,15 @@ impl ReplicaLoop {
         let mut written = None;
         // As on one thread, a leader applies one transaction for each iteration of a client loop that is behind with
         // its events.
-        let awaits_client_loop = self.io.replica.leads()
-            && self.queues.behind_with_events().any(|has_batch| has_batch)
-            && !self.io.needs_writable_tree();
+        let awaits_client_loop =
+            self.io.replica.leads() && self.queues.has_batch_for_lagging_loop() && !self.io.needs_writable_tree();
         if !awaits_client_loop && let Some((mut tree, copy)) = self.trees.write()? {
             let twin = self.io.take_next_tree().and_then(|NewTree { tree: new, twin }| {
                 self.io.discard_tree(std::mem::replace(&mut *tree, new));
                 twin
             });
             self.io.step(now, clock.wall(), LentTree::Writable(&mut tree), clients);
-            self.io.act(LentTree::Writable(&mut tree), copy, clock)?;
+            self.io.run_effects(LentTree::Writable(&mut tree), copy, clock)?;
             // An unused journal stays in the tree, with its memory.
             let journal = if clients.has_transactions() { tree.take_journal() } else { Journal::default() };
             written = Some(TreeChanges { twin, journal });
@@ -185,7 +192,7 @@ impl ReplicaLoop {
             let tree = self.trees.read();
             self.io.step(now, clock.wall(), LentTree::ReadOnly(&tree), clients);
             // The index of the copy is ignored for a read-only tree.
-            self.io.act(LentTree::ReadOnly(&tree), 0, clock)?;
+            self.io.run_effects(LentTree::ReadOnly(&tree), 0, clock)?;
         }
         self.io.poll_log(now)?;
         Ok(written.unwrap_or_default())

@@ -1,35 +1,22 @@
-//! Logs and counts this server's role changes, and the catch-ups of its learners.
+//! Reports this server's role changes, in the server log and as statistics.
 
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::ids::{Instant, ServerId, Zxid};
 use ringkeeper_core::replica::Replica;
-use ringkeeper_core::zab::{LeaderChange, RoleChange, RoleEnded, SyncStart, Synchronised};
+use ringkeeper_core::zab::{LeaderChange, RoleChange, RoleEnded};
 use std::time::Duration;
 
 /// Interval at which a server without a leader logs the reason.
 const NO_LEADER_LOG_INTERVAL: Duration = Duration::from_secs(5);
-
-/// Number of learners that were brought up to date, by method.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct SyncCounts {
-    /// Learners that got the transactions that they lacked, after their logs were truncated if necessary.
-    pub diff: u64,
-    /// Learners among these whose logs were truncated.
-    pub trunc: u64,
-    /// Learners among these for which the leader's log was read.
-    pub from_log: u64,
-    /// Learners that got a full snapshot.
-    pub snap: u64,
-}
 
 /// Changes of this server's role in the ensemble. Times are in nanoseconds.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RoleStats {
     /// Number of times that it has begun to look for a leader.
     pub looking_count: u64,
-    /// Durations without a leader, each up to being up to date with the next one.
+    /// Durations from the loss of a leader until this server had caught up with the next one.
     pub without_leader: Histogram,
-    /// Those of these durations after which this server led.
+    /// The subset of `without_leader` that ended with this server as the leader.
     pub until_leading: Histogram,
     /// Durations of elections, from noticing that there was no leader.
     pub elections: Histogram,
@@ -67,7 +54,6 @@ pub(crate) struct RoleLog {
     /// Reason that the last attempt to get another role has ended. Many attempts can end in the same way; that is
     /// logged once.
     last_end_reason: Option<RoleEnded>,
-    pub(crate) learner_syncs: SyncCounts,
     pub(crate) stats: RoleStats,
 }
 
@@ -80,21 +66,20 @@ impl Default for RoleLog {
             is_lagging: false,
             interruption_logged_at: None,
             last_end_reason: None,
-            learner_syncs: SyncCounts::default(),
             stats: RoleStats::default(),
         }
     }
 }
 
 impl RoleLog {
-    /// Logs a change of this server's role and, if it stays without a leader, the reason. `contradictions` are reasons
-    /// that the links know.
+    /// Logs a change of this server's role and, if it stays without a leader, the reason. `link_errors` returns the
+    /// recent handshake failures, which may be that reason.
     pub(crate) fn watch_role(
         &mut self,
         now: Instant,
         last: Zxid,
         replica: &Replica,
-        contradictions: impl FnOnce() -> Vec<String>,
+        link_errors: impl FnOnce() -> Vec<String>,
     ) {
         let role = replica.role();
         if role != self.role {
@@ -104,11 +89,11 @@ impl RoleLog {
             self.last_end_reason = None;
             log_role(role, replica.source(), last);
         } else if self.logged_at == Instant::default() || replica.is_copying() || replica.is_installing() {
-            // It needs no leader until it has started, its copy is complete, or its snapshot loaded.
+            // No leader is expected at the first step, during a takeover from ZooKeeper, or during a snapshot install.
             self.logged_at = now;
         } else if role == RoleChange::Looking && now.since(self.logged_at) >= NO_LEADER_LOG_INTERVAL {
             self.logged_at = now;
-            let reason = replica.explain_no_leader(&contradictions());
+            let reason = replica.explain_no_leader(&link_errors());
             match replica.is_catching_up() {
                 true => tracing::info!("catching up: {reason}"),
                 false if replica.is_stopped_by_divergence() => tracing::warn!("diverged: {reason}"),
@@ -120,6 +105,11 @@ impl RoleLog {
             self.interruption_logged_at = Some(now);
             tracing::warn!("contact with the ensemble is interrupted, so writes wait; {}", replica.why_no_leader());
         }
+        self.log_availability(last, replica);
+    }
+
+    /// Logs when this server becomes read-only, and when it turns clients away or serves them again.
+    fn log_availability(&mut self, last: Zxid, replica: &Replica) {
         let is_read_only = replica.is_read_only();
         if is_read_only && !self.is_read_only {
             tracing::warn!(%last, "entering read-only mode: serving read-only clients without a leader");
@@ -129,7 +119,7 @@ impl RoleLog {
         if is_lagging != std::mem::replace(&mut self.is_lagging, is_lagging) {
             match is_lagging {
                 true => tracing::warn!(%last, "clients are sent to other servers: {}", replica.why_no_leader()),
-                false if role != RoleChange::Looking => tracing::info!(%last, "serving clients again"),
+                false if self.role != RoleChange::Looking => tracing::info!(%last, "serving clients again"),
                 false => {}
             }
         }
@@ -158,30 +148,6 @@ impl RoleLog {
         if self.last_end_reason.replace(ended) != Some(ended) {
             tracing::warn!("{ended}");
         }
-    }
-
-    /// Counts and logs a learner that was brought up to date.
-    pub(crate) fn record_learner_sync(&mut self, sync: &Synchronised) {
-        let Synchronised { learner, start, from_log, from, to, took } = *sync;
-        let method = match start {
-            SyncStart::Snap(_) => "SNAP",
-            SyncStart::Diff => "DIFF",
-            SyncStart::Trunc(_) => "TRUNC",
-        };
-        let is_snapshot = matches!(start, SyncStart::Snap(_));
-        let learner_syncs = &mut self.learner_syncs;
-        learner_syncs.snap += u64::from(is_snapshot);
-        learner_syncs.diff += u64::from(!is_snapshot);
-        learner_syncs.trunc += u64::from(matches!(start, SyncStart::Trunc(_)));
-        learner_syncs.from_log += u64::from(!is_snapshot && from_log);
-        let source = match (is_snapshot, from_log) {
-            (true, false) => "state",
-            (true, true) => "state and log",
-            (false, false) => "memory",
-            (false, true) => "log",
-        };
-        let ms = took.as_millis() as u64;
-        tracing::info!(learner = learner.0, method, source, %from, %to, ms, "learner synchronised");
     }
 }
 

@@ -4,8 +4,8 @@
 //! is no way back, as a start would load that snapshot: the server frees its tree, and loads the file. An empty server
 //! has no tree to free, and loads the chunks while they arrive.
 
-use crate::published_tree::NewTree;
 use crate::snapshot_load::SnapshotLoad;
+use crate::trees::NewTree;
 use crate::{Clock, Halted, ReplicaIo, verify_state};
 use ringkeeper_core::defect::inject_bug;
 use ringkeeper_core::ids::{Instant, StateHead, Zxid};
@@ -91,8 +91,9 @@ impl ReplicaIo {
 
     /// Returns a warning if this server has rejected a leader's snapshot as unloadable, and has had no leader since.
     pub(crate) fn unloadable_snapshot_warning(&self) -> Option<String> {
-        let warning = "the leader's snapshot cannot be loaded, so this server keeps its data: restart the leader, and test its memory";
-        (self.unloadable_at >= Some(self.role_log.stats.began_at)).then(|| warning.to_owned())
+        let warning = "the leader's snapshot cannot be loaded, so this server keeps its data: restart the \
+                       leader, and test its memory";
+        self.unloadable_at.is_some_and(|at| at >= self.role_log.stats.began_at).then(|| warning.to_owned())
     }
 
     /// Prepares to receive a full snapshot from the leader.
@@ -109,10 +110,10 @@ impl ReplicaIo {
         let may_load_early = tree.is_unwritten();
         let began_at = self.now;
         // An empty server has nothing to lose, so it trusts a sender that has verified the file itself.
-        let mut is_checked =
+        let mut must_verify =
             tree.last_zxid() != Zxid::ZERO || self.durable() != Zxid::ZERO || self.replica.has_older_source();
-        inject_bug!(self.replica.defects(), ReceivedSnapshotNotVerified => is_checked = false);
-        self.log().check_snapshots_with(is_checked.then_some(verify_state));
+        inject_bug!(self.replica.defects(), ReceivedSnapshotNotVerified => must_verify = false);
+        self.log().check_snapshots_with(must_verify.then_some(verify_state));
         self.install = Some(Install {
             head,
             step,
@@ -236,7 +237,7 @@ impl ReplicaIo {
                             self.now.plus(Duration::from_millis(install.bytes_done / MIN_VERIFIED_BYTES_PER_MS));
                     }
                 }
-                // The check of the stored file, or its load, reports the error if it lasts.
+                // The early load is only a shortcut. The stored file is loaded instead, which reports a lasting error.
                 if let Some(failed) = install.early_load.take_if(|load| load.advance(log).is_err()) {
                     failed.abandon(log);
                 }

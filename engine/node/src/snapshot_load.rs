@@ -3,7 +3,7 @@
 //! One job fills the next buffer from the file. Meanwhile the event loop scans the present one, and another job builds
 //! its nodes.
 
-use crate::published_tree::NewTree;
+use crate::trees::NewTree;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::tree::{Loader, Tree};
 use ringkeeper_txnlog::Log;
@@ -96,7 +96,7 @@ impl SnapshotLoad {
     }
 
     fn start_next_read(&mut self, log: &Log) {
-        if let Some(ReadState { blocks, buffer }) = self.waiting_read.take_if(|waiting| waiting.blocks.has_more()) {
+        if let Some(ReadState { blocks, buffer }) = self.waiting_read.take_if(|waiting| waiting.blocks.poll_input()) {
             let config = log.snapshot_config().clone();
             self.read_job = Some(log.run_job("load", move || read_buffer(blocks, buffer, &config)));
         }
@@ -139,7 +139,7 @@ impl SnapshotLoad {
 }
 
 fn read_buffer(mut blocks: Blocks, mut buffer: Vec<u8>, config: &SnapshotConfig) -> Result<ReadState, String> {
-    blocks.read_state(config.piece_bytes(), config.workers(), &mut buffer).map_err(|error| error.to_string())?;
+    blocks.read_state(config.chunk_bytes(), config.workers(), &mut buffer).map_err(|error| error.to_string())?;
     Ok(ReadState { blocks, buffer })
 }
 

@@ -46,14 +46,16 @@ pub(crate) struct Senders {
 struct Transfer {
     to: ServerId,
     zxid: Zxid,
-    /// The oldest acceptable snapshot, for a retry; `None` once this one has been announced to the learner.
-    at_least: Option<Zxid>,
+    /// The oldest acceptable snapshot, for a retry.
+    at_least: Zxid,
+    /// True once the learner expects this snapshot. After that, a failure disconnects it.
+    is_announced: bool,
     /// False once the learner has asked for another snapshot.
     is_wanted: bool,
     began_at: Instant,
     file_bytes_read: u64,
-    /// Size of the file; 0 before the first chunk.
-    file_bytes: u64,
+    /// Size of the file; `None` before the first chunk.
+    file_bytes: Option<u64>,
     bytes_sent: u64,
 }
 
@@ -91,10 +93,10 @@ impl Source {
 
 impl Senders {
     pub(crate) fn progress(&self, now: Instant) -> impl Iterator<Item = Progress> {
-        self.transfers().filter(|transfer| transfer.at_least.is_none()).map(move |transfer| Progress {
+        self.transfers().filter(|transfer| transfer.is_announced).map(move |transfer| Progress {
             stage: Stage::SendingSnapshot(transfer.to.0),
             done: transfer.file_bytes_read,
-            total: Some(transfer.file_bytes),
+            total: transfer.file_bytes,
             elapsed: now.since(transfer.began_at),
         })
     }
@@ -107,7 +109,7 @@ impl Senders {
 
 impl ReplicaIo {
     /// Queues a learner that needs a snapshot of `at_least` or a later transaction.
-    pub(crate) fn send_snapshot(&mut self, to: ServerId, mut at_least: Zxid, tree: &Tree) {
+    pub(crate) fn queue_snapshot_transfer(&mut self, to: ServerId, mut at_least: Zxid, tree: &Tree) {
         if let Some(newest) = self.newest_snapshot().filter(|newest| self.is_log_too_long(*newest, tree)) {
             // Too much log follows the newest snapshot, so the learner gets a newer one.
             at_least = at_least.max(tree.last_zxid().min(Zxid(newest.0 + 1)));
@@ -175,16 +177,16 @@ impl ReplicaIo {
                 self.senders.waiting_learners.insert(to, at_least);
                 continue;
             };
-            let at_least = Some(at_least);
             let source = Source::Unopened(self.log().snapshot_file(zxid));
             let transfer = Transfer {
                 to,
                 zxid,
                 at_least,
+                is_announced: false,
                 is_wanted: true,
                 began_at: self.now,
                 file_bytes_read: 0,
-                file_bytes: 0,
+                file_bytes: None,
                 bytes_sent: 0,
             };
             self.senders.idle.push_back((transfer, source));
@@ -236,18 +238,21 @@ impl ReplicaIo {
         let ChunkRead { head, blocks, chunk } = match result.map_err(not_run).flatten() {
             Ok(read) => read,
             Err(error) => {
-                self.transfer_failed(&transfer, &error);
+                self.on_transfer_failed(&transfer, &error);
                 return false;
             }
         };
-        if transfer.at_least.take().is_some() {
+        if !transfer.is_announced {
+            transfer.is_announced = true;
             let SnapshotHead { zxid, digest, nodes, sessions, .. } = head;
             if !self.replica.begin_snapshot_transfer(transfer.to, StateHead { zxid, digest, nodes, sessions }) {
                 return false;
             }
             tracing::info!(learner, %zxid, nodes, "sending a snapshot to the learner");
         }
-        (transfer.file_bytes_read, transfer.file_bytes) = blocks.position();
+        let (bytes_read, file_bytes) = blocks.position();
+        transfer.file_bytes_read = bytes_read;
+        transfer.file_bytes = Some(file_bytes);
         transfer.bytes_sent += chunk.bytes.len() as u64;
         let is_last = chunk.last;
         self.replica.send_snapshot_chunk(transfer.to, chunk);
@@ -260,8 +265,8 @@ impl ReplicaIo {
         true
     }
 
-    /// Tries again. A snapshot that is corrupt or missing is replaced: the next start would need it, too.
-    fn transfer_failed(&mut self, transfer: &Transfer, error: &OpenError) {
+    /// Arranges a retry. A snapshot that is corrupt or missing is replaced: the next start would need it, too.
+    fn on_transfer_failed(&mut self, transfer: &Transfer, error: &OpenError) {
         let Transfer { to, zxid, at_least, .. } = *transfer;
         if matches!(error, OpenError::Io { source, .. } if source.kind() != io::ErrorKind::NotFound) {
             tracing::warn!(learner = to.0, %zxid, %error, "cannot open the snapshot for a learner: trying again");
@@ -271,11 +276,10 @@ impl ReplicaIo {
             self.log().forget_snapshot(zxid);
             self.is_snapshot_requested = true;
         }
-        match at_least {
-            Some(at_least) => {
-                self.senders.waiting_learners.insert(to, at_least);
-            }
-            None => self.disconnect_learner(to),
+        if transfer.is_announced {
+            self.disconnect_learner(to);
+        } else {
+            self.senders.waiting_learners.insert(to, at_least);
         }
     }
 }

@@ -4,28 +4,13 @@
 //! The driver calls [`Watchdog::check`] from a thread that does nothing else. That thread stops together with the
 //! process, so peers still notice a crash, a pause or a network partition by the missing heartbeats.
 
-use ringkeeper_core::ids::{Instant, ServerId, SessionId};
+use ringkeeper_core::ids::{Instant, ServerId};
 use ringkeeper_core::replica::Input;
-use ringkeeper_core::tree::{RESTORE_PATH, Tree};
 use ringkeeper_core::zab::Message;
 use std::time::Duration;
 
 /// Time without an iteration after which an event loop counts as hung.
 pub const HUNG_AFTER: Duration = Duration::from_secs(5);
-
-/// Bytes of a tree that a slow machine replaces in a second: it loads the new one, compares them, and frees the old
-/// one.
-const RESTORE_BYTES_PER_SECOND: u64 = 20 << 20;
-
-/// Returns the time for which an online restore may block the event loop, if one is being prepared in `tree`. Without
-/// heartbeats meanwhile, a large restore would depose each leader that attempts it.
-pub fn restore_time(tree: &Tree) -> Option<Duration> {
-    // The snapshot is named after the session that writes it. That of an interrupted restore stays, but its session
-    // ends.
-    let writer = u64::from_str_radix(tree.get(RESTORE_PATH)?.children().next()?, 16).ok()?;
-    let is_prepared = tree.session(SessionId(writer.cast_signed())).is_some();
-    is_prepared.then(|| Duration::from_secs(tree.approximate_memory() / RESTORE_BYTES_PER_SECOND))
-}
 
 /// Result of [`Watchdog::check`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,7 +53,7 @@ impl Watchdog {
         hung_after: Duration,
         now: Instant,
     ) -> Watchdog {
-        // An idle loop must not look busy: busy time extends timeouts.
+        // An idle loop must not look busy, as busy time extends timeouts. So a tick may be late by half its period.
         let interval = heartbeat.max(tick * 3 / 2);
         Watchdog {
             server_id,
@@ -138,8 +123,6 @@ impl BusyPeriod {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringkeeper_core::ids::{Tag, Zxid};
-    use ringkeeper_core::tree::{Builder, NodeState, SessionEntry};
 
     fn ms(n: u64) -> Instant {
         Instant(n * 1_000_000)
@@ -180,21 +163,6 @@ mod tests {
             (began..).find(|now| watchdog.check(ms(*now)) == WatchdogAction::ReportHung).unwrap()
         };
         assert_eq!([hung_at(20_000), hung_at(40_000)], [35_040, 45_040]);
-    }
-
-    #[test]
-    fn a_restore_gets_time_only_while_the_session_that_prepares_it_exists() {
-        let time = |session| {
-            let (mut builder, data) = (Builder::default(), vec![0; RESTORE_BYTES_PER_SECOND as usize]);
-            let path = ["", "zookeeper", "restore", "ff00000000000007"];
-            let node = |name| NodeState { name, data: Some(&data), ..NodeState::default() };
-            path.into_iter().fold(0, |parent, name| builder.node(parent, &node(name)).unwrap());
-            let entry = SessionEntry { timeout_ms: 5000, passwd: [0; 16], owner: Tag::NONE };
-            builder.session(SessionId(session), entry).unwrap();
-            restore_time(&builder.finish(Zxid(1)).unwrap())
-        };
-        assert_eq!([time(-1 << 56 | 7), time(8)], [Some(Duration::from_secs(4)), None]);
-        assert_eq!(restore_time(&Tree::new()), None);
     }
 
     #[test]

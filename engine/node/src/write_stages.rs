@@ -115,7 +115,7 @@ impl Timeline {
     pub(crate) fn record_durable(&mut self, now: Instant, through: Zxid) {
         while let Some(batch) = self.batches.get_mut(self.durable_batches).filter(|batch| batch.last <= through) {
             batch.durable_at = Some(now);
-            self.stats.log.record_many(nanos_between(now, batch.appended_at), u64::from(batch.frames));
+            self.stats.log.record_many(nanos_since(now, batch.appended_at), u64::from(batch.frames));
             self.durable_batches += 1;
         }
     }
@@ -132,7 +132,7 @@ impl Timeline {
         for batch in self.batches.range_mut(at..) {
             batch.appended_at = end;
             if is_leader {
-                self.stats.prepare.record_many(nanos_between(end, batch.seen_at), u64::from(batch.frames));
+                self.stats.prepare.record_many(nanos_since(end, batch.seen_at), u64::from(batch.frames));
             }
         }
         self.new_batches = 0;
@@ -140,8 +140,8 @@ impl Timeline {
             let frames = u64::from(batch.frames);
             batch.committed_at = Some(now);
             batch.applied_at = end;
-            self.stats.quorum.record_many(nanos_between(now, batch.appended_at), frames);
-            self.stats.apply.record_many(nanos_between(end, now), frames);
+            self.stats.quorum.record_many(nanos_since(now, batch.appended_at), frames);
+            self.stats.apply.record_many(nanos_since(end, now), frames);
             self.applied_batches += 1;
             self.unreplied_transactions =
                 Some((frames + self.unreplied_transactions.map_or(0, |(frames, _)| frames), end));
@@ -157,10 +157,11 @@ impl Timeline {
     /// Notes that the iteration's replies were passed on.
     pub(crate) fn record_replies(&mut self, now: Instant) {
         if let Some((frames, applied)) = self.unreplied_transactions.take() {
-            self.stats.reply.record_many(nanos_between(now, applied), frames);
+            self.stats.reply.record_many(nanos_since(now, applied), frames);
         }
     }
 
+    /// Forgets the oldest batches that have passed all stages, beyond [`RETAINED_BATCHES`].
     fn drop_old_batches(&mut self) {
         while self.durable_batches.min(self.applied_batches) > RETAINED_BATCHES {
             self.batches.pop_front();
@@ -201,7 +202,7 @@ impl Timeline {
     }
 }
 
-fn nanos_between(later: Instant, earlier: Instant) -> u64 {
+fn nanos_since(later: Instant, earlier: Instant) -> u64 {
     later.0.saturating_sub(earlier.0)
 }
 

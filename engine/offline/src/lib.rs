@@ -9,6 +9,7 @@
 pub mod backup;
 pub mod describe;
 pub mod directories;
+pub mod files;
 pub mod ownership;
 pub mod reserve;
 pub mod source;

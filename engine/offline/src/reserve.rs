@@ -37,7 +37,8 @@ struct Sizes {
 }
 
 impl Sizes {
-    /// Returns `None` if this host has no such server.
+    /// Returns `None` if a directory cannot be inspected, as when the server runs on another host, or if a log on
+    /// this file system has no segment. Nothing is reserved then.
     fn estimate(server: &Directories, dir: &Path) -> Option<Sizes> {
         let (target, log) = (space_of(dir)?, space_of(&server.log)?);
         let lengths = |entries: &[Entry], is_wanted: fn(&str) -> bool| -> Vec<u64> {
@@ -132,7 +133,9 @@ pub struct Guarded<W> {
 impl<W: Write> Write for Guarded<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.reserve.check(bytes.len() as u64)?;
-        self.file.write(bytes).inspect(|written| self.reserve.grow([*written as u64]))
+        let written = self.file.write(bytes)?;
+        self.reserve.grow([written as u64]);
+        Ok(written)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -143,9 +146,4 @@ impl<W: Write> Write for Guarded<W> {
 /// Returns true if the cause of an error is a full disk, or the reserve.
 pub fn is_disk_full(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(ringkeeper_txnlog::disk::is_full)
-}
-
-/// Returns the directory of a file.
-pub fn directory_of(file: &Path) -> &Path {
-    file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

@@ -54,8 +54,13 @@ impl<'a> RawLine<'a> {
     }
 }
 
-/// Host, quorum port and election port.
-type Peer<'a> = (&'a str, u16, u16);
+/// An address at which other servers connect.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PeerAddress<'a> {
+    pub host: &'a str,
+    pub quorum_port: u16,
+    pub election_port: u16,
+}
 
 /// A server line as written in a configuration file or in a request, without `server.N=`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -64,7 +69,7 @@ pub struct ServerLine<'a> {
     pub votes: bool,
     /// Addresses for other servers, in the order of the line. Elections go through the quorum port, so the election
     /// port is only validated and displayed.
-    pub peers: Vec<Peer<'a>>,
+    pub peers: Vec<PeerAddress<'a>>,
     /// Client address after the semicolon, perhaps without a host; the TLS address if there is no other. Only this one
     /// is replicated and displayed, because released servers reject a second semicolon.
     pub client: Option<(Option<&'a str>, u16)>,
@@ -86,12 +91,12 @@ impl<'a> ServerLine<'a> {
         let client = client_part.map(parse_client_address).transpose()?;
         let tls_client = raw.tls_client.map(parse_client_address).transpose()?;
         let is_bare_ipv6 = |host: &str, text: &str| host.contains(':') && !text.starts_with('[');
-        let client_host: &str = client.and_then(|(host, _)| host).unwrap_or_default();
-        let mut only_in_files = is_bare_ipv6(client_host, client_part.unwrap_or_default());
+        let client_host = client.and_then(|(host, _)| host);
+        let mut only_in_files = client_host.zip(client_part).is_some_and(|(host, text)| is_bare_ipv6(host, text));
         let (mut peers, mut roles) = (Vec::new(), Vec::new());
         for text in raw.peers() {
             let (peer, role) = parse_quorum_address(text)?;
-            only_in_files |= is_bare_ipv6(peer.0, text);
+            only_in_files |= is_bare_ipv6(peer.host, text);
             peers.push(peer);
             roles.extend(role);
         }
@@ -116,9 +121,10 @@ enum Role {
 }
 
 /// Parses `host:quorumPort:electionPort[:role]`.
-fn parse_quorum_address(text: &str) -> Result<(Peer<'_>, Option<Role>), String> {
+fn parse_quorum_address(text: &str) -> Result<(PeerAddress<'_>, Option<Role>), String> {
     let has_role = text.rsplit(':').next().and_then(parse_port).is_none();
-    let (host, rest) = split_host(text, if has_role { 3 } else { 2 })?;
+    let fields_after_host = if has_role { 3 } else { 2 };
+    let (host, rest) = split_host(text, fields_after_host)?;
     let mut fields = rest.split(':');
     let ports = (fields.next().and_then(parse_port), fields.next().and_then(parse_port));
     let (Some(quorum), Some(election)) = ports else {
@@ -134,16 +140,13 @@ fn parse_quorum_address(text: &str) -> Result<(Peer<'_>, Option<Role>), String> 
     if fields.next().is_some() {
         return Err("has more fields than host:quorumPort:electionPort:role".to_owned());
     }
-    let role = match role.map(str::to_ascii_lowercase).as_deref() {
+    let role = match role {
         None => None,
-        Some("participant") => Some(Role::Participant),
-        Some("observer") => Some(Role::Observer),
-        Some(_) => {
-            let role: &str = role.unwrap_or_default();
-            return Err(format!("has the role {role}, which is neither participant nor observer"));
-        }
+        Some(role) if role.eq_ignore_ascii_case("participant") => Some(Role::Participant),
+        Some(role) if role.eq_ignore_ascii_case("observer") => Some(Role::Observer),
+        Some(role) => return Err(format!("has the role {role}, which is neither participant nor observer")),
     };
-    Ok(((host, quorum, election), role))
+    Ok((PeerAddress { host, quorum_port: quorum, election_port: election }, role))
 }
 
 fn parse_client_address(text: &str) -> Result<(Option<&str>, u16), String> {

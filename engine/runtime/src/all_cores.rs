@@ -40,7 +40,7 @@ impl Workers for AllCores {
         });
     }
 
-    fn run_beside(&self, local: &mut dyn FnMut(), other: &mut (dyn FnMut() + Send)) {
+    fn run_both(&self, local: &mut dyn FnMut(), other: &mut (dyn FnMut() + Send)) {
         // If no thread can be started, both tasks run on this one.
         let has_run = self.count() > 1
             && thread::scope(|scope| {
@@ -51,7 +51,7 @@ impl Workers for AllCores {
                 is_spawned
             });
         if !has_run {
-            Serial.run_beside(local, other);
+            Serial.run_both(local, other);
         }
     }
 

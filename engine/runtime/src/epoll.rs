@@ -1,4 +1,4 @@
-//! What the scheduler waits in: one epoll set, in which descriptors are watched edge-triggered.
+//! The edge-triggered epoll set in which the scheduler waits.
 
 use crate::signal::Signal;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};

@@ -64,12 +64,13 @@ pub fn probe_ring() -> Result<(), Unavailable> {
     complete_nop(&mut ring).map_err(Unavailable::Refused)
 }
 
-/// Returns an error if this number of executors cannot run on glommio.
+/// Returns an error if this number of executors cannot run on glommio. Raises the soft limit on locked memory if
+/// glommio needs that.
 pub fn probe(executors: usize) -> Result<(), Unavailable> {
     check_setup_is_not_fatal()?;
     // This comes first: if io_uring is denied altogether, raising a limit would not help.
     let mut ring = IoUring::new(RING_DEPTH).map_err(Unavailable::Refused)?;
-    check_memlock()?;
+    ensure_memlock_limit()?;
     check_operations(&ring, &OPERATIONS)?;
     // `io_uring_setup` alone proves little: a sandbox may deny the other calls.
     complete_nop(&mut ring).map_err(Unavailable::Refused)?;
@@ -91,7 +92,7 @@ fn check_operations(ring: &IoUring, needed: &[(u8, &'static str)]) -> Result<(),
 }
 
 fn complete_nop(ring: &mut IoUring) -> io::Result<()> {
-    // SAFETY: an operation that does nothing points to nothing.
+    // SAFETY: a NOP refers to no buffer or descriptor that would have to outlive it.
     unsafe { ring.submission().push(&opcode::Nop::new().build()) }.map_err(io::Error::other)?;
     while ring.completion().next().is_none() {
         match ring.submit_and_wait(1) {
@@ -102,17 +103,19 @@ fn complete_nop(ring: &mut IoUring) -> io::Result<()> {
     Ok(())
 }
 
-/// Checks the limit on locked memory. Raises it as far as the process may, if necessary.
-fn check_memlock() -> Result<(), Unavailable> {
-    let allows = |limit: &Rlimit| limit.current.is_none_or(|bytes| bytes >= MEMLOCK_BYTES);
-    let mut limit = getrlimit(Resource::Memlock);
-    if !allows(&limit) {
-        let raised = limit.maximum.map_or(MEMLOCK_BYTES, |bytes| bytes.min(MEMLOCK_BYTES));
-        // If this fails, the check below reports it.
-        let _ = setrlimit(Resource::Memlock, Rlimit { current: Some(raised), ..limit });
-        limit = getrlimit(Resource::Memlock);
+/// Raises the soft limit on locked memory to [`MEMLOCK_BYTES`] if it is lower. Fails if the process may not do that.
+fn ensure_memlock_limit() -> Result<(), Unavailable> {
+    let limit = getrlimit(Resource::Memlock);
+    if limit.current.is_none_or(|bytes| bytes >= MEMLOCK_BYTES) {
+        return Ok(());
     }
-    if allows(&limit) { Ok(()) } else { Err(Unavailable::Memlock(limit.current.unwrap_or(0) >> 10)) }
+    let raised = limit.maximum.map_or(MEMLOCK_BYTES, |bytes| bytes.min(MEMLOCK_BYTES));
+    // If this fails, the check below reports it.
+    let _ = setrlimit(Resource::Memlock, Rlimit { current: Some(raised), ..limit });
+    match getrlimit(Resource::Memlock).current {
+        Some(bytes) if bytes < MEMLOCK_BYTES => Err(Unavailable::Memlock(bytes >> 10)),
+        _ => Ok(()),
+    }
 }
 
 /// Some sandboxes kill a process that sets up io_uring instead of returning an error, so a child process tries first.

@@ -174,7 +174,7 @@ impl Scheduler {
         Task { state, waker: Some(waker.into()) }
     }
 
-    /// Returns the number of tasks that were polled.
+    /// Polls up to [`MAX_POLLS`] ready tasks. Returns the number of wake-ups that it has handled.
     fn run_ready(&self) -> usize {
         for polls in 0..MAX_POLLS {
             let Some(waker) = self.ready.borrow_mut().pop_front() else { return polls };

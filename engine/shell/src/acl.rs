@@ -7,7 +7,7 @@ use thiserror::Error;
 const PERMS: [(char, i32); 5] = [('c', 4), ('d', 8), ('r', 1), ('w', 2), ('a', 16)];
 
 /// Reason why a text is not an ACL. `zkCli.sh` ignores the parts that it does not understand; an ACL with a part
-/// missing protects nothing, so this shell rejects it.
+/// missing is not what the user asked for, so this shell rejects it.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum AclError {
     #[error("{0} does not have the form scheme:id:perm")]

@@ -1,17 +1,18 @@
 //! Execution of commands on a session.
 
-use crate::command::{Command, MembershipChange};
-use crate::ensemble_config::{ClientConfig, client_config, member_list};
-use crate::failure::{self, Failure, status};
+mod config;
+mod subtree;
+
+use crate::command::Command;
+use crate::failure::{self, Failure};
 use crate::output::Output;
 use crate::quotas;
-use ringkeeper_client::{Acl, Change, Client, Error, Stat, code, path};
+use config::{emit_config, reconfigure};
+use ringkeeper_client::{Acl, Client, Error, Stat, code};
+use subtree::{delete_all, set_acls, walk};
 
 /// Receives the output of a command. Returns an error if the output can no longer be written.
 pub type Sink<'t> = &'t mut dyn FnMut(Output) -> Result<(), Failure>;
-
-/// Receives the path of each node of a subtree.
-type Visitor<'t> = &'t mut dyn FnMut(&str) -> Result<(), Failure>;
 
 /// Executes a command that needs a session; commands that concern the shell itself do nothing here.
 pub fn run(client: &Client, command: &Command, emit: Sink<'_>) -> Result<(), Failure> {
@@ -21,7 +22,7 @@ pub fn run(client: &Client, command: &Command, emit: Sink<'_>) -> Result<(), Fai
         Command::AddWatch { path, recursive } => client.add_watch(path, *recursive).map_err(to_failure),
         Command::Config { client: as_connect_string, watch, stat } => {
             let (data, node_stat) = client.config(*watch)?;
-            emit_config(data, node_stat, *as_connect_string, *stat, emit)
+            emit_config(data, stat.then_some(node_stat), *as_connect_string, emit)
         }
         Command::Create { path, data, acl, mode } => {
             let open = vec![Acl::open()];
@@ -96,104 +97,4 @@ pub fn run(client: &Client, command: &Command, emit: Sink<'_>) -> Result<(), Fai
 /// Returns the stat of a node that must exist.
 fn require_stat(client: &Client, path: &str, watch: bool) -> Result<Stat, Error> {
     client.exists(path, watch)?.ok_or_else(|| Error::refused(code::NO_NODE, Some(path)))
-}
-
-fn emit_config(
-    data: Option<Vec<u8>>,
-    stat: Stat,
-    as_connect_string: bool,
-    with_stat: bool,
-    emit: Sink<'_>,
-) -> Result<(), Failure> {
-    let text = data.map_or_else(|| "null".to_owned(), |data| String::from_utf8_lossy(&data).into_owned());
-    let stat = with_stat.then_some(stat);
-    if !as_connect_string {
-        return emit(Output::Config { text, stat, committed: false });
-    }
-    let ClientConfig { version, servers } = client_config(&text);
-    emit(Output::Connect { version, servers })?;
-    // With both flags zkCli.sh prints the stat, too.
-    stat.map_or(Ok(()), |stat| emit(Output::Stat { path: "/zookeeper/config".to_owned(), stat }))
-}
-
-fn delete_all(client: &Client, path: &str, batch: usize, emit: Sink<'_>) -> Result<(), Failure> {
-    path::validate(path).map_err(Error::from)?;
-    let deletion = client.delete_subtree(path, batch)?;
-    let Some(error) = deletion.refused else {
-        return emit(Output::Deleted { path: path.to_owned(), nodes: deletion.found });
-    };
-    let cause = Failure::from(error);
-    let hint = format!(
-        "{}: a znode was created concurrently or is protected; `ls -R {path}` shows what is left",
-        cause.message
-    );
-    Err(Failure { message: "Failed to delete some node(s) in the subtree!".to_owned(), hint: Some(hint), ..cause })
-}
-
-/// Visits a node and everything below it, in the order of zkCli.sh: the children of a node, then everything below each
-/// of them.
-fn walk(client: &Client, root: &str, watch: bool, visit: Visitor<'_>) -> Result<(), Failure> {
-    if watch {
-        client.get_data(root, true)?;
-    } else {
-        require_stat(client, root, false)?;
-    }
-    visit(root)?;
-    let mut stack = vec![root.to_owned()];
-    while let Some(path) = stack.pop() {
-        let names = match client.children(&path, watch) {
-            // The node was deleted after it was listed.
-            Err(Error::Refused { code: code::NO_NODE, .. }) => continue,
-            other => other?.0,
-        };
-        let children: Vec<String> = names.iter().map(|name| path::child(&path, name)).collect();
-        children.iter().try_for_each(|child| visit(child))?;
-        stack.extend(children.into_iter().rev());
-    }
-    Ok(())
-}
-
-/// Sets the ACL of a whole subtree. Continues after a rejection, and reports the first one at the end.
-fn set_acls(client: &Client, root: &str, acl: &[Acl], version: i32) -> Result<(), Failure> {
-    let (mut first_error, mut rejected) = (None, 0);
-    walk(client, root, false, &mut |path| {
-        match client.set_acl(path, acl, version) {
-            Ok(_) | Err(Error::Refused { code: code::NO_NODE, .. }) => {}
-            Err(error @ Error::Refused { .. }) => {
-                rejected += 1;
-                first_error.get_or_insert(error);
-            }
-            Err(error) => return Err(error.into()),
-        }
-        Ok(())
-    })?;
-    let Some(error) = first_error else { return Ok(()) };
-    let mut failure = Failure::from(error);
-    failure.message += &format!(" (ACL unchanged on {rejected} znodes)");
-    Err(failure)
-}
-
-fn reconfigure(
-    client: &Client,
-    change: &MembershipChange,
-    version: i64,
-    with_stat: bool,
-    emit: Sink<'_>,
-) -> Result<(), Failure> {
-    let change = match change {
-        MembershipChange::Incremental { joining, leaving } => {
-            Change { joining: joining.as_deref(), leaving: leaving.as_deref(), members: None }
-        }
-        MembershipChange::Members(members) => Change { members: Some(members), ..Change::default() },
-        MembershipChange::File(file) => {
-            let text = std::fs::read_to_string(file).map_err(|error| {
-                let hint = Some("the file must contain the server.N entries of all members, as in zoo.cfg");
-                Failure::new(status::USAGE, format!("Error processing {file}: {error}"), hint)
-            })?;
-            return reconfigure(client, &MembershipChange::Members(member_list(&text)), version, with_stat, emit);
-        }
-    };
-    let (data, stat) = client.reconfigure(&change, version)?;
-    let text = String::from_utf8_lossy(&data.unwrap_or_default()).into_owned();
-    emit(Output::Config { text, stat: with_stat.then_some(stat), committed: true })
 }

@@ -11,7 +11,7 @@ use crate::output::Output;
 use crate::quota_format::{Quota, UNLIMITED};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ringkeeper_client::{Child, Event, Stat};
+use ringkeeper_client::{Acl, Child, Event, Stat};
 use serde_json::{Value, json};
 
 pub fn render(output: &Output) -> Value {
@@ -31,10 +31,7 @@ pub fn render(output: &Output) -> Value {
         }
         Output::Stat { path, stat } => with_stat(json!({ "path": path }), Some(stat)),
         Output::Acl { path, acl, stat } => {
-            let acl: Vec<Value> = acl
-                .iter()
-                .map(|entry| json!({ "scheme": entry.scheme, "id": entry.id, "perms": acl::format_permissions(entry.perms) }))
-                .collect();
+            let acl: Vec<Value> = acl.iter().map(acl_entry_json).collect();
             with_stat(json!({ "path": path, "acl": acl }), stat.as_ref())
         }
         Output::Count { path, count } => json!({ "path": path, "count": count }),
@@ -60,7 +57,8 @@ pub fn render(output: &Output) -> Value {
 }
 
 pub fn render_failure(failure: &Failure) -> Value {
-    json!({ "error": { "message": failure.message, "hint": failure.hint, "code": failure.code, "status": failure.status } })
+    let Failure { message, hint, code, status } = failure;
+    json!({ "error": { "message": message, "hint": hint, "code": code, "status": status } })
 }
 
 pub fn render_event(event: &Event) -> Value {
@@ -87,6 +85,10 @@ fn with_stat(mut object: Value, stat: Option<&Stat>) -> Value {
         "dataLength": stat.data_length, "numChildren": stat.num_children,
     });
     object
+}
+
+fn acl_entry_json(entry: &Acl) -> Value {
+    json!({ "scheme": entry.scheme, "id": entry.id, "perms": acl::format_permissions(entry.perms) })
 }
 
 fn limits_json(quota: &Quota) -> Value {

@@ -11,10 +11,13 @@
 
 mod acl;
 pub mod command;
+mod completion;
 mod ensemble_config;
 pub mod execute;
 pub mod failure;
 pub mod flags;
+mod help;
+mod history;
 mod interactive;
 pub mod json;
 pub mod output;
@@ -23,12 +26,14 @@ mod quota_format;
 mod quotas;
 mod run;
 mod screen;
+mod settings;
 mod shell;
+pub mod status;
 pub mod table;
 pub mod text;
 mod tokenize;
 
-pub use failure::{EXIT_STATUSES, status};
 pub use run::{Source, run};
 pub use screen::Format;
-pub use shell::Settings;
+pub use settings::Settings;
+pub use status::EXIT_STATUSES;

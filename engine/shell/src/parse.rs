@@ -97,9 +97,10 @@ impl Arguments {
     }
 
     fn command(&self) -> Result<Command, ParseError> {
-        let (watch, stat) = (self.watch()?, self.has("s"));
+        let watch = self.watch()?;
+        let stat = self.has("s");
         Ok(match self.spec.name {
-            "addWatch" => Command::AddWatch { path: self.path()?, recursive: self.is_recursive_watch()? },
+            "addWatch" => Command::AddWatch { path: self.path()?, recursive: self.parse_recursive_mode()? },
             "addauth" => Command::AddAuth {
                 scheme: self.operand(0, "a scheme")?,
                 auth: self.optional_operand(1).unwrap_or_default(),
@@ -249,7 +250,8 @@ impl Arguments {
         }
     }
 
-    fn is_recursive_watch(&self) -> Result<bool, ParseError> {
+    /// Parses the `-m` flag of `addWatch`; true for a recursive watch.
+    fn parse_recursive_mode(&self) -> Result<bool, ParseError> {
         match self.value("m")?.map(str::to_uppercase).as_deref() {
             None | Some("PERSISTENT_RECURSIVE") => Ok(true),
             Some("PERSISTENT") => Ok(false),

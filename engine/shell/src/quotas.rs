@@ -4,9 +4,10 @@
 
 use crate::command::{ANY_VERSION, Limit};
 use crate::execute::Sink;
-use crate::failure::{Failure, status};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::quota_format::{LIMITS_NODE, QUOTA_ROOT, Quota, STATS_NODE, UNLIMITED, quota_path};
+use crate::status;
 use ringkeeper_client::{Acl, Client, CreateMode, Error, code, path};
 
 pub(crate) fn list(client: &Client, path: &str, emit: Sink<'_>) -> Result<(), Failure> {

@@ -1,9 +1,11 @@
 //! Runs a shell on a single command, on a script, or at a terminal.
 
-use crate::failure::{self, Failure, status};
-use crate::interactive;
+use crate::failure::Failure;
 use crate::screen::Format;
-use crate::shell::{Next, Settings, Shell, is_blank_or_comment};
+use crate::settings::Settings;
+use crate::shell::{Next, Shell};
+use crate::tokenize::is_blank_or_comment;
+use crate::{interactive, status};
 use std::io::BufRead;
 
 /// Source of the commands.
@@ -22,7 +24,7 @@ pub fn run(settings: &Settings, source: Source) -> u8 {
         Source::Terminal => {
             // Hints help a user at a terminal more than zkCli.sh's exact output.
             let format = if settings.format == Format::ZkCli { Format::Text } else { settings.format };
-            interactive::run(&mut Shell::new(&Settings { format, ..settings.clone() }, true))
+            interactive::run(&mut Shell::interactive(&Settings { format, ..settings.clone() }))
         }
         Source::Arguments(arguments) => run_noninteractive(settings, "", |shell| shell.execute_arguments(&arguments)),
         Source::Lines(lines) => {
@@ -33,7 +35,7 @@ pub fn run(settings: &Settings, source: Source) -> u8 {
 
 /// Runs commands without a terminal. In zkCli mode, `welcome` is printed first.
 fn run_noninteractive(settings: &Settings, welcome: &str, commands: impl FnOnce(&mut Shell) -> u8) -> u8 {
-    let mut shell = Shell::new(settings, false);
+    let mut shell = Shell::new(settings);
     let zkcli = settings.format == Format::ZkCli;
     if zkcli {
         // If the output has no reader, the first result will show it.
@@ -46,7 +48,7 @@ fn run_noninteractive(settings: &Settings, welcome: &str, commands: impl FnOnce(
     let status = commands(&mut shell);
     if zkcli {
         shell.detach_session();
-        return failure::zkcli_status(status);
+        return status::to_zkcli(status);
     }
     status
 }

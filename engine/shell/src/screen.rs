@@ -1,9 +1,10 @@
 //! Prints results to standard output, and errors and notices to standard error. With `--json`, errors go to standard
 //! output too.
 
-use crate::failure::{Failure, status};
+use crate::failure::Failure;
 use crate::json;
 use crate::output::Output;
+use crate::status;
 use crate::text::{self, Style};
 use jiff::tz::TimeZone;
 use ringkeeper_client::Event;

@@ -1,20 +1,20 @@
-//! State of one shell: a session, the commands given so far, and the commands on the shell itself.
+//! Dispatches the commands of one shell. Those that need a server go to [`execute`].
 
 use crate::command::Command;
-use crate::failure::{Failure, status};
+use crate::failure::Failure;
+use crate::history::History;
 use crate::output::Output;
 use crate::parse::{self, ExtraArguments, ParseError, ParsedCommand};
 use crate::screen::{Format, Screen};
-use crate::{execute, table, tokenize};
-use ringkeeper_client::{Client, CreateMode, Error, EventKind, HostList, Login, Options, Tls};
+use crate::settings::Settings;
+use crate::{execute, help, status, table, tokenize};
+use ringkeeper_client::{Client, CreateMode, Error, EventKind, HostList, Options};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Number of commands that `history` lists before the present one.
-const HISTORY_LIST_LENGTH: usize = 10;
 /// Longest time that a command waits for a server, unless a longer one is requested.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -32,7 +32,7 @@ pub(crate) struct Shell {
     pub(crate) settings: Settings,
     pub(crate) screen: Arc<Screen>,
     pub(crate) session: SharedSession,
-    history: Vec<String>,
+    history: History,
     /// The `printwatches` setting, shared with the session's thread. It guards no other data, so relaxed ordering is
     /// enough.
     print_watches: Arc<AtomicBool>,
@@ -45,17 +45,22 @@ pub(crate) struct Shell {
 }
 
 impl Shell {
-    pub(crate) fn new(settings: &Settings, interactive: bool) -> Shell {
+    pub(crate) fn new(settings: &Settings) -> Shell {
         Shell {
             settings: settings.clone(),
             screen: Arc::new(Screen::new(settings.format)),
             session: Rc::new(RefCell::new(None)),
-            history: Vec::new(),
+            history: History::default(),
             print_watches: Arc::new(AtomicBool::new(true)),
-            prints_session_events: interactive || settings.format == Format::ZkCli,
+            prints_session_events: settings.format == Format::ZkCli,
             has_ephemerals: false,
             is_authenticated: Cell::new(false),
         }
+    }
+
+    /// Creates a shell for a user at a terminal, who also sees the events of the session itself.
+    pub(crate) fn interactive(settings: &Settings) -> Shell {
+        Shell { prints_session_events: true, ..Shell::new(settings) }
     }
 
     /// Opens a session with the servers of the command line, or of the last `connect`.
@@ -69,10 +74,11 @@ impl Shell {
         options.tls.clone_from(&self.settings.tls);
         options.login.clone_from(&self.settings.login);
         options.read_only = self.settings.read_only;
-        let (screen, print, prints_session_events) =
-            (Arc::clone(&self.screen), Arc::clone(&self.print_watches), self.prints_session_events);
+        let screen = Arc::clone(&self.screen);
+        let print_watches = Arc::clone(&self.print_watches);
+        let prints_session_events = self.prints_session_events;
         let client = Client::open(options, move |event| {
-            if print.load(Ordering::Relaxed) && (prints_session_events || event.kind != EventKind::None) {
+            if print_watches.load(Ordering::Relaxed) && (prints_session_events || event.kind != EventKind::None) {
                 screen.print_event(&event);
             }
         });
@@ -112,51 +118,29 @@ impl Shell {
     pub(crate) fn prompt(&self) -> String {
         let state =
             self.session.borrow().as_ref().map_or_else(|| "CLOSED".to_owned(), |client| client.state().to_string());
-        format!("[zk: {}({state}) {}] ", self.settings.servers, self.history.len())
+        format!("[zk: {}({state}) {}] ", self.settings.servers, self.history.next_number())
     }
 
     /// Executes a line, and adds it to the history, whatever its result. Returns whether to continue, and the status.
     pub(crate) fn execute_line(&mut self, line: &str) -> (Next, u8) {
         let result = self.dispatch_line(line);
-        self.history.push(self.history_entry(line));
+        self.history.push(line);
         self.report(result)
     }
 
-    /// Returns the history entry for a line: for a valid `redo` the line that it repeats, otherwise the line itself.
-    fn history_entry(&self, line: &str) -> String {
-        if !is_redo(line) {
-            return line.to_owned();
-        }
-        let number = tokenize::split(line).ok().and_then(|words| words.get(1)?.parse::<usize>().ok());
-        number.and_then(|number| self.history.get(number)).map_or_else(|| line.to_owned(), String::clone)
-    }
-
     fn dispatch_line(&mut self, line: &str) -> Result<Next, Failure> {
-        let usage_error = |message: &str, hint| Failure::new(status::USAGE, message, hint);
         let words = tokenize::split(line).map_err(|error| {
-            usage_error(&error.to_string(), Some("an argument that begins with a quote must end with the same quote"))
+            let hint = "an argument that begins with a quote must end with the same quote";
+            Failure::new(status::USAGE, error.to_string(), Some(hint))
         })?;
         match self.parse_command(&words)? {
-            Command::Redo { number: index } => {
-                let Some(repeated) = self.history.get(index).cloned() else {
-                    return Err(usage_error("Command index out of range", Some("`history` lists the numbers")));
-                };
-                if is_redo(&repeated) {
-                    return Err(usage_error("No redoing redos", None));
-                }
+            Command::Redo { number } => {
+                let repeated = self.history.line_to_redo(number)?;
                 self.dispatch_line(&repeated)
             }
-            Command::History => self.emit(Output::Text(self.format_history(line))),
+            Command::History => self.emit(Output::Text(self.history.format(line))),
             command => self.execute_command(&command),
         }
-    }
-
-    fn format_history(&self, current: &str) -> String {
-        let all: Vec<&str> = self.history.iter().map(String::as_str).chain([current]).collect();
-        let first = all.len().saturating_sub(HISTORY_LIST_LENGTH + 1);
-        let lines: Vec<String> =
-            all[first..].iter().enumerate().map(|(at, line)| format!("{} - {line}", first + at)).collect();
-        lines.join("\n")
     }
 
     /// Executes a command from the command line, and returns its exit status.
@@ -213,7 +197,7 @@ impl Shell {
             }
             other => {
                 let result = self.execute_on_session(other);
-                self.has_ephemerals |= result.is_ok() && is_ephemeral(other);
+                self.has_ephemerals |= result.is_ok() && creates_ephemeral(other);
                 return self.apply_zkcli_leniency(other, result);
             }
         }
@@ -257,7 +241,7 @@ impl Shell {
     fn help(&self, name: Option<&str>) -> Result<Next, Failure> {
         let find = |name: &str| table::find(name).ok_or_else(|| ParseError::Unknown(name.to_owned()));
         let spec = name.map(find).transpose()?;
-        self.emit(Output::Text(table::help(spec)))
+        self.emit(Output::Text(help::render(spec)))
     }
 
     /// Prints a failure; returns whether to continue, and the status.
@@ -278,39 +262,6 @@ impl Shell {
     }
 }
 
-fn is_ephemeral(command: &Command) -> bool {
+fn creates_ephemeral(command: &Command) -> bool {
     matches!(command, Command::Create { mode: CreateMode::Ephemeral | CreateMode::EphemeralSequential, .. })
-}
-
-fn is_redo(line: &str) -> bool {
-    line.split_whitespace().next() == Some("redo")
-}
-
-/// Settings of a shell.
-#[derive(Clone)]
-pub struct Settings {
-    /// The servers, and an optional chroot.
-    pub servers: HostList,
-    /// Session timeout to request.
-    pub session_timeout: Duration,
-    /// True if a read-only server is acceptable.
-    pub read_only: bool,
-    /// True to wait for a server, for at most the session timeout, before the first command.
-    pub wait_for_connection: bool,
-    /// Format of results and failures.
-    pub format: Format,
-    /// True if commands from a file or a pipe end at the first failure.
-    pub stop_on_failure: bool,
-    pub tls: Option<Tls>,
-    /// SASL credentials.
-    pub login: Option<Login>,
-    /// Scheme and credential to add to each session.
-    pub auth: Option<(String, Vec<u8>)>,
-    /// Text that the command `version` prints.
-    pub version: String,
-}
-
-/// Returns true if a line is empty or a comment.
-pub(crate) fn is_blank_or_comment(line: &str) -> bool {
-    line.trim().is_empty() || line.trim_start().starts_with('#')
 }

@@ -226,29 +226,6 @@ pub fn find(name: &str) -> Option<&'static Spec> {
     COMMANDS.iter().find(|spec| spec.name == name)
 }
 
-/// Returns the text of `help`: all commands, or one in detail.
-pub fn help(command: Option<&'static Spec>) -> String {
-    let Some(spec) = command else {
-        let width = COMMANDS.iter().map(|spec| spec.name.len()).max().unwrap_or(0);
-        let lines = COMMANDS.iter().map(|spec| format!("  {:width$}  {}\n", spec.name, spec.about));
-        return format!(
-            "{}`help COMMAND` shows details. An argument that begins with a quote extends to the matching quote.",
-            lines.collect::<String>()
-        );
-    };
-    let mut text = format!("{}\n  {}", spec.usage(), spec.about);
-    let label =
-        |flag: &Flag| flag.value.map_or_else(|| format!("-{}", flag.name), |value| format!("-{} {value}", flag.name));
-    let width = spec.flags.iter().map(|flag| label(flag).len()).max().unwrap_or(0);
-    for flag in spec.flags {
-        text += &format!("\n    {:width$}  {}", label(flag), flag.about);
-    }
-    for example in spec.examples {
-        text += &format!("\n  e.g. {example}");
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -263,15 +240,5 @@ mod tests {
             assert!(find(name).is_some(), "{name}");
         }
         assert!(COMMANDS.is_sorted_by_key(|spec| spec.name));
-    }
-
-    #[test]
-    fn help_names_every_flag() {
-        for spec in COMMANDS {
-            let help = help(Some(spec));
-            assert!(spec.flags.iter().all(|flag| help.contains(&format!("    -{}", flag.name))), "{help}");
-            assert!(help.lines().all(|line| line.chars().count() <= 130), "{help}");
-        }
-        assert_eq!(help(None).lines().count(), COMMANDS.len() + 1);
     }
 }

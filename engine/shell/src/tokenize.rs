@@ -39,6 +39,11 @@ pub fn quote(word: &str) -> String {
     }
 }
 
+/// Returns true if a line is empty or a comment.
+pub(crate) fn is_blank_or_comment(line: &str) -> bool {
+    line.trim().is_empty() || line.trim_start().starts_with('#')
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

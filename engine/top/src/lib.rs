@@ -1,13 +1,14 @@
-//! A live view of an ensemble in the terminal.
+//! Monitors an ensemble through four-letter words: continuously for `top` ([`run()`]), or once for `status`
+//! ([`health`]).
 //!
 //! ```text
 //! four-letter words ── sample ──► Sample ──┐
 //!                    of each server        ├── model ──► Row, Summary ── columns ──► screen, plain text, JSON
-//! their clock ─────────────────────────────┘
+//! poll times ──────────────────────────────┘
 //! ```
 //!
 //! A [`sample::Sample`] holds the responses of one server at one time; [`model`] compares samples for rates and lags.
-//! Samples, the model and drawing are pure. The view shows only values that servers report: a missing one is `-`.
+//! The view shows only values that servers report: a missing one is `-`.
 
 #![forbid(unsafe_code)]
 
@@ -19,10 +20,12 @@ pub mod hot_paths;
 mod membership;
 pub mod model;
 mod output;
+mod parallel;
 mod poller;
 pub mod ranking;
 mod run;
 pub mod sample;
 mod screen;
 
+pub use parallel::in_parallel;
 pub use run::{Options, run};

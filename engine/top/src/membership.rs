@@ -1,8 +1,9 @@
 //! Polls every member of an ensemble, whichever servers were named. For a member without a usable address, the state
 //! comes from the leader's report.
 
-use crate::discovery::{Discovery, Target, id_in_conf, in_parallel};
+use crate::discovery::{Discovery, Target, id_in_conf};
 use crate::model::PollResult;
+use crate::parallel::in_parallel;
 use crate::sample::{self, Sample};
 use ringkeeper_certificates::HandshakeFailure::{Plaintext, WrongHostName};
 use ringkeeper_client::{ProbeError, Tls};
@@ -28,8 +29,8 @@ pub(crate) fn poll_all(
         *result = poll(leader, tls, timeout);
     }
     match polled.iter().find_map(|(_, result)| leaders_view(result)).cloned() {
-        Some(view) => with_leaders_view(polled, view),
-        None => with_leaders_count(polled, discovery),
+        Some(view) => complete_from_member_ids(polled, view),
+        None => complete_from_follower_counts(polled, discovery),
     }
 }
 
@@ -54,7 +55,7 @@ fn poll(target: &Target, mut tls: Option<&Tls>, timeout: Duration) -> PollResult
 }
 
 fn reported_id(sample: &Sample) -> Option<u64> {
-    sample.member_ids.as_ref().map(|ids| ids.own.into())
+    sample.member_ids.as_ref().map(|ids| ids.server_id.into())
 }
 
 /// Returns the lists of members and absent members, if the result is from a leader that reports them.
@@ -81,18 +82,25 @@ fn serving_per_leader(attempt: Option<&PollResult>) -> PollResult {
 }
 
 /// Adds the members without an address if the leader's `mntr` counts all members as its followers.
-fn with_leaders_count(polled: Vec<(Target, PollResult)>, discovery: &Discovery) -> Vec<(String, PollResult)> {
+fn complete_from_follower_counts(
+    polled: Vec<(Target, PollResult)>,
+    discovery: &Discovery,
+) -> Vec<(String, PollResult)> {
     let mut counts = polled.iter().filter_map(|(_, result)| result.sample()?.followers);
-    let all_follow =
-        counts.any(|it| it.synced + 1 == discovery.voters as u64 && it.learners + 1 == discovery.ids.len() as u64);
+    let all_follow = counts
+        .any(|count| count.synced + 1 == discovery.voters as u64 && count.learners + 1 == discovery.ids.len() as u64);
     let listed: Option<Vec<u64>> = polled.iter().map(|(target, _)| target.id).collect();
-    let unlisted = discovery.ids.iter().filter(|id| all_follow && listed.as_ref().is_some_and(|ids| !ids.contains(id)));
-    let servers = polled.into_iter().map(|(target, result)| (target.address, result));
-    servers.chain(unlisted.map(|id| (format!("server {id}"), serving_per_leader(None)))).collect()
+    let mut servers: Vec<_> = polled.into_iter().map(|(target, result)| (target.address, result)).collect();
+    // A polled server with an unknown ID could be any member, so none is added then.
+    if all_follow && let Some(listed) = listed {
+        let unlisted = discovery.ids.iter().filter(|id| !listed.contains(id));
+        servers.extend(unlisted.map(|id| (format!("server {id}"), serving_per_leader(None))));
+    }
+    servers
 }
 
 /// Completes the results with the leader's lists of members and absent members.
-fn with_leaders_view(polled: Vec<(Target, PollResult)>, view: MemberIds) -> Vec<(String, PollResult)> {
+fn complete_from_member_ids(polled: Vec<(Target, PollResult)>, view: MemberIds) -> Vec<(String, PollResult)> {
     let MemberIds { members, absent, .. } = view;
     let mut servers = Vec::new();
     // Members that no polled address has been matched to.
@@ -116,19 +124,27 @@ fn with_leaders_view(polled: Vec<(Target, PollResult)>, view: MemberIds) -> Vec<
         }
         servers.push((target.address, result));
     }
-    // Each server with an unknown ID accounts for one unlisted member, and the remaining members get a row each. If
-    // some are accounted for in that way, it is unclear which, so the row names all candidates.
+    // Each server with an unknown ID accounts for one unlisted member, and the remaining members get a row each.
     let (down, up): (Vec<u8>, Vec<u8>) = unlisted.iter().partition(|id| absent.contains(id));
-    let name = |ids: &[u8], at: usize, matched: usize| match matched {
-        0 => format!("server {}", ids[at]),
-        _ => format!("one of servers {}", ids.iter().map(u8::to_string).collect::<Vec<_>>().join(" ")),
-    };
     let matched_down = unknown_down.min(down.len());
     let matched_up = unknown - matched_down;
-    servers.extend((matched_up..up.len()).map(|at| (name(&up, at, matched_up), serving_per_leader(None))));
-    let absent_result = || PollResult::Unreachable("it does not follow the leader, or has not caught up".to_owned());
-    servers.extend((matched_down..down.len()).map(|at| (name(&down, at, matched_down), absent_result())));
+    for name in unmatched_names(&up, matched_up) {
+        servers.push((name, serving_per_leader(None)));
+    }
+    for name in unmatched_names(&down, matched_down) {
+        servers.push((name, PollResult::Unreachable("it does not follow the leader, or has not caught up".to_owned())));
+    }
     servers
+}
+
+/// Returns a row name for each member in `ids` that has no row yet. If `matched` of them already have one, it is
+/// unknown which, so each name lists all candidates.
+fn unmatched_names(ids: &[u8], matched: usize) -> Vec<String> {
+    if matched == 0 {
+        return ids.iter().map(|id| format!("server {id}")).collect();
+    }
+    let candidates: Vec<String> = ids.iter().map(u8::to_string).collect();
+    vec![format!("one of servers {}", candidates.join(" ")); ids.len().saturating_sub(matched)]
 }
 
 #[cfg(test)]
@@ -137,13 +153,13 @@ mod tests {
 
     /// Returns the servers other than the leader, which is server 1 of 5. Those that are down have a `!`.
     fn others(absent: &[u8], unreachable: &[(Option<u64>, bool)]) -> String {
-        let view = MemberIds { own: 1, members: vec![1, 2, 3, 4, 5], absent: absent.to_vec() };
+        let view = MemberIds { server_id: 1, members: vec![1, 2, 3, 4, 5], absent: absent.to_vec() };
         let leader = Sample { role: Some("leader".to_owned()), member_ids: Some(view.clone()), ..Sample::default() };
         let target = |(id, is_named)| Target { address: "zk".to_owned(), id, is_named };
         let mut polled = vec![(target((None, true)), PollResult::Serving(Box::new(leader)))];
         polled.extend(unreachable.iter().map(|server| (target(*server), PollResult::Unreachable(String::new()))));
         let shown = |(name, result): (String, PollResult)| name + if result.sample().is_some() { "" } else { "!" };
-        with_leaders_view(polled, view).into_iter().skip(1).map(shown).collect::<Vec<_>>().join(", ")
+        complete_from_member_ids(polled, view).into_iter().skip(1).map(shown).collect::<Vec<_>>().join(", ")
     }
 
     #[test]

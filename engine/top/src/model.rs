@@ -1,54 +1,22 @@
 //! Derives the state of an ensemble from its servers' samples: rates from consecutive samples, and lag relative to the
 //! leader.
 
+mod poll_result;
+
+pub use poll_result::PollResult;
+
 use crate::clients::Clients;
 use crate::hot_paths::HotPaths;
 use crate::sample::Sample;
-use ringkeeper_certificates::HandshakeFailure;
 use ringkeeper_client::ProbeError;
-use ringkeeper_protocol::text::{Cause, NotServing};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Intervals whose rate of transactions is kept.
+/// Number of intervals in the history of the transaction rate.
 const HISTORY_LEN: usize = 400;
 
 /// A larger difference from the clocks of most servers is reported.
 pub(crate) const MAX_CLOCK_SKEW_MS: i64 = 1_000;
-
-/// Outcome of polling a server.
-#[derive(Clone, PartialEq, Debug)]
-pub enum PollResult {
-    Serving(Box<Sample>),
-    /// The server was reached, but gave no sample.
-    Unavailable(ProbeError),
-    /// The server is running, but TLS has failed; with the error.
-    Rejected(HandshakeFailure, String),
-    /// The server could not be reached; holds the reason.
-    Unreachable(String),
-}
-
-impl PollResult {
-    pub fn sample(&self) -> Option<&Sample> {
-        if let PollResult::Serving(sample) = self { Some(sample) } else { None }
-    }
-
-    pub fn role(&self) -> Option<&str> {
-        self.sample()?.role.as_deref()
-    }
-
-    /// Returns true if the server is running, but its state is unknown because it does not accept this caller.
-    pub fn is_rejected(&self) -> bool {
-        use ProbeError::{NotAllowed, Tls, TooManyConnections};
-        matches!(self, PollResult::Rejected(..) | PollResult::Unavailable(Tls | NotAllowed | TooManyConnections))
-    }
-
-    /// Returns the cause that a running server gives for having no leader for its clients.
-    pub fn cause(&self) -> Option<Cause<'_>> {
-        let PollResult::Unavailable(ProbeError::NotServing(reason)) = self else { return None };
-        if let NotServing::NoLeader(cause) = NotServing::parse(reason) { Some(cause) } else { None }
-    }
-}
 
 /// The servers, with their last two poll results.
 #[derive(Clone, Debug, Default)]
@@ -65,7 +33,7 @@ struct Server {
     last: Option<(Duration, PollResult)>,
     /// The result before `last`, if it was a sample. Rates are computed from the two.
     before: Option<(Duration, Sample)>,
-    /// The ensemble has removed it.
+    /// True if it is no longer a member. The entry stays, because the pollers refer to servers by index.
     removed: bool,
 }
 
@@ -273,7 +241,7 @@ impl Server {
             state,
             label,
             behind: match self.role() {
-                // A standalone server is never behind, even if it was named beside an ensemble.
+                // A standalone server is never behind, even if it was listed together with an ensemble.
                 Some("standalone") => Some(Lag::Transactions(0)),
                 _ => newest.zip(self.zxid()).map(|(newest, applied)| lag(newest, applied)),
             },

@@ -8,10 +8,10 @@ use std::iter::once;
 /// A server's response to `hotp` or `hotc`, or the sum of several.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub enum Ranking<T> {
-    /// The server does not know the word.
+    /// The server does not know the four-letter word.
     #[default]
     Unknown,
-    /// The server's whitelist does not have the word.
+    /// The server's whitelist does not have the four-letter word.
     NotAllowed,
     /// Entries, the busiest first.
     Ranked(Vec<T>),

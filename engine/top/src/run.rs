@@ -31,7 +31,7 @@ pub struct Options {
 /// Shows the view. Returns true if at least one server is serving.
 ///
 /// # Errors
-/// Those of the terminal, and of the output.
+/// Fails if the terminal cannot be used, or standard output cannot be written.
 pub fn run(options: &Options) -> io::Result<bool> {
     let discover = options.discover;
     let servers =
@@ -43,7 +43,9 @@ pub fn run(options: &Options) -> io::Result<bool> {
         interval: options.interval,
         updates: sender,
     };
-    servers.iter().enumerate().for_each(|(index, server)| poller.start(index, server));
+    for (index, server) in servers.iter().enumerate() {
+        poller.start(index, server);
+    }
     if discover {
         poller.follow_members(&options.servers, options.credentials.clone());
     }

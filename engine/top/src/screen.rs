@@ -30,7 +30,7 @@ const KEYS_HEIGHT: u16 = 1;
 
 /// With fewer lines, including its title, the transaction history is not drawn.
 const MIN_GRAPH_HEIGHT: u16 = 3;
-/// Largest height of the transaction history in lines; a taller graph shows no more.
+/// Largest height of the transaction history in lines.
 const MAX_GRAPH_HEIGHT: u16 = 10;
 
 /// Largest number of hottest paths shown.
@@ -45,11 +45,12 @@ pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, view_state: &ViewState)
     let lines = |n: usize| u16::try_from(n).unwrap_or(u16::MAX);
     // The titles and an empty line add two lines to the table.
     let table = lines(rows.len() + 2);
-    let left = frame.area().height.saturating_sub(HEADLINE_HEIGHT + DETAILS_HEIGHT + KEYS_HEIGHT).saturating_sub(table);
+    let remaining =
+        frame.area().height.saturating_sub(HEADLINE_HEIGHT + DETAILS_HEIGHT + KEYS_HEIGHT).saturating_sub(table);
     // Each list takes at most half of the remaining lines.
-    let hot = lines(paths.len() + 1).min(left.div_ceil(2));
-    let busy = if clients.is_empty() { 0 } else { lines(clients.len() + 1).min(left / 2) };
-    let history = (left - hot - busy).min(MAX_GRAPH_HEIGHT);
+    let hot = lines(paths.len() + 1).min(remaining.div_ceil(2));
+    let busy = if clients.is_empty() { 0 } else { lines(clients.len() + 1).min(remaining / 2) };
+    let history = (remaining - hot - busy).min(MAX_GRAPH_HEIGHT);
     let constraints = [
         Constraint::Length(HEADLINE_HEIGHT),
         Constraint::Max(table),
@@ -61,8 +62,8 @@ pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, view_state: &ViewState)
         Constraint::Min(0),
         Constraint::Length(KEYS_HEIGHT),
     ];
-    let [head, servers, detail, hot, busy, history, _, keys] = Layout::vertical(constraints).areas(frame.area());
-    frame.render_widget(headline(model, view_state), head);
+    let [headlines, servers, detail, hot, busy, history, _, keys] = Layout::vertical(constraints).areas(frame.area());
+    frame.render_widget(headline(model, view_state), headlines);
     frame.render_widget(server_table(&rows, servers, view_state), servers);
     if let Some(row) = rows.get(view_state.selected) {
         frame.render_widget(Paragraph::new(details(row)), detail);
@@ -94,7 +95,7 @@ fn headline(model: &Model, view_state: &ViewState) -> Paragraph<'static> {
 }
 
 fn server_table(rows: &[Row], area: Rect, view_state: &ViewState) -> Paragraph<'static> {
-    // Two characters in front mark the selected one.
+    // Two characters in front mark the selected row.
     let width = usize::from(area.width).saturating_sub(2);
     let lines = table(rows, Some(width));
     let lines = lines.iter().enumerate().map(|(at, cells)| {

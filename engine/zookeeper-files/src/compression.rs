@@ -4,7 +4,7 @@ use flate2::bufread::MultiGzDecoder;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
 /// Bytes read at once.
-const BUFFER_BYTES: usize = 256 << 10;
+pub(crate) const BUFFER_BYTES: usize = 256 << 10;
 
 /// Returns the content of a snapshot file, decompressed if its name ends in `.gz` or `.snappy`.
 ///
@@ -18,6 +18,8 @@ pub fn decompressed<'a>(name: &str, file: impl Read + 'a) -> Box<dyn BufRead + '
     }
 }
 
+/// The only version of the stream format.
+const SNAPPY_VERSION: u32 = 1;
 const SNAPPY_MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
 /// Largest accepted chunk. Java's library writes chunks of 32 KiB, unless its buffer is configured.
 const MAX_CHUNK_BYTES: usize = 64 << 20;
@@ -42,7 +44,7 @@ impl<R: BufRead> Snappy<R> {
         if !self.has_read_header {
             let mut header = [0; 16];
             self.from.read_exact(&mut header)?;
-            if header[..8] != *SNAPPY_MAGIC || header[12..16] != [0, 0, 0, 1] {
+            if header[..8] != *SNAPPY_MAGIC || header[12..16] != SNAPPY_VERSION.to_be_bytes() {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, "not a snappy stream of a supported version"));
             }
             self.has_read_header = true;

@@ -15,7 +15,7 @@ pub enum FileError {
     /// A format version that this program does not know.
     #[error("{file} has format version {version}, but only version {known} is supported: a newer ZooKeeper wrote it")]
     Version { file: String, version: i32, known: i32 },
-    /// Files that do not fit together, or are not there.
+    /// Files that do not fit together, are missing, or have IDs that Ringkeeper cannot represent.
     #[error("{0}")]
     Incomplete(String),
     /// A tree that Ringkeeper cannot hold.

@@ -1,7 +1,7 @@
 //! Describes problems that do not prevent loading, so that import, takeover and the checks report them alike.
 
 use crate::convert::Repairs;
-use crate::load::{DigestCheck, Report};
+use crate::report::{DigestCheck, Report};
 
 /// Maximum number of znodes that a finding names.
 const MAX_PATHS: usize = 100;
@@ -46,7 +46,7 @@ impl Report {
 
     fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
-        if self.snapshot.is_empty() {
+        if self.snapshot.is_none() {
             warnings.push(
                 "the state was rebuilt without a snapshot, so it is complete only if the transaction logs begin with \
                  the ensemble's first write: if this is a dataLogDir, pass ZooKeeper's zoo.cfg instead"
@@ -66,7 +66,7 @@ impl Report {
     }
 
     fn defects(&self) -> Vec<String> {
-        let fallback = if self.snapshot.is_empty() { "no snapshot was used" } else { "an older snapshot was used" };
+        let fallback = if self.snapshot.is_none() { "no snapshot was used" } else { "an older snapshot was used" };
         let mut defects: Vec<String> =
             self.skipped_snapshots.iter().map(|reason| format!("{fallback}: {reason}")).collect();
         for what in &self.harmless {

@@ -21,7 +21,8 @@ const ACL_ENTRY_OVERHEAD: usize = 32;
 /// a zxid.
 ///
 /// # Errors
-/// [`FileError::Node`] if the transaction is too large for a frame.
+/// [`FileError::Node`] if the transaction is too large for a frame, and [`FileError::Incomplete`] if it creates a
+/// session whose ID Ringkeeper cannot represent.
 pub fn append_frame(out: &mut FrameBuf, entry: &Entry, prev: Zxid) -> Result<(), FileError> {
     let bytes = max_encoded_size(&entry.txn);
     if bytes > MAX_LEN - FRAME_OVERHEAD {
@@ -111,7 +112,7 @@ fn acl_entries(acl: &Option<Vec<Acl>>) -> Vec<v1::AclEntry<'_>> {
     acl.iter().flatten().map(|acl| v1::AclEntry { perms: acl.perms, scheme: &acl.scheme, id: &acl.id }).collect()
 }
 
-/// Returns the path of a transaction, or of the first step of several; empty if it has none.
+/// Returns the path of a transaction, or of the first operation of a multi; empty if it has none.
 fn path_of(txn: &Txn) -> &str {
     match txn {
         Txn::Create { path, .. }

@@ -2,6 +2,7 @@
 //!
 //! Source: `BinaryInputArchive`.
 
+use crate::cesu8::decode_cesu8;
 use crate::error::FileError;
 use ringkeeper_core::acl::Acl;
 use simd_adler32::Adler32;
@@ -35,7 +36,8 @@ impl<R: BufRead> Input<R> {
         Input { put_back: Cursor::default(), from, file: file.to_owned(), at, adler: Adler32::new() }
     }
 
-    /// Puts back the last bytes that were read.
+    /// Puts back the last bytes that were read. Any that were put back earlier must have been read again. The checksum
+    /// is not rewound.
     pub fn put_back(&mut self, bytes: Vec<u8>) {
         self.at -= bytes.len() as u64;
         self.put_back = Cursor::new(bytes);
@@ -163,38 +165,6 @@ impl<R: BufRead> Input<R> {
             let (scheme, id) = (input.string()?, input.string()?);
             Ok(Acl::new(perms, &scheme, &id))
         })
-    }
-}
-
-/// Decodes text in which Java wrote a character beyond U+FFFF as two surrogates of three bytes each. A lone surrogate
-/// becomes U+FFFD.
-///
-/// Source: `BinaryOutputArchive.stringToByteBuffer`.
-fn decode_cesu8(bytes: &[u8]) -> Option<String> {
-    let (mut text, mut rest) = (String::new(), bytes);
-    loop {
-        let valid = std::str::from_utf8(rest).map_or_else(|error| error.valid_up_to(), str::len);
-        let (good, other) = rest.split_at(valid);
-        text.push_str(std::str::from_utf8(good).ok()?);
-        if other.is_empty() {
-            return Some(text);
-        }
-        let (first, after) = surrogate(other)?;
-        let pair = surrogate(after)
-            .and_then(|(second, after)| Some((char::decode_utf16([first, second]).next()?.ok()?, after)));
-        let (character, after) = pair.unwrap_or((char::REPLACEMENT_CHARACTER, after));
-        text.push(character);
-        rest = after;
-    }
-}
-
-/// Returns the surrogate at the beginning of the bytes, and the bytes after it.
-fn surrogate(bytes: &[u8]) -> Option<(u16, &[u8])> {
-    match bytes {
-        [0xED, high @ 0xA0..=0xBF, low @ 0x80..=0xBF, after @ ..] => {
-            Some((0xD000 | u16::from(high & 0x3F) << 6 | u16::from(low & 0x3F), after))
-        }
-        _ => None,
     }
 }
 

@@ -5,25 +5,28 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `input` | integers, strings and vectors as ZooKeeper's archives have them, with offset and checksum |
+//! | `input`, `output`, `cesu8` | integers, strings and vectors in ZooKeeper's archives, with offset and checksum |
 //! | `compression` | decompression of snapshots |
 //! | `snapshot`, `writer` | a snapshot as a stream of items, and back |
 //! | `txn`, `log` | one transaction, and a log file as a stream of them |
 //! | `replay` | the logs replayed over a snapshot |
 //! | `data_tree`, `acl_table`, `digest` | the resulting state, and its digest |
 //! | `frames` | ZooKeeper's transactions as Ringkeeper's frames |
-//! | `load` | a whole directory: which files count, and in which order |
+//! | `load`, `file_names` | a whole directory: which files count, and in which order |
 //! | `convert` | from ZooKeeper's state to Ringkeeper's |
-//! | `findings` | what loading and converting have found, as every command reports it |
+//! | `server_ids` | the IDs that Ringkeeper cannot represent |
+//! | `report`, `findings` | what loading and converting have found, as every command reports it |
 
 #![forbid(unsafe_code)]
 
 mod acl_table;
+mod cesu8;
 mod compression;
 mod convert;
 mod data_tree;
 mod digest;
 mod error;
+mod file_names;
 mod findings;
 mod frames;
 mod input;
@@ -31,6 +34,7 @@ mod load;
 mod log;
 mod output;
 mod replay;
+mod report;
 mod server_ids;
 mod snapshot;
 #[cfg(test)]
@@ -44,11 +48,13 @@ pub use convert::{Repairs, into_tree};
 pub use data_tree::DataTree;
 pub use digest::{TreeDigest, of_tree};
 pub use error::FileError;
+pub use file_names::{REPAIRED_SUFFIX, log_zxid, snapshot_zxid};
 pub use findings::Finding;
 pub use frames::{advance_to_epoch, append_frame};
-pub use load::{DigestCheck, Files, Loaded, REPAIRED_SUFFIX, Report, load, log_zxid, snapshot_zxid, verify_snapshot};
+pub use load::{Files, Loaded, load, verify_snapshot};
 pub use log::{LogEnd, LogReader};
 pub use replay::follows;
+pub use report::{DigestCheck, Report};
 pub use server_ids::check_server_id;
 pub use snapshot::{Item, Node, SnapshotReader, Stat, Tail};
 pub use txn::{Entry, Txn, TxnHeader};

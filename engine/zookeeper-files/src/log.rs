@@ -24,8 +24,11 @@ const FILE_HEADER_LEN: usize = 4 + 4 + 8;
 const SCAN_BYTES: u64 = 1 << 20;
 /// The byte that ends each transaction.
 const TRAILER: u8 = 0x42;
+const CHECKSUM_LEN: usize = 8;
 /// Checksum and length.
-const PREFIX_LEN: usize = 8 + 4;
+const PREFIX_LEN: usize = CHECKSUM_LEN + 4;
+/// In a payload, the zxid follows the session ID and the cxid.
+const ZXID_OFFSET: usize = 8 + 4;
 /// Bytes of a transaction's header.
 const TXN_HEADER_LEN: usize = 8 + 4 + 8 + 8 + 4;
 /// Largest number of payloads checked after a torn one. Only a crafted file has more that look like transactions.
@@ -93,12 +96,12 @@ impl<R: BufRead> LogReader<R> {
             let offset = self.input.offset();
             let prefix = self.input.read_up_to(PREFIX_LEN as u64)?;
             let Some((adler, len)) = parse_prefix(&prefix) else {
-                self.handle_incomplete(offset, prefix, 0)?;
+                self.handle_incomplete(offset, prefix, None)?;
                 continue;
             };
             let mut payload = self.input.read_up_to(len as u64 + 1)?;
             if payload.len() != len + 1 || payload[len] != TRAILER {
-                self.handle_incomplete(offset, [prefix, payload].concat(), len)?;
+                self.handle_incomplete(offset, [prefix, payload].concat(), Some(len))?;
                 continue;
             }
             let found = i64::from(simd_adler32::adler32(&&payload[..len]));
@@ -142,13 +145,15 @@ impl<R: BufRead> LogReader<R> {
     }
 
     /// Handles an incomplete transaction at `offset`, of which `consumed` was read. It is the end of the log, unless a
-    /// complete transaction follows. `len` is the length that it states, or 0 if that cannot be parsed.
-    fn handle_incomplete(&mut self, offset: u64, consumed: Vec<u8>, len: usize) -> Result<(), FileError> {
+    /// complete transaction follows. `len` is the length that it states, if that can be parsed.
+    fn handle_incomplete(&mut self, offset: u64, consumed: Vec<u8>, len: Option<usize>) -> Result<(), FileError> {
         let what = match (consumed.len(), len) {
             (0, _) => None,
-            (_, 0) if consumed.iter().all(|byte| *byte == 0) => None,
-            (_, 0) => Some("incomplete transaction header".to_owned()),
-            (read_len, _) => Some(format!("incomplete transaction of {len} bytes ({read_len} bytes were read)")),
+            (_, None) if consumed.iter().all(|byte| *byte == 0) => None,
+            (_, None) => Some("incomplete transaction header".to_owned()),
+            (read_len, Some(len)) => {
+                Some(format!("incomplete transaction of {len} bytes ({read_len} bytes were read)"))
+            }
         };
         let Some(next) = self.find_next_intact(offset, consumed)? else {
             self.end = Some(what.map_or(LogEnd::Clean, |what| LogEnd::Torn { offset, what }));
@@ -187,13 +192,13 @@ impl<R: BufRead> LogReader<R> {
     /// `offset` on.
     fn find_next_intact(&mut self, offset: u64, mut bytes: Vec<u8>) -> Result<Option<IntactTxn>, FileError> {
         let mut start = offset;
-        // Usually only zeros follow, which are dropped. The last 8 stay, since a checksum begins with zeros.
+        // Usually only zeros follow, which are dropped. The last few stay, since a checksum begins with zeros.
         while bytes.iter().all(|byte| *byte == 0) {
             let next = self.input.read_up_to(SCAN_BYTES)?;
             if next.is_empty() {
                 return Ok(None);
             }
-            let kept = bytes.len().min(8);
+            let kept = bytes.len().min(CHECKSUM_LEN);
             start += (bytes.len() - kept) as u64;
             bytes.truncate(kept);
             bytes.extend(next);
@@ -224,7 +229,7 @@ fn parse_prefix(prefix: &[u8]) -> Option<(i64, usize)> {
     Some((from.i64().ok()?, usize::try_from(from.i32().ok()?).ok().filter(|len| *len > 0)?))
 }
 
-/// Returns the zxid of the transaction that `bytes` begin with, if it is whole.
+/// Returns the zxid of the transaction that `bytes` begin with, if it is intact. Counts the checksums in `attempts`.
 fn transaction_at(bytes: &[u8], attempts: &mut usize) -> Option<i64> {
     let mut from = Reader::new(bytes);
     let (adler, payload) = (u32::try_from(from.i64().ok()?).ok()?, from.buffer().ok()??);
@@ -235,7 +240,6 @@ fn transaction_at(bytes: &[u8], attempts: &mut usize) -> Option<i64> {
     (simd_adler32::adler32(&payload) == adler).then(|| zxid_of(payload))?
 }
 
-/// Returns the zxid, which follows the session ID and the cxid.
 fn zxid_of(payload: &[u8]) -> Option<i64> {
-    Reader::new(payload.get(12..)?).i64().ok()
+    Reader::new(payload.get(ZXID_OFFSET..)?).i64().ok()
 }

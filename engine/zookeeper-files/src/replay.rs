@@ -1,11 +1,14 @@
 //! Replays ZooKeeper's logs over a snapshot, and checks for gaps and for a differing digest.
 
-use crate::compression::decompressed;
+use crate::compression::BUFFER_BYTES;
 use crate::data_tree::DataTree;
 use crate::digest::TreeDigest;
 use crate::error::FileError;
-use crate::load::{DigestCheck, Files, Loaded, Report, open};
+use crate::load::{Files, Loaded, open};
 use crate::log::{LogEnd, LogReader};
+use crate::report::{DigestCheck, Report};
+use crate::txn::Entry;
+use std::io::BufReader;
 
 /// Replays the logs over a snapshot: every transaction after it, in order, and none missing.
 ///
@@ -27,16 +30,16 @@ pub(crate) struct Replay {
 }
 
 impl Replay {
-    /// Starts from a snapshot that reflects transactions up to `fuzzy_end`, or from an empty tree with an empty name.
+    /// Starts from a snapshot that reflects transactions up to `fuzzy_end`, or from an empty tree if there is none.
     /// The replay stops after the transaction `through`.
     pub(crate) fn new(
         tree: DataTree,
-        snapshot: &str,
+        snapshot: Option<&str>,
         fuzzy_end: i64,
         skipped_snapshots: Vec<String>,
         through: i64,
     ) -> Replay {
-        let report = Report { snapshot: snapshot.to_owned(), skipped_snapshots, ..Report::default() };
+        let report = Report { snapshot: snapshot.map(str::to_owned), skipped_snapshots, ..Report::default() };
         let base = tree.last_zxid();
         Replay { tree, report, base, fuzzy_end, through, log_end: None, digest: None }
     }
@@ -49,7 +52,7 @@ impl Replay {
         self
     }
 
-    /// Reads the logs. `snapshot_digest` is the digest in the snapshot, with its zxid.
+    /// Replays the logs. `snapshot_digest` is the digest in the snapshot, with its zxid.
     pub(crate) fn run(
         mut self,
         files: &impl Files,
@@ -63,28 +66,28 @@ impl Replay {
             if self.tree.last_zxid() >= self.through {
                 break;
             }
-            self.read(files, name, *zxid, progress).map_err(|error| self.add_context(error))?;
+            self.replay_log(files, name, *zxid, progress).map_err(|error| self.add_context(error))?;
         }
         Ok(self.finish(snapshot_digest))
     }
 
     /// Replays one log, which begins with the transaction `first` according to its name.
-    fn read(
+    fn replay_log(
         &mut self,
         files: &impl Files,
         name: &str,
         first: i64,
         progress: &mut dyn FnMut(),
     ) -> Result<(), FileError> {
-        // Logs are never compressed: without a name, `decompressed` only buffers the file.
-        let mut reader = LogReader::open(name, decompressed("", open(files, name)?))?.behind_snapshot(first, self.base);
+        let file = BufReader::with_capacity(BUFFER_BYTES, open(files, name)?);
+        let mut reader = LogReader::open(name, file)?.behind_snapshot(first, self.base);
         self.report.logs += 1;
         self.log_end = self.log_end.max(Some(first - 1));
         // Stops at `through`: corruption after it does not matter.
         while self.tree.last_zxid() < self.through
             && let Some(entry) = reader.next_entry()?
         {
-            let (zxid, last) = (entry.header.zxid, self.tree.last_zxid());
+            let zxid = entry.header.zxid;
             self.log_end = self.log_end.max(Some(zxid));
             if self.report.transactions == 0 && zxid <= self.base {
                 continue;
@@ -92,43 +95,51 @@ impl Replay {
             if zxid > self.through {
                 break;
             }
-            if zxid <= last {
-                self.report.repeated += 1;
-            } else if !follows(last, zxid) {
-                let what = match last {
-                    0 => format!(
-                        "the logs begin with transaction 0x{zxid:x}, and there is no snapshot of the earlier state"
-                    ),
-                    _ => format!(
-                        "transaction 0x{zxid:x} follows 0x{last:x}: the transactions in between are missing or out of \
-                         order"
-                    ),
-                };
-                return Err(FileError::Damaged { file: name.to_owned(), offset: entry.offset, what });
-            }
-            self.tree.apply(&entry.header, &entry.txn);
-            if let Some(path) = self.tree.take_missing()
-                && self.report.snapshot.is_empty()
-                && zxid > last
-            {
-                let what = format!(
-                    "transaction 0x{zxid:x} refers to {path}, which does not exist: a snapshot of the earlier \
-                     state is missing"
-                );
-                return Err(FileError::Damaged { file: name.to_owned(), offset: entry.offset, what });
-            }
-            if !entry.txn.is_rejected() {
-                self.digest = entry.digest;
-            }
-            self.report.transactions += 1;
-            self.report.missing.remove(&zxid);
-            self.report.last_change = Some(entry.header.time);
+            self.apply(name, &entry)?;
             progress();
         }
         if let Some(LogEnd::Torn { offset, what }) = reader.end() {
             self.report.torn.push(format!("{name} at offset {offset}: {what}"));
         }
         self.report.harmless.extend_from_slice(reader.harmless());
+        Ok(())
+    }
+
+    /// Applies a transaction of the log `name`. Fails if it shows that earlier ones are missing.
+    fn apply(&mut self, name: &str, entry: &Entry) -> Result<(), FileError> {
+        let zxid = entry.header.zxid;
+        let last = self.tree.last_zxid();
+        if zxid <= last {
+            self.report.repeated += 1;
+        } else if !follows(last, zxid) {
+            let what = match last {
+                0 => {
+                    format!("the logs begin with transaction 0x{zxid:x}, and there is no snapshot of the earlier state")
+                }
+                _ => format!(
+                    "transaction 0x{zxid:x} follows 0x{last:x}: the transactions in between are missing or out of \
+                     order"
+                ),
+            };
+            return Err(FileError::Damaged { file: name.to_owned(), offset: entry.offset, what });
+        }
+        self.tree.apply(&entry.header, &entry.txn);
+        if let Some(path) = self.tree.take_missing()
+            && self.report.snapshot.is_none()
+            && zxid > last
+        {
+            let what = format!(
+                "transaction 0x{zxid:x} refers to {path}, which does not exist: a snapshot of the earlier \
+                 state is missing"
+            );
+            return Err(FileError::Damaged { file: name.to_owned(), offset: entry.offset, what });
+        }
+        if !entry.txn.is_rejected() {
+            self.digest = entry.digest;
+        }
+        self.report.transactions += 1;
+        self.report.missing.remove(&zxid);
+        self.report.last_change = Some(entry.header.time);
         Ok(())
     }
 
@@ -164,5 +175,7 @@ impl Replay {
 /// Returns true if no transaction is missing between `last` and `zxid`. The last zxid of an epoch is not known, so the
 /// first one of any later epoch may follow.
 pub fn follows(last: i64, zxid: i64) -> bool {
-    zxid == last + 1 || (zxid >> 32 > last >> 32 && zxid & 0xFFFF_FFFF == 1)
+    let epoch = |zxid: i64| zxid >> 32;
+    let counter = zxid & 0xFFFF_FFFF;
+    zxid == last + 1 || (epoch(zxid) > epoch(last) && counter == 1)
 }

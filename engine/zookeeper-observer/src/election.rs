@@ -3,8 +3,8 @@
 //!
 //! Source: `FastLeaderElection`, `QuorumCnxManager`.
 
+use crate::jute::{read_buffer, read_int, read_long};
 use crate::login::log_in;
-use crate::packet::{read_buffer, read_int, read_long};
 use ringkeeper_core::sasl::Initiator;
 use std::io::{self, Read, Write};
 
@@ -12,6 +12,16 @@ use std::io::{self, Read, Write};
 const PROTOCOL_VERSION: i64 = -65536;
 /// Length of the part of a vote that all versions have; newer ones append their membership.
 const VOTE_LEN: i32 = 40;
+/// Format version of a vote without optional fields.
+const BASIC_VOTE_VERSION: i32 = 0;
+/// First format version in which a vote has the membership.
+const MEMBERSHIP_VOTE_VERSION: i32 = 2;
+
+// States on the wire, from `QuorumPeer.ServerState`.
+const LOOKING: i32 = 0;
+const FOLLOWING: i32 = 1;
+const LEADING: i32 = 2;
+const OBSERVING: i32 = 3;
 
 /// State of a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -55,26 +65,30 @@ pub fn request_vote(
     }
     // A vote for itself: the state LOOKING; candidate, zxid, round and epoch; and the format version.
     bytes.extend_from_slice(&VOTE_LEN.to_be_bytes());
-    bytes.extend_from_slice(&0_i32.to_be_bytes());
+    bytes.extend_from_slice(&LOOKING.to_be_bytes());
     for field in [observer_id, 0, 0, 0] {
         bytes.extend_from_slice(&field.to_be_bytes());
     }
-    bytes.extend_from_slice(&0_i32.to_be_bytes());
+    bytes.extend_from_slice(&BASIC_VOTE_VERSION.to_be_bytes());
     stream.write_all(&bytes)?;
     stream.flush()?;
-    let bytes = read_buffer(&mut stream)?.unwrap_or_default();
-    let from = &mut &bytes[..];
+    // A null buffer is decoded as an empty one, and fails as truncated.
+    decode_vote(&read_buffer(&mut stream)?.unwrap_or_default())
+}
+
+fn decode_vote(mut bytes: &[u8]) -> io::Result<Vote> {
+    let from = &mut bytes;
     let state = match read_int(from)? {
-        0 => State::Looking,
-        1 => State::Following,
-        2 => State::Leading,
-        3 => State::Observing,
+        LOOKING => State::Looking,
+        FOLLOWING => State::Following,
+        LEADING => State::Leading,
+        OBSERVING => State::Observing,
         other => return Err(io::Error::new(io::ErrorKind::InvalidData, format!("unknown election state {other}"))),
     };
     let (leader, zxid) = (read_long(from)?, read_long(from)?);
     let (_round, epoch) = (read_long(from)?, read_long(from)?);
-    let version = if from.is_empty() { 0 } else { read_int(from)? };
-    let membership = if version > 1 { read_buffer(from)? } else { None };
+    let version = if from.is_empty() { BASIC_VOTE_VERSION } else { read_int(from)? };
+    let membership = if version >= MEMBERSHIP_VOTE_VERSION { read_buffer(from)? } else { None };
     let membership = membership.map(|text| String::from_utf8_lossy(&text).into_owned());
     Ok(Vote { state, leader, zxid, epoch, membership })
 }

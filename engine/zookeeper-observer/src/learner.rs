@@ -5,6 +5,7 @@
 //!
 //! Source: `Learner`, `Observer`, `LearnerHandler`.
 
+use crate::jute::read_buffer;
 use crate::packet::{
     ACK, ACK_EPOCH, COMMIT, DIFF, INFORM, INFORM_AND_ACTIVATE, LEADER_INFO, NEW_LEADER, OBSERVER_INFO, PING, PROPOSAL,
     Packet, Packets, SNAP, SYNC, TRUNC, UP_TO_DATE,
@@ -16,6 +17,8 @@ use thiserror::Error;
 
 /// Version of the protocol since 3.4.
 const PROTOCOL_VERSION: i32 = 0x10000;
+/// The leader does not count an `ACK_EPOCH` with this current epoch.
+const NO_EPOCH: i32 = -1;
 /// Text that a leader sends after a snapshot.
 const SIGNATURE: &[u8] = b"BenWasHere";
 /// Name of the source in messages about its data.
@@ -93,8 +96,7 @@ impl<S: Read + Write> Learner<S> {
             return Err(unexpected(&response));
         }
         let epoch = response.zxid >> 32;
-        // With -1 as the current epoch, the leader does not count this acknowledgement.
-        packets.send(ACK_EPOCH, last, Some(&(-1_i32).to_be_bytes()))?;
+        packets.send(ACK_EPOCH, last, Some(&NO_EPOCH.to_be_bytes()))?;
         let mut catching_up = CatchingUp { last, ..CatchingUp::default() };
         while !catching_up.receive(&mut packets)? {}
         packets.send(ACK, epoch << 32, None)?;
@@ -136,11 +138,11 @@ impl<S: Read + Write> Learner<S> {
         let packet = self.packets.receive()?;
         match packet.kind {
             INFORM => {
-                let entry = decode_entry(&packet, 0)?;
+                let entry = decode_entry(&packet)?;
                 Ok(try_advance(&mut self.last, &entry)?.then(|| LeaderEvent::Transactions(vec![entry])))
             }
             INFORM_AND_ACTIVATE => {
-                let entry = decode_entry(&packet, LEADER_ID_LEN)?;
+                let entry = decode_entry(&packet)?;
                 Ok(try_advance(&mut self.last, &entry)?.then_some(LeaderEvent::Membership(entry)))
             }
             PING => {
@@ -181,10 +183,9 @@ impl CatchingUp {
                 let proposed = proposed.ok_or_else(|| {
                     Error::Protocol(format!("transaction 0x{:x} was committed without a proposal", packet.zxid))
                 })?;
-                self.on_commit(decode_entry(&proposed, 0)?)?;
+                self.on_commit(decode_entry(&proposed)?)?;
             }
-            INFORM => self.on_commit(decode_entry(&packet, 0)?)?,
-            INFORM_AND_ACTIVATE => self.on_commit(decode_entry(&packet, LEADER_ID_LEN)?)?,
+            INFORM | INFORM_AND_ACTIVATE => self.on_commit(decode_entry(&packet)?)?,
             NEW_LEADER => {
                 self.membership = packet.data.map(|text| String::from_utf8_lossy(&text).into_owned());
                 packets.send(ACK, packet.zxid, None)?;
@@ -223,9 +224,10 @@ fn try_advance(last: &mut i64, entry: &Entry) -> Result<bool, Error> {
     Ok(true)
 }
 
-/// Decodes the transaction in a packet, after a prefix of `skipped` bytes.
-fn decode_entry(packet: &Packet, skipped: usize) -> Result<Entry, Error> {
-    let bytes = packet.data.as_deref().and_then(|data| data.get(skipped..));
+/// Decodes the transaction in a packet.
+fn decode_entry(packet: &Packet) -> Result<Entry, Error> {
+    let start = if packet.kind == INFORM_AND_ACTIVATE { LEADER_ID_LEN } else { 0 };
+    let bytes = packet.data.as_deref().and_then(|data| data.get(start..));
     // Missing data is decoded as empty, and fails as truncated.
     Ok(Entry::read(SOURCE_NAME, bytes.unwrap_or_default())?)
 }
@@ -238,7 +240,7 @@ fn read_snapshot<S: Read + Write>(packets: &mut Packets<S>, zxid: i64) -> Result
     }
     drop(reader);
     tree.finish_snapshot(zxid);
-    let signature = crate::packet::read_buffer(packets.reader())?;
+    let signature = read_buffer(packets.reader())?;
     if signature.as_deref() != Some(SIGNATURE) {
         return Err(Error::Protocol("the leader's snapshot does not end with the expected signature".to_owned()));
     }

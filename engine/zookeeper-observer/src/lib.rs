@@ -5,6 +5,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `election` | finding the leader through the election ports |
+//! | `jute` | integers and buffers on a stream |
 //! | `learner` | a connection to the leader: a snapshot or the missing transactions, then each new one |
 //! | `login` | SASL on a connection to either port |
 //! | `packet` | messages between leader and learners as bytes |
@@ -12,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 mod election;
+mod jute;
 mod learner;
 mod login;
 mod packet;

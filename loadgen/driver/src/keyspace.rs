@@ -10,11 +10,18 @@
 //! Parents are sharded, because the list of a parent's children must be small enough to send. loadgen removes only
 //! nodes with these names.
 
+use crate::op_kind::OpKind;
 use anyhow::{Result, bail};
 
 const KEYS_PREFIX: &str = "/keys-";
 const CREATED_PREFIX: &str = "/new-";
 const EPHEMERAL_PREFIX: &str = "/own-";
+
+// Numbers in names are padded with zeros to these widths.
+const PARENT_DIGITS: usize = 5;
+const KEY_DIGITS: usize = 8;
+const BLOCK_DIGITS: usize = 3;
+const SEQUENCE_DIGITS: usize = 9;
 
 /// Maps the numbers of keys to their paths.
 #[derive(Clone, Debug)]
@@ -56,7 +63,7 @@ impl KeySpace {
         path.clear();
         path.push_str(&self.prefix);
         path.push_str(KEYS_PREFIX);
-        push_digits(path, parent, 5);
+        push_digits(path, parent, PARENT_DIGITS);
     }
 
     pub fn parent_of(&self, key: u64) -> u64 {
@@ -67,7 +74,7 @@ impl KeySpace {
     pub fn key(&self, key: u64, path: &mut String) {
         self.parent(self.parent_of(key), path);
         path.push_str("/k");
-        push_digits(path, key, 8);
+        push_digits(path, key, KEY_DIGITS);
     }
 
     /// Returns the prefix and its ancestors without the root, outermost first.
@@ -114,13 +121,13 @@ impl CreatedNodes {
     }
 
     /// Writes the path of the next node to create.
-    pub fn create(&mut self, path: &mut String) {
+    pub fn next_to_create(&mut self, path: &mut String) {
         self.path(self.created, path);
         self.created += 1;
     }
 
     /// Writes the path of the oldest node to delete. Returns false if there is none.
-    pub fn delete(&mut self, path: &mut String) -> bool {
+    pub fn next_to_delete(&mut self, path: &mut String) -> bool {
         if self.deleted.is_multiple_of(NODES_PER_BLOCK) {
             self.deleted += 1;
         }
@@ -135,10 +142,10 @@ impl CreatedNodes {
     fn path(&self, sequence: u64, path: &mut String) {
         path.clear();
         path.push_str(&self.block_prefix);
-        push_digits(path, sequence / NODES_PER_BLOCK, 3);
+        push_digits(path, sequence / NODES_PER_BLOCK, BLOCK_DIGITS);
         if !sequence.is_multiple_of(NODES_PER_BLOCK) {
             path.push_str("/n");
-            push_digits(path, sequence, 9);
+            push_digits(path, sequence, SEQUENCE_DIGITS);
         }
     }
 }
@@ -161,9 +168,9 @@ impl EphemeralNodes {
         }
     }
 
-    /// Writes the path of the existing node, which is to be deleted, and returns true; or the path of the next node to
-    /// create, and returns false.
-    pub fn toggle(&mut self, path: &mut String) -> bool {
+    /// Writes the path of the existing node, or else of a new one. Returns the operation to send for it:
+    /// [`OpKind::Release`] or [`OpKind::Ephemeral`].
+    pub fn next_operation(&mut self, path: &mut String) -> OpKind {
         let existed = self.exists;
         self.exists = !existed;
         if !existed {
@@ -171,8 +178,8 @@ impl EphemeralNodes {
         }
         path.clear();
         path.push_str(&self.prefix);
-        push_digits(path, self.created, 9);
-        existed
+        push_digits(path, self.created, SEQUENCE_DIGITS);
+        if existed { OpKind::Release } else { OpKind::Ephemeral }
     }
 }
 
@@ -227,22 +234,22 @@ mod tests {
     fn deletes_follow_creates_and_spare_the_parents() {
         let mut nodes = CreatedNodes::new("/p", 1, 2);
         let mut path = String::new();
-        assert!(!nodes.delete(&mut path), "nothing is there");
-        nodes.create(&mut path);
+        assert!(!nodes.next_to_delete(&mut path), "nothing is there");
+        nodes.next_to_create(&mut path);
         assert_eq!(path, "/p/new-00000001-00002-000");
-        assert!(!nodes.delete(&mut path), "a parent is not for deletion");
-        nodes.create(&mut path);
+        assert!(!nodes.next_to_delete(&mut path), "a parent is not for deletion");
+        nodes.next_to_create(&mut path);
         assert_eq!(path, "/p/new-00000001-00002-000/n000000001");
-        assert!(nodes.delete(&mut path));
+        assert!(nodes.next_to_delete(&mut path));
         assert_eq!(path, "/p/new-00000001-00002-000/n000000001");
-        assert!(!nodes.delete(&mut path));
+        assert!(!nodes.next_to_delete(&mut path));
         for _ in 2..=NODES_PER_BLOCK {
-            nodes.create(&mut path);
+            nodes.next_to_create(&mut path);
         }
         assert_eq!(path, "/p/new-00000001-00002-001", "the second block's parent");
-        nodes.create(&mut path);
+        nodes.next_to_create(&mut path);
         let mut deleted = 0;
-        while nodes.delete(&mut path) {
+        while nodes.next_to_delete(&mut path) {
             deleted += 1;
         }
         assert_eq!(deleted, NODES_PER_BLOCK - 1, "all children but the one that was deleted before, and the new one");
@@ -252,9 +259,12 @@ mod tests {
     fn ephemeral_nodes_alternate_between_create_and_delete() {
         let mut nodes = EphemeralNodes::new("/p", 1, 2);
         let mut path = String::new();
-        let steps: Vec<(bool, String)> = (0..3).map(|_| (nodes.toggle(&mut path), path.clone())).collect();
+        let steps: Vec<(OpKind, String)> = (0..3).map(|_| (nodes.next_operation(&mut path), path.clone())).collect();
         let (first, second) = ("/p/own-00000001-00002-000000001", "/p/own-00000001-00002-000000002");
-        assert_eq!(steps, [(false, first.into()), (true, first.into()), (false, second.into())]);
+        assert_eq!(
+            steps,
+            [(OpKind::Ephemeral, first.into()), (OpKind::Release, first.into()), (OpKind::Ephemeral, second.into())]
+        );
         assert!(KeySpace::is_loadgen_node(&first[3..]));
     }
 

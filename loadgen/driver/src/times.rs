@@ -5,6 +5,10 @@ use crate::units::duration;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize, Serializer};
 
+const RESOLUTION_NS: u64 = 100;
+const MAX_NS: u64 = 3600 * SECOND;
+const SIGNIFICANT_DIGITS: u8 = 3;
+
 /// Histogram of times in nanoseconds, with 3 digits from 100 ns to an hour; longer ones count as an hour. JSON has the
 /// percentiles in microseconds, or null if the histogram is empty.
 #[derive(Clone, Debug)]
@@ -12,7 +16,7 @@ pub struct Times(pub Histogram<u64>);
 
 impl Default for Times {
     fn default() -> Times {
-        let histogram = Histogram::new_with_bounds(100, 3600 * SECOND, 3);
+        let histogram = Histogram::new_with_bounds(RESOLUTION_NS, MAX_NS, SIGNIFICANT_DIGITS);
         Times(histogram.expect("the bounds are constants that HdrHistogram accepts"))
     }
 }

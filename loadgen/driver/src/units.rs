@@ -7,6 +7,7 @@ pub fn duration(ns: f64) -> String {
     if ns < 0.0 {
         return format!("-{}", duration(-ns));
     }
+    // A value that would be rounded to 1000 gets the next unit.
     let (value, unit) = match ns {
         ns if ns < 999.5e3 => (ns / 1e3, "µs"),
         ns if ns < 999.5e6 => (ns / 1e6, "ms"),
@@ -60,7 +61,7 @@ pub fn value_size(text: &str) -> Result<usize, String> {
     }
 }
 
-/// Reads `100`, `4k`, `1m` as bytes (k = 1024).
+/// Parses `100`, `4k`, `1m` as bytes (k = 1024).
 pub fn parse_size(text: &str) -> Result<usize, String> {
     let split = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(split);
@@ -75,7 +76,7 @@ pub fn parse_size(text: &str) -> Result<usize, String> {
     number.checked_mul(scale).ok_or_else(|| "too large".into())
 }
 
-/// Reads `1000000`, `1_000_000`, `100k`, `1m` as a number (k = 1000).
+/// Parses `1000000`, `1_000_000`, `100k`, `1m` as a number (k = 1000).
 pub fn parse_count(text: &str) -> Result<u64, String> {
     let plain = text.replace(['_', ','], "").to_ascii_lowercase();
     let (number, scale) = match plain.strip_suffix(['k', 'm']) {

@@ -3,6 +3,8 @@
 pub mod addresses;
 pub mod credentials;
 pub mod output;
+pub mod parse_error;
+pub mod serialize;
 pub mod server_list;
 pub mod target;
 pub mod values;

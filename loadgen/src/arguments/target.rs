@@ -1,7 +1,7 @@
 //! Flags of a command that spreads its sessions over the servers, and treats all servers alike.
 
 use super::credentials::{Credentials, DEFAULT_SERVER, HEADING, Variables};
-use super::values::seconds;
+use super::serialize::seconds;
 use crate::units::parse_duration;
 use clap::Args;
 use loadgen_driver::engine::{ConnectOptions, Options};

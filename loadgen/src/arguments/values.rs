@@ -1,20 +1,7 @@
-//! Parsers for the values of flags, and the form in which values and parse errors are reported.
+//! Parsers for the values of flags.
 
 use crate::units::parse_count;
-use anyhow::Result;
 use loadgen_driver::keyspace::check_prefix;
-use serde::{Serialize, Serializer};
-use std::time::Duration;
-
-/// For `serialize_with`: writes a duration as a number of seconds.
-pub fn seconds<S: Serializer>(d: &Duration, s: S) -> Result<S::Ok, S::Error> {
-    s.serialize_f64(d.as_secs_f64())
-}
-
-/// As [`seconds`], for an optional duration.
-pub fn optional_seconds<S: Serializer>(time: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
-    time.map(|time| time.as_secs_f64()).serialize(serializer)
-}
 
 /// Parses a number of connections.
 pub fn connections(text: &str) -> Result<usize, String> {
@@ -62,12 +49,4 @@ pub fn rate(text: &str) -> Result<f64, String> {
         Err(_) => text.parse().map_err(|_| format!("{text:?} is not a number"))?,
     };
     if rate.is_finite() && rate > 0.0 { Ok(rate) } else { Err("it must be greater than 0".into()) }
-}
-
-/// Returns clap's message without the usage text, for options that did not come from the command line.
-pub fn error_message(error: &clap::Error) -> String {
-    let text = error.to_string();
-    let text = text.strip_prefix("error: ").unwrap_or(&text);
-    let end = text.find("\n\nUsage").or_else(|| text.find("\n\nFor more")).unwrap_or(text.len());
-    text[..end].trim_end().to_owned()
 }

@@ -3,6 +3,7 @@
 pub mod command;
 mod compare;
 mod distance;
+pub mod exit_code;
 mod failover;
 mod fill;
 mod neighbours;
@@ -114,7 +115,7 @@ mod tests {
     fn every_command_that_connects_has_the_shared_options() {
         use ringkeeper_connect::{FLAGS, VARIABLES};
         // A worker gets the options of `run` on its standard input.
-        const WITHOUT_EXISTING_SERVERS: [&str; 4] = ["distance", "self-test", "report", "worker"];
+        const WITHOUT_EXISTING_SERVERS: &[&str] = &["distance", "self-test", "report", "worker"];
         let cli = Cli::command();
         for command in cli.get_subcommands().filter(|command| !WITHOUT_EXISTING_SERVERS.contains(&command.get_name())) {
             let name = command.get_name();

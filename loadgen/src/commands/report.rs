@@ -8,7 +8,7 @@ use crate::reports::model::Conclusions;
 use crate::reports::page::Page;
 use crate::reports::sections::{Source, sections};
 use crate::reports::{document, extract};
-use crate::results::document::{print_unless_closed, write_output};
+use crate::results::output::{print_unless_closed, write_output};
 use crate::results::status::Exit;
 use anyhow::{Context, Result};
 use clap::Args;

@@ -5,8 +5,9 @@
 
 use crate::arguments::credentials::Credentials;
 use crate::arguments::output::SummaryArgs;
+use crate::arguments::serialize::seconds;
 use crate::arguments::target::TargetArgs;
-use crate::arguments::values::{rate, seconds};
+use crate::arguments::values::rate;
 use crate::commands::command::Command;
 use crate::machine::round_trip::over_loopback;
 use crate::machine::timer::lateness;
@@ -138,8 +139,9 @@ fn self_test(args: &SelfTestArgs, stop: &Stop) -> Result<Exit> {
     let document = Document::new("self-test", started, args, results);
     let results = &document.result;
     let runs = ["maximum", "half"].into_iter().zip(&totals);
-    let named =
-        runs.flat_map(|(run, totals)| totals.named().into_iter().map(move |(n, times)| (format!("{run}.{n}"), times)));
+    let named = runs.flat_map(|(run, totals)| {
+        totals.latency_series().into_iter().map(move |(n, times)| (format!("{run}.{n}"), times))
+    });
     document.publish(&args.output.files, &summary(results), started, &named.collect::<Vec<_>>())?;
     Ok(args.limits.check(results.half.as_ref().unwrap_or(&results.maximum).status, results))
 }

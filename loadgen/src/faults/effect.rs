@@ -1,7 +1,8 @@
 //! Checks that a fault had an effect. A fault command that does nothing would otherwise look like an excellent result.
 
 use crate::arguments::server_list::Server;
-use crate::servers::role::{Role, send_command};
+use crate::servers::four_letter::send_command;
+use crate::servers::role::Role;
 use anyhow::{Result, bail};
 use ringkeeper_client::four_letter::Fields;
 use std::net::SocketAddr;

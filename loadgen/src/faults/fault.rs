@@ -1,6 +1,7 @@
 //! Injects one fault into one server, and undoes it.
 
-use super::args::{FaultArgs, Kind};
+use super::args::FaultArgs;
+use super::choice::Kind;
 use super::task::Task;
 use crate::arguments::server_list::Server;
 use crate::servers::process::{self, LaunchCommand};
@@ -61,7 +62,8 @@ impl Fault {
             process::signal(pid, signal)?;
             return Ok(spawn(move || if kind == Kind::Pause { Ok(()) } else { await_exit(pid, timeout) }));
         }
-        let command = self.server.expand_placeholders(self.args.fault_command.as_deref().unwrap_or_default(), self.pid);
+        let template = self.args.fault_command.as_deref().expect("without a fault command, `prepare` finds a process");
+        let command = self.server.expand_placeholders(template, self.pid);
         Ok(spawn(move || run_to_completion(&command, timeout)))
     }
 
@@ -157,7 +159,7 @@ fn run_to_completion(command: &str, timeout: Duration) -> Result<()> {
     let mut child = spawn_shell(command, Stdio::inherit())?;
     let deadline = Instant::now() + timeout;
     loop {
-        match child.try_wait()? {
+        match child.try_wait().with_context(|| format!("cannot wait for {command:?}"))? {
             Some(status) if status.success() => return Ok(()),
             Some(status) => bail!("{command:?} failed with {status}"),
             None if Instant::now() > deadline => bail!("{command:?} is still running after {} s", timeout.as_secs()),

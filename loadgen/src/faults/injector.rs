@@ -1,28 +1,14 @@
-//! Injects and undoes faults while a load runs. Also checks beforehand that this is possible, and lists the restarted
-//! servers afterwards.
+//! Injects and undoes faults while a load runs.
 
 use super::args::FaultArgs;
 use super::effect::{EffectWatch, StateBeforeFault};
 use super::fault::{Fault, POLL_INTERVAL};
 use super::task::{Task, join};
 use crate::arguments::server_list::Server;
-use crate::servers::process;
 use crate::servers::role::{HEALTH_CHECK_TIMEOUT, await_leader};
 use anyhow::{Context, Result};
 use loadgen_driver::engine::{Clock, Nanos, Stop, nanos};
 use loadgen_driver::random::Random;
-
-/// Prints the servers that loadgen restarted: they keep running after it exits, and their former supervisor does not
-/// know of them.
-pub fn report_restarted_servers(servers: &[Server]) {
-    let is_child = |pid: &u32| process::parent(*pid) == Some(std::process::id());
-    for server in servers {
-        // A server whose process cannot be found is not a running child of loadgen.
-        if let Some(pid) = process::listening_on(server.address).ok().filter(is_child) {
-            eprintln!("loadgen: restarted {server}; it keeps running as process {pid}");
-        }
-    }
-}
 
 /// Checks that faults can be injected, before the command begins. Returns the index of the leader.
 pub fn check_injectable(servers: &[Server], args: &FaultArgs, stop: &Stop) -> Result<usize> {
@@ -37,11 +23,11 @@ pub struct InjectedFault {
     /// Index of the server that got the fault.
     pub target: usize,
     /// Whether the target was the leader.
-    pub led: bool,
+    pub was_leader: bool,
     /// Time of the injection.
     pub at: Nanos,
     /// Time at which the target was serving again.
-    pub back: Nanos,
+    pub recovered_at: Nanos,
 }
 
 /// Injects and undoes faults in a background thread.
@@ -55,7 +41,7 @@ pub struct FaultInjector {
 
 impl FaultInjector {
     /// Prepares the faults that the user chose; `None` if there is none. `stop` ends a fault early: it is undone.
-    pub fn new(servers: &[Server], args: &FaultArgs, clock: Clock, stop: &Stop) -> Result<Option<FaultInjector>> {
+    pub fn prepare(servers: &[Server], args: &FaultArgs, clock: Clock, stop: &Stop) -> Result<Option<FaultInjector>> {
         if args.chosen().is_none() {
             return Ok(None);
         }
@@ -66,10 +52,10 @@ impl FaultInjector {
     /// Starts a task that injects one fault, waits for the downtime, and undoes the fault.
     pub fn spawn(&self, random: Random) -> Task<InjectedFault> {
         let injector = self.clone();
-        std::thread::spawn(move || injector.inject(random))
+        std::thread::spawn(move || injector.inject_and_undo(random))
     }
 
-    fn inject(&self, mut random: Random) -> Result<InjectedFault> {
+    fn inject_and_undo(&self, mut random: Random) -> Result<InjectedFault> {
         let leader = await_leader(&self.servers, self.args.timeout, &self.stop)?;
         let target = self.args.target.choose(leader, self.servers.len(), &mut random);
         let mut fault = Fault::prepare(&self.args, &self.servers[target])?;
@@ -92,6 +78,6 @@ impl FaultInjector {
         if !self.stop.is_set() {
             effect?;
         }
-        Ok(InjectedFault { target, led: target == leader, at, back: self.clock.now() })
+        Ok(InjectedFault { target, was_leader: target == leader, at, recovered_at: self.clock.now() })
     }
 }

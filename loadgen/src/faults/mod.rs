@@ -4,7 +4,9 @@
 //! these steps itself, to time them; other commands let the [`injector`] run them in the background.
 
 pub mod args;
+pub mod choice;
 pub mod effect;
 pub mod fault;
 pub mod injector;
+pub mod restarted;
 pub mod task;

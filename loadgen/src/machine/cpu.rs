@@ -57,8 +57,12 @@ pub fn of_processes(pids: &[u32]) -> Result<Usage> {
 
 fn of_process(pid: u32) -> Result<Usage> {
     let read = |file: &str| {
-        fs::read_to_string(format!("/proc/{pid}/{file}"))
-            .with_context(|| format!("cannot measure process {pid}: no such process"))
+        let path = format!("/proc/{pid}/{file}");
+        fs::read_to_string(&path).map_err(|error| {
+            let is_gone = matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH));
+            let cause = if is_gone { "no such process" } else { &path };
+            anyhow::Error::new(error).context(format!("cannot measure process {pid}: {cause}"))
+        })
     };
     let (cpu, threads) = parse_stat(&read("stat")?).with_context(|| format!("/proc/{pid}/stat"))?;
     let status = read("status")?;

@@ -1,21 +1,17 @@
 //! Measures the time until a write is durable.
 
+use super::uring::{BLOCK_BYTES, Block, Ring};
 use anyhow::{Context, Result};
-use io_uring::squeue::Entry;
-use io_uring::{IoUring, opcode, types};
 use loadgen_driver::engine::{Stop, nanos};
 use loadgen_driver::times::Times;
 use serde::Serialize;
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tempfile::NamedTempFile;
 
-/// Bytes of each write: the minimum for direct I/O on all disks, and the minimum that a log writes.
-const BLOCK_BYTES: usize = 4096;
 /// Blocks of the file, which are overwritten again and again, like a preallocated log file.
 const FILE_BLOCKS: u64 = 4096;
 /// The methods are interleaved in this many rounds, so that drift in the disk's performance affects them equally.
@@ -40,10 +36,6 @@ pub struct WriteMethodResults {
     /// Reason why this method does not work on this machine.
     pub unavailable: Option<String>,
 }
-
-/// A buffer that is aligned for direct I/O.
-#[repr(align(4096))]
-struct Block([u8; BLOCK_BYTES]);
 
 /// A method that makes a write durable; `loadgen probe --help` explains them.
 #[derive(Clone, Copy, Debug)]
@@ -75,9 +67,10 @@ struct Writer {
 }
 
 impl Writer {
-    fn new(method: WriteMethod, path: &Path) -> io::Result<Writer> {
+    /// Opens the file, and tries the method with one write that is not measured.
+    fn open(method: WriteMethod, path: &Path) -> io::Result<Writer> {
         let file = OpenOptions::new().read(true).write(true).custom_flags(method.flags).open(path)?;
-        let ring = if method.uses_uring { Some(Ring(IoUring::new(2)?)) } else { None };
+        let ring = if method.uses_uring { Some(Ring::new()?) } else { None };
         let mut writer =
             Writer { method, file, ring, block: Box::new(Block([1; BLOCK_BYTES])), times: Times::default() };
         // The first write shows whether the file system supports this method.
@@ -122,7 +115,7 @@ pub fn measure(dir: &Path, writes: u32, stop: &Stop) -> Result<DiskResults> {
     let error_context = || format!("cannot write in {}", dir.display());
     let scratch = zeroed_file(dir).with_context(error_context)?;
     let mut writers: Vec<(WriteMethod, io::Result<Writer>)> =
-        WRITE_METHODS.into_iter().map(|method| (method, Writer::new(method, scratch.path()))).collect();
+        WRITE_METHODS.into_iter().map(|method| (method, Writer::open(method, scratch.path()))).collect();
     let deadline = Instant::now() + TIME_LIMIT;
     for round in 0..ROUNDS {
         // The rounds add up to exactly `writes`, even if it is not divisible by their number.
@@ -141,55 +134,4 @@ pub fn measure(dir: &Path, writes: u32, stop: &Stop) -> Result<DiskResults> {
         WriteMethodResults { method: method.name, writes: latency_us.0.len(), latency_us, unavailable }
     });
     Ok(DiskResults { block_bytes: BLOCK_BYTES, methods: methods.collect() })
-}
-
-/// An io_uring with one operation in flight. It must not be used again after an error.
-struct Ring(IoUring);
-
-impl Ring {
-    /// Writes a block and waits for the completion. After an error, the contents of `block` are unspecified.
-    fn write(&mut self, file: &File, block: &mut Box<Block>, offset: u64) -> io::Result<()> {
-        let fd = types::Fd(file.as_raw_fd());
-        let write = opcode::Write::new(fd, block.0.as_ptr(), BLOCK_BYTES as u32).offset(offset).build();
-        // SAFETY: the block is borrowed until the write has completed, or else leaked below.
-        match unsafe { self.submit_and_wait(&write) } {
-            Ok(BLOCK_BYTES) => Ok(()),
-            Ok(written) => {
-                Err(io::Error::new(io::ErrorKind::WriteZero, format!("{written} of {BLOCK_BYTES} bytes were written")))
-            }
-            Err(error) => {
-                // The kernel may still read the block, and closing the ring does not wait for it.
-                std::mem::forget(std::mem::replace(block, Box::new(Block([0; BLOCK_BYTES]))));
-                Err(error)
-            }
-        }
-    }
-
-    /// Waits until the written data is on the disk.
-    fn sync(&mut self, file: &File) -> io::Result<()> {
-        let sync = opcode::Fsync::new(types::Fd(file.as_raw_fd())).flags(types::FsyncFlags::DATASYNC).build();
-        // SAFETY: an fsync has no buffer.
-        unsafe { self.submit_and_wait(&sync) }.map(drop)
-    }
-
-    /// Submits an operation, and returns its result.
-    ///
-    /// # Safety
-    ///
-    /// The entry's buffer must stay valid until this returns `Ok`. After an error the operation may still be in flight,
-    /// so the buffer must never be freed.
-    unsafe fn submit_and_wait(&mut self, entry: &Entry) -> io::Result<usize> {
-        // SAFETY: the caller keeps the buffer valid.
-        unsafe { self.0.submission().push(entry) }.map_err(io::Error::other)?;
-        loop {
-            match self.0.submit_and_wait(1) {
-                Err(e) if e.kind() != io::ErrorKind::Interrupted => return Err(e),
-                _ => {}
-            }
-            if let Some(completion) = self.0.completion().next() {
-                let result = completion.result();
-                return usize::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result));
-            }
-        }
-    }
 }

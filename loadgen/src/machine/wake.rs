@@ -1,9 +1,9 @@
 //! Measures the time from waking a sleeping thread until it runs.
 
+use super::affinity::{allowed_cores, pin_to_core};
 use super::timer;
 use loadgen_driver::engine::{Stop, nanos};
 use loadgen_driver::times::Times;
-use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use serde::Serialize;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::{self, Thread};
@@ -79,19 +79,6 @@ fn respond(sequence: &AtomicU32, caller: &Thread) {
             _ => thread::park(),
         }
     }
-}
-
-/// Returns the cores on which this thread may run; none if its affinity cannot be read.
-pub fn allowed_cores() -> Vec<usize> {
-    let Ok(set) = sched_getaffinity(None) else { return Vec::new() };
-    (0..CpuSet::MAX_CPU).filter(|&core| set.is_set(core)).collect()
-}
-
-/// Pins this thread to a core. If that fails, the measurement continues unpinned.
-fn pin_to_core(core: usize) {
-    let mut set = CpuSet::new();
-    set.set(core);
-    let _ = sched_setaffinity(None, &set);
 }
 
 #[cfg(test)]

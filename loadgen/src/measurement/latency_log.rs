@@ -46,7 +46,7 @@ impl LatencyLog {
         for (tag, times) in [(None, total)].into_iter().chain(tagged) {
             let mut compressed = Vec::new();
             let written = V2DeflateSerializer::new().serialize(&times.0, &mut compressed);
-            written.expect("memory takes every write, and no count is near 2^63");
+            written.expect("writing to a Vec cannot fail, and no count is near 2^63");
             self.entries.push(Entry { tag, start, length, compressed });
         }
     }

@@ -1,10 +1,9 @@
-//! Checks that a measurement can start or continue, and chooses its default seed.
+//! Checks that a measurement can start or continue.
 
 use crate::arguments::output::OutputArgs;
 use crate::machine::cpu;
 use anyhow::{Result, bail};
 use loadgen_driver::engine::{Failure, Stop};
-use std::time::SystemTime;
 
 /// File descriptors for everything but connections: standard streams, epoll, timers and result files.
 const RESERVED_FDS: usize = 32;
@@ -19,11 +18,6 @@ pub fn check_resources(connections: usize, output: &OutputArgs) -> Result<()> {
 /// Fails with [`Failure::Interrupted`] after SIGINT or SIGTERM.
 pub fn check_interrupt(stop: &Stop) -> Result<(), Failure> {
     if stop.is_set() { Err(Failure::Interrupted) } else { Ok(()) }
-}
-
-/// Derives a seed from the wall clock, so that runs differ unless `--seed` is given.
-pub fn seed_from(time: SystemTime) -> u64 {
-    time.duration_since(SystemTime::UNIX_EPOCH).map_or(1, |d| d.as_nanos() as u64)
 }
 
 /// Raises the limit of open files to the user's maximum, and checks that it is enough.

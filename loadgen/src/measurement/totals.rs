@@ -118,7 +118,7 @@ impl Totals {
                 && !is_empty_drain
             {
                 let [start, length] = [second.from.saturating_sub(self.window.from), length].map(Duration::from_nanos);
-                log.add_interval(start, length, &second.latency, &named(&second.kinds));
+                log.add_interval(start, length, &second.latency, &latency_series(&second.kinds));
             }
             if length > MIN_POINT_LENGTH {
                 let at_s = seconds(second.to.saturating_sub(self.window.start));
@@ -142,8 +142,8 @@ impl Totals {
 
     /// Returns one latency series for each kind of operation, and in an open loop a `.service` series that counts from
     /// the send time.
-    pub fn named(&self) -> Vec<(String, &Times)> {
-        named(&self.kinds)
+    pub fn latency_series(&self) -> Vec<(String, &Times)> {
+        latency_series(&self.kinds)
     }
 
     /// Returns the sum over all kinds of operation.
@@ -154,7 +154,7 @@ impl Totals {
     }
 }
 
-fn named(kinds: &[(OpKind, Counts)]) -> Vec<(String, &Times)> {
+fn latency_series(kinds: &[(OpKind, Counts)]) -> Vec<(String, &Times)> {
     let mut named = Vec::new();
     for (kind, counts) in kinds {
         named.push((kind.name().to_owned(), &counts.latency));
@@ -255,7 +255,7 @@ mod tests {
         let mut times = Times::default();
         assert!(serde_json::to_value(&times).unwrap().is_null());
         times.record(5_000_000);
-        let told = serde_json::to_value(&times).unwrap();
-        assert!((4_900.0..5_100.0).contains(&told["p50"].as_f64().unwrap()), "{told}");
+        let json = serde_json::to_value(&times).unwrap();
+        assert!((4_900.0..5_100.0).contains(&json["p50"].as_f64().unwrap()), "{json}");
     }
 }

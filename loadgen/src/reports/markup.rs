@@ -38,10 +38,19 @@ impl Format {
 
     /// Returns a section of the page with its heading; nothing if the body is empty. Only HTML folds it.
     pub fn section(self, is_folded: bool, heading: &str, body: &str) -> String {
-        match self {
-            _ if body.is_empty() => String::new(),
-            Format::Html if is_folded => format!("<details><summary>{}</summary>\n{body}</details>\n", escape(heading)),
-            _ => self.heading(2, heading) + body,
+        if is_folded { self.folded_section(heading, body) } else { self.open_section(heading, body) }
+    }
+
+    fn open_section(self, heading: &str, body: &str) -> String {
+        if body.is_empty() { String::new() } else { self.heading(2, heading) + body }
+    }
+
+    /// Returns a section that HTML always folds.
+    pub fn folded_section(self, heading: &str, body: &str) -> String {
+        if self == Format::Html && !body.is_empty() {
+            format!("<details><summary>{}</summary>\n{body}</details>\n", escape(heading))
+        } else {
+            self.open_section(heading, body)
         }
     }
 

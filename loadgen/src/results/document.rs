@@ -1,4 +1,4 @@
-//! The JSON document of a measurement, and how results are printed and written to files.
+//! The JSON document of a measurement.
 //!
 //! ```text
 //! schema        see `SCHEMA_VERSION`
@@ -9,6 +9,7 @@
 //! result        see `Measured`, and the results of the other commands; latencies in microseconds
 //! ```
 
+use super::output::{print_unless_closed, write_output};
 use crate::arguments::output::FileArgs;
 use crate::machine::environment::Environment;
 use crate::measurement::latency_log::LatencyLog;
@@ -17,7 +18,6 @@ use loadgen_driver::times::Times;
 use serde::ser::Error as _;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
-use std::io::Write;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -82,19 +82,6 @@ impl<Settings: Serialize, Results: Serialize> Document<Settings, Results> {
     pub fn write(&self, path: &Path) -> Result<()> {
         write_output(path, &(serde_json::to_string_pretty(self)? + "\n"))
     }
-}
-
-/// Writes a text to a file, or to standard output if the path is `-`.
-pub fn write_output(path: &Path, text: &str) -> Result<()> {
-    if path == Path::new("-") {
-        return std::io::stdout().lock().write_all(text.as_bytes()).context("standard output");
-    }
-    std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
-}
-
-/// Prints a line. A reader such as `head` may have closed the pipe, which must not keep the results from their files.
-pub fn print_unless_closed(line: &str) {
-    let _ = writeln!(std::io::stdout(), "{line}");
 }
 
 /// For `serialize_with`: writes a list on a single line, even in an indented document, because only programs read it.

@@ -1,17 +1,10 @@
-//! Formats the text summary of a load, and publishes it with the result files.
+//! Formats the text summary of a load.
 
-use super::document::Document;
 use super::measured::{Cost, FillResult, KindResult, Measured, ServerCost};
-use super::status::{Exit, Status};
-use super::threshold::Thresholds;
-use crate::arguments::output::OutputArgs;
+use super::status::Status;
 use crate::measurement::error_codes::errors;
-use crate::measurement::latency_log::LatencyLog;
-use crate::measurement::totals::Totals;
 use crate::servers::metrics::Fsyncs;
 use crate::units::{bytes, count, duration, exact};
-use anyhow::Result;
-use serde::Serialize;
 use std::fmt::Write as _;
 
 const PERCENTILES: [&str; 6] = ["p50", "p90", "p99", "p99.9", "p99.99", "max"];
@@ -120,27 +113,4 @@ pub fn footer(status: Status, failures: &[String]) -> String {
     let interrupted = if status == Status::Interrupted { "Interrupted: results are partial.\n" } else { "" };
     let failures = failures.iter().map(|failure| format!("FAILED: {failure}\n"));
     [interrupted.to_owned()].into_iter().chain(failures).collect()
-}
-
-/// Prints the summary, writes the files, and returns the exit status. Any error reply fails the run, unless the user
-/// has set a threshold for `errors`.
-pub fn publish_load<S: Serialize>(
-    title: &str,
-    output: &OutputArgs,
-    thresholds: &Thresholds<Measured>,
-    document: &Document<S, Measured>,
-    totals: &Totals,
-) -> Result<Exit> {
-    let measured = &document.result;
-    let empty = LatencyLog::default();
-    document.publish_log(
-        &output.files,
-        &summary(title, measured),
-        totals.started_at,
-        totals.log.as_ref().unwrap_or(&empty),
-    )?;
-    Ok(match thresholds.check(measured.status, measured) {
-        Exit::Success if measured.error_replies() > 0 && !thresholds.has("errors") => Exit::ErrorReplies,
-        exit => exit,
-    })
 }

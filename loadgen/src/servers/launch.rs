@@ -1,13 +1,13 @@
 //! Prepares the start of a variant's servers: directories, ports, configuration files and commands.
 
 use super::metrics::Source;
+use super::ports::free_ports;
 use super::settings::Settings;
 use super::variant::{CONFIG_PLACEHOLDER, Commands, SETTINGS_PLACEHOLDER, System, Variant, split_at_placeholder};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Settings of all systems unless the user sets others: many clients connect from loopback, and loadgen uses
 /// four-letter words.
@@ -58,9 +58,9 @@ pub struct StartCommand {
 }
 
 impl Plan {
-    /// Writes the configuration of a variant's servers into `dir`. Their logs will be `log-N.log`.
-    pub fn new(variant: &Variant, servers: usize, dir: &Path, log: &Path) -> Result<Plan> {
-        Plan::with_routes(variant, servers, dir, log, |_, _, port| Ok((Ipv4Addr::LOCALHOST, port).into()))
+    /// Writes the configuration of a variant's servers into `dir`. Their logs will be `{log_prefix}-N.log`.
+    pub fn new(variant: &Variant, servers: usize, dir: &Path, log_prefix: &Path) -> Result<Plan> {
+        Plan::with_routes(variant, servers, dir, log_prefix, |_, _, port| Ok((Ipv4Addr::LOCALHOST, port).into()))
     }
 
     /// As [`Plan::new`], for servers that reach each other through a simulated network: `route` returns the address at
@@ -70,13 +70,13 @@ impl Plan {
         variant: &Variant,
         servers: usize,
         dir: &Path,
-        log: &Path,
+        log_prefix: &Path,
         mut route: impl FnMut(usize, usize, u16) -> Result<SocketAddr>,
     ) -> Result<Plan> {
         let mut plan = Plan::default();
         plan.dir = dir.into();
         if let System::Command(commands) = &variant.system {
-            plan.add_commands(variant, commands, log)?;
+            plan.add_commands(variant, commands, log_prefix)?;
             return Ok(plan);
         }
         // Each server has four ports: for clients, metrics, the quorum and elections.
@@ -92,20 +92,20 @@ impl Plan {
                 settings.0.insert(format!("server.{}", peer + 1), format!("{quorum}:{}", election.port()));
             }
             let config = dir.join(format!("{}.cfg", index + 1));
-            fs::write(&config, settings.to_zoo_cfg())?;
+            write_file(&config, &settings.to_zoo_cfg())?;
             let argv = command_line(&variant.system, config.display().to_string());
-            plan.start_commands.push(StartCommand { argv, log: log_path(log, &(index + 1).to_string()) });
+            plan.start_commands.push(StartCommand { argv, log: log_path(log_prefix, &(index + 1).to_string()) });
         }
         Ok(plan)
     }
 
     /// Creates the directories of a server on this machine. Returns its settings, without the `server.N` entries.
     fn add_server(&mut self, variant: &Variant, id: usize, client: u16, metrics: u16) -> Result<Settings> {
-        let mut settings = configuration(variant);
+        let mut settings = settings_with_defaults(variant);
         let mut set = |key: &str, value: String| settings.0.insert(key.into(), value);
         let data = self.dir.join(format!("data{id}"));
         fs::create_dir_all(&data).with_context(|| format!("cannot create {}", data.display()))?;
-        fs::write(data.join("myid"), format!("{id}\n"))?;
+        write_file(&data.join("myid"), &format!("{id}\n"))?;
         set("dataDir", data.display().to_string());
         if let Some(parent) = variant.settings.0.get("dataLogDir") {
             // Each server and each repetition needs an empty directory, and the user's own files there must stay.
@@ -127,12 +127,12 @@ impl Plan {
         Ok(settings)
     }
 
-    fn add_commands(&mut self, variant: &Variant, commands: &Commands, log: &Path) -> Result<()> {
+    fn add_commands(&mut self, variant: &Variant, commands: &Commands, log_prefix: &Path) -> Result<()> {
         self.addresses = commands.addresses.clone();
         self.metrics = commands.metrics_sources()?;
         let config = self.dir.join("zoo.cfg");
         if variant.system.takes_settings() {
-            fs::write(&config, configuration(variant).to_zoo_cfg())?;
+            write_file(&config, &settings_with_defaults(variant).to_zoo_cfg())?;
         }
         let config = shlex::try_quote(&config.display().to_string())?.into_owned();
         let pairs: Vec<String> = variant.settings.0.iter().map(|(key, value)| format!("{key}={value}")).collect();
@@ -152,7 +152,7 @@ impl Plan {
         for (index, start) in starts.into_iter().enumerate() {
             let name = if commands.start.is_some() { "command".into() } else { (index + 1).to_string() };
             let argv = vec!["sh".into(), "-c".into(), start];
-            self.start_commands.push(StartCommand { argv, log: log_path(log, &name) });
+            self.start_commands.push(StartCommand { argv, log: log_path(log_prefix, &name) });
         }
         Ok(())
     }
@@ -173,11 +173,15 @@ impl Drop for Plan {
     }
 }
 
-fn log_path(log: &Path, name: &str) -> PathBuf {
-    log.with_file_name(format!("{}-{name}.log", log.file_name().unwrap_or_default().to_string_lossy()))
+fn write_file(path: &Path, text: &str) -> Result<()> {
+    fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
-fn configuration(variant: &Variant) -> Settings {
+fn log_path(log_prefix: &Path, name: &str) -> PathBuf {
+    log_prefix.with_file_name(format!("{}-{name}.log", log_prefix.file_name().unwrap_or_default().to_string_lossy()))
+}
+
+fn settings_with_defaults(variant: &Variant) -> Settings {
     let zookeeper = matches!(variant.system, System::ZooKeeper { .. });
     let specific: &[_] = if zookeeper { &ZOOKEEPER_SETTINGS } else { &[] };
     let defaults = DEFAULT_SETTINGS.iter().chain(specific);
@@ -196,43 +200,5 @@ fn command_line(system: &System, config: String) -> Vec<String> {
             line
         }
         System::Command(_) => Vec::new(),
-    }
-}
-
-/// Returns free ports below the range that the kernel gives to clients: a client could take one of those before the
-/// server listens.
-fn free_ports(count: usize) -> Result<Vec<u16>> {
-    static ATTEMPTS: AtomicU32 = AtomicU32::new(0);
-    const FIRST_PORT: u32 = 10_000;
-    const PORT_COUNT: u32 = 22_000;
-    let mut listeners = Vec::new();
-    for _ in 0..PORT_COUNT {
-        // The prime factor makes processes with close IDs search far apart. The counter only has to yield distinct
-        // values, so relaxed ordering is enough.
-        let n = std::process::id().wrapping_mul(7919).wrapping_add(ATTEMPTS.fetch_add(1, Ordering::Relaxed));
-        // All listeners are held until the last port is found, so the ports differ.
-        if let Ok(port) = u16::try_from(FIRST_PORT + n % PORT_COUNT)
-            && let Ok(listener) = TcpListener::bind(("127.0.0.1", port))
-        {
-            listeners.push((port, listener));
-        }
-        if listeners.len() == count {
-            return Ok(listeners.into_iter().map(|(port, _)| port).collect());
-        }
-    }
-    bail!("cannot find {count} free ports on loopback")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ports_differ_and_are_free() {
-        let mut ports = free_ports(9).unwrap();
-        assert!(ports.iter().all(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()));
-        ports.sort_unstable();
-        ports.dedup();
-        assert_eq!(ports.len(), 9);
     }
 }

@@ -5,13 +5,16 @@
 //! stub against which loadgen measures and tests itself.
 
 pub mod ensemble;
+pub mod four_letter;
 mod https;
 pub mod launch;
 pub mod metrics;
 #[allow(dead_code, reason = "only tests inject faults")]
 pub mod null_server;
+mod ports;
 pub mod process;
 pub mod role;
+pub mod rotation;
 pub mod settings;
 pub mod settings_check;
 pub mod variant;

@@ -1,25 +1,24 @@
 //! Roles of the servers. They are found with `srvr`, the only four-letter word that ZooKeeper allows by default.
 
+use super::four_letter::send_command;
 use crate::arguments::server_list::Server;
 use anyhow::{Result, bail};
 use loadgen_driver::engine::Stop;
 use loadgen_driver::security::Security;
+use ringkeeper_client::ProbeError;
 use ringkeeper_client::four_letter::{self, Fields};
-use ringkeeper_client::{ProbeError, Tls};
 use ringkeeper_net::HandshakeFailure;
 use std::fmt;
-use std::io::{self, ErrorKind};
-use std::net::{SocketAddr, TcpStream};
+use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 /// Time for an ensemble to show that it is healthy, before a command begins.
 pub const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time for a server to respond. A paused one accepts connections and does not respond.
-const COMMAND_TIMEOUT: Duration = Duration::from_millis(1000);
 /// Time before all servers are asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum length of a response.
-const MAX_RESPONSE_BYTES: u64 = 64 << 10;
+/// Length of the excerpt in [`Role::Unrecognized`].
+const MAX_EXCERPT_CHARS: usize = 60;
 
 /// A server's role, or the reason why it has none or it is unknown.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -52,7 +51,7 @@ impl Role {
             None if ProbeError::from_srvr(response) == Some(ProbeError::Tls) => {
                 Role::Rejected("it requires TLS; pass --tls-ca FILE (RINGKEEPER_TLS_CA)".into())
             }
-            None => Role::Unrecognized(response.chars().take(60).collect()),
+            None => Role::Unrecognized(response.chars().take(MAX_EXCERPT_CHARS).collect()),
         }
     }
 
@@ -89,17 +88,6 @@ pub fn role(server: SocketAddr, security: &Security) -> Role {
         )),
         Err(e) => Role::Unresponsive(e.to_string()),
     }
-}
-
-/// Sends a four-letter word, with loadgen's limits on the time and the length of the response.
-pub fn send_command(server: SocketAddr, security: &Security, command: &str) -> io::Result<String> {
-    if let Some(tls) = security.tls.clone().map(Tls::new) {
-        // This limit is for connecting, the handshake and the response together.
-        return four_letter::send_command_tls(Some(&tls), (&security.host(server), server), command, COMMAND_TIMEOUT);
-    }
-    let stream = TcpStream::connect_timeout(&server, COMMAND_TIMEOUT)?;
-    stream.set_read_timeout(Some(COMMAND_TIMEOUT))?;
-    four_letter::send_command_on(stream, command, MAX_RESPONSE_BYTES)
 }
 
 /// Waits until one server leads and all others follow. Returns the index of the leader.

@@ -121,10 +121,18 @@ fn trim_leading_zeros(serial: &[u8]) -> &[u8] {
 /// The certificates of its issuer that a list covers: all, unless it has an issuing distribution point.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(super) struct Scope {
-    /// `Some(true)` covers only CA certificates, `Some(false)` only end-entity certificates, and `None` both.
-    only_cas: Option<bool>,
+    kinds: CertificateKinds,
     /// The distribution points that the list is for. If there are none, it is for all.
     points: Vec<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+enum CertificateKinds {
+    /// It must sort first: the store scans the lists of an issuer from the default [`Scope`] on.
+    #[default]
+    All,
+    EndEntities,
+    Cas,
 }
 
 impl Scope {
@@ -132,12 +140,13 @@ impl Scope {
         if point.indirect_crl || point.only_contains_attribute_certs || point.only_some_reasons.is_some() {
             return Err(BadRevocationList::Unsupported);
         }
-        let only_cas = match (point.only_contains_ca_certs, point.only_contains_user_certs) {
+        let kinds = match (point.only_contains_ca_certs, point.only_contains_user_certs) {
             (true, true) => return Err(BadRevocationList::Syntax),
-            (false, false) => None,
-            (only_cas, _) => Some(only_cas),
+            (false, false) => CertificateKinds::All,
+            (false, true) => CertificateKinds::EndEntities,
+            (true, false) => CertificateKinds::Cas,
         };
-        Ok(Scope { only_cas, points: point.distribution_point.iter().flat_map(point_names).collect() })
+        Ok(Scope { kinds, points: point.distribution_point.iter().flat_map(point_names).collect() })
     }
 
     /// A certificate that names no distribution point is covered: step-ca puts one into its only CRL, but by default
@@ -146,7 +155,12 @@ impl Scope {
         let named: Vec<String> = certificate.distribution_points().into_iter().flat_map(point_names).collect();
         let is_at_point =
             self.points.is_empty() || named.is_empty() || named.iter().any(|name| self.points.contains(name));
-        is_at_point && self.only_cas.is_none_or(|only_cas| only_cas == certificate.fields.is_ca())
+        let is_of_kind = match self.kinds {
+            CertificateKinds::All => true,
+            CertificateKinds::EndEntities => !certificate.fields.is_ca(),
+            CertificateKinds::Cas => certificate.fields.is_ca(),
+        };
+        is_at_point && is_of_kind
     }
 }
 

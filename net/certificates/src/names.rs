@@ -130,9 +130,10 @@ pub(super) fn implied_names(x509: &X509<'_>, may_be_host: bool) -> Vec<u8> {
     const DNS_NAME: u8 = 0x82;
     const IP_ADDRESS: u8 = 0x87;
     let PresentedNames { hosts, addresses, common_name } = PresentedNames::of(x509);
-    let common_name = if hosts.is_empty() { common_name.unwrap_or_default() } else { String::new() };
-    let common_address = common_name.parse::<IpAddr>().ok();
+    let common_name = if hosts.is_empty() { common_name.as_deref() } else { None };
+    let common_address = common_name.and_then(|name| name.parse::<IpAddr>().ok());
 
+    // An IPv4-mapped IPv6 address also matches the IPv4 address.
     let mapped = addresses.iter().copied().filter(|address| address.to_canonical() != *address);
     let implied = mapped.chain(if addresses.is_empty() { common_address } else { None });
     let encoded = implied.flat_map(|address| match address.to_canonical() {
@@ -141,7 +142,8 @@ pub(super) fn implied_names(x509: &X509<'_>, may_be_host: bool) -> Vec<u8> {
     });
     let mut names: Vec<u8> = encoded.collect();
 
-    let host = common_name.strip_suffix('.').unwrap_or(&common_name);
+    let Some(common_name) = common_name else { return names };
+    let host = common_name.strip_suffix('.').unwrap_or(common_name);
     let is_host = !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.*".contains(&byte));
     if is_host && common_address.is_none() && (may_be_host || host.contains('.')) {
         names.extend(der::encode(DNS_NAME, &[host.as_bytes()]));

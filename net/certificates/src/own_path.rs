@@ -40,7 +40,7 @@ impl OwnPath {
     }
 
     /// Returns the path for clients. They may trust only a root, and OpenSSL checks an intermediate CA even if it is
-    /// trusted.
+    /// trusted. `chain` must not be empty.
     pub fn for_clients(
         chain: &[CertificateDer<'_>],
         store: &[CertificateDer<'_>],

@@ -47,7 +47,7 @@ pub(super) enum Role {
 /// Validates paths to a set of trust anchors.
 pub(super) struct PathValidator {
     /// The anchors as the builder sees them, in the order of `anchors`.
-    copies: Vec<TrustAnchor<'static>>,
+    normalized_anchors: Vec<TrustAnchor<'static>>,
     anchors: Vec<Anchor>,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
     /// `None`: revocation is not checked.
@@ -61,7 +61,7 @@ struct Anchor {
 
 impl PathValidator {
     pub(super) fn new(algorithms: WebPkiSupportedAlgorithms, revocations: Option<Arc<Revocations>>) -> PathValidator {
-        PathValidator { copies: Vec::new(), anchors: Vec::new(), algorithms, revocations }
+        PathValidator { normalized_anchors: Vec::new(), anchors: Vec::new(), algorithms, revocations }
     }
 
     /// Adds a trust anchor, unless its name constraints are malformed.
@@ -73,7 +73,7 @@ impl PathValidator {
         if let Some(revocations) = &self.revocations {
             revocations.add_configured_issuer(issuer.clone());
         }
-        self.copies.push(copy);
+        self.normalized_anchors.push(copy);
         self.anchors.push(Anchor { issuer, constraints });
     }
 
@@ -91,7 +91,7 @@ impl PathValidator {
         for original in intermediates.take(MAX_INTERMEDIATES).filter_map(|der| X509::read(der)) {
             chain.extend(Normalized::intermediate(original, chain.len() as u8));
         }
-        let copies: Vec<CertificateDer<'_>> =
+        let normalized_chain: Vec<CertificateDer<'_>> =
             chain.iter().map(|certificate| CertificateDer::from(&certificate.copy[..])).collect();
         let signatures =
             OriginalSignatures { chain: &chain, algorithms: &self.algorithms, unsupported: OnceLock::new() };
@@ -99,7 +99,7 @@ impl PathValidator {
         // The callback can return only the builder's errors, so the real one is kept aside.
         let rejected = OnceCell::new();
         let callback = |path: &VerifiedPath<'_>| {
-            let anchor = self.copies.iter().position(|copy| std::ptr::eq(copy, path.anchor()));
+            let anchor = self.normalized_anchors.iter().position(|copy| std::ptr::eq(copy, path.anchor()));
             let anchor = &self.anchors[anchor.expect("the builder returns one of the anchors that it was given")];
             let originals = path.intermediate_certificates().rev().map(|used| {
                 chain
@@ -113,10 +113,17 @@ impl PathValidator {
                 webpki::Error::UnknownIssuer
             })
         };
-        let leaf = EndEntityCert::try_from(&copies[0]).map_err(translate)?;
+        let leaf = EndEntityCert::try_from(&normalized_chain[0]).map_err(translate)?;
         let purpose = Purpose { role, visits: Cell::new(0) };
-        let found =
-            leaf.verify_for_usage(&[&signatures], &self.copies, &copies[1..], now, purpose, None, Some(&callback));
+        let found = leaf.verify_for_usage(
+            &[&signatures],
+            &self.normalized_anchors,
+            &normalized_chain[1..],
+            now,
+            purpose,
+            None,
+            Some(&callback),
+        );
         let Err(error) = found else { return Ok(()) };
         // A path that has reached the callback came closest to being valid.
         Err(match (rejected.get(), signatures.unsupported.get(), error) {

@@ -9,23 +9,19 @@
 use super::crl::RevocationList;
 use super::crl_store::CrlStore;
 use super::ocsp::{OcspRequest, OcspStatus};
+use super::ocsp_cache::OcspCache;
 use super::own_path::OwnPath;
 use super::rejection::Rejection;
 use super::x509::{Issuer, X509};
 use rustls::CertificateError;
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::UnixTime;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// Maximum number of CRL URLs that wait to be downloaded.
 const MAX_MISSING_CRL_URLS: usize = 64;
-
-/// Maximum number of certificates whose OCSP status is tracked. The least recently seen one is evicted.
-const MAX_TRACKED_CERTIFICATES: usize = 4096;
-/// A certificate's OCSP status is refreshed for this long after a peer last presented it.
-const TRACKING_PERIOD_SECS: u64 = 7 * 86_400;
 
 /// The known CRLs and OCSP responses. Times of type `u64` are in seconds since 1970.
 #[derive(Default)]
@@ -34,8 +30,7 @@ pub struct Revocations {
     missing_crl_urls: Mutex<BTreeSet<String>>,
     /// OCSP is used for the certificates that name a responder.
     ocsp_enabled: bool,
-    /// Certificates by [`OcspRequest::cache_key`].
-    tracked: Mutex<BTreeMap<Vec<u8>, TrackedCertificate>>,
+    ocsp_cache: OcspCache,
 }
 
 /// The validity period of a CRL, in seconds since 1970.
@@ -49,16 +44,6 @@ pub struct CrlValidity {
     pub is_on_path: bool,
 }
 
-/// A certificate whose OCSP status is kept up to date.
-#[derive(Clone)]
-struct TrackedCertificate {
-    ocsp_request: OcspRequest,
-    /// `None` until the first valid response.
-    status: Option<OcspStatus>,
-    /// Time at which a peer last presented the certificate, in seconds since 1970.
-    last_seen_at: u64,
-}
-
 impl fmt::Debug for Revocations {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Revocations").field("lists", &self.lists.len()).finish_non_exhaustive()
@@ -70,18 +55,10 @@ impl Revocations {
         Revocations { ocsp_enabled, ..Revocations::default() }
     }
 
-    fn tracked(&self) -> MutexGuard<'_, BTreeMap<Vec<u8>, TrackedCertificate>> {
-        self.tracked.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the requests to send: those for recently seen certificates whose status is unknown, or expires within
     /// `margin_secs`.
     pub fn ocsp_requests(&self, now: u64, margin_secs: u64) -> Vec<OcspRequest> {
-        let is_due = |entry: &&TrackedCertificate| {
-            entry.status.is_none_or(|status| status.valid_until <= now + margin_secs)
-                && now.saturating_sub(entry.last_seen_at) < TRACKING_PERIOD_SECS
-        };
-        self.tracked().values().filter(is_due).map(|entry| entry.ocsp_request.clone()).collect()
+        self.ocsp_cache.due_requests(now, margin_secs)
     }
 
     /// Verifies a responder's response, and stores the status in it.
@@ -96,35 +73,16 @@ impl Revocations {
         provider: &CryptoProvider,
     ) -> Result<(), String> {
         let status = ocsp_request.verify_response(response, now, &provider.signature_verification_algorithms)?;
-        if let Some(entry) = self.tracked().get_mut(&ocsp_request.cache_key()) {
-            // Requests have no nonce, so an earlier response can be replayed.
-            if entry.status.is_some_and(|known| known.supersedes(&status)) {
-                return Err("the OCSP response is older than the previous one".to_owned());
-            }
-            entry.status = Some(status);
-        }
-        Ok(())
+        self.ocsp_cache.update(ocsp_request, status)
     }
 
     /// Returns the certificate's current OCSP status, if it is known, and tracks the certificate from now on.
-    fn ocsp_status(&self, x509: &X509<'_>, issuer: &Issuer, now: u64) -> Option<OcspStatus> {
+    fn track_ocsp_status(&self, x509: &X509<'_>, issuer: &Issuer, now: u64) -> Option<OcspStatus> {
         if !self.ocsp_enabled {
             return None;
         }
         let ocsp_request = OcspRequest::for_certificate(x509, &issuer.key)?;
-        let cache_key = ocsp_request.cache_key();
-        let mut all = self.tracked();
-        if all.len() >= MAX_TRACKED_CERTIFICATES && !all.contains_key(&cache_key) {
-            let oldest = all.iter().min_by_key(|(_, entry)| entry.last_seen_at).map(|(cache_key, _)| cache_key.clone());
-            if let Some(oldest) = oldest {
-                all.remove(&oldest);
-            }
-        }
-        let entry =
-            all.entry(cache_key).or_insert(TrackedCertificate { ocsp_request, status: None, last_seen_at: now });
-        entry.last_seen_at = now;
-        // A revocation holds until a newer response lifts it.
-        entry.status.filter(|status| status.is_revoked || status.valid_until > now)
+        self.ocsp_cache.track(ocsp_request, now)
     }
 
     /// Adds a list of the configured file. It counts only for a CA whose key has signed it.
@@ -177,10 +135,9 @@ impl Revocations {
 
     /// Copies the downloaded CRLs and the OCSP responses of `previous`, at a reload. Its configured CRLs are not
     /// copied.
-    pub fn take_over(&self, previous: &Revocations) {
+    pub fn inherit_downloads(&self, previous: &Revocations) {
         if self.ocsp_enabled {
-            let tracked = previous.tracked().clone();
-            self.tracked().extend(tracked);
+            self.ocsp_cache.inherit(&previous.ocsp_cache);
         }
         self.lists.inherit_downloads(&previous.lists);
     }
@@ -196,7 +153,7 @@ impl Revocations {
     }
 
     /// Requests the CRL for a certificate of the server's own chain, provided that its issuer is known so that the CRL
-    /// can be verified. A CA is known from the trust store, or from an earlier call with its certificate.
+    /// can be verified. A CA's certificate is also registered as an issuer, so pass the chain from the root down.
     pub fn request_crl_for(&self, certificate: &[u8]) {
         let Some(x509) = X509::read(certificate) else { return };
         if x509.fields.is_ca() {
@@ -242,7 +199,7 @@ impl Revocations {
         now: u64,
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> Result<(), CertificateError> {
-        let ocsp = self.ocsp_status(x509, issuer, now);
+        let ocsp = self.track_ocsp_status(x509, issuer, now);
         let lists = self.lists.covering(x509, issuer, now, algorithms);
         // A revoked certificate stays revoked, even if the list has expired.
         if ocsp.is_some_and(|status| status.is_revoked) || lists.iter().any(|list| list.revokes(x509)) {

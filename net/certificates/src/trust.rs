@@ -1,5 +1,4 @@
-//! Trust stores, and the rustls verifiers that use them. They behave like Java's trust manager, for which ZooKeeper's
-//! users have built their stores.
+//! A trust store. It behaves like Java's trust manager, for which ZooKeeper's users have built their stores.
 //!
 //! - A certificate that is itself in the store is trusted, be it self-signed, a CA's, or of version 1. The
 //!   other side has to prove in the handshake that it has the key. (Java does not even check the certificate's expiry;
@@ -11,15 +10,13 @@
 //!
 //! Source: `sun.security.validator` of OpenJDK 17, and its results for the certificates of the tests.
 
-use super::names::verify_server_names;
 use super::path::{PathValidator, Role};
 use super::revocation::Revocations;
 use super::signature::{PSS_KEY_SCHEMES, PublicKey};
 use super::x509::X509;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{CryptoProvider, verify_tls13_signature_with_raw_key};
-use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerMisbehaved, ProtocolVersion, RootCertStore,
     SignatureScheme,
@@ -35,14 +32,6 @@ pub struct Trust {
     paths: PathValidator,
     /// Subjects of the trusted certificates. Clients are sent them, and may choose their certificate by them.
     subjects: Vec<DistinguishedName>,
-}
-
-/// Returns a verifier that checks only the CA of a server's certificate. Only for tests that act as a peer.
-#[doc(hidden)]
-pub fn authority_verifier(roots: Arc<RootCertStore>, provider: &CryptoProvider) -> Arc<dyn ServerCertVerifier> {
-    let mut paths = PathValidator::new(provider.signature_verification_algorithms, None);
-    roots.roots.iter().for_each(|anchor| paths.add_anchor(anchor, true));
-    Arc::new(Trust { certificates: Vec::new(), paths, subjects: roots.subjects() }).peer_verifier()
 }
 
 impl fmt::Debug for Trust {
@@ -80,45 +69,29 @@ impl Trust {
         Ok(Arc::new(Trust { certificates, paths, subjects: all.subjects() }))
     }
 
+    /// Creates a store from anchors without their certificates. Their key usage is unknown, so it restricts nothing.
+    pub(super) fn from_anchors(roots: &RootCertStore, provider: &CryptoProvider) -> Arc<Trust> {
+        let mut paths = PathValidator::new(provider.signature_verification_algorithms, None);
+        let signs_crls = true;
+        roots.roots.iter().for_each(|anchor| paths.add_anchor(anchor, signs_crls));
+        Arc::new(Trust { certificates: Vec::new(), paths, subjects: roots.subjects() })
+    }
+
+    pub(super) fn subjects(&self) -> &[DistinguishedName] {
+        &self.subjects
+    }
+
+    pub(super) fn supported_schemes(&self) -> Vec<SignatureScheme> {
+        self.paths.algorithms.supported_schemes()
+    }
+
     /// Returns the content of the store.
     pub fn certificates(&self) -> &[CertificateDer<'static>] {
         &self.certificates
     }
 
-    /// Returns the verifier for servers to which this process connects. Their certificate must be for the requested
-    /// name.
-    pub fn server_verifier(self: &Arc<Trust>) -> Arc<dyn ServerCertVerifier> {
-        self.server_verifier_with_pinned(None)
-    }
-
-    /// As [`Trust::server_verifier`], but a server with exactly the `pinned` certificate may have any name.
-    pub fn server_verifier_with_pinned(
-        self: &Arc<Trust>,
-        pinned: Option<CertificateDer<'static>>,
-    ) -> Arc<dyn ServerCertVerifier> {
-        Arc::new(ServerVerifier { trust: Arc::clone(self), verifies_name: true, pinned })
-    }
-
-    /// Returns the verifier for servers to which this process connects, without a check of their names. Only for
-    /// links between servers, which check these when they know which server it is.
-    pub fn peer_verifier(self: &Arc<Trust>) -> Arc<dyn ServerCertVerifier> {
-        Arc::new(ServerVerifier { trust: Arc::clone(self), verifies_name: false, pinned: None })
-    }
-
-    /// Returns the verifier for accepted connections. Unless `is_mandatory`, a client may connect without a
-    /// certificate.
-    pub fn client_verifier(self: &Arc<Trust>, is_mandatory: bool) -> Arc<dyn ClientCertVerifier> {
-        Arc::new(ClientVerifier { trust: Arc::clone(self), is_mandatory, role: Role::Client })
-    }
-
-    /// As [`Trust::client_verifier`], for a port on which certificates are never matched with host names. A CA's
-    /// constraints on DNS names then do not apply to a common name such as `alice`.
-    pub fn application_verifier(self: &Arc<Trust>, is_mandatory: bool) -> Arc<dyn ClientCertVerifier> {
-        Arc::new(ClientVerifier { trust: Arc::clone(self), is_mandatory, role: Role::Application })
-    }
-
     /// Checks that a certificate is trusted in this role.
-    fn verify(
+    pub(super) fn verify(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -137,7 +110,7 @@ impl Trust {
 
     /// Checks the peer's proof that it has the key of its certificate. Only the key is given to rustls, which cannot
     /// parse every trusted certificate.
-    fn verify_handshake(
+    pub(super) fn verify_handshake(
         &self,
         version: ProtocolVersion,
         message: &[u8],
@@ -160,104 +133,5 @@ impl Trust {
             }
         };
         if is_valid { Ok(HandshakeSignatureValid::assertion()) } else { Err(CertificateError::BadSignature.into()) }
-    }
-}
-
-#[derive(Debug)]
-struct ServerVerifier {
-    trust: Arc<Trust>,
-    verifies_name: bool,
-    pinned: Option<CertificateDer<'static>>,
-}
-
-impl ServerCertVerifier for ServerVerifier {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        _ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        self.trust.verify(certificate, intermediates, now, Role::Server)?;
-        if self.verifies_name && self.pinned.as_ref() != Some(certificate) {
-            verify_server_names(certificate, std::slice::from_ref(name)).map_err(|presented| {
-                CertificateError::NotValidForNameContext { expected: name.to_owned(), presented: vec![presented] }
-            })?;
-        }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.verify_handshake(ProtocolVersion::TLSv1_2, message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.verify_handshake(ProtocolVersion::TLSv1_3, message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.trust.paths.algorithms.supported_schemes()
-    }
-}
-
-#[derive(Debug)]
-struct ClientVerifier {
-    trust: Arc<Trust>,
-    is_mandatory: bool,
-    role: Role,
-}
-
-impl ClientCertVerifier for ClientVerifier {
-    fn client_auth_mandatory(&self) -> bool {
-        self.is_mandatory
-    }
-
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &self.trust.subjects
-    }
-
-    fn verify_client_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
-        self.trust.verify(certificate, intermediates, now, self.role)?;
-        Ok(ClientCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.verify_handshake(ProtocolVersion::TLSv1_2, message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.verify_handshake(ProtocolVersion::TLSv1_3, message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        let mut schemes = self.trust.paths.algorithms.supported_schemes();
-        schemes.extend(PSS_KEY_SCHEMES.map(|(scheme, _)| scheme));
-        schemes
     }
 }

@@ -1,26 +1,13 @@
-//! Listening sockets, socket options, and the limit on file descriptors.
+//! Opens listening sockets.
 //!
 //! `SO_REUSEPORT` is not set, because a second server that is started by mistake would then share the port unnoticed.
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
+use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
-use std::os::fd::BorrowedFd;
-use std::time::Duration;
 
 /// Number of connections that may wait for `accept`; the kernel caps it at `net.core.somaxconn`.
 pub const DEFAULT_BACKLOG: i32 = 4096;
-
-/// Idle time before the kernel probes a peer, if keepalive is on.
-const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
-
-/// Options of accepted sockets.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct SocketOptions {
-    /// Enables TCP keepalive (`tcpKeepAlive`). Session timeouts do not depend on it.
-    pub keepalive: bool,
-}
 
 /// Protocol of a listening socket's connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -84,25 +71,4 @@ pub fn listen_on_first(addresses: Vec<SocketAddr>, options: ListenOptions) -> io
         }
     }
     Err(last_error)
-}
-
-/// Sets the options of an accepted socket. Replies are assembled per iteration, so Nagle's algorithm could only delay
-/// them.
-pub fn prepare_accepted(fd: BorrowedFd<'_>, options: SocketOptions) -> io::Result<()> {
-    let socket = SockRef::from(&fd);
-    socket.set_tcp_nodelay(true)?;
-    if options.keepalive {
-        socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE))?;
-    }
-    Ok(())
-}
-
-/// Raises the soft limit on file descriptors to the hard one, because each connection needs a descriptor. Returns the
-/// effective limit.
-pub fn raise_fd_limit() -> io::Result<u64> {
-    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    if current != maximum {
-        setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
-    }
-    Ok(maximum.unwrap_or(u64::MAX))
 }

@@ -1,9 +1,11 @@
 //! Accepts connections from a listening socket. The submodules open that socket, limit the number of connections, and
 //! pass them on to other executors.
 
+mod fd_limit;
 mod handover;
 mod limiter;
 mod listen;
+mod socket_options;
 mod warnings;
 
 use limiter::LimitExceeded;
@@ -13,17 +15,17 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
+pub use fd_limit::raise_fd_limit;
 pub(crate) use handover::Admitted;
 pub use handover::Handover;
 pub use limiter::{ConnectionLimiter, ConnectionLimits};
-pub use listen::{
-    DEFAULT_BACKLOG, ListenOptions, ListenerProtocol, SocketOptions, listen, listen_on_first, prepare_accepted,
-    raise_fd_limit,
-};
+pub use listen::{DEFAULT_BACKLOG, ListenOptions, ListenerProtocol, listen, listen_on_first};
+pub use socket_options::{SocketOptions, prepare_accepted};
 pub(crate) use warnings::Warnings;
 
 /// Pause after an `accept` that failed for lack of resources; other connections may end meanwhile.
 pub(crate) const EXHAUSTED_PAUSE: Duration = Duration::from_millis(50);
+
 /// Result of one attempt to accept.
 pub(crate) enum Accepted {
     Connection(SocketAddr, OwnedFd),

@@ -11,7 +11,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub struct LinksConfig {
     /// ID of this server.
-    pub own: ServerId,
+    pub local_id: ServerId,
     /// Name of the ensemble: servers of different ensembles reject each other.
     pub ensemble: String,
     /// A random number of this run of the process.
@@ -23,7 +23,7 @@ pub struct LinksConfig {
     pub peers: Vec<(ServerId, PeerAddress)>,
     /// Servers outside the list may connect, whatever their ids: they join the ensemble, or have left it and still
     /// serve clients. They are never dialled.
-    pub guests: bool,
+    pub allows_non_members: bool,
     /// Seed of the jitter between attempts to connect.
     pub seed: u64,
     /// TLS settings; `None`: links are not encrypted.

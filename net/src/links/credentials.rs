@@ -3,17 +3,13 @@
 //!
 //! One CA or Kerberos realm often serves applications too, so a credential that it has issued proves little by itself.
 
+use crate::links::peer_certificate::{PeerCertificate, escape_for_log};
 use regex::Regex;
-use ringkeeper_certificates::verify_hosts;
-use rustls::pki_types::{CertificateDer, DnsName};
+use rustls::pki_types::DnsName;
 use std::net::IpAddr;
-use x509_parser::extensions::GeneralName;
-use x509_parser::parse_x509_certificate;
 
 /// Maximum number of host names of one certificate that are resolved.
 const MAX_LOOKUPS: usize = 32;
-/// Characters of a subject or of a list of names that are logged.
-const MAX_LOGGED_CHARS: usize = 256;
 
 /// Settings that say which peers are servers.
 #[derive(Clone, Debug)]
@@ -26,79 +22,6 @@ pub struct AdmissionRules {
     pub server_names: Option<Regex>,
     /// Hosts in this server's own entry.
     pub own_hosts: Vec<String>,
-}
-
-/// A peer's certificate, whose chain the TLS handshake has validated.
-#[derive(Debug)]
-pub(crate) struct PeerCertificate {
-    der: CertificateDer<'static>,
-    /// Subject for the log: escaped, and of limited length.
-    pub(crate) subject: String,
-    /// DNS names and IP addresses; the common name if there are none.
-    hosts: Vec<String>,
-    uris: Vec<String>,
-    /// It has no extended key usage, or one that allows a TLS server.
-    pub(crate) has_server_auth: bool,
-}
-
-impl PeerCertificate {
-    /// Parses a certificate. One that cannot be parsed has no names and no usage.
-    pub(crate) fn parse(der: Vec<u8>) -> PeerCertificate {
-        let mut subject = String::new();
-        let mut hosts = Vec::new();
-        let mut uris = Vec::new();
-        let mut has_server_auth = false;
-        if let Ok((_, certificate)) = parse_x509_certificate(&der) {
-            // A malformed extension contributes no names, and allows no usage.
-            let alternatives = certificate.subject_alternative_name().ok().flatten();
-            for name in alternatives.iter().flat_map(|names| &names.value.general_names) {
-                match *name {
-                    GeneralName::DNSName(host) => hosts.push(host.to_owned()),
-                    GeneralName::IPAddress(bytes) => hosts.extend(ip_address(bytes).map(|ip| ip.to_string())),
-                    GeneralName::URI(uri) => uris.push(uri.to_owned()),
-                    _ => {}
-                }
-            }
-            let common_name = certificate.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
-            if hosts.is_empty() {
-                hosts.extend(common_name.map(str::to_owned));
-            }
-            subject = escape_for_log(&certificate.subject().to_string());
-            let usage = certificate.extended_key_usage();
-            has_server_auth =
-                usage.is_ok_and(|usage| usage.is_none_or(|usage| usage.value.server_auth || usage.value.any));
-        }
-        PeerCertificate { der: der.into(), subject, hosts, uris, has_server_auth }
-    }
-
-    /// Returns true if one of its names matches the pattern. Names that escape a CA's constraints on DNS names must not
-    /// pass as hosts: a URI, or a common name with other characters than those of a host.
-    fn matches(&self, pattern: &Regex) -> bool {
-        let is_host = |name: &&String| {
-            name.parse::<IpAddr>().is_ok()
-                || name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.*".contains(&byte))
-        };
-        let is_uri = |name: &&String| name.is_ascii() && name.contains("://") && pattern.as_str().contains("://");
-        self.hosts.iter().filter(is_host).chain(self.uris.iter().filter(is_uri)).any(|name| pattern.is_match(name))
-    }
-
-    /// Checks that the certificate is for one of these hosts. The error lists its names.
-    pub(crate) fn verify_hosts(&self, hosts: &[String]) -> Result<(), String> {
-        verify_hosts(&self.der, hosts).map_err(|names| names.chars().take(MAX_LOGGED_CHARS).collect())
-    }
-}
-
-/// Returns true if a certificate in DER has a name that matches the pattern for the names of servers.
-pub fn certificate_matches(certificate: &[u8], pattern: &Regex) -> bool {
-    PeerCertificate::parse(certificate.to_vec()).matches(pattern)
-}
-
-fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
-    <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
-}
-
-fn escape_for_log(text: &str) -> String {
-    text.escape_debug().take(MAX_LOGGED_CHARS).collect()
 }
 
 /// What a peer has proved on one connection.
@@ -165,20 +88,34 @@ impl Credentials {
         let is_shared = |certificate: &PeerCertificate| {
             certificate.hosts.iter().any(|host| host.contains('*')) && certificate.verify_hosts(members).is_ok()
         };
-        let certificate = self.certificate.as_ref().filter(|found| rules.verify_accepted && !is_shared(found));
-        let certificate = certificate.map(|found| (&found.hosts[..], format!("certificate ({})", found.subject)));
-        let principal = self.principal_host.as_ref().map(|host| (std::slice::from_ref(host), "principal".to_owned()));
-        let is_source = |host: &String| host.parse().is_ok_and(|ip: IpAddr| ip.to_canonical() == source);
-        let check = |(hosts, credential): (&[String], String)| AddressCheck {
-            names: hosts.iter().filter(|host| is_dns_name(host)).take(MAX_LOOKUPS).cloned().collect(),
-            failure: format!(
-                "it is not a member, and its {credential} is for {}, which does not resolve to its source address \
-                 {source}: correct the name or DNS, or set quorum.auth.serverNameRegex",
-                escape_for_log(&hosts.join(", "))
-            ),
-        };
-        certificate.into_iter().chain(principal).filter(|(hosts, _)| !hosts.iter().any(is_source)).map(check).collect()
+        let mut checks = Vec::new();
+        if let Some(certificate) = &self.certificate
+            && rules.verify_accepted
+            && !is_shared(certificate)
+        {
+            let credential = format!("certificate ({})", certificate.subject);
+            checks.extend(address_check(&certificate.hosts, &credential, source));
+        }
+        if let Some(host) = &self.principal_host {
+            checks.extend(address_check(std::slice::from_ref(host), "principal", source));
+        }
+        checks
     }
+}
+
+/// Returns the check for the hosts of one credential; `None` if the source address is literally among them.
+fn address_check(hosts: &[String], credential: &str, source: IpAddr) -> Option<AddressCheck> {
+    if hosts.iter().any(|host| host.parse().is_ok_and(|ip: IpAddr| ip.to_canonical() == source)) {
+        return None;
+    }
+    Some(AddressCheck {
+        names: hosts.iter().filter(|host| is_dns_name(host)).take(MAX_LOOKUPS).cloned().collect(),
+        failure: format!(
+            "it is not a member, and its {credential} is for {}, which does not resolve to its source address \
+             {source}: correct the name or DNS, or set quorum.auth.serverNameRegex",
+            escape_for_log(&hosts.join(", "))
+        ),
+    })
 }
 
 fn is_dns_name(host: &str) -> bool {

@@ -2,7 +2,7 @@
 
 use crate::links::address::PeerAddress;
 use crate::links::config::LinkLimits;
-use crate::links::hints::HintSchedule;
+use crate::links::hint_schedule::HintSchedule;
 use ringkeeper_protocol::ids;
 use ringkeeper_protocol::link_rules::{DialConfig, DialStep, Dialler};
 use rustls::pki_types::ServerName;

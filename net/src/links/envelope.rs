@@ -1,4 +1,5 @@
-//! The envelope of a message between servers: 16 bytes before its head and its tail. All integers are little-endian.
+//! The envelope of a message between servers: the 16 bytes before its *head* (a short header) and its *tail* (bulk
+//! data). All integers are little-endian.
 //!
 //! ```text
 //!  off size field
@@ -68,7 +69,7 @@ impl Envelope {
         bytes[4..8].copy_from_slice(&(tail_len as u32).to_le_bytes());
         bytes[8..12].copy_from_slice(&flags.to_le_bytes());
         let crc = message_checksum(&bytes, tail_crc, head);
-        bytes[12..16].copy_from_slice(&crc.to_le_bytes());
+        bytes[CRC_OFFSET..].copy_from_slice(&crc.to_le_bytes());
         bytes
     }
 

@@ -1,6 +1,8 @@
-//! Reasons why a handshake between servers fails: their texts for the operator, and their codes for the peer.
+//! Reasons why a handshake between servers fails.
 
+use crate::links::foreign_protocol::ForeignProtocol;
 use crate::links::hello::{NO_REJECTION, VERSIONS};
+use crate::links::rejection;
 use std::net::SocketAddr;
 use thiserror::Error;
 
@@ -118,8 +120,7 @@ pub(crate) enum HandshakeError {
 }
 
 impl HandshakeError {
-    /// Returns the code with which the other side is rejected, or [`NO_REJECTION`] if none is sent. The codes are part
-    /// of the link protocol, and [`rejection_reason`] decodes them.
+    /// Returns the code with which the other side is rejected, or [`NO_REJECTION`] if none is sent.
     pub(crate) fn code(&self) -> u8 {
         match self {
             HandshakeError::ForeignProtocol(_)
@@ -138,19 +139,21 @@ impl HandshakeError {
             | HandshakeError::Sasl(_)
             | HandshakeError::SaslRejected
             | HandshakeError::SaslTimeout => NO_REJECTION,
-            HandshakeError::Versions { .. } => 1,
-            HandshakeError::Ensemble { .. } => 2,
-            HandshakeError::SameId { .. } | HandshakeError::SelfConnection | HandshakeError::IdInUse { .. } => 3,
-            HandshakeError::WrongReceiver { .. } | HandshakeError::WrongSender { .. } => 4,
-            HandshakeError::NotAMember(_) => 5,
-            HandshakeError::Redundant(_) => 6,
-            HandshakeError::Certificate { .. } => 7,
-            HandshakeError::WithoutTls => 8,
-            HandshakeError::WithoutSasl => 9,
-            HandshakeError::UnexpectedSasl => 10,
-            HandshakeError::Superseded(_) => 11,
-            HandshakeError::NotAServer(_) => 12,
-            HandshakeError::Unresolved => 13,
+            HandshakeError::Versions { .. } => rejection::VERSIONS,
+            HandshakeError::Ensemble { .. } => rejection::ENSEMBLE,
+            HandshakeError::SameId { .. } | HandshakeError::SelfConnection | HandshakeError::IdInUse { .. } => {
+                rejection::DUPLICATE_ID
+            }
+            HandshakeError::WrongReceiver { .. } | HandshakeError::WrongSender { .. } => rejection::WRONG_SERVER,
+            HandshakeError::NotAMember(_) => rejection::NOT_A_MEMBER,
+            HandshakeError::Redundant(_) => rejection::REDUNDANT,
+            HandshakeError::Certificate { .. } => rejection::CERTIFICATE,
+            HandshakeError::WithoutTls => rejection::WITHOUT_TLS,
+            HandshakeError::WithoutSasl => rejection::WITHOUT_SASL,
+            HandshakeError::UnexpectedSasl => rejection::UNEXPECTED_SASL,
+            HandshakeError::Superseded(_) => rejection::SUPERSEDED,
+            HandshakeError::NotAServer(_) => rejection::NOT_A_SERVER,
+            HandshakeError::Unresolved => rejection::UNRESOLVED,
         }
     }
 
@@ -166,40 +169,9 @@ impl HandshakeError {
     }
 }
 
-/// What has connected instead of a Ringkeeper server.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-pub(crate) enum ForeignProtocol {
-    #[error(
-        "it is a ZooKeeper server, which cannot be in the same ensemble as this server; migrate its data, or stop it"
-    )]
-    ZooKeeper,
-    #[error("it sent HTTP; use admin.serverPort or metricsProvider.httpPort for that")]
-    Http,
-    #[error("it is a client; clients must connect to clientPort")]
-    Client,
-    #[error("check whether a client, a port scanner or a ZooKeeper server is using the peer port")]
-    Unknown,
-}
-
-/// Identifies the sender of bytes that are not a hello.
+/// Returns the error for bytes that are not a hello, which names their likely sender.
 pub(crate) fn identify_protocol(prefix: &[u8]) -> HandshakeError {
-    // Type and version numbers as ZooKeeper's servers send them first, to follow and to vote.
-    const LEARNERS: [&[u8]; 2] = [&[0, 0, 0, 11], &[0, 0, 0, 16]];
-    const VOTERS: [&[u8]; 2] =
-        [&[0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0, 0], &[0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0, 1]];
-    const HTTP: [&[u8]; 5] = [b"GET ", b"HEAD", b"POST", b"PUT ", b"HTTP"];
-    // Lengths of the first request of a session.
-    const CLIENTS: [&[u8]; 2] = [&[0, 0, 0, 44], &[0, 0, 0, 45]];
-    let starts_with_any = |known: &[&[u8]]| known.iter().any(|known| prefix.starts_with(known));
-    HandshakeError::ForeignProtocol(if starts_with_any(&LEARNERS) || starts_with_any(&VOTERS) {
-        ForeignProtocol::ZooKeeper
-    } else if starts_with_any(&HTTP) {
-        ForeignProtocol::Http
-    } else if starts_with_any(&CLIENTS) {
-        ForeignProtocol::Client
-    } else {
-        ForeignProtocol::Unknown
-    })
+    HandshakeError::ForeignProtocol(ForeignProtocol::detect(prefix))
 }
 
 fn address_suffix(local_address: &Option<SocketAddr>) -> String {
@@ -212,32 +184,6 @@ fn same_id_hint(local_id: u8, dialled_id: u8, is_inbound: bool) -> String {
         (true, _) => "one of them needs a different ID".to_owned(),
         (false, true) => format!("the peer's configuration lists this server as server {dialled_id}"),
         (false, false) => format!("this server's configuration lists the peer as server {dialled_id}"),
-    }
-}
-
-/// Returns the text for a [`HandshakeError::code`] that a peer has sent.
-pub(crate) fn rejection_reason(code: u8) -> &'static str {
-    match code {
-        1 => "the two have no peer protocol version in common",
-        2 => "it belongs to another ensemble",
-        3 => "two servers have the same id",
-        4 => "it is not the server that this one expected",
-        5 => "this server is not in its member list",
-        6 => "the server with the higher ID must open the connection",
-        7 => "this server's certificate does not match the host that the peer has configured for it",
-        8 => "it requires TLS (sslQuorum=true on the peer), and this server connected without TLS",
-        9 => {
-            "it requires SASL authentication (quorum.auth.serverRequireSasl=true on the peer): set \
-             quorum.auth.learnerRequireSasl=true on this server"
-        }
-        10 => "it does not have SASL authentication enabled: set quorum.auth.enableSasl=true on the peer",
-        11 => {
-            "another disk has replaced this one under its server ID: stop this server, or give it \
-             another ID and an empty data directory"
-        }
-        12 => "it does not accept this server's credentials as those of a server",
-        13 => "it could not resolve this server's host names in time",
-        _ => "of a reason unknown to this version",
     }
 }
 

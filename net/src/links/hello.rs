@@ -5,7 +5,7 @@
 //!  off size field
 //!    0   6  "RKPEER"
 //!    6   1  rejection     0: accepted; else the reason for closing the connection after this hello
-//!    7   1  flags         1: the sender authenticates with SASL (`sasl.rs`);
+//!    7   1  flags         1: the sender authenticates with SASL (`sasl/`);
 //!                        2: the sender follows an address hint (`discovery.rs`); other bits are 0
 //!    8   2  version_min   versions of the link protocol that the sender speaks;
 //!   10   2  version_max   the highest that both speak is used
@@ -39,7 +39,7 @@ const NAME_BYTES: usize = 32;
 const CRC_OFFSET: usize = 60;
 const FLAG_SASL: u8 = 1;
 const FLAG_HINTED: u8 = 2;
-/// The rejection code of a hello that rejects nothing. The others are in `handshake_error.rs`.
+/// The rejection code of a hello that rejects nothing. The others are in `rejection.rs`.
 pub(crate) const NO_REJECTION: u8 = 0;
 
 /// Name of an ensemble, as far as it fits into a hello, and the checksum of the whole name.
@@ -106,7 +106,7 @@ impl Hello {
         bytes[24..56].copy_from_slice(&self.ensemble.prefix);
         bytes[56..60].copy_from_slice(&self.ensemble.crc.to_le_bytes());
         let crc = crc32c(&bytes[..CRC_OFFSET]);
-        bytes[60..64].copy_from_slice(&crc.to_le_bytes());
+        bytes[CRC_OFFSET..].copy_from_slice(&crc.to_le_bytes());
         bytes
     }
 
@@ -114,7 +114,7 @@ impl Hello {
         if !is_hello_prefix(bytes) {
             return Err(HelloError::Magic);
         }
-        if crc32c(&bytes[..CRC_OFFSET]) != u32::from_le_bytes(field(bytes, 60)) {
+        if crc32c(&bytes[..CRC_OFFSET]) != u32::from_le_bytes(field(bytes, CRC_OFFSET)) {
             return Err(HelloError::Checksum);
         }
         Ok(Hello {

@@ -1,7 +1,8 @@
 //! Builds this server's hello messages, and checks that the other side's hello is from the expected peer.
 
-use crate::links::handshake_error::{HandshakeError, identify_protocol, rejection_reason};
+use crate::links::handshake_error::{HandshakeError, identify_protocol};
 use crate::links::hello::{Ensemble, HELLO_BYTES, Hello, HelloError, NO_REJECTION, VERSIONS};
+use crate::links::rejection::{self, rejection_reason};
 use ringkeeper_protocol::ids::ServerId;
 
 /// Identity of this server in its hello messages.
@@ -130,7 +131,7 @@ impl Identity {
                 _ => {}
             },
         }
-        if hello.rejection == HandshakeError::Redundant(local_id.0).code() && sender > local_id {
+        if hello.rejection == rejection::REDUNDANT && sender > local_id {
             return Err(HandshakeError::PeerShouldDial);
         }
         if hello.rejection != NO_REJECTION {

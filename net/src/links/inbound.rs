@@ -1,4 +1,4 @@
-//! Parses messages from the bytes that a link has received. Pure: bytes in, messages out.
+//! Parses messages from the bytes that a link has received. `envelope.rs` describes their head and tail.
 //!
 //! A complete message is handed out from the shared receive buffer; its tail is copied once, into memory of its own
 //! that is aligned for frames. Of an incomplete message, envelope and head are kept, and the tail's memory grows as its

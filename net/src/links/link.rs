@@ -67,7 +67,7 @@ pub(crate) struct Link {
     /// Number of idle checks since the last input.
     idle_checks: Cell<u8>,
     last_input_at: Cell<Instant>,
-    /// Port on which the peer listens, by its hello.
+    /// Port on which the peer listens, by its hello. Protocol versions before 4 send 0.
     pub(crate) peer_port: Cell<u16>,
     /// The link was reported up, so it has to be reported down.
     pub(crate) was_up: Cell<bool>,
@@ -176,13 +176,13 @@ impl Link {
         matches!(self.stream.lock().transport, Transport::Tls(_))
     }
 
-    /// Returns the error of a failed attempt to connect.
-    pub(crate) fn connect_error(&self) -> io::Result<()> {
+    /// Fails if the attempt to connect has failed, and clears the socket's pending error (`SO_ERROR`).
+    pub(crate) fn finish_connect(&self) -> io::Result<()> {
         SockRef::from(&self.as_fd()).take_error()?.map_or(Ok(()), Err)
     }
 
-    /// Sends up to `limit` queued bytes, or as many as the socket takes. Returns true if there are more although the
-    /// socket is not full.
+    /// Sends queued bytes until at least `limit` are sent or the socket is full. Returns true if there are more
+    /// although the socket is not full.
     pub(crate) fn send_queued(&self, limit: usize) -> io::Result<bool> {
         let sent = self.stream.lock().send_queued(self.as_fd(), limit)?;
         if sent == Sent::SocketFull {

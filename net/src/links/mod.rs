@@ -25,13 +25,13 @@
 //! | Modules | Job |
 //! |---|---|
 //! | `log_target`, `address`, `config` | settings |
-//! | `hello`, `envelope`, `hints` | wire formats |
-//! | `handshake_error`, `close_reason`, `tls_advice` | errors |
-//! | `identity`, `credentials`, `sasl` | checks of who the other side is |
+//! | `hello`, `rejection`, `envelope`, `tail`, `hints` | wire formats |
+//! | `foreign_protocol`, `handshake_error`, `close_reason`, `tls_advice` | errors |
+//! | `identity`, `peer_certificate`, `credentials`, `sasl` | checks of who the other side is |
 //! | `inbound`, `outbound`, `stream`, `link` | one connection and its buffers |
 //! | `service`, `diagnostics` | reports to the owner and the operator |
-//! | `connections`, `idle`, `listeners`, `security` | all connections, and what is required of them |
-//! | `entry`, `peer`, `peer_table` | the other servers |
+//! | `connections`, `heartbeats`, `idle`, `listeners`, `security` | all connections, and what is required of them |
+//! | `hint_schedule`, `entry`, `peer`, `peer_table` | the other servers |
 //! | `resolver`, `lookups`, `timer` | DNS and time |
 //! | `steps` | the methods of [`Links`] |
 
@@ -43,8 +43,11 @@ mod credentials;
 mod diagnostics;
 mod entry;
 mod envelope;
+mod foreign_protocol;
 mod handshake_error;
+mod heartbeats;
 mod hello;
+mod hint_schedule;
 mod hints;
 mod identity;
 mod idle;
@@ -55,24 +58,28 @@ mod log_target;
 mod lookups;
 mod outbound;
 mod peer;
+mod peer_certificate;
 mod peer_table;
+mod rejection;
 mod resolver;
 mod sasl;
 mod security;
 mod service;
 mod steps;
 mod stream;
+mod tail;
 mod timer;
 mod tls_advice;
 
 pub use address::{BadPeerAddress, PeerAddress};
 pub use close_reason::LinkDown;
 pub use config::{LinkLimits, LinkTls, LinksConfig};
-pub use credentials::{AdmissionRules, certificate_matches};
+pub use credentials::AdmissionRules;
 pub use envelope::{LinkFault, MAX_HEAD, MAX_TAIL};
-pub use outbound::Tail;
+pub use heartbeats::Heartbeats;
+pub use peer_certificate::certificate_matches;
 pub use sasl::{LinkSasl, PeerAuthenticator};
 pub use security::Admission;
 pub use service::{LinkService, LinkStats, UpLink};
 pub use steps::Links;
-pub use stream::Heartbeats;
+pub use tail::Tail;

@@ -1,15 +1,14 @@
 //! Unsent output of a link, in chunks: they are sent without a copy, many with one system call.
 
-use crate::links::envelope::{ENVELOPE_BYTES, Envelope, tail_checksum};
+use crate::links::envelope::{ENVELOPE_BYTES, Envelope};
+use crate::links::tail::Tail;
 use crate::nonblocking::send_vectored;
 use crate::tls::Session;
 use ringkeeper_protocol::checksum;
-use ringkeeper_protocol::frame::FrameBatch;
 use ringkeeper_protocol::shared_bytes::{Payload, SharedBytes};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Write};
 use std::os::fd::BorrowedFd;
-use std::sync::{Arc, Weak};
 
 /// Maximum number of chunks per system call.
 const MAX_SLICES: usize = 64;
@@ -21,30 +20,6 @@ const ENCRYPT_BYTES: usize = 128 << 10;
 const MAX_COPIED_TAIL: usize = 1 << 10;
 /// Length from which a buffer chunk takes no further message.
 const BUFFER_BYTES: usize = 64 << 10;
-
-/// Bulk data of a message, if it has any. Only very short tails are copied.
-#[derive(Clone, Debug, Default)]
-pub enum Tail {
-    /// No bulk.
-    #[default]
-    None,
-    /// The frames of a batch, which may be on their way to other peers and to the log at the same time. The link does
-    /// not protect them with a checksum: the receiver must verify those of the frames.
-    Batch(Arc<FrameBatch>),
-    /// Shared bytes.
-    Shared(Arc<[u8]>),
-}
-
-impl Tail {
-    /// Returns the bytes as they are sent.
-    pub fn as_bytes(&self) -> &[u8] {
-        match self {
-            Tail::None => &[],
-            Tail::Batch(batch) => batch.as_bytes(),
-            Tail::Shared(bytes) => bytes,
-        }
-    }
-}
 
 enum Chunk {
     /// Envelopes and heads, and short tails.
@@ -120,7 +95,7 @@ impl Outbound {
     /// Sends as much as one system call takes. Returns false if the socket is full.
     pub(crate) fn send(&mut self, socket: BorrowedFd<'_>) -> io::Result<bool> {
         let mut slices = [IoSlice::new(&[]); MAX_SLICES];
-        let (count, offered) = self.slices(&mut slices, SYSCALL_BYTES);
+        let (count, offered) = self.fill_slices(&mut slices, SYSCALL_BYTES);
         let taken = send_vectored(socket, &slices[..count])?;
         self.advance(taken);
         Ok(taken == offered)
@@ -131,7 +106,7 @@ impl Outbound {
     pub(crate) fn send_encrypted(&mut self, session: &mut Session, socket: BorrowedFd<'_>) -> io::Result<bool> {
         if !session.has_output() {
             let mut slices = [IoSlice::new(&[]); MAX_SLICES];
-            let (count, encrypted) = self.slices(&mut slices, ENCRYPT_BYTES);
+            let (count, encrypted) = self.fill_slices(&mut slices, ENCRYPT_BYTES);
             session.encrypt_slices(&slices[..count]);
             self.advance(encrypted);
         }
@@ -140,7 +115,7 @@ impl Outbound {
 
     /// Fills `slices` from the front of the queue, until they have `target_bytes` bytes or no more fit. Returns the
     /// number of slices and of their bytes.
-    fn slices<'a>(&'a self, slices: &mut [IoSlice<'a>; MAX_SLICES], target_bytes: usize) -> (usize, usize) {
+    fn fill_slices<'a>(&'a self, slices: &mut [IoSlice<'a>; MAX_SLICES], target_bytes: usize) -> (usize, usize) {
         let (mut count, mut offered, mut skip) = (0, 0, self.sent);
         for (slice, chunk) in slices.iter_mut().zip(&self.chunks) {
             if offered >= target_bytes {
@@ -214,30 +189,10 @@ impl Write for NonBlocking<'_> {
     }
 }
 
-/// Computes the checksums of tails. It keeps that of the last batch, which often goes to several peers.
-#[derive(Default)]
-pub(crate) struct TailChecksums {
-    last_batch: Weak<FrameBatch>,
-    last_crc: u32,
-}
-
-impl TailChecksums {
-    pub(crate) fn compute(&mut self, tail: &Tail) -> u32 {
-        let Tail::Batch(batch) = tail else {
-            return tail_checksum(tail.as_bytes());
-        };
-        // The address of a batch is not used again while there is a weak reference to it.
-        if !std::ptr::eq(self.last_batch.as_ptr(), Arc::as_ptr(batch)) {
-            self.last_batch = Arc::downgrade(batch);
-            self.last_crc = tail_checksum(batch.as_bytes());
-        }
-        self.last_crc
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::links::envelope::tail_checksum;
     use crate::links::inbound::Inbound;
     use std::io::Read;
     use std::os::fd::AsFd;

@@ -1,4 +1,4 @@
-//! The TLS, SASL and admission settings of the links, and what they require of a new connection.
+//! The security policy of the links: what a new connection must prove.
 
 use crate::accept::ListenerProtocol;
 use crate::links::config::LinkTls;
@@ -58,8 +58,8 @@ impl Security {
         self.admission.borrow().as_ref().map(Admission::rules)
     }
 
-    /// Returns the endpoint for one new session. A session hands out the peer's certificate only if it does not check
-    /// the names itself.
+    /// Returns the endpoint for one new session. If there are admission rules, they verify the peer's host names, so
+    /// the session must not: it would withhold a certificate that is not for the peer's IP address.
     pub(crate) fn session_endpoint(&self, endpoint: &TlsEndpoint) -> TlsEndpoint {
         if self.admission.borrow().is_none() {
             return endpoint.clone();
@@ -95,7 +95,10 @@ impl Security {
     }
 
     /// Returns true if the connection needs a SASL exchange before it becomes a link.
-    pub(crate) fn needs_sasl(&self, origin: Origin, peer_uses_sasl: bool) -> Result<bool, HandshakeError> {
+    ///
+    /// # Errors
+    /// One side requires SASL, and the other does not use it.
+    pub(crate) fn negotiate_sasl(&self, origin: Origin, peer_uses_sasl: bool) -> Result<bool, HandshakeError> {
         let sasl = self.sasl.as_ref();
         match origin {
             Origin::Accepted => match (sasl, peer_uses_sasl) {

@@ -33,6 +33,7 @@ pub struct MemoryLimits {
 }
 
 impl MemoryLimits {
+    /// No limits.
     pub const NONE: MemoryLimits =
         MemoryLimits { input: usize::MAX, input_per_tick: usize::MAX, accepts_long_frames: true };
 }

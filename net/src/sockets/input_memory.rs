@@ -16,11 +16,14 @@ pub(crate) struct InputMemory {
     pub(crate) pools: [Pool; 2],
     /// Tokens of connections that wait for a new allowance.
     pub(crate) throttled: VecDeque<u64>,
+    /// Time at which the sessions of the waiting connections were last kept from expiring.
     pub(crate) last_keep_alive_at: Instant,
 }
 
+/// Memory that is reserved for incomplete frames of one size class.
 #[derive(Default)]
 pub(crate) struct Pool {
+    /// Total of the reservations, in bytes.
     pub(crate) reserved: usize,
     /// Tokens of connections that wait for a reservation.
     pub(crate) waiting: FairQueue<IpAddr, u64>,

@@ -1,5 +1,5 @@
-//! [`Sockets`], the client connections of one executor, and the calls that its owner makes: listen, send, tick and
-//! close. The submodules have its settings and the parts of its state.
+//! [`Sockets`], the client connections of one executor. The submodules have its settings and the parts of its state.
+//! The crate's documentation lists the modules with its other methods.
 
 mod config;
 mod handshakes;
@@ -10,7 +10,7 @@ mod service;
 mod stats;
 mod table;
 
-use crate::accept::{Admitted, EXHAUSTED_PAUSE, Handover, ListenerProtocol, Warnings, prepare_accepted};
+use crate::accept::{Handover, ListenerProtocol, Warnings};
 use crate::connection::{Connection, Phase};
 use crate::output::OutputMemory;
 use crate::readiness::Readiness;
@@ -22,10 +22,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io;
 use std::net::{TcpListener, TcpStream};
-use std::os::fd::AsFd;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use table::ConnectionTable;
 
 pub use config::{MemoryLimits, SocketsConfig};
@@ -34,15 +33,15 @@ pub(crate) use scratch::{SCRATCH_BYTES, Scratch};
 pub use service::Service;
 pub use stats::SocketStats;
 
-/// Time that a closed connection waits for its peer to close too.
-const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 /// An output buffer keeps its capacity for reuse only up to [`MemoryLimits::input`] divided by this number, because its
 /// owner may keep hundreds of them.
 const REUSED_BUFFER_DIVISOR: usize = 256;
 /// Token of the waker that other executors use when they hand a connection over.
 pub(crate) const HANDOVER_TOKEN: u64 = u64::MAX;
 /// Token of the first listening socket; those of the others follow.
-pub(crate) const LISTENER_TOKEN: u64 = u64::MAX - 16;
+pub(crate) const LISTENER_TOKEN: u64 = HANDOVER_TOKEN - MAX_LISTENERS;
+/// Number of tokens that are reserved for listening sockets.
+const MAX_LISTENERS: u64 = 16;
 
 /// A socket to accept connections from.
 #[derive(Debug)]
@@ -75,7 +74,7 @@ pub struct Sockets {
     pub(crate) handover: Arc<Handover>,
     /// The queues of the executors that share accepted connections with this one, round-robin.
     pub(crate) other_executors: RefCell<Vec<Arc<Handover>>>,
-    /// Index into `other_executors` for the next connection; their number stands for this executor.
+    /// Index into `other_executors` for the next connection. One past the end means this executor.
     pub(crate) next_executor: Cell<usize>,
     /// Paused listening sockets, by token, and the time at which each accepts again: the process was out of resources.
     pub(crate) paused_listeners: RefCell<Vec<(Instant, u64)>>,
@@ -93,13 +92,14 @@ pub struct Sockets {
     /// Tokens of ready connections with bulk transfers, which share a budget round-robin.
     pub(crate) bulk: RefCell<VecDeque<u64>>,
     /// Closed connections that wait for their peers to close, in the order of their deadlines.
-    lingering: RefCell<VecDeque<(Instant, Weak<Connection>)>>,
+    pub(crate) lingering: RefCell<VecDeque<(Instant, Weak<Connection>)>>,
 }
 
 impl Sockets {
     /// Creates the set, without connections.
     pub fn new(config: SocketsConfig, service: Rc<dyn Service>) -> io::Result<Rc<Sockets>> {
-        let (readiness, handover) = (Readiness::new()?, Handover::new()?);
+        let readiness = Readiness::new()?;
+        let handover = Handover::new()?;
         readiness.add_listener(handover.fd(), HANDOVER_TOKEN)?;
         Ok(Rc::new(Sockets {
             config,
@@ -132,63 +132,6 @@ impl Sockets {
     /// Returns the queue by which another executor hands connections over to this one.
     pub fn handover(&self) -> Arc<Handover> {
         Arc::clone(&self.handover)
-    }
-
-    /// Starts to accept connections from `listeners`, and distributes them round-robin over this executor and
-    /// `other_executors`. Executors that each accepted for themselves would end up with unequal shares.
-    pub fn accept_from(&self, mut listeners: Vec<Listening>, other_executors: Vec<Arc<Handover>>) -> io::Result<()> {
-        for (token, Listening { socket, .. }) in (LISTENER_TOKEN..HANDOVER_TOKEN).zip(&listeners) {
-            socket.set_nonblocking(true)?;
-            self.readiness.add_listener(socket.as_fd(), token)?;
-        }
-        for Listening { accepted, protocol, .. } in &mut listeners {
-            for stream in accepted.drain(..) {
-                let peer = prepare_accepted(stream.as_fd(), self.config.options).and_then(|()| stream.peer_addr());
-                // An error means that the client has disconnected while it waited.
-                if let Ok(peer) = peer
-                    && self.try_admit(peer)
-                {
-                    self.handover.push(Admitted { peer: Some(peer), fd: stream.into(), protocol: *protocol });
-                }
-            }
-        }
-        *self.listeners.borrow_mut() = listeners;
-        *self.other_executors.borrow_mut() = other_executors;
-        Ok(())
-    }
-
-    /// Returns the port on which connections without TLS are accepted.
-    pub fn plain_port(&self) -> Option<u16> {
-        let listeners = self.listeners.borrow();
-        let plain = listeners.iter().find(|listening| listening.protocol != ListenerProtocol::Tls)?;
-        plain.socket.local_addr().ok().map(|address| address.port())
-    }
-
-    /// Replaces the listening socket for plaintext connections.
-    pub fn replace_plain_listener(&self, socket: TcpListener) -> io::Result<()> {
-        self.replace_listener(socket, false)
-    }
-
-    /// Replaces the TLS-only listening socket if `is_secure`, or else the plaintext one. Does nothing if there is none.
-    pub fn replace_listener(&self, socket: TcpListener, is_secure: bool) -> io::Result<()> {
-        socket.set_nonblocking(true)?;
-        let mut listeners = self.listeners.borrow_mut();
-        let mut all = (LISTENER_TOKEN..).zip(&mut *listeners);
-        let found = all.find(|(_, listening)| (listening.protocol == ListenerProtocol::Tls) == is_secure);
-        let Some((token, listening)) = found else { return Ok(()) };
-        self.readiness.add_listener(socket.as_fd(), token)?;
-        listening.socket = socket;
-        Ok(())
-    }
-
-    /// Returns true if this executor accepts connections.
-    pub fn is_accepting(&self) -> bool {
-        !self.listeners.borrow().is_empty()
-    }
-
-    /// Closes the listening sockets: new connections are refused by the kernel.
-    pub fn stop_accepting(&self) {
-        self.listeners.borrow_mut().clear();
     }
 
     /// Sends `bytes`, which is empty afterwards, and closes the connection after them if `close` is set. Returns the
@@ -231,31 +174,11 @@ impl Sockets {
     /// Runs the timers: expires lingering connections and TLS handshakes, renews the input allowance, and resumes
     /// paused listeners. Call it every few milliseconds.
     pub fn tick(&self, now: Instant) {
-        let mut lingering = self.lingering.borrow_mut();
-        while lingering.front().is_some_and(|(deadline, _)| *deadline <= now) {
-            if let Some(conn) = lingering.pop_front().and_then(|(_, conn)| conn.upgrade()) {
-                self.kill(&conn);
-            }
-        }
-        drop(lingering);
+        self.expire_lingering(now);
         self.paused_connections.borrow_mut().check_all = true;
         self.tick_input();
         self.expire_handshakes(now);
         self.resume_listeners(now);
-    }
-
-    /// Puts listeners whose pause is over back into the readiness set. If that fails, they pause again.
-    fn resume_listeners(&self, now: Instant) {
-        self.paused_listeners.borrow_mut().retain_mut(|(until, token)| {
-            if *until > now {
-                return true;
-            }
-            let listeners = self.listeners.borrow();
-            let index = usize::try_from(*token - LISTENER_TOKEN).unwrap_or(usize::MAX);
-            let Some(listener) = listeners.get(index) else { return false };
-            *until = now + EXHAUSTED_PAUSE;
-            self.readiness.add_listener(listener.socket.as_fd(), *token).is_err()
-        });
     }
 
     /// Counters since start.
@@ -268,46 +191,12 @@ impl Sockets {
         self.table.borrow().iter().all(|conn| conn.unsent_bytes() == 0 || conn.phase() == Phase::Dead)
     }
 
-    /// Closes the connection once its output is sent.
-    pub(crate) fn close(&self, conn: &Rc<Connection>) {
-        if conn.phase() >= Phase::Flushing {
-            return;
-        }
-        if conn.unsent_bytes() > 0 {
-            conn.advance(Phase::Flushing);
-        } else {
-            self.linger(conn);
-        }
-    }
-
-    /// Shuts the sending side after all output is sent, and gives the peer time to close. The connection no longer
-    /// counts towards the limits.
-    pub(crate) fn linger(&self, conn: &Rc<Connection>) {
-        self.release_from_limiter(conn);
-        self.send_close_notify(conn);
-        conn.shutdown_write();
-        self.lingering.borrow_mut().push_back((Instant::now() + LINGER_TIMEOUT, Rc::downgrade(conn)));
-        self.rearm(conn);
-    }
-
-    /// Ends the connection without waiting for its peer; the resulting event removes it.
-    pub(crate) fn kill(&self, conn: &Connection) {
-        conn.shutdown_both();
-        self.rearm(conn);
-    }
-
     /// Makes epoll report the connection's current readiness as a new event. There is one as soon as the socket is
     /// writable.
     pub(crate) fn rearm(&self, conn: &Connection) {
         if let Err(error) = self.readiness.rearm(conn.fd(), conn.token) {
             // Only possible for a descriptor that is not in the set.
             tracing::error!(%error, peer = %conn.peer, "cannot register a connection with epoll");
-        }
-    }
-
-    pub(crate) fn release_from_limiter(&self, conn: &Connection) {
-        if conn.is_counted.replace(false) {
-            self.config.limiter.release(conn.peer.ip());
         }
     }
 

@@ -9,15 +9,15 @@ use std::net::SocketAddr;
 /// to it.
 pub trait Service {
     /// A connection was accepted and is within the limits. The returned id identifies it from now on; its slot may be
-    /// reused as soon as the service has asked to close the connection or has been notified that it is gone.
-    fn opened(&self, peer: SocketAddr) -> ConnId;
+    /// reused as soon as the service has asked to close the connection or has been notified of its end.
+    fn on_opened(&self, peer: SocketAddr) -> ConnId;
 
     /// A connection was made from within this process, see [`crate::Handover::push_internal`].
-    fn opened_internal(&self) -> ConnId;
+    fn on_opened_internal(&self) -> ConnId;
 
     /// The connection's TLS handshake is complete; nothing has been received before. `certificate` (DER) is the
     /// client's, if it has sent one; TLS has checked that it is trusted and that the client has its key.
-    fn secured(&self, conn: ConnId, certificate: Option<&[u8]>);
+    fn on_tls_established(&self, conn: ConnId, certificate: Option<&[u8]>);
 
     /// Returns true if the service has updates to apply that clients may already have seen on another server. Requests
     /// are then read only after the service has had a chance to run.
@@ -34,18 +34,18 @@ pub trait Service {
     /// [`crate::Sockets::resume`] for connections that were held back.
     fn accepts_input(&self, conn: ConnId) -> bool;
 
-    /// The connection began with one of the words of [`crate::Rules`]; `rest` has the bytes that came with it. All
+    /// The connection began with a four-letter word of [`crate::Rules`]; `rest` has the bytes that came with it. All
     /// later input is ignored. The service responds and closes the connection with [`crate::Sockets::send`].
-    fn word(&self, conn: ConnId, word: [u8; 4], rest: &[u8]);
+    fn on_four_letter_word(&self, conn: ConnId, word: [u8; 4], rest: &[u8]);
 
     /// The client is alive although no frame was delivered: it has sent a partial frame, or input that is not being
     /// read. Its session must not expire.
-    fn heard(&self, _conn: ConnId) {}
+    fn on_activity(&self, _conn: ConnId) {}
 
     /// `bytes` of the connection's output still wait for the peer to read; 0 when it has caught up.
-    fn unsent(&self, conn: ConnId, bytes: usize);
+    fn on_output_backlog(&self, conn: ConnId, bytes: usize);
 
     /// The connection is closed: by the peer, by an error, by a violation of the framing, or because the service
     /// wanted it.
-    fn gone(&self, conn: ConnId);
+    fn on_closed(&self, conn: ConnId);
 }

@@ -1,26 +1,22 @@
-//! The [`Disk`] implementation for a real directory: locking, direct I/O, and retries of failed reads.
+//! The [`Disk`] implementation for a real directory.
 
+use super::fs_file::{FsFile, drop_cache};
+use super::lock::DirectoryLock;
 use super::{Disk, DiskFile, Entry, Space};
 use crate::error::{IoContext, OpenError};
 use crate::format::{BLOCK, zeros};
-use rustix::fs::{Advice, fadvise, fstatfs, statvfs};
-use std::fs::{File, OpenOptions, TryLockError};
+use rustix::fs::{fstatfs, statvfs};
+use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
-use std::time::Duration;
 
 /// A file of one block, written and synced when the directory is first opened. It shows whether the file system
 /// accepts direct I/O.
 pub const PROBE: &str = "probe";
-/// A file that the process using the directory holds locked.
-pub const LOCK: &str = "lock";
 
-/// A directory of a mounted file system. Files are opened with `O_DIRECT` where the file system has it: recovery then
+/// A directory of a mounted file system. Files are opened with `O_DIRECT` where that is supported: recovery then
 /// reads what the device holds, not what the page cache remembers of a write that failed, and background writing
 /// pushes nothing out of the cache.
 pub struct FsDisk {
@@ -29,8 +25,8 @@ pub struct FsDisk {
     direct: bool,
     /// A direct write with `RWF_DSYNC` is on stable storage when it returns.
     synchronous_writes: bool,
-    /// Held for the life of the value: the locks end with the descriptors.
-    locks: Mutex<[File; 2]>,
+    /// Replaced if the directory has to be recreated.
+    lock: Mutex<DirectoryLock>,
 }
 
 impl FsDisk {
@@ -40,8 +36,8 @@ impl FsDisk {
     /// [`OpenError::InUse`] if another process has it; [`OpenError::Io`] otherwise.
     pub fn open(dir: impl Into<PathBuf>) -> Result<Arc<FsDisk>, OpenError> {
         let dir = dir.into();
-        make_dir(&dir).context(|| format!("creating directory {}", dir.display()))?;
-        let locks = [lock(&dir)?, lock_directory(&dir)?];
+        create_dir_durably(&dir).context(|| format!("creating directory {}", dir.display()))?;
+        let lock = DirectoryLock::acquire(&dir)?;
         let direct =
             probe_direct_io(&dir.join(PROBE)).context(|| format!("writing a test file in {}", dir.display()))?;
         File::open(&dir).and_then(|d| d.sync_all()).context(|| format!("syncing directory {}", dir.display()))?;
@@ -51,8 +47,8 @@ impl FsDisk {
                 "the file system does not support direct I/O: the transaction log uses the page cache"
             );
         }
-        let synchronous_writes = has_synchronous_writes(&locks[1]);
-        Ok(Arc::new(FsDisk { dir, direct, synchronous_writes, locks: Mutex::new(locks) }))
+        let synchronous_writes = has_synchronous_writes(lock.directory());
+        Ok(Arc::new(FsDisk { dir, direct, synchronous_writes, lock: Mutex::new(lock) }))
     }
 
     pub fn path(&self) -> &Path {
@@ -95,7 +91,7 @@ fn has_synchronous_writes(dir: &File) -> bool {
 }
 
 /// Makes the directory and, on the way, every missing parent; each new name is synced.
-fn make_dir(dir: &Path) -> io::Result<()> {
+fn create_dir_durably(dir: &Path) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());
     }
@@ -103,38 +99,12 @@ fn make_dir(dir: &Path) -> io::Result<()> {
         Some(p) if !p.as_os_str().is_empty() => p,
         _ => Path::new("."),
     };
-    make_dir(parent)?;
+    create_dir_durably(parent)?;
     match std::fs::create_dir(dir) {
         Err(e) if e.kind() != io::ErrorKind::AlreadyExists => return Err(e),
         _ => {}
     }
     File::open(parent)?.sync_all()
-}
-
-fn lock(dir: &Path) -> Result<File, OpenError> {
-    let path = dir.join(LOCK);
-    let file = OpenOptions::new()
-        .create(true)
-        .truncate(false)
-        .write(true)
-        .mode(0o600)
-        .open(&path)
-        .context(|| format!("opening {}", path.display()))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => Err(OpenError::InUse(dir.display().to_string())),
-        Err(TryLockError::Error(source)) => Err(OpenError::Io { what: format!("locking {}", path.display()), source }),
-    }
-}
-
-/// Locks the directory itself, too: the empty file looks like a remnant, and an operator may remove it. Some network
-/// file systems lock no directories; there only the file is locked.
-fn lock_directory(dir: &Path) -> Result<File, OpenError> {
-    let opened = File::open(dir).context(|| format!("opening directory {}", dir.display()))?;
-    match opened.try_lock() {
-        Err(TryLockError::WouldBlock) => Err(OpenError::InUse(dir.display().to_string())),
-        Ok(()) | Err(TryLockError::Error(_)) => Ok(opened),
-    }
 }
 
 /// Creates the probe file if necessary, and returns true if it supports direct I/O.
@@ -208,10 +178,9 @@ impl Disk for FsDisk {
         if self.dir.is_dir() {
             return Ok(());
         }
-        make_dir(&self.dir)?;
-        let locks = || Ok([lock(&self.dir)?, lock_directory(&self.dir)?]);
-        let locks = locks().map_err(|error: OpenError| io::Error::other(error.to_string()))?;
-        *self.locks.lock().unwrap_or_else(PoisonError::into_inner) = locks;
+        create_dir_durably(&self.dir)?;
+        let lock = DirectoryLock::acquire(&self.dir).map_err(|error| io::Error::other(error.to_string()))?;
+        *self.lock.lock().unwrap_or_else(PoisonError::into_inner) = lock;
         Ok(())
     }
 }
@@ -236,133 +205,10 @@ pub(super) fn list(dir: &Path) -> io::Result<Vec<Entry>> {
     Ok(entries)
 }
 
-/// Asks the kernel to forget the clean pages of a file. This is only advice, so a failure is ignored.
-pub(super) fn drop_cache(file: &File) {
-    let _ = fadvise(file, 0, None, Advice::DontNeed);
-}
-
-/// An open file. Its atomics guard no other data, so `Relaxed` is enough.
-pub(super) struct FsFile {
-    file: File,
-    direct: bool,
-    /// Turned on by the first failed write or sync: from then on everything fails, so that no later success can hide
-    /// it.
-    broken: AtomicBool,
-    /// Number of times that failed reads of this file may still be retried.
-    retries_left: AtomicUsize,
-}
-
-impl FsFile {
-    pub(super) fn new(file: File, direct: bool) -> FsFile {
-        FsFile { file, direct, broken: AtomicBool::new(false), retries_left: AtomicUsize::new(READ_RETRY_DELAYS.len()) }
-    }
-
-    fn read_fully(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
-        read_fully(offset, buf, |offset, buf| self.file.read_at(buf, offset), || self.wait_for_retry())
-    }
-
-    /// Sleeps before the next attempt at a failed read. Returns false if no retries are left.
-    fn wait_for_retry(&self) -> bool {
-        let decremented =
-            self.retries_left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
-        let Ok(left) = decremented else { return false };
-        thread::sleep(READ_RETRY_DELAYS[READ_RETRY_DELAYS.len() - left]);
-        true
-    }
-
-    /// Returns true if direct I/O needs an aligned copy of this buffer.
-    fn must_copy(&self, buf: &[u8]) -> bool {
-        self.direct && !((buf.as_ptr() as usize).is_multiple_of(BLOCK) && buf.len().is_multiple_of(BLOCK))
-    }
-
-    fn latch_failure(&self, result: io::Result<()>) -> io::Result<()> {
-        if self.broken.load(Ordering::Relaxed) {
-            return Err(io::Error::other("an earlier write or fsync of this file failed"));
-        }
-        if result.is_err() {
-            self.broken.store(true, Ordering::Relaxed);
-        }
-        result
-    }
-}
-
-impl DiskFile for FsFile {
-    fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
-        if self.must_copy(buf) {
-            let mut aligned = zeros(buf.len().next_multiple_of(BLOCK));
-            let got = self.read_fully(offset, &mut aligned)?.min(buf.len());
-            buf[..got].copy_from_slice(&aligned[..got]);
-            return Ok(got);
-        }
-        self.read_fully(offset, buf)
-    }
-
-    fn write_at(&self, offset: u64, buf: &[u8]) -> io::Result<()> {
-        assert!(offset.is_multiple_of(BLOCK as u64) && buf.len().is_multiple_of(BLOCK), "writes are whole blocks");
-        if self.must_copy(buf) {
-            let mut aligned = zeros(buf.len());
-            aligned.copy_from_slice(buf);
-            return self.latch_failure(self.file.write_all_at(&aligned, offset));
-        }
-        self.latch_failure(self.file.write_all_at(buf, offset))
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.latch_failure(self.file.sync_data())
-    }
-
-    fn reserve(&self, len: u64) -> io::Result<bool> {
-        // Through libc, where `tests/interposers/crash_point.c` can intercept the call.
-        let len = libc::off_t::try_from(len).map_err(io::Error::other)?;
-        // SAFETY: the descriptor is open for the duration of the call, which takes no pointers.
-        if unsafe { libc::fallocate(self.file.as_raw_fd(), 0, 0, len) } == 0 {
-            return Ok(true);
-        }
-        match io::Error::last_os_error() {
-            e if matches!(e.raw_os_error(), Some(libc::EOPNOTSUPP | libc::ENOSYS)) => Ok(false),
-            e => Err(e),
-        }
-    }
-
-    fn len(&self) -> io::Result<u64> {
-        Ok(self.file.metadata()?.len())
-    }
-}
-
-/// A read that fails is tried again after these pauses, for each file: the path to the storage may come back, and an
-/// error is no proof of corruption. A longer outage fails the read, and takes a restart of the server.
-const READ_RETRY_DELAYS: [Duration; 4] =
-    [Duration::from_millis(30), Duration::from_millis(100), Duration::from_millis(400), Duration::from_secs(1)];
-
-/// Reads until `buf` is full or the file ends. `pause` returns false when there have been enough errors.
-fn read_fully(
-    offset: u64,
-    buf: &mut [u8],
-    mut read: impl FnMut(u64, &mut [u8]) -> io::Result<usize>,
-    mut pause: impl FnMut() -> bool,
-) -> io::Result<usize> {
-    let mut got = 0;
-    while got < buf.len() {
-        match read(offset + got as u64, &mut buf[got..]) {
-            Ok(0) => break,
-            Ok(n) => got += n,
-            Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-            Err(e) if e.raw_os_error() == Some(libc::EIO) && pause() => {
-                tracing::warn!(offset = offset + got as u64, error = %e, "read failed, retrying");
-            }
-            Err(e) => return Err(e),
-        }
-        // A direct read that stops inside a block has met the end of the file; going on would be misaligned.
-        if !got.is_multiple_of(BLOCK) {
-            break;
-        }
-    }
-    Ok(got)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::disk::LOCK;
 
     #[test]
     fn directory_can_be_opened_only_once_at_a_time() {
@@ -402,33 +248,6 @@ mod tests {
         assert_eq!(&back[1 + BLOCK..], &bytes[1..]);
         assert_eq!(file.read_at(2 * BLOCK as u64, &mut back).unwrap(), BLOCK);
         assert_eq!(file.len().unwrap(), 3 * BLOCK as u64);
-    }
-
-    #[test]
-    fn a_read_that_fails_is_tried_again() {
-        let read = |errors: usize, retries_left: usize| {
-            let (mut errors, mut retries_left) = (errors, retries_left);
-            let mut buf = [0; 2 * BLOCK];
-            let got = read_fully(
-                0,
-                &mut buf,
-                |_, buf| match errors.checked_sub(1) {
-                    None => Ok(buf.len().min(BLOCK)),
-                    Some(left) => {
-                        errors = left;
-                        Err(io::Error::from_raw_os_error(libc::EIO))
-                    }
-                },
-                || {
-                    let left = retries_left > 0;
-                    retries_left = retries_left.saturating_sub(1);
-                    left
-                },
-            );
-            got.map_err(|e| e.raw_os_error())
-        };
-        assert_eq!(read(2, 2), Ok(2 * BLOCK));
-        assert_eq!(read(3, 2), Err(Some(libc::EIO)));
     }
 
     #[test]

@@ -1,14 +1,17 @@
 //! The storage interface: the operations on one directory and its files.
 //!
 //! Everything that recovery, snapshots, the epoch record and segment preparation do to a disk passes through [`Disk`]
-//! and [`DiskFile`]. [`FsDisk`] is a real directory, `sim::SimDisk` one that loses power.
+//! and [`DiskFile`]. [`FsDisk`] is a real directory, `sim::SimDisk` an in-memory one that simulates power loss.
 
 mod fs;
+mod fs_file;
+mod lock;
 pub(crate) mod sim;
 mod view;
 mod window;
 
-pub use fs::{FsDisk, LOCK, PROBE, space_of};
+pub use fs::{FsDisk, PROBE, space_of};
+pub use lock::LOCK;
 pub use view::ViewDisk;
 pub(crate) use window::Window;
 
@@ -40,10 +43,10 @@ impl Space {
 
 /// One directory.
 ///
-/// Nothing that is done to names (create, rename, remove) is certain to survive power loss before
-/// [`Disk::sync_dir`], nothing written to a file before [`DiskFile::sync_data`].
+/// Creations, renames and removals are durable only after [`Disk::sync_dir`]. Writes are durable only after
+/// [`DiskFile::sync_data`].
 pub trait Disk: Send + Sync {
-    /// For messages: the path of a file in the directory.
+    /// Returns the path of a file for use in messages, or that of the directory if `name` is empty.
     fn describe(&self, name: &str) -> String;
     /// The regular files, sorted by name.
     fn list(&self) -> io::Result<Vec<Entry>>;

@@ -1,7 +1,7 @@
 //! Read-only view of a real directory, also of one that a running server uses.
 
-use super::fs::{self, FsFile, drop_cache};
-use super::{Disk, DiskFile, Entry};
+use super::fs_file::{FsFile, drop_cache};
+use super::{Disk, DiskFile, Entry, fs};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -9,6 +9,9 @@ use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
+
+/// Length of the hexadecimal number that ends the name of a segment or snapshot.
+const FILE_NUMBER_DIGITS: usize = 16;
 
 /// Reads the files of a server and changes nothing, not even the lock. A file that a running server is just writing may
 /// be seen in part, or under another name a moment later.
@@ -55,9 +58,9 @@ impl MovedFile {
     /// Returns `None` for other files, and for `*.unusable.*` segments, which never held transactions.
     fn parse(entry: Entry) -> Option<MovedFile> {
         let stem = entry.name.strip_suffix(".damaged").filter(|stem| !stem.contains(".unusable"))?;
-        // A suffix of 16 digits is part of the name of a segment or snapshot.
+        // The number of a segment or snapshot must not be mistaken for an ordinal.
         if let Some((name, suffix)) = stem.rsplit_once('.')
-            && suffix.len() < 16
+            && suffix.len() < FILE_NUMBER_DIGITS
             && let Ok(ordinal) = suffix.parse()
         {
             return Some(MovedFile { original_name: name.to_owned(), ordinal, entry });
@@ -87,12 +90,11 @@ impl Disk for ViewDisk {
         let file = if self.shows_damaged { self.files()?.remove(name).map(|entry| entry.name) } else { None };
         let path = self.dir.join(file.as_deref().unwrap_or(name));
         // The server's writes bypass the page cache, so reads do too if the file system supports that.
-        if let Ok(file) = OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(&path) {
-            return Ok(Arc::new(FsFile::new(file, true)));
-        }
-        let file = File::open(&path)?;
-        drop_cache(&file);
-        Ok(Arc::new(FsFile::new(file, false)))
+        let direct = OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(&path);
+        let is_direct = direct.is_ok();
+        // An error that has nothing to do with direct I/O recurs here, and is returned.
+        let file = direct.or_else(|_| File::open(&path).inspect(drop_cache))?;
+        Ok(Arc::new(FsFile::new(file, is_direct)))
     }
 
     fn rename(&self, _: &str, _: &str) -> io::Result<()> {

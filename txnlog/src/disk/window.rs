@@ -24,7 +24,8 @@ impl<F: Deref<Target = dyn DiskFile>> Window<F> {
         Window { file, buf: BlockBuf::new(), start: 0, end: 0, file_len }
     }
 
-    /// The bytes from `offset` on, `len` of them; both are multiples of a block and inside the file.
+    /// Returns `len` bytes at `offset`. The range must be inside the file and block-aligned, except at the end of the
+    /// file.
     pub(crate) fn slice(&mut self, offset: u64, len: usize) -> io::Result<&[u8]> {
         if offset < self.start || offset + len as u64 > self.end {
             self.load(offset, len)?;

@@ -32,7 +32,7 @@ pub enum Completion {
     Space(Measurement),
     /// Result of removing snapshots for lack of space.
     Released(Result<(), ReleaseError>),
-    /// The log was read, as it was when it had been cut back or restarted `generation` times.
+    /// Result of a read. `generation` is the [generation of the log](crate::Log::generation) when the read began.
     Read { ticket: ReadTicket, generation: u32, outcome: ReadOutcome },
 }
 
@@ -66,7 +66,7 @@ impl Completions {
         self.queue.pop()
     }
 
-    /// Returns `Ready` if [`notify`](Self::notify) was called since it last did so.
+    /// Returns `Ready` if [`notify`](Self::notify) was called since the last `Ready`.
     pub fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<()> {
         if self.is_notified.swap(false, Ordering::AcqRel) {
             return Poll::Ready(());

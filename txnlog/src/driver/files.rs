@@ -4,13 +4,14 @@ use super::write_buffer::WriteBuffer;
 use crate::bug::{InjectedBug, inject_bug};
 use crate::disk::{Disk, DiskFile};
 use crate::format::segment_name;
-use crate::segment::{self, sync_file};
+use crate::fsync::sync_file;
+use crate::segment;
 use crate::writer::{Done, LogOp, WriteError, WriteOp};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-/// The segments that are open for writing.
+/// Executes requests, and keeps the segment files open between them.
 pub(super) struct Files {
     disk: Arc<dyn Disk>,
     open: BTreeMap<u64, Arc<dyn DiskFile>>,
@@ -46,7 +47,7 @@ impl Files {
         }
     }
 
-    fn file(&mut self, segment: u64) -> io::Result<Arc<dyn DiskFile>> {
+    fn get_or_open(&mut self, segment: u64) -> io::Result<Arc<dyn DiskFile>> {
         if let Some(file) = self.open.get(&segment) {
             return Ok(Arc::clone(file));
         }
@@ -57,7 +58,7 @@ impl Files {
 
     /// Writes a batch, without the sync that belongs to it.
     pub(super) fn write(&mut self, op: &WriteOp) -> io::Result<()> {
-        let file = match self.file(op.segment) {
+        let file = match self.get_or_open(op.segment) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && op.is_first() => {
                 let file = segment::recreate(&*self.disk, op, self.bug)?;
                 self.open.insert(op.segment, Arc::clone(&file));
@@ -65,7 +66,7 @@ impl Files {
             }
             opened => opened?,
         };
-        // A segment is entered only when the ones before it are finished.
+        // The writer never returns to an earlier segment, so those files can be closed.
         self.open.retain(|&segment, _| segment >= op.segment);
         let bytes = self.buf.bytes(op.batch.padded_len());
         op.batch.fill(bytes);
@@ -73,7 +74,7 @@ impl Files {
     }
 
     pub(super) fn sync(&mut self, segment: u64) -> io::Result<()> {
-        let result = self.file(segment).and_then(|file| sync_file(&*file, self.bug));
+        let result = self.get_or_open(segment).and_then(|file| sync_file(&*file, self.bug));
         inject_bug!(self.bug, SyncErrorIgnored => return Ok(()));
         result
     }

@@ -4,9 +4,13 @@
 mod completions;
 mod files;
 mod open_segments;
+mod preparer;
+mod ring;
+mod segment_switch;
 pub(crate) mod sim;
 mod threads;
 mod uring;
+mod worker;
 mod write_buffer;
 
 pub use completions::{Completion, Completions};
@@ -16,8 +20,9 @@ pub use uring::UringDevice;
 use crate::disk::FsDisk;
 use crate::writer::LogOp;
 
-/// Returns true if the calling executor can write a log in this directory through io_uring.
-pub(crate) fn can_use_uring(disk: &FsDisk) -> bool {
+/// Returns true if the calling executor can write a log in this directory through io_uring. Otherwise it logs why the
+/// driver `thread` is used instead.
+pub(crate) fn probe_uring(disk: &FsDisk) -> bool {
     let reason = uring::unsupported_reason(disk);
     if let Some(reason) = &reason {
         tracing::info!("{reason}: falling back to a thread for transaction log writes");

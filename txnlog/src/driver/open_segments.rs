@@ -1,8 +1,6 @@
 //! The segment files of the io_uring driver. Threads open, check and close them, because each of these calls can wait
 //! for a stalled file system.
 
-use super::Completions;
-use super::threads::Worker;
 use crate::bug::InjectedBug;
 use crate::disk::FsDisk;
 use crate::format::segment_name;
@@ -12,7 +10,6 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
-use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The open segment files by sequence number.
@@ -50,7 +47,7 @@ impl OpenSegments {
     }
 
     /// Recreates the segment if it was deleted after it was opened: its first batch must not go into an unlinked file.
-    fn recreate_if_deleted(&self, first: &WriteOp, bug: InjectedBug) -> io::Result<()> {
+    pub(super) fn recreate_if_deleted(&self, first: &WriteOp, bug: InjectedBug) -> io::Result<()> {
         if self.get(first.segment).metadata()?.nlink() > 0 {
             return Ok(());
         }
@@ -58,41 +55,8 @@ impl OpenSegments {
         self.open(first.segment)
     }
 
-    fn close_before(&self, segment: u64) {
+    pub(super) fn close_before(&self, segment: u64) {
         // The binding closes the files only after the lock is released.
         let _finished: Vec<_> = self.files().extract_if(..segment, |_, _| true).collect();
-    }
-}
-
-/// The thread that makes a segment ready for its first write, and closes the ones before it.
-pub(super) struct SegmentSwitch {
-    thread: Worker<WriteOp>,
-    ready: Receiver<(WriteOp, io::Result<()>)>,
-}
-
-impl SegmentSwitch {
-    pub(super) fn start(
-        segments: Arc<OpenSegments>,
-        bug: InjectedBug,
-        completions: Arc<Completions>,
-    ) -> io::Result<Self> {
-        let (sender, ready) = channel();
-        let thread = Worker::start("log-switch", move |first: WriteOp| {
-            segments.close_before(first.segment);
-            let result = segments.recreate_if_deleted(&first, bug);
-            // The receiver outlives this thread.
-            let _ = sender.send((first, result));
-            completions.notify();
-        })?;
-        Ok(SegmentSwitch { thread, ready })
-    }
-
-    pub(super) fn begin(&self, first: WriteOp) {
-        self.thread.submit(first);
-    }
-
-    /// Returns the write when its segment is ready, or with the error that prevents that.
-    pub(super) fn take_ready(&self) -> Option<(WriteOp, io::Result<()>)> {
-        self.ready.try_recv().ok()
     }
 }

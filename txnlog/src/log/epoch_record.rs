@@ -11,8 +11,7 @@ use std::sync::Arc;
 /// Operators name this target in `logging.level`, so it does not follow the name of the module.
 const LOG_TARGET: &str = "ringkeeper_txnlog::log";
 
-/// The epoch record, while it is being replaced. Records requested meanwhile are saved next, as one: the newest one
-/// supersedes the others.
+/// The saves that are not durable yet. Only one runs at a time; of those requested meanwhile, only the newest is kept.
 #[derive(Debug, Default)]
 pub(super) struct Saving {
     /// The record that is being written.
@@ -25,7 +24,7 @@ pub(super) struct Saving {
 
 impl Saving {
     pub(super) fn invariants(&self) {
-        let is_waiting: bool = self.next.is_some() || self.retry_at.is_some();
+        let is_waiting = self.next.is_some() || self.retry_at.is_some();
         assert!(self.current.is_some() || !is_waiting, "{self:?}: no record is being written that these wait for");
     }
 

@@ -1,21 +1,15 @@
-//! Files of a running log: records which segments exist, and notices files that were removed from outside.
+//! Detects that another process has deleted files of the running log, and has them replaced.
 
 use super::{Log, LogEvent};
 use crate::background::Job;
 use crate::driver::Completion;
-use crate::inventory::{self, EnteredSegment, Listing};
+use crate::inventory::Listing;
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 #[derive(Debug, Default)]
-pub(super) struct Files {
-    /// The log's newest segments, as the data directory names them.
-    entered: Vec<EnteredSegment>,
-    /// Number of the last segment in that record, or in the one that is being written.
-    last_recorded: u64,
-    /// A job is writing the record.
-    recording: bool,
+pub(super) struct FileCheck {
     /// Time of the next listing of the directories.
     pub(super) check_at: Instant,
     /// Files that should exist, while the directories are being listed.
@@ -26,62 +20,42 @@ pub(super) struct Files {
     uncovered: Option<Zxid>,
 }
 
-impl Files {
-    pub(super) fn new(entered: Vec<EnteredSegment>, now: Instant) -> Files {
-        Files { entered, check_at: now, ..Files::default() }
+impl FileCheck {
+    pub(super) fn new(now: Instant) -> FileCheck {
+        FileCheck { check_at: now, ..FileCheck::default() }
     }
 
     /// Returns true if no job is running. A job keeps the directories locked.
     pub(super) fn is_idle(&self) -> bool {
-        !self.recording && self.expected.is_none()
+        self.expected.is_none()
     }
 }
 
 impl Log {
-    /// Records the segment that the log entered last, and lists the directories when that is due.
-    pub(super) fn watch_files(&mut self, now: Instant) {
-        if let Some(segment) = self.writer.segments.newest().filter(|newest| newest.segment != self.files.last_recorded)
-            && !self.files.recording
-        {
-            inventory::add_segment(&mut self.files.entered, segment);
-            self.files.last_recorded = segment.segment;
-            let (disk, entered) = (Arc::clone(&self.dirs.data), self.files.entered.clone());
-            let job = Job::once("segments", Arc::clone(&self.completions), move || {
-                // The record only helps to detect deleted files, so this failure loses no data.
-                if let Err(error) = inventory::save(&*disk, &entered) {
-                    tracing::debug!(%error, "cannot write the list of transaction log segments");
-                }
-                Completion::Recorded
-            });
-            // If the job cannot start, this segment is recorded together with the next one.
-            self.files.recording = self.background.start(job).is_ok();
-        }
+    /// Starts a listing of the directories, if one is due.
+    pub(super) fn check_files(&mut self, now: Instant) {
         let Some(interval) = self.log_config.file_check_interval else { return };
-        if now < self.files.check_at {
+        if now < self.file_check.check_at {
             return;
         }
-        self.files.check_at = now.plus(interval);
-        if self.files.expected.is_some() {
+        self.file_check.check_at = now.plus(interval);
+        if self.file_check.expected.is_some() {
             return;
         }
-        let segments = self.writer.segments.files().filter(|file| !self.files.removed.contains(file)).collect();
+        let segments = self.writer.segments.files().filter(|file| !self.file_check.removed.contains(file)).collect();
         let snapshots = self.snapshots.iter().copied().collect();
         let (log, data) = (Arc::clone(&self.dirs.log), Arc::clone(&self.dirs.data));
         let job = Job::once("files", Arc::clone(&self.completions), move || {
             Completion::Listing(Listing::scan_or_recreate(&*log, &*data).map_err(|error| error.to_string()))
         });
         // If the job cannot start, the check is repeated after the interval.
-        self.files.expected =
+        self.file_check.expected =
             self.background.start(job).is_ok().then_some(Listing { segments, snapshots, epochs: true });
     }
 
-    pub(super) fn on_segments_recorded(&mut self) {
-        self.files.recording = false;
-    }
-
-    /// Requests a new snapshot if files were removed that the next start would need.
+    /// Rewrites a missing epoch record, and requests a snapshot if segments or snapshots are missing.
     pub(super) fn on_listing(&mut self, found: Result<Listing, String>, events: &mut Vec<LogEvent>) {
-        let expected = self.files.expected.take().expect("the directories were looked at");
+        let expected = self.file_check.expected.take().expect("a listing was started");
         let found = match found {
             Ok(found) => found,
             Err(error) => {
@@ -101,8 +75,12 @@ impl Log {
             .copied()
             .filter(|segment| still_needed.contains(segment))
             .collect();
-        let snapshots: Vec<Zxid> = expected.snapshots.difference(&found.snapshots).copied().collect();
-        let snapshots: Vec<Zxid> = snapshots.into_iter().filter(|zxid| self.snapshots.contains(zxid)).collect();
+        let snapshots: Vec<Zxid> = expected
+            .snapshots
+            .difference(&found.snapshots)
+            .copied()
+            .filter(|zxid| self.snapshots.contains(zxid))
+            .collect();
         if segments.is_empty() && snapshots.is_empty() {
             return;
         }
@@ -116,19 +94,19 @@ impl Log {
         self.snapshots.retain(|zxid| !snapshots.contains(zxid));
         for segment in segments {
             self.writer.segments.mark_lost(segment);
-            self.files.removed.insert(segment);
+            self.file_check.removed.insert(segment);
         }
-        self.files.uncovered = Some(self.writer.written());
+        self.file_check.uncovered = Some(self.writer.written());
         events.push(LogEvent::SnapshotNeeded);
     }
 
     /// Requests another snapshot if this one was begun too early to hold all that the removed files held.
-    pub(super) fn cover_removed(&mut self, snapshot: Zxid, events: &mut Vec<LogEvent>) {
-        if let Some(through) = self.files.uncovered {
+    pub(super) fn request_snapshot_if_uncovered(&mut self, snapshot: Zxid, events: &mut Vec<LogEvent>) {
+        if let Some(through) = self.file_check.uncovered {
             if snapshot < through {
                 events.push(LogEvent::SnapshotNeeded);
             } else {
-                self.files.uncovered = None;
+                self.file_check.uncovered = None;
             }
         }
     }

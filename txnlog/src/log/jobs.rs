@@ -1,9 +1,8 @@
-//! Background work for the log's owner, which reads snapshot files. It runs like the log's own jobs, so a simulation
-//! controls it, too.
+//! Runs background jobs for the log's owner, such as reads of snapshot files. They use the log's scheduler, so a
+//! simulation controls them, too.
 
 use super::Log;
 use crate::background::{Job, Step};
-use crate::config::{LogConfig, SnapshotConfig};
 use crate::disk::Disk;
 use crate::driver::Completion;
 use crate::error::OpenError;
@@ -42,19 +41,6 @@ impl Log {
         SnapshotFile { disk: Arc::clone(&self.dirs.data), zxid }
     }
 
-    /// Returns the data directory, for files that are not the log's.
-    pub fn data_dir(&self) -> Arc<dyn Disk> {
-        Arc::clone(&self.dirs.data)
-    }
-
-    pub fn config(&self) -> &LogConfig {
-        &self.log_config
-    }
-
-    pub fn snapshot_config(&self) -> &SnapshotConfig {
-        &self.snapshot_config
-    }
-
     /// Runs `work`, which must not change the log's files: closing the log does not wait for it.
     pub fn run_job<T: Send + 'static>(
         &self,
@@ -64,7 +50,8 @@ impl Log {
         self.run_paced_job(name, work, |_| 0)
     }
 
-    /// As [`Log::run_job`]. The result is delayed until its `bytes` are within [`SnapshotConfig::rate`].
+    /// Like [`Log::run_job`], but delays the result to keep the [rate limit](crate::config::SnapshotConfig::rate) of
+    /// snapshots. `bytes` returns the amount of I/O that a result stands for.
     pub fn run_paced_job<T: Send + 'static>(
         &self,
         name: &'static str,

@@ -22,36 +22,41 @@
 //! # }
 //! ```
 
+mod close;
 mod epoch_record;
 mod files;
-mod history;
 mod jobs;
+mod purging;
 mod reads;
 mod reserve;
 mod retention;
+mod segment_record;
+mod snapshots;
 #[cfg(test)]
 mod tests;
+mod truncation;
 
 pub use jobs::{Pending, SnapshotFile};
 pub use reserve::{Measurement, ReleaseError};
 
 use crate::background::{Background, Threads};
 use crate::config::{DriverKind, LogConfig, SnapshotConfig};
-use crate::disk::FsDisk;
+use crate::disk::{Disk, FsDisk};
 use crate::driver::{self, Completion, Completions, LogDevice, ThreadDevice, UringDevice};
 use crate::epochs::Epochs;
 use crate::error::{IoContext, LogFailed, OpenError, SnapshotError};
 use crate::format::segment_name;
 use crate::reader::{ReadOutcome, ReadTicket};
-use crate::recovery::{Dirs, Recovery, Repaired};
+use crate::recovery::{Dirs, Recovery, RecoveryParts, Repaired};
 use crate::sim::SimDevice;
 use crate::snapshot::StateCheck;
 use crate::writer::{Done, LogMetrics, LogWriter, WriteError};
 use epoch_record::Saving;
-use files::Files;
-use history::Snapshot;
+use files::FileCheck;
 use ringkeeper_protocol::frame::FrameBatch;
 use ringkeeper_protocol::ids::{Instant, Zxid};
+use segment_record::SegmentRecord;
+use snapshots::Snapshot;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,7 +71,7 @@ pub enum LogEvent {
     Room(bool),
     /// Another segment would take a part of the [reserve](crate::space) (`true`), or no longer would.
     SpaceLow(bool),
-    /// The epoch record holds these.
+    /// This epoch record is now durable.
     EpochsSaved(Epochs),
     /// A snapshot is durable, verified, and replaces what it makes obsolete.
     SnapshotDone { zxid: Zxid },
@@ -80,9 +85,6 @@ pub enum LogEvent {
     Failed(LogFailed),
 }
 
-/// Time without progress of the disk after which closing the log gives up.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(4);
-
 /// The storage of a running server. It connects the [`LogWriter`] to a driver, and runs the background jobs.
 pub struct Log {
     writer: LogWriter,
@@ -95,7 +97,8 @@ pub struct Log {
     /// The epoch record that is durable.
     epochs: Epochs,
     saving: Saving,
-    files: Files,
+    segment_record: SegmentRecord,
+    file_check: FileCheck,
     /// Snapshots that exist, oldest first. Invariant: none is of a later transaction than the log's last written one.
     snapshots: Vec<Zxid>,
     /// The snapshot that is being written.
@@ -132,9 +135,9 @@ impl Log {
         let config = recovery.log_config().clone();
         let completions = Arc::new(Completions::default());
         let repaired = recovery.repair(salt)?;
-        let current = repaired.tail.chain.current.map_or(0, |segment| segment.header.sequence);
+        let current = repaired.tail.chain.current.expect("a repaired log has a segment").header.sequence;
         let disk = Arc::clone(log_disk);
-        let uring = kind != DriverKind::Thread && (kind != DriverKind::Auto || driver::can_use_uring(log_disk));
+        let uring = kind != DriverKind::Thread && (kind != DriverKind::Auto || driver::probe_uring(log_disk));
         let device: Box<dyn LogDevice> = if uring {
             Box::new(UringDevice::open(disk, kind, &config, current, Arc::clone(&completions))?)
         } else {
@@ -165,7 +168,7 @@ impl Log {
         salt: u64,
         now: Instant,
     ) -> Log {
-        let (dirs, log_config, snapshot_config, epochs, entered) = recovery.into_parts();
+        let RecoveryParts { dirs, log_config, snapshot_config, epochs, entered } = recovery.into_parts();
         let mut writer = LogWriter::new(log_config.clone(), repaired.tail, salt, now);
         if let Some(at) = repaired.restart_at {
             writer.restart_at(at);
@@ -182,7 +185,8 @@ impl Log {
             snapshot_config,
             epochs,
             saving: Saving::default(),
-            files: Files::new(entered, now),
+            segment_record: SegmentRecord::new(entered),
+            file_check: FileCheck::new(now),
             snapshots: repaired.snapshots,
             snapshot: None,
             retention: retention::Retention::new(now),
@@ -227,6 +231,31 @@ impl Log {
         self.writer.append(batch);
     }
 
+    /// Notes that everything through `zxid` is committed, see
+    /// [`LogWriter::committed`](crate::writer::LogWriter::committed). The next start applies it without asking a
+    /// leader. Call this before each [`poll`](Self::poll).
+    pub fn committed(&mut self, zxid: Zxid) {
+        self.writer.committed(zxid);
+    }
+
+    /// Returns the transaction after which the log begins; `None` if it has no segment.
+    pub fn reaches_back_to(&self) -> Option<Zxid> {
+        self.writer.segments.reaches_back_to()
+    }
+
+    /// Returns the data directory, for files that are not the log's.
+    pub fn data_dir(&self) -> Arc<dyn Disk> {
+        Arc::clone(&self.dirs.data)
+    }
+
+    pub fn config(&self) -> &LogConfig {
+        &self.log_config
+    }
+
+    pub fn snapshot_config(&self) -> &SnapshotConfig {
+        &self.snapshot_config
+    }
+
     /// Returns the bytes by which the log has grown on the disk since the last call, padding included.
     pub fn take_growth(&mut self) -> u64 {
         self.writer.take_growth()
@@ -258,10 +287,11 @@ impl Log {
         self.retry_epochs(now);
         self.advance_snapshot(events);
         self.submit();
-        if self.keep_reserve(now, events) {
+        if self.poll_reserve(now, events) {
             self.submit();
         }
-        self.watch_files(now);
+        self.record_newest_segment();
+        self.check_files(now);
         if self.writer.needs_segment_soon() {
             self.device.hurry();
         }
@@ -279,9 +309,9 @@ impl Log {
         match completion {
             Completion::Log(done) => {
                 self.report_failed_segment(&done);
-                let slow = self.writer.measures().slow;
+                let slow = self.writer.metrics().slow;
                 self.writer.done(done);
-                if self.writer.measures().slow > slow {
+                if self.writer.metrics().slow > slow {
                     self.report_slow();
                 }
             }
@@ -312,7 +342,7 @@ impl Log {
     /// Logs a slow write. Only a few writes are in flight at a time, so this cannot flood the server log.
     fn report_slow(&self) {
         let (ms, log) = (self.log_config.slow_write.as_millis() as u64, self.dirs.log.describe(""));
-        let slow = self.writer.measures().slow;
+        let slow = self.writer.metrics().slow;
         tracing::warn!(
             log,
             slow,
@@ -321,7 +351,7 @@ impl Log {
     }
 
     pub fn measures(&self) -> &LogMetrics {
-        self.writer.measures()
+        self.writer.metrics()
     }
 
     /// Reports that the executor could not look for completed writes for this long since the last [`poll`](Self::poll).
@@ -331,7 +361,7 @@ impl Log {
     }
 
     pub fn reset_measures(&mut self) {
-        self.writer.reset_measures();
+        self.writer.reset_metrics();
     }
 
     fn fail(&mut self, failure: LogFailed, events: &mut Vec<LogEvent>) {
@@ -342,7 +372,7 @@ impl Log {
     }
 
     fn report_changes(&mut self, events: &mut Vec<LogEvent>) {
-        // Until a cut is on stable storage, a crash brings back what it cut off.
+        // Until a truncation is on stable storage, a crash would bring back the removed transactions.
         let durable = (self.writer.durable(), self.generation);
         if durable != self.reported_durable && !self.writer.is_resetting() {
             self.reported_durable = durable;
@@ -372,7 +402,8 @@ impl Log {
     /// Returns the time at which [`poll`](Self::poll) is due even if nothing happens, and the reason.
     pub fn next_deadline(&self) -> Option<(Instant, &'static str)> {
         let retry = self.saving.retry_at.map(|at| (at, "epoch record retry"));
-        let file_check = self.log_config.file_check_interval.map(|_| (self.files.check_at, "data directory check"));
+        let file_check =
+            self.log_config.file_check_interval.map(|_| (self.file_check.check_at, "data directory check"));
         let space = self.reserve_deadline().map(|at| (at, "disk space check"));
         self.writer.next_deadline().into_iter().chain(retry).chain(file_check).chain(space).min()
     }
@@ -383,87 +414,8 @@ impl Log {
         std::future::poll_fn(move |cx| completions.poll_ready(cx))
     }
 
-    /// From now on everything is written, synced and sealed without delay; a snapshot that is being made is aborted.
-    pub fn finish(&mut self) {
-        self.abort_snapshot();
-        // On a slow disk one check of the directories could follow another, and the log would never be finished.
-        self.log_config.file_check_interval = None;
-        self.saving.cancel_retry();
-        self.writer.finish();
-    }
-
-    /// Returns true if, after [`finish`](Self::finish), everything is done that can be and no request is in flight.
-    /// Transactions for which a full disk has no space were never acknowledged.
-    pub fn is_finished(&self) -> bool {
-        let written = self.writer.is_finished() || self.writer.waits_for_space();
-        let saved = self.saving.is_idle() || self.saving.retry_at.is_some();
-        written
-            && saved
-            && !self.snapshot_under_way()
-            && self.reads == 0
-            && self.files.is_idle()
-            && self.reserve.is_idle()
-    }
-
-    /// Writes, syncs and seals everything, then stops the driver. Events that come up are dropped.
-    ///
-    /// # Errors
-    /// If the log fails meanwhile, or the disk makes no progress for `CLOSE_TIMEOUT`.
-    pub async fn close(mut self, mut now: impl FnMut() -> Instant) -> Result<(), LogFailed> {
-        self.finish();
-        wake_periodically(&self.completions);
-        let mut events = Vec::new();
-        let mut durable_before = self.writer.durable_before();
-        let mut progress_at = now();
-        loop {
-            let time = now();
-            self.poll(time, &mut events);
-            for event in events.drain(..) {
-                if let LogEvent::Failed(failure) = event {
-                    return Err(failure);
-                }
-            }
-            if self.is_finished() {
-                if !self.writer.is_idle() {
-                    tracing::warn!(
-                        "closed the transaction log without the writes that did not fit on the full disk; this server \
-                         had not acknowledged them"
-                    );
-                }
-                return Ok(());
-            }
-            if self.writer.durable_before() != durable_before {
-                durable_before = self.writer.durable_before();
-                progress_at = time;
-            }
-            if time.since(progress_at) >= CLOSE_TIMEOUT {
-                let (what, error) = ("closing the transaction log".into(), "the disk has stopped responding".into());
-                let failure = LogFailed { what, error, durable: self.writer.durable() };
-                // The device's threads wait for the disk, and dropping the device would wait for them.
-                std::mem::forget(self);
-                return Err(failure);
-            }
-            self.ready().await;
-        }
-    }
-
     #[cfg(test)]
     pub(crate) fn writer(&self) -> &LogWriter {
         &self.writer
-    }
-}
-
-/// Wakes the executor that closes the log at regular intervals, also if the disk does not respond.
-fn wake_periodically(completions: &Arc<Completions>) {
-    let completions = Arc::downgrade(completions);
-    let wake = move || {
-        while let Some(completions) = completions.upgrade() {
-            completions.notify();
-            drop(completions);
-            std::thread::sleep(CLOSE_TIMEOUT / 10);
-        }
-    };
-    if let Err(error) = ringkeeper_runtime::spawn_thread("log-close", wake) {
-        tracing::debug!(%error, "the log is closed without a limit of time");
     }
 }

@@ -3,7 +3,7 @@
 use super::{Log, LogEvent};
 use crate::background::Job;
 use crate::driver::Completion;
-use crate::reader::{LogReader, ReadOutcome, ReadTicket, Reading};
+use crate::reader::{LogReader, ReadJob, ReadOutcome, ReadTicket};
 use ringkeeper_protocol::ids::Zxid;
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ const LOG_TARGET: &str = "ringkeeper_txnlog::log";
 
 impl Log {
     /// Reads the transactions directly after `after` that are durable now: about `max_bytes` of them, and at least one
-    /// if there is one. [`LogEvent::Read`] follows. `reader` remembers the position for the next read; one reader's
-    /// reads should follow each other.
+    /// if there is one. [`LogEvent::Read`] follows. `reader` remembers the position, which makes consecutive reads
+    /// cheap.
     ///
-    /// While a cut or a restart of the log is on its way to the disk, the outcome is [`ReadOutcome::Gone`].
+    /// Until a truncation or restart of the log is durable, the outcome is [`ReadOutcome::Gone`].
     pub fn read_after(&mut self, reader: &LogReader, after: Zxid, max_bytes: usize) -> ReadTicket {
         self.last_ticket += 1;
         let ticket = ReadTicket(self.last_ticket);
@@ -39,7 +39,7 @@ impl Log {
     }
 
     fn start_reading(&self, ticket: ReadTicket, reader: &LogReader, after: Zxid, max_bytes: usize) -> ReadTicket {
-        let mut reading = Reading {
+        let mut reading = ReadJob {
             disk: Arc::clone(&self.dirs.log),
             bug: self.log_config.bug,
             ticket,
@@ -69,7 +69,7 @@ impl Log {
         events: &mut Vec<LogEvent>,
     ) {
         self.reads -= 1;
-        // The transactions that were read may be cut off by now.
+        // The transactions that were read may have been truncated meanwhile.
         let outcome = if generation == self.generation { outcome } else { ReadOutcome::Gone };
         if let ReadOutcome::Damaged(corruption) = &outcome {
             tracing::error!(

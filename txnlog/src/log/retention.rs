@@ -1,12 +1,12 @@
-//! Decides when old snapshots and their log are removed. Copies of a running server's files need them to stay for a
-//! while.
+//! Decides when old snapshots and segments are purged. The purge interval gives backup tools time to copy the files of
+//! a running server.
 
 use crate::config::SnapshotConfig;
 use ringkeeper_protocol::ids::{Instant, Zxid};
 
 pub(super) struct Retention {
     last_purge_at: Instant,
-    /// True if the newest snapshot has removed nothing.
+    /// True if the purge after the newest snapshot was skipped, because the interval had not elapsed.
     is_deferred: bool,
     /// No kept snapshot needs the log through this transaction.
     pub(super) unneeded_through: Zxid,
@@ -15,7 +15,7 @@ pub(super) struct Retention {
 }
 
 impl Retention {
-    /// A start purges, as in ZooKeeper.
+    /// Begins the first interval. Recovery has just purged, as ZooKeeper does at startup.
     pub(super) fn new(now: Instant) -> Retention {
         Retention { last_purge_at: now, is_deferred: false, unneeded_through: Zxid::ZERO, kept_after: None }
     }
@@ -34,7 +34,7 @@ impl Retention {
     }
 
     /// Returns the number of snapshots to keep now.
-    pub(super) fn keep(&self, config: &SnapshotConfig) -> usize {
+    pub(super) fn retain_count(&self, config: &SnapshotConfig) -> usize {
         if self.is_deferred { usize::MAX } else { config.keep }
     }
 }
@@ -50,7 +50,7 @@ mod tests {
         let mut retention = Retention::new(Instant(0));
         for (now, has_space, purges) in [(99, true, false), (100, true, true), (150, true, false), (160, false, true)] {
             retention.on_snapshot_taken(Instant(now), &config, has_space);
-            assert_eq!(retention.keep(&config) == config.keep, purges, "at {now}");
+            assert_eq!(retention.retain_count(&config) == config.keep, purges, "at {now}");
         }
     }
 }

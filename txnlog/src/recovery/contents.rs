@@ -1,6 +1,8 @@
 //! Lists the stored transactions and snapshots without rebuilding the state, for tools such as backups.
 
-use super::{Frames, Outcome, Recovery, Summary};
+use super::rebuild::FrameSink;
+use super::replay::ReplayedLog;
+use super::{Outcome, Recovery, Summary};
 use crate::error::OpenError;
 use crate::snapshot::Origin;
 use ringkeeper_protocol::frame::Frame;
@@ -8,13 +10,13 @@ use ringkeeper_protocol::ids::Zxid;
 use ringkeeper_protocol::text::ErrorPhrase;
 
 impl Recovery {
-    /// Gives `sink` every transaction after `after`, which must be committed, in order, and whether each is known to be
-    /// committed; from the oldest one that is there if `after` is `None`. No snapshot is read.
+    /// Passes the transactions after `after`, or all of them, to `sink` in order. `after` must be committed. The second
+    /// argument of `sink` is true if the transaction is known to be committed. No snapshot is loaded.
     ///
-    /// `None` if the log does not reach back so far: it begins with a later one, or is empty.
+    /// Returns `None` if the log is empty, begins later than `after`, or is superseded by an installed snapshot.
     ///
     /// # Errors
-    /// [`OpenError`], also if `after` is none of the log's transactions.
+    /// If the log is corrupt or unreadable, if it does not contain `after`, or if `sink` fails.
     pub fn frames(
         &self,
         after: Option<Zxid>,
@@ -28,15 +30,15 @@ impl Recovery {
         let Some((start, first)) = start.and_then(|i| Some((i, self.segments[i].first.as_ref()?))) else {
             return Ok(None);
         };
-        if self.is_void() {
+        if self.is_log_superseded() {
             return Ok(None);
         }
         let base = after.unwrap_or(first.prev);
         let mut outcome = Outcome::default();
-        let mut committed = Frames(|frame: &Frame<'_>| sink(frame, true));
-        let (joined, pending) = self.read_log(start, base, &mut committed, &mut outcome)?;
+        let mut committed = FrameSink(|frame: &Frame<'_>| sink(frame, true));
+        let ReplayedLog { contains_base, pending } = self.read_log(start, base, &mut committed, &mut outcome)?;
         let last = outcome.summary.last;
-        if last < base || !joined && last != base {
+        if last < base || !contains_base && last != base {
             return Err(OpenError::Incomplete(format!("{base} {} {last}", ErrorPhrase::LogBehind)));
         }
         for batch in pending.into_batches() {
@@ -45,13 +47,13 @@ impl Recovery {
         Ok(Some(outcome.summary))
     }
 
-    /// The names of all snapshots that are of the log's history, oldest first, with their transactions.
+    /// Returns the file name and zxid of each snapshot that belongs to the log's history, oldest first.
     pub fn snapshots(&self) -> impl Iterator<Item = (&str, Zxid)> {
         self.snapshots.iter().filter(|candidate| !candidate.void).map(|candidate| (&*candidate.name, candidate.zxid))
     }
 
     /// Returns true if an installed snapshot has made the log void, and the log has not been restarted yet.
-    fn is_void(&self) -> bool {
+    fn is_log_superseded(&self) -> bool {
         let heads = self.snapshots.iter().filter(|c| !c.void).filter_map(|c| c.head.as_ref().ok());
         let mut installed = heads.filter(|head| head.origin == Origin::Installed);
         installed.any(|head| !self.restarted_after(head.log_batch))

@@ -1,7 +1,7 @@
 //! Empties a server's directories in a crash-safe way.
 //!
-//! Saving an empty epoch record is the commit point. A marker file tells the next start that the snapshots and segments
-//! beside such a record are leftovers.
+//! Saving an empty epoch record is the commit point. A marker file shows the next start that any snapshots and segments
+//! found with such a record are leftovers.
 
 use super::Dirs;
 use crate::bug::InjectedBug;
@@ -14,7 +14,7 @@ use crate::snapshot::snapshot_zxid;
 
 const MARKER: &str = "discarding";
 
-/// Deletes all transactions and snapshots, and forgets the epochs. Only for data that no other server counts on.
+/// Deletes all transactions and snapshots, and forgets the epochs. Only for data that no other server relies on.
 ///
 /// # Errors
 /// Any I/O error. The next start then finds all of the data, or none.
@@ -26,34 +26,34 @@ pub fn discard_all(dirs: &Dirs) -> Result<(), OpenError> {
     finish_discard(dirs)
 }
 
-/// Completes an interrupted [`discard_all`], or calls it off if it has not changed anything yet. Every start begins
+/// Completes an interrupted [`discard_all`], or cancels it if it has not changed anything yet. Every start begins
 /// with this.
 ///
 /// # Errors
 /// Any I/O error.
 pub fn finish_discard(dirs: &Dirs) -> Result<(), OpenError> {
     let (data, log) = (&*dirs.data, &*dirs.log);
-    if names(data)?.iter().all(|name| name != MARKER) {
+    if list_names(data)?.iter().all(|name| name != MARKER) {
         return Ok(());
     }
     if epochs::load(data)? == Some(Epochs::default()) {
         // The process that saved the record may have ended before that was durable.
         data.sync_dir().context(|| format!("syncing {}", data.describe("")))?;
         inventory::remove(data)?;
-        remove(data, |name| snapshot_zxid(name).is_some())?;
-        remove(log, |name| segment_sequence(name).is_some())?;
+        remove_matching(data, |name| snapshot_zxid(name).is_some())?;
+        remove_matching(log, |name| segment_sequence(name).is_some())?;
     }
-    remove(data, |name| name == MARKER)
+    remove_matching(data, |name| name == MARKER)
 }
 
-fn names(disk: &dyn Disk) -> Result<Vec<String>, OpenError> {
+fn list_names(disk: &dyn Disk) -> Result<Vec<String>, OpenError> {
     let entries = disk.list().context(|| format!("listing {}", disk.describe("")))?;
     Ok(entries.into_iter().map(|entry| entry.name).collect())
 }
 
-/// Removes the files with these names, durably.
-fn remove(disk: &dyn Disk, matches: impl Fn(&str) -> bool) -> Result<(), OpenError> {
-    for name in names(disk)?.iter().filter(|name| matches(name)) {
+/// Durably removes the files whose names match.
+fn remove_matching(disk: &dyn Disk, matches: impl Fn(&str) -> bool) -> Result<(), OpenError> {
+    for name in list_names(disk)?.iter().filter(|name| matches(name)) {
         disk.remove(name).context(|| format!("removing {}", disk.describe(name)))?;
     }
     disk.sync_dir().context(|| format!("syncing {}", disk.describe("")))

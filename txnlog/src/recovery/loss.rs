@@ -1,6 +1,6 @@
 //! Data losses that a server can start with: the end of its log, and its epoch record.
 //!
-//! A log ends before what the data directory knows of it if the two were copied one after the other while the server
+//! The log can be older than the data directory if the two were copied one after the other while the server
 //! ran, or if the newest log files were removed.
 
 use super::{Base, Candidate, Outcome, Recovery};
@@ -9,8 +9,7 @@ use crate::error::{Corruption, IoContext, OpenError};
 use crate::format::{segment_name, segment_tmp_name};
 use crate::inventory::{self, EnteredSegment};
 use crate::snapshot::{mark_as_installed, snapshot_name};
-use ringkeeper_protocol::ids::Standing;
-use ringkeeper_protocol::ids::{Epoch, Zxid};
+use ringkeeper_protocol::ids::{Epoch, Standing, Zxid};
 use std::fmt;
 
 /// What is missing, although the recovered state is consistent.
@@ -19,7 +18,7 @@ pub struct Loss {
     pub log: Option<ShortLog>,
     /// Corruption of the epoch record.
     pub epochs: Option<Corruption>,
-    /// Corruption that was skipped in order to save the rest; none at a start.
+    /// Corruption that a salvage has skipped. A normal start skips none.
     pub skipped: Vec<String>,
 }
 
@@ -28,7 +27,7 @@ pub struct Loss {
 pub struct ShortLog {
     /// Last transaction of the log.
     pub ends_with: Zxid,
-    /// A snapshot that is newer than that, and is the state.
+    /// The snapshot that the state was loaded from, if it is newer than the log.
     pub snapshot: Option<Zxid>,
     /// Numbers of the first and the last log file that are missing, if the log ends exactly where the first one began:
     /// they were removed. In a copy the log ends elsewhere.
@@ -91,18 +90,18 @@ impl Recovery {
     /// handled.
     ///
     /// # Panics
-    /// If nothing was read, or nothing is lost.
+    /// Unless `replay` has succeeded and reported a loss.
     pub fn accept_loss(self) -> Result<Epochs, OpenError> {
-        let outcome = self.outcome.as_ref().expect("what is stored was read");
-        let loss = outcome.summary.loss.as_ref().expect("something is lost");
+        let outcome = self.outcome.as_ref().expect("the replay has succeeded");
+        let loss = outcome.summary.loss.as_ref().expect("the replay has reported a loss");
         let (data, bug) = (&*self.dirs.data, self.log_config.bug);
         // The record is saved first: after a crash before the other steps, the loss is detected again.
         let epochs = self.epochs_after(loss, outcome.summary.last.epoch());
         epochs::save(data, epochs, bug).context(|| format!("saving {}", data.describe(EPOCHS)))?;
         if let Some(zxid) = loss.log.as_ref().and_then(|log| log.snapshot) {
-            let next_batch = outcome.end.map_or(0, |(_, expected)| expected.sequence);
-            // An older snapshot that was installed after the end of this log would make the new origin void. Those that
-            // it has made void go first, or they would count again.
+            let next_batch = outcome.end.map_or(0, |end| end.expected.sequence);
+            // A snapshot with a lower zxid but a later batch number could invalidate the one that is marked below, so
+            // it is deleted. Invalidated snapshots are deleted first: without it, they would look valid again.
             let outranks =
                 |c: &&Candidate| c.zxid < zxid && c.head.as_ref().is_ok_and(|head| head.log_batch > next_batch);
             let (void, valid): (Vec<_>, Vec<_>) = self.snapshots.iter().partition(|c| c.void);
@@ -129,7 +128,7 @@ impl Recovery {
         // A copy from before the server joined an ensemble says nothing of the history that has come since.
         let is_copy_outdated = loss.epochs.is_some() && !known.is_member() && known.current < newest;
         if is_copy_outdated || !known.is_standalone() {
-            // The last transaction alone tells which history is the longest.
+            // In an election, the server must not claim a newer epoch than its remaining history has.
             epochs.current = epochs.current.min(newest);
             // Without the ensemble's identity it is unknown whose history this is.
             let lacks_only_the_end = known.ensemble != 0 && known.standing != Standing::LostData;

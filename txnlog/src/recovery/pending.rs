@@ -5,7 +5,7 @@ use ringkeeper_protocol::ids::Zxid;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Bytes of frames kept, and handed out, together; a larger frame goes alone.
+/// Capacity of one buffer. A larger frame gets a buffer to itself.
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// A queue of the frames after the log's commit point, usually those of a batch or two. It needs no bound: a server
@@ -54,7 +54,7 @@ impl Pending {
             sink(&buffer[self.released..])?;
             self.released += frame.as_bytes().len();
             if self.released == buffer.len() {
-                self.spare = self.buffers.pop_front().unwrap_or_default();
+                self.spare = self.buffers.pop_front().expect("the loop has just read this buffer");
                 self.released = 0;
             }
         }

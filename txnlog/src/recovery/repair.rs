@@ -1,26 +1,28 @@
-//! Prepares the directories for writing after a replay: removes leftovers, wipes a torn tail, or creates a new log. A
-//! crash at any point leaves them recoverable.
+//! The last phase of recovery: makes the directories ready for writing. A crash at any point leaves them recoverable.
 
-use super::corruption::{delete_redundant, move_aside};
-use super::scan::Segment;
-use super::{Outcome, Recovery};
+use super::damaged_files::{delete_redundant, move_aside};
+use super::segment_file::Segment;
+use super::{LogPosition, Outcome, Recovery};
 use crate::bug::inject_bug;
-use crate::config::LogConfig;
-use crate::epochs::{self, EPOCHS, Epochs};
 use crate::error::{IoContext, OpenError};
-use crate::format::{BATCH_HEADER, BLOCK, BatchHeader, BatchKind, SegmentHeader, seed, segment_name, zeros};
+use crate::format::{BLOCK, BatchKind};
+use crate::fsync::{sync_dir, sync_file};
 use crate::inventory;
-use crate::segment::{self, sync_dir, sync_file, write_zeros};
+use crate::segment::{self, write_zeros};
 use crate::snapshot::purge;
 use crate::space::RESERVE_SEGMENTS;
-use crate::writer::{Chain, CurrentSegment, FirstBatch, PrepareOp, SegmentStart, Tail};
-use ringkeeper_base::rng::SplitMix64;
+use crate::writer::{Chain, CurrentSegment, FirstBatch, SegmentStart, Tail};
 use ringkeeper_protocol::ids::Zxid;
 use std::collections::VecDeque;
 
+/// Prefixes of the `*.tmp` files that a server writes. Other files in its directories are left alone.
+const TEMP_FILE_PREFIXES: [&str; 5] = ["segment.", "snap.", "epochs.", "epoch-starts.", "lost."];
+/// Corrupt snapshots are kept only if this multiple of the disk space reserve is free.
+const AMPLE_SPACE_FACTOR: u64 = 2;
+
 /// Repaired data from which the log continues.
 pub struct Repaired {
-    /// For the writer.
+    /// The end of the log, at which the writer continues.
     pub tail: Tail,
     /// The log must be restarted at this installed snapshot before anything is appended.
     pub restart_at: Option<Zxid>,
@@ -78,10 +80,10 @@ impl Recovery {
         })
     }
 
-    /// Drops segments after the end of the log from the record that names them. They were never written to, so nothing
-    /// is missed when their files get other names or go. That is durable before any of them does.
+    /// Drops segments after the end of the log from the record that names them. This must be durable before their files
+    /// are reused or deleted, or the next start would report them as lost.
     fn forget_unwritten(&mut self, outcome: &Outcome) -> Result<(), OpenError> {
-        let end = outcome.end.as_ref().map_or(0, |(index, _)| self.segments[*index].sequence());
+        let end = outcome.end.as_ref().map_or(0, |end| self.segments[end.index].sequence());
         if self.entered.iter().any(|entered| entered.segment > end) {
             inventory::remove(&*self.dirs.data)?;
             self.entered.retain(|entered| entered.segment <= end);
@@ -93,10 +95,7 @@ impl Recovery {
     fn remove_leftovers(&self, outcome: &Outcome) -> Result<(), OpenError> {
         for disk in [&self.dirs.log, &self.dirs.data] {
             let entries = disk.list().context(|| format!("listing {}", disk.describe("")))?;
-            let is_temporary = |n: &str| {
-                n.ends_with(".tmp")
-                    && ["segment.", "snap.", "epochs.", "epoch-starts.", "lost."].iter().any(|p| n.starts_with(p))
-            };
+            let is_temporary = |n: &str| n.ends_with(".tmp") && TEMP_FILE_PREFIXES.iter().any(|p| n.starts_with(p));
             for entry in entries.iter().filter(|e| is_temporary(&e.name)) {
                 disk.remove(&entry.name).context(|| format!("removing {}", disk.describe(&entry.name)))?;
             }
@@ -108,17 +107,17 @@ impl Recovery {
         // The lengths only estimate the next snapshot, so files that cannot be opened are skipped.
         let lengths = outcome.damaged.iter().filter_map(|name| data.open(name).and_then(|file| file.len()).ok());
         let reserve = lengths.max().unwrap_or(0) + RESERVE_SEGMENTS * self.log_config.segment_bytes;
-        if data.space().is_none_or(|space| space.free >= 2 * reserve) {
+        if data.space().is_none_or(|space| space.free >= AMPLE_SPACE_FACTOR * reserve) {
             return move_aside(&**data, outcome.damaged.iter().map(|n| &**n), self.log_config.bug);
         }
         // The state was recovered without them, so deleting them loses nothing.
         outcome.damaged.iter().try_for_each(|name| delete_redundant(&**data, name))
     }
 
-    /// Segments after the end of the log hold no batch that counts. One is kept as the next segment, if it is clean;
-    /// its length is returned.
+    /// Deletes the segments after the end of the log, which hold no valid batch. One is kept as the next segment, if it
+    /// is clean; its length is returned.
     fn remove_trailing_segments(&mut self, outcome: &Outcome) -> Result<Option<u64>, OpenError> {
-        let end = outcome.end.as_ref().map_or(0, |(index, _)| index + 1);
+        let end = outcome.end.as_ref().map_or(0, |end| end.index + 1);
         // With a torn tail there may be remains of unacknowledged batches in these, too.
         let clean = outcome.summary.torn.is_none();
         let keep =
@@ -148,7 +147,7 @@ impl Recovery {
 
     /// Wipes a torn tail, and syncs the segment: the bytes read from it may have been in a cache.
     fn clean_tail(&self, outcome: &Outcome) -> Result<(), OpenError> {
-        let Some((index, expected)) = &outcome.end else { return Ok(()) };
+        let Some(LogPosition { index, expected }) = &outcome.end else { return Ok(()) };
         let segment = &self.segments[*index];
         let describe = |what: &str| format!("{what} {}", self.dirs.log.describe(&segment.name));
         let file = segment.file().context(|| describe("opening"))?;
@@ -162,7 +161,7 @@ impl Recovery {
     }
 
     fn tail(&self, outcome: &Outcome, blank: Option<u64>) -> Tail {
-        let (index, expected) = outcome.end.as_ref().expect("a tail was found");
+        let LogPosition { index, expected } = outcome.end.as_ref().expect("a tail was found");
         let mut segments: VecDeque<SegmentStart> = self.segments[..=*index].iter().map(SegmentStart::from).collect();
         if expected.offset == BLOCK as u64 {
             // The torn batch that it began with is wiped.
@@ -178,48 +177,5 @@ impl Recovery {
             kind: outcome.kind,
             committed: outcome.summary.committed,
         }
-    }
-
-    /// Begins a log: the first segment, with a first batch that only says that the log has begun. Without it, a log
-    /// that was lost could not be distinguished from one that never existed.
-    fn create_log(&mut self, salt: u64) -> Result<Tail, OpenError> {
-        let disk = &*self.dirs.log;
-        inventory::remove(&*self.dirs.data)?;
-        self.entered.clear();
-        for segment in self.segments.iter().rev() {
-            segment::delete(disk, segment.sequence(), self.log_config.bug)
-                .context(|| format!("removing {}", disk.describe(&segment.name)))?;
-        }
-        let LogConfig { segment_bytes: len, bug, .. } = self.log_config;
-        if self.epochs.is_none() {
-            // Before the log: a log without a record then means that the record was lost.
-            let data = &*self.dirs.data;
-            epochs::save(data, Epochs::default(), bug).context(|| format!("saving {}", data.describe(EPOCHS)))?;
-        }
-        let sequence = 1;
-        let generation = SplitMix64::new(salt ^ 1).next_u64();
-        let op = PrepareOp { segment: sequence, generation, len, reuse: None, filled: true, urgent: true };
-        let file = segment::prepare_now(disk, &op, bug)?;
-        let header = BatchHeader {
-            kind: BatchKind::Seal,
-            generation,
-            sequence: 1,
-            unsynced: 0,
-            prev: Zxid::ZERO,
-            last: Zxid::ZERO,
-            committed: Zxid::ZERO,
-            frames: 0,
-            payload: 0,
-            payload_crc: seed(generation),
-        };
-        let mut block = zeros(BLOCK);
-        header.encode(&mut block[..BATCH_HEADER]);
-        let started = file.write_at(BLOCK as u64, &block).and_then(|()| sync_file(&*file, bug));
-        started.context(|| format!("writing {}", disk.describe(&segment_name(sequence))))?;
-        let segments = [SegmentStart { sequence, len, first: Some(FirstBatch::default()) }].into();
-        let header = SegmentHeader { generation, sequence, len };
-        let current = Some(CurrentSegment { header, offset: 2 * BLOCK as u64 });
-        let chain = Chain { segments, current, next_sequence: 2, blank: None };
-        Ok(Tail { chain, next_batch: 2, ..Tail::default() })
     }
 }

@@ -2,7 +2,8 @@
 
 use super::decision::{LaterEvidence, RecoveryDecision, Slot, decide};
 use super::pending::Pending;
-use super::scan::{self, Expected, Found, Scanner, Segment};
+use super::scan::{self, Expected, Found, Scanner};
+use super::segment_file::Segment;
 use super::{BatchFrames, Purpose, Rebuild, Recovery};
 use crate::bug::inject_bug;
 use crate::error::{Corruption, OpenError};
@@ -11,6 +12,7 @@ use ringkeeper_protocol::frame::Frame;
 use ringkeeper_protocol::ids::Zxid;
 use ringkeeper_protocol::text::ErrorPhrase;
 
+/// What follows the last batch of a segment.
 pub(super) enum SegmentEnd {
     /// The log continues in the segment of this index, at the expected position.
     Next(usize),
@@ -27,13 +29,13 @@ struct Evidence {
     index: usize,
 }
 
-/// One pass over the log.
+/// The progress of a replay, which applies each transaction to `state` once it is known to be committed.
 pub(super) struct Run<'a, S> {
     recovery: &'a Recovery,
     /// Last transaction of the snapshot that the log is replayed onto.
     base: Zxid,
     /// A transaction that follows the base directly has been seen, or the base itself.
-    pub(super) joined: bool,
+    pub(super) contains_base: bool,
     pub(super) expected: Expected,
     /// Kind of the last batch.
     pub(super) kind: BatchKind,
@@ -58,7 +60,7 @@ impl<'a, S: Rebuild> Run<'a, S> {
         Run {
             recovery,
             base,
-            joined: base == Zxid::ZERO || first.prev == base,
+            contains_base: base == Zxid::ZERO || first.prev == base,
             expected: Expected { offset: BLOCK as u64, sequence: first.sequence, last: first.prev },
             kind: BatchKind::Seal,
             // Snapshots hold only committed transactions.
@@ -74,22 +76,22 @@ impl<'a, S: Rebuild> Run<'a, S> {
 
     pub(super) fn replay_segment(&mut self, index: usize) -> Result<SegmentEnd, OpenError> {
         let segment = &self.recovery.segments[index];
-        let limit = self.recovery.limit(index);
+        let valid_through = self.recovery.valid_through(index);
         let mut scanner = Scanner::new(segment, self.recovery.log_config.bug);
         loop {
             let (slot, detail) = match scanner.read(self.expected) {
                 Found::Batch(header, payload) => {
-                    let replayed = self.replay_batch(segment, &header, payload, limit);
-                    // Small batches are collected, so that the state can look ahead.
+                    let replayed = self.replay_batch(segment, &header, payload, valid_through);
+                    // Small batches are collected, so that the state can prefetch.
                     if replayed.is_err() || self.pending.has_full_buffer() {
-                        self.release()?;
+                        self.apply_committed()?;
                     }
                     replayed?;
                     continue;
                 }
                 Found::NoBatch(slot, detail) => (slot, detail),
             };
-            self.release()?;
+            self.apply_committed()?;
             let evidence = self.find_evidence(index, &mut scanner);
             match decide(slot, evidence.kind) {
                 RecoveryDecision::NextSegment => {
@@ -100,7 +102,7 @@ impl<'a, S: Rebuild> Run<'a, S> {
                 RecoveryDecision::CutAndWipe => return Ok(SegmentEnd::Log { torn: true }),
                 RecoveryDecision::Corrupt(reason) => {
                     let corruption = self.corruption(index, slot, &evidence, reason, &detail);
-                    match self.next_covered(index, &mut scanner) {
+                    match self.find_batch_after_covered_corruption(index, &mut scanner) {
                         None if self.recovery.purpose == Purpose::Salvage => {
                             self.ended_by = Some(corruption);
                             return Ok(SegmentEnd::Log { torn: true });
@@ -125,7 +127,11 @@ impl<'a, S: Rebuild> Run<'a, S> {
 
     /// Finds the next batch after a corrupt range that the base snapshot covers. Returns its segment's index and its
     /// position.
-    fn next_covered(&self, index: usize, scanner: &mut Scanner<'_>) -> Option<(usize, Expected)> {
+    fn find_batch_after_covered_corruption(
+        &self,
+        index: usize,
+        scanner: &mut Scanner<'_>,
+    ) -> Option<(usize, Expected)> {
         if self.expected.last >= self.base {
             return None;
         }
@@ -184,22 +190,22 @@ impl<'a, S: Rebuild> Run<'a, S> {
         segment: &Segment,
         header: &BatchHeader,
         payload: &[u8],
-        limit: Zxid,
+        valid_through: Zxid,
     ) -> Result<(), OpenError> {
-        // Transactions that a later cut has removed were never committed, even if a batch says so.
-        self.committed = self.committed.max(header.committed.min(limit));
+        // Transactions that a later truncation has removed were never committed, even if a batch says so.
+        self.committed = self.committed.max(header.committed.min(valid_through));
         if header.last > self.base {
             self.disk_bytes += header.padded_len();
         }
         let mut frames = BatchFrames::new(header, payload, self.recovery.log_config.bug);
         for frame in &mut frames {
             let frame = frame.map_err(|bad| self.bad_frame(segment, header, bad.after, &bad.reason))?;
-            if frame.zxid() <= limit {
+            if frame.zxid() <= valid_through {
                 self.replay_frame(&frame)?;
             }
         }
         if header.prev == self.base || header.last == self.base {
-            self.joined = true;
+            self.contains_base = true;
         }
         self.kind = header.kind;
         self.expected.offset += header.padded_len();
@@ -226,7 +232,7 @@ impl<'a, S: Rebuild> Run<'a, S> {
             self.state.covered(frame);
             return Ok(());
         }
-        if !self.joined && frame.prev_zxid() != self.base {
+        if !self.contains_base && frame.prev_zxid() != self.base {
             return Err(OpenError::Incomplete(format!(
                 "the snapshot's zxid {} {} {} follows {}",
                 self.base,
@@ -235,13 +241,13 @@ impl<'a, S: Rebuild> Run<'a, S> {
                 frame.prev_zxid()
             )));
         }
-        self.joined = true;
+        self.contains_base = true;
         self.pending.push(frame);
         Ok(())
     }
 
     /// Hands the transactions that are known to be committed to the state.
-    fn release(&mut self) -> Result<(), OpenError> {
+    fn apply_committed(&mut self) -> Result<(), OpenError> {
         self.pending.release(self.committed, |frames| {
             let frame = Frame::trusted(frames);
             self.frames += 1;

@@ -1,100 +1,13 @@
-//! Opens segment files, reads their batches in order, and searches for batches after the last intact one.
+//! Scans the batches of one segment file.
 
 use super::decision::{LaterEvidence, Slot};
+use super::segment_file::Segment;
 use crate::bug::{InjectedBug, inject_bug};
-use crate::disk::{Disk, DiskFile, Window};
-use crate::error::{Corruption, IoContext, OpenError};
-use crate::format::{
-    self, BATCH_HEADER, BLOCK, BatchHeader, BatchKind, NoBatch, SegmentHeader, segment_name, segment_sequence, zeros,
-};
+use crate::disk::{DiskFile, Window};
+use crate::format::{self, BATCH_HEADER, BLOCK, BatchHeader, BatchKind, NoBatch};
 use ringkeeper_protocol::ids::Zxid;
 use std::io;
 use std::sync::Arc;
-
-/// A segment file under its final name, with a valid header.
-pub(crate) struct Segment {
-    pub(crate) name: String,
-    pub(crate) header: SegmentHeader,
-    handle: Handle,
-    /// The header of its first batch, if there is one.
-    pub(crate) first: Option<BatchHeader>,
-    /// The first block was corrupt: `header` is made up from the name, the length and the first batch.
-    pub(crate) rebuilt: bool,
-}
-
-enum Handle {
-    Open(Arc<dyn DiskFile>),
-    /// A log can have more segments than the process has file descriptors.
-    Closed(Arc<dyn Disk>),
-}
-
-impl Segment {
-    pub(crate) fn file(&self) -> io::Result<Arc<dyn DiskFile>> {
-        match &self.handle {
-            Handle::Open(file) => Ok(Arc::clone(file)),
-            Handle::Closed(disk) => disk.open(&self.name),
-        }
-    }
-
-    /// Opens a segment and reads its first two blocks. A corrupt header is no loss if the first batch is intact, which
-    /// repeats the generation.
-    pub(crate) fn open(disk: &dyn Disk, sequence: u64, len: u64) -> Result<Segment, OpenError> {
-        let name = segment_name(sequence);
-        let file = disk.open(&name).context(|| format!("opening {}", disk.describe(&name)))?;
-        let mut blocks = zeros(2 * BLOCK);
-        let unreadable = |e: io::Error| Corruption::unreadable(&name, 0, &e);
-        let (got, parsed) = match file.read_at(0, &mut blocks).map_err(unreadable) {
-            Ok(got) => (got, SegmentHeader::parse(&blocks[..got.min(BLOCK)], &name, len)),
-            // The second block may be readable.
-            Err(unreadable) => {
-                let got = file.read_at(BLOCK as u64, &mut blocks[BLOCK..]).unwrap_or(0);
-                (BLOCK + got, Err(unreadable.into()))
-            }
-        };
-        let first = |parse: &dyn Fn(&[u8]) -> Result<BatchHeader, NoBatch>| {
-            let first = (got == 2 * BLOCK).then(|| parse(&blocks[BLOCK..]).ok()).flatten();
-            first.filter(BatchHeader::is_plausible)
-        };
-        match parsed {
-            Ok(header) => {
-                let first = first(&|block| BatchHeader::parse(block, header.generation));
-                Ok(Segment { name, header, handle: Handle::Open(file), first, rebuilt: false })
-            }
-            Err(OpenError::Corrupt(corruption)) => {
-                let Some(first) = first(&BatchHeader::parse_any) else { return Err(corruption.into()) };
-                let header = SegmentHeader { generation: first.generation, sequence, len };
-                Ok(Segment { name, header, handle: Handle::Open(file), first: Some(first), rebuilt: true })
-            }
-            Err(other) => Err(other),
-        }
-    }
-
-    /// Opens a segment with a corrupt header as an unused one, provided that it has no batch newer than the first one
-    /// of `before`. Batches from an earlier use of the file are ignored. Returns `None` also after a read error, which
-    /// could hide a newer batch.
-    fn open_unused(disk: &dyn Disk, sequence: u64, len: u64, before: &Segment) -> Option<Segment> {
-        let newest = before.first.as_ref()?.sequence;
-        let name = segment_name(sequence);
-        let file = disk.open(&name).ok()?;
-        let mut window = Window::new(&*file, len);
-        let mut old = None;
-        for offset in (BLOCK as u64..).step_by(BLOCK).take_while(|offset| offset + BLOCK as u64 <= len) {
-            match window.slice(offset, BLOCK).map(BatchHeader::parse_any) {
-                Ok(Ok(header)) if header.sequence > newest => return None,
-                Ok(Ok(header)) => old = Some(header.generation),
-                Ok(Err(_)) => {}
-                Err(_) => return None,
-            }
-        }
-        // The generation must differ from that of the stale batches.
-        let header = SegmentHeader { generation: !old.unwrap_or_default(), sequence, len };
-        Some(Segment { name, header, handle: Handle::Open(file), first: None, rebuilt: true })
-    }
-
-    pub(crate) fn sequence(&self) -> u64 {
-        self.header.sequence
-    }
-}
 
 /// The position of the next batch, and what it must be.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -108,7 +21,7 @@ pub(crate) struct Expected {
 pub(crate) enum Found<'b> {
     /// The batch, with its frames' bytes.
     Batch(BatchHeader, &'b [u8]),
-    /// Something else, with details for people.
+    /// Something else. The text has details for the error message, if there are any.
     NoBatch(Slot, String),
 }
 
@@ -169,6 +82,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Returns the next header from `offset` on that looks like one of this segment; `offset` is moved there.
+    /// Unreadable blocks are skipped, because callers search a range that is known to be corrupt.
     pub(crate) fn next_header(&mut self, offset: &mut u64) -> Option<BatchHeader> {
         while *offset + BLOCK as u64 <= self.segment.header.len {
             match self.header_at(*offset) {
@@ -191,7 +105,7 @@ impl<'a> Scanner<'a> {
         let first_in_segment = expected.offset == BLOCK as u64;
         let linked = match header.kind {
             BatchKind::Frames | BatchKind::Seal => header.prev == expected.last,
-            // Equal where reading starts with this segment.
+            // The two zxids are equal if the replay starts with this segment.
             BatchKind::Cut => first_in_segment && header.prev <= expected.last,
             BatchKind::Restart => first_in_segment,
         };
@@ -233,87 +147,5 @@ pub(crate) fn classify_later_segment(first: &BatchHeader, expected: Expected) ->
         // A segment is left only when all of it is durable.
         std::cmp::Ordering::Greater => LaterEvidence::Proven,
         std::cmp::Ordering::Less => LaterEvidence::Stray,
-    }
-}
-
-/// Reads the beginning of each segment. With `skipped`, corrupt ones are named there and left out.
-pub(super) fn open_segments(
-    shared: &Arc<dyn Disk>,
-    mut skipped: Option<&mut Vec<String>>,
-) -> Result<Vec<Segment>, OpenError> {
-    let disk = &**shared;
-    let entries = disk.list().context(|| format!("listing {}", disk.describe("")))?;
-    let mut segments: Vec<Segment> = Vec::new();
-    for entry in entries {
-        let Some(sequence) = segment_sequence(&entry.name) else { continue };
-        let is_newer = |segment: &Segment, before: &Segment| match (&segment.first, &before.first) {
-            (Some(first), Some(before)) => first.sequence > before.sequence,
-            _ => true,
-        };
-        let segment = match (Segment::open(disk, sequence, entry.len), segments.last()) {
-            (Ok(segment), Some(before)) if segment.rebuilt && !is_newer(&segment, before) => {
-                Ok(Segment::open_unused(disk, sequence, entry.len, before).unwrap_or(segment))
-            }
-            (Err(OpenError::Corrupt(corruption)), Some(before)) => {
-                Segment::open_unused(disk, sequence, entry.len, before).ok_or(corruption.into())
-            }
-            (opened, _) => opened,
-        };
-        let segment = match (segment, &mut skipped) {
-            (Err(OpenError::Corrupt(corruption)), Some(skipped)) => {
-                skipped.push(corruption.to_string());
-                continue;
-            }
-            (segment, _) => segment?,
-        };
-        if segment.rebuilt {
-            tracing::warn!(
-                file = disk.describe(&segment.name),
-                "the header of this transaction log file is corrupt; rewriting it, no data is lost"
-            );
-        }
-        segments.push(Segment { handle: Handle::Closed(Arc::clone(shared)), ..segment });
-    }
-    Ok(segments)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::disk::sim::SimDisk;
-
-    const LEN: u64 = 2 * BLOCK as u64;
-
-    /// Writes a segment with one batch, whose number in the log is `batch`.
-    fn write(disk: &SimDisk, sequence: u64, generation: u64, batch: u64) {
-        let (kind, zxid) = (BatchKind::Seal, Zxid::ZERO);
-        let header = BatchHeader {
-            kind,
-            generation,
-            sequence: batch,
-            unsynced: 0,
-            prev: zxid,
-            last: zxid,
-            committed: zxid,
-            frames: 0,
-            payload: 0,
-            payload_crc: 0,
-        };
-        let mut block = zeros(BLOCK);
-        header.encode(&mut block);
-        let file = disk.create(&segment_name(sequence)).unwrap();
-        file.write_at(0, &SegmentHeader { generation, sequence, len: LEN }.encode()).unwrap();
-        file.write_at(BLOCK as u64, &block).unwrap();
-    }
-
-    #[test]
-    fn a_rebuilt_header_does_not_make_the_batches_of_an_earlier_use_valid() {
-        let disk = SimDisk::new(0);
-        write(&disk, 1, 7, 10);
-        write(&disk, 2, 8, 3);
-        write(&disk, 3, 9, 11);
-        let before = Segment::open(&disk, 1, LEN).unwrap();
-        assert_ne!(Segment::open_unused(&disk, 2, LEN, &before).unwrap().header.generation, 8);
-        assert!(Segment::open_unused(&disk, 3, LEN, &before).is_none(), "it has a newer batch");
     }
 }

@@ -33,7 +33,7 @@ pub(crate) fn list(disk: &dyn Disk) -> Result<Vec<Candidate>, OpenError> {
 }
 
 impl Recovery {
-    /// Marks the snapshots that the log has made void.
+    /// Marks the snapshots whose history a later truncation or restart of the log has discarded.
     pub(super) fn void_snapshots(&mut self) {
         for segment in &self.segments {
             let Some(first) = segment.first.as_ref() else { continue };
@@ -53,7 +53,7 @@ impl Recovery {
         self.void_before_installed();
     }
 
-    /// An installed snapshot makes those from before it void at once: the log's mark follows.
+    /// Marks the snapshots that precede the newest installed one, even if the log has no restart marker for it yet.
     fn void_before_installed(&mut self) {
         let head = |c: &Candidate| c.head.as_ref().ok().copied();
         let installed = self.snapshots.iter().filter(|c| !c.void).filter_map(head);

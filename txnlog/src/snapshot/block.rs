@@ -2,15 +2,30 @@
 
 use crate::format::{seed, u32_at, u64_at};
 use ringkeeper_protocol::ids::Zxid;
+use std::ops::Range;
 
 pub(crate) const BLOCK_HEADER: usize = 32;
 const BLOCK_MAGIC: &[u8; 4] = b"RKSB";
+
+// Layout of a block header.
+const MAGIC_FIELD: Range<usize> = 0..4;
+const CRC_FIELD: Range<usize> = 4..8;
+const INDEX_FIELD: Range<usize> = 8..16;
+const RAW_LEN_FIELD: Range<usize> = 16..20;
+const STORED_LEN_FIELD: Range<usize> = 20..24;
+const RAW_CRC_FIELD: Range<usize> = 28..32;
+const CODEC_OFFSET: usize = 24;
+
+// Layout of the totals.
+const TOTAL_BLOCKS_FIELD: Range<usize> = 0..8;
+const TOTAL_LEN_FIELD: Range<usize> = 8..16;
+const TOTAL_CRC_FIELD: Range<usize> = 16..20;
 
 /// Encoding of a block's bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub(crate) enum Codec {
-    /// As they are: compression would not have made them smaller.
+    /// Uncompressed, because compression would not have made the block smaller.
     Raw = 0,
     Zstd = 1,
     /// The end of the snapshot; the bytes are [`Totals`].
@@ -51,56 +66,60 @@ impl Totals {
 
     pub(crate) fn encode(&self) -> [u8; TOTALS_BYTES] {
         let mut out = [0; TOTALS_BYTES];
-        out[0..8].copy_from_slice(&self.blocks.to_le_bytes());
-        out[8..16].copy_from_slice(&self.raw.to_le_bytes());
-        out[16..20].copy_from_slice(&self.raw_crc.to_le_bytes());
+        out[TOTAL_BLOCKS_FIELD].copy_from_slice(&self.blocks.to_le_bytes());
+        out[TOTAL_LEN_FIELD].copy_from_slice(&self.raw.to_le_bytes());
+        out[TOTAL_CRC_FIELD].copy_from_slice(&self.raw_crc.to_le_bytes());
         out
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Totals {
-        Totals { blocks: u64_at(bytes, 0), raw: u64_at(bytes, 8), raw_crc: u32_at(bytes, 16) }
+        Totals {
+            blocks: u64_at(bytes, TOTAL_BLOCKS_FIELD.start),
+            raw: u64_at(bytes, TOTAL_LEN_FIELD.start),
+            raw_crc: u32_at(bytes, TOTAL_CRC_FIELD.start),
+        }
     }
 }
 
 impl BlockHeader {
-    /// The header in front of `stored` in the snapshot of `zxid`.
+    /// Encodes the header that precedes `stored` in the snapshot of `zxid`.
     pub(crate) fn encode(&self, zxid: Zxid, stored: &[u8]) -> [u8; BLOCK_HEADER] {
         let mut out = [0; BLOCK_HEADER];
-        out[0..4].copy_from_slice(BLOCK_MAGIC);
-        out[8..16].copy_from_slice(&self.index.to_le_bytes());
-        out[16..20].copy_from_slice(&self.raw.to_le_bytes());
-        out[20..24].copy_from_slice(&self.stored.to_le_bytes());
-        out[24] = self.codec as u8;
-        out[28..32].copy_from_slice(&self.raw_crc.to_le_bytes());
+        out[MAGIC_FIELD].copy_from_slice(BLOCK_MAGIC);
+        out[INDEX_FIELD].copy_from_slice(&self.index.to_le_bytes());
+        out[RAW_LEN_FIELD].copy_from_slice(&self.raw.to_le_bytes());
+        out[STORED_LEN_FIELD].copy_from_slice(&self.stored.to_le_bytes());
+        out[CODEC_OFFSET] = self.codec as u8;
+        out[RAW_CRC_FIELD].copy_from_slice(&self.raw_crc.to_le_bytes());
         let crc = block_crc(&out, zxid, stored);
-        out[4..8].copy_from_slice(&crc.to_le_bytes());
+        out[CRC_FIELD].copy_from_slice(&crc.to_le_bytes());
         out
     }
 
-    /// Reads a header whose checksum is still to be compared by [`BlockHeader::check`].
+    /// Reads a header whose checksum is still to be compared by [`BlockHeader::checksum_matches`].
     pub(crate) fn parse(bytes: &[u8]) -> Option<BlockHeader> {
-        let codec = match bytes[24] {
+        let codec = match bytes[CODEC_OFFSET] {
             0 => Codec::Raw,
             1 => Codec::Zstd,
             255 => Codec::End,
             _ => return None,
         };
-        (bytes[0..4] == *BLOCK_MAGIC).then(|| BlockHeader {
-            index: u64_at(bytes, 8),
-            raw: u32_at(bytes, 16),
-            stored: u32_at(bytes, 20),
+        (bytes[MAGIC_FIELD] == *BLOCK_MAGIC).then(|| BlockHeader {
+            index: u64_at(bytes, INDEX_FIELD.start),
+            raw: u32_at(bytes, RAW_LEN_FIELD.start),
+            stored: u32_at(bytes, STORED_LEN_FIELD.start),
             codec,
-            raw_crc: u32_at(bytes, 28),
+            raw_crc: u32_at(bytes, RAW_CRC_FIELD.start),
         })
     }
 
     /// Returns true if header and bytes belong together and to the snapshot of `zxid`.
-    pub(crate) fn check(header: &[u8], zxid: Zxid, stored: &[u8]) -> bool {
-        u32_at(header, 4) == block_crc(header, zxid, stored)
+    pub(crate) fn checksum_matches(header: &[u8], zxid: Zxid, stored: &[u8]) -> bool {
+        u32_at(header, CRC_FIELD.start) == block_crc(header, zxid, stored)
     }
 }
 
 fn block_crc(header: &[u8], zxid: Zxid, stored: &[u8]) -> u32 {
-    let crc = crc32c::crc32c_append(seed(zxid.0), &header[0..4]);
-    crc32c::crc32c_append(crc32c::crc32c_append(crc, &header[8..BLOCK_HEADER]), stored)
+    let crc = crc32c::crc32c_append(seed(zxid.0), &header[MAGIC_FIELD]);
+    crc32c::crc32c_append(crc32c::crc32c_append(crc, &header[CRC_FIELD.end..BLOCK_HEADER]), stored)
 }

@@ -4,7 +4,7 @@ use super::snapshot_zxid;
 use crate::bug::InjectedBug;
 use crate::disk::Disk;
 use crate::error::{IoContext, OpenError};
-use crate::segment::sync_dir;
+use crate::fsync::sync_dir;
 use ringkeeper_protocol::ids::Zxid;
 
 /// Removes all snapshots except `kept`, which must be durable and verified, oldest first. That includes snapshots of a
@@ -24,7 +24,7 @@ pub struct Purge {
     /// Snapshots to remove, oldest first.
     pub snapshots: Vec<Zxid>,
     /// The log is not needed through this transaction. Zero while there are fewer snapshots than are to be kept: until
-    /// then the whole log stands in for the missing ones.
+    /// then, replaying the whole log is the fallback for a corrupt snapshot.
     pub log_through: Zxid,
 }
 

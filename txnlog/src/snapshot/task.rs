@@ -23,7 +23,7 @@ pub struct SnapshotEnd {
     /// The error, if there is no snapshot.
     pub result: Result<(), Failure>,
     /// True if the file may have its final name, even after an error.
-    pub named: bool,
+    pub may_be_published: bool,
 }
 
 /// Reason why a snapshot was not stored.
@@ -72,7 +72,7 @@ pub struct SnapshotTask {
     /// Empty buffers that the job returns for reuse.
     spare: Receiver<Vec<u8>>,
     /// Message for which the channel had no space yet.
-    held: Option<Message>,
+    unsent: Option<Message>,
     waker: Waker,
     /// Lifts the job's rate limit. It guards no other data, so `Relaxed` is enough.
     is_urgent: Arc<AtomicBool>,
@@ -97,13 +97,14 @@ impl SnapshotTask {
         completions: &Arc<Completions>,
     ) -> std::io::Result<SnapshotTask> {
         let (to_job, messages) = sync_channel(MAX_QUEUED_CHUNKS);
-        let (used, spare) = sync_channel(MAX_QUEUED_CHUNKS + 1);
+        let (recycled, spare) = sync_channel(MAX_QUEUED_CHUNKS + 1);
         let rate = params.config.rate;
-        let mut work = Writing { params, messages, used, completions: Arc::clone(completions), stage: Stage::Begin };
+        let mut work =
+            Writing { params, messages, recycled, completions: Arc::clone(completions), stage: Stage::Begin };
         let job = Job::new("snapshot", rate, Box::new(move || work.step()), Arc::clone(completions));
         let is_urgent = Arc::clone(&job.is_urgent);
         let waker = background.start(job)?;
-        Ok(SnapshotTask { to_job: Some(to_job), spare, held: None, waker, is_urgent })
+        Ok(SnapshotTask { to_job: Some(to_job), spare, unsent: None, waker, is_urgent })
     }
 
     /// Lifts the rate limit.
@@ -113,10 +114,10 @@ impl SnapshotTask {
         }
     }
 
-    /// Sends the held message if it fits now, and returns true if another one can be taken.
+    /// Sends the unsent message if it fits now, and returns true if another one can be taken.
     pub fn wants_more(&mut self) -> bool {
-        self.try_send_held();
-        self.held.is_none()
+        self.flush();
+        self.unsent.is_none()
     }
 
     /// Hands over the next bytes. Call only if [`wants_more`](Self::wants_more).
@@ -124,33 +125,34 @@ impl SnapshotTask {
         self.send(Message::Chunk(chunk));
     }
 
+    /// Has the job verify and publish the file. Call only if [`wants_more`](Self::wants_more).
     pub fn finish(&mut self) {
         self.send(Message::Finish);
     }
 
-    /// An empty buffer for the next chunk, used before if possible.
+    /// Returns an empty buffer for the next chunk, a recycled one if possible.
     pub fn buffer(&mut self) -> Vec<u8> {
         self.spare.try_recv().unwrap_or_default()
     }
 
     fn send(&mut self, message: Message) {
-        assert!(self.held.is_none(), "chunks are handed over when they are wanted");
-        self.held = Some(message);
-        self.try_send_held();
+        assert!(self.unsent.is_none(), "chunks are handed over when they are wanted");
+        self.unsent = Some(message);
+        self.flush();
     }
 
     /// Aborts the snapshot, unless it was finished before.
     pub fn abandon(&mut self) {
-        self.held = None;
+        self.unsent = None;
         self.to_job = None;
         self.waker.wake_by_ref();
     }
 
-    fn try_send_held(&mut self) {
+    fn flush(&mut self) {
         let Some(to_job) = &self.to_job else { return };
-        if let Some(message) = self.held.take() {
+        if let Some(message) = self.unsent.take() {
             match to_job.try_send(message) {
-                Err(TrySendError::Full(message)) => self.held = Some(message),
+                Err(TrySendError::Full(message)) => self.unsent = Some(message),
                 // If the job has failed, its completion tells why.
                 Ok(()) | Err(TrySendError::Disconnected(_)) => self.waker.wake_by_ref(),
             }
@@ -177,7 +179,7 @@ enum Stage {
 struct Writing {
     params: SnapshotJob,
     messages: Receiver<Message>,
-    used: SyncSender<Vec<u8>>,
+    recycled: SyncSender<Vec<u8>>,
     completions: Arc<Completions>,
     stage: Stage,
 }
@@ -193,7 +195,11 @@ impl Writing {
         if let Stage::Write(writer) = std::mem::replace(&mut self.stage, Stage::Done) {
             writer.abandon();
         }
-        Step::Done(Completion::Snapshot(SnapshotEnd { zxid: self.params.head.zxid, result, named: is_publishing }))
+        Step::Done(Completion::Snapshot(SnapshotEnd {
+            zxid: self.params.head.zxid,
+            result,
+            may_be_published: is_publishing,
+        }))
     }
 
     /// Runs one step. Returns `None` when the snapshot is published.
@@ -219,7 +225,7 @@ impl Writing {
                 let written = writer.write(&bytes)?;
                 bytes.clear();
                 // Reuse is optional: if the channel is full or closed, the buffer is freed.
-                let _ = self.used.try_send(bytes);
+                let _ = self.recycled.try_send(bytes);
                 Ok(Step::More { written })
             }
             Ok(Message::Finish) => {

@@ -1,14 +1,13 @@
 //! Writes a snapshot file: compresses its blocks, verifies it, and renames it into place.
 
-use super::StateCheck;
 use super::block::{BlockHeader, Codec, Totals};
-use super::{FileHead, Origin, SnapshotHead, reader, snapshot_name, snapshot_tmp_name};
+use super::{FileHead, Origin, SnapshotHead, StateCheck, reader, snapshot_name, snapshot_tmp_name};
 use crate::bug::{InjectedBug, inject_bug};
 use crate::config::SnapshotConfig;
 use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, OpenError};
 use crate::format::{BLOCK, BlockBuf, padded, zeros};
-use crate::segment::{sync_before_rename, sync_dir, sync_file};
+use crate::fsync::{sync_before_rename, sync_dir, sync_file};
 use ringkeeper_protocol::ids::Zxid;
 use std::io;
 use std::sync::Arc;
@@ -27,12 +26,12 @@ pub struct SnapshotWriter {
     compressor: zstd::bulk::Compressor<'static>,
     /// Bytes of state that do not fill a block yet.
     raw: Vec<u8>,
-    /// Bytes of the file that are not written yet, from `at` on.
+    /// Bytes of the file that are not written yet, from `offset` on.
     out: BlockBuf,
     /// Number of bytes written.
-    at: u64,
+    offset: u64,
     totals: Totals,
-    /// True if the blocks, with the last one, come from another file.
+    /// True if all blocks, including the end block, come from another file.
     is_copy: bool,
     state_check: Option<StateCheck>,
 }
@@ -58,7 +57,7 @@ impl SnapshotWriter {
             compressor,
             raw: Vec::with_capacity(config.block_bytes),
             out,
-            at: 0,
+            offset: 0,
             totals: Totals::default(),
             is_copy: false,
             state_check: None,
@@ -74,7 +73,7 @@ impl SnapshotWriter {
     /// # Errors
     /// Any I/O error. The snapshot is then lost.
     pub fn write(&mut self, mut bytes: &[u8]) -> Result<u64, OpenError> {
-        let before = self.at;
+        let before = self.offset;
         while !bytes.is_empty() {
             let part = bytes.len().min(self.config.block_bytes - self.raw.len());
             self.raw.extend_from_slice(&bytes[..part]);
@@ -83,7 +82,7 @@ impl SnapshotWriter {
                 self.flush_block()?;
             }
         }
-        Ok(self.at - before)
+        Ok(self.offset - before)
     }
 
     /// As [`write`](Self::write), for the bytes of another file of the same transaction, after its header.
@@ -117,11 +116,13 @@ impl SnapshotWriter {
     /// Writes the first `len` bytes that are collected.
     fn write_out(&mut self, len: usize) -> Result<(), OpenError> {
         let name = snapshot_tmp_name(self.zxid);
-        self.file.write_at(self.at, &self.out[..len]).context(|| format!("writing {}", self.disk.describe(&name)))?;
+        self.file
+            .write_at(self.offset, &self.out[..len])
+            .context(|| format!("writing {}", self.disk.describe(&name)))?;
         let rest = self.out.len() - len;
         self.out.copy_within(len.., 0);
         self.out.resize(rest, 0);
-        self.at += len as u64;
+        self.offset += len as u64;
         Ok(())
     }
 
@@ -133,7 +134,9 @@ impl SnapshotWriter {
         if !self.is_copy {
             self.write_end()?;
         }
-        self.verify()
+        let tmp = snapshot_tmp_name(self.zxid);
+        sync_before_rename(&*self.file, self.config.bug).context(|| format!("syncing {}", self.disk.describe(&tmp)))?;
+        self.verify(&tmp)
     }
 
     fn write_end(&mut self) -> Result<(), OpenError> {
@@ -154,14 +157,12 @@ impl SnapshotWriter {
         self.write_out(self.out.len())
     }
 
-    fn verify(&self) -> Result<(), OpenError> {
-        let (tmp, bug) = (snapshot_tmp_name(self.zxid), self.config.bug);
-        sync_before_rename(&*self.file, bug).context(|| format!("syncing {}", self.disk.describe(&tmp)))?;
-        inject_bug!(bug, PurgeBeforeVerify => return Ok(()));
+    fn verify(&self, name: &str) -> Result<(), OpenError> {
+        inject_bug!(self.config.bug, PurgeBeforeVerify => return Ok(()));
         match self.state_check {
-            Some(check) => check(&reader::SnapshotReader::open(&*self.disk, &tmp)?),
-            None if self.is_copy => reader::verify_copy(&*self.disk, &tmp),
-            None => reader::verify(&*self.disk, &tmp),
+            Some(check) => check(&reader::SnapshotReader::open(&*self.disk, name)?),
+            None if self.is_copy => reader::verify_copy(&*self.disk, name),
+            None => reader::verify(&*self.disk, name),
         }
     }
 
@@ -181,8 +182,8 @@ impl SnapshotWriter {
     }
 }
 
-/// Makes the log begin again at one of this server's own snapshots, as if a leader had sent it. `log_batch` is the
-/// number of the next batch. The file is replaced as a whole.
+/// Atomically rewrites a snapshot with [`Origin::Installed`], so that recovery restarts the log at it. `log_batch` is
+/// the number of the log's next batch.
 pub(crate) fn mark_as_installed(
     disk: &dyn Disk,
     name: &str,
@@ -206,7 +207,7 @@ pub(crate) fn mark_as_installed(
             }
         }
     };
-    copy().context(|| format!("copying {}", disk.describe(name)))?;
+    copy().context(|| format!("copying {} to {tmp}", disk.describe(name)))?;
     reader::verify(disk, &tmp)?;
     let renamed = disk.rename(&tmp, name).and_then(|()| sync_dir(disk, bug));
     renamed.context(|| format!("renaming the temporary file to {}", disk.describe(name)))

@@ -5,12 +5,13 @@ use crate::format::BLOCK;
 use ringkeeper_protocol::ids::Zxid;
 
 impl LogWriter {
-    /// Notes that everything through `zxid` is committed: a quorum has it, and no leader will ever cut it off. Batches
-    /// and seals written from now on state that, as far as they reach, and the next start applies it. Call this before
-    /// each round of [`poll_op`](Self::poll_op); an older `zxid` than before changes nothing.
+    /// Notes that everything through `zxid` is committed: a quorum has it, and no leader will ever truncate it. Batches
+    /// and seals written from now on record this commit point, capped at their last zxid, and recovery applies the log
+    /// up to it. Call this before each round of [`poll_op`](Self::poll_op); an older `zxid` than before changes
+    /// nothing.
     ///
-    /// `zxid` belongs to the history of this log. Calls are ignored while the log [is frozen](Self::freeze), to
-    /// continue in another history; call again afterwards.
+    /// `zxid` must belong to the history of this log. Calls are ignored while the log [is frozen](Self::freeze),
+    /// because a snapshot may be about to replace that history.
     pub fn committed(&mut self, zxid: Zxid) {
         if !self.frozen {
             self.committed = self.committed.max(zxid);

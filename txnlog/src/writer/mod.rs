@@ -2,21 +2,27 @@
 //! no files, threads or clocks. A device carries out its requests and returns completions.
 //!
 //! Group commit needs no timer: transactions that are appended while a write is in flight form the next write.
+//!
+//! Two kinds of batches hold no transactions. A *seal* proves to recovery that the batches before it were durable. A
+//! *mark* records that the log was truncated (cut), or restarted at an installed snapshot.
 
+mod batches;
 mod commits;
+mod completions;
 mod metrics;
 mod ops;
 mod queue;
 mod segments;
+mod syncs;
+mod truncation;
 
 pub use metrics::LogMetrics;
 pub use ops::{BatchWrite, Done, LogOp, PrepareOp, WriteError, WriteOp};
 pub use segments::{Chain, CurrentSegment, FirstBatch, SegmentStart, ValidSegment};
 
-use crate::bug::inject_bug;
-use crate::config::{Durability, LogConfig};
+use crate::config::LogConfig;
 use crate::error::LogFailed;
-use crate::format::{BATCH_HEADER, BLOCK, BatchHeader, BatchKind, SegmentHeader, padded};
+use crate::format::{BLOCK, BatchKind};
 use queue::Queue;
 use ringkeeper_protocol::frame::FrameBatch;
 use ringkeeper_protocol::ids::{Instant, Zxid};
@@ -24,6 +30,11 @@ use segments::Segments;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// Frames that do not combine well can take this multiple of their length on the disk, padding included.
+const MAX_PADDING_FACTOR: u64 = 3;
+/// Added to that estimate, because even the smallest batch takes a whole block.
+const SLACK_BYTES: u64 = 2 * BLOCK as u64;
 
 /// End of a log, from which the writer continues.
 #[derive(Clone, Debug, Default)]
@@ -201,87 +212,8 @@ impl LogWriter {
         self.invariants();
     }
 
-    /// Processes a completion. A failed write or sync is fatal: see [`failure`](Self::failure).
-    pub fn done(&mut self, done: Done) {
-        self.on_completion(done);
-        self.invariants();
-    }
-
-    fn on_completion(&mut self, done: Done) {
-        let (what, error) = match done {
-            Done::Write { id, result: Ok(()) } => return self.on_write_done(id),
-            Done::Write { id, result: Err(WriteError::NoSpace) } => return self.on_disk_full(id),
-            Done::Write { result: Err(WriteError::Failed(e)), .. } => ("writing a batch".into(), e),
-            Done::Sync { id, result: Ok(()) } => return self.on_sync_done(id),
-            Done::Sync { result: Err(e), .. } => ("syncing a segment".into(), e),
-            Done::Prepared { segment, result } => {
-                return self.segments.on_prepared(segment, result, self.now, self.config.retry_after);
-            }
-            Done::Deleted { result: Ok(()), .. } => return self.segments.on_deleted(),
-            Done::Deleted { segment, result: Err(e) } => (format!("removing segment {segment:016x}"), e),
-        };
-        self.failed.get_or_insert(LogFailed { what, error, durable: self.durable });
-    }
-
     pub fn failure(&self) -> Option<&LogFailed> {
         self.failed.as_ref()
-    }
-
-    /// Returns the write that a completion belongs to.
-    fn in_flight_mut(&mut self, id: u64) -> &mut InFlight {
-        self.in_flight.iter_mut().find(|w| w.id == id).expect("an answer to a write that was asked for")
-    }
-
-    fn on_write_done(&mut self, id: u64) {
-        let write = self.in_flight_mut(id);
-        assert!(!write.done, "a write is answered once");
-        write.done = true;
-        let InFlight { started_at, synced, last, .. } = *write;
-        self.metrics.record_latency(self.now, started_at, synced, self.config.slow_write);
-        inject_bug!(self.config.bug, AckOutOfOrder => self.durable = self.durable.max(last));
-        while self.in_flight.front().is_some_and(|w| w.done) {
-            let write = self.in_flight.pop_front().expect("the front was just seen");
-            assert!(self.synced_before <= write.sequence, "a batch is not durable before it is written");
-            self.durable = self.durable.max(write.last);
-            if write.synced {
-                self.synced_before = write.sequence + 1;
-                self.stable = self.durable;
-            }
-        }
-        if !self.in_flight.iter().any(|w| w.hit_full_disk) {
-            self.retry_writes_at = None;
-        }
-        if self.in_flight.is_empty() {
-            self.idle_since = self.now;
-        }
-    }
-
-    /// Schedules another attempt at a write for which the disk had no space. Until then nothing else is written.
-    fn on_disk_full(&mut self, id: u64) {
-        self.in_flight_mut(id).hit_full_disk = true;
-        self.retry_writes_at = Some(self.now.plus(self.config.retry_after));
-    }
-
-    /// Returns the next write to try again after the disk was full, in order, once it is time.
-    fn poll_retry(&mut self) -> Option<LogOp> {
-        if self.retry_writes_at.is_some_and(|until| self.now < until) {
-            return None;
-        }
-        let write = self.in_flight.iter_mut().find(|w| w.hit_full_disk)?;
-        write.hit_full_disk = false;
-        write.started_at = self.now;
-        Some(LogOp::Write(write.op.clone()))
-    }
-
-    fn on_sync_done(&mut self, id: u64) {
-        let syncing = self.syncing.take().expect("an answer to a sync that was asked for");
-        assert_eq!(id, syncing.id, "one sync at a time");
-        self.metrics.record_latency(self.now, syncing.started_at.plus(syncing.stalled), true, self.config.slow_write);
-        self.synced_before = self.synced_before.max(syncing.covers);
-        self.stable = self.stable.max(syncing.through.min(self.durable));
-        // Batches that still need a sync are acknowledged after this one began.
-        self.unsynced_since = syncing.started_at;
-        self.idle_since = self.now;
     }
 
     /// Leaves this much time out of the measured duration of the writes and the sync in flight.
@@ -290,7 +222,7 @@ impl LogWriter {
         self.syncing.iter_mut().for_each(|syncing| syncing.stalled += stall);
     }
 
-    pub fn measures(&self) -> &LogMetrics {
+    pub fn metrics(&self) -> &LogMetrics {
         &self.metrics
     }
 
@@ -298,7 +230,7 @@ impl LogWriter {
         std::mem::take(&mut self.growth)
     }
 
-    pub fn reset_measures(&mut self) {
+    pub fn reset_metrics(&mut self) {
         self.metrics = LogMetrics::default();
     }
 
@@ -307,7 +239,7 @@ impl LogWriter {
         self.now = self.now.max(now);
     }
 
-    /// Everything through this zxid is durable, as [`Durability`] defines it.
+    /// Everything through this zxid is durable, as [`Durability`](crate::config::Durability) defines it.
     pub fn durable(&self) -> Zxid {
         self.durable
     }
@@ -331,11 +263,6 @@ impl LogWriter {
         self.synced_before
     }
 
-    /// Returns true if a cut or a restart is not on stable storage yet.
-    pub fn is_resetting(&self) -> bool {
-        self.mark.is_some() || self.last_mark >= self.synced_before
-    }
-
     /// Returns true if nothing waits to be written, and no write or sync is in flight.
     pub fn is_idle(&self) -> bool {
         self.queue.is_empty() && self.mark.is_none() && self.in_flight.is_empty() && self.syncing.is_none()
@@ -355,8 +282,7 @@ impl LogWriter {
         if !self.segments.is_full() {
             return true;
         }
-        // Frames that do not combine well can take three times their length, padding included.
-        let waiting = 3 * self.queue.bytes() as u64 + 2 * BLOCK as u64;
+        let waiting = MAX_PADDING_FACTOR * self.queue.bytes() as u64 + SLACK_BYTES;
         self.mark.is_none() && self.segments.free_bytes() >= waiting.saturating_add(self.config.reserve_bytes)
     }
 
@@ -366,65 +292,10 @@ impl LogWriter {
         self.invariants();
     }
 
-    /// Cuts the log back to `to`: transactions appended after it are void, whether written or not. Appends continue
-    /// from `to` at once; nothing after `to` counts as durable until it is written again. Nothing counts as released
-    /// any more: snapshots of later transactions are void, see [`release_through`](Self::release_through).
-    pub fn cut_back(&mut self, to: Zxid) {
-        assert!(to <= self.appended, "a log is cut back, not forward");
-        assert!(to >= self.committed, "{} is committed, and never cut off", self.committed);
-        if to >= self.written {
-            self.queue.drop_after(to);
-            self.appended = to;
-        } else {
-            let restarting = self.mark.is_some_and(|m| m.kind == BatchKind::Restart);
-            assert!(!restarting, "there is nothing before the snapshot that a log restarts at");
-            self.set_mark(Mark { kind: BatchKind::Cut, at: to });
-        }
-        self.invariants();
-    }
-
-    /// Discards the whole log: the state is now a snapshot of `at`, which must be installed and durable.
-    pub fn restart_at(&mut self, at: Zxid) {
-        self.set_mark(Mark { kind: BatchKind::Restart, at });
-        self.invariants();
-    }
-
-    /// Starts no more writes, until [`restart_at`](Self::restart_at) or [`thaw`](Self::thaw).
-    pub fn freeze(&mut self) {
-        self.frozen = true;
-        self.sync_wanted = true;
-    }
-
-    /// Ends [`freeze`](Self::freeze).
-    pub fn thaw(&mut self) {
-        self.frozen = false;
-    }
-
     /// Returns true if no request is in flight and every batch is on stable storage. Appended transactions may still
     /// wait.
     pub fn is_quiescent(&self) -> bool {
         self.in_flight.is_empty() && self.syncing.is_none() && self.synced_before == self.next_batch
-    }
-
-    fn set_mark(&mut self, mark: Mark) {
-        self.frozen = false;
-        if mark.kind == BatchKind::Restart {
-            // Everything in the snapshot is committed. The former values belong to another history.
-            self.committed = mark.at;
-            self.logged_commit = Zxid::ZERO;
-        }
-        self.queue = Queue::default();
-        self.mark = Some(mark);
-        self.appended = mark.at;
-        self.written = mark.at;
-        // The release relied on snapshots of the old history.
-        self.released = Zxid::ZERO;
-        // Requests in flight date from before the mark: however they end, they acknowledge nothing.
-        self.durable = self.durable.min(mark.at);
-        self.stable = self.stable.min(mark.at);
-        for write in &mut self.in_flight {
-            write.last = write.last.min(mark.at).min(self.durable);
-        }
     }
 
     /// Returns true if appended transactions wait because the next segment is not ready yet.
@@ -443,11 +314,6 @@ impl LogWriter {
         let no_segment = self.segments.is_full() && self.waits_for_segment();
         let hit_full_disk = !self.in_flight.is_empty() && self.in_flight.iter().all(|w| w.hit_full_disk);
         self.syncing.is_none() && (hit_full_disk || no_segment && self.in_flight.is_empty())
-    }
-
-    /// Asks for everything written so far to be made durable, also under a policy that does not sync by itself.
-    pub fn request_sync(&mut self) {
-        self.sync_wanted = true;
     }
 
     /// The log is about to be closed: everything is synced and sealed without delay.
@@ -508,185 +374,8 @@ impl LogWriter {
         coming.min_by_key(|(at, _)| *at)
     }
 
-    fn batch_delay_ends_at(&self) -> Option<Instant> {
-        let waits =
-            !self.frozen && !self.queue.is_empty() && self.in_flight.is_empty() && !self.config.batch_delay.is_zero();
-        waits.then(|| self.queued_since.plus(self.config.batch_delay))
-    }
-
-    fn sync_due_at(&self) -> Option<Instant> {
-        match self.config.durability {
-            Durability::Interval(interval) if self.synced_before < self.next_batch && self.syncing.is_none() => {
-                Some(self.unsynced_since.plus(interval))
-            }
-            _ => None,
-        }
-    }
-
-    /// A seal says "all before is durable", so it waits until that is true.
-    fn seal_due_at(&self) -> Option<Instant> {
-        let wanted = self.kind != BatchKind::Seal || self.has_unlogged_commit();
-        let due = wanted && !self.frozen && self.is_synced();
-        // A mark is sealed at once. If it were corrupted with no batch after it, it would look like a torn write, and
-        // the discarded history would return.
-        let marked = matches!(self.kind, BatchKind::Cut | BatchKind::Restart);
-        let delay = if marked { Duration::ZERO } else { self.config.seal_after? };
-        (due && self.has_space_for_seal()).then(|| self.idle_since.plus(delay))
-    }
-
-    fn poll_sync(&mut self) -> Option<LogOp> {
-        if self.syncing.is_some() || self.synced_before == self.next_batch {
-            self.sync_wanted &= self.synced_before != self.next_batch;
-            return None;
-        }
-        // A sync covers the writes that have ended; the ones in progress belong to the next.
-        let covers = self.in_flight.front().map_or(self.next_batch, |w| w.sequence);
-        let due = self.sync_due_at().is_some_and(|at| self.now >= at);
-        let wanted = (self.sync_wanted || self.finishing) && self.in_flight.is_empty();
-        if !(due || wanted || self.must_sync_to_rotate()) || covers <= self.synced_before {
-            return None;
-        }
-        self.sync_wanted &= !wanted;
-        let id = self.take_id();
-        self.syncing =
-            Some(Syncing { id, covers, through: self.durable, started_at: self.now, stalled: Duration::ZERO });
-        let segment = self.segments.current().map_or(0, |current| current.header.sequence);
-        Some(LogOp::Sync { id, segment })
-    }
-
-    /// The log leaves a segment only when all of it is durable: any batch in a later segment proves that.
-    fn must_sync_to_rotate(&self) -> bool {
-        self.in_flight.is_empty() && self.segments.next_is_ready() && self.must_rotate()
-    }
-
-    fn must_rotate(&self) -> bool {
-        self.mark.is_some() || (!self.queue.is_empty() && !self.next_frame_fits())
-    }
-
-    /// Returns true if the next frame fits into the current segment.
-    fn next_frame_fits(&self) -> bool {
-        padded(BATCH_HEADER + self.queue.first_len()) as u64 <= self.segments.free_bytes()
-    }
-
-    fn poll_write(&mut self) -> Option<LogOp> {
-        if self.retry_writes_at.is_some() {
-            return self.poll_retry();
-        }
-        let full = self.in_flight.len() >= self.config.writes_in_flight;
-        if full || self.frozen || self.last_mark >= self.synced_before {
-            return None;
-        }
-        if self.mark.is_some() {
-            return self.write_mark();
-        }
-        if self.queue.is_empty() {
-            let due = self.seal_due_at().is_some_and(|at| self.now >= at);
-            let can_seal = due && (self.segments.free_bytes() >= BLOCK as u64 || self.try_rotate(self.written, false));
-            return can_seal.then(|| self.start_batch(BatchKind::Seal, self.written, None));
-        }
-        if self.batch_delay_ends_at().is_some_and(|at| self.now < at) && self.queue.bytes() < self.config.batch_bytes {
-            return None;
-        }
-        if !self.next_frame_fits() {
-            self.segments.require(padded(BATCH_HEADER + self.queue.first_len()) as u64);
-            if !self.try_rotate(self.written, false) {
-                return None;
-            }
-            if !self.next_frame_fits() {
-                // The segment at hand is too small for this frame: it is skipped, with a seal so that the chain of
-                // batches leads through it.
-                return Some(self.start_batch(BatchKind::Seal, self.written, None));
-            }
-        }
-        let max_bytes = (self.config.batch_bytes as u64).min(self.segments.free_bytes()) as usize - BATCH_HEADER;
-        let taken = self.queue.take(max_bytes);
-        Some(self.start_batch(BatchKind::Frames, self.written, Some(taken)))
-    }
-
-    fn write_mark(&mut self) -> Option<LogOp> {
-        let mark = self.mark?;
-        if !self.try_rotate(mark.at, mark.kind == BatchKind::Restart) {
-            return None;
-        }
-        self.mark = None;
-        self.last_mark = self.next_batch;
-        Some(self.start_batch(mark.kind, mark.at, None))
-    }
-
-    /// Goes to the next segment if it is there and nothing in the current one is unfinished.
-    fn try_rotate(&mut self, prev: Zxid, restart: bool) -> bool {
-        let mut synced = self.synced_before == self.next_batch;
-        inject_bug!(self.config.bug, RotateWithoutSync => synced = true);
-        let can_rotate = self.segments.next_is_ready() && self.in_flight.is_empty() && self.syncing.is_none() && synced;
-        if can_rotate {
-            self.segments.rotate(prev, self.next_batch, restart);
-        }
-        can_rotate
-    }
-
     fn take_id(&mut self) -> u64 {
         self.next_id += 1;
         self.next_id - 1
-    }
-
-    /// Puts a batch at the end of the current segment.
-    fn start_batch(&mut self, kind: BatchKind, prev: Zxid, taken: Option<queue::TakenFrames>) -> LogOp {
-        let current = *self.segments.current().expect("a batch is placed in a segment");
-        let taken = taken.unwrap_or(queue::TakenFrames { parts: Vec::new(), bytes: 0, frames: 0, last: prev });
-        let sequence = self.next_batch;
-        let mut committed = self.committed.min(taken.last);
-        let (last, logged_commit) = (taken.last, self.logged_commit);
-        assert!(
-            committed >= logged_commit,
-            "a {kind:?} at {last} does not take back that {logged_commit} is committed"
-        );
-        self.logged_commit = committed;
-        inject_bug!(self.config.bug, WatermarkTooHigh => committed = last);
-        let unsynced = u32::try_from(sequence - self.synced_before).unwrap_or(u32::MAX);
-        let header = BatchHeader {
-            kind,
-            generation: current.header.generation,
-            sequence,
-            unsynced,
-            prev,
-            last,
-            committed,
-            frames: taken.frames,
-            payload: u32::try_from(taken.bytes).expect("frames are at most 64 MiB"),
-            payload_crc: 0,
-        };
-        assert!(header.is_plausible(), "{header:?}");
-        let batch = BatchWrite { header, parts: taken.parts };
-        let id = self.take_id();
-        if self.synced_before == sequence {
-            self.unsynced_since = self.now;
-        }
-        self.segments.note_first(sequence, prev);
-        self.next_batch += 1;
-        self.written = last;
-        self.kind = kind;
-        self.queued_since = self.now;
-        self.segments.advance(batch.padded_len() as u64);
-        self.growth += batch.padded_len() as u64;
-        self.metrics.record_batch(batch.header.frames, batch.padded_len());
-        // Cuts and restarts are made durable under every policy, before anything follows them.
-        let synced =
-            self.config.durability == Durability::Always || matches!(kind, BatchKind::Cut | BatchKind::Restart);
-        let mut sync = synced;
-        inject_bug!(self.config.bug, AckBeforeSync => sync = false);
-        let SegmentHeader { sequence: segment, len: segment_len, .. } = current.header;
-        let op = WriteOp { id, segment, segment_len, offset: current.offset, sync, batch };
-        let write = InFlight {
-            id,
-            sequence,
-            last,
-            synced,
-            done: false,
-            started_at: self.now,
-            op: op.clone(),
-            hit_full_disk: false,
-        };
-        self.in_flight.push_back(write);
-        LogOp::Write(op)
     }
 }

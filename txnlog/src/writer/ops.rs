@@ -21,12 +21,12 @@ pub enum LogOp {
     Delete { segment: u64 },
 }
 
-/// A batch to be written in one piece.
+/// A batch to be written with a single request.
 #[derive(Clone, Debug)]
 pub struct WriteOp {
     pub id: u64,
     pub segment: u64,
-    /// Bytes of its file.
+    /// Length of the segment's file.
     pub segment_len: u64,
     /// Offset in the segment, in bytes; a multiple of 4 KiB.
     pub offset: u64,
@@ -64,7 +64,7 @@ pub(crate) struct Part {
     pub(crate) range: Range<usize>,
 }
 
-/// The content of one write: a header and frames, still where they were appended.
+/// The content of one write: a header, and references to the appended frames.
 #[derive(Clone, Debug)]
 pub struct BatchWrite {
     /// Its payload checksum is not known before [`BatchWrite::fill`].
@@ -119,7 +119,7 @@ pub enum Done {
     Write { id: u64, result: Result<(), WriteError> },
     /// Completes [`LogOp::Sync`].
     Sync { id: u64, result: Result<(), String> },
-    /// Completes [`LogOp::Prepare`]: the segment is on the disk under its name, and open.
+    /// Completes [`LogOp::Prepare`]: the segment is on the disk under its final name.
     Prepared { segment: u64, result: Result<(), WriteError> },
     /// Completes [`LogOp::Delete`].
     Deleted { segment: u64, result: Result<(), String> },

@@ -24,6 +24,7 @@ pub struct SegmentStart {
     pub first: Option<FirstBatch>,
 }
 
+/// The batch with which a segment begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct FirstBatch {
     /// Number of the batch; 0 if it was durable before this start.
@@ -54,14 +55,14 @@ pub struct CurrentSegment {
 /// The segment after the current one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Next {
-    /// To be asked for as soon as that is [allowed](Permit).
+    /// To be requested as soon as that is [allowed](Permit).
     #[default]
     Wanted,
     /// Being prepared. `full`: the disk had no space for it before.
     Preparing { header: SegmentHeader, full: bool },
-    /// On the disk and open.
+    /// On the disk under its final name.
     Ready(SegmentHeader),
-    /// The disk is full; to be asked for again at the given time.
+    /// The disk is full; to be requested again at the given time.
     NoSpace { retry_at: Instant },
     /// It could not be written, for example because of a bad block. It is requested again as another file, after a
     /// pause that doubles with each failure, or at `urgent_retry_at` if transactions wait for it.
@@ -130,7 +131,7 @@ pub(crate) struct Segments {
     prepare_count: u64,
     /// Number of attempts to make the next segment that have failed in a row.
     failures: u32,
-    last_error: String,
+    last_error: Option<String>,
 }
 
 impl Segments {
@@ -181,12 +182,12 @@ impl Segments {
 
     /// Returns the last error in making the next segment, once `MAX_PREPARE_ATTEMPTS` have failed in a row.
     pub(crate) fn failure(&self) -> Option<&str> {
-        (self.failures >= MAX_PREPARE_ATTEMPTS).then_some(&self.last_error)
+        if self.failures >= MAX_PREPARE_ATTEMPTS { self.last_error.as_deref() } else { None }
     }
 
     /// Makes sure that the next segment has space for a batch of this size, also if that is more than usual.
-    pub(crate) fn require(&mut self, batch: u64) {
-        self.min_len = self.min_len.max(batch + BLOCK as u64);
+    pub(crate) fn require_space_for(&mut self, batch_bytes: u64) {
+        self.min_len = self.min_len.max(batch_bytes + BLOCK as u64);
     }
 
     /// Moves the position of the next batch.
@@ -277,7 +278,7 @@ impl Segments {
         retry_after: Duration,
     ) {
         let Next::Preparing { header, .. } = self.next else {
-            unreachable!("an answer about segment {segment:016x} that was not asked for");
+            unreachable!("segment {segment:016x} was prepared without a request");
         };
         assert_eq!(header.sequence, segment, "one segment is prepared at a time");
         self.next = match result {
@@ -285,7 +286,7 @@ impl Segments {
             Err(WriteError::NoSpace) => Next::NoSpace { retry_at: now.plus(retry_after) },
             Err(WriteError::Failed(error)) => {
                 self.failures += 1;
-                self.last_error = error;
+                self.last_error = Some(error);
                 let later = retry_after * (1 << self.failures.min(MAX_BACKOFF_DOUBLINGS));
                 Next::Failed { retry_at: now.plus(later), urgent_retry_at: now.plus(retry_after) }
             }
@@ -319,14 +320,13 @@ impl Segments {
         }
     }
 
-    /// Goes on to the next segment, whose first batch has the number `first_batch` and follows `prev`.
-    pub(crate) fn rotate(&mut self, prev: Zxid, first_batch: u64, restart: bool) {
+    /// Switches to the next segment, which will begin with the batch `first`.
+    pub(crate) fn rotate(&mut self, first: FirstBatch) {
         let Next::Ready(header) = self.next else { unreachable!("only a segment that is ready is written to") };
         let SegmentHeader { sequence, len, .. } = header;
         assert_eq!(sequence, self.chain.next_sequence, "segments are numbered without gaps");
         self.chain.current = Some(CurrentSegment { header, offset: BLOCK as u64 });
-        let first = Some(FirstBatch { batch: first_batch, prev, restart });
-        self.chain.segments.push_back(SegmentStart { sequence, len, first });
+        self.chain.segments.push_back(SegmentStart { sequence, len, first: Some(first) });
         self.chain.next_sequence += 1;
         self.next = Next::Wanted;
         if len >= self.min_len {
@@ -426,7 +426,7 @@ impl Segments {
         self.retired.len()
     }
 
-    /// Returns the last transaction that counts of a segment that the log has left, by its index in
+    /// Returns the last valid transaction of a finished segment, by its index in
     /// [`Segments::lengths`].
     pub(crate) fn end_of(&self, index: usize) -> Option<Zxid> {
         let later = self.chain.segments.iter().skip(index.checked_sub(self.spare())? + 1);

@@ -1,6 +1,6 @@
-//! The tree that both XML and YAML files are parsed into, and ClickHouse's rules for merging two of them.
+//! The element tree that both XML and YAML files are parsed into.
 //!
-//! Source of the rules: `ConfigProcessor.cpp` in ClickHouse.
+//! Trees are merged by the rules of `ConfigProcessor.cpp` in ClickHouse.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -100,40 +100,8 @@ impl Element {
 /// Returns the name of an element or attribute for messages. It is cut at the first unusual character: in YAML,
 /// `password:secret` without a space is a name.
 pub(super) fn printable(name: &str) -> String {
+    const MAX_CHARS: usize = 64;
     let is_usual = |c: &char| c.is_ascii_alphanumeric() || "_-.<".contains(*c);
-    let prefix: String = name.chars().take_while(is_usual).take(64).collect();
+    let prefix: String = name.chars().take_while(is_usual).take(MAX_CHARS).collect();
     if prefix.len() == name.len() { prefix } else { prefix + "..." }
-}
-
-/// Limit on the size and depth of all documents together. Aliases and includes can expand a small file without bound.
-pub(super) struct Budget {
-    remaining_bytes: usize,
-}
-
-impl Budget {
-    /// Bounds the recursion of all functions that walk a tree.
-    const MAX_DEPTH: usize = 32;
-    /// Charge for an element in addition to its text, which limits the documents to 65,536 elements.
-    const ELEMENT_BYTES: usize = 256;
-
-    pub fn new() -> Budget {
-        Budget { remaining_bytes: 16 << 20 }
-    }
-
-    /// Charges one element or attribute with this much text, at this depth.
-    pub fn charge(&mut self, depth: usize, text_bytes: usize) -> Result<(), String> {
-        if depth > Budget::MAX_DEPTH {
-            return Err(format!("it is nested more than {} levels deep, or includes itself", Budget::MAX_DEPTH));
-        }
-        let left = self.remaining_bytes.checked_sub(Budget::ELEMENT_BYTES + text_bytes);
-        self.remaining_bytes = left.ok_or("it expands to more than 16 MiB")?;
-        Ok(())
-    }
-
-    /// Charges a copy of a whole tree.
-    pub fn charge_tree(&mut self, depth: usize, element: &Element) -> Result<(), String> {
-        self.charge(depth, element.name.len() + element.text.len())?;
-        element.attributes.iter().try_for_each(|(name, value)| self.charge(depth, name.len() + value.len()))?;
-        element.children.iter().try_for_each(|child| self.charge_tree(depth + 1, child))
-    }
 }

@@ -1,8 +1,8 @@
 //! Translates the ports for clients and for HTTP, and the addresses that they listen on.
 
 use super::output::Output;
+use super::source::Source;
 use super::tls;
-use super::translation::Source;
 use crate::address::{bare_host, is_wildcard};
 use crate::settings::keys;
 use crate::typed::admin::PROMETHEUS;
@@ -22,10 +22,20 @@ struct ListenHost<'a> {
 }
 
 pub(super) fn translate(source: &Source<'_>, secure_peers: bool, output: &mut Output) {
-    let keeper_server = source.keeper_server;
     let host = choose_host(source, output);
-    let plain = output.port(keeper_server, "tcp_port");
-    let secure = match output.port(keeper_server, "tcp_port_secure") {
+    translate_client_ports(source, &host, output);
+    let plain = output.take_port(source.keeper_server, "http_control.port");
+    let secure = output.take_port(source.keeper_server, "http_control.secure_port");
+    let has_tls =
+        tls::translate_for_servers(source, tls::QuorumTlsUse { peers: secure_peers, https: secure.is_some() }, output);
+    translate_admin_server(source, &host, plain, if has_tls { secure } else { None }, output);
+    translate_metrics_port(source, &host, output);
+}
+
+fn translate_client_ports(source: &Source<'_>, host: &ListenHost<'_>, output: &mut Output) {
+    let keeper_server = source.keeper_server;
+    let plain = output.take_port(keeper_server, "tcp_port");
+    let secure = match output.take_port(keeper_server, "tcp_port_secure") {
         Some(port) if tls::translate_for_clients(source, output) => Some(port),
         _ => None,
     };
@@ -55,13 +65,12 @@ pub(super) fn translate(source: &Source<'_>, secure_peers: bool, output: &mut Ou
             }
         }
     }
-    let plain = output.port(keeper_server, "http_control.port");
-    let secure = output.port(keeper_server, "http_control.secure_port");
-    let has_tls = tls::translate_for_servers(source, secure_peers, secure.is_some(), output);
-    translate_admin_server(source, &host, plain, if has_tls { secure } else { None }, output);
+}
+
+fn translate_metrics_port(source: &Source<'_>, host: &ListenHost<'_>, output: &mut Output) {
     // The Prometheus port of `clickhouse-server` stays in use.
     if !source.is_embedded
-        && let Some(port) = output.port(source.root, "prometheus.port")
+        && let Some(port) = output.take_port(source.root, "prometheus.port")
     {
         output.set(&keys::METRICS_PROVIDER, PROMETHEUS);
         output.set(&keys::METRICS_PORT, port);

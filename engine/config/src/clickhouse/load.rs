@@ -1,6 +1,7 @@
 //! Finds the files of a Keeper configuration and merges them into one document, in ClickHouse's order.
 
-use super::element::{Budget, Element, Unresolved, printable};
+use super::budget::Budget;
+use super::element::{Element, Unresolved, printable};
 use super::machine::Machine;
 use super::substitute::Substituter;
 use super::{ClickHouseConfigError, xml, yaml};
@@ -10,7 +11,8 @@ use std::path::{Path, PathBuf};
 
 /// File with the targets of `incl`, unless `include_from` names another.
 const DEFAULT_INCLUDES: &str = "/etc/metrika.xml";
-/// Elements that may be the root of a file of their own. ClickHouse does not allow that, but earlier releases did.
+/// Elements that may be the root of a file of their own. ClickHouse does not allow that, but earlier releases of
+/// Ringkeeper did.
 const FRAGMENTS: [&str; 4] = ["keeper_server", "listen_host", "max_connections", "prometheus"];
 
 /// Returns the document that Keeper would read. Each given file is followed by those in its override directories.

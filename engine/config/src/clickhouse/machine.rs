@@ -1,4 +1,4 @@
-//! The files and environment variables that a Keeper configuration can refer to. All I/O of the translation is here.
+//! The files and environment variables that a Keeper configuration can refer to.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};

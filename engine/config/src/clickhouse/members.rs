@@ -2,10 +2,10 @@
 //!
 //! Sources: `KeeperStateManager.cpp` and `KeeperServer.cpp` in ClickHouse.
 
-use super::Loss;
-use super::output::{self, Output};
+use super::output::Output;
+use super::source::Source;
 use super::tracked::Node;
-use super::translation::Source;
+use super::{Loss, scalar};
 use crate::address::{address, bare_host, is_wildcard};
 use crate::settings::keys;
 use std::collections::BTreeSet;
@@ -14,12 +14,15 @@ use std::net::Ipv6Addr;
 /// Keeper's default Raft port.
 const DEFAULT_PORT: u16 = 9234;
 const MAX_CLICKHOUSE_ID: u64 = i32::MAX as u64;
+/// Largest server ID in Ringkeeper.
+const MAX_ID: u64 = u8::MAX as u64;
+const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
 struct Member<'a> {
     id: u64,
     host: &'a str,
     port: u16,
-    votes: bool,
+    is_voter: bool,
 }
 
 /// Translates the members. Returns true if the connections between servers use TLS.
@@ -32,8 +35,8 @@ pub(super) fn translate(source: &Source<'_>, output: &mut Output) -> bool {
         output.reject("keeper_server.raft_configuration", reason);
     }
     let servers = raft.map(|raft| raft.all(|name| name.starts_with("server"))).unwrap_or_default();
-    let local_id = output.integer(keeper_server, "server_id", 0..=MAX_CLICKHOUSE_ID);
-    let is_reconfigurable = output.boolean(keeper_server, "enable_reconfiguration") == Some(true);
+    let local_id = output.take_integer(keeper_server, "server_id", 0..=MAX_CLICKHOUSE_ID);
+    let is_reconfigurable = output.take_boolean(keeper_server, "enable_reconfiguration") == Some(true);
     // A single server that can be reconfigured is an ensemble, so that it can grow.
     let min_ensemble_size = if is_reconfigurable { 1 } else { 2 };
     if servers.len() < min_ensemble_size {
@@ -65,7 +68,7 @@ pub(super) fn translate(source: &Source<'_>, output: &mut Output) -> bool {
         output.warn_difference("keeper_server.raft_configuration", how);
     }
     translate_peer_listener(source, this_server, output);
-    output.boolean(keeper_server, "raft_configuration.secure") == Some(true)
+    output.take_boolean(keeper_server, "raft_configuration.secure") == Some(true)
 }
 
 fn translate_standalone(servers: &[&Node<'_>], local_id: Option<u64>, output: &mut Output) {
@@ -84,19 +87,23 @@ fn translate_standalone(servers: &[&Node<'_>], local_id: Option<u64>, output: &m
     for field in ["hostname", "port"] {
         server.take_at(field);
     }
-    if output.integer(server, "id", 0..=MAX_CLICKHOUSE_ID).zip(local_id).is_some_and(|(id, local_id)| id != local_id) {
+    if output
+        .take_integer(server, "id", 0..=MAX_CLICKHOUSE_ID)
+        .zip(local_id)
+        .is_some_and(|(id, local_id)| id != local_id)
+    {
         output.reject("keeper_server.server_id", "is not the id of a server in raft_configuration");
     }
 }
 
 fn parse_member<'a>(server: &Node<'a>, output: &mut Output) -> Option<Member<'a>> {
-    let id = output.integer(server, "id", 0..=MAX_CLICKHOUSE_ID);
+    let id = output.take_integer(server, "id", 0..=MAX_CLICKHOUSE_ID);
     let host = server.take_at("hostname").map(bare_host);
-    let port = output.port(server, "port").unwrap_or(DEFAULT_PORT);
-    let votes = output.boolean(server, "can_become_leader").unwrap_or(true);
+    let port = output.take_port(server, "port").unwrap_or(DEFAULT_PORT);
+    let is_voter = output.take_boolean(server, "can_become_leader").unwrap_or(true);
     // Only values other than Keeper's defaults need a warning.
     server.take_if("priority", |priority| priority == "1");
-    server.take_if("start_as_follower", |text| output::boolean(text) == Some(false));
+    server.take_if("start_as_follower", |text| scalar::parse_boolean(text) == Some(false));
     let (Some(id), Some(host)) = (id, host) else {
         output.reject(&server.path, "needs an id and a hostname");
         return None;
@@ -108,7 +115,7 @@ fn parse_member<'a>(server: &Node<'a>, output: &mut Output) -> Option<Member<'a>
         output.reject(&server.path, "has a hostname that is neither a host name nor an IP address");
         return None;
     }
-    Some(Member { id, host, port, votes })
+    Some(Member { id, host, port, is_voter })
 }
 
 /// Writes `server.id` and the `server.N` entries. The entries depend only on the members, so all servers get the same.
@@ -118,7 +125,7 @@ fn write_entries(members: &[Member<'_>], this_server: Option<&Member<'_>>, outpu
         output.reject("keeper_server.raft_configuration", "has two servers with the same id");
     }
     // An ensemble cannot have both 0 and 255, because their session IDs would collide.
-    let fits = ids.last().is_none_or(|last| *last < 255 || *last == 255 && !ids.contains(&0));
+    let fits = ids.last().is_none_or(|last| *last < MAX_ID || *last == MAX_ID && !ids.contains(&0));
     if !fits {
         let how = "has server IDs that do not fit into 0 to 254, so the servers are renumbered from 1 in ID order";
         output.warn_difference("keeper_server.raft_configuration", how);
@@ -130,9 +137,9 @@ fn write_entries(members: &[Member<'_>], this_server: Option<&Member<'_>>, outpu
     let mut used_ports: BTreeSet<(&str, u16)> = members.iter().map(|member| (member.host, member.port)).collect();
     for member in members {
         // No server listens on the election port, but the syntax needs one that no other entry has.
-        let mut candidates = (member.port..=u16::MAX).chain(1024..member.port);
+        let mut candidates = (member.port..=u16::MAX).chain(FIRST_UNPRIVILEGED_PORT..member.port);
         let election_port = candidates.find(|port| used_ports.insert((member.host, *port))).unwrap_or(member.port);
-        let role = if member.votes { "" } else { ":observer" };
+        let role = if member.is_voter { "" } else { ":observer" };
         let entry = format!("{}:{election_port}{role}", address(member.host, member.port));
         output.set_named(&format!("{}{}", keys::SERVER.name, new_id(member)), entry);
     }
@@ -146,7 +153,7 @@ fn translate_peer_listener(source: &Source<'_>, this_server: Option<&Member<'_>>
     let is_local = |host: &&str| this_server.is_some_and(|this_server| this_server.host.eq_ignore_ascii_case(host));
     if nodes.is_empty() || hosts.iter().any(|host| is_wildcard(host)) {
         output.set(&keys::QUORUM_LISTEN_ON_ALL, true);
-        source.keeper_server.take_if("enable_ipv6", |text| output::boolean(text) == Some(true));
+        source.keeper_server.take_if("enable_ipv6", |text| scalar::parse_boolean(text) == Some(true));
         if !hosts.is_empty() && hosts.iter().all(|host| *host == "0.0.0.0") {
             output
                 .warn_difference("interserver_listen_host", "is 0.0.0.0, and quorumListenOnAllIPs also includes IPv6");

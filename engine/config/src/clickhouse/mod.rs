@@ -2,8 +2,10 @@
 //!
 //! The files are merged into one document as ClickHouse does it (`load`). The translation reads that document through
 //! `tracked`, which records every access, and `report` names whatever was not read. An element therefore cannot be
-//! dropped silently, even if this release has never heard of it.
+//! dropped silently, even if this release does not know it.
 
+mod budget;
+mod ciphers;
 mod element;
 mod listeners;
 mod load;
@@ -13,6 +15,8 @@ mod members;
 mod output;
 mod page;
 mod report;
+mod scalar;
+mod source;
 mod storage;
 mod substitute;
 #[cfg(test)]
@@ -90,7 +94,7 @@ fn translate_on(
             files.iter().map(|(file, _)| file.as_str()).collect::<Vec<_>>().join(", "),
         ));
     };
-    let source = translation::Source::new(&root, keeper_server, machine);
+    let source = source::Source::new(&root, keeper_server, machine);
     let mut output = Output::default();
     translation::translate(&source, &mut output);
     report::report_untranslated(&source, &mut output);

@@ -1,7 +1,7 @@
 //! Collects the result of a translation: settings, warnings, lost protections and invalid values.
 
 use super::tracked::Node;
-use super::{ClickHouseConfigError, Loss, Translated};
+use super::{ClickHouseConfigError, Loss, Translated, scalar};
 use crate::Key;
 use std::collections::HashSet;
 use std::fmt::Display;
@@ -56,9 +56,9 @@ impl Output {
     }
 
     /// Takes a Boolean value. Returns `None` if there is none, or if it is invalid, which is then an error.
-    pub fn boolean(&mut self, parent: &Node<'_>, path: &str) -> Option<bool> {
+    pub fn take_boolean(&mut self, parent: &Node<'_>, path: &str) -> Option<bool> {
         let node = parent.find(path)?;
-        let value = boolean(node.take()?);
+        let value = scalar::parse_boolean(node.take()?);
         if value.is_none() {
             self.reject(&node.path, "is neither true nor false");
         }
@@ -66,17 +66,17 @@ impl Output {
     }
 
     /// Takes an integer. Returns `None` if there is none, or if it is invalid, which is then an error.
-    pub fn integer(&mut self, parent: &Node<'_>, path: &str, range: RangeInclusive<u64>) -> Option<u64> {
+    pub fn take_integer(&mut self, parent: &Node<'_>, path: &str, range: RangeInclusive<u64>) -> Option<u64> {
         let node = parent.find(path)?;
-        let value = integer(node.take()?).filter(|value| range.contains(value));
+        let value = scalar::parse_integer(node.take()?).filter(|value| range.contains(value));
         if value.is_none() {
             self.reject(&node.path, &format!("is not an integer from {} to {}", range.start(), range.end()));
         }
         value
     }
 
-    pub fn port(&mut self, parent: &Node<'_>, path: &str) -> Option<u16> {
-        self.integer(parent, path, 0..=u16::MAX.into()).and_then(|port| port.try_into().ok())
+    pub fn take_port(&mut self, parent: &Node<'_>, path: &str) -> Option<u16> {
+        self.take_integer(parent, path, 0..=u16::MAX.into()).and_then(|port| port.try_into().ok())
     }
 
     /// Returns the result, or all errors. An accepted loss becomes a warning, and any other loss an error.
@@ -97,29 +97,6 @@ impl Output {
             left_out: distinct(left_out),
             differences: distinct(differences),
         })
-    }
-}
-
-/// Parses a Boolean value as ClickHouse does.
-pub(super) fn boolean(text: &str) -> Option<bool> {
-    match text.to_ascii_lowercase().as_str() {
-        "true" | "yes" | "on" => Some(true),
-        "false" | "no" | "off" => Some(false),
-        number => number.parse::<i64>().ok().map(|number| number != 0),
-    }
-}
-
-/// Parses a decimal or hexadecimal integer, or one with a size suffix such as `M` or `Gi`.
-fn integer(text: &str) -> Option<u64> {
-    if let Some(digits) = text.strip_prefix("0x") {
-        return u64::from_str_radix(digits, 16).ok();
-    }
-    let (text, base) = text.strip_suffix('i').map_or((text, 1000_u64), |text| (text, 1024));
-    let mut suffixes = [('k', 1), ('K', 1), ('M', 2), ('G', 3), ('T', 4)].into_iter();
-    match suffixes.find_map(|(suffix, power)| Some((text.strip_suffix(suffix)?, power))) {
-        Some((digits, power)) => digits.parse::<u64>().ok()?.checked_mul(base.pow(power)),
-        None if base == 1000 => text.parse().ok(),
-        None => None,
     }
 }
 

@@ -3,8 +3,8 @@
 use super::Loss;
 use super::element::printable;
 use super::output::{Output, distinct};
+use super::source::Source;
 use super::tracked::Node;
-use super::translation::Source;
 use std::collections::HashSet;
 
 /// Settings that need no warning: they only control how Keeper loads its files or starts, or tune OpenSSL.

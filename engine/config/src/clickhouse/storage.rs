@@ -2,8 +2,8 @@
 
 use super::Loss;
 use super::output::Output;
+use super::source::Source;
 use super::tracked::Node;
-use super::translation::Source;
 use crate::settings::keys;
 use std::path::Path;
 

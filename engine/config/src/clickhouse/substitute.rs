@@ -1,7 +1,8 @@
 //! Replaces `incl` and `from_env` attributes with the content that they refer to, and marks the elements whose content
 //! is not available.
 
-use super::element::{Budget, Element, SUBSTITUTIONS, Unresolved, printable};
+use super::budget::Budget;
+use super::element::{Element, SUBSTITUTIONS, Unresolved, printable};
 use super::machine::Machine;
 use super::xml;
 

@@ -3,10 +3,10 @@
 //! Keeper's defaults depend on the port. For clients and HTTPS, `verificationMode` is `relaxed` and the system's CAs
 //! are trusted. Between servers it is `none` and they are not (`KeeperServer.cpp` in ClickHouse).
 
-use super::Loss;
 use super::output::Output;
+use super::source::Source;
 use super::tracked::Node;
-use super::translation::Source;
+use super::{Loss, ciphers};
 use crate::settings::keys;
 use crate::{ClientAuth, PeerKind};
 use std::path::Path;
@@ -14,23 +14,10 @@ use std::path::Path;
 /// Usual locations of the system's CA certificates.
 const SYSTEM_CAS: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
-const TLS13_SUITES: [&str; 3] = ["TLS_AES_256_GCM_SHA384", "TLS_AES_128_GCM_SHA256", "TLS_CHACHA20_POLY1305_SHA256"];
-/// The supported TLS 1.2 cipher suites, by their names in OpenSSL and in Java.
-const TLS12_SUITES: [(&str, &str); 6] = [
-    ("ECDHE-ECDSA-AES256-GCM-SHA384", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"),
-    ("ECDHE-ECDSA-AES128-GCM-SHA256", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"),
-    ("ECDHE-ECDSA-CHACHA20-POLY1305", "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256"),
-    ("ECDHE-RSA-AES256-GCM-SHA384", "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"),
-    ("ECDHE-RSA-AES128-GCM-SHA256", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"),
-    ("ECDHE-RSA-CHACHA20-POLY1305", "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256"),
-];
-/// OpenSSL's keywords for sets that contain all supported suites.
-const ALL_SUITES: [&str; 3] = ["ALL", "DEFAULT", "HIGH"];
-/// OpenSSL's keywords for sets that contain no supported suite.
-const WEAK_SUITES: [&str; 17] = [
-    "ADH", "aNULL", "eNULL", "NULL", "LOW", "MEDIUM", "EXP", "EXPORT", "MD5", "DES", "3DES", "RC4", "SHA1", "PSK",
-    "SRP", "DSS", "kRSA",
-];
+/// Keeper's default of `loadDefaultCAFile` for clients and HTTPS.
+const CLIENT_PORT_LOADS_SYSTEM_CAS: bool = true;
+/// Keeper's default of `loadDefaultCAFile` between servers.
+const PEER_PORT_LOADS_SYSTEM_CAS: bool = false;
 
 const NO_KEY: &str = "needs TLS, but openSSL.server has no certificateFile and privateKeyFile: add them";
 const NO_CA: &str = "is strict, but caConfig does not name a file: put the CA certificates into one PEM file";
@@ -41,11 +28,13 @@ pub(super) fn translate_for_clients(source: &Source<'_>, output: &mut Output) ->
         return false;
     };
     output.set(&keys::CLIENT_CERT_RELOAD, true);
-    let mode = verification_mode(server, output).unwrap_or(ClientAuth::Want);
+    let mode = take_verification_mode(server, output).unwrap_or(ClientAuth::Want);
     let trust_store = match mode {
         ClientAuth::None => None,
         ClientAuth::Want => ca_file(source, server),
-        ClientAuth::Need => ca_file(source, server).or_else(|| system_cas(source, server, true, output)),
+        ClientAuth::Need => {
+            ca_file(source, server).or_else(|| system_cas(source, server, CLIENT_PORT_LOADS_SYSTEM_CAS, output))
+        }
     };
     if let Some(file) = trust_store {
         output.set(&keys::SSL_TRUST_STORE, file);
@@ -55,8 +44,15 @@ pub(super) fn translate_for_clients(source: &Source<'_>, output: &mut Output) ->
     true
 }
 
+/// The connections that need the `ssl.quorum.*` settings.
+pub(super) struct QuorumTlsUse {
+    pub peers: bool,
+    pub https: bool,
+}
+
 /// Writes the settings for TLS between servers and for HTTPS, which share them. Returns false if TLS is off for both.
-pub(super) fn translate_for_servers(source: &Source<'_>, peers: bool, https: bool, output: &mut Output) -> bool {
+pub(super) fn translate_for_servers(source: &Source<'_>, used_for: QuorumTlsUse, output: &mut Output) -> bool {
+    let QuorumTlsUse { peers, https } = used_for;
     let dependent_paths =
         [(peers, "keeper_server.raft_configuration.secure"), (https, "keeper_server.http_control.secure_port")];
     let dependent_paths: Vec<&str> =
@@ -66,17 +62,18 @@ pub(super) fn translate_for_servers(source: &Source<'_>, peers: bool, https: boo
     }
     let Some(server) = translate_common(source, PeerKind::Servers, &dependent_paths, output) else { return false };
     output.set(&keys::QUORUM_CERT_RELOAD, true);
-    let mode = verification_mode(server, output).unwrap_or(ClientAuth::None);
+    let mode = take_verification_mode(server, output).unwrap_or(ClientAuth::None);
     // The lookup marks the section as visited, even if only HTTPS uses TLS.
     let client = source.root.find("openSSL.client");
     let client = if peers { client } else { None };
     let incoming = ca_file(source, server).or_else(|| match mode {
-        ClientAuth::Need => system_cas(source, server, !peers, output),
+        ClientAuth::Need if peers => system_cas(source, server, PEER_PORT_LOADS_SYSTEM_CAS, output),
+        ClientAuth::Need => system_cas(source, server, CLIENT_PORT_LOADS_SYSTEM_CAS, output),
         ClientAuth::Want | ClientAuth::None => None,
     });
     // Ringkeeper presents its server certificate in both directions, so the CA of the server certificates comes first.
     let trust_store = client.and_then(|client| ca_file(source, client)).or(incoming);
-    let trust_store = trust_store.or_else(|| system_cas(source, client?, false, output));
+    let trust_store = trust_store.or_else(|| system_cas(source, client?, PEER_PORT_LOADS_SYSTEM_CAS, output));
     if incoming.is_some() && incoming != trust_store {
         let how = "differs from the CAs of openSSL.client, which Ringkeeper trusts in both directions: use one file";
         match mode {
@@ -152,7 +149,7 @@ fn translate_common<'a>(
         dependent_paths.iter().for_each(|path| output.record_loss(Loss::Tls, path, NO_KEY));
         return None;
     };
-    let versions = versions(server, output);
+    let versions = ciphers::take_versions(server, output);
     if versions.is_empty() {
         let how = "needs TLS, but openSSL.server disables TLS 1.2 and 1.3, the only versions that Ringkeeper has";
         dependent_paths.iter().for_each(|path| output.record_loss(Loss::Tls, path, how));
@@ -169,13 +166,13 @@ fn translate_common<'a>(
     if let [only] = versions[..] {
         output.set_named(&format!("{prefix}enabledProtocols"), only);
     }
-    if let Some(suites) = cipher_suites(server, &versions, output) {
+    if let Some(suites) = ciphers::take_suites(server, &versions, output) {
         output.set_named(&format!("{prefix}ciphersuites"), suites.join(","));
     }
-    if output.boolean(server, "fips") == Some(true) {
+    if output.take_boolean(server, "fips") == Some(true) {
         output.record_loss(Loss::Ciphers, "openSSL.server.fips", "has no equivalent: Ringkeeper has no FIPS mode");
     }
-    if output.boolean(server, "extendedVerification") == Some(true) {
+    if output.take_boolean(server, "extendedVerification") == Some(true) {
         let how = "has no exact equivalent: ssl.clientHostnameVerification checks the IP address of a client";
         output.record_loss(Loss::Verification, "openSSL.server.extendedVerification", how);
     }
@@ -187,47 +184,7 @@ fn certificate<'a>(server: &Node<'a>) -> Option<&'a str> {
     server.take_at("certificateFile").or_else(|| server.take_at("privateKeyFile"))
 }
 
-fn versions(server: &Node<'_>, output: &mut Output) -> Vec<&'static str> {
-    let disabled = server.take_at("disableProtocols").unwrap_or_default();
-    let is_enabled = |name: &str| !disabled.split([',', ';']).any(|entry| entry.trim() == name);
-    let needs_13 = output.boolean(server, "requireTLSv1_3") == Some(true);
-    let versions = [("TLSv1.2", is_enabled("tlsv1_2") && !needs_13), ("TLSv1.3", is_enabled("tlsv1_3"))];
-    versions.into_iter().filter_map(|(version, is_on)| is_on.then_some(version)).collect()
-}
-
-/// Returns the allowed cipher suites; `None` if all are allowed.
-fn cipher_suites(server: &Node<'_>, versions: &[&str], output: &mut Output) -> Option<Vec<&'static str>> {
-    let entries =
-        |path| Some(server.take_at(path)?.split([':', ',', ' ']).filter(|e| !e.is_empty()).collect::<Vec<_>>());
-    let mut suites = TLS13_SUITES.to_vec();
-    if let Some(listed) = entries("cipherSuites") {
-        suites.retain(|suite| listed.contains(suite));
-    }
-    let list = entries("cipherList").unwrap_or_else(|| vec!["ALL"]);
-    // A list of names can be translated. Of OpenSSL's expressions, only those that exclude nothing supported can.
-    let is_understood = |entry: &&str| match entry.strip_prefix(['!', '-']) {
-        Some(excluded) => WEAK_SUITES.contains(&excluded),
-        None => ALL_SUITES.contains(entry) || *entry == "@STRENGTH" || entry.contains('-') && !entry.contains('+'),
-    };
-    let allows_all = list.iter().any(|entry| ALL_SUITES.contains(entry));
-    suites.extend(TLS12_SUITES.iter().filter(|(name, _)| allows_all || list.contains(name)).map(|(_, java)| *java));
-    let version = |suite: &str| if TLS13_SUITES.contains(&suite) { "TLSv1.3" } else { "TLSv1.2" };
-    let is_usable = suites.iter().any(|suite| versions.contains(&version(suite)));
-    if !is_usable || !list.iter().all(is_understood) {
-        let how = "cannot be translated: list ECDHE suites with AES-GCM or ChaCha20 by name, or set ssl.ciphersuites";
-        output.record_loss(Loss::Ciphers, "openSSL.server.cipherList", how);
-        return None;
-    }
-    if versions.contains(&"TLSv1.2") && !suites.iter().any(|suite| version(suite) == "TLSv1.2") {
-        output.warn_difference(
-            "openSSL.server.cipherList",
-            "has no suite that Ringkeeper supports, so only TLS 1.3 works",
-        );
-    }
-    (suites.len() < TLS13_SUITES.len() + TLS12_SUITES.len()).then_some(suites)
-}
-
-fn verification_mode(section: &Node<'_>, output: &mut Output) -> Option<ClientAuth> {
+fn take_verification_mode(section: &Node<'_>, output: &mut Output) -> Option<ClientAuth> {
     let node = section.find("verificationMode")?;
     match node.take()?.to_ascii_lowercase().as_str() {
         "none" => Some(ClientAuth::None),
@@ -268,7 +225,7 @@ fn system_cas(source: &Source<'_>, section: &Node<'_>, by_default: bool, output:
     let file = SYSTEM_CAS.into_iter().find(|file| source.machine.is_file(Path::new(file)))?;
     // With `verificationMode` none they are loaded, but do not have to match the certificates in use.
     let is_verifying = section.find("verificationMode").is_none_or(|mode| mode.peek().text.trim() != "none");
-    (is_verifying && output.boolean(section, "loadDefaultCAFile").unwrap_or(by_default)).then_some(file)
+    (is_verifying && output.take_boolean(section, "loadDefaultCAFile").unwrap_or(by_default)).then_some(file)
 }
 
 const fn mode_name(mode: ClientAuth) -> &'static str {

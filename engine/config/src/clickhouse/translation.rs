@@ -2,26 +2,14 @@
 //!
 //! Sources: `Keeper.cpp`, `CoordinationSettings.cpp` and `KeeperContext.cpp` in ClickHouse.
 
-use super::machine::Machine;
 use super::output::{self, Output};
+use super::source::Source;
 use super::tracked::Node;
-use super::{Loss, listeners, members, storage};
+use super::{Loss, listeners, members, scalar, storage};
 use crate::four_letter::Word;
 use crate::settings::{keys, values};
 use ringkeeper_core::frame;
 
-/// Top-level elements that only the configuration of `clickhouse-server` has.
-const SERVER_ONLY: [&str; 9] = [
-    "tcp_port",
-    "tcp_port_secure",
-    "http_port",
-    "https_port",
-    "interserver_http_port",
-    "interserver_https_port",
-    "users_config",
-    "user_directories",
-    "remote_servers",
-];
 /// The words of Keeper's default list that Ringkeeper has.
 const DEFAULT_WORDS: &str = "conf,cons,crst,envi,ruok,srst,srvr,stat,wchs,dirs,mntr,isro,apiv,csnp,lgif,rqld,ydld,ftfl";
 const DEFAULT_MIN_SESSION_MS: u64 = 10_000;
@@ -29,24 +17,11 @@ const DEFAULT_MAX_SESSION_MS: u64 = 100_000;
 const MAX_WRITE_BYTES: u64 = frame::MAX_LEN as u64 / 2;
 /// Lower bound of `jute.maxbuffer`.
 const MIN_REQUEST_LIMIT: u64 = 4096;
+/// Lower bound of `snapCount`.
+const MIN_SNAP_COUNT: u64 = 2;
+/// Upper bound of `autopurge.snapRetainCount`.
+const MAX_RETAINED_SNAPSHOTS: u64 = 1_000_000;
 const I32_MAX: u64 = i32::MAX as u64;
-
-/// The input of a translation.
-pub(super) struct Source<'a> {
-    pub root: &'a Node<'a>,
-    /// The `keeper_server` element.
-    pub keeper_server: &'a Node<'a>,
-    pub machine: &'a dyn Machine,
-    /// Keeper runs inside `clickhouse-server`, which owns most of the file and has other default directories.
-    pub is_embedded: bool,
-}
-
-impl<'a> Source<'a> {
-    pub fn new(root: &'a Node<'a>, keeper_server: &'a Node<'a>, machine: &'a dyn Machine) -> Source<'a> {
-        let is_embedded = root.children.iter().any(|child| SERVER_ONLY.contains(&child.name()));
-        Source { root, keeper_server, machine, is_embedded }
-    }
-}
 
 pub(super) fn translate(source: &Source<'_>, output: &mut Output) {
     output.set(&keys::CLICKHOUSE_COMPATIBILITY, true);
@@ -64,8 +39,8 @@ pub(super) fn translate(source: &Source<'_>, output: &mut Output) {
 }
 
 fn translate_session_timeouts(keeper_server: &Node<'_>, output: &mut Output) {
-    let min = output.integer(keeper_server, "coordination_settings.min_session_timeout_ms", 0..=I32_MAX);
-    let max = output.integer(keeper_server, "coordination_settings.session_timeout_ms", 1..=I32_MAX);
+    let min = output.take_integer(keeper_server, "coordination_settings.min_session_timeout_ms", 0..=I32_MAX);
+    let max = output.take_integer(keeper_server, "coordination_settings.session_timeout_ms", 1..=I32_MAX);
     let max = max.unwrap_or(DEFAULT_MAX_SESSION_MS);
     if min.is_some_and(|min| min > max) {
         let how = "is above session_timeout_ms, and is lowered to it";
@@ -77,7 +52,7 @@ fn translate_session_timeouts(keeper_server: &Node<'_>, output: &mut Output) {
 
 fn translate_request_size(keeper_server: &Node<'_>, output: &mut Output) {
     const PATH: &str = "keeper_server.coordination_settings.max_request_size";
-    let given = output.integer(keeper_server, "coordination_settings.max_request_size", 0..=u64::MAX);
+    let given = output.take_integer(keeper_server, "coordination_settings.max_request_size", 0..=u64::MAX);
     let limit = given.filter(|bytes| *bytes != 0).unwrap_or(u64::MAX);
     if limit > MAX_WRITE_BYTES {
         output
@@ -92,11 +67,11 @@ fn translate_limits(source: &Source<'_>, output: &mut Output) {
     // Keeper has no limit per client address.
     output.set(&keys::MAX_CLIENT_CNXNS, 0);
     if !source.is_embedded
-        && let Some(connections) = output.integer(source.root, "max_connections", 0..=I32_MAX)
+        && let Some(connections) = output.take_integer(source.root, "max_connections", 0..=I32_MAX)
     {
         output.set(&keys::MAX_CNXNS, connections);
     }
-    let bytes = output.integer(source.keeper_server, "max_memory_usage_soft_limit", 0..=i64::MAX as u64);
+    let bytes = output.take_integer(source.keeper_server, "max_memory_usage_soft_limit", 0..=i64::MAX as u64);
     if let Some(bytes) = bytes.filter(|bytes| *bytes != 0) {
         output.set(&keys::MEMORY_LIMIT, bytes);
         let how = "becomes memory.limit.bytes; writes are rejected from 90% of it (memory.refuse.percent)";
@@ -114,21 +89,23 @@ fn translate_limits(source: &Source<'_>, output: &mut Output) {
 }
 
 fn translate_persistence(keeper_server: &Node<'_>, output: &mut Output) {
-    if let Some(is_synced) = output.boolean(keeper_server, "coordination_settings.force_sync") {
+    if let Some(is_synced) = output.take_boolean(keeper_server, "coordination_settings.force_sync") {
         output.set(&keys::FORCE_SYNC, if is_synced { "yes" } else { "no" });
     }
-    match output.integer(keeper_server, "coordination_settings.snapshot_distance", 0..=u64::MAX) {
+    match output.take_integer(keeper_server, "coordination_settings.snapshot_distance", 0..=u64::MAX) {
         None => {}
         Some(0) => {
             output.warn_omitted("keeper_server.coordination_settings.snapshot_distance", "snapshots are always on")
         }
-        Some(distance) => output.set(&keys::SNAP_COUNT, distance.clamp(2, I32_MAX)),
+        Some(distance) => output.set(&keys::SNAP_COUNT, distance.clamp(MIN_SNAP_COUNT, I32_MAX)),
     }
-    if let Some(count) = output.integer(keeper_server, "coordination_settings.snapshots_to_keep", 0..=1_000_000) {
+    if let Some(count) =
+        output.take_integer(keeper_server, "coordination_settings.snapshots_to_keep", 0..=MAX_RETAINED_SNAPSHOTS)
+    {
         output.set(&keys::SNAP_RETAIN_COUNT, count);
     }
     // Reads are local by default in both servers.
-    keeper_server.take_if("coordination_settings.quorum_reads", |text| output::boolean(text) == Some(false));
+    keeper_server.take_if("coordination_settings.quorum_reads", |text| scalar::parse_boolean(text) == Some(false));
 }
 
 fn translate_whitelist(keeper_server: &Node<'_>, output: &mut Output) {

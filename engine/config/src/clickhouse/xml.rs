@@ -1,6 +1,7 @@
 //! Parses an XML configuration file.
 
-use super::element::{Budget, Element};
+use super::budget::Budget;
+use super::element::Element;
 use roxmltree::{Document, Error, Node, ParsingOptions};
 
 /// Limit on the number of entity references times the size of their definitions. The parser limits only the nesting.

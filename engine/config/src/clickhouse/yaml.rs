@@ -3,7 +3,8 @@
 //! A key is an element, `@key` an attribute and `#text` the text; a sequence repeats its element. Scalars keep their
 //! spelling. Source: `YAMLParser.cpp` in ClickHouse.
 
-use super::element::{Budget, Element};
+use super::budget::Budget;
+use super::element::Element;
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
 use std::collections::HashMap;
 use std::rc::Rc;

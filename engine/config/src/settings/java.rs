@@ -74,7 +74,9 @@ impl JavaProperties {
                 _ if let Some(value) = self.get(name) => expanded += value,
                 _ => {
                     expanded += &format!("${{{name}}}");
-                    unset.extend(Some(name).filter(|name| !name.starts_with('{')));
+                    if !name.starts_with('{') {
+                        unset.push(name);
+                    }
                 }
             }
             rest = remainder;

@@ -4,9 +4,9 @@
 use super::java::JavaProperties;
 use super::problem::{Problem, Problems};
 use super::shell::{Origin, Variables, Word};
-use super::zookeeper::{self, SettingLocation};
 use super::{Inputs, Setting, Source, keys};
 use crate::properties;
+use ringkeeper_core::zookeeper_settings::{self, SettingLocation};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -37,7 +37,7 @@ pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
     let (variables, scripts) = server_variables(inputs, problems);
     let location = |word: &Word, variable| match word.origin {
         Origin::Environment => format!("environment {variable}"),
-        Origin::Script(number, line) => format!("{}:{line}", scripts[number].display()),
+        Origin::Script { index, line } => format!("{}:{line}", scripts[index].display()),
     };
     let mut settings = Vec::new();
     if let Some(word) = variables.words(AUTOCREATE_DISABLE_VARIABLE).first() {
@@ -61,7 +61,7 @@ pub(super) fn server_properties(inputs: &Inputs) -> JavaProperties {
 
 pub(crate) fn client_properties(env: &[(String, String)]) -> JavaProperties {
     let (variables, mut properties) = (Variables::from_env(env), JavaProperties::predefined(env));
-    let words = CLIENT_VARIABLES.into_iter().flat_map(|variable| flags(&variables.words(variable)));
+    let words = CLIENT_VARIABLES.into_iter().flat_map(|variable| join_quoted(&variables.words(variable)));
     words.for_each(|word| properties.add_flag(&word.text, true));
     properties
 }
@@ -74,20 +74,20 @@ fn server_variables(inputs: &Inputs, problems: &mut Problems) -> (Variables, Vec
     // `zkEnv.sh` sets this variable before it reads them.
     let config_dir = ("ZOOCFGDIR".to_owned(), Path::new(".").join(dir).display().to_string());
     let mut variables = Variables::from_env(&[&[config_dir], &inputs.env[..]].concat());
-    let scripts = read_scripts(dir, &mut variables, problems);
+    let scripts = apply_scripts(dir, &mut variables, problems);
     (variables, scripts)
 }
 
 /// Returns each flag with its variable, in ascending precedence.
 fn server_flags(variables: &Variables) -> impl Iterator<Item = (&'static str, Word)> {
-    let flags_of = |variable| flags(&variables.words(variable)).into_iter().map(move |word| (variable, word));
+    let flags_of = |variable| join_quoted(&variables.words(variable)).into_iter().map(move |word| (variable, word));
     let applies = |(variable, word): &(&str, Word)| *variable != DEBIAN_VARIABLE || word.origin != Origin::Environment;
     SERVER_VARIABLES.into_iter().flat_map(flags_of).filter(applies)
 }
 
-/// Reads the scripts that exist; returns their paths in the order of their numbers in [`Origin::Script`].
-fn read_scripts(dir: &Path, variables: &mut Variables, problems: &mut Problems) -> Vec<PathBuf> {
-    let mut read = Vec::new();
+/// Applies the assignments of the scripts that exist. Returns their paths, indexed as in [`Origin::Script`].
+fn apply_scripts(dir: &Path, variables: &mut Variables, problems: &mut Problems) -> Vec<PathBuf> {
+    let mut applied = Vec::new();
     for path in SCRIPTS.map(|name| dir.join(name)) {
         let text = match std::fs::read(&path) {
             Ok(bytes) => properties::decode(&bytes).map(|decoded| decoded.text).map_err(|error| error.to_string()),
@@ -96,8 +96,8 @@ fn read_scripts(dir: &Path, variables: &mut Variables, problems: &mut Problems) 
         };
         match text {
             Ok(text) => {
-                variables.read(&text);
-                read.push(path);
+                variables.apply_script(&text);
+                applied.push(path);
             }
             Err(reason) => {
                 let hint = "make it readable by the server if it contains settings, or remove it";
@@ -105,11 +105,11 @@ fn read_scripts(dir: &Path, variables: &mut Variables, problems: &mut Problems) 
             }
         }
     }
-    read
+    applied
 }
 
 /// Joins words that quotes keep together. A shell would not do so for a variable, but people expect it.
-fn flags(mut words: &[Word]) -> Vec<Word> {
+fn join_quoted(mut words: &[Word]) -> Vec<Word> {
     let mut flags = Vec::new();
     while let Some(first) = words.first() {
         let unquoted = |count: usize| {
@@ -128,7 +128,7 @@ fn flags(mut words: &[Word]) -> Vec<Word> {
 /// Returns the setting in a `-D` flag; `None` for other flags, and for those that are ignored with a warning.
 fn parse_property(word: &Word, origin: &str, problems: &mut Problems) -> Option<Setting> {
     let (name, value) = word.text.strip_prefix("-D")?.split_once('=')?;
-    let location = zookeeper::find(name).map(|(location, _)| location);
+    let location = zookeeper_settings::find(name).map(|(location, _)| location);
     if !name.starts_with("zookeeper.") && location.is_none() {
         return None;
     }

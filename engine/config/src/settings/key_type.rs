@@ -1,6 +1,8 @@
 //! Describes one setting: the row type of the table in [`super::keys`].
 
+pub use super::group::Group;
 use super::units;
+pub use super::units::parse_int;
 
 /// One setting. The parser, the flags, the help, the documentation and `conf` take everything about it from here.
 #[derive(Debug)]
@@ -224,16 +226,16 @@ impl Key {
         }
     }
 
-    /// Returns a valid value for messages.
-    pub fn example(&self) -> &'static str {
+    /// Returns a valid value for messages; `None` for free text or an integer without a default.
+    pub fn example(&self) -> Option<&'static str> {
         match (self.kind, self.default) {
-            (Kind::Shaped { example, .. }, _) => example,
-            (_, Fallback::Value(value)) => value,
-            (Kind::OneOf(words), _) => words[0],
-            (Kind::Bool, _) => "true",
-            (Kind::YesNo, _) => "yes",
-            (Kind::Path, _) => "/var/lib/ringkeeper",
-            (Kind::Int { .. } | Kind::Text, _) => "",
+            (Kind::Shaped { example, .. }, _) => Some(example),
+            (_, Fallback::Value(value)) => Some(value),
+            (Kind::OneOf(words), _) => words.first().copied(),
+            (Kind::Bool, _) => Some("true"),
+            (Kind::YesNo, _) => Some("yes"),
+            (Kind::Path, _) => Some("/var/lib/ringkeeper"),
+            (Kind::Int { .. } | Kind::Text, _) => None,
         }
     }
 
@@ -245,9 +247,9 @@ impl Key {
                 number if number > max => Err(format!("is greater than {max}")),
                 _ => Ok(()),
             },
-            Kind::Bool if !one_of(value, &["true", "false"]) => Err("is neither true nor false".to_owned()),
-            Kind::YesNo if !one_of(value, &["yes", "no"]) => Err("is neither yes nor no".to_owned()),
-            Kind::OneOf(words) if !one_of(value, words) => Err("is not one of the allowed values".to_owned()),
+            Kind::Bool if !is_one_of(value, &["true", "false"]) => Err("is neither true nor false".to_owned()),
+            Kind::YesNo if !is_one_of(value, &["yes", "no"]) => Err("is neither yes nor no".to_owned()),
+            Kind::OneOf(words) if !is_one_of(value, words) => Err("is not one of the allowed values".to_owned()),
             Kind::Path if value.is_empty() => Err("is empty".to_owned()),
             Kind::Shaped { check, .. } => check(value),
             _ => Ok(()),
@@ -258,31 +260,14 @@ impl Key {
 /// Prefix of all environment variables of the server.
 pub const ENV_PREFIX: &str = "RINGKEEPER_";
 
-fn one_of(value: &str, words: &[&str]) -> bool {
+fn is_one_of(value: &str, words: &[&str]) -> bool {
     words.iter().any(|word| word.eq_ignore_ascii_case(value))
-}
-
-/// Parses an integer in decimal or, as Java's system properties allow, with `0x`.
-pub fn parse_int(value: &str) -> Option<i64> {
-    let (negative, digits) = match value.strip_prefix('-') {
-        Some(digits) => (true, digits),
-        None => (false, value.strip_prefix('+').unwrap_or(value)),
-    };
-    let (radix, digits) = match digits.strip_prefix("0x").or_else(|| digits.strip_prefix("0X")) {
-        Some(hex) => (16, hex),
-        None => (10, digits),
-    };
-    if !digits.starts_with(|c: char| c.is_digit(radix)) {
-        return None;
-    }
-    let magnitude = i64::from_str_radix(digits, radix).ok()?;
-    Some(if negative { -magnitude } else { magnitude })
 }
 
 /// Converts a name to a flag: `autopurge.snapRetainCount` → `autopurge-snap-retain-count`. A run of capitals is one
 /// word (`skipACL` → `skip-acl`).
 fn kebab_case(name: &str) -> String {
-    let mut flag = String::with_capacity(name.len() + 8);
+    let mut flag = String::new();
     let mut previous = '.';
     for c in name.chars() {
         if c.is_ascii_uppercase() && (previous.is_ascii_lowercase() || previous.is_ascii_digit()) {
@@ -292,49 +277,6 @@ fn kebab_case(name: &str) -> String {
         previous = c;
     }
     flag
-}
-
-/// Sections, in the order of the documentation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Group {
-    Data,
-    Clients,
-    Limits,
-    Tls,
-    PeerTls,
-    Sessions,
-    Tree,
-    Access,
-    Log,
-    Snapshots,
-    Executors,
-    Operations,
-    Ensemble,
-    Other,
-}
-
-impl Group {
-    /// All groups with their headings.
-    pub const ALL: [(Group, &str); 14] = [
-        (Group::Data, "Directories"),
-        (Group::Clients, "Clients and connections"),
-        (Group::Limits, "Limits and protection"),
-        (Group::Tls, "TLS for clients"),
-        (Group::PeerTls, "TLS between servers"),
-        (Group::Sessions, "Time and sessions"),
-        (Group::Tree, "Znodes and quotas"),
-        (Group::Access, "Identity and access"),
-        (Group::Log, "Transaction log"),
-        (Group::Snapshots, "Snapshots and retention"),
-        (Group::Executors, "Executors"),
-        (Group::Operations, "Operations"),
-        (Group::Ensemble, "Ensemble"),
-        (Group::Other, "Other ZooKeeper settings"),
-    ];
-
-    pub fn title(self) -> &'static str {
-        Group::ALL.iter().find(|(group, _)| *group == self).expect("all groups are among them").1
-    }
 }
 
 #[cfg(test)]
@@ -353,16 +295,6 @@ mod tests {
         let interval = "RINGKEEPER_ZNODE_CONTAINER_CHECK_INTERVAL_MS";
         check("znode.container.checkIntervalMs", "znode-container-check-interval-ms", interval);
         assert_eq!(Key::family("server.", Group::Ensemble).flag(), None);
-    }
-
-    #[test]
-    fn integers_are_parsed_with_sign_and_hex_prefix() {
-        for (text, number) in [("0", 0), ("-1", -1), ("+7", 7), ("0xfffff", 1_048_575), ("-0x10", -16)] {
-            assert_eq!(parse_int(text), Some(number), "{text}");
-        }
-        for text in ["", "-", "0x", "1s", "1.5", " 1", "--1", "0x-1", "99999999999999999999"] {
-            assert_eq!(parse_int(text), None, "{text}");
-        }
     }
 
     #[test]

@@ -18,7 +18,6 @@ macro_rules! keys {
 
 const I32_MAX: i64 = i32::MAX as i64;
 const MIB: i64 = 1 << 20;
-const HEARTBEATS: &str = zookeeper::HEARTBEATS;
 
 keys! {
     DATA_DIR = Key::path("dataDir", Group::Data).required()
@@ -421,7 +420,7 @@ keys! {
     INIT_LIMIT = Key::int("initLimit", Group::Ensemble, 1, I32_MAX, "10").unit("ticks")
         .help("Timeout for a quorum to catch up with a new leader, in multiples of tickTime. If the catch-up makes no progress for this long, the leader steps down and a new election starts.");
     SYNC_LIMIT = Key::int("syncLimit", Group::Ensemble, 1, I32_MAX, "5").unit("ticks")
-        .no_effect(HEARTBEATS)
+        .no_effect(zookeeper::HEARTBEATS)
         .help("In ZooKeeper, the maximum time by which a follower may lag behind the leader.");
     ENSEMBLE_NAME = Key::shaped("ensemble.name", Group::Ensemble, "1 to 64 letters, digits, dots, dashes or underscores", "ringkeeper", values::check_ensemble_name)
         .or("ringkeeper")
@@ -485,7 +484,7 @@ mod tests {
             if let Fallback::Value(value) = key.default {
                 assert_eq!(key.check(value), Ok(()), "{}", key.name);
             }
-            assert!(key.example().is_empty() || key.check(key.example()).is_ok(), "{}", key.name);
+            assert!(key.example().is_none_or(|example| key.check(example).is_ok()), "{}", key.name);
             if key.effect == Effect::Supported {
                 assert!(key.meaning.ends_with('.'), "{}: no meaning", key.name);
                 let (description, _) = key.description_and_page();

@@ -1,19 +1,24 @@
-//! Resolves the effective value of each setting. In order of precedence, a value comes from a flag, the environment,
-//! the file, a JVM option or the default.
+//! The effective value of each setting. In order of precedence, a value comes from a flag, the environment, the file, a
+//! JVM option or the default.
 
 pub mod common;
+mod group;
 pub(crate) mod image;
 pub(crate) mod java;
 mod jvm_options;
 pub mod key_type;
 pub mod keys;
+mod kubernetes;
 pub(crate) mod masking;
 mod plausibility;
 pub mod problem;
 pub mod reading;
 mod reload;
+mod resolve;
+mod setting;
 mod shell;
 mod sources;
+mod spelling;
 pub mod units;
 mod validation;
 pub mod values;
@@ -22,78 +27,15 @@ pub mod zookeeper;
 use crate::address::{Address, bare_host};
 use crate::secret::{Secret, redact_value};
 pub(crate) use jvm_options::client_properties;
-use key_type::{ENV_PREFIX, Fallback, Key, Kind, parse_int};
+use key_type::{Fallback, Key, Kind, parse_int};
 use masking::MASK;
-use problem::{Problem, Problems};
+use problem::Problem;
 pub use reload::{Change, changes};
+pub use setting::{Setting, Source};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use validation::{check_effect, check_value, report_unknown};
-use zookeeper::SettingLocation;
-
-/// Source of a value, in ascending precedence.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Source {
-    /// The setting was not given.
-    Default,
-    /// The value follows from other settings, or from a file such as `myid`; the text names the origin.
-    Derived(String),
-    /// A JVM option in a variable or script that ZooKeeper's start scripts read, with its location:
-    /// `java.env:2, -Djute.maxbuffer`.
-    Java(String),
-    File {
-        /// Path as the user wrote it.
-        path: PathBuf,
-        /// Line number, counted from 1.
-        line: u32,
-    },
-    /// An environment variable, by its name.
-    Env(String),
-    /// A command-line flag as the user wrote it.
-    Flag(String),
-}
-
-impl Source {
-    /// Returns true for variables with this server's prefix, false for those of ZooKeeper's images.
-    pub(crate) fn is_ringkeeper_variable(&self) -> bool {
-        matches!(self, Source::Env(name) if name.starts_with(ENV_PREFIX))
-    }
-}
-
-impl fmt::Display for Source {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Source::Default => f.write_str("default"),
-            Source::Derived(from) | Source::Java(from) => f.write_str(from),
-            Source::File { path, line } => write!(f, "{}:{line}", path.display()),
-            Source::Env(name) => write!(f, "environment {name}"),
-            Source::Flag(flag) => write!(f, "flag {flag}"),
-        }
-    }
-}
-
-/// A name and a value, with their source.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Setting {
-    /// The name as in the table; for a member of a family its full name.
-    pub name: String,
-    /// The value as given, trimmed. Messages use `Setting::printable` instead.
-    pub value: String,
-    pub source: Source,
-}
-
-impl fmt::Display for Setting {
-    /// Shows the source, too, if the setting was given: `zoo.cfg:3: tickTime=2000`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !matches!(self.source, Source::Default | Source::Derived(_)) {
-            write!(f, "{}: ", self.source)?;
-        }
-        f.write_str(&self.printable())
-    }
-}
 
 /// Raw inputs of the configuration.
 #[derive(Clone, Default)]
@@ -107,7 +49,7 @@ pub struct Inputs {
     pub flags: Vec<(String, String, String)>,
 }
 
-/// Effective values.
+/// The effective values. An accessor panics if the key's row in [`keys`] does not have the type that it returns.
 #[derive(Clone, Default)]
 pub struct Settings {
     /// Given or derived settings that belong to no family.
@@ -118,95 +60,6 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Reads all inputs. Errors and warnings go to `problems`; a wrong value is not used.
-    pub fn resolve(inputs: &Inputs, problems: &mut Problems) -> Settings {
-        let mut settings = Settings { inputs: Arc::new(inputs.clone()), ..Settings::default() };
-        for given in sources::collect(inputs, problems) {
-            settings.insert(given, problems);
-        }
-        settings.load_dynamic_file(problems);
-        settings.warn_about_file_only_settings(problems);
-        settings.drop_disabled_tls_port();
-        settings.downgrade_errors_of_disabled_ports(problems);
-        settings
-    }
-
-    /// ZooKeeper does not read the settings of an HTTP server that is off, so invalid ones in its file only warn.
-    fn downgrade_errors_of_disabled_ports(&self, problems: &mut Problems) {
-        let admin = self.is(&keys::ADMIN_ENABLE, "false").then_some("admin.");
-        let metrics = self.given(&keys::METRICS_PROVIDER).is_none().then_some("metricsProvider.httpPort");
-        let is_unused = |error: &mut Problem| {
-            let mut prefixes = admin.into_iter().chain(metrics);
-            matches!(error.source, Source::File { .. }) && prefixes.any(|prefix| error.subject.starts_with(prefix))
-        };
-        let ignored = |error: Problem| Problem { reason: format!("is ignored, because it {}", error.reason), ..error };
-        problems.warnings.extend(problems.errors.extract_if(.., is_unused).map(ignored));
-    }
-
-    /// Templates write `secureClientPort=0` for no TLS. ZooKeeper starts with that, even without a key store.
-    fn drop_disabled_tls_port(&mut self) {
-        let is_zero = self
-            .given(&keys::SECURE_CLIENT_PORT)
-            .is_some_and(|it| reading::has_zookeeper_syntax(it) && it.value == "0");
-        if is_zero && self.given(&keys::CLIENT_PORT).is_some() && self.given(&keys::SSL_KEY_STORE).is_none() {
-            self.exact.remove(keys::SECURE_CLIENT_PORT.name);
-        }
-    }
-
-    /// Warns about JVM options that ZooKeeper would ignore, because it reads those settings only from its file.
-    fn warn_about_file_only_settings(&self, problems: &mut Problems) {
-        for given in self.exact.values().filter(|given| matches!(given.source, Source::Java(_))) {
-            if matches!(zookeeper::find(&given.name), Some((SettingLocation::File, _))) {
-                let reason =
-                    "takes effect in Ringkeeper, but ZooKeeper reads this setting only from the configuration file";
-                problems.warn(Problem::new(given, reason, "move it to the file if it is intended, or remove it"));
-            }
-        }
-    }
-
-    /// Adds the members in `dynamicConfigFile`, which have the precedence of the configuration file.
-    fn load_dynamic_file(&mut self, problems: &mut Problems) {
-        let Some(given) = self.given(&keys::DYNAMIC_CONFIG_FILE).cloned() else { return };
-        let from_file = |name: &str| self.members.get(name).is_some_and(|m| matches!(m.source, Source::File { .. }));
-        for member in sources::from_dynamic_file(&given, from_file, problems) {
-            let overruled = self.members.get(&member.name).is_some_and(|m| !matches!(m.source, Source::File { .. }));
-            if !overruled {
-                self.insert(member, problems);
-            }
-        }
-    }
-
-    /// Validates a setting and stores it. It replaces an earlier one of the same name.
-    fn insert(&mut self, given: Setting, problems: &mut Problems) {
-        let Some(key) = keys::find(&given.name) else {
-            return report_unknown(&given, problems);
-        };
-        if key.secret && matches!(given.source, Source::Flag(_)) {
-            let reason = "is a secret on the command line, where every user of the machine can see it";
-            problems.warn(Problem::new(
-                &given,
-                reason,
-                "set it in the configuration file or in an environment variable",
-            ));
-        }
-        let Some(given) = check_value(given, key, problems) else { return };
-        check_effect(&given, key, problems);
-        let name = given.name.strip_prefix("zookeeper.").unwrap_or(&given.name).to_owned();
-        let given = Setting { name: name.clone(), ..given };
-        let before = match key.family {
-            true => self.members.insert(name, given.clone()),
-            false => self.exact.insert(key.name, given.clone()),
-        };
-        let Some(before) = before.filter(|before| same_layer(&before.source, &given.source)) else { return };
-        if key.name == keys::SERVER.name && before.value != given.value {
-            let reason = format!("has the same server ID as another entry ({})", before.source);
-            problems.reject(Problem::new(&given, reason, "give each server a unique ID"));
-        } else {
-            let reason = format!("is set twice, and overrides {}", before.source);
-            problems.warn(Problem::new(&given, reason, "keep one of them"));
-        }
-    }
-
     /// Returns the inputs that the settings were read from.
     pub fn inputs(&self) -> &Inputs {
         &self.inputs
@@ -317,10 +170,4 @@ impl Settings {
         let source = self.given(key).map_or(Source::Default, |setting| setting.source.clone());
         Setting { name: key.name.to_owned(), value: self.masked_value(key), source }
     }
-}
-
-/// Returns true if both sources are files, flags or JVM options. A repetition there is probably a mistake.
-fn same_layer(a: &Source, b: &Source) -> bool {
-    use Source::{File, Flag, Java};
-    matches!((a, b), (File { .. }, File { .. }) | (Flag(_), Flag(_)) | (Java(_), Java(_)))
 }

@@ -3,9 +3,9 @@
 use super::key_type::{Fallback, Key, Kind, parse_int};
 use super::problem::ValueWarning;
 use super::values::list;
-use super::zookeeper::{self, SettingLocation, ValueSyntax};
 use super::{Setting, Source, keys};
 use crate::four_letter::Word;
+use ringkeeper_core::zookeeper_settings::{self, SettingLocation, ValueSyntax};
 
 /// Settings for which ZooKeeper accepts numbers beyond the bounds, too; the server then uses the bound.
 const CLAMPED_SETTINGS: [&str; 12] = [
@@ -40,25 +40,13 @@ pub(super) fn has_zookeeper_syntax(given: &Setting) -> bool {
 /// Interprets a value as ZooKeeper does; `None` if it is used as written.
 pub fn interpret(given: &Setting, key: &Key) -> Option<EffectiveValue> {
     let value = &given.value;
-    let syntax = zookeeper::find(key.name).map(|(_, syntax)| syntax);
+    let syntax = zookeeper_settings::find(key.name).map(|(_, syntax)| syntax);
     let has_zookeeper_syntax = has_zookeeper_syntax(given);
     match (key.kind, syntax) {
-        (Kind::Int { min, max }, _) => {
-            let decoded = if syntax == Some(ValueSyntax::Number) && has_zookeeper_syntax {
-                decode_java_integer(value)
-            } else {
-                None
-            };
-            clamp(key, min, max, decoded.as_deref().unwrap_or(value)).or(decoded.map(|decoded| EffectiveValue {
-                warning: Some(ValueWarning::new(
-                    format!(
-                        "is treated as {decoded}: as in Java, a leading 0 means octal, and a leading # hexadecimal"
-                    ),
-                    "write the intended value in decimal, without the prefix",
-                )),
-                value: decoded,
-            }))
+        (Kind::Int { min, max }, Some(ValueSyntax::Number)) if has_zookeeper_syntax => {
+            interpret_java_integer(key, min, max, value)
         }
+        (Kind::Int { min, max }, _) => clamp(key, min, max, value),
         (Kind::Bool, Some(ValueSyntax::True)) if has_zookeeper_syntax => interpret_boolean(value),
         // ZooKeeper disables the admin server only for `false`. Ringkeeper also accepts `no`, `off` and `0`.
         (Kind::Bool, Some(ValueSyntax::Word(_))) if has_zookeeper_syntax => {
@@ -95,7 +83,7 @@ pub(super) fn zookeeper_starts_with(given: &Setting, key: &Key) -> bool {
     if !has_zookeeper_syntax(given) {
         return false;
     }
-    let Some((location, syntax)) = zookeeper::find(key.name) else { return false };
+    let Some((location, syntax)) = zookeeper_settings::find(key.name) else { return false };
     let number = parse_int(&given.value).and_then(|number| i32::try_from(number).ok());
     match (key.kind, number) {
         // `Integer.getInteger` returns the default for what it cannot parse.
@@ -135,13 +123,24 @@ pub(crate) fn find_comment_or_quotes(given: &Setting) -> Option<(&'static str, &
 /// Returns true if the setting counts as not given. Templates leave names without values, and ZooKeeper ignores an
 /// empty value if it reads the setting as a Java property.
 pub(crate) fn is_effectively_unset(given: &Setting, key: &Key) -> bool {
-    let is_property = zookeeper::find(key.name).is_some_and(|(location, _)| location != SettingLocation::File);
+    let is_property = zookeeper_settings::find(key.name).is_some_and(|(location, _)| location != SettingLocation::File);
     given.value.is_empty()
         && is_property
         && has_zookeeper_syntax(given)
         && (matches!(key.kind, Kind::Path | Kind::OneOf(_) | Kind::Int { .. })
             || key.name.starts_with("ssl.") && !key.secret
             || key.name == keys::SASL_SUPER_PASSWORD.name)
+}
+
+/// Interprets a setting that ZooKeeper reads with `Integer.getInteger`.
+fn interpret_java_integer(key: &Key, min: i64, max: i64, value: &str) -> Option<EffectiveValue> {
+    let Some(decoded) = decode_java_integer(value) else { return clamp(key, min, max, value) };
+    if let Some(clamped) = clamp(key, min, max, &decoded) {
+        return Some(clamped);
+    }
+    let reason = format!("is treated as {decoded}: as in Java, a leading 0 means octal, and a leading # hexadecimal");
+    let warning = ValueWarning::new(reason, "write the intended value in decimal, without the prefix");
+    Some(EffectiveValue { value: decoded, warning: Some(warning) })
 }
 
 /// Returns the number that Java reads, in decimal, if it differs from the usual reading: `010` is 8 and `#10` is 16.
@@ -206,15 +205,13 @@ fn drop_unknown_words(value: &str) -> Option<EffectiveValue> {
         .then(|| EffectiveValue { value: known.join(","), warning: Some(ValueWarning::new(reason, "")) })
 }
 
-/// Returns true if the value means the same as the default, or if another check reports it.
+/// Returns true if the value means the same as the default. A built-in authentication provider counts as that.
 pub(crate) fn is_default(given: &Setting, key: &Key) -> bool {
     let built_in = |name: &str| {
         let class = given.value.strip_prefix("org.apache.zookeeper.server.auth.");
         class.is_some_and(|class| class == format!("{name}AuthenticationProvider"))
     };
     match key.name {
-        // Checked together with the server entries.
-        "group." | "weight." => true,
         "authProvider." => {
             given.value.is_empty() || ["Digest", "Ensemble", "IP", "SASL", "X509"].into_iter().any(built_in)
         }
@@ -227,13 +224,13 @@ mod tests {
     use super::*;
 
     /// Returns the value that the server uses if a file has this one, with `!` behind it if there is a warning.
-    fn taken(name: &str, value: &str) -> String {
+    fn effective(name: &str, value: &str) -> String {
         let key = keys::find(name).unwrap();
         let source = Source::File { path: "zoo.cfg".into(), line: 1 };
         let given = Setting { name: name.to_owned(), value: value.to_owned(), source };
         match interpret(&given, key) {
             None => value.to_owned(),
-            Some(taken) => format!("{}{}", taken.value, if taken.warning.is_some() { "!" } else { "" }),
+            Some(effective) => format!("{}{}", effective.value, if effective.warning.is_some() { "!" } else { "" }),
         }
     }
 
@@ -256,7 +253,7 @@ mod tests {
             ("maxClientCnxns", "99999999999", "99999999999"),
             ("clientPort", "-1", "-1"),
         ] {
-            assert_eq!(taken(name, value), expected, "{name}={value}");
+            assert_eq!(effective(name, value), expected, "{name}={value}");
         }
     }
 
@@ -281,7 +278,7 @@ mod tests {
             // A setting that ZooKeeper does not have is taken literally.
             ("ensemble.bootstrap", "yes", "yes"),
         ] {
-            assert_eq!(taken(name, value), expected, "{name}={value}");
+            assert_eq!(effective(name, value), expected, "{name}={value}");
         }
     }
 }

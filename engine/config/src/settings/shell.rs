@@ -1,4 +1,4 @@
-//! Variables that a shell script sets, such as `java.env`: read, never run.
+//! Finds the variables that a shell script such as `java.env` sets, without running it.
 //!
 //! Evaluates assignments, with quotes and variables, as `zkEnv.sh` does when it sources such a file. Parts that need a
 //! shell (the output of a command, the result of a condition) are not guessed but marked as unknown.
@@ -13,7 +13,7 @@ pub enum Origin {
     /// In the environment of this process.
     Environment,
     /// In a script: its index, and the line number.
-    Script(usize, u32),
+    Script { index: usize, line: u32 },
 }
 
 /// A word of a value.
@@ -52,8 +52,8 @@ impl Variables {
         Variables { values: values.collect(), script_count: 0 }
     }
 
-    /// Reads a script. The first one has number 0 in [`Origin::Script`].
-    pub fn read(&mut self, script: &str) {
+    /// Applies the assignments of a script. The first script has index 0 in [`Origin::Script`].
+    pub fn apply_script(&mut self, script: &str) {
         let mut reader =
             Reader { chars: script.chars().peekable(), line: 1, script: self.script_count, variables: self };
         let mut conditions = Conditions::default();
@@ -186,7 +186,7 @@ impl Reader<'_> {
     }
 
     fn traced(&self, c: char) -> TracedChar {
-        TracedChar { c, origin: Origin::Script(self.script, self.line), certain: c != UNKNOWN }
+        TracedChar { c, origin: Origin::Script { index: self.script, line: self.line }, certain: c != UNKNOWN }
     }
 
     /// Reads the next statement, which may be empty; `None` at the end of the script.
@@ -309,12 +309,12 @@ impl Reader<'_> {
 mod tests {
     use super::*;
 
-    /// The words of `SERVER_VARIABLES`, with `?` behind those that only a shell could tell, and the line of each.
+    /// Returns the words of `FLAGS`, with `?` after the uncertain ones, and the line of each.
     fn flags(script: &str) -> Vec<(String, u32)> {
         let env = [("FLAGS", "-from=env"), ("HOME", "/root")].map(|(name, value)| (name.to_owned(), value.to_owned()));
         let mut variables = Variables::from_env(&env);
-        variables.read(script);
-        let line = |origin| if let Origin::Script(_, line) = origin { line } else { 0 };
+        variables.apply_script(script);
+        let line = |origin| if let Origin::Script { line, .. } = origin { line } else { 0 };
         let words = variables.words("FLAGS").into_iter();
         words.map(|word| (word.text + if word.certain { "" } else { "?" }, line(word.origin))).collect()
     }

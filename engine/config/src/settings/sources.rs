@@ -2,7 +2,7 @@
 
 use super::key_type::ENV_PREFIX;
 use super::problem::{Problem, Problems};
-use super::{Inputs, Setting, Source, image, jvm_options, keys};
+use super::{Inputs, Setting, Source, image, jvm_options, keys, kubernetes};
 use crate::properties::{self, Encoding};
 use std::path::Path;
 
@@ -103,7 +103,7 @@ fn from_env(inputs: &Inputs) -> Vec<Setting> {
         exact.or_else(|| server_key_of(variable)).unwrap_or_else(|| variable.to_owned())
     };
     let prefixed = inputs.env.iter().filter(|(variable, _)| variable.starts_with(ENV_PREFIX));
-    let prefixed = prefixed.filter(|(variable, value)| !image::is_service_link(&inputs.env, variable, value));
+    let prefixed = prefixed.filter(|(variable, value)| !kubernetes::is_service_link(&inputs.env, variable, value));
     prefixed
         .map(|(variable, value)| Setting {
             name: name_of(variable),

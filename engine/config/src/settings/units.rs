@@ -1,7 +1,9 @@
-//! Converts sizes and durations with a unit, such as `2G` or `10ms`, to the unit of their setting.
+//! Parses the numbers in settings. A size or a duration may have a unit, as in `2G` or `10ms`.
 
-use super::key_type::parse_int;
 use std::time::Duration;
+
+const NANOS_PER_MICRO: u128 = 1_000;
+const NANOS_PER_SECOND: u128 = 1_000_000_000;
 
 /// Units, each with its spellings and its value.
 type Suffixes = &'static [(&'static [&'static str], u128)];
@@ -42,6 +44,23 @@ pub(crate) fn has_suffixes(unit: &str) -> bool {
     scale(unit).is_some()
 }
 
+/// Parses an integer in decimal or, as Java's system properties allow, with `0x`.
+pub fn parse_int(value: &str) -> Option<i64> {
+    let (negative, digits) = match value.strip_prefix('-') {
+        Some(digits) => (true, digits),
+        None => (false, value.strip_prefix('+').unwrap_or(value)),
+    };
+    let (radix, digits) = match digits.strip_prefix("0x").or_else(|| digits.strip_prefix("0X")) {
+        Some(hex) => (16, hex),
+        None => (10, digits),
+    };
+    if !digits.starts_with(|c: char| c.is_digit(radix)) {
+        return None;
+    }
+    let magnitude = i64::from_str_radix(digits, radix).ok()?;
+    Some(if negative { -magnitude } else { magnitude })
+}
+
 /// Returns `value` as a number of `unit`. A number without a suffix has that unit already.
 ///
 /// # Errors
@@ -66,9 +85,9 @@ pub fn parse(value: &str, unit: &str) -> Result<i64, String> {
 /// Says what is wrong with the value.
 pub fn duration(value: &str, default_suffix: &str) -> Result<Duration, String> {
     let (micros, divisor) = parse_fraction(value, DURATIONS, Some(default_suffix))?;
-    let nanos = micros * 1000 / divisor;
-    let seconds = u64::try_from(nanos / 1_000_000_000).map_err(|_| "is too large")?;
-    Ok(Duration::new(seconds, (nanos % 1_000_000_000) as u32))
+    let nanos = micros * NANOS_PER_MICRO / divisor;
+    let seconds = u64::try_from(nanos / NANOS_PER_SECOND).map_err(|_| "is too large")?;
+    Ok(Duration::new(seconds, (nanos % NANOS_PER_SECOND) as u32))
 }
 
 /// Parses an amount into bytes or microseconds, as numerator and denominator.
@@ -99,6 +118,16 @@ pub(super) fn split(value: &str) -> (&str, &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn integers_are_parsed_with_sign_and_hex_prefix() {
+        for (text, number) in [("0", 0), ("-1", -1), ("+7", 7), ("0xfffff", 1_048_575), ("-0x10", -16)] {
+            assert_eq!(parse_int(text), Some(number), "{text}");
+        }
+        for text in ["", "-", "0x", "1s", "1.5", " 1", "--1", "0x-1", "99999999999999999999"] {
+            assert_eq!(parse_int(text), None, "{text}");
+        }
+    }
 
     #[test]
     fn a_suffix_is_converted_to_the_unit_of_the_setting() {

@@ -1,8 +1,8 @@
 //! Validates a single setting: its name, its value, and whether it has an effect.
 
 use super::key_type::{ENV_PREFIX, Effect, Key, Kind, parse_int};
-use super::problem::{self, Problem, Problems};
-use super::{Setting, Source, keys, plausibility, reading, units};
+use super::problem::{Problem, Problems};
+use super::{Setting, Source, keys, plausibility, reading, spelling, units};
 
 /// Reports an unknown key. In a file it is a warning, because ZooKeeper hands unknown keys on to Java and the key may
 /// have a meaning there. On the command line it is an error: the key can only be meant for this server.
@@ -12,9 +12,9 @@ pub(super) fn report_unknown(given: &Setting, problems: &mut Problems) {
             // The common prefix would make all variables look alike.
             let bare = |name: &str| name.strip_prefix(ENV_PREFIX).unwrap_or(name).to_owned();
             let names = keys::all().filter_map(|key| key.env().map(|name| bare(&name)));
-            problem::closest_match(&bare(variable), names).map(|name| format!("{ENV_PREFIX}{name}"))
+            spelling::closest_match(&bare(variable), names).map(|name| format!("{ENV_PREFIX}{name}"))
         }
-        _ => problem::closest_match(&given.name, keys::all().map(|key| key.name.to_owned())),
+        _ => spelling::closest_match(&given.name, keys::all().map(|key| key.name.to_owned())),
     };
     let hint = suggestion.map_or_else(|| "remove it".to_owned(), |name| format!("did you mean {name}?"));
     let problem = Problem::new(given, "is not a known setting", hint);
@@ -24,8 +24,9 @@ pub(super) fn report_unknown(given: &Setting, problems: &mut Problems) {
     }
 }
 
-/// Checks and interprets a value; `None` if it is wrong or counts as not given.
-pub(super) fn check_value(given: Setting, key: &Key, problems: &mut Problems) -> Option<Setting> {
+/// Returns the setting with the value that the server uses, and reports its problems. Returns `None` if the value is
+/// invalid or counts as not given.
+pub(super) fn normalize_value(given: Setting, key: &Key, problems: &mut Problems) -> Option<Setting> {
     if reading::is_effectively_unset(&given, key) {
         return None;
     }
@@ -83,8 +84,8 @@ pub(super) fn check_effect(given: &Setting, key: &Key, problems: &mut Problems) 
 fn describe_expected(key: &Key) -> String {
     let unit = if key.unit.is_empty() { String::new() } else { format!(" ({})", key.unit) };
     let example = match key.example() {
-        "" => String::new(),
-        example => format!(", for example {}={example}", key.name),
+        None => String::new(),
+        Some(example) => format!(", for example {}={example}", key.name),
     };
     format!("expected {}{unit}{example}", key.validity())
 }

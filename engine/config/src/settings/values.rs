@@ -12,6 +12,9 @@ use ringkeeper_core::sasl::names::NameRules;
 use ringkeeper_txnlog::config::Durability;
 use std::time::Duration;
 
+const MAX_FSYNC_INTERVAL_MS: i64 = 60_000;
+const MAX_ENSEMBLE_NAME_LEN: usize = 64;
+
 /// Describes the guarantee for an acknowledged write, for the startup log message.
 pub fn describe_durability(durability: Durability) -> String {
     match durability {
@@ -39,8 +42,10 @@ pub fn parse_durability(text: &str) -> Result<Durability, String> {
         _ => text.strip_prefix("interval:").ok_or("is not a valid durability mode")?,
     };
     match units::parse(millis, "ms") {
-        Ok(millis @ 1..=60_000) => Ok(Durability::Interval(Duration::from_millis(millis.unsigned_abs()))),
-        _ => Err("has an interval that is not an integer from 1 to 60000 (ms)".to_owned()),
+        Ok(millis @ 1..=MAX_FSYNC_INTERVAL_MS) => {
+            Ok(Durability::Interval(Duration::from_millis(millis.unsigned_abs())))
+        }
+        _ => Err(format!("has an interval that is not an integer from 1 to {MAX_FSYNC_INTERVAL_MS} (ms)")),
     }
 }
 
@@ -105,7 +110,7 @@ pub fn check_ensemble_name(text: &str) -> Result<(), String> {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
     match text.bytes().find(|byte| !allowed(*byte)) {
         _ if text.is_empty() => Err("is empty".to_owned()),
-        _ if text.len() > 64 => Err("is longer than 64 characters".to_owned()),
+        _ if text.len() > MAX_ENSEMBLE_NAME_LEN => Err(format!("is longer than {MAX_ENSEMBLE_NAME_LEN} characters")),
         Some(_) => Err("contains characters other than letters, digits, dots, dashes and underscores".to_owned()),
         None => Ok(()),
     }
@@ -169,7 +174,7 @@ pub(crate) fn check_host_names(text: &str) -> Result<(), String> {
 /// Describes the syntax error.
 pub fn server_names(pattern: &str) -> Result<Regex, String> {
     // Checked alone first: `a)|(b` would be valid inside the group, and escape the anchors.
-    self::check_pattern(pattern)?;
+    check_pattern(pattern)?;
     let anchored = RegexBuilder::new(&format!("^(?:{pattern})$")).case_insensitive(true).build();
     anchored.map_err(|_| "is too large, or ends in a comment".to_owned())
 }

@@ -3,9 +3,6 @@
 
 use super::Settings;
 use super::key_type::{Group, Key};
-#[cfg(test)]
-pub(crate) use ringkeeper_core::zookeeper_settings::names;
-pub(crate) use ringkeeper_core::zookeeper_settings::{SettingLocation, ValueSyntax, find};
 
 /// Returns true if the configuration names ZooKeeper's class for this scheme. With the class for SASL, ACLs may name
 /// SASL users even if no client can authenticate.

@@ -30,7 +30,7 @@ fn ensemble_config_has_its_members_and_timeouts() {
     let ensemble = config.ensemble.clone().unwrap();
     assert_eq!((ensemble.id, ensemble.name.as_str(), ensemble.listen_on_all), (2, "ringkeeper", false));
     assert_eq!(ensemble.members.iter().map(|member| member.id).collect::<Vec<_>>(), [1, 2, 4, 10]);
-    assert_eq!(ensemble.ids(false).collect::<Vec<_>>(), [4]);
+    assert_eq!(ensemble.observer_ids().collect::<Vec<_>>(), [4]);
     assert_eq!(ensemble.me().peer, [("zk2".to_owned(), 2888)]);
     assert_eq!(ensemble.me().peer_text(), "zk2:2888");
     let millis = Duration::from_millis;
@@ -238,7 +238,7 @@ fn role_in_the_server_entry_overrides_peer_type() {
     let (_, warnings) = ensemble(&format!("{LINES}peerType=participant\n"), "4");
     assert!(warnings[0].contains("makes this server an observer"), "{warnings:?}");
     let one_of_two = format!("{LINES}server.5=zk5:2888:3888:observer|zk5b:2888:3888:participant\n");
-    let votes = ensemble(&one_of_two, "1").0.ensemble.unwrap().ids(true).collect::<Vec<_>>();
+    let votes = ensemble(&one_of_two, "1").0.ensemble.unwrap().voter_ids().collect::<Vec<_>>();
     assert_eq!(votes, [1, 2, 10], "an observer by one of its addresses is one");
 }
 
@@ -316,7 +316,7 @@ fn peer_listen_addresses_come_from_the_own_entry() {
         let ensemble = ensemble(&text, "1").0.ensemble.unwrap();
         let resolved = ensemble.resolve().unwrap();
         let shown: Vec<Vec<String>> = resolved.iter().map(|a| a.iter().map(ToString::to_string).collect()).collect();
-        (shown, ensemble.role().rsplit_once("peers on ").unwrap().1.to_owned())
+        (shown, ensemble.describe().rsplit_once("peers on ").unwrap().1.to_owned())
     };
     let every = |port: u16| vec![format!("[::]:{port}"), format!("0.0.0.0:{port}")];
     let everywhere = "quorumListenOnAllIPs=true\n";

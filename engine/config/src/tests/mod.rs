@@ -6,7 +6,6 @@ mod sources;
 mod values;
 
 use crate::settings::problem::Problem;
-use crate::settings::zookeeper;
 use crate::typed::limits::Memory;
 use crate::*;
 use std::path::PathBuf;
@@ -321,7 +320,7 @@ fn every_setting_of_the_table_is_accepted() {
     let files = [keys::DYNAMIC_CONFIG_FILE.name];
     let refused = |key: &&key_type::Key| matches!(key.effect, key_type::Effect::Rejected(_));
     for key in keys::all().filter(|key| !refused(key) && !key.family && !files.contains(&key.name)) {
-        let example = if key.example().is_empty() { "7" } else { key.example() };
+        let example = key.example().unwrap_or("7");
         let schemes = match key.name {
             "enforce.auth.enabled" => "enforce.auth.schemes=ip\n",
             "secureClientPort" => "ssl.clientAuth=none\nssl.keyStore.location=/k\n",
@@ -333,7 +332,8 @@ fn every_setting_of_the_table_is_accepted() {
 
 #[test]
 fn every_key_of_zookeeper_is_known() {
-    let unknown: Vec<_> = zookeeper::names().filter(|name| keys::find(name).is_none()).collect();
+    let unknown: Vec<_> =
+        ringkeeper_core::zookeeper_settings::names().filter(|name| keys::find(name).is_none()).collect();
     assert!(unknown.is_empty(), "{unknown:?}");
 }
 

@@ -3,25 +3,23 @@
 
 use super::tls::PeerKind;
 use super::{
-    Access, AlternativeName, Audit, Clients, Config, Data, Executors, Log, Logging, LoggingFormat, Profile,
-    RuntimeChoice, Sessions, Snapshots, TreeRules, driver_name,
+    Audit, Clients, Config, Data, Executors, Logging, LoggingFormat, Profile, RuntimeChoice, Sessions, Snapshots,
+    TreeRules,
 };
-use super::{admin, ensemble, limits, sasl, takeover, tls};
+use super::{access, admin, ensemble, limits, log, ports, sasl, takeover, tls};
 use crate::four_letter::{Whitelist, Word};
 use crate::settings::problem::{Problem, Problems};
-use crate::settings::values::{list, parse_durability};
-use crate::settings::{Settings, Source, keys, zookeeper};
-use ringkeeper_core::acl::DigestAlgorithm;
+use crate::settings::{Settings, Source, keys};
 use ringkeeper_core::frontend::ClickHouseConfig;
-use ringkeeper_core::text::Risk;
-use ringkeeper_txnlog::config::{DriverKind, Durability};
 use std::path::PathBuf;
-use std::time::Duration;
 
 /// Minimum number of snapshots that are kept, as in ZooKeeper.
 const MIN_RETAINED: u32 = 3;
 /// Maximum number of client executors that the server chooses by itself.
 const MAX_CLIENT_CORES: usize = 8;
+/// ZooKeeper's default bounds of the session timeout, in units of `tickTime`.
+const DEFAULT_MIN_SESSION_TICKS: i64 = 2;
+const DEFAULT_MAX_SESSION_TICKS: i64 = 20;
 
 /// Builds the configuration; `None` only if a required setting is missing, which is then among the problems.
 pub fn build(mut settings: Settings, cores: usize, problems: &mut Problems) -> Option<Config> {
@@ -32,12 +30,12 @@ pub fn build(mut settings: Settings, cores: usize, problems: &mut Problems) -> O
     let clients = build_clients(&settings);
     let tls = tls::build(&settings, PeerKind::Clients, problems);
     let limits = limits::build(&settings, problems);
-    let log = build_log(&mut settings, problems);
+    let log = log::build(&mut settings, problems);
     let runtime = build_runtime(&settings);
     let sessions = build_sessions(&mut settings, problems);
     let admin = admin::build(&mut settings, problems);
-    super::ports::check(&settings, &clients, ensemble.as_ref(), &admin, problems);
-    let access = build_access(&settings, problems);
+    ports::check(&settings, &clients, ensemble.as_ref(), &admin, problems);
+    let access = access::build(&settings, problems);
     Some(Config {
         data: data?,
         clients,
@@ -45,7 +43,7 @@ pub fn build(mut settings: Settings, cores: usize, problems: &mut Problems) -> O
         limits,
         sessions,
         tree: build_tree_rules(&settings),
-        names: sasl::names(&settings),
+        names: sasl::name_rules(&settings),
         access,
         log,
         snapshots: build_snapshots(&settings, problems),
@@ -132,7 +130,10 @@ fn build_clients(settings: &Settings) -> Clients {
 
 fn build_sessions(settings: &mut Settings, problems: &mut Problems) -> Sessions {
     let tick = settings.int(&keys::TICK_TIME);
-    for (key, ticks) in [(&keys::MIN_SESSION_TIMEOUT, 2), (&keys::MAX_SESSION_TIMEOUT, 20)] {
+    for (key, ticks) in [
+        (&keys::MIN_SESSION_TIMEOUT, DEFAULT_MIN_SESSION_TICKS),
+        (&keys::MAX_SESSION_TIMEOUT, DEFAULT_MAX_SESSION_TICKS),
+    ] {
         if settings.int(key) < 0 {
             settings.derive(key, (ticks * tick).to_string(), &format!("{ticks} × tickTime"));
         }
@@ -163,107 +164,6 @@ fn build_tree_rules(settings: &Settings) -> TreeRules {
         container_max_per_minute: settings.count(&keys::CONTAINER_MAX_PER_MINUTE),
         container_max_never_used: Some(never_used).filter(|age| !age.is_zero()),
     }
-}
-
-fn build_access(settings: &Settings, problems: &mut Problems) -> Access {
-    let (sasl, sasl_failure) = match sasl::build(settings, problems) {
-        Ok(sasl) => (sasl, None),
-        Err(failure) => (None, Some(failure)),
-    };
-    if settings.is_on(&keys::SKIP_ACL) {
-        problems.warn(settings.problem(&keys::SKIP_ACL, Risk::NoAcls.to_string(), ""));
-    }
-    Access {
-        super_subject: settings.text(&keys::X509_SUPER_USER).map(str::to_owned),
-        alternative_name: alternative_name(settings, problems),
-        super_digest: settings.secret(&keys::SUPER_DIGEST),
-        digest: settings
-            .is_on(&keys::DIGEST)
-            .then(|| settings.text(&keys::DIGEST_ALGORITHM).and_then(DigestAlgorithm::parse).unwrap_or_default()),
-        ensemble_names: ensemble_names(settings),
-        skip_acl: settings.is_on(&keys::SKIP_ACL),
-        only_report: settings.is_on(&keys::ENFORCE_AUTH_DRY_RUN),
-        required_schemes: sasl::required_schemes(settings, sasl.is_some() || sasl_failure.is_some(), problems),
-        sasl_failure,
-        names_sasl_users: sasl.is_some() || zookeeper::has_provider(settings, "SASL"),
-        sasl,
-    }
-}
-
-fn alternative_name(settings: &Settings, problems: &mut Problems) -> Option<AlternativeName> {
-    if !settings.text(&keys::X509_ID_TYPE)?.eq_ignore_ascii_case("SAN") {
-        return None;
-    }
-    let text = |key| settings.text(key).unwrap_or_default().to_owned();
-    let name = AlternativeName {
-        kind: text(&keys::X509_ID_SAN_TYPE).parse().expect("the table has the kinds"),
-        matching: text(&keys::X509_ID_SAN_MATCH),
-        extract: text(&keys::X509_ID_SAN_EXTRACT),
-        group: settings.count(&keys::X509_ID_SAN_GROUP) as usize,
-    };
-    if regex::Regex::new(&name.extract).is_ok_and(|pattern| name.group >= pattern.captures_len()) {
-        let reason =
-            format!("refers to a capture group that {}={} does not have", keys::X509_ID_SAN_EXTRACT.name, name.extract);
-        problems.reject(settings.problem(
-            &keys::X509_ID_SAN_GROUP,
-            reason,
-            "groups are numbered by their opening parentheses",
-        ));
-    }
-    Some(name)
-}
-
-fn ensemble_names(settings: &Settings) -> Option<Vec<String>> {
-    let names = settings.text(&keys::ENSEMBLE_AUTH_NAME);
-    let names = names.map(|names| list(names).map(str::to_owned).collect());
-    names.or_else(|| zookeeper::has_provider(settings, "Ensemble").then(Vec::new))
-}
-
-fn build_log(settings: &mut Settings, problems: &mut Problems) -> Log {
-    let drivers = [DriverKind::UringDsync, DriverKind::UringFdatasync, DriverKind::Thread];
-    let driver = drivers.into_iter().find(|driver| settings.is(&keys::LOG_DRIVER, driver_name(*driver)));
-    const BLOCK_BYTES: u64 = 4096;
-    const DEFAULT_BATCH_BYTES: i64 = 4 << 20;
-    // The default, which `doctor` also recommends, fits every segment size: a write ends with its segment anyway.
-    let batch_bytes = settings.int(&keys::LOG_BATCH_MAX_BYTES);
-    if batch_bytes != DEFAULT_BATCH_BYTES && batch_bytes > settings.int(&keys::LOG_SEGMENT_BYTES) {
-        let reason = format!("is greater than log.segment.bytes={}", settings.int(&keys::LOG_SEGMENT_BYTES));
-        problems.reject(settings.problem(&keys::LOG_BATCH_MAX_BYTES, reason, "adjust one of the two settings"));
-    }
-    let sync_delay = Duration::from_micros(settings.size(&keys::LOG_SYNC_DELAY));
-    if !sync_delay.is_zero() {
-        let reason = Risk::SlowFsync.to_string();
-        problems.warn(settings.problem(&keys::LOG_SYNC_DELAY, reason, "remove it unless this is a benchmark"));
-    }
-    Log {
-        driver: driver.unwrap_or(DriverKind::Auto),
-        sync_delay,
-        durability: resolve_durability(settings, problems),
-        batch_max_bytes: settings.count(&keys::LOG_BATCH_MAX_BYTES),
-        batch_max_delay: Duration::from_micros(settings.size(&keys::LOG_BATCH_MAX_DELAY)),
-        segment_bytes: settings.size(&keys::LOG_SEGMENT_BYTES).next_multiple_of(BLOCK_BYTES),
-        slow_write: settings.millis(&keys::FSYNC_WARNING),
-    }
-}
-
-/// Reads the durability from `log.durability`, or else from `forceSync`. `forceSync=no` causes a warning, because it is
-/// often copied without knowing that it can lose writes.
-fn resolve_durability(settings: &mut Settings, problems: &mut Problems) -> Durability {
-    let force = settings.is_on(&keys::FORCE_SYNC);
-    let given = settings.text(&keys::LOG_DURABILITY).and_then(|text| parse_durability(text).ok());
-    if !force {
-        let (reason, hint) = match given {
-            Some(_) => ("is overridden by log.durability".to_owned(), "remove it"),
-            None => (Risk::LostWrites.to_string(), "set log.durability=os instead if that is intended"),
-        };
-        problems.warn(settings.problem(&keys::FORCE_SYNC, reason, hint));
-    }
-    given.unwrap_or_else(|| {
-        let (durability, value, from) =
-            if force { (Durability::Always, "always", "default") } else { (Durability::Os, "os", "forceSync=no") };
-        settings.derive(&keys::LOG_DURABILITY, value.to_owned(), from);
-        durability
-    })
 }
 
 fn build_snapshots(settings: &Settings, problems: &mut Problems) -> Snapshots {

@@ -3,7 +3,7 @@
 
 use super::client_address::{apply_client_address, tls_address};
 use super::server_id::resolve_server_id;
-use super::tls::{Store, store};
+use super::store::{self, Store};
 use crate::address::{Address, address, bare_host, is_wildcard};
 use crate::settings::problem::Problems;
 use crate::settings::{Inputs, Setting, Settings, keys};
@@ -49,11 +49,12 @@ impl ClientView {
         if !has_port && let Some(path) = settings.text(&keys::DYNAMIC_CONFIG_FILE) {
             std::fs::read(path).map_err(|error| format!("dynamicConfigFile={path}: {error}"))?;
         }
-        let entries = Entries::read(&mut settings);
+        let entries = Entries::read_and_apply(&mut settings);
         let stores = |name: &str, is_tls_only: bool, needs_client_certificate: bool| {
-            let read = |name: &str| store(&settings, name, &mut Problems::default());
-            let trust_stores = ["ssl.trustStore", "ssl.quorum.trustStore"].into_iter().filter_map(read).collect();
-            Some(PortStores { key_store: read(name)?, trust_stores, is_tls_only, needs_client_certificate })
+            let store_named = |name: &str| store::build(&settings, name, &mut Problems::default());
+            let trust_stores =
+                ["ssl.trustStore", "ssl.quorum.trustStore"].into_iter().filter_map(store_named).collect();
+            Some(PortStores { key_store: store_named(name)?, trust_stores, is_tls_only, needs_client_certificate })
         };
         let secure = settings.given(&keys::SECURE_CLIENT_PORT).map(|_| entries.secure(&settings));
         let needs_certificate = keys::find("ssl.clientAuth").is_some_and(|key| settings.is(key, "need"));
@@ -102,7 +103,7 @@ struct Entry {
 impl Entries {
     /// Reads the `server.N` entries, and derives the port settings from this server's. If its ID is unknown, another
     /// entry is used instead.
-    fn read(settings: &mut Settings) -> Entries {
+    fn read_and_apply(settings: &mut Settings) -> Entries {
         let ignored = &mut Problems::default();
         let data = settings.text(&keys::DATA_DIR).map(PathBuf::from);
         let local_key =

@@ -121,8 +121,11 @@ mod tests {
         for lines in
             ["group.1=1:2:3\ngroup.2=4:5", "weight.1=5", "group.1=1:2:3:4:5\nweight.5=0", "group.1=1:2", "weight.1=x"]
         {
-            let said = warnings(lines);
-            assert!(said.len() == 1 && said[0].contains("a quorum is a majority of the 5 voters"), "{lines}: {said:?}");
+            let warnings = warnings(lines);
+            assert!(
+                warnings.len() == 1 && warnings[0].contains("a quorum is a majority of the 5 voters"),
+                "{lines}: {warnings:?}"
+            );
         }
     }
 }

@@ -60,8 +60,7 @@ pub(crate) struct JaasSection {
 pub struct KerberosClient {
     /// `None` for the owner of the ticket cache.
     pub principal: Option<String>,
-    /// The keytab file.
-    pub key_table: Option<PathBuf>,
+    pub keytab: Option<PathBuf>,
     pub ticket_cache: Option<TicketCache>,
 }
 
@@ -70,6 +69,13 @@ pub enum TicketCache {
     /// The one that `kinit` writes: `KRB5CCNAME`, or that of `krb5.conf`.
     Default,
     Named(String),
+}
+
+/// What to do with `${name}` in the value of an option.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Placeholders {
+    Expand,
+    Keep,
 }
 
 /// Why a JAAS file cannot be used.
@@ -115,22 +121,27 @@ impl JaasSection {
         let bytes =
             fs::read(path).map_err(|error| unreadable(&error, "correct the path, or make the file readable"))?;
         let decoded = properties::decode(&bytes).map_err(|error| unreadable(&error, "save it as a text file"))?;
-        JaasSection::read(&decoded.text, name, java, true)
+        JaasSection::parse(&decoded.text, name, java, Placeholders::Expand)
     }
 
     /// As [`JaasSection::from_file`], for inline text. `${...}` is not expanded, since it may be part of a password.
     pub(crate) fn from_text(text: &str, name: &str, java: &JavaProperties) -> Result<Option<JaasSection>, JaasError> {
-        JaasSection::read(text, name, java, false)
+        JaasSection::parse(text, name, java, Placeholders::Keep)
     }
 
-    fn read(text: &str, name: &str, java: &JavaProperties, expands: bool) -> Result<Option<JaasSection>, JaasError> {
+    fn parse(
+        text: &str,
+        name: &str,
+        java: &JavaProperties,
+        placeholders: Placeholders,
+    ) -> Result<Option<JaasSection>, JaasError> {
         let invalid = |error| JaasError::new(format!("is not a valid JAAS configuration: {error}"), "fix the syntax");
         let mut named = jaas::parse(text).map_err(invalid)?.into_iter().filter(|section| section.name == name);
         let Some(mut modules) = named.next().map(|section| section.modules).filter(|all| !all.is_empty()) else {
             return Ok(None);
         };
         let mut warnings = Vec::new();
-        if expands {
+        if placeholders == Placeholders::Expand {
             modules.iter_mut().try_for_each(|module| expand(module, java, &mut warnings))?;
         }
         let mut section = JaasSection::from_modules(&modules, name, java)?;
@@ -144,7 +155,7 @@ impl JaasSection {
     fn from_modules(modules: &[Module], name: &str, java: &JavaProperties) -> Result<JaasSection, JaasError> {
         let mut section = JaasSection::default();
         // Java runs no module after a sufficient one that has succeeded.
-        let (mut has_login, mut is_after_sufficient) = (false, false);
+        let (mut has_usable_module, mut is_after_sufficient) = (false, false);
         for module in modules {
             let class = module.class.as_str();
             let user = |(name, password): &(String, String)| {
@@ -163,7 +174,7 @@ impl JaasSection {
             } else {
                 return Err(unsupported_module_error(class));
             }
-            has_login = true;
+            has_usable_module = true;
             is_after_sufficient |= module.flag == ControlFlag::Sufficient;
         }
         if section.kerberos.is_some() && !section.users.is_empty() {
@@ -171,7 +182,7 @@ impl JaasSection {
                 .warnings
                 .push(format!("has passwords in section {name}, which are not used because it has Kerberos"));
         }
-        if has_login { Ok(section) } else { Err(unsupported_module_error(&modules[0].class)) }
+        if has_usable_module { Ok(section) } else { Err(unsupported_module_error(&modules[0].class)) }
     }
 }
 
@@ -191,6 +202,7 @@ fn expand(module: &mut Module, java: &JavaProperties, warnings: &mut Vec<String>
         let (expanded, names) = java.expand_known(value);
         if !names.is_empty() {
             let rest = names.iter().fold(expanded.clone(), |text, name| text.replace(&format!("${{{name}}}"), ""));
+            // With only punctuation left, the value was meant as a placeholder, and anyone could guess it.
             let is_guessable = rest.chars().all(|c| " $'\"{}:-".contains(c));
             if is_guessable || names.iter().any(|name| java.is_uncertain(name)) {
                 return Err(unset_property_error(&format!("in {option}")));
@@ -214,7 +226,7 @@ fn kerberos_client(module: &Module, java: &JavaProperties) -> KerberosClient {
     let cache = module.option("ticketCache").map_or(TicketCache::Default, |name| TicketCache::Named(name.to_owned()));
     KerberosClient {
         principal: java.get(PRINCIPAL_PROPERTY).or(module.option("principal")).map(str::to_owned),
-        key_table: module.option("keyTab").map(without_type),
+        keytab: module.option("keyTab").map(without_type),
         ticket_cache: module.is_on("useTicketCache").then_some(cache),
     }
 }
@@ -240,7 +252,7 @@ mod tests {
     fn read(modules: &str, flags: &[(&str, &str)]) -> Result<JaasSection, String> {
         let mut java = JavaProperties::default();
         flags.iter().for_each(|(name, value)| java.set((*name).to_owned(), (*value).to_owned()));
-        let section = JaasSection::read(&format!("S {{ {modules} }};"), "S", &java, true);
+        let section = JaasSection::parse(&format!("S {{ {modules} }};"), "S", &java, Placeholders::Expand);
         section.map(Option::unwrap).map_err(|error| error.reason)
     }
 
@@ -276,8 +288,8 @@ mod tests {
         );
         let flags = [("dir", "/d"), (PRINCIPAL_PROPERTY, "b"), ("java.security.krb5.kdc", "k")];
         let JaasSection { kerberos, warnings, .. } = read(&module, &flags).unwrap();
-        let (principal, key_table) = (Some("b".to_owned()), Some("/d/k".into()));
-        assert_eq!(kerberos, Some(KerberosClient { principal, key_table, ticket_cache: Some(TicketCache::Default) }));
+        let (principal, keytab) = (Some("b".to_owned()), Some("/d/k".into()));
+        assert_eq!(kerberos, Some(KerberosClient { principal, keytab, ticket_cache: Some(TicketCache::Default) }));
         assert!(matches!(&warnings[..], [option, flag] if option.contains("renewTGT") && flag.contains("krb5.kdc")));
         assert!(read(&module, &[]).err().unwrap().contains("property dir, which is not set"));
     }

@@ -27,8 +27,8 @@ impl Member {
         let number = name.strip_prefix("server.").unwrap_or(name);
         let id = parse_server_id(number).ok_or("needs a server ID from 0 to 255 as the N in server.N")?;
         let line = ServerLine::parse(value)?;
-        let peer = line.peers.iter().map(|(host, port, _)| ((*host).to_owned(), *port)).collect();
-        let elections = line.peers.iter().map(|(_, _, election)| *election).collect();
+        let peer = line.peers.iter().map(|peer| (peer.host.to_owned(), peer.quorum_port)).collect();
+        let elections = line.peers.iter().map(|peer| peer.election_port).collect();
         let client = line.client.map(|(host, port)| Address { host: host.map(str::to_owned), port });
         Ok(Member { id, votes: line.votes, peer, elections, client })
     }

@@ -1,42 +1,49 @@
 //! The typed configuration, which the rest of the server reads. `build` derives it from the settings.
 
+mod access;
 pub mod admin;
 mod build;
 mod client_address;
 pub mod client_view;
+pub mod credentials;
 pub mod ensemble;
 mod entries;
 mod groups;
 mod jaas;
 pub(crate) mod jaas_section;
+mod jaas_source;
 pub mod limits;
+mod log;
 pub mod membership;
 pub mod peer_sasl;
 mod ports;
 pub mod reconfig;
 pub mod sasl;
 mod server_id;
+pub mod store;
 mod takeover;
 pub mod tls;
+
+pub use access::{Access, AlternativeName};
+pub use log::{Log, driver_name, needs_uring};
 
 use crate::address::Address;
 use crate::four_letter::Whitelist;
 use crate::origin::Origin;
-use crate::secret::Secret;
 use crate::settings::problem::Problems;
 use crate::settings::{Inputs, Settings, values};
-use crate::{Key, UnusablePath, keys};
+use crate::{Key, keys};
 use admin::Admin;
 use ensemble::Ensemble;
 use limits::Limits;
-use ringkeeper_core::acl::DigestAlgorithm;
 use ringkeeper_core::frontend::ClickHouseConfig;
 use ringkeeper_core::sasl::names::NameRules;
-use ringkeeper_txnlog::config::{DriverKind, Durability};
-use sasl::Sasl;
 use std::path::PathBuf;
 use std::time::Duration;
 use tls::Tls;
+
+/// From this number of client executors on, the connections to other servers get a separate executor.
+const LINK_EXECUTOR_MIN_CLIENT_CORES: u16 = 2;
 
 /// Typed configuration of the server.
 #[derive(Debug, Clone)]
@@ -140,81 +147,12 @@ pub struct TreeRules {
     pub container_max_never_used: Option<Duration>,
 }
 
-/// Settings for authentication and ACLs.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Access {
-    pub super_digest: Option<Secret>,
-    /// Hash for passwords of the scheme `digest`; `None`: the scheme is not available.
-    pub digest: Option<DigestAlgorithm>,
-    /// Names of this ensemble that the scheme `ensemble` accepts; empty: every name. `None`: the scheme is not
-    /// available.
-    pub ensemble_names: Option<Vec<String>>,
-    /// The name in the super user's certificate.
-    pub super_subject: Option<String>,
-    /// Alternative name that identifies the owner of a certificate; `None`: the subject does.
-    pub alternative_name: Option<AlternativeName>,
-    pub skip_acl: bool,
-    /// SASL authentication of clients; `None` if it is disabled.
-    pub sasl: Option<Sasl>,
-    /// ACLs may name users of SASL.
-    pub names_sasl_users: bool,
-    /// Reason why the configured SASL for clients cannot work. A server does not start then, but tools need no SASL.
-    pub sasl_failure: Option<UnusablePath>,
-    /// A session must authenticate with one of these schemes; `None` if authentication is optional.
-    pub required_schemes: Option<Vec<String>>,
-    /// Sessions without a required scheme are served, and only reported.
-    pub only_report: bool,
-}
-
-/// Selects the alternative name that identifies the owner of a certificate.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AlternativeName {
-    /// Kind of the name as numbered by RFC 5280: 6 is a URI.
-    pub kind: u8,
-    /// Regular expression that matches exactly one of the certificate's names.
-    pub matching: String,
-    /// Regular expression that extracts the identity from that name; `group` is the capture group with the identity.
-    pub extract: String,
-    pub group: usize,
-}
-
-/// Returns the word for a driver in `log.driver`.
-pub const fn driver_name(driver: DriverKind) -> &'static str {
-    match driver {
-        DriverKind::Auto => "auto",
-        DriverKind::UringDsync => "uring-dsync",
-        DriverKind::UringFdatasync => "uring-fdatasync",
-        DriverKind::Thread => "thread",
-    }
-}
-
-/// Returns true if the driver does not work without io_uring.
-pub const fn needs_uring(driver: DriverKind) -> bool {
-    matches!(driver, DriverKind::UringDsync | DriverKind::UringFdatasync)
-}
-
 /// What the executors run on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RuntimeChoice {
     Epoll,
     /// The server does not start without io_uring then.
     Glommio,
-}
-
-/// Settings of the transaction log.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Log {
-    pub driver: DriverKind,
-    pub durability: Durability,
-    pub batch_max_bytes: u32,
-    /// Maximum time that a batch waits for more transactions.
-    pub batch_max_delay: Duration,
-    /// Time that is added to every fsync, to emulate a slower disk.
-    pub sync_delay: Duration,
-    /// Size of a file in bytes, a multiple of 4096.
-    pub segment_bytes: u64,
-    /// A slower write is reported.
-    pub slow_write: Duration,
 }
 
 /// When snapshots are taken, and how they are written.
@@ -298,7 +236,7 @@ impl Config {
 
     /// Returns true if the connections to the other servers have an executor of their own.
     pub fn has_link_executor(&self) -> bool {
-        self.ensemble.is_some() && self.executors.client_cores >= 2
+        self.ensemble.is_some() && self.executors.client_cores >= LINK_EXECUTOR_MIN_CLIENT_CORES
     }
 
     pub fn executor_count(&self) -> usize {
@@ -325,7 +263,7 @@ impl Config {
 
     /// Returns the line that the server logs at start: role, addresses, durability and directories.
     pub fn announcement(&self) -> String {
-        let role = self.ensemble.as_ref().map_or_else(|| "standalone server".to_owned(), Ensemble::role);
+        let role = self.ensemble.as_ref().map_or_else(|| "standalone server".to_owned(), Ensemble::describe);
         format!(
             "{role}, clients on {}; durability {}; log driver {}, profile {}, client cores {}; data in {}, log in {}",
             self.clients.display_all(),

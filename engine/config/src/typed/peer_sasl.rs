@@ -1,7 +1,8 @@
 //! SASL between servers: the credentials that this server accepts, and those with which it authenticates.
 
-use super::jaas_section::{JaasError, JaasSection, KerberosClient};
-use super::sasl::{Logins, jaas_source, read_section};
+use super::credentials::{Logins, OwnCredentials};
+use super::jaas_section::{JaasError, JaasSection};
+use super::jaas_source::{jaas_source, read_section};
 use crate::Key;
 use crate::settings::problem::{Problem, Problems};
 use crate::settings::{Settings, keys};
@@ -19,47 +20,9 @@ pub struct PeerSasl {
     pub required: bool,
 }
 
-/// Credentials with which a client or a server authenticates to a server.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum OwnCredentials {
-    Password {
-        user: String,
-        password: crate::secret::Secret,
-    },
-    /// A ticket for the other server's principal `service`, in which `_HOST` stands for its host.
-    Kerberos {
-        client: KerberosClient,
-        service: String,
-    },
-}
-
-impl OwnCredentials {
-    /// Returns the credentials in a section. The error is the rest of a sentence about the section.
-    pub(crate) fn from_section(section: JaasSection, service: String) -> Result<OwnCredentials, &'static str> {
-        match section.kerberos {
-            Some(KerberosClient { principal: None, ticket_cache: None, .. }) => Err("has no principal option"),
-            Some(KerberosClient { key_table: None, ticket_cache: None, .. }) => {
-                Err("has no keyTab option, and no useTicketCache=true")
-            }
-            Some(client) => Ok(OwnCredentials::Kerberos { client, service }),
-            None => Ok(OwnCredentials::Password {
-                user: section.username.ok_or("has no username option")?,
-                password: section.password.ok_or("has no password option")?,
-            }),
-        }
-    }
-
-    /// Returns the Kerberos principal, if there is one.
-    pub fn principal(&self) -> Option<&str> {
-        let OwnCredentials::Kerberos { client, .. } = self else { return None };
-        client.principal.as_deref()
-    }
-}
-
 /// Reads the SASL settings between servers; `None` if SASL is disabled. Incomplete settings are reported as errors.
 pub fn build(settings: &Settings, problems: &mut Problems) -> Option<PeerSasl> {
-    let (dial, required) =
-        (settings.is_on(&keys::QUORUM_LEARNER_REQUIRE_SASL), settings.is_on(&keys::QUORUM_SERVER_REQUIRE_SASL));
+    let dial = settings.is_on(&keys::QUORUM_LEARNER_REQUIRE_SASL);
     let check_requires = |key: &'static Key, other: &Key, problems: &mut Problems| {
         if settings.is_on(key) && !settings.is_on(other) {
             let reason = format!("requires {}", other.name);
@@ -69,9 +32,8 @@ pub fn build(settings: &Settings, problems: &mut Problems) -> Option<PeerSasl> {
     check_requires(&keys::QUORUM_LEARNER_REQUIRE_SASL, &keys::QUORUM_SASL, problems);
     // A server that requires SASL must also authenticate itself, since its peers have the same settings.
     check_requires(&keys::QUORUM_SERVER_REQUIRE_SASL, &keys::QUORUM_LEARNER_REQUIRE_SASL, problems);
-    let sasl =
-        settings.is_on(&keys::QUORUM_SASL).then(|| read_credentials(settings, dial, required, problems)).flatten();
-    let has_host = |own: &OwnCredentials| own.principal().is_some_and(|principal| principal.contains('/'));
+    let sasl = settings.is_on(&keys::QUORUM_SASL).then(|| read_credentials(settings, problems)).flatten();
+    let has_host = |local: &OwnCredentials| local.principal().is_some_and(|principal| principal.contains('/'));
     let has_names = settings.is_on(&keys::SSL_QUORUM) || dial && sasl.as_ref().is_some_and(|sasl| has_host(&sasl.own));
     if settings.text(&keys::QUORUM_SERVER_NAMES).is_some() && !has_names {
         let reason = "requires certificates or per-host Kerberos principals between servers";
@@ -82,7 +44,7 @@ pub fn build(settings: &Settings, problems: &mut Problems) -> Option<PeerSasl> {
     sasl
 }
 
-fn read_credentials(settings: &Settings, dial: bool, required: bool, problems: &mut Problems) -> Option<PeerSasl> {
+fn read_credentials(settings: &Settings, problems: &mut Problems) -> Option<PeerSasl> {
     let reject = |problems: &mut Problems, reason: String, hint: &str| {
         let problem = settings.problem(&keys::QUORUM_SASL, reason, hint);
         problems.reject(problem.map(|problem| Problem { depends_on_jaas: true, ..problem }));
@@ -109,11 +71,16 @@ fn read_credentials(settings: &Settings, dial: bool, required: bool, problems: &
     let (reason, hint) = match (accepted_credentials(server), learner_credentials(learner, service)) {
         (Err(reason), _) => incomplete(server_name, reason),
         (_, Err(reason)) => incomplete(learner_name, reason),
-        (Ok(servers), Ok(own))
-            if matches!(servers, Logins::Passwords(_)) == matches!(own, OwnCredentials::Password { .. }) =>
+        (Ok(servers), Ok(local))
+            if matches!(servers, Logins::Passwords(_)) == matches!(local, OwnCredentials::Password { .. }) =>
         {
-            let servers = remove_client_users(servers, &own, settings, problems);
-            return Some(PeerSasl { servers, own, dial, required });
+            let servers = remove_client_users(servers, &local, settings, problems);
+            return Some(PeerSasl {
+                servers,
+                own: local,
+                dial: settings.is_on(&keys::QUORUM_LEARNER_REQUIRE_SASL),
+                required: settings.is_on(&keys::QUORUM_SERVER_REQUIRE_SASL),
+            });
         }
         _ => {
             let reason =
@@ -128,7 +95,7 @@ fn read_credentials(settings: &Settings, dial: bool, required: bool, problems: &
 /// Removes the users whose passwords clients have too, except for the one as which this server authenticates.
 fn remove_client_users(
     mut servers: Logins,
-    own: &OwnCredentials,
+    local: &OwnCredentials,
     settings: &Settings,
     problems: &mut Problems,
 ) -> Logins {
@@ -138,7 +105,7 @@ fn remove_client_users(
         Logins::Passwords(servers),
         Some(Logins::Passwords(clients)),
         OwnCredentials::Password { user: local_user, .. },
-    ) = (&mut servers, clients, own)
+    ) = (&mut servers, clients, local)
     {
         servers.0.retain(|user, password| {
             if clients.0.get(user) != Some(password) {
@@ -173,6 +140,7 @@ fn learner_credentials(section: JaasSection, service: &str) -> Result<OwnCredent
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::KerberosClient;
     use crate::settings::values::server_names;
     use crate::tests::{refused, valid};
 
@@ -209,8 +177,8 @@ mod tests {
         with(&kerberos, settings, |text| {
             let sasl = valid(text).0.ensemble.unwrap().sasl.unwrap();
             let service = "zkquorum/_HOST".to_owned();
-            let (principal, key_table) = (Some("learner/a@R".to_owned()), Some("/k".into()));
-            let client = KerberosClient { principal, key_table, ticket_cache: None };
+            let (principal, keytab) = (Some("learner/a@R".to_owned()), Some("/k".into()));
+            let client = KerberosClient { principal, keytab, ticket_cache: None };
             assert_eq!(sasl.own, OwnCredentials::Kerberos { client, service });
         });
     }

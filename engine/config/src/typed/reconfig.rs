@@ -1,9 +1,8 @@
 //! Settings and checks for dynamic reconfiguration (`reconfigEnabled`).
 
 use super::membership::Member;
-use super::server_id::id_in_myid;
+use super::server_id::{id_in_myid, parse_server_id};
 use crate::address_record;
-use crate::settings::key_type::parse_int;
 use crate::settings::problem::{Problem, Problems};
 use crate::settings::{Setting, Settings, Source, keys};
 use ringkeeper_core::ids::ServerId;
@@ -44,12 +43,14 @@ pub(crate) fn entry_of_removed_server(settings: &Settings, data: &Path, given: &
     if given.is_empty() || settings.given(&keys::DYNAMIC_CONFIG_FILE).is_none() {
         return None;
     }
-    let configured = settings.given(&keys::SERVER_ID).and_then(|id| u8::try_from(parse_int(&id.value)?).ok());
+    let configured = settings.given(&keys::SERVER_ID).and_then(|id| parse_server_id(&id.value));
     let id: u8 = configured.or_else(|| id_in_myid(data))?;
     if given.iter().any(|line| Member::parse(&line.name, &line.value).is_ok_and(|member| member.id == id)) {
         return None;
     }
-    let value = address_record::recorded(data)?.get(ServerId(id))?.to_string();
+    // Without a usable record, the server is reported as having no entry.
+    let recorded = address_record::read(data).ok().flatten()?;
+    let value = recorded.get(ServerId(id))?.to_string();
     let source = Source::Derived(data.join(address_record::FILE).display().to_string());
     Some(Setting { name: format!("{}{id}", keys::SERVER.name), value, source })
 }

@@ -1,14 +1,11 @@
-//! SASL for clients: the accepted credentials, the names of users in ACLs, and the schemes that sessions must use.
+//! Settings for the SASL authentication of clients.
 
-use super::jaas_section::{JaasError, JaasSection, default_file, parse_jaas_path};
-use crate::secret::Secret;
-use crate::settings::problem::{Problem, Problems};
-use crate::settings::values::list;
-use crate::settings::{Settings, Source, keys};
-use crate::{Key, UnusablePath};
+use super::credentials::{Logins, Users};
+use super::jaas_source::{check_implicit_jaas_file, jaas_source, read_section};
+use crate::UnusablePath;
+use crate::settings::problem::Problems;
+use crate::settings::{Settings, keys};
 use ringkeeper_core::sasl::names::NameRules;
-use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 /// Settings for the SASL authentication of clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,75 +17,6 @@ pub struct Sasl {
     pub any_user: Option<String>,
     /// A client whose authentication fails stays connected, without a SASL identity.
     pub allow_failed: bool,
-}
-
-/// Credentials that the server checks.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Logins {
-    Passwords(Users),
-    /// Kerberos tickets for this principal, whose key is in the keytab.
-    Kerberos {
-        principal: String,
-        key_table: PathBuf,
-    },
-}
-
-/// Users and their passwords.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Users(pub BTreeMap<String, Secret>);
-
-impl Users {
-    /// Returns the passwords for a mechanism that checks them.
-    pub fn expose(&self) -> BTreeMap<String, String> {
-        self.0.iter().map(|(user, password)| (user.clone(), password.expose().to_owned())).collect()
-    }
-}
-
-impl Logins {
-    /// Returns the credentials that a server checks with this section. The error says what the section lacks.
-    pub(crate) fn from_section(section: JaasSection) -> Result<Logins, &'static str> {
-        let Some(kerberos) = section.kerberos else { return Ok(Logins::Passwords(Users(section.users))) };
-        let principal = kerberos.principal.ok_or("has no principal option")?;
-        Ok(Logins::Kerberos { principal, key_table: kerberos.key_table.ok_or("has no keyTab option")? })
-    }
-}
-
-/// Returns the setting that supplies the JAAS configuration, and its name in messages; `None` if there is none.
-pub fn jaas_source(settings: &Settings) -> Option<(&'static Key, &str)> {
-    let file = settings.text(&keys::JAAS_FILE).map(|path| (&keys::JAAS_FILE, path));
-    file.or_else(|| settings.given(&keys::JAAS_TEXT).map(|_| (&keys::JAAS_TEXT, keys::JAAS_TEXT.name)))
-}
-
-/// Returns a section, and warns of its parts that have no effect; `None` if there is no such section.
-pub(crate) fn read_section(
-    settings: &Settings,
-    name: &str,
-    problems: &mut Problems,
-) -> Result<Option<JaasSection>, JaasError> {
-    let Some((key, _)) = jaas_source(settings) else { return Ok(None) };
-    let java = settings.java_properties();
-    let mut section = match (settings.text(&keys::JAAS_FILE), settings.secret(&keys::JAAS_TEXT)) {
-        (Some(path), _) => JaasSection::from_file(&parse_jaas_path(path, &java)?, name, &java)?,
-        (None, text) => JaasSection::from_text(text.as_ref().map_or("", Secret::expose), name, &java)?,
-    };
-    for warning in section.iter_mut().flat_map(|section| section.warnings.drain(..)) {
-        problems.warn(settings.problem(key, warning, ""));
-    }
-    Ok(section)
-}
-
-/// Looks for a JAAS file that ZooKeeper would use although no setting here names it.
-fn check_implicit_jaas_file(settings: &Settings, problems: &mut Problems) -> Result<(), UnusablePath> {
-    let (java, name) = (settings.java_properties(), keys::JAAS_FILE.name);
-    let hint = "set it in the configuration file";
-    if java.is_uncertain(name) {
-        return Err(UnusablePath::file(name, "has a value that depends on running a script", hint));
-    }
-    if let Some(file) = default_file(&java) {
-        let reason = format!("is not set, so {} is not used, which ZooKeeper would read", file.display());
-        problems.warn(Problem::at(Source::Default, name, reason, hint));
-    }
-    Ok(())
 }
 
 /// Reads the SASL settings for clients; `None` if SASL is not configured.
@@ -119,10 +47,10 @@ pub fn build(settings: &Settings, problems: &mut Problems) -> Result<Option<Sasl
             problems.warn(settings.problem(key, reason, "add options such as user_app=\"password\""));
         }
     }
-    let more = settings.members(&keys::SUPER_USERS).map(|setting| setting.value.clone());
+    let numbered = settings.members(&keys::SUPER_USERS).map(|setting| setting.value.clone());
     Ok(Some(Sasl {
         logins,
-        super_users: settings.text(&keys::SUPER_USER).map(str::to_owned).into_iter().chain(more).collect(),
+        super_users: settings.text(&keys::SUPER_USER).map(str::to_owned).into_iter().chain(numbered).collect(),
         any_user: settings.text(&keys::ANY_SASL_USER).map(str::to_owned),
         allow_failed: settings.is_on(&keys::ALLOW_SASL_FAILED),
     }))
@@ -130,7 +58,7 @@ pub fn build(settings: &Settings, problems: &mut Problems) -> Result<Option<Sasl
 
 /// Returns the rules that turn Kerberos principals into user names. They have a default realm only if a setting gives
 /// one.
-pub fn names(settings: &Settings) -> NameRules {
+pub fn name_rules(settings: &Settings) -> NameRules {
     // The value was validated when the settings were read.
     let mut rules =
         settings.text(&keys::AUTH_TO_LOCAL).and_then(|text| NameRules::parse(text).ok()).unwrap_or_default();
@@ -138,31 +66,6 @@ pub fn names(settings: &Settings) -> NameRules {
     rules.with_host = !settings.is_on(&keys::KERBEROS_REMOVE_HOST);
     rules.with_realm = !settings.is_on(&keys::KERBEROS_REMOVE_REALM);
     rules
-}
-
-/// Returns the schemes that satisfy mandatory authentication; `None` if authentication is optional.
-pub fn required_schemes(settings: &Settings, has_sasl: bool, problems: &mut Problems) -> Option<Vec<String>> {
-    let (key, schemes): (_, Vec<String>) = if settings.is_on(&keys::SESSION_REQUIRE_SASL) {
-        (&keys::SESSION_REQUIRE_SASL, vec!["sasl".to_owned()])
-    } else if settings.is_on(&keys::ENFORCE_AUTH) {
-        let schemes = settings.text(&keys::ENFORCE_AUTH_SCHEMES).unwrap_or_default();
-        (&keys::ENFORCE_AUTH, list(schemes).map(str::to_owned).collect())
-    } else {
-        return None;
-    };
-    if schemes.is_empty() {
-        let hint = "set enforce.auth.schemes, for example enforce.auth.schemes=digest";
-        problems.reject(settings.problem(key, "requires a list of authentication schemes", hint));
-    }
-    if !has_sasl && schemes.iter().any(|scheme| scheme == "sasl") {
-        let hint = "set java.security.auth.login.config to a JAAS file that defines the users";
-        problems.reject(settings.problem(
-            key,
-            "would reject every client, because SASL authentication is not configured",
-            hint,
-        ));
-    }
-    Some(schemes)
 }
 
 #[cfg(test)]
@@ -230,8 +133,8 @@ mod tests {
                     keyTab=\"/etc/zk.keytab\" principal=\"zookeeper/zk1@HERE\"; };";
         let (config, warnings) = with(text.as_bytes(), "kerberos.removeHostFromPrincipal=true");
         let logins = &config.access.sasl.as_ref().unwrap().logins;
-        let (principal, key_table) = ("zookeeper/zk1@HERE".to_owned(), "/etc/zk.keytab".into());
-        assert_eq!((logins, warnings), (&Logins::Kerberos { principal, key_table }, Vec::new()));
+        let (principal, keytab) = ("zookeeper/zk1@HERE".to_owned(), "/etc/zk.keytab".into());
+        assert_eq!((logins, warnings), (&Logins::Kerberos { principal, keytab }, Vec::new()));
         assert!(!config.names.with_host && config.names.with_realm);
     }
 

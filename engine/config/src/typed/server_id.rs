@@ -8,6 +8,9 @@ use crate::settings::{Setting, Settings, Source, image, keys};
 use std::io;
 use std::path::Path;
 
+/// An error message quotes at most this much of an invalid `myid`.
+const MAX_QUOTED_CHARS: usize = 20;
+
 /// Returns this server's ID, and records the one in `myid` as a setting. If the ID is unknown, reports an error and
 /// returns `None`. It is never guessed from addresses: two servers with the same ID can lose acknowledged writes.
 pub fn resolve_server_id(settings: &mut Settings, data: Option<&Path>, problems: &mut Problems) -> Option<u8> {
@@ -95,7 +98,8 @@ fn read_myid(path: &Path) -> Result<Option<u8>, Problem> {
     };
     // ZooKeeper reads only the first line.
     let line = text.trim().lines().next().unwrap_or_default().trim();
-    let reason = || format!("{:?} is not an integer from 0 to 255", line.chars().take(20).collect::<String>());
+    let reason =
+        || format!("{:?} is not an integer from 0 to 255", line.chars().take(MAX_QUOTED_CHARS).collect::<String>());
     let hint = if is_large_id(line) {
         RENUMBER_HINT
     } else {

@@ -5,6 +5,7 @@
 
 mod image;
 mod systemd;
+mod unit;
 
 use crate::variables::settings_environment;
 use ringkeeper_config::key_type::Key;
@@ -17,7 +18,8 @@ pub use image::server_environment;
 static SETTINGS: [(&Key, &str); 2] =
     [(&keys::DATA_DIR, "RINGKEEPER_DATA_DIR"), (&keys::DATA_LOG_DIR, "RINGKEEPER_DATA_LOG_DIR")];
 
-/// Returns the inputs of a command other than `serve`. Its own flags and variables have precedence.
+/// Returns the inputs of a command other than `serve`. Its own flags and variables have precedence. The arguments are
+/// the fields of [`Inputs`]. This may run the image's script or `systemctl`.
 pub fn command_inputs(
     file: Option<(PathBuf, Vec<u8>)>,
     flags: Vec<(String, String, String)>,

@@ -180,7 +180,7 @@ impl History {
         // A follower that keeps up lacks only the newest. Each step of a search would miss the CPU's cache.
         let search = || &self.batches[self.batches.partition_point(|batch| batch.last() <= after)];
         let batch = self.batches.back().filter(|newest| newest.prev() <= after).unwrap_or_else(search);
-        if batch.prev() == after { Some(Arc::clone(batch)) } else { batch.behind(after) }
+        if batch.prev() == after { Some(Arc::clone(batch)) } else { batch.after(after) }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The server's side of Kerberos authentication.
 
-use super::gss::{self, Context, Credential, Store};
+use super::gss::{self, AcceptOutput, Context, Credential, Store};
 use super::replay_cache;
 use ringkeeper_protocol::sasl::{Answer, Exchange, Mechanism};
 use std::path::Path;
@@ -67,7 +67,7 @@ impl Exchange for ServerExchange {
     fn step(&mut self, token: &[u8]) -> Result<Answer, String> {
         match std::mem::replace(&mut self.state, State::Finished) {
             State::AwaitingTicket => {
-                let (reply, client) = self.context.accept(&self.key, token)?;
+                let AcceptOutput { reply, client } = self.context.accept(&self.key, token)?;
                 if client.is_some() {
                     replay_cache::check(token)?;
                 }

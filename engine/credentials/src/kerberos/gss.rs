@@ -2,124 +2,17 @@
 //! it.
 
 use super::blocking;
-use libloading::Library;
-use std::ffi::{CStr, CString, c_char, c_int, c_void};
+use super::ffi::{
+    ACCEPT, Buffer, CONTEXT_FLAGS, CONTINUE_NEEDED, ERROR_MASK, FAILURE, GSS_CODE, Gss, Handle, INITIATE, KERBEROS,
+    KeyValue, KeyValues, MECH_CODE, Oid, OidSet, PRINCIPAL_NAME, SERVICE_NAME,
+};
+use std::ffi::{CStr, CString, c_int};
 use std::path::Path;
 use std::ptr::{null, null_mut};
 use std::sync::LazyLock;
 
-/// Name of MIT's Kerberos library on Debian and all other distributions that have it.
-const LIBRARY: &str = "libgssapi_krb5.so.2";
-
 /// Message of RFC 4752 for "no security layer", with a maximum message size of 0.
 const NO_SECURITY_LAYER: [u8; 4] = [1, 0, 0, 0];
-
-// Required parts of `gssapi/gssapi.h` and `gssapi_ext.h`.
-
-#[repr(C)]
-struct Buffer {
-    length: usize,
-    value: *mut c_void,
-}
-
-impl Buffer {
-    const EMPTY: Buffer = Buffer { length: 0, value: null_mut() };
-
-    /// Lets the library read `bytes`, which must stay borrowed meanwhile.
-    fn of(bytes: &[u8]) -> Buffer {
-        Buffer { length: bytes.len(), value: bytes.as_ptr().cast_mut().cast() }
-    }
-}
-
-#[repr(C)]
-struct Oid {
-    length: u32,
-    elements: *const c_void,
-}
-
-impl Oid {
-    fn of(bytes: &'static [u8]) -> Oid {
-        Oid { length: bytes.len() as u32, elements: bytes.as_ptr().cast() }
-    }
-}
-
-#[repr(C)]
-struct OidSet {
-    count: usize,
-    elements: *const Oid,
-}
-
-#[repr(C)]
-struct KeyValue {
-    key: *const c_char,
-    value: *const c_char,
-}
-
-#[repr(C)]
-struct KeyValues {
-    count: u32,
-    elements: *const KeyValue,
-}
-
-type Handle = *mut c_void;
-
-/// `GSS_C_INITIATE`, `GSS_C_ACCEPT`
-const INITIATE: c_int = 1;
-const ACCEPT: c_int = 2;
-/// `GSS_C_MUTUAL_FLAG` and `GSS_C_INTEG_FLAG`. Messages can only be wrapped with the latter.
-const CONTEXT_FLAGS: u32 = 2 | 32;
-/// `GSS_S_CONTINUE_NEEDED`
-const CONTINUE_NEEDED: u32 = 1;
-/// Bits of a status that report an error.
-const ERROR_MASK: u32 = 0xffff_0000;
-/// `GSS_C_GSS_CODE`, `GSS_C_MECH_CODE`
-const STATUS_TYPES: [c_int; 2] = [1, 2];
-/// `GSS_KRB5_NT_PRINCIPAL_NAME`
-const PRINCIPAL_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01";
-/// `GSS_C_NT_HOSTBASED_SERVICE`
-const SERVICE_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x01\x04";
-/// `gss_mech_krb5`. With the default mechanisms, an error of SPNEGO would hide that of Kerberos.
-const KERBEROS: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02";
-/// `GSS_S_FAILURE`, whose text only refers to the mechanism's own.
-const FAILURE: u32 = 13 << 16;
-
-macro_rules! functions {
-    ($($name:ident: fn($($argument:ty),*);)*) => {
-        /// The library's functions. They are valid as long as the library is loaded.
-        #[allow(non_snake_case, reason = "their names are the library's")]
-        #[derive(Debug)]
-        struct Gss {
-            $($name: unsafe extern "C" fn($($argument),*) -> u32,)*
-            _library: Library,
-        }
-
-        impl Gss {
-            fn load() -> Result<Gss, libloading::Error> {
-                // SAFETY: the library's own initialisation is safe at any time, and the types are those of its headers.
-                unsafe {
-                    let library = Library::new(LIBRARY)?;
-                    Ok(Gss { $($name: *library.get(concat!(stringify!($name), "\0").as_bytes())?,)* _library: library })
-                }
-            }
-        }
-    };
-}
-
-functions! {
-    gss_import_name: fn(*mut u32, *const Buffer, *const Oid, *mut Handle);
-    gss_release_name: fn(*mut u32, *mut Handle);
-    gss_display_name: fn(*mut u32, Handle, *mut Buffer, *mut *const Oid);
-    gss_acquire_cred_from: fn(*mut u32, Handle, u32, *const OidSet, c_int, *const KeyValues, *mut Handle, *mut *const c_void, *mut u32);
-    gss_canonicalize_name: fn(*mut u32, Handle, *const Oid, *mut Handle);
-    gss_release_cred: fn(*mut u32, *mut Handle);
-    gss_accept_sec_context: fn(*mut u32, *mut Handle, Handle, *const Buffer, *const c_void, *mut Handle, *mut *const Oid, *mut Buffer, *mut u32, *mut u32, *mut Handle);
-    gss_init_sec_context: fn(*mut u32, Handle, *mut Handle, Handle, *const Oid, u32, u32, *const c_void, *const Buffer, *mut *const Oid, *mut Buffer, *mut u32, *mut u32);
-    gss_delete_sec_context: fn(*mut u32, *mut Handle, *mut Buffer);
-    gss_wrap: fn(*mut u32, Handle, c_int, u32, *const Buffer, *mut c_int, *mut Buffer);
-    gss_unwrap: fn(*mut u32, Handle, *const Buffer, *mut Buffer, *mut c_int, *mut u32);
-    gss_display_status: fn(*mut u32, u32, c_int, *const Oid, *mut u32, *mut Buffer);
-    gss_release_buffer: fn(*mut u32, *mut Buffer);
-}
 
 static GSS: LazyLock<Result<Gss, String>> =
     LazyLock::new(|| Gss::load().map_err(|error| format!("Kerberos is not installed ({error})")));
@@ -133,24 +26,22 @@ impl Gss {
     fn check(&self, call: impl FnOnce(*mut u32) -> u32) -> Result<u32, String> {
         let mut minor = 0;
         let major = call(&mut minor);
-        if major & ERROR_MASK == 0 { Ok(major) } else { Err(self.status_text([major, minor])) }
+        if major & ERROR_MASK == 0 { Ok(major) } else { Err(self.status_text(major, minor)) }
     }
 
-    /// Describes a major and a minor status, in that order.
-    fn status_text(&self, status: [u32; 2]) -> String {
-        let text = |(code, kind): (u32, c_int)| {
+    /// Describes a major and a minor status.
+    fn status_text(&self, major: u32, minor: u32) -> String {
+        let text = |code: u32, kind: c_int| {
             let (mut minor, mut more, mut text) = (0, 0, Buffer::EMPTY);
             // SAFETY: all pointers are valid for the call; a null mechanism selects the default.
             unsafe { (self.gss_display_status)(&mut minor, code, kind, null(), &mut more, &mut text) };
             String::from_utf8_lossy(&self.take_buffer(text)).into_owned()
         };
-        status
-            .into_iter()
-            .zip(STATUS_TYPES)
-            .skip(usize::from(status[0] == FAILURE))
-            .map(text)
-            .collect::<Vec<_>>()
-            .join(": ")
+        if major == FAILURE {
+            text(minor, MECH_CODE)
+        } else {
+            format!("{}: {}", text(major, GSS_CODE), text(minor, MECH_CODE))
+        }
     }
 
     /// Copies and releases a buffer that the library has allocated.
@@ -169,9 +60,9 @@ impl Gss {
 /// A name of a principal.
 #[derive(Debug, Clone)]
 pub enum Name {
-    /// `first/host@REALM`. Without a realm, it has the default one.
+    /// `primary/host@REALM`. Without a realm, it has the default one.
     Principal(String),
-    /// `first@host`. The library finds the realm, and may look up the host's canonical name.
+    /// `service@host`. The library finds the realm, and may look up the host's canonical name.
     Service(String),
 }
 
@@ -201,9 +92,9 @@ impl NameHandle {
             Name::Service(text) => (text, SERVICE_NAME),
         };
         let mut name = NameHandle::null(gss);
-        let text = Buffer::of(text.as_bytes());
+        let text = Buffer::borrowing(text.as_bytes());
         // SAFETY: all pointers are valid for the call.
-        gss.check(|minor| unsafe { (gss.gss_import_name)(minor, &text, &Oid::of(kind), &mut name.handle) })?;
+        gss.check(|minor| unsafe { (gss.gss_import_name)(minor, &text, &Oid::new(kind), &mut name.handle) })?;
         Ok(name)
     }
 
@@ -229,7 +120,7 @@ pub(super) fn realm_of(principal: &str) -> Result<String, String> {
     let mut canonical = NameHandle::null(gss);
     // SAFETY: all pointers are valid for the call, and the library has made the name.
     gss.check(|minor| unsafe {
-        (gss.gss_canonicalize_name)(minor, name.handle, &Oid::of(KERBEROS), &mut canonical.handle)
+        (gss.gss_canonicalize_name)(minor, name.handle, &Oid::new(KERBEROS), &mut canonical.handle)
     })?;
     canonical
         .text()?
@@ -286,7 +177,7 @@ impl Credential {
         let cred_store = if elements.is_empty() { null() } else { &raw const cred_store };
         let name = principal.map(|name| NameHandle::import(gss, &Name::Principal(name.to_owned()))).transpose()?;
         let name_handle = name.as_ref().map_or(null_mut(), |name| name.handle);
-        let kerberos = Oid::of(KERBEROS);
+        let kerberos = Oid::new(KERBEROS);
         let mechanisms = OidSet { count: 1, elements: &kerberos };
         let mut credential = Credential { gss, handle: null_mut() };
         let mut seconds_left = u32::MAX;
@@ -326,6 +217,20 @@ impl Drop for Credential {
     }
 }
 
+/// Result of one step on the server's side.
+pub(super) struct AcceptOutput {
+    pub(super) reply: Vec<u8>,
+    /// The client's principal, once its ticket is accepted.
+    pub(super) client: Option<String>,
+}
+
+/// Result of one step on the client's side.
+pub(super) struct InitiateOutput {
+    pub(super) reply: Vec<u8>,
+    /// True if the context is established.
+    pub(super) is_complete: bool,
+}
+
 /// One side's state of an exchange.
 #[derive(Debug)]
 pub(super) struct Context {
@@ -341,8 +246,8 @@ impl Context {
         Context { gss: credential.gss, handle: null_mut() }
     }
 
-    /// Takes a client's token. Returns the reply, and the client's principal once its ticket is accepted.
-    pub(super) fn accept(&mut self, key: &Credential, token: &[u8]) -> Result<(Vec<u8>, Option<String>), String> {
+    /// Processes a client's token.
+    pub(super) fn accept(&mut self, key: &Credential, token: &[u8]) -> Result<AcceptOutput, String> {
         let gss = self.gss;
         let mut client = NameHandle::null(gss);
         let mut reply = Buffer::EMPTY;
@@ -352,7 +257,7 @@ impl Context {
                 minor,
                 &mut self.handle,
                 key.handle,
-                &Buffer::of(token),
+                &Buffer::borrowing(token),
                 null(),
                 &mut client.handle,
                 null_mut(),
@@ -363,16 +268,17 @@ impl Context {
             )
         });
         let reply = gss.take_buffer(reply);
-        Ok((reply, (status? != CONTINUE_NEEDED).then(|| client.text()).transpose()?))
+        let client = if status? == CONTINUE_NEEDED { None } else { Some(client.text()?) };
+        Ok(AcceptOutput { reply, client })
     }
 
-    /// Takes a server's token, which is empty at first. Returns the next token, and true if it is the last one.
+    /// Processes a server's token, which is empty at first.
     pub(super) fn initiate(
         &mut self,
         credential: &Credential,
         server: &Name,
         token: &[u8],
-    ) -> Result<(Vec<u8>, bool), String> {
+    ) -> Result<InitiateOutput, String> {
         let gss = self.gss;
         let server = NameHandle::import(gss, server)?;
         let mut reply = Buffer::EMPTY;
@@ -387,7 +293,7 @@ impl Context {
                 CONTEXT_FLAGS,
                 0,
                 null(),
-                &Buffer::of(token),
+                &Buffer::borrowing(token),
                 null_mut(),
                 &mut reply,
                 null_mut(),
@@ -395,14 +301,14 @@ impl Context {
             )
         });
         let reply = gss.take_buffer(reply);
-        Ok((reply, status? != CONTINUE_NEEDED))
+        Ok(InitiateOutput { reply, is_complete: status? != CONTINUE_NEEDED })
     }
 
     pub(super) fn unwrap_message(&mut self, token: &[u8]) -> Result<Vec<u8>, String> {
         let mut text = Buffer::EMPTY;
         // SAFETY: all pointers are valid for the call; the library rejects a context that is not established.
         self.gss.check(|minor| unsafe {
-            (self.gss.gss_unwrap)(minor, self.handle, &Buffer::of(token), &mut text, null_mut(), null_mut())
+            (self.gss.gss_unwrap)(minor, self.handle, &Buffer::borrowing(token), &mut text, null_mut(), null_mut())
         })?;
         Ok(self.gss.take_buffer(text))
     }
@@ -412,7 +318,15 @@ impl Context {
         let mut wrapped = Buffer::EMPTY;
         // SAFETY: all pointers are valid for the call; the library rejects a context that is not established.
         self.gss.check(|minor| unsafe {
-            (self.gss.gss_wrap)(minor, self.handle, 0, 0, &Buffer::of(&NO_SECURITY_LAYER), null_mut(), &mut wrapped)
+            (self.gss.gss_wrap)(
+                minor,
+                self.handle,
+                0,
+                0,
+                &Buffer::borrowing(&NO_SECURITY_LAYER),
+                null_mut(),
+                &mut wrapped,
+            )
         })?;
         Ok(self.gss.take_buffer(wrapped))
     }

@@ -1,6 +1,6 @@
 //! The client side of Kerberos authentication: a tool, or a server that connects to another one.
 
-use super::gss::{Context, Credential, Name, Store};
+use super::gss::{Context, Credential, InitiateOutput, Name, Store};
 use ringkeeper_config::{KerberosClient, OwnCredentials, TicketCache};
 use ringkeeper_protocol::sasl::Initiator;
 use std::path::Path;
@@ -24,14 +24,17 @@ pub fn check_credentials_offline(credentials: &OwnCredentials) -> Result<(), Str
     acquire_credential(client, Store::ServerKey).map(drop)
 }
 
-/// Reads the first credential that is usable. `keytab` selects how the library opens a keytab.
+/// Reads the first credential that is usable. `keytab_store` selects how the library opens a keytab.
 ///
 /// # Errors
 /// The library's error for each source.
-fn acquire_credential<'a>(client: &'a KerberosClient, keytab: fn(&'a Path) -> Store<'a>) -> Result<Credential, String> {
+fn acquire_credential<'a>(
+    client: &'a KerberosClient,
+    keytab_store: fn(&'a Path) -> Store<'a>,
+) -> Result<Credential, String> {
     let principal = client.principal.as_deref();
-    let key = if principal.is_some() { client.key_table.as_deref() } else { None };
-    let key = key.map(|path| (format!("keytab {}", path.display()), keytab(path)));
+    let key = if principal.is_some() { client.keytab.as_deref() } else { None };
+    let key = key.map(|path| (format!("keytab {}", path.display()), keytab_store(path)));
     let tickets = client.ticket_cache.as_ref().map(|cache| match cache {
         TicketCache::Default => ("ticket cache (run kinit)".to_owned(), Store::Tickets(None)),
         TicketCache::Named(name) => (format!("ticket cache {name} (run kinit)"), Store::Tickets(Some(name))),
@@ -76,8 +79,8 @@ impl TicketLogin {
         TicketLogin { client: client.clone(), server_names, negotiation: None, next: Step::Ticket }
     }
 
-    /// Gets a ticket. Returns the first token, and true if it is also the last one.
-    fn begin(&mut self) -> Result<(Vec<u8>, bool), String> {
+    /// Gets a ticket, and returns the first token.
+    fn begin(&mut self) -> Result<InitiateOutput, String> {
         let credential = acquire_credential(&self.client, Store::ClientKey)?;
         let mut errors = Vec::new();
         let as_client = self.client.principal.as_ref().map(|name| format!(" as {name}")).unwrap_or_default();
@@ -98,7 +101,7 @@ impl TicketLogin {
 
 impl Initiator for TicketLogin {
     fn answer(&mut self, token: &[u8]) -> Result<Vec<u8>, String> {
-        let (reply, is_complete) = match (self.next, &mut self.negotiation) {
+        let InitiateOutput { reply, is_complete } = match (self.next, &mut self.negotiation) {
             (Step::Ticket, None) => self.begin()?,
             (Step::Ticket, Some(Negotiation { credential, context, server })) => context
                 .initiate(credential, server, token)

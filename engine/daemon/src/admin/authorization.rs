@@ -32,7 +32,7 @@ pub(super) enum Denied {
     NotGranted,
 }
 
-/// Checks that the caller may access all data.
+/// Checks that the caller may access all data. `Call::authorize` handles the scheme `sasl` before it calls this.
 pub(super) fn check_full_access(
     authorization: Option<&str>,
     caller: &Caller,

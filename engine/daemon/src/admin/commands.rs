@@ -1,11 +1,10 @@
-//! The admin commands. Names, fields and errors are ZooKeeper's (`Commands.java`).
+//! Dispatches the admin commands. Names, fields and errors are ZooKeeper's (`Commands.java`).
 
+use super::call::Call;
 use super::command_io::{CommandInput, Fields, response};
-use super::context::{Call, Rejection};
 use super::http::{Method, Pool, Response, Status, Upload};
-use super::{json, restore, snapshot, takeover, transactions};
+use super::{json, restore, server_log, snapshot, takeover, transactions};
 use crate::executor::{AdminCommand, Lane};
-use crate::logging;
 use crate::monitoring::visibility::Viewer;
 use ringkeeper_core::text::{ErrorPhrase, NOT_SERVING};
 use ringkeeper_status::{Needs, Reset};
@@ -131,10 +130,10 @@ pub(super) fn handle(name: &str, call: Call<'_>, upload: &mut Upload<'_>) -> Res
         TAKEOVER => (name, takeover::handle(name, call, upload)),
         _ if call.request.method == Method::POST => return Response::method_not_allowed("GET, HEAD"),
         TRANSACTIONS => (name, transactions::handle(call, upload)),
-        LOG => (name, log(call)),
+        LOG => (name, server_log::handle(name, call)),
         _ => return handle_table_command(name, call),
     };
-    result.unwrap_or_else(|rejection| rejection.response(primary_name, call.caller))
+    result.unwrap_or_else(|rejection| rejection.log_and_respond(primary_name, call.caller))
 }
 
 fn handle_table_command(name: &str, call: Call<'_>) -> Response {
@@ -172,14 +171,6 @@ fn run(command: &Command, name: &str, call: Call<'_>) -> Response {
         Ok(fields) => response(primary_name, Status::OK, None, fields),
         Err(error) => response(primary_name, Status::OK, Some(error), Value::Null),
     }
-}
-
-/// Returns the newest lines of the server's log. They may contain any path, so the caller needs access to all data.
-fn log(call: Call<'_>) -> Result<Response, Rejection> {
-    // A server that is starting or stuck cannot give the ACL of the root. The super user still gets the log, which is
-    // needed most then.
-    call.authorize(&call.context.query_root_acl().unwrap_or_default())?;
-    Ok(response(LOG, Status::OK, None, json!({"lines": logging::recent()})))
 }
 
 #[cfg(test)]

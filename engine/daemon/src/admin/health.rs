@@ -1,31 +1,14 @@
-//! `/metrics`, and the health checks for systems that start, stop and replace servers.
+//! Health checks for systems that start, stop and replace servers.
 
 use super::command_io::response;
-use super::context::{AdminContext, Call, StatusError};
+use super::context::{AdminContext, StatusError};
 use super::http::{Response, Status};
-use super::routes::Site;
 use ringkeeper_config::keys;
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::text::NOT_SERVING;
 use ringkeeper_core::zab::RoleChange;
-use ringkeeper_status::metrics::{self, prometheus};
 use ringkeeper_status::{Needs, ServerStatus};
 use serde_json::{Value, json};
-
-pub(super) fn metrics(site: Site, call: Call<'_>) -> Response {
-    // The metrics port has a trust store of its own, whose CAs must not be able to issue the identities of ACLs.
-    let certificate = if site == Site::Admin { &call.caller.identities[..] } else { &[] };
-    let viewer = call.viewer_with(certificate);
-    match viewer.and_then(|viewer| call.context.query_for(&viewer, Needs { metrics: true, ..Needs::default() }, None)) {
-        Ok(server) => {
-            let mut families = metrics::families(&server);
-            call.context.server.quantile_window.lock().apply(server.process.uptime_ms, &mut families);
-            let text = prometheus::text(&families);
-            Response::new(Status::OK, prometheus::CONTENT_TYPE, text.into_bytes())
-        }
-        Err(reason) => Response::text(Status::SERVICE_UNAVAILABLE, format!("metrics unavailable: {reason}\n")),
-    }
-}
 
 /// Reports whether the process is alive: its executors respond, or it is still starting. A server without a quorum is
 /// alive, too, because a restart would not help it.
@@ -90,7 +73,7 @@ mod tests {
     use crate::admin::http::Body;
     use ringkeeper_status::ConsensusStatus;
 
-    fn told(server: &ServerStatus) -> (Status, String) {
+    fn status_and_text(server: &ServerStatus) -> (Status, String) {
         let response = readiness(server);
         let Body::Bytes(bytes) = response.body else { panic!("a file") };
         (response.status, String::from_utf8(bytes).unwrap())
@@ -99,12 +82,12 @@ mod tests {
     #[test]
     fn a_server_is_ready_when_it_serves() {
         let server = ServerStatus { serving: true, ..ServerStatus::default() };
-        assert_eq!(told(&server), (Status::OK, "ready: standalone\n".to_owned()));
+        assert_eq!(status_and_text(&server), (Status::OK, "ready: standalone\n".to_owned()));
         let server = ServerStatus {
             consensus: ConsensusStatus { why_no_leader: "no quorum".to_owned(), ..ConsensusStatus::default() },
             ..ServerStatus::default()
         };
-        let (status, text) = told(&server);
+        let (status, text) = status_and_text(&server);
         assert!(status == Status::SERVICE_UNAVAILABLE && text.contains("no leader; no quorum"), "{text}");
     }
 }

@@ -1,5 +1,7 @@
 //! Limits the rate of expensive admin commands, with a sliding window.
 
+use super::http::Status;
+use super::rejection::Rejection;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -31,6 +33,14 @@ impl RateLimit {
             recent.push_back(now);
         }
         is_allowed
+    }
+
+    /// Returns the rejection of an operation that exceeds the limit. `allowed` names the limit, such as "one snapshot".
+    pub(super) fn rejection(&self, allowed: &str) -> Rejection {
+        let seconds = self.interval.as_secs_f64();
+        let reason =
+            format!("rate limit exceeded: at most {allowed} every {seconds} s (admin.rateLimiterIntervalInMS)");
+        Rejection::new(Status::TOO_MANY_REQUESTS, reason)
     }
 }
 

@@ -1,8 +1,9 @@
 //! Routes requests by their path, and defines for each route what is checked before its handler runs.
 
-use super::context::{AdminContext, Call};
+use super::call::Call;
+use super::context::AdminContext;
 use super::http::{Method, Pool, Request, Response, Status, Upload};
-use super::{command_io, commands, console, health};
+use super::{command_io, commands, console, health, metrics};
 use ringkeeper_config::Admin;
 use serde_json::Value;
 
@@ -31,7 +32,7 @@ pub(super) enum Route {
     NotFound(Site),
 }
 
-/// The size of a body that is read into memory, and the error for a larger one.
+/// The maximum size of a body that is read into memory, and the error for a larger one.
 pub(super) struct BodyLimit {
     pub(super) bytes: usize,
     pub(super) error: String,
@@ -82,13 +83,16 @@ impl Route {
         }
     }
 
-    /// Returns the limit of a body that is read before the handler runs; `None` if there is none. It does not block.
+    /// Checks the head of a request before its body is read.
+    ///
+    /// Returns the limit of a body that is read before the handler runs; `None` if no body is read then.
+    /// It runs on the I/O thread, so it must not block.
     ///
     /// # Errors
     /// The response to a caller who may not send this request.
-    pub(super) fn body_limit(&self, request: &Request, context: &AdminContext) -> Result<Option<BodyLimit>, Response> {
+    pub(super) fn check_head(&self, request: &Request, context: &AdminContext) -> Result<Option<BodyLimit>, Response> {
         match self {
-            Route::Console(path) => console::body_limit(path, request, context),
+            Route::Console(path) => console::check_head(path, request, context),
             _ => Ok(None),
         }
     }
@@ -102,7 +106,7 @@ impl Route {
         }
     }
 
-    /// Runs the handler. `body` was read within [`Route::body_limit`]; commands read theirs from `upload`.
+    /// Runs the handler. `body` was read within the limit from [`Route::check_head`]; commands use `upload`.
     pub(super) fn handle(&self, call: Call<'_>, body: &[u8], upload: &mut Upload<'_>) -> Response {
         let Call { request, context, .. } = call;
         let url = context.settings.command_url.as_str();
@@ -121,7 +125,7 @@ impl Route {
                 self.reject(Status::NOT_FOUND, format!("not found: the admin commands are at {url}"))
             }
             _ if request.method == Method::POST => Response::method_not_allowed("GET, HEAD"),
-            Route::Metrics(site) => health::metrics(*site, call),
+            Route::Metrics(site) => metrics::handle(*site, call),
             Route::Live => health::live(context),
             Route::Ready => health::ready(context),
             Route::ClickHouseReady => health::clickhouse_ready(context),

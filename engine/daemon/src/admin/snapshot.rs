@@ -1,9 +1,11 @@
 //! The admin command snapshot: takes a snapshot and sends the file, which has this server's own format
 //! (docs/internals/formats.md).
 
+use super::call::Call;
 use super::command_io;
-use super::context::{AdminContext, Call, Rejection};
+use super::context::AdminContext;
 use super::http::{Body, Response, Status, Upload};
+use super::rejection::Rejection;
 use crate::executor::AdminCommand;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_status::{Needs, ServerStatus};
@@ -17,19 +19,26 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum time to wait for a snapshot.
 const TIMEOUT: Duration = Duration::from_secs(3600);
 
+pub(super) struct SnapshotFile {
+    pub(super) zxid: Zxid,
+    pub(super) file: File,
+    /// Length of the file in bytes.
+    pub(super) size: u64,
+}
+
 pub(super) fn handle(name: &str, call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Rejection> {
     let context = call.context;
     if !context.settings.snapshots {
         let reason = "snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
         return Err(Rejection::new(Status::SERVICE_UNAVAILABLE, reason));
     }
-    call.admit("the server has no leader, so it does not know yet which state is committed")?;
+    call.require_serving_and_authorized("the server has no leader, so it does not know yet which state is committed")?;
     upload.protect_connection();
-    if !context.snapshots.try_acquire(Instant::now()) {
+    if !context.snapshot_limit.try_acquire(Instant::now()) {
         context.server.live.update_admin_metrics(|metrics| metrics.snapshots_too_soon += 1);
-        return Err(context.rate_limit_exceeded("one snapshot"));
+        return Err(context.snapshot_limit.rejection("one snapshot"));
     }
-    let (zxid, file, size) = take_snapshot(context)
+    let SnapshotFile { zxid, file, size } = take_snapshot(context)
         .inspect_err(|_| context.server.live.update_admin_metrics(|metrics| metrics.snapshot_errors += 1))?;
     let streams = call.request.argument("streaming").is_none_or(|text| !text.eq_ignore_ascii_case("false"));
     info!(peer = %call.caller.addr, %zxid, size, streams, "snapshot taken for the admin server");
@@ -40,13 +49,17 @@ pub(super) fn handle(name: &str, call: Call<'_>, upload: &Upload<'_>) -> Result<
     Ok(Response { headers, ..command_io::response(name, Status::OK, None, Value::Null) })
 }
 
-/// Takes a snapshot that includes all transactions applied so far. Returns its zxid, open file and length.
-pub(super) fn take_snapshot(context: &AdminContext) -> Result<(Zxid, File, u64), Rejection> {
+/// Takes a snapshot that includes all transactions applied so far, and opens its file.
+pub(super) fn take_snapshot(context: &AdminContext) -> Result<SnapshotFile, Rejection> {
     let zxid = request_and_wait(context)?;
+    let path = context.server.data.dir.join(snapshot_name(zxid));
+    let read_error = |error: std::io::Error| {
+        Rejection::new(Status::INTERNAL_SERVER_ERROR, format!("cannot read the snapshot: {}: {error}", path.display()))
+    };
     // An open file can be read to its end, even if it is removed because of a newer snapshot.
-    let file = File::open(context.server.data.dir.join(snapshot_name(zxid)));
-    let opened = file.and_then(|file| file.metadata().map(|metadata| (zxid, file, metadata.len())));
-    opened.map_err(|error| Rejection::new(Status::INTERNAL_SERVER_ERROR, format!("cannot read the snapshot: {error}")))
+    let file = File::open(&path).map_err(read_error)?;
+    let size = file.metadata().map_err(read_error)?.len();
+    Ok(SnapshotFile { zxid, file, size })
 }
 
 /// Takes a snapshot that includes all transactions applied so far, and waits for it.

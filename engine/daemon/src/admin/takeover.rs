@@ -1,13 +1,15 @@
-//! The admin command `takeover`: reports the progress of copying a ZooKeeper ensemble, accepts fence receipts and
-//! votes, and serves the rollback.
+//! The admin command `takeover`, through which `ringkeeper takeover` observes and controls the takeover of a ZooKeeper
+//! ensemble. The query parameters select the step.
 
-use super::context::{AdminContext, Call, Rejection};
-use super::http::{Body, Method, Response, Status, Upload};
-use super::{command_io, snapshot};
-use crate::internal_session::{InternalSession, InternalSessionError};
+use super::call::Call;
+use super::context::AdminContext;
+use super::http::{Method, Response, Status, Upload};
+use super::rejection::Rejection;
+use super::{command_io, rollback};
 use crate::takeover::Takeover;
+use crate::takeover::decision::{DecisionState, Progress};
 use crate::takeover::receipt::{MAX_RECEIPT_BYTES, Receipt};
-use crate::takeover::record::{DecisionState, Progress, Record};
+use crate::takeover::record::Record;
 use ringkeeper_status::Needs;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -16,21 +18,30 @@ use std::collections::BTreeSet;
 const MAX_VOTE_BYTES: u64 = 64 << 10;
 
 pub(super) fn handle(name: &str, call: Call<'_>, upload: &mut Upload<'_>) -> Result<Response, Rejection> {
-    let (context, is_post) = (call.context, call.request.method == Method::POST);
+    let context = call.context;
+    let is_post = call.request.method == Method::POST;
     let argument = |name| call.request.argument(name);
     if !is_post && argument("state").is_none() {
         return Ok(command_io::response(name, Status::OK, None, visible_status(call)?));
     }
     // The rest is for callers who may replace all data: a receipt decides which data Ringkeeper continues with.
     call.authorize(&context.query_root_acl()?)?;
-    let fields = match (argument("undo"), argument("vote")) {
-        _ if !is_post => return send_final_state(call, upload),
-        _ if argument("back").is_some() => stop_for_rollback(call),
-        _ if argument("check").is_some() => status(context),
-        _ if argument("probe").is_some() => probe(context),
-        (Some(fence), _) => undo(fence, context),
-        (None, Some(disk)) => vote(disk, upload, context),
-        (None, None) => receive_receipt(upload, context),
+    if !is_post {
+        return rollback::send_final_state(call, upload);
+    }
+    let fields = if argument("back").is_some() {
+        rollback::stop_service(call)?;
+        status(context)
+    } else if argument("check").is_some() {
+        status(context)
+    } else if argument("probe").is_some() {
+        probe(context)
+    } else if let Some(fence) = argument("undo") {
+        check_undo(fence, context)
+    } else if let Some(disk) = argument("vote") {
+        vote(disk, upload, context)
+    } else {
+        receive_receipt(upload, context)
     };
     Ok(command_io::response(name, Status::OK, None, fields?))
 }
@@ -54,7 +65,7 @@ fn status(context: &AdminContext) -> Result<Value, Rejection> {
     let mut status = match &context.takeover {
         Some(takeover) => takeover.status(server.consensus.ensemble_id),
         // The rollback needs the decision long after `takeover.from` was removed. This server does not vote any more.
-        None => match Record::read(&context.server.data.dir) {
+        None => match Record::read_or_warn(&context.server.data.dir) {
             Some(record) => {
                 let server = server.consensus.server_id;
                 let decision = DecisionState { server, voters: BTreeSet::new(), progress: Progress::default(), record };
@@ -72,6 +83,7 @@ fn status(context: &AdminContext) -> Result<Value, Rejection> {
     Ok(status)
 }
 
+/// Stores the receipt that proves that a ZooKeeper server is fenced. Without a takeover, the receipt is ignored.
 fn receive_receipt(upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Rejection> {
     let Some(length) = upload.length else {
         return Err(Rejection::new(
@@ -105,12 +117,13 @@ fn require_takeover(context: &AdminContext) -> Result<&Takeover, Rejection> {
 
 /// Returns the status, with the ZooKeeper servers that are running.
 fn probe(context: &AdminContext) -> Result<Value, Rejection> {
-    let running = context.takeover.as_ref().map(|takeover| takeover.running());
+    let running = context.takeover.as_ref().map(|takeover| takeover.probe_voters());
     let mut status = status(context)?;
     status["running"] = running.into();
     Ok(status)
 }
 
+/// Handles a request for this server's vote. `disk` is the ID of the takeover record that the caller expects here.
 fn vote(disk: &str, upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Rejection> {
     let takeover = require_takeover(context)?;
     let mut bytes = Vec::new();
@@ -129,46 +142,11 @@ fn vote(disk: &str, upload: &mut Upload<'_>, context: &AdminContext) -> Result<V
 }
 
 /// Handles `fence --undo` of release 0.1, which queries every server instead of a majority.
-fn undo(fence: &str, context: &AdminContext) -> Result<Value, Rejection> {
+fn check_undo(fence: &str, context: &AdminContext) -> Result<Value, Rejection> {
     if !require_takeover(context)?.is_unaffected_by(fence) {
         let reason =
             "Ringkeeper may have taken over: run `takeover fence --undo` with the release that this server runs";
         return Err(Rejection::new(Status::CONFLICT, reason));
     }
     status(context)
-}
-
-/// Permanently stops the service of the whole ensemble, so that ZooKeeper can continue with its data.
-fn stop_for_rollback(Call { caller, context, .. }: Call<'_>) -> Result<Value, Rejection> {
-    if !context.query(Needs::default(), None)?.has_ended {
-        warn!(
-            peer = %caller.addr,
-            "stopping the service permanently: a ZooKeeper ensemble will continue with this data"
-        );
-        let ended = InternalSession::open(&context.server.progress).and_then(|mut session| session.end_service());
-        // Stopping the service may close the session before the reply arrives, so only a rejection is an error.
-        if let Err(InternalSessionError::Rejected { what, code }) = ended {
-            return Err(Rejection::new(Status::SERVICE_UNAVAILABLE, format!("{what}: {code:?}")));
-        }
-    }
-    status(context)
-}
-
-/// Sends the state with which the service has ended or, for a rehearsal, the present one.
-fn send_final_state(Call { request, context, .. }: Call<'_>, upload: &Upload<'_>) -> Result<Response, Rejection> {
-    upload.protect_connection();
-    let server = context.query(Needs::default(), None)?;
-    // Only a rollback needs this. Otherwise it is a snapshot like any other, with all data and session passwords.
-    if !(context.settings.snapshots || server.consensus.is_takeover_pending || server.has_ended) {
-        let reason = "no takeover is pending, and snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
-        return Err(Rejection::new(Status::SERVICE_UNAVAILABLE, reason));
-    }
-    if request.argument("rehearsal").is_none() && !server.has_ended {
-        return Err(Rejection::new(
-            Status::CONFLICT,
-            "this server has not yet learned that the ensemble has stopped serving: try again",
-        ));
-    }
-    let (zxid, file, size) = snapshot::take_snapshot(context)?;
-    Ok(Response::download(vec![("last_zxid", zxid.to_string())], Body::File(file, size)))
 }

@@ -12,7 +12,7 @@ pub(super) struct TempDirectory(PathBuf);
 
 impl TempDirectory {
     /// Creates an empty directory. Remains of a server that was killed are removed first.
-    pub(super) fn new(data_dir: &Path, name: &str) -> io::Result<TempDirectory> {
+    pub(super) fn create(data_dir: &Path, name: &str) -> io::Result<TempDirectory> {
         let path = data_dir.join(name);
         // Usually there is nothing to remove. After any other failure, `create_dir` fails, too.
         let _ = fs::remove_dir_all(&path);
@@ -28,7 +28,10 @@ impl TempDirectory {
 impl Drop for TempDirectory {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
-            tracing::warn!(target: LOG_TARGET, folder = %self.0.display(), %error, "cannot remove a temporary directory");
+            tracing::warn!(
+                target: LOG_TARGET, folder = %self.0.display(), %error,
+                "cannot remove a temporary directory"
+            );
         }
     }
 }

@@ -1,12 +1,16 @@
 //! The admin command `transactions`: sends the committed transactions after a zxid, as a file of a backup
 //! (docs/internals/formats.md). Together with snapshots, this allows incremental backups over the network.
 
-use super::context::{Call, Rejection, lock_or_reject};
+use super::call::Call;
 use super::http::{Body, Response, Status, Upload};
+use super::rejection::{Rejection, lock_or_reject};
 use super::temp_directory::TempDirectory;
 use ringkeeper_core::ids::Zxid;
-use ringkeeper_offline::{Directories, backup};
+use ringkeeper_offline::Directories;
+use ringkeeper_offline::backup::{self, FramesHeader, LogExport};
 use std::fs::File;
+use std::io;
+use std::path::Path;
 
 /// Log filters name this target, so it does not follow the path of the module.
 const LOG_TARGET: &str = "ringkeeper::admin::snapshot";
@@ -21,7 +25,9 @@ pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Re
         let reason = "transaction downloads and snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
         return Err(Rejection::new(Status::SERVICE_UNAVAILABLE, reason));
     }
-    call.admit("the server has no leader, so it does not know which transactions are committed")?;
+    call.require_serving_and_authorized(
+        "the server has no leader, so it does not know which transactions are committed",
+    )?;
     upload.protect_connection();
     let after = call.request.argument("after").and_then(parse_zxid).ok_or_else(|| {
         Rejection::new(
@@ -30,26 +36,55 @@ pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Re
         )
     })?;
     // Each request reads the log, so they are served one at a time.
-    let _guard = lock_or_reject(&context.sending, "another transaction download is in progress: try again")?;
-    let failed = |error: anyhow::Error| {
-        Rejection::new(Status::INTERNAL_SERVER_ERROR, format!("cannot read the transaction log: {error:#}"))
-    };
+    let _guard =
+        lock_or_reject(&context.sending_transactions, "another transaction download is in progress: try again")?;
     let data = &context.server.data;
-    let folder = TempDirectory::new(&data.dir, TEMP_DIR).map_err(|error| failed(error.into()))?;
-    let (ensemble, head) = backup::take_after(&Directories::new(&data.dir, Some(&data.log_dir)), folder.path(), after);
-    // With the ensemble's ID, the caller can tell a backup of another ensemble from a server that is behind.
-    let with_ensemble =
-        |rejection| Rejection { header: ensemble.map(|id| ("ensemble", format!("{id:016x}"))), ..rejection };
-    let head = head.map_err(failed).map_err(with_ensemble)?.ok_or_else(|| {
-        let reason = format!("the transaction log does not go back to zxid {after}: download a snapshot first");
-        with_ensemble(Rejection::new(Status::GONE, reason))
-    })?;
-    // An open file can be read to its end, even after it is removed.
-    let open = || File::open(folder.path().join(backup::file_name(head))).map_err(|error| failed(error.into()));
-    let body = if head.frames > 0 { Body::File(open()?, head.file_length()) } else { Body::Bytes(Vec::new()) };
-    tracing::info!(target: LOG_TARGET, peer = %call.caller.addr, after = %head.prev, through = %head.last, "transactions sent by the admin server");
-    let headers = vec![("last_zxid", head.last.to_string()), ("ensemble", format!("{:016x}", head.ensemble))];
+    let temp_dir = TempDirectory::create(&data.dir, TEMP_DIR)
+        .map_err(|error| file_error("cannot create", &data.dir.join(TEMP_DIR), error))?;
+    let file_header = extract(&Directories::new(&data.dir, Some(&data.log_dir)), temp_dir.path(), after)?;
+    let body = if file_header.frames == 0 {
+        Body::Bytes(Vec::new())
+    } else {
+        let path = temp_dir.path().join(backup::file_name(file_header));
+        // An open file can be read to its end, even after it is removed.
+        let file = File::open(&path).map_err(|error| file_error("cannot open", &path, error))?;
+        Body::File(file, file_header.file_length())
+    };
+    tracing::info!(
+        target: LOG_TARGET,
+        peer = %call.caller.addr,
+        after = %file_header.prev,
+        through = %file_header.last,
+        "transactions sent by the admin server"
+    );
+    let headers = vec![("last_zxid", file_header.last.to_string()), ensemble_header(file_header.ensemble)];
     Ok(Response::download(headers, body))
+}
+
+/// Copies the transactions after `after` to a file in `temp_dir`, and returns the header of that file.
+fn extract(server_dirs: &Directories, temp_dir: &Path, after: Zxid) -> Result<FramesHeader, Rejection> {
+    let LogExport { ensemble, header } = backup::take_after(server_dirs, temp_dir, after);
+    let rejection = match header {
+        Ok(Some(header)) => return Ok(header),
+        Ok(None) => {
+            let reason = format!("the transaction log does not go back to zxid {after}: download a snapshot first");
+            Rejection::new(Status::GONE, reason)
+        }
+        Err(error) => {
+            let reason = format!("cannot read the transaction log or write its temporary copy: {error:#}");
+            Rejection::new(Status::INTERNAL_SERVER_ERROR, reason)
+        }
+    };
+    // With the ensemble's ID, the caller can distinguish a backup of another ensemble from a server that is behind.
+    Err(Rejection { header: ensemble.map(ensemble_header), ..rejection })
+}
+
+fn ensemble_header(id: u64) -> (&'static str, String) {
+    ("ensemble", format!("{id:016x}"))
+}
+
+fn file_error(failure: &str, path: &Path, cause: io::Error) -> Rejection {
+    Rejection::new(Status::INTERNAL_SERVER_ERROR, format!("{failure} {}: {cause}", path.display()))
 }
 
 /// Parses a zxid: `0x100000005`, or a decimal number.

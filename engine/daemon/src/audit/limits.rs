@@ -9,8 +9,8 @@ use std::time::Instant;
 /// Maximum bytes of the path and of the ACL of a failed request, and of the user names in any record.
 const MAX_FIELD_BYTES: usize = 1 << 10;
 /// Failed requests that are recorded at once, and per second after that.
-const BURST: u32 = 1_000;
-const PER_SECOND: u32 = 100;
+const FAILURE_BURST: u32 = 1_000;
+const FAILURES_PER_SECOND: u32 = 100;
 
 /// Limit on the records of failed requests. Without it they could displace the records of changes, in the queue and in
 /// the rotated files.
@@ -19,7 +19,7 @@ pub(super) struct FailureLimit(Mutex<RateLimit>);
 
 impl Default for FailureLimit {
     fn default() -> FailureLimit {
-        FailureLimit(Mutex::new(RateLimit::new(BURST, PER_SECOND)))
+        FailureLimit(Mutex::new(RateLimit::new(FAILURE_BURST, FAILURES_PER_SECOND)))
     }
 }
 
@@ -84,7 +84,7 @@ mod tests {
         let mut records: Vec<_> = (0..10_000).flat_map(|_| outcomes.map(record)).collect();
         FailureLimit::default().apply(&mut records);
         let (failures, changes): (Vec<_>, Vec<_>) = records.iter().partition(|one| one.outcome == outcomes[0]);
-        assert!((BURST as usize..10_000).contains(&failures.len()));
+        assert!((FAILURE_BURST as usize..10_000).contains(&failures.len()));
         assert!(failures.iter().all(|one| one.path.as_ref().unwrap().len() == MAX_FIELD_BYTES + TRUNCATED.len()));
         assert!(changes.len() == 20_000 && changes.iter().all(|one| **one == record(one.outcome)));
     }

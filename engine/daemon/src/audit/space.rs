@@ -1,7 +1,8 @@
 //! Keeps the audit log from taking the last disk space of the server.
 
 use ringkeeper_offline::Directories;
-use ringkeeper_offline::reserve::{Reserve, directory_of};
+use ringkeeper_offline::files::directory_of;
+use ringkeeper_offline::reserve::Reserve;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

@@ -3,7 +3,7 @@
 
 use super::record::{self, FORMAT};
 use ringkeeper_config::Ensemble;
-use ringkeeper_config::address_record::{FILE, recorded};
+use ringkeeper_config::address_record::{self, FILE};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::{Member, Membership};
 use ringkeeper_core::relocation::Entries;
@@ -21,7 +21,7 @@ pub(crate) struct Addresses {
 }
 
 impl Addresses {
-    /// Returns `None` if the entries are of a form that no ensemble could replicate.
+    /// Returns `None` if the entries cannot be parsed as a [`Membership`].
     pub(crate) fn new(dir: &Path, ensemble: &Ensemble) -> Option<Addresses> {
         let (configured, _) = Membership::read(&ensemble.zookeeper_text())?;
         Some(Addresses { dir: dir.to_owned(), local_id: ServerId(ensemble.id), configured })
@@ -29,7 +29,7 @@ impl Addresses {
 
     /// Reports to the replica which addresses have changed since its data last ran. May resolve host names.
     pub(crate) fn check(&self, replica: &mut Replica) {
-        replica.check_addresses(&self.configured, recorded(&self.dir).as_ref(), |entries| {
+        replica.check_addresses(&self.configured, read_record(&self.dir).as_ref(), |entries| {
             let addresses = self
                 .configured
                 .get(self.local_id)
@@ -40,9 +40,9 @@ impl Addresses {
         });
     }
 
-    /// Returns true if the entries differ from the recorded ones as those of a copy would.
+    /// Returns true if the entries differ from the recorded ones in a way that suggests a copied directory.
     pub(crate) fn have_changed(&self) -> bool {
-        let recorded = recorded(&self.dir);
+        let recorded = read_record(&self.dir);
         Entries { own: self.local_id, configured: &self.configured, recorded: recorded.as_ref(), replicated: None }
             .has_moved()
     }
@@ -73,4 +73,12 @@ fn resolve(member: &Member) -> Vec<SocketAddr> {
         .filter_map(|peer| (peer.host.as_str(), peer.quorum_port).to_socket_addrs().ok())
         .flatten()
         .collect()
+}
+
+/// Reads the record. An unusable one is logged and treated as missing, because a server can work without it.
+fn read_record(dir: &Path) -> Option<Membership> {
+    address_record::read(dir).unwrap_or_else(|error| {
+        warn!(%error, "ignoring the recorded server entries");
+        None
+    })
 }

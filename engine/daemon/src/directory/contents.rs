@@ -36,12 +36,12 @@ pub(super) struct Contents {
     /// Owner record.
     pub(super) owner: Option<Vec<u8>>,
     /// True if there is a file [`INITIALIZE`].
-    pub(super) initialize: bool,
+    pub(super) has_initialize_file: bool,
 }
 
 impl Contents {
     /// Reads the names in a directory, and its small records.
-    pub(super) fn of(dir: &Path) -> Result<Contents, Diagnosis> {
+    pub(super) fn read(dir: &Path) -> Result<Contents, Diagnosis> {
         let mut contents = Contents { owner: read_if_exists(dir, owner::FILE)?, ..Contents::default() };
         let entries = match fs::read_dir(dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(contents),
@@ -50,11 +50,11 @@ impl Contents {
         for entry in entries {
             let name = entry.map_err(|error| diagnose_io_error(&error))?.file_name();
             let name = name.to_string_lossy();
-            let snapshot = name.starts_with("snap.");
-            contents.has_history |= snapshot && !name.ends_with(".damaged") && !name.ends_with(".tmp");
-            contents.data.has_files |= snapshot || name.starts_with(EPOCHS);
+            let is_snapshot = name.starts_with("snap.");
+            contents.has_history |= is_snapshot && !name.ends_with(".damaged") && !name.ends_with(".tmp");
+            contents.data.has_files |= is_snapshot || name.starts_with(EPOCHS);
             contents.log.has_files |= name.starts_with("segment.");
-            contents.initialize |= name == INITIALIZE;
+            contents.has_initialize_file |= name == INITIALIZE;
         }
         for (part, name) in [(&mut contents.data, identity::DATA_FILE), (&mut contents.log, identity::LOG_FILE)] {
             if let Some(bytes) = read_if_exists(dir, name)? {
@@ -62,7 +62,7 @@ impl Contents {
                 contents.has_corrupt_record |= part.identity.is_none();
             }
         }
-        // Recovery reports an epoch record that is corrupt or newer.
+        // Recovery loads the epoch record again, and handles one that is unreadable, corrupt or of a newer format.
         let epochs = epochs::load(&*ViewDisk::new(dir)).ok().flatten();
         contents.has_history |= epochs.is_some_and(|epochs| epochs.current.0 > 0);
         // ZooKeeper's subdirectory usually does not exist. One that cannot be listed counts as empty.
@@ -74,6 +74,7 @@ impl Contents {
         Ok(contents)
     }
 
+    /// Returns these contents as if there were no identity records.
     pub(super) fn without_records(&self) -> Contents {
         let part = |part: Part| Part { identity: None, ..part };
         Contents { data: part(self.data), log: part(self.log), has_corrupt_record: false, ..self.clone() }
@@ -89,6 +90,9 @@ fn read_if_exists(dir: &Path, name: &str) -> Result<Option<Vec<u8>>, Diagnosis> 
     match fs::read(dir.join(name)) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
-        Err(error) => Err(diagnose_io_error(&error)),
+        Err(error) => {
+            let diagnosis = diagnose_io_error(&error);
+            Err(Diagnosis { reason: format!("{} (reading the file {name})", diagnosis.reason), ..diagnosis })
+        }
     }
 }

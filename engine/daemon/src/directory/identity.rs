@@ -18,17 +18,18 @@ pub(crate) const LOG_FILE: &str = "identity.log";
 pub(super) struct Identity {
     /// Random, and not 0.
     pub(super) id: u64,
-    /// Number of the last start that had both parts.
+    /// Sequence number of the last start that used the data and the log together.
     pub(super) start: u64,
-    /// In the log's record: number of the start that is about to have both.
+    /// Number of the start that is being recorded. Only the log's record has it, during an update.
     pub(super) next: Option<u64>,
 }
 
 impl Identity {
-    fn text(self, of: &str, other: &str) -> String {
+    fn text(self, part: &str, counterpart: &str) -> String {
         let next = self.next.map_or(String::new(), |next| format!("next={next}\n"));
         format!(
-            "# Ties {of} of a server to {other}: both have to say the same. If you move the one, move this file with it.\n\
+            "# Ties {part} of a server to {counterpart}: both have to say the same. If you move the one, \
+             move this file with it.\n\
              format={FORMAT}\nidentity={:016x}\nstart={}\n{next}crc={:08x}\n",
             self.id,
             self.start,
@@ -43,18 +44,22 @@ impl Identity {
     }
 }
 
-/// Records durably that a start has both parts. `before` is the record of the data if both belonged to one server
-/// before.
+/// Durably counts a start in both records. `before` is the data's record if it matches the log's; without it, the pair
+/// gets a new identity.
 ///
-/// The log's record is written first and names the next start. So an interruption leaves two records that fit, or none
-/// of the data.
+/// The log's record is written first, with both the old and the new number. So records that matched still match after
+/// a crash at any point.
 pub(super) fn record_start(data: &Path, log: &Path, before: Option<Identity>) -> io::Result<()> {
     let id = before.map_or_else(new_identity, |before| before.id);
     let start = before.map_or(0, |before| before.start);
-    let write_log = |identity: Identity| write(log, LOG_FILE, &identity.text("the log", "its data"));
+    let write_record = |dir: &Path, name: &str, text: String| {
+        write(dir, name, &text)
+            .map_err(|error| io::Error::new(error.kind(), format!("{error} (writing {})", dir.join(name).display())))
+    };
+    let write_log = |identity: Identity| write_record(log, LOG_FILE, identity.text("the log", "its data"));
     write_log(Identity { id, start, next: Some(start + 1) })?;
     let now = Identity { id, start: start + 1, next: None };
-    write(data, DATA_FILE, &now.text("the data", "its log"))?;
+    write_record(data, DATA_FILE, now.text("the data", "its log"))?;
     write_log(now)
 }
 
@@ -103,7 +108,7 @@ mod tests {
         assert_eq!(compare_identities(first, read(log.path(), LOG_FILE)), Err(PairMismatch::OlderData));
         assert_eq!(compare_identities(second, first), Err(PairMismatch::OlderLog));
         record_start(data.path(), log.path(), None).unwrap();
-        assert_eq!(compare_identities(second, read(log.path(), LOG_FILE)), Err(PairMismatch::Strangers));
+        assert_eq!(compare_identities(second, read(log.path(), LOG_FILE)), Err(PairMismatch::DifferentServers));
     }
 
     #[test]

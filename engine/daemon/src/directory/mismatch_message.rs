@@ -24,17 +24,17 @@ pub(super) fn describe(mismatch: &PairMismatch, config: &Config, dirs: &StorageD
         PairMismatch::NotMounted(at) => {
             format!("has no data, and the disk that /etc/fstab lists for {at} is not mounted")
         }
-        PairMismatch::Strangers => format!("has a transaction log that does not belong to the data in {data}"),
+        PairMismatch::DifferentServers => format!("has a transaction log that does not belong to the data in {data}"),
         PairMismatch::OlderLog => {
             format!("has an outdated copy of the transaction log: the data in {data} has since been used without it")
         }
         PairMismatch::OlderData => {
             format!("has an outdated copy of the data: the transaction log in {log} has since been used without it")
         }
-        PairMismatch::Unfit(reason) => {
+        PairMismatch::Inconsistent(reason) => {
             format!("has a transaction log that does not match the data in {data} ({reason})")
         }
-        PairMismatch::Exchanged => format!(
+        PairMismatch::Swapped => format!(
             "is swapped with dataLogDir={log}: the data or the transaction log is in the directory meant for the other"
         ),
         PairMismatch::LogWithData => format!("does not contain the transaction log, which is in {data} with the data"),
@@ -44,13 +44,14 @@ pub(super) fn describe(mismatch: &PairMismatch, config: &Config, dirs: &StorageD
     };
     let hint = match mismatch {
         PairMismatch::LogMissing | PairMismatch::DataMissing => mount_hint("disk"),
-        PairMismatch::Strangers | PairMismatch::OlderLog | PairMismatch::OlderData | PairMismatch::Unfit(_) => {
-            mount_hint("right disk")
-        }
+        PairMismatch::DifferentServers
+        | PairMismatch::OlderLog
+        | PairMismatch::OlderData
+        | PairMismatch::Inconsistent(_) => mount_hint("right disk"),
         PairMismatch::NotMounted(_) => {
             format!("is the disk mounted? To start without data anyway, create the file {data}/initialize")
         }
-        PairMismatch::Exchanged => "swap the two settings, or the mounts; nothing was written".to_owned(),
+        PairMismatch::Swapped => "swap the two settings, or the mounts; nothing was written".to_owned(),
         PairMismatch::LogWithData => {
             format!("remove the dataLogDir setting, or first move segment.* and {LOG_FILE} from there to {log}")
         }
@@ -64,8 +65,8 @@ pub(super) fn describe(mismatch: &PairMismatch, config: &Config, dirs: &StorageD
              contains {DATA_FILE} or epochs"
         ),
     };
-    use PairMismatch::{LogMissing, LogWithData, OlderLog, Strangers, Unfit};
-    let concerns_log = matches!(mismatch, LogMissing | Strangers | OlderLog | Unfit(_) | LogWithData);
+    use PairMismatch::{DifferentServers, Inconsistent, LogMissing, LogWithData, OlderLog};
+    let concerns_log = matches!(mismatch, LogMissing | DifferentServers | OlderLog | Inconsistent(_) | LogWithData);
     let setting = config.settings.named(if concerns_log { &keys::DATA_LOG_DIR } else { &keys::DATA_DIR });
     UnusablePath { setting, reason, remedy: hint, status: Status::Mismatch }
 }

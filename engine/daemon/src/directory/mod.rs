@@ -2,7 +2,9 @@
 //! they hold.
 
 pub(crate) mod addresses;
+mod blocked_signals;
 mod contents;
+mod diagnosis;
 mod identity;
 mod mismatch_message;
 mod mounts;
@@ -13,6 +15,7 @@ mod storage_dirs;
 mod wait;
 
 use contents::Contents;
+use diagnosis::{Diagnosis, diagnose_io_error};
 use ringkeeper_config::exit::Status;
 use ringkeeper_config::{Config, UnusablePath, keys};
 use ringkeeper_offline::unfinished;
@@ -20,6 +23,7 @@ use rustix::fs::Access;
 use std::path::Path;
 use std::{fs, io};
 
+pub use diagnosis::io_error_hint;
 pub use mounts::Mount;
 pub use owner::Owner;
 pub(crate) use storage_dirs::StorageDirs;
@@ -44,25 +48,6 @@ impl RequiredDirectory<'_> {
     }
 }
 
-/// What is wrong with a directory, how to fix it, and the exit status for it.
-#[derive(Debug, PartialEq, Eq)]
-struct Diagnosis {
-    status: Status,
-    reason: String,
-    hint: String,
-}
-
-impl Diagnosis {
-    fn new(status: Status, reason: String, hint: String) -> Diagnosis {
-        Diagnosis { status, reason, hint }
-    }
-}
-
-/// Diagnosis of a directory that the system cannot read or write.
-fn diagnose_io_error(error: &io::Error) -> Diagnosis {
-    Diagnosis::new(Status::Directory, format!("cannot be used: {error}"), io_error_hint(error).to_owned())
-}
-
 /// Reason why the server cannot use its directories.
 struct DirectoryError {
     unusable: UnusablePath,
@@ -76,13 +61,14 @@ impl From<UnusablePath> for DirectoryError {
     }
 }
 
-/// Checks that the directories are free for this server, and belong together. Changes nothing.
+/// Checks that the directories have no other owner, and belong together. Changes nothing.
 pub fn examine(config: &Config) -> Result<(), UnusablePath> {
     check_directories(config).map_err(|failure| failure.unusable)
 }
 
 fn check_directories(config: &Config) -> Result<(), DirectoryError> {
-    let (claim, dirs) = (Owner::of(config), StorageDirs::of(config));
+    let expected_owner = Owner::of(config);
+    let dirs = StorageDirs::of(config);
     let mut all = Vec::new();
     for required in required_directories(config) {
         match fs::metadata(required.path) {
@@ -98,12 +84,12 @@ fn check_directories(config: &Config) -> Result<(), DirectoryError> {
                 Diagnosis::new(Status::Damaged, unfinished::REASON.to_owned(), unfinished::REMEDY.to_owned());
             return Err(required.unusable(diagnosis).into());
         }
-        let contents = Contents::of(required.path).map_err(|diagnosis| required.unusable(diagnosis))?;
-        check_contents(&contents, claim.as_ref()).map_err(|diagnosis| required.unusable(diagnosis))?;
+        let contents = Contents::read(required.path).map_err(|diagnosis| required.unusable(diagnosis))?;
+        check_contents(&contents, expected_owner.as_ref()).map_err(|diagnosis| required.unusable(diagnosis))?;
         all.push(contents);
     }
     let log = if dirs.is_single_directory() { None } else { all.get(1) };
-    match dirs.compare(&all[0], log) {
+    match dirs.choose_start_mode(&all[0], log) {
         Ok(_) => Ok(()),
         Err(mismatch) => Err(DirectoryError {
             is_transient: mismatch.is_transient(),
@@ -127,24 +113,6 @@ pub fn examine_access(config: &Config) -> Result<(), UnusablePath> {
     Ok(())
 }
 
-/// Returns a hint on how to fix an I/O error in a data directory.
-pub fn io_error_hint(error: &io::Error) -> &'static str {
-    match error.kind() {
-        io::ErrorKind::PermissionDenied => "make the user that the server runs as its owner (chown), with mode 700",
-        io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => {
-            "a file is in the way of the directory: choose another directory, or move the file"
-        }
-        io::ErrorKind::ReadOnlyFilesystem => {
-            "under systemd, add the directory to ReadWritePaths= with `systemctl edit ringkeeper`; otherwise remount \
-             the file system read-write, or choose a directory on another one"
-        }
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-            "free some disk space, or choose a directory on another file system"
-        }
-        _ => "choose a directory on a local disk that the server can write to",
-    }
-}
-
 /// Returns the data directory, followed by the log directory if that has another path.
 fn required_directories(config: &Config) -> Vec<RequiredDirectory<'_>> {
     let mut all = vec![RequiredDirectory { path: &config.data.dir, setting: config.settings.named(&keys::DATA_DIR) }];
@@ -163,16 +131,16 @@ fn check_autocreate(config: &Config, required: &RequiredDirectory<'_>) -> Result
     Err(required.unusable(Diagnosis::new(Status::Directory, "does not exist".to_owned(), hint)))
 }
 
-/// Checks that the directory is this server's, or has no owner. `claim` is this server's ID and ensemble. A standalone
-/// server has none, and accepts any owner.
-fn check_contents(contents: &Contents, claim: Option<&Owner>) -> Result<(), Diagnosis> {
+/// Checks that the directory is this server's, or has no owner. `expected_owner` is `None` for a standalone server,
+/// which accepts any owner.
+fn check_contents(contents: &Contents, expected_owner: Option<&Owner>) -> Result<(), Diagnosis> {
     if contents.has_zookeeper_files && !contents.has_ringkeeper_files() {
         let hint = "use an empty directory to start without data, or convert this one with `ringkeeper import`";
         let reason = format!("holds the data of a ZooKeeper server ({ZOOKEEPER_DIR}/)");
         return Err(Diagnosis::new(Status::Foreign, reason, hint.to_owned()));
     }
-    match (&contents.owner, claim) {
-        (Some(record), Some(claim)) => owner::check_owner(record, claim),
+    match (&contents.owner, expected_owner) {
+        (Some(record), Some(expected_owner)) => owner::check_owner(record, expected_owner),
         _ => Ok(()),
     }
 }

@@ -1,10 +1,10 @@
-//! The mounts of this machine: disks that should be mounted but are not, and volumes that lose their contents by
-//! design.
+//! Inspects the mount table, which can explain why a directory is empty: its disk is not mounted, or is volatile.
 
 use serde::Serialize;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+/// An entry of `/proc/self/mountinfo`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct Mount {
     /// Directory within its file system that is mounted.

@@ -11,6 +11,7 @@ use std::path::Path;
 
 pub(super) const FILE: &str = "owner";
 
+/// The server that a directory belongs to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Owner {
     /// `ensemble.name`
@@ -37,21 +38,21 @@ impl Owner {
     }
 }
 
-/// Checks that the record allows `claim` to take the directory.
-pub(super) fn check_owner(record: &[u8], claim: &Owner) -> Result<(), Diagnosis> {
+/// Checks that the record names the expected owner.
+pub(super) fn check_owner(record: &[u8], expected: &Owner) -> Result<(), Diagnosis> {
     let hint = format!("if the data is this server's, remove the file {FILE}; it will be recreated");
     let record = Record::parse(FILE, record, &hint)?;
     let server = record.value("server").and_then(parse_int).and_then(|id| u8::try_from(id).ok());
     let server = server.ok_or_else(|| record.parse_error())?;
     let owner = Owner { ensemble: record.value("ensemble").ok_or_else(|| record.parse_error())?.to_owned(), server };
-    if owner == *claim {
+    if owner == *expected {
         return Ok(());
     }
     let reason = format!(
         "holds the data of server {} of ensemble {}, but this is server {} of ensemble {}",
-        owner.server, owner.ensemble, claim.server, claim.ensemble
+        owner.server, owner.ensemble, expected.server, expected.ensemble
     );
-    let hint = if owner.ensemble == claim.ensemble {
+    let hint = if owner.ensemble == expected.ensemble {
         format!("correct the directory, myid or --id; if the data was moved here on purpose, remove the file {FILE}")
     } else {
         format!("correct the directory or ensemble.name; if the ensemble was renamed, remove the file {FILE}")

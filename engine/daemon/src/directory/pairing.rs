@@ -10,39 +10,41 @@ use super::identity::Identity;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pairing {
     /// Both directories are empty: this is the first start, or all disks are new.
-    Nothing,
+    Empty,
     /// The identity records of both parts match. This is the record of the data.
     Matching(Identity),
     /// There are files, but no pair of identity records.
     Unverified,
 }
 
-/// Reason why the two parts must not be used together. The names of the variants appear in an error message.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// Reason why the two parts must not be used together.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum PairMismatch {
-    /// There is data of a server that has had a log, and no log.
+    #[error("the data has had a transaction log, which is missing")]
     LogMissing,
-    /// There is a log, and no data.
+    #[error("there is a transaction log, but no data")]
     DataMissing,
-    /// Both directories are empty, and the disk for this mount point is not mounted.
+    #[error("both directories are empty, and {0} is not mounted")]
     NotMounted(String),
-    /// The two parts belong to different servers.
-    Strangers,
-    /// The log is an older copy.
+    #[error("the data and the transaction log belong to different servers")]
+    DifferentServers,
+    #[error("the transaction log is an outdated copy")]
     OlderLog,
-    /// The data is an older copy.
+    #[error("the data is an outdated copy")]
     OlderData,
-    /// Files without identity records do not fit; recovery gives this reason.
-    Unfit(String),
-    /// Data and log are swapped; one of them may be missing.
-    Exchanged,
-    /// The log is in the data directory, although a directory of its own is configured.
+    /// There are no identity records, and a trial recovery fails for this reason.
+    #[error("the transaction log does not match the data ({0})")]
+    Inconsistent(String),
+    /// One of the two may also be missing.
+    #[error("the data and the transaction log are swapped")]
+    Swapped,
+    #[error("the transaction log is in dataDir instead of dataLogDir")]
     LogWithData,
-    /// Log and data are both in the log's directory.
+    #[error("the data is in dataLogDir instead of dataDir")]
     DataWithLog,
-    /// One directory is configured, and the log is in another one.
+    #[error("the only configured directory has data, but no transaction log")]
     LogElsewhere,
-    /// One directory is configured, and it has only a log.
+    #[error("the only configured directory has a transaction log, but no data")]
     DataElsewhere,
 }
 
@@ -50,8 +52,11 @@ impl PairMismatch {
     /// Returns true if mounting a disk can solve it while the server waits. The others are mostly mistakes in a
     /// configuration.
     pub(super) fn is_transient(&self) -> bool {
-        use PairMismatch::{DataMissing, LogMissing, NotMounted, OlderData, OlderLog, Strangers, Unfit};
-        matches!(self, LogMissing | DataMissing | NotMounted(_) | Strangers | OlderLog | OlderData | Unfit(_))
+        use PairMismatch::{DataMissing, DifferentServers, Inconsistent, LogMissing, NotMounted, OlderData, OlderLog};
+        matches!(
+            self,
+            LogMissing | DataMissing | NotMounted(_) | DifferentServers | OlderLog | OlderData | Inconsistent(_)
+        )
     }
 
     /// Returns true if the operator may discard the remaining part, and have the server replicate everything.
@@ -86,13 +91,13 @@ fn check_separate_directories(data: &Contents, log: &Contents) -> Result<Pairing
     match (data.data.identity, log.log.identity) {
         (Some(data), Some(log)) => compare_identities(data, log),
         (Some(_), None) if exists(data.log) => Err(PairMismatch::LogWithData),
-        (Some(_), None) if log.log.has_files => Err(PairMismatch::Strangers),
+        (Some(_), None) if log.log.has_files => Err(PairMismatch::DifferentServers),
         (Some(_), None) => Err(PairMismatch::LogMissing),
-        // The first start with records was interrupted between the two; the log's is written before any segment.
+        // A crash came between the first writes of the two records. The log's is written first, before any segment.
         (None, Some(_)) if data.data.has_files || !log.log.has_files => Ok(without_identities(data.data.has_files)),
         (None, Some(_)) if log.data.identity.is_some() => Err(PairMismatch::DataWithLog),
         (None, Some(_)) => Err(PairMismatch::DataMissing),
-        (None, None) if data.log.identity.is_some() || log.data.identity.is_some() => Err(PairMismatch::Exchanged),
+        (None, None) if data.log.identity.is_some() || log.data.identity.is_some() => Err(PairMismatch::Swapped),
         (None, None) => check_by_files(data, log),
     }
 }
@@ -106,15 +111,15 @@ fn check_by_files(data: &Contents, log: &Contents) -> Result<Pairing, PairMismat
         (true, false) => Ok(Pairing::Unverified),
         (false, true) if log.data.has_files => Err(PairMismatch::DataWithLog),
         (false, true) => Err(PairMismatch::DataMissing),
-        (false, false) if data.log.has_files || log.data.has_files => Err(PairMismatch::Exchanged),
-        (false, false) => Ok(Pairing::Nothing),
+        (false, false) if data.log.has_files || log.data.has_files => Err(PairMismatch::Swapped),
+        (false, false) => Ok(Pairing::Empty),
     }
 }
 
 /// Compares the identity records of the two parts.
 pub(super) fn compare_identities(data: Identity, log: Identity) -> Result<Pairing, PairMismatch> {
     if data.id != log.id {
-        Err(PairMismatch::Strangers)
+        Err(PairMismatch::DifferentServers)
     } else if data.start == log.start || Some(data.start) == log.next {
         Ok(Pairing::Matching(data))
     } else if data.start < log.start {
@@ -125,7 +130,7 @@ pub(super) fn compare_identities(data: Identity, log: Identity) -> Result<Pairin
 }
 
 fn without_identities(has_files: bool) -> Pairing {
-    if has_files { Pairing::Unverified } else { Pairing::Nothing }
+    if has_files { Pairing::Unverified } else { Pairing::Empty }
 }
 
 #[cfg(test)]
@@ -161,13 +166,13 @@ mod tests {
         assert_eq!(check_pair(&data(id), &log(id)), Ok(Pairing::Matching(ID)));
         assert_eq!(check_pair(&data(id), &nothing), Err(PairMismatch::LogMissing));
         assert_eq!(check_pair(&nothing, &log(id)), Err(PairMismatch::DataMissing));
-        assert_eq!(check_pair(&log(id), &data(id)), Err(PairMismatch::Exchanged));
-        assert_eq!(check_pair(&log(id), &nothing), Err(PairMismatch::Exchanged), "with the log's disk not there");
-        assert_eq!(check_pair(&nothing, &data(id)), Err(PairMismatch::Exchanged));
+        assert_eq!(check_pair(&log(id), &data(id)), Err(PairMismatch::Swapped));
+        assert_eq!(check_pair(&log(id), &nothing), Err(PairMismatch::Swapped), "with the log's disk not there");
+        assert_eq!(check_pair(&nothing, &data(id)), Err(PairMismatch::Swapped));
         assert_eq!(check_pair(&both(id), &nothing), Err(PairMismatch::LogWithData));
         assert_eq!(check_pair(&nothing, &both(id)), Err(PairMismatch::DataWithLog));
-        assert_eq!(check_pair(&data(id), &log(Some(OTHER))), Err(PairMismatch::Strangers));
-        assert_eq!(check_pair(&data(id), &log(None)), Err(PairMismatch::Strangers), "a log that says nothing");
+        assert_eq!(check_pair(&data(id), &log(Some(OTHER))), Err(PairMismatch::DifferentServers));
+        assert_eq!(check_pair(&data(id), &log(None)), Err(PairMismatch::DifferentServers), "a log that says nothing");
         assert_eq!(check_pair(&data(id), &log(Some(Identity { start: 2, ..ID }))), Err(PairMismatch::OlderLog));
         assert_eq!(check_pair(&data(Some(Identity { start: 2, ..ID })), &log(id)), Err(PairMismatch::OlderData));
     }
@@ -176,7 +181,7 @@ mod tests {
     fn single_directory_for_data_and_log_is_validated() {
         let (id, nothing) = (Some(ID), Contents::default());
         assert_eq!(check_pair(&both(id), None), Ok(Pairing::Matching(ID)));
-        assert_eq!(check_pair(&nothing, None), Ok(Pairing::Nothing));
+        assert_eq!(check_pair(&nothing, None), Ok(Pairing::Empty));
         for identity in [id, None] {
             assert_eq!(check_pair(&data(identity), None), Err(PairMismatch::LogElsewhere));
             assert_eq!(check_pair(&log(identity), None), Err(PairMismatch::DataElsewhere));
@@ -193,7 +198,7 @@ mod tests {
         assert_eq!(check_pair(&data(None), &log(None)), Ok(Pairing::Unverified));
         assert_eq!(check_pair(&data(None), &nothing), Err(PairMismatch::LogMissing));
         assert_eq!(check_pair(&nothing, &log(None)), Err(PairMismatch::DataMissing));
-        assert_eq!(check_pair(&log(None), &data(None)), Err(PairMismatch::Exchanged));
+        assert_eq!(check_pair(&log(None), &data(None)), Err(PairMismatch::Swapped));
         assert_eq!(check_pair(&both(None), &nothing), Err(PairMismatch::LogWithData));
         assert_eq!(check_pair(&nothing, &both(None)), Err(PairMismatch::DataWithLog));
         // Such a release had served an empty tree from exchanged directories: now they are right again.
@@ -206,7 +211,7 @@ mod tests {
         let mark = |identity| Part { has_files: false, identity: Some(identity) };
         let log_marked = Contents { log: mark(ID), ..Contents::default() };
         let data_marked = Contents { data: mark(ID), ..Contents::default() };
-        assert_eq!(check_pair(&Contents::default(), &log_marked), Ok(Pairing::Nothing));
+        assert_eq!(check_pair(&Contents::default(), &log_marked), Ok(Pairing::Empty));
         assert_eq!(check_pair(&data_marked, &log_marked), Ok(Pairing::Matching(ID)));
         assert_eq!(
             check_pair(&data(None), &Contents { log: mark(ID), ..log(None) }),
@@ -216,6 +221,6 @@ mod tests {
         let started = Contents { has_history: false, ..data(None) };
         assert_eq!(check_pair(&started, &Contents::default()), Ok(Pairing::Unverified), "by a release without records");
         let one = Contents { log: mark(ID), ..Contents::default() };
-        assert_eq!(super::check_pair(&one, None), Ok(Pairing::Nothing));
+        assert_eq!(super::check_pair(&one, None), Ok(Pairing::Empty));
     }
 }

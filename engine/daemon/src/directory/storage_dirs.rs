@@ -39,7 +39,7 @@ impl StorageDirs {
     /// Returns the configured directories.
     pub(crate) fn of(config: &Config) -> StorageDirs {
         let on_corruption =
-            match config.ensemble.as_ref().filter(|ensemble| ensemble.ids(true).any(|id| id != ensemble.id)) {
+            match config.ensemble.as_ref().filter(|ensemble| ensemble.voter_ids().any(|id| id != ensemble.id)) {
                 None => OnCorruption::Alone,
                 Some(ensemble) if ensemble.repair => OnCorruption::Discard,
                 Some(_) => OnCorruption::Refuse,
@@ -56,19 +56,20 @@ impl StorageDirs {
         self.data == self.log
     }
 
-    /// Decides how the server would start with these contents. Changes nothing.
-    pub(super) fn compare(&self, data: &Contents, log: Option<&Contents>) -> Result<StartMode, PairMismatch> {
-        let initialize = data.initialize || log.is_some_and(|log| log.initialize);
-        let found = check_pair(data, log).and_then(|found| match found {
-            Pairing::Nothing if !initialize => {
-                self.unmounted_disk().map_or(Ok(found), |at| Err(PairMismatch::NotMounted(at)))
+    /// Decides how the server would start with these contents. May read the mount table and the whole transaction
+    /// log, but changes nothing.
+    pub(super) fn choose_start_mode(&self, data: &Contents, log: Option<&Contents>) -> Result<StartMode, PairMismatch> {
+        let initialize = data.has_initialize_file || log.is_some_and(|log| log.has_initialize_file);
+        let pairing = check_pair(data, log).and_then(|pairing| match pairing {
+            Pairing::Empty if !initialize => {
+                self.unmounted_disk().map_or(Ok(pairing), |at| Err(PairMismatch::NotMounted(at)))
             }
-            Pairing::Unverified if !self.is_single_directory() => self.verify_files_match().map(|()| found),
-            _ => Ok(found),
+            Pairing::Unverified if !self.is_single_directory() => self.verify_files_match().map(|()| pairing),
+            _ => Ok(pairing),
         });
-        match found {
-            Ok(found) => Ok(StartMode::Existing(found)),
-            Err(mismatch) if mismatch.allows_fresh_start() && self.may_replace(&mismatch, initialize) => {
+        match pairing {
+            Ok(pairing) => Ok(StartMode::Existing(pairing)),
+            Err(mismatch) if mismatch.allows_fresh_start() && self.may_start_from_scratch(&mismatch, initialize) => {
                 Ok(StartMode::FromScratch)
             }
             Err(mismatch) => Err(mismatch),
@@ -82,7 +83,7 @@ impl StorageDirs {
 
     /// Returns true if other servers have the missing part, and the operator has allowed to get it from them: for this
     /// start, or for a volume that loses its content by design.
-    fn may_replace(&self, mismatch: &PairMismatch, initialize: bool) -> bool {
+    fn may_start_from_scratch(&self, mismatch: &PairMismatch, initialize: bool) -> bool {
         match (self.on_corruption, mismatch) {
             (OnCorruption::Alone, _) => false,
             (OnCorruption::Discard, PairMismatch::LogMissing) => initialize || is_on_volatile_volume(&self.log),
@@ -100,25 +101,28 @@ impl StorageDirs {
         let dirs = Dirs { log: ViewDisk::new(&self.log), data: ViewDisk::new(&self.data) };
         let opened = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default());
         match opened.and_then(|mut recovery| recovery.replay(&mut Ignore)) {
-            Err(OpenError::Incomplete(reason)) => Err(PairMismatch::Unfit(reason)),
-            Ok(Summary { loss: Some(loss), .. }) => Err(PairMismatch::Unfit(loss.to_string())),
+            Err(OpenError::Incomplete(reason)) => Err(PairMismatch::Inconsistent(reason)),
+            Ok(Summary { loss: Some(loss), .. }) => Err(PairMismatch::Inconsistent(loss.to_string())),
             _ => Ok(()),
         }
     }
 
-    /// Records durably that this start has both parts. `dirs` are the same directories, locked by this process.
+    /// Prepares the directories for this start: discards their contents for [`StartMode::FromScratch`], updates the
+    /// identity records, and removes the [`INITIALIZE`] file. `dirs` are the same directories, locked by this process.
     ///
     /// # Errors
-    /// The directories have changed since they were examined, or the system fails.
+    /// The directories have changed since they were examined, or an I/O operation fails.
     pub(crate) fn claim(&self, dirs: &Dirs) -> Result<(), OpenError> {
-        let failed = |source| OpenError::Io { what: format!("opening {}", self.data.display()), source };
-        let contents = |dir: &Path| Contents::of(dir).map_err(|diagnosis| failed(io::Error::other(diagnosis.reason)));
+        let open_error = |dir: &Path, source| OpenError::Io { what: format!("opening {}", dir.display()), source };
+        let contents =
+            |dir: &Path| Contents::read(dir).map_err(|diagnosis| open_error(dir, io::Error::other(diagnosis.reason)));
         let data = contents(&self.data)?;
         let log = if self.is_single_directory() { None } else { Some(contents(&self.log)?) };
         let changed = |mismatch| {
-            failed(io::Error::other(format!("the contents of the directories changed during startup: {mismatch:?}")))
+            let reason = format!("the contents of the directories changed during startup: {mismatch}");
+            open_error(&self.data, io::Error::other(reason))
         };
-        let before = match self.compare(&data, log.as_ref()).map_err(changed)? {
+        let before = match self.choose_start_mode(&data, log.as_ref()).map_err(changed)? {
             StartMode::Existing(Pairing::Matching(identity)) => Some(identity),
             StartMode::Existing(_) => None,
             StartMode::FromScratch => {
@@ -137,12 +141,12 @@ impl StorageDirs {
             Err(error) if is_full(&error) => {
                 tracing::warn!(target: LOG_TARGET, %error, "cannot record this start in the identity files")
             }
-            recorded => recorded.map_err(failed)?,
+            recorded => recorded.map_err(|error| open_error(&self.data, error))?,
         }
         // The file was for this start only.
         for dir in [&self.data, &self.log] {
             match fs::remove_file(dir.join(INITIALIZE)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(open_error(dir, error)),
                 _ => {}
             }
         }

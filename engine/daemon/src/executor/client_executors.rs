@@ -1,6 +1,7 @@
-//! Starts to accept clients, and runs the executors that serve them if `client.cores` is above 0.
+//! Starts the service of clients: on separate executors if `client.cores` is above 0, otherwise on the replica's.
 
-use super::lifecycle::{StopRequest, tick_until_stopped};
+use super::lifecycle::tick_until_stopped;
+use super::stop_request::StopRequest;
 use super::worker::Worker;
 use super::{Executors, Placement, ServerContext, failed, halt, spawn};
 use crate::error::ServerFailed;

@@ -1,8 +1,7 @@
-//! What all executors of a server share, and the parts of its status that they add from it.
+//! The state that all executors of a server share.
 
+use super::client_port::ClientPort;
 use super::hooks::{ExternalSource, Monitoring, PeerReports, PortSharing};
-use super::own_ports::ClientPort;
-use super::peer_clocks::TOLERATED_MS;
 use super::start_progress::Progress;
 use crate::audit::AuditLog;
 use crate::read_policy::ReadPolicy;
@@ -10,24 +9,12 @@ use crate::reload::Live;
 use crate::tls::CertificateNames;
 use parking_lot::Mutex;
 use ringkeeper_config::{Data, Ensemble};
-use ringkeeper_core::ids::WallMs;
-use ringkeeper_core::replica::ReplicaStatus;
-use ringkeeper_core::tree::Tree;
-use ringkeeper_core::zab::RoleChange;
-use ringkeeper_host::clock::{self, Readings};
 use ringkeeper_net::TlsEndpoint;
 use ringkeeper_node::ReplicaIo;
-use ringkeeper_runtime::Runtime;
+use ringkeeper_status::AdminMetrics;
 use ringkeeper_status::four_letter::Environment;
-use ringkeeper_status::metrics::{QuantileWindow, extra_mntr_lines, resident_bytes};
-use ringkeeper_status::{
-    AdminMetrics, ClientsStatus, ConsensusStatus, Deadlines, Descriptors, Directories, LeaderChangeTimes, Measurements,
-    Members, Mode, Needs, ProcessStatus, ServerStatus, StorageStatus, TreeStatus,
-};
+use ringkeeper_status::metrics::QuantileWindow;
 use std::sync::Arc;
-
-/// Number of parents whose sequence counters are reported.
-const REPORTED_SEQUENCES: usize = 10;
 
 /// Settings, services and features that all executors of a server share.
 #[derive(Debug)]
@@ -61,165 +48,10 @@ pub(crate) struct ServerContext {
 }
 
 impl ServerContext {
-    /// Resets the counters that client executors do not have.
+    /// Resets the server-wide counters. Each frontend's counters are reset by its executor.
     pub(crate) fn reset_stats(&self, replica: &mut ReplicaIo) {
         replica.reset_stats();
         *self.quantile_window.lock() = QuantileWindow::default();
         self.live.update_admin_metrics(|stats| *stats = AdminMetrics::default());
     }
-
-    fn mode(&self, status: &ReplicaStatus, members: Option<&Members>) -> Mode {
-        match (members, status.role) {
-            _ if status.read_only => Mode::ReadOnly,
-            (Some(_), RoleChange::Leading { .. }) => Mode::Leader,
-            (Some(members), _) if members.me.votes => Mode::Follower,
-            (Some(_), _) => Mode::Observer,
-            (None, _) => Mode::Standalone,
-        }
-    }
-
-    /// Returns the part of the status that the replica's executor knows.
-    pub(crate) fn replica_status(&self, io: &ReplicaIo, tree: &Tree, needs: Needs, readings: Readings) -> ServerStatus {
-        let Readings { now, wall_us, started_at } = readings;
-        let status = io.replica.status(tree);
-        let members = self.ensemble.as_ref().map(|ensemble| Members::of(ensemble, io.replica.membership()));
-        let mut server = ServerStatus {
-            serving: status.serving,
-            has_ended: status.has_ended,
-            serves_reads: status.serving || status.read_only,
-            mode: self.mode(&status, members.as_ref()),
-            warnings: replica_warnings(io, status.serving),
-            settings: Arc::clone(&self.live.current().settings),
-            consensus: ConsensusStatus {
-                ensemble_id: io.replica.ensemble_id(),
-                role: Some(status.role),
-                source: status.source,
-                epoch: status.epoch,
-                why_no_leader: if status.serving { String::new() } else { io.explain_no_leader() },
-                has_diverged: io.replica.is_stopped_by_divergence(),
-                is_catching_up: io.replica.is_catching_up(),
-                progress: io.progress(),
-                proposal_size: io.replica.measures().proposal_size,
-                learners: io.learners(now, status.proposed),
-                server_id: self.ensemble.as_ref().map_or(0, |ensemble| ensemble.id),
-                is_upgrade_pending: members.is_some() && status.serving && !tree.admissions().is_finalized(),
-                is_takeover_pending: io.replica.derives_passwords(tree),
-                members,
-                ..ConsensusStatus::default()
-            },
-            tree: TreeStatus {
-                zxid: status.last_zxid,
-                node_count: tree.node_count() as u64,
-                ephemeral_count: tree.ephemeral_count() as u64,
-                data_size: tree.approximate_data_size(),
-                digests: vec![(status.last_zxid, tree.digest())],
-                ..TreeStatus::default()
-            },
-            process: ProcessStatus {
-                uptime_ms: now.millis() - started_at.millis(),
-                runtime: Runtime::current().map_or("", Runtime::name),
-                ..ProcessStatus::default()
-            },
-            clients: ClientsStatus {
-                global_sessions: status.sessions as u64,
-                local_sessions: status.local_sessions as u64,
-                client_port: self.client_port.open(),
-                secure_client_port: self.secure_client_port,
-                ..ClientsStatus::default()
-            },
-            storage: StorageStatus {
-                log_room: status.log_room && (status.serving || !io.lacks_space_to_install()),
-                disks: io.disks(),
-                newest_snapshot: io.newest_snapshot(),
-                logged: io.durable(),
-                log_base: io.log_base(),
-                snapshot_failures: io.snapshot_failures(),
-                ..StorageStatus::default()
-            },
-            ..ServerStatus::default()
-        };
-        // While a snapshot is loaded, the tree is empty, and its counts would look like a loss of all data.
-        if let Some(head) = io.loading_head() {
-            server.tree.node_count = head.nodes;
-            server.clients.global_sessions = head.sessions;
-        }
-        if needs.sessions {
-            server.listings.local_sessions = io.replica.has_local_sessions().then(Deadlines::default);
-        }
-        if needs.root_acl {
-            server.tree.root_acl = tree.get("/").and_then(|root| root.acl().clone());
-        }
-        if needs.metrics {
-            server.tree.highest_sequences = tree.highest_sequences(REPORTED_SEQUENCES);
-            let stats = io.stats();
-            server.consensus.role_duration_ms = now.since(stats.role.began_at).as_millis() as u64;
-            server.process.clock_us = wall_us;
-            server.consensus.leader_change =
-                stats.role.leader_change.and_then(|change| LeaderChangeTimes::of(change, now, wall_us));
-            server.measures = Box::new(Measurements { io: stats, ..Measurements::default() });
-        }
-        server
-    }
-
-    /// Returns warnings about a server that serves: its disk, memory and clock. An executor calls this, so it reads no
-    /// files.
-    fn warnings(&self, has_log_space: bool) -> Vec<String> {
-        let mut warnings = Vec::new();
-        if !has_log_space {
-            warnings.push("disk full, writes are rejected: free disk space".to_owned());
-        }
-        if self.live.memory().short {
-            warnings
-                .push("memory pressure: delete znodes, or give the server more memory (memory.limit.bytes)".to_owned());
-        }
-        let ahead_ms = self.live.clock_difference();
-        if self.ensemble.is_some() && ahead_ms.abs() > TOLERATED_MS {
-            warnings.push(format!(
-                "clock skew: the clock differs by {ahead_ms} ms from the majority of servers; synchronize it (NTP)"
-            ));
-        }
-        warnings
-    }
-
-    /// Adds the part of the status that belongs to no executor, such as warnings, memory and file descriptors. This
-    /// reads files unless [`super::Lane::of`] is `None`, so only then may an executor call it.
-    pub(crate) fn add_process_status(&self, mut server: ServerStatus, needs: Needs) -> ServerStatus {
-        server.warnings.extend(self.warnings(server.storage.log_room));
-        let expiries = self.live.expiries();
-        let now = clock::wall();
-        server.warnings.extend(self.live.rejoin_warning(now));
-        server.notes = self.live.notes(now);
-        server.clients.busiest_clients = self.reports.busiest_clients();
-        if needs.directories {
-            server.storage.directories = Directories::measure(self.data.dir.clone(), self.data.log_dir.clone());
-        }
-        if needs.metrics {
-            server.measures.memory = self.live.memory();
-            server.measures.admin = self.live.admin_metrics();
-            server.measures.loaded = self.live.loaded();
-            server.measures.handshakes = self.tls.as_ref().map_or(0, TlsEndpoint::handshakes_in_progress);
-            let seconds_until = |at: WallMs| (at.0 - now.0).div_euclid(1000);
-            server.measures.certificate_expiry_seconds = expiries.certificate_ends().map(seconds_until);
-            server.measures.crl_expiry_seconds = expiries.crl_ends().map(seconds_until);
-            server.measures.is_crl_overdue = expiries.is_crl_overdue(now);
-            server.measures.clock_difference_ms = self.ensemble.is_some().then(|| self.live.clock_difference());
-            server.measures.takeover =
-                self.takeover.as_ref().map(|takeover| takeover.measures(server.consensus.ensemble_id));
-            server.process.resident_bytes = resident_bytes();
-            server.metrics = extra_mntr_lines(&server);
-            server.process.descriptors = Descriptors::gather();
-        }
-        server
-    }
-}
-
-/// Returns the warnings of the replica, its disk and its links.
-fn replica_warnings(io: &ReplicaIo, is_serving: bool) -> Vec<String> {
-    let mut warnings = Vec::from_iter(io.replica.copy_warning());
-    warnings.extend(io.learner_warning());
-    warnings.extend(io.slowness_warnings());
-    if is_serving {
-        warnings.extend(io.replica.explain_divergence());
-    }
-    warnings
 }

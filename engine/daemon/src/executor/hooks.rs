@@ -26,7 +26,7 @@ pub(crate) trait ExternalSource: Debug + Send + Sync {
     /// Moves the copied transactions to the replica's inputs, before an iteration.
     fn deliver(&self, inputs: &mut Vec<Input>);
 
-    /// Takes the replica's report after an iteration; `None` once this server takes part in consensus.
+    /// Receives the replica's report after an iteration; `None` once this server takes part in consensus.
     fn report(&self, report: Option<CopyReport>, digest: Option<u64>);
 
     /// Returns true if this server's data does not come from the source, so it must not serve the source's clients.
@@ -52,7 +52,7 @@ pub(crate) enum LinkState {
 
 /// Monitoring messages that share the links between servers with consensus.
 pub(crate) trait PeerReports: Debug + Send + Sync {
-    /// Takes the current state of all links, by server.
+    /// Sets the current state of all links, by server.
     fn set_links(&self, links: BTreeMap<u8, LinkState>);
 
     /// Handles a message of another server.

@@ -70,11 +70,11 @@ impl RunningLinks {
         heartbeat: Duration,
         clock: Clock,
     ) -> Result<(RunningLinks, ReplicaLinks), ServerFailed> {
-        let id = plan.config.own;
-        let failed = || failed("peer connections");
+        let id = plan.config.local_id;
+        let links_failed = || failed("peer connections");
         let Some(LinkPlacement { runtime, placement, index, queues }) = placement else {
-            let peers = Peers::new(plan, Rc::clone(due), None).map_err(failed())?;
-            let watchdog = WatchdogThread::start(id, heartbeat, peers.heartbeats(), clock).map_err(failed())?;
+            let peers = Peers::new(plan, Rc::clone(due), None).map_err(links_failed())?;
+            let watchdog = WatchdogThread::start(id, heartbeat, peers.heartbeats(), clock).map_err(links_failed())?;
             let for_replica = ReplicaLinks { peers: Box::new(peers.clone()), watchdog, link_executor: None };
             spawn_local(peers.clone().run()).detach();
             return Ok((RunningLinks::WithReplica(peers), for_replica));
@@ -88,8 +88,8 @@ impl RunningLinks {
         let executor = spawn(runtime, NAME, move || {
             this.run(plan, loop_queues, start_sender, clock, move || placement.apply(index))
         })?;
-        let heartbeats = start_result.recv().map_err(io::Error::other).flatten().map_err(failed())?;
-        let watchdog = WatchdogThread::start(id, heartbeat, heartbeats.clone(), clock).map_err(failed())?;
+        let heartbeats = start_result.recv().map_err(io::Error::other).flatten().map_err(links_failed())?;
+        let watchdog = WatchdogThread::start(id, heartbeat, heartbeats.clone(), clock).map_err(links_failed())?;
         let peers = Box::new(QueuedLinks::new(queues));
         let for_replica = ReplicaLinks { peers, watchdog, link_executor: Some(Arc::clone(&shared)) };
         Ok((RunningLinks::Dedicated(executor, shared, heartbeats), for_replica))

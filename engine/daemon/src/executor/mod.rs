@@ -1,27 +1,34 @@
 //! Starts and stops executors. On each, a `Worker` drives the iterations of a [`ringkeeper_node::EventLoop`].
 
+mod assigned_ports;
+mod background_listen;
 mod client_executors;
+mod client_port;
 mod context;
+mod fatal;
 mod frontend_status;
 pub(crate) mod hooks;
 mod lifecycle;
+mod link_events;
 mod link_executor;
-mod own_ports;
 mod peer_clocks;
 mod peer_links;
 mod placement;
 mod queries;
 mod race;
+mod recovery;
 mod runtime;
+mod server_status;
 mod slow_log;
 mod start_progress;
 mod start_report;
 mod state_report;
+mod stop_request;
 mod watchdog;
 mod worker;
 
+pub(crate) use client_port::ClientPort;
 pub(crate) use context::ServerContext;
-pub(crate) use own_ports::ClientPort;
 pub(crate) use peer_clocks::TOLERATED_MS;
 pub use placement::DEDICATED_CORES;
 pub(crate) use placement::Placement;
@@ -30,29 +37,26 @@ pub(crate) use runtime::choose;
 pub use runtime::uring_refusal;
 pub(crate) use start_progress::Progress;
 
-use crate::directory::addresses::Addresses;
 use crate::error::ServerFailed;
-use crate::storage::{self, StorageSettings};
+use crate::storage::StorageSettings;
 use client_executors::ClientExecutors;
-use lifecycle::{StopRequest, notify_ready, tick_until_stopped, wait_until_established};
+use fatal::{abort_on_panic, halt};
+use lifecycle::{notify_ready, tick_until_stopped, wait_until_established};
 use link_executor::{LinkPlacement, RunningLinks};
 use peer_links::PeerPlan;
 use race::{Either, race};
-use ringkeeper_config::exit::Status;
+use recovery::{RecoveredServer, recover_server};
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
-use ringkeeper_core::ids::Epochs;
-use ringkeeper_core::replica::{Replica, ReplicaConfig};
-use ringkeeper_core::voters::ServerSet;
+use ringkeeper_core::replica::ReplicaConfig;
 use ringkeeper_host::clock::Clock;
 use ringkeeper_net::links::{Admission, LinkSasl, LinksConfig};
 use ringkeeper_net::{Listening, SocketsConfig};
-use ringkeeper_node::{ClientLoop, Clock as _, Halted, Queues, REPLICA, ReplicaLoop};
+use ringkeeper_node::{ClientLoop, Clock as _, Halted, REPLICA};
 use ringkeeper_runtime::{Executor, Runtime, Task, spawn_local};
-use ringkeeper_status::Loaded;
-use start_report::StartReport;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use stop_request::StopRequest;
 use worker::Worker;
 
 /// Time between ticks.
@@ -139,7 +143,10 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     let mut tasks = vec![spawn_local(Rc::clone(&worker).watch_log()), spawn_local(Rc::clone(&worker).watch_wake_ups())];
     tasks.extend(sockets.as_ref().map(|sockets| spawn_local(Rc::clone(sockets).run())));
     let serving = async {
-        if !wait_until_established(&stop, links.is_some() || copies_zookeeper, &worker).await {
+        // Clients of a standalone server wait in the listening socket. Any other server accepts them at once, holds
+        // them until there is a leader, and disconnects them after a timeout.
+        let is_standalone = links.is_none() && !copies_zookeeper;
+        if is_standalone && !wait_until_established(&stop, &worker).await {
             return Ok(Vec::new());
         }
         let clients = ClientExecutors {
@@ -166,53 +173,6 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     }
 }
 
-/// Result of [`recover_server`].
-struct RecoveredServer {
-    replica: ReplicaLoop,
-    queues: Arc<Queues>,
-    /// The client listeners, with the connections that have arrived meanwhile.
-    listeners: Vec<Listening>,
-    addresses: Option<Addresses>,
-    /// Peers that must not be dialled at first.
-    awaited_peers: ServerSet,
-}
-
-/// Loads the stored state, and creates the replica's loop from it. A thread reports the progress meanwhile.
-async fn recover_server(
-    settings: StorageSettings,
-    config: ReplicaConfig,
-    listeners: Vec<Listening>,
-    context: &Arc<ServerContext>,
-    executors: &Executors,
-    clock: Clock,
-) -> Result<RecoveredServer, ServerFailed> {
-    let advice = settings.advice();
-    let began_at = Instant::now();
-    let report = StartReport::begin(settings.progress(), Arc::clone(context), listeners);
-    let report = report.map_err(failed("the thread that reports the start"))?;
-    let recovered = storage::recover(settings, clock).await;
-    let (mut recovered, log) = recovered.map_err(|error| match error.is_corruption() {
-        true => ServerFailed::Damaged { error, advice },
-        false => ServerFailed::Storage(error),
-    })?;
-    context.live.set_loaded(Loaded::of(&recovered, began_at.elapsed()));
-
-    let mut replica = recovered.replica(config);
-    if let Some(ensemble) = replica.would_leave() {
-        log.close(|| clock.now()).await?;
-        return Err(ServerFailed::WouldLeave { ensemble });
-    }
-    let addresses = context.ensemble.as_ref().and_then(|ensemble| Addresses::new(&context.data.dir, ensemble));
-    let awaited_peers = addresses.as_ref().map(|addresses| check_address(addresses, &mut replica, recovered.epochs));
-    let queues = {
-        let executors = executors.clone();
-        Queues::new(executors.client_count(), move |executor| executors.wake(executor))
-    };
-    let replica = ReplicaLoop::new(replica, recovered.tree, log, Arc::clone(&queues));
-    let listeners = report.end();
-    Ok(RecoveredServer { replica, queues, listeners, addresses, awaited_peers: awaited_peers.unwrap_or_default() })
-}
-
 /// Stops what still runs after the replica's last iteration. The log is closed last, when no task can use it any more.
 async fn shut_down(
     worker: &Worker,
@@ -237,24 +197,6 @@ async fn shut_down(
     Ok(())
 }
 
-/// Compares the configured addresses with the recorded ones, and records them unless the ensemble must accept them
-/// first. Returns the peers that this server must not dial.
-fn check_address(addresses: &Addresses, replica: &mut Replica, epochs: Epochs) -> ServerSet {
-    addresses.check(replica);
-    if epochs.shared && addresses.have_changed() || !replica.is_at_home() {
-        warn!(
-            "the data directory was last used at another address, and keeps its ensemble ID. If this data is a copy, \
-             it can be mistaken for the original: give it the server.N entries of a new ensemble, and restart it once \
-             with --leave {:016x}; see docs/reference/backups.md#clone-an-ensemble",
-            epochs.ensemble
-        );
-    }
-    if replica.is_at_home() && !replica.has_edited_addresses() {
-        addresses.record();
-    }
-    replica.peers_not_to_dial()
-}
-
 /// Starts an executor on a thread of its own.
 fn spawn<T: Send + 'static, F: Future<Output = T> + 'static>(
     runtime: Runtime,
@@ -273,67 +215,4 @@ pub fn run_alone<T: Send + 'static, F: Future<Output = T> + 'static>(
     main: impl FnOnce() -> F + Send + 'static,
 ) -> Result<T, ServerFailed> {
     spawn(Runtime::Epoll, name, main)?.join().map_err(|error| ServerFailed::Executor(error.to_string()))
-}
-
-/// Time limit for flushing the server log and printing the message and backtrace of a panic.
-const PANIC_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Makes a panic on any thread abort the process: the others must not continue without it.
-fn abort_on_panic() {
-    let default_hook = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |info| {
-        // The message goes directly to standard error, and a blocked one must not keep the process alive.
-        let _ = std::thread::Builder::new().spawn(|| {
-            std::thread::sleep(PANIC_TIMEOUT);
-            std::process::abort();
-        });
-        crate::logging::flush();
-        default_hook(info);
-        std::process::abort();
-    }));
-}
-
-/// Exits at once, without notifying clients or peers: the server's state can no longer be trusted.
-fn halt(reason: &str) -> ! {
-    error!(reason, "halted");
-    crate::logging::flush();
-    std::process::exit(Status::Failed.number().into())
-}
-
-#[cfg(test)]
-mod tests {
-    use ringkeeper_config::{Logging, LoggingFormat};
-    use std::os::unix::process::ExitStatusExt;
-    use std::process::{Command, Stdio};
-
-    /// Set in the child process, which runs the same test.
-    const CHILD: &str = "RINGKEEPER_TEST_PANICS";
-
-    #[test]
-    fn a_panic_aborts_after_the_log_or_without_it_if_standard_error_is_blocked() {
-        // Not a skip: this is the child process.
-        if std::env::var_os(CHILD).is_some() {
-            let no_core_file = rustix::process::Rlimit { current: Some(0), maximum: Some(0) };
-            rustix::process::setrlimit(rustix::process::Resource::Core, no_core_file).unwrap();
-            crate::logging::start(&Logging { filter: "debug".to_owned(), format: LoggingFormat::Text }).unwrap();
-            super::abort_on_panic();
-            // The entries still wait at the panic. They are more than a pipe holds, and so is the message.
-            let (sender, is_locked) = std::sync::mpsc::channel();
-            std::thread::spawn(move || {
-                let _stderr = std::io::stderr().lock();
-                sender.send(()).unwrap();
-                std::thread::sleep(std::time::Duration::from_millis(100));
-            });
-            is_locked.recv().unwrap();
-            (0..200).for_each(|number| debug!("{:1000} entry {number}", ""));
-            panic!("broken invariant{}", " ".repeat(100_000));
-        }
-        let mut child = Command::new(std::env::current_exe().unwrap());
-        child.args(["--nocapture", "a_panic_aborts_after_the_log"]).env(CHILD, "").env("RUST_BACKTRACE", "0");
-        child.stdout(Stdio::null()).stderr(Stdio::piped());
-        let mut blocked = child.spawn().unwrap();
-        let output = String::from_utf8(child.output().unwrap().stderr).unwrap();
-        assert!(output.split_once("entry 199").is_some_and(|(_, rest)| rest.contains("broken invariant")));
-        assert_eq!(blocked.wait().unwrap().signal(), Some(libc::SIGABRT));
-    }
 }

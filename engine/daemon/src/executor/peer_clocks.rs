@@ -103,8 +103,8 @@ impl PeerClocks {
         self.peers.get(&peer)?.round_trip()
     }
 
-    /// Returns the median time of all servers less this server's, in milliseconds. 0 if this server's clock is in the
-    /// middle; of an even number of servers the middle lies between two.
+    /// Returns the median time of all servers minus this server's, in milliseconds. With an even number of servers,
+    /// it uses the one of the two middle clocks that is closer to this server's.
     pub(super) fn behind_median_ms(&self) -> i64 {
         let mut times: Vec<i64> = self.peers.values().filter_map(|peer| peer.ahead_ms()).chain([0]).collect();
         times.sort_unstable();

@@ -1,25 +1,23 @@
-//! Links to the other servers. Received messages become the replica's input; the replica's messages are sent over the
-//! links. The links also carry clock readings and monitoring reports.
+//! Implements the replica's [`PeerLinks`] on the network links to the other servers. Clock readings and monitoring
+//! reports share these links with consensus. [`LinkEvents`] is the receiving side.
 
+use super::assigned_ports::AssignedPorts;
 use super::context::ServerContext;
-use super::hooks::{LinkState, PeerReports, REPORTS_SINCE_VERSION};
-use super::own_ports::OwnPorts;
-use super::peer_clocks::{self, PeerClocks};
+use super::hooks::{LinkState, REPORTS_SINCE_VERSION};
+use super::link_events::LinkEvents;
+use super::peer_clocks;
 use crate::directory::addresses::Addresses;
 use crate::reload::Live;
-use ringkeeper_core::frame::FrameBuf;
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::{Member, Membership, address};
-use ringkeeper_core::peer::{self, Traffic};
+use ringkeeper_core::peer;
 use ringkeeper_core::relocation::peer_addresses;
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::voters::ServerSet;
-use ringkeeper_core::zab::{LinkTraits, Message};
+use ringkeeper_core::zab::Message;
 use ringkeeper_host::clock;
 use ringkeeper_net::Signal;
-use ringkeeper_net::links::{
-    Admission, Heartbeats, LinkDown, LinkSasl, LinkService, Links, LinksConfig, PeerAddress, Tail,
-};
+use ringkeeper_net::links::{Admission, Heartbeats, LinkSasl, LinkService, Links, LinksConfig, PeerAddress, Tail};
 use ringkeeper_node::{LinkQueues, PeerLinks};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -28,32 +26,10 @@ use std::rc::Rc;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-/// Interval between comparisons of the clocks.
-const CLOCK_COMPARISON_INTERVAL: Duration = Duration::from_secs(1);
-/// Version of the link protocol whose servers read the formats of a finalized ensemble.
-const FINALIZES_SINCE_VERSION: u16 = 4;
-/// Version of the link protocol whose servers accept a snapshot as it is stored.
-const SNAPSHOT_FILES_SINCE_VERSION: u16 = 7;
-/// Version of the link protocol whose servers compare their histories and digests.
-const COMPARES_SINCE_VERSION: u16 = 8;
+/// Interval between two runs of [`Peers::poll_peers`].
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Origin of the monotonic clock.
 static CLOCK_ORIGIN: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
-
-/// Events of the links that the next iteration takes.
-pub(crate) struct LinkEvents {
-    inputs: RefCell<Vec<Input>>,
-    /// Servers that sent an invalid message: their links must end.
-    faulty_peers: RefCell<Vec<ServerId>>,
-    clocks: RefCell<PeerClocks>,
-    reports: Arc<dyn PeerReports>,
-    /// Milliseconds to add to this server's time.
-    correction: Cell<i64>,
-    /// True if there is a new link: the other servers get a clock reading at once.
-    has_new_link: Cell<bool>,
-    due: Rc<Signal>,
-    /// Set if the replica is on another executor.
-    queues: Option<Arc<LinkQueues>>,
-}
 
 /// Parameters of the links.
 pub(super) struct PeerPlan {
@@ -73,13 +49,13 @@ pub(crate) struct Peers {
     links: Rc<Links>,
     events: Rc<LinkEvents>,
     server_id: ServerId,
-    ports: Rc<OwnPorts>,
+    ports: Rc<AssignedPorts>,
     /// The other servers in the configuration. A server that is no member finds the ensemble through them.
     configured_peers: Rc<Vec<(ServerId, PeerAddress)>>,
     /// Servers that get clock readings and reports.
     peer_ids: Rc<RefCell<Vec<ServerId>>>,
-    /// Time of the last comparison of the clocks.
-    clocks_compared_at: Rc<Cell<std::time::Instant>>,
+    /// Time of the last run of [`Peers::poll_peers`].
+    polled_at: Rc<Cell<std::time::Instant>>,
     /// Number of the last report that the other servers were sent.
     last_report_sent: Rc<Cell<u64>>,
     live: Arc<Live>,
@@ -93,22 +69,13 @@ impl Peers {
     /// Creates the links of this configuration. `due` is raised when they have brought events.
     pub(super) fn new(plan: PeerPlan, due: Rc<Signal>, queues: Option<Arc<LinkQueues>>) -> io::Result<Peers> {
         let PeerPlan { config, sasl, admission, context, uses_observer_master, awaited_peers, addresses } = plan;
-        let events = Rc::new(LinkEvents {
-            due,
-            queues,
-            reports: Arc::clone(&context.reports),
-            inputs: RefCell::default(),
-            faulty_peers: RefCell::default(),
-            clocks: RefCell::default(),
-            correction: Cell::default(),
-            has_new_link: Cell::default(),
-        });
-        let server_id = config.own;
+        let events = Rc::new(LinkEvents::new(due, queues, Arc::clone(&context.reports)));
+        let server_id = config.local_id;
         let configured_peers = Rc::new(config.peers.clone());
         let peer_ids = Rc::new(RefCell::new(config.peers.iter().map(|(id, _)| *id).collect()));
         let links = Links::new(config, sasl, Rc::clone(&events) as Rc<dyn LinkService>)?;
-        let clocks_compared_at = Rc::new(Cell::new(std::time::Instant::now()));
-        let ports = Rc::new(OwnPorts::new(Arc::clone(&context)));
+        let polled_at = Rc::new(Cell::new(std::time::Instant::now()));
+        let ports = Rc::new(AssignedPorts::new(Arc::clone(&context)));
         let live = Arc::clone(&context.live);
         let last_report_sent = Rc::default();
         links.await_peers(awaited_peers);
@@ -122,7 +89,7 @@ impl Peers {
             ports,
             configured_peers,
             peer_ids,
-            clocks_compared_at,
+            polled_at,
             last_report_sent,
             live,
             uses_observer_master,
@@ -140,15 +107,14 @@ impl Peers {
         self.links.set_peers(peers);
     }
 
-    /// Sends a clock reading to the other servers, and compares this server's clock with theirs.
-    fn compare_clocks(&self) {
+    /// Sends clock readings, updates the clock correction, and publishes the state of the links. Runs once per
+    /// [`POLL_INTERVAL`], and at once after a link has come up.
+    fn poll_peers(&self) {
         let now = std::time::Instant::now();
-        if !self.events.has_new_link.take()
-            && now.duration_since(self.clocks_compared_at.get()) < CLOCK_COMPARISON_INTERVAL
-        {
+        if !self.events.has_new_link.take() && now.duration_since(self.polled_at.get()) < POLL_INTERVAL {
             return;
         }
-        self.clocks_compared_at.set(now);
+        self.polled_at.set(now);
         let monotonic = now.duration_since(*CLOCK_ORIGIN);
         let wall = clock::wall().0;
         let mut clocks = self.events.clocks.borrow_mut();
@@ -165,7 +131,7 @@ impl Peers {
         if let Some(message) = clocks.take_skew_message() {
             warn!("{message}");
         }
-        self.events.correction.set(clocks.correction());
+        self.events.clock_correction_ms.set(clocks.correction());
         self.live.set_clock_difference(-clocks.behind_median_ms());
     }
 
@@ -232,7 +198,7 @@ impl PeerLinks for Peers {
 
     fn flush(&self) {
         self.ports.register_new_listeners(&self.links);
-        self.compare_clocks();
+        self.poll_peers();
         self.send_reports();
         self.links.flush();
     }
@@ -284,70 +250,6 @@ impl PeerLinks for Peers {
     }
 
     fn clock_correction(&self) -> i64 {
-        self.events.correction.get()
-    }
-}
-
-impl LinkEvents {
-    fn note_round_trip(&self, peer: ServerId, clocks: &PeerClocks) {
-        let input = clocks.round_trip(peer).map(|round_trip| Input::RoundTrip(peer, round_trip));
-        self.inputs.borrow_mut().extend(input);
-    }
-}
-
-impl LinkService for LinkEvents {
-    fn up(&self, peer: ServerId, _incarnation: u64) {
-        self.has_new_link.set(true);
-        self.inputs.borrow_mut().push(Input::LinkUp(peer));
-        self.note_round_trip(peer, &self.clocks.borrow());
-    }
-
-    fn handshake(&self, peer: ServerId, version: u16, is_at_listed_address: bool, is_inbound: bool) {
-        let can_finalize = version >= FINALIZES_SINCE_VERSION;
-        let takes_files = version >= SNAPSHOT_FILES_SINCE_VERSION;
-        let compares_data = version >= COMPARES_SINCE_VERSION;
-        let traits = LinkTraits { can_finalize, takes_files, compares_data, is_at_listed_address, is_inbound };
-        self.inputs.borrow_mut().push(Input::LinkTraits(peer, traits));
-    }
-
-    fn message(&self, peer: ServerId, head: &[u8], tail: Option<FrameBuf>) {
-        // The replica must not see the messages behind a lost one.
-        if self.faulty_peers.borrow().contains(&peer) {
-            return;
-        }
-        match Traffic::of(head, tail.is_some()) {
-            Traffic::Console(kind, json) => return self.reports.receive(peer, kind, json),
-            Traffic::Clock(reading) => {
-                let mut clocks = self.clocks.borrow_mut();
-                clocks.record_reading(peer, reading, clock::wall().0);
-                self.note_round_trip(peer, &clocks);
-                return self.correction.set(clocks.correction());
-            }
-            Traffic::Consensus => {}
-        }
-        match peer::decode(head, tail) {
-            Ok(message) => self.inputs.borrow_mut().push(Input::Message(peer, message)),
-            Err(error) => {
-                error!(peer = peer.0, %error, "disconnecting a peer after a malformed or corrupted message");
-                self.faulty_peers.borrow_mut().push(peer);
-            }
-        }
-    }
-
-    fn partial_message(&self, peer: ServerId) {
-        // A long message delays the heartbeats after it, so its progress counts as one.
-        self.inputs.borrow_mut().push(Input::Message(peer, Message::Ping));
-    }
-
-    fn down(&self, peer: ServerId, _reason: &LinkDown) {
-        self.inputs.borrow_mut().push(Input::LinkDown(peer));
-    }
-
-    fn received(&self) {
-        self.due.raise();
-    }
-
-    fn is_congested(&self) -> bool {
-        self.queues.as_ref().is_some_and(|queues| queues.is_congested())
+        self.events.clock_correction_ms.get()
     }
 }

@@ -5,7 +5,7 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-/// Cores from which `profile=dedicated` is recommended.
+/// Minimum number of cores for which `profile=dedicated` is recommended.
 pub const DEDICATED_CORES: usize = 4;
 
 /// CPU pinning and busy polling of all executors.
@@ -19,8 +19,9 @@ pub(crate) struct Placement {
 }
 
 impl Placement {
+    /// Chooses the placement. With `executor.pin`, it reserves the CPUs against other servers until the process exits.
     /// Must be called on a thread that is not pinned.
-    pub(crate) fn of(config: &Config) -> Placement {
+    pub(crate) fn reserve(config: &Config) -> Placement {
         let settings = &config.settings;
         let executors = config.executor_count();
         let cores = std::thread::available_parallelism().map_or(1, usize::from);

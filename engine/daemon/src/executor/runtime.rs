@@ -6,21 +6,20 @@ use ringkeeper_runtime::{Runtime, Unavailable};
 
 /// Returns the runtime of the server's executors. Fails if the machine lacks what the settings require.
 pub(crate) fn choose(config: &Config) -> Result<Runtime, UringUnavailable> {
-    let unavailable = |key, is_runtime| {
-        let setting = config.settings.named(key);
-        move |cause| UringUnavailable { cause, setting, is_runtime }
-    };
     // The first probe forks, which is slow once a large tree is loaded. So it runs now, whatever the settings. The
     // log's driver probes again without a fork.
-    let ring_probe = ringkeeper_runtime::probe_ring().map_err(unavailable(&keys::LOG_DRIVER, false));
+    let ring_probe = ringkeeper_runtime::probe_ring();
     if needs_uring(config.log.driver) {
-        ring_probe?;
+        let setting = config.settings.named(&keys::LOG_DRIVER);
+        ring_probe.map_err(|cause| UringUnavailable { cause, setting, is_runtime: false })?;
     }
     match config.runtime {
         RuntimeChoice::Epoll => Ok(Runtime::Epoll),
-        RuntimeChoice::Glommio => ringkeeper_runtime::probe(config.executor_count())
-            .map(|()| Runtime::Glommio)
-            .map_err(unavailable(&keys::RUNTIME, true)),
+        RuntimeChoice::Glommio => {
+            ringkeeper_runtime::probe(config.executor_count()).map(|()| Runtime::Glommio).map_err(|cause| {
+                UringUnavailable { cause, setting: config.settings.named(&keys::RUNTIME), is_runtime: true }
+            })
+        }
     }
 }
 

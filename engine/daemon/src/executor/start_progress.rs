@@ -13,13 +13,13 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Reports that the stored state is loaded and the executors are running. `handover` hands connections to one of
-    /// them.
+    /// Reports that the stored state is loaded and the executors are running. `handover` passes connections to one
+    /// of them.
     pub(crate) fn mark_started(&self, handover: Arc<Handover>) {
         assert!(self.handover.set(handover).is_ok(), "a server starts once");
     }
 
-    /// Notes how much of the stored state has been read, at a start or after a leader's snapshot; `None` when all has.
+    /// Sets the progress of loading the stored state or a leader's snapshot; `None` when loading has finished.
     pub(super) fn set_loading(&self, progress: Option<progress::Progress>) {
         *self.load_progress.lock() = progress;
     }
@@ -28,7 +28,7 @@ impl Progress {
         *self.load_progress.lock()
     }
 
-    /// Returns false while the executors have no tree, or an empty one in place of one that is being loaded.
+    /// Returns false while the executors have no tree, or an empty one while the real one is being loaded.
     pub(crate) fn has_tree(&self) -> bool {
         self.is_started() && self.loading().is_none()
     }

@@ -9,7 +9,7 @@ use ringkeeper_core::progress::{LOG_INTERVAL, Progress};
 use ringkeeper_core::text::{NotServing, Notice};
 use ringkeeper_net::{ListenerProtocol, Listening};
 use ringkeeper_status::four_letter::format_response;
-use ringkeeper_txnlog::config::RecoveryProgress;
+use ringkeeper_txnlog::recovery_progress::{RecoveryProgress, StageProgress};
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ impl StartReport {
             let mut current_stage = None;
             let mut stage_began_at = began_at;
             while stop_receiver.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                let Some((stage, done, total)) = recovery.get() else { continue };
+                let Some(StageProgress { stage, done, total }) = recovery.get() else { continue };
                 if current_stage != Some(stage) {
                     current_stage = Some(stage);
                     // The stage has begun at some time since the last poll.

@@ -11,6 +11,9 @@ use std::{fs, io, thread};
 
 /// Timeout for the responses of the executors.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+// Indexes of fields 14 and 15 of `stat` in proc(5), counted from the first field after the name.
+const UTIME_INDEX: usize = 11;
+const STIME_INDEX: usize = 12;
 
 /// Installs the handler: from now on SIGQUIT does not end the process.
 pub(super) fn start(executors: Executors) -> io::Result<()> {
@@ -73,8 +76,9 @@ impl Thread {
             "T" | "t" => "stopped",
             _ => "exiting",
         };
-        // These are `utime` and `stime`, fields 14 and 15 in proc(5). Linux reports them in ticks of 10 ms.
-        let cpu_centiseconds = fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?;
+        // Linux reports CPU times in ticks of 10 ms.
+        let cpu_centiseconds =
+            fields.get(UTIME_INDEX)?.parse::<u64>().ok()? + fields.get(STIME_INDEX)?.parse::<u64>().ok()?;
         Some(Thread {
             name: name.to_owned(),
             id: id.parse().ok()?,

@@ -1,18 +1,19 @@
-//! The server's log: lines on standard error, as text or JSON, with a level that can change at run time. The newest
-//! lines also stay in memory, for the admin command `log`.
+//! Sets up the server log: lines on standard error, as text or JSON, with a level that can change at run time.
 
 mod limits;
+mod line_buffer;
 mod output;
 mod rate;
+mod recent;
 
 pub(crate) use limits::TRUNCATED;
 pub use output::flush;
 pub(crate) use rate::{REPORT_INTERVAL, RateLimit};
+pub(crate) use recent::recent;
 
 use limits::{Limited, Statements};
-use parking_lot::Mutex;
+use recent::RecentWriter;
 use ringkeeper_config::{Logging, LoggingFormat};
-use std::collections::VecDeque;
 use std::io::{self, IsTerminal};
 use std::sync::Arc;
 use std::time::Instant;
@@ -54,75 +55,4 @@ pub fn start(logging: &Logging) -> anyhow::Result<Handle> {
     let limited = Limited { output: lines.and_then(recent), statements: Arc::clone(&statements) };
     tracing_subscriber::registry().with(filter).with(limited).try_init()?;
     Ok(Handle { filter: handle, statements })
-}
-
-/// Maximum number of log bytes that stay in memory.
-const RECENT_BYTES: usize = 512 << 10;
-
-/// The process has a single log, and so a single buffer.
-static RECENT: Mutex<Lines> = Mutex::new(Lines::new(RECENT_BYTES));
-
-/// The newest lines of the log, oldest first.
-struct Lines {
-    lines: VecDeque<Box<str>>,
-    bytes: usize,
-    max_bytes: usize,
-}
-
-impl Lines {
-    const fn new(max_bytes: usize) -> Lines {
-        Lines { lines: VecDeque::new(), bytes: 0, max_bytes }
-    }
-
-    /// Adds a line, and returns the number of lines that were dropped for it.
-    fn push(&mut self, line: &str) -> usize {
-        self.bytes += line.len();
-        self.lines.push_back(line.into());
-        let mut dropped = 0;
-        while self.bytes > self.max_bytes && self.pop().is_some() {
-            dropped += 1;
-        }
-        dropped
-    }
-
-    fn pop(&mut self) -> Option<Box<str>> {
-        self.lines.pop_front().inspect(|oldest| self.bytes -= oldest.len())
-    }
-}
-
-/// Appends to the newest lines; each call gets a whole line.
-struct RecentWriter;
-
-impl io::Write for RecentWriter {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        RECENT.lock().push(String::from_utf8_lossy(line).trim_end());
-        Ok(line.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-/// Returns the newest lines of the log, oldest first.
-pub(crate) fn recent() -> Vec<Box<str>> {
-    RECENT.lock().lines.iter().cloned().collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Lines, RECENT_BYTES};
-
-    #[test]
-    fn the_newest_lines_stay_within_the_limit() {
-        let mut recent = Lines::new(RECENT_BYTES);
-        for number in 0..RECENT_BYTES {
-            recent.push(&format!("line {number}"));
-        }
-        let bytes: usize = recent.lines.iter().map(|line| line.len()).sum();
-        assert!(bytes == recent.bytes && (RECENT_BYTES - 100..=RECENT_BYTES).contains(&bytes), "{bytes}");
-        assert_eq!(recent.lines.back().unwrap().as_ref(), format!("line {}", RECENT_BYTES - 1));
-        recent.push(&"x".repeat(RECENT_BYTES + 1));
-        assert_eq!((recent.lines.len(), recent.bytes), (0, 0), "a line longer than the limit");
-    }
 }

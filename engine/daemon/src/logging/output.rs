@@ -3,7 +3,7 @@
 //! `tracing-appender` does not fit: it limits lines instead of bytes, drops the newest ones, which explain an exit, and
 //! prints to standard output, often the same pipe, when its flush times out.
 
-use super::Lines;
+use super::line_buffer::LineBuffer;
 use parking_lot::{Condvar, Mutex};
 use std::io::{self, Write};
 use std::time::Duration;
@@ -40,7 +40,7 @@ struct Output {
 }
 
 struct State {
-    waiting: Lines,
+    waiting: LineBuffer,
     /// Lines that were dropped and not reported yet.
     dropped: usize,
     /// True from taking a line until the thread is back for the next one.
@@ -49,7 +49,7 @@ struct State {
 
 impl Output {
     const fn new() -> Output {
-        let state = State { waiting: Lines::new(MAX_WAITING_BYTES), dropped: 0, is_writing: false };
+        let state = State { waiting: LineBuffer::new(MAX_WAITING_BYTES), dropped: 0, is_writing: false };
         Output { state: Mutex::new(state), changed: Condvar::new() }
     }
 
@@ -66,7 +66,8 @@ impl Output {
             }
         };
         state.is_writing = true;
-        let dropped = if state.waiting.bytes <= MAX_WAITING_BYTES / 2 { std::mem::take(&mut state.dropped) } else { 0 };
+        let dropped =
+            if state.waiting.bytes() <= MAX_WAITING_BYTES / 2 { std::mem::take(&mut state.dropped) } else { 0 };
         drop(state);
         // There is no other place to report an error, such as a full disk.
         let _ = to.write_all(line.as_bytes());
@@ -74,7 +75,7 @@ impl Output {
     }
 
     fn flush_within(&self, timeout: Duration) {
-        let is_busy = |state: &mut State| state.is_writing || !state.waiting.lines.is_empty();
+        let is_busy = |state: &mut State| state.is_writing || !state.waiting.is_empty();
         self.changed.wait_while_for(&mut self.state.lock(), is_busy, timeout);
     }
 }

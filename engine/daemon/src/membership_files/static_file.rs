@@ -4,19 +4,19 @@
 use ringkeeper_config::keys;
 use ringkeeper_config::properties::{self, Entry};
 
-/// Returns the content of a configuration file whose `dynamicConfigFile` is `members`; equal to `bytes` if the file
-/// already is like this. The client address is removed if the server's own line in `members` has one: the two could
+/// Returns the content of a configuration file whose `dynamicConfigFile` is `path`; equal to `bytes` if the file
+/// already is like this. The client address is removed if the server's own line in `path` has one: the two could
 /// contradict each other.
 ///
 /// `None` if the file cannot be parsed, or has no members that could be replaced.
-pub(super) fn with_dynamic_file(bytes: &[u8], members: &str, has_client_address: bool) -> Option<Vec<u8>> {
+pub(super) fn with_dynamic_file(bytes: &[u8], path: &str, has_client_address: bool) -> Option<Vec<u8>> {
     let decoded = properties::decode(bytes).ok()?;
     let text: &str = &decoded.text;
     let entries: Vec<Entry> = properties::parse(text).ok()?;
     let has_key = |entry: &Entry, names: &[&str]| keys::find(&entry.key).is_some_and(|key| names.contains(&key.name));
     let member_keys = [keys::SERVER.name, keys::GROUP.name, keys::WEIGHT.name, keys::DYNAMIC_CONFIG_FILE.name];
     let client_keys = [keys::CLIENT_PORT.name, keys::CLIENT_PORT_ADDRESS.name];
-    let is_pointer = |entry: &&Entry| has_key(entry, &[keys::DYNAMIC_CONFIG_FILE.name]) && entry.value == members;
+    let is_pointer = |entry: &&Entry| has_key(entry, &[keys::DYNAMIC_CONFIG_FILE.name]) && entry.value == path;
     // The new line takes the place of the first one that it replaces, below the comments about it.
     let anchor: &Entry =
         entries.iter().find(is_pointer).or(entries.iter().find(|entry| has_key(entry, &member_keys)))?;
@@ -36,7 +36,7 @@ pub(super) fn with_dynamic_file(bytes: &[u8], members: &str, has_client_address:
             new.push_str(lines);
         } else if is_anchor {
             let line_end: &str = &lines[lines.trim_end_matches(['\r', '\n']).len()..];
-            new.push_str(&format!("{}={}{line_end}", keys::DYNAMIC_CONFIG_FILE.name, escaped(members)));
+            new.push_str(&format!("{}={}{line_end}", keys::DYNAMIC_CONFIG_FILE.name, escaped(path)));
         }
     }
     new.push_str(&text[copied..]);

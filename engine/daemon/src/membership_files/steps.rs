@@ -3,7 +3,7 @@
 use ringkeeper_config::{Config, Inputs};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::Membership;
-use rustix::fs::{Access, AtFlags, CWD, Gid, StatxAttributes, StatxFlags, Uid, access, fchown, statx};
+use rustix::fs::{Gid, Uid, fchown};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
@@ -32,10 +32,13 @@ impl Step {
 
     fn run(&self) -> io::Result<()> {
         match self {
-            Step::Write { temporary, bytes, template } => write(temporary, bytes, template.as_deref()),
+            Step::Write { temporary, bytes, template } => {
+                write(temporary, bytes, template.as_deref()).map_err(|error| with_path(&error, temporary))
+            }
             Step::Rename { temporary, path } => {
-                fs::rename(temporary, path)?;
-                File::open(path.parent().unwrap_or(path))?.sync_all()
+                fs::rename(temporary, path).map_err(|error| with_path(&error, path))?;
+                let dir = path.parent().unwrap_or(path);
+                File::open(dir).and_then(|dir| dir.sync_all()).map_err(|error| with_path(&error, dir))
             }
             Step::Check { inputs, members } => check(inputs, members),
         }
@@ -52,6 +55,10 @@ pub(super) fn run(steps: &[Step]) -> io::Result<()> {
         }
         result
     })
+}
+
+fn with_path(error: &io::Error, path: &Path) -> io::Error {
+    io::Error::new(error.kind(), format!("{error} at {}", path.display()))
 }
 
 fn write(path: &Path, bytes: &[u8], template: Option<&Path>) -> io::Result<()> {
@@ -89,30 +96,5 @@ fn check(inputs: &Inputs, members: &Membership) -> io::Result<()> {
             Ok(())
         }
         _ => Err(invalid("other settings override the member list".to_owned())),
-    }
-}
-
-/// Returns the reason why a configuration file must not be replaced, as far as it can be known in advance.
-pub(super) fn read_only_reason(path: &Path) -> Option<&'static str> {
-    let directory = path.parent().unwrap_or(path);
-    let metadata = fs::symlink_metadata(path).ok()?;
-    let is_mounted = || {
-        let found = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty());
-        found.is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
-    };
-    // Root may write any file, but a read-only mode shows that the operator wants it unchanged.
-    let is_writable = |path: &Path, needed: Access| {
-        access(path, needed).is_ok() && fs::metadata(path).is_ok_and(|metadata| !metadata.permissions().readonly())
-    };
-    if metadata.is_symlink() {
-        Some("is a symbolic link")
-    } else if is_mounted() {
-        Some("is a mount point")
-    } else if !is_writable(path, Access::WRITE_OK) {
-        Some("is not writable")
-    } else if !is_writable(directory, Access::WRITE_OK | Access::EXEC_OK) {
-        Some("is in a directory that is not writable")
-    } else {
-        None
     }
 }

@@ -2,8 +2,9 @@
 //! directory.
 
 use super::contradiction::written_version;
+use super::read_only::read_only_reason;
 use super::static_file::{escaped, with_defaults, with_dynamic_file};
-use super::steps::{Step, read_only_reason, run};
+use super::steps::{Step, run};
 use ringkeeper_config::{Ensemble, Inputs, Settings, Source, dynamic_file_path, keys};
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::membership::{Member, Membership, QuorumAddress};
@@ -75,27 +76,27 @@ impl Writer {
             Some(wildcard) => members.clone().with_peers(self.local_id, wildcard),
             None => members.clone(),
         };
-        if let Some(config) = self.config.clone() {
-            let (config_path, fallback_dir) = (config.display(), self.data_dir.display());
-            let is_first: bool = !self.has_logged_fallback;
-            match read_only_reason(&config) {
-                None => match self.rewrite(&config, members, version) {
-                    Ok(()) => return,
-                    Err(error) if is_first => {
-                        warn!("cannot update {config_path}: {error}; membership changes are written to {fallback_dir}");
-                    }
-                    // The fallback is logged only once.
-                    Err(_) => {}
-                },
-                Some(reason) if is_first => {
+        if let Some(config) = &self.config {
+            let config_path = config.display();
+            let fallback_dir = self.data_dir.display();
+            if let Some(reason) = read_only_reason(config) {
+                if !self.has_logged_fallback {
                     info!(
                         "{config_path} {reason}, so it is not updated; membership changes are written to {fallback_dir}"
                     );
                 }
-                Some(_) => {}
+            } else {
+                let Err(error) = self.rewrite(config, members, version) else { return };
+                if !self.has_logged_fallback {
+                    warn!("cannot update {config_path}: {error}; membership changes are written to {fallback_dir}");
+                }
             }
             self.has_logged_fallback = true;
         }
+        self.write_to_data_dir(members, version);
+    }
+
+    fn write_to_data_dir(&self, members: &Membership, version: Zxid) {
         let name: &OsStr = self.config.as_deref().and_then(Path::file_name).unwrap_or(OsStr::new("zoo.cfg"));
         let path: PathBuf = dynamic_file_path(&self.data_dir.join(name), &version_text(version));
         if let Err(error) = run(&self.steps_for_members(&path, members, version, None)) {

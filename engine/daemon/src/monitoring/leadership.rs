@@ -61,6 +61,6 @@ fn hand_over(to: ServerId, progress: &Progress) -> Result<(), InternalSessionErr
     session.send(&Request::Sync { path: Some("/".into()) })?;
     // The request is for the leader of this epoch.
     let seen = Zxid(session.reply(|| "sync()".to_owned())?.zxid.cast_unsigned());
-    session.send(&Request::Reconfig(Reconfig::to_lead(to, seen)))?;
+    session.send(&Request::Reconfig(Reconfig::transfer_leadership(to, seen)))?;
     session.reply(|| format!("leadership transfer to server {}", to.0)).map(drop)
 }

@@ -68,7 +68,7 @@ struct ByteBudget(Option<usize>);
 
 impl ByteBudget {
     /// Collecting and formatting take several times the memory of the result.
-    const HEADROOM_FRACTION: u64 = 6;
+    const HEADROOM_DIVISOR: u64 = 6;
     const MIN_BYTES: usize = 1 << 20;
     /// Bytes of a line without its path.
     const LINE_BYTES: usize = 32;
@@ -76,7 +76,7 @@ impl ByteBudget {
     fn of(memory: MemoryUse) -> ByteBudget {
         // A limit of 0 is unknown.
         let headroom = if memory.limit == 0 { u64::MAX } else { memory.limit.saturating_sub(memory.used) };
-        ByteBudget(Some(usize::try_from(headroom / Self::HEADROOM_FRACTION).unwrap_or(usize::MAX).max(Self::MIN_BYTES)))
+        ByteBudget(Some(usize::try_from(headroom / Self::HEADROOM_DIVISOR).unwrap_or(usize::MAX).max(Self::MIN_BYTES)))
     }
 
     /// Counts a path that is shown in `lines` lines. Returns false if it does not fit.

@@ -21,11 +21,11 @@ use std::sync::Arc;
 
 /// Levels and bytes of a path that are checked. The rest is hidden.
 const MAX_LEVELS: usize = 64;
-const MAX_BYTES: usize = 4 << 10;
+const MAX_PATH_BYTES: usize = 4 << 10;
 /// Long ACLs have an index, so the cost of a check stops growing at this length.
 const MAX_CHARGED_ACL_ENTRIES: usize = 64;
 /// Parent of the znodes that hold the limits and the usage of quotas.
-const QUOTAS: &str = "/zookeeper/quota";
+const QUOTA_ROOT: &str = "/zookeeper/quota";
 
 /// Returns true if all clients need a certificate, and the caller has neither one nor another verified identity. An
 /// address is not verified, and anyone can make up a `digest` user.
@@ -110,7 +110,7 @@ impl Viewer {
             return "/";
         }
         let mut known = "/";
-        let slashes = path.bytes().enumerate().take(MAX_BYTES).filter(|(_, byte)| *byte == b'/');
+        let slashes = path.bytes().enumerate().take(MAX_PATH_BYTES).filter(|(_, byte)| *byte == b'/');
         for (level, (at, _)) in slashes.enumerate() {
             known = &path[..=at];
             if level == MAX_LEVELS
@@ -119,7 +119,7 @@ impl Viewer {
                 return known;
             }
         }
-        if path.len() > MAX_BYTES { known } else { path }
+        if path.len() > MAX_PATH_BYTES { known } else { path }
     }
 
     /// Returns true if the viewer may find a znode and read its stat.
@@ -189,7 +189,7 @@ impl Viewer {
         // unreadable, which hides all quotas.
         let (viewer, mut hidden) = (self.clone(), BTreeSet::new());
         reader.list(
-            vec![(QUOTAS.to_owned(), ChildCursor::default())],
+            vec![(QUOTA_ROOT.to_owned(), ChildCursor::default())],
             move |_, tree, pending, budget| viewer.unreadable(tree, pending, budget),
             |paths| hidden.extend(paths.iter().map(|path| path.split('/').nth(3).map(str::to_owned))),
         )?;
@@ -261,7 +261,7 @@ mod tests {
 
     #[test]
     fn path_is_truncated_at_the_first_ancestor_the_viewer_may_not_list() {
-        let (tree, deep, long) = (tree(), "/d".repeat(100), format!("/open/{}", "n".repeat(MAX_BYTES)));
+        let (tree, deep, long) = (tree(), "/d".repeat(100), format!("/open/{}", "n".repeat(MAX_PATH_BYTES)));
         let levels = "/d".repeat(MAX_LEVELS) + "/";
         for (path, anonymous, owner) in [
             ("/", "/", "/"),

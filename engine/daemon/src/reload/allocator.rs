@@ -1,71 +1,11 @@
 //! Makes glibc's allocator return freed memory to the system. What it keeps counts towards the memory limit.
 
-use std::time::{Duration, Instant};
-
 /// glibc raises its mmap threshold to the size of each larger block that is freed, up to this size.
 const MAX_MMAP_THRESHOLD: u64 = 32 << 20;
 /// Buffers of the largest znodes are still reused, which saves their page faults.
 const MIN_MMAP_THRESHOLD: u64 = 2 << 20;
-/// A freed block of more than this fraction of the limit is returned at once.
-const KEPT_BLOCK_FRACTION: u64 = 64;
-
-/// Minimum time between two trims, and the time over which the process must have been idle.
-const TRIM_INTERVAL: Duration = Duration::from_secs(5);
-/// The process is idle if it uses less than this fraction of a core.
-const IDLE_FRACTION: u32 = 10;
-/// Growth that is worth a trim: at least this many bytes, and this fraction of the memory in use.
-const MIN_GROWTH_BYTES: u64 = 16 << 20;
-const GROWTH_FRACTION: u64 = 16;
-
-/// Decides when unused memory is returned. That locks the allocator, and busy executors would soon need the pages
-/// again. So it waits until the server is idle after a burst, unless memory pressure is near.
-///
-/// Freeing memory does not lower the measurement, so nothing shows when a burst has ended. The trim is therefore
-/// repeated, after pauses that double.
-#[derive(Default)]
-pub(super) struct TrimSchedule {
-    /// Time of the last decision, and the CPU time of the process then.
-    last_decision: Option<(Instant, Duration)>,
-    /// Least memory in use since the last burst.
-    baseline: Option<u64>,
-    /// Earliest time of the next trim, and the pause after it.
-    next_trim: Option<(Instant, Duration)>,
-    /// Lowest amount of memory freed by the tree since deletes last scheduled a trim.
-    freed: u64,
-}
-
-impl TrimSchedule {
-    /// Notes how far the tree is below its largest size. Many deletes are worth a trim, as a burst is.
-    pub(super) fn record_freed(&mut self, now: Instant, freed: u64) {
-        self.freed = self.freed.min(freed);
-        if freed - self.freed >= MIN_GROWTH_BYTES {
-            self.freed = freed;
-            self.next_trim = Some((now, TRIM_INTERVAL));
-        }
-    }
-
-    /// Records a measurement, and returns true if the caller should trim now. `cpu` is the CPU time of the process.
-    pub(super) fn poll(&mut self, now: Instant, cpu: Duration, used: u64, is_pressure_near: bool) -> bool {
-        let baseline = self.baseline.insert(self.baseline.map_or(used, |baseline| baseline.min(used)));
-        if used - *baseline >= MIN_GROWTH_BYTES.max(used / GROWTH_FRACTION) {
-            *baseline = used;
-            self.next_trim = Some((now, TRIM_INTERVAL));
-        }
-        let (since, cpu_before) = *self.last_decision.get_or_insert((now, cpu));
-        if now - since < TRIM_INTERVAL {
-            return false;
-        }
-        self.last_decision = Some((now, cpu));
-        let is_idle = cpu.saturating_sub(cpu_before) < (now - since) / IDLE_FRACTION;
-        match self.next_trim {
-            Some((due, pause)) if is_idle && due <= now => {
-                self.next_trim = Some((now + pause, 2 * pause));
-                true
-            }
-            _ => is_pressure_near,
-        }
-    }
-}
+/// A freed block that is larger than the limit divided by this is returned at once.
+const KEPT_BLOCK_DIVISOR: u64 = 64;
 
 /// Adapts the allocator to the memory limit. Each thread has its own arena, so a few freed replies in each can fill a
 /// small limit although the budgets are kept.
@@ -87,7 +27,7 @@ impl Allocator {
     fn change_threshold(&mut self, limit: u64) -> Option<u64> {
         let wanted = match limit {
             0 => MAX_MMAP_THRESHOLD,
-            _ => (limit / KEPT_BLOCK_FRACTION).clamp(MIN_MMAP_THRESHOLD, MAX_MMAP_THRESHOLD),
+            _ => (limit / KEPT_BLOCK_DIVISOR).clamp(MIN_MMAP_THRESHOLD, MAX_MMAP_THRESHOLD),
         };
         if wanted == self.mmap_threshold.unwrap_or(MAX_MMAP_THRESHOLD) {
             return None;
@@ -114,43 +54,6 @@ fn set_mmap_threshold(_bytes: u64) {}
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// Returns a function that lets seconds pass, busy or idle, and then asks a schedule.
-    fn schedule() -> impl FnMut(u64, bool, u64, bool) -> bool {
-        let (mut schedule, mut now, mut cpu) = (TrimSchedule::default(), Instant::now(), Duration::ZERO);
-        move |seconds, is_busy, used_mib, is_pressure_near| {
-            now += Duration::from_secs(seconds);
-            cpu += Duration::from_secs(seconds) * u32::from(is_busy);
-            schedule.poll(now, cpu, used_mib << 20, is_pressure_near)
-        }
-    }
-
-    #[test]
-    fn memory_is_returned_when_idle_after_a_burst_and_regularly_under_pressure() {
-        let mut after = schedule();
-        assert_eq!([after(0, false, 10, false), after(5, false, 20, false), after(5, true, 90, false)], [false; 3]);
-        assert!(after(5, false, 90, false));
-        assert_eq!([after(5, true, 90, true), after(1, true, 90, true), after(4, true, 90, true)], [true, false, true]);
-    }
-
-    #[test]
-    fn pauses_between_trims_double_until_the_next_burst() {
-        let mut after = schedule();
-        after(0, false, 10, false);
-        let trims: Vec<u32> = (1..=100).filter(|_| after(5, false, 90, false)).collect();
-        assert_eq!(trims, [1, 2, 4, 8, 16, 32, 64]);
-        assert!(after(5, false, 110, false));
-    }
-
-    #[test]
-    fn a_trim_in_the_middle_of_a_burst_does_not_replace_the_one_after_it() {
-        let mut after = schedule();
-        after(0, false, 10, false);
-        assert_eq!(
-            [after(5, false, 175, false), after(30, true, 80, false), after(5, false, 70, false)],
-            [true, false, true]
-        );
-    }
 
     #[test]
     fn only_a_small_limit_changes_the_threshold() {

@@ -117,19 +117,19 @@ mod tests {
     fn each_limit_that_was_hit_gets_a_log_line() {
         let before = LimitCounts { watches_refused: 5, ..LimitCounts::default() };
         let now = LimitCounts { watches_refused: 7, sessions_refused: 1, ..LimitCounts::default() };
-        let told = limit_lines(&before, &now);
-        assert_eq!(told.len(), 2, "{told:?}");
-        assert!(told[0].starts_with("1 connections closed: the ensemble has"), "{told:?}");
-        assert!(told[1].starts_with("2 requests rejected"), "{told:?}");
+        let lines = limit_lines(&before, &now);
+        assert_eq!(lines.len(), 2, "{lines:?}");
+        assert!(lines[0].starts_with("1 connections closed: the ensemble has"), "{lines:?}");
+        assert!(lines[1].starts_with("2 requests rejected"), "{lines:?}");
     }
 
     #[test]
     fn client_ahead_warning_has_its_address_and_zxids() {
         let last = ClientAhead { peer: "10.0.0.7:4711".parse().unwrap(), seen: Zxid(0x2_0000_0009), applied: Zxid(7) };
         let now = LimitCounts { clients_ahead: 3, last_ahead: Some(last), ..LimitCounts::default() };
-        let told = limit_lines(&LimitCounts::default(), &now);
+        let lines = limit_lines(&LimitCounts::default(), &now);
         let names = ["3 connections", "10.0.0.7:4711", "0x200000009", "0x7 "];
-        assert!(told.len() == 1 && names.iter().all(|name| told[0].contains(name)), "{told:?}");
+        assert!(lines.len() == 1 && names.iter().all(|name| lines[0].contains(name)), "{lines:?}");
         assert!(limit_lines(&now, &now).is_empty());
     }
 
@@ -140,7 +140,7 @@ mod tests {
         let due = |after, n| warnings.take_due(start + after, counts(n)).first().map(|line| line[..1].to_owned());
         assert_eq!(due(Duration::ZERO, 1).as_deref(), Some("1"));
         assert_eq!(due(Duration::from_secs(1), 2), None);
-        assert_eq!(due(LOG_INTERVAL, 4).as_deref(), Some("3"), "all that were not told of");
+        assert_eq!(due(LOG_INTERVAL, 4).as_deref(), Some("3"), "all that were not logged");
         assert_eq!(due(LOG_INTERVAL * 3, 4), None, "nothing new");
     }
 }

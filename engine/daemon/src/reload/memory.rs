@@ -13,8 +13,7 @@ pub(crate) struct Measurement {
     pub(crate) bound: MemoryBound,
     /// Anonymous resident memory in bytes.
     pub(crate) used: u64,
-    /// The server is under memory pressure.
-    pub(crate) short: bool,
+    pub(crate) under_pressure: bool,
     /// See [`Tree::freed_memory`](ringkeeper_core::tree::Tree::freed_memory).
     pub(super) freed: u64,
     /// The part of `freed` from before memory last came near the bound. It is not known to be part of `used`.
@@ -33,7 +32,7 @@ impl MemoryMeter {
         let last = Measurement {
             bound: MemoryBound { limit: 0, percent: 0 },
             used: 0,
-            short: false,
+            under_pressure: false,
             freed: 0,
             freed_earlier: 0,
         };
@@ -41,8 +40,8 @@ impl MemoryMeter {
     }
 
     pub(super) fn last(&self) -> MemoryUse {
-        let Measurement { bound, used, short, .. } = *self.last.lock();
-        MemoryUse { used, limit: bound.limit, short }
+        let Measurement { bound, used, under_pressure, .. } = *self.last.lock();
+        MemoryUse { used, limit: bound.limit, short: under_pressure }
     }
 
     /// Replaces the bound from the next measurement on.
@@ -74,12 +73,12 @@ impl MemoryMeter {
         let mut last = self.last.lock();
         let Measurement { bound, freed, .. } = *last;
         let freed_earlier = if bound.is_near(used) { last.freed_earlier.min(freed) } else { freed };
-        let short = bound.is_short_despite(used, freed - freed_earlier, last.short);
-        let now = Measurement { bound, used, short, freed, freed_earlier };
+        let under_pressure = bound.is_short_despite(used, freed - freed_earlier, last.under_pressure);
+        let now = Measurement { bound, used, under_pressure, freed, freed_earlier };
         let before = std::mem::replace(&mut *last, now);
         drop(last);
         let (used_mib, limit_mib) = (used >> 20, now.bound.limit >> 20);
-        match (before.short, now.short) {
+        match (before.under_pressure, now.under_pressure) {
             (false, true) => error!(
                 used_mib,
                 limit_mib,
@@ -116,7 +115,7 @@ mod tests {
         meter.set_bound(MemoryBound { limit: 1000, percent: 90 });
         let is_short = |used, freed| {
             meter.set_freed(freed);
-            meter.record(used).short
+            meter.record(used).under_pressure
         };
         assert!(is_short(905, 0) && is_short(905, 20) && !is_short(905, 300));
         assert!(!is_short(945, 300) && is_short(950, 300), "large values do not fit into the gaps");

@@ -1,20 +1,15 @@
-//! The operator's thread. It reloads the configuration, TLS files and SASL credentials on SIGHUP, and regularly checks
-//! memory usage, certificates and the oracle file.
+//! The `operator` thread, which applies external changes to the running server: the configuration and credentials on
+//! SIGHUP, and by polling the memory limit, certificates and the oracle file.
 
-use super::allocator::{Allocator, TrimSchedule};
+use super::memory_watch::MemoryWatch;
 use super::{Current, Live, outcome};
 use crate::logging;
 use crate::sasl::SaslReloader;
 use crate::tls::TlsReloader;
 use ringkeeper_config::key_type::Group;
-use ringkeeper_config::{Change, changes};
-use ringkeeper_config::{Config, Limits, Problems};
-use ringkeeper_core::memory::MemoryBound;
-use ringkeeper_core::workers::Workers as _;
-use ringkeeper_host::cgroup::memory_limit;
-use ringkeeper_host::clock::{process_time, wall};
+use ringkeeper_config::{Change, Config, Limits, Problems, changes};
+use ringkeeper_host::clock::wall;
 use ringkeeper_net::{ConnectionLimiter, ConnectionLimits};
-use ringkeeper_runtime::AllCores;
 use signal_hook::consts::SIGHUP;
 use signal_hook::flag;
 use std::path::{Path, PathBuf};
@@ -25,9 +20,6 @@ use std::{fs, io, thread};
 
 /// Pause between two checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Interval at which the memory limit is read again. The limit of a cgroup can change, but rarely does.
-const LIMIT_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
-
 /// Time for the executors to apply a change before the log says that it is active.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -57,21 +49,21 @@ impl Operator {
         let mut watch = MemoryWatch::default();
         // The limit must be known before the first client is served.
         watch.poll(&self.live, Instant::now());
-        self.check_expiries();
+        self.publish_certificate_state();
         thread::Builder::new().name("operator".to_owned()).spawn(move || {
             let mut reloads = 0;
             loop {
                 if reload_requested.swap(false, Ordering::Relaxed) {
                     let succeeded = self.reload_config();
                     // `status` must show the new files as soon as `systemctl reload` returns.
-                    self.check_expiries();
+                    self.publish_certificate_state();
                     self.live.has_reload_failed.store(!succeeded, Ordering::Relaxed);
                     reloads += 1;
                     outcome::report(reloads, succeeded);
                 }
                 self.logging.report_suppressed(Instant::now());
                 self.tls.poll(Instant::now());
-                self.check_expiries();
+                self.publish_certificate_state();
                 if let Some(file) = &self.oracle {
                     self.live.set_oracle(oracle_permits(file));
                 }
@@ -82,7 +74,7 @@ impl Operator {
         Ok(())
     }
 
-    fn check_expiries(&mut self) {
+    fn publish_certificate_state(&mut self) {
         self.live.set_expiries(self.tls.check_expiries(wall()));
         self.live.is_rejected_by_peers.store(self.tls.is_rejected_by_peers(wall()), Ordering::Relaxed);
     }
@@ -99,24 +91,13 @@ impl Operator {
             }
         };
         // The TLS files come first: if one is unusable, nothing of the configuration changes.
-        if let Err(unusable) = self.tls.renew(&config) {
+        if let Err(unusable) = self.tls.reload(&config) {
             error!("{unusable}");
             error!("reload failed; keeping the current configuration and TLS certificates");
             return false;
         }
         problems.warnings.iter().for_each(|warning| warn!("{warning}"));
-        let servers = self.sasl.reload_servers(&config).inspect_err(|reason| {
-            error!("cannot reload the server-to-server SASL credentials; keeping the previous ones: {reason}");
-        });
-        let clients = self.sasl.reload_clients(&config).inspect_err(|reason| {
-            error!("cannot reload the client SASL credentials; keeping the previous ones: {reason}");
-        });
-        let mut succeeded = servers.is_ok() && clients.is_ok();
-        if let Ok(Some(sasl)) = clients {
-            self.live.publish(Current { sasl: Some(sasl), ..(*self.live.current()).clone() });
-            self.live.wait_until_applied(APPLY_TIMEOUT);
-            info!("reloaded the SASL credentials for clients");
-        }
+        let mut succeeded = self.reload_sasl(&config);
         let running = self.live.current();
         let waiting = self.tls.waiting_for_restart(&config);
         waiting.iter().for_each(|group| {
@@ -139,6 +120,23 @@ impl Operator {
         succeeded
     }
 
+    /// Returns false if any credentials are unusable.
+    fn reload_sasl(&mut self, config: &Config) -> bool {
+        let servers = self.sasl.reload_servers(config).inspect_err(|reason| {
+            error!("cannot reload the server-to-server SASL credentials; keeping the previous ones: {reason}");
+        });
+        let clients = self.sasl.reload_clients(config).inspect_err(|reason| {
+            error!("cannot reload the client SASL credentials; keeping the previous ones: {reason}");
+        });
+        let succeeded = servers.is_ok() && clients.is_ok();
+        if let Ok(Some(sasl)) = clients {
+            self.live.publish(Current { sasl: Some(sasl), ..(*self.live.current()).clone() });
+            self.live.wait_until_applied(APPLY_TIMEOUT);
+            info!("reloaded the SASL credentials for clients");
+        }
+        succeeded
+    }
+
     fn apply(&self, running: &Current, config: Config, waiting: &[Group]) {
         self.limiter.set_limits(connection_limits(&config.limits, self.max_connections));
         if !waiting.contains(&Group::PeerTls)
@@ -151,7 +149,6 @@ impl Operator {
     }
 }
 
-/// Logs each difference.
 fn log_changes(changes: &[Change]) {
     for change in changes {
         let (name, before, after) = (&change.name, &change.before, &change.after);
@@ -171,35 +168,6 @@ pub(crate) fn connection_limits(limits: &Limits, max_connections: u32) -> Connec
         // 0 means no limit.
         per_address: limits.connections_per_address.unwrap_or(0),
         total: limits.connections.unwrap_or(u32::MAX).min(max_connections),
-    }
-}
-
-#[derive(Default)]
-struct MemoryWatch {
-    /// Time of the last reading, and the memory of the machine or its cgroup.
-    system_limit: Option<(Instant, u64)>,
-    allocator: Allocator,
-    trims: TrimSchedule,
-}
-
-impl MemoryWatch {
-    /// Updates the limit, and measures the memory in use.
-    fn poll(&mut self, live: &Live, now: Instant) {
-        let configured = live.current().limits.memory;
-        let limit = configured.bytes.unwrap_or_else(|| self.limit(now));
-        live.memory.set_bound(MemoryBound { limit, percent: configured.percent });
-        self.allocator.set_limit(limit);
-        let memory = live.memory.measure();
-        self.trims.record_freed(now, memory.freed);
-        if self.trims.poll(now, process_time(), memory.used, memory.bound.is_near(memory.used)) {
-            AllCores.release_free_memory();
-        }
-    }
-
-    /// Returns the memory of the machine or its cgroup in bytes, from a cache; 0 if it is unknown.
-    fn limit(&mut self, now: Instant) -> u64 {
-        self.system_limit.take_if(|(read, _)| now - *read >= LIMIT_REFRESH_INTERVAL);
-        self.system_limit.get_or_insert_with(|| (now, memory_limit().unwrap_or(0))).1
     }
 }
 

@@ -65,7 +65,7 @@ mod tests {
         let (first, points) = history.since(399);
         assert_eq!((first, points.len(), points[0].at), (399, 1, 399));
         assert_eq!(history.since(400), (400, Vec::new()));
-        assert_eq!(history.since(9_999).0, 400, "of a former process");
+        assert_eq!(history.since(9_999).0, 400, "a position from before a restart");
     }
 
     #[test]

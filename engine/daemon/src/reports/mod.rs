@@ -1,62 +1,52 @@
-//! Status reports and queries between servers. Each server sends the others a report every two seconds, so that any
-//! console can show the whole ensemble, even without a leader. The same samples advance the window of the quantile
-//! metrics, and reveal sequence numbers that are running out.
+//! The exchange of status between servers. Each server sends the others a report every two seconds, and responds to
+//! their queries, so that any console can show the whole ensemble, even without a leader.
 
 mod clients;
 mod history;
 mod peer_queries;
 mod report;
+mod responses;
+mod sampler;
 mod sequences;
 mod sessions;
 
 pub(crate) use history::Point;
-pub(crate) use peer_queries::{MAX_ENTRIES, PeerResponse, QueryKind, run_query};
+pub(crate) use peer_queries::{MAX_ENTRIES, PeerResponse, QueryKind};
 #[cfg(test)]
 pub(crate) use report::Lag;
 pub(crate) use report::{Load, Report};
+pub(crate) use responses::run_query;
+pub(crate) use sampler::start;
 pub(crate) use sessions::{Connected, SessionOrder, SessionQuery, user_names};
 
+use crate::executor::Executors;
 use crate::executor::hooks::{LinkState, PeerReports, REPORTS_SINCE_VERSION};
-use crate::executor::{Executors, ServerContext};
-use clients::Ranking;
 use crossbeam::queue::SegQueue;
 use history::History;
 use parking_lot::Mutex;
 use peer_queries::PeerQuery;
-use report::{Reporter, Usage};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::peer::ConsoleMessage;
-use ringkeeper_core::work::{self, Work};
 use ringkeeper_host::clock;
 use ringkeeper_node::REPLICA;
-use ringkeeper_status::{ClientLoad, Needs};
-use rustix::fs::statvfs;
-use sequences::SequenceWarnings;
+use ringkeeper_status::ClientLoad;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::io;
-use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
-use std::thread::{self, Thread};
+use std::thread::Thread;
 use std::time::{Duration, Instant};
 
-/// Time between two reports.
-const REPORT_INTERVAL: Duration = Duration::from_secs(2);
-/// Number of reports between two points of the history.
-const REPORTS_PER_POINT: u32 = 5;
 /// Time after which a report is old: its server may be gone.
 pub(crate) const STALE_AFTER: Duration = Duration::from_secs(7);
-/// Timeout for the responses of the executors.
-const EXECUTOR_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the responses of other servers.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of queued queries; further ones are dropped.
 const MAX_QUEUED_QUERIES: usize = 32;
 
 /// Longest JSON of a report, query or response that is read.
-const MAX_BYTES: usize = 256 << 10;
+const MAX_MESSAGE_BYTES: usize = 256 << 10;
 
 /// Newest reports of all servers, and the history of their load.
 #[derive(Debug, Default)]
@@ -113,18 +103,6 @@ impl Reports {
         cache.message = message;
         cache.reports.insert(report.server, (now, report));
         self.published.fetch_add(1, Ordering::Release);
-    }
-
-    fn rank_clients(&self, ranking: &mut Ranking, executors: &Executors) {
-        let usage = executors.reader("client ranking", EXECUTOR_TIMEOUT).read_each(|frontend, budget| {
-            let usage = frontend.usage();
-            budget.charge(usage.iter().map(|address| 1 + address.connections as Work).sum::<Work>() * work::NODE);
-            usage
-        });
-        if let Some(usage) = usage {
-            let ranked = ranking.sample(Instant::now(), &usage);
-            *self.busiest_clients.lock() = ranked;
-        }
     }
 
     /// Queries all other servers. Returns the responses that arrive in time, by server ID, and true if none is missing.
@@ -188,8 +166,10 @@ impl PeerReports for Reports {
     }
 
     fn receive(&self, from: ServerId, kind: ConsoleMessage, json: &[u8]) {
+        if json.len() > MAX_MESSAGE_BYTES {
+            return;
+        }
         let parsed = match kind {
-            _ if json.len() > MAX_BYTES => return,
             ConsoleMessage::Report => serde_json::from_slice(json).map(|report| {
                 self.cache.lock().reports.insert(from.0, (Instant::now(), Report { server: from.0, ..report }));
             }),
@@ -229,66 +209,15 @@ impl PeerReports for Reports {
     }
 }
 
-/// Returns the usage of the file system of `dir`, without the blocks reserved for root; zero if it is unknown.
-fn disk_usage(dir: &Path) -> Usage {
-    let Ok(space) = statvfs(dir) else { return Usage::default() };
-    let used_blocks = space.f_blocks - space.f_bfree;
-    Usage { used: used_blocks * space.f_frsize, limit: (used_blocks + space.f_bavail) * space.f_frsize }
-}
-
 fn encode(kind: ConsoleMessage, content: &impl Serialize) -> Vec<u8> {
     kind.head(&serde_json::to_vec(content).expect("the messages consist of numbers and strings"))
-}
-
-/// Starts the thread that makes the reports of this server, and answers the others' queries.
-pub(crate) fn start(reports: Arc<Reports>, context: Arc<ServerContext>, executors: Executors) -> io::Result<()> {
-    let needs = Needs { metrics: true, ..Needs::default() };
-    thread::Builder::new().name("reports".to_owned()).spawn(move || {
-        reports.responder.get_or_init(thread::current);
-        let mut reporter = Reporter::default();
-        let mut published = 0u32;
-        let mut next = Instant::now() + REPORT_INTERVAL;
-        let mut ranking = Ranking::new(Instant::now());
-        let mut sequences = SequenceWarnings::default();
-        loop {
-            // Waiting for an executor also parks this thread, and may have consumed the wake-up of a query.
-            if reports.incoming.is_empty() {
-                thread::park_timeout(next.saturating_duration_since(Instant::now()));
-            }
-            while let Some((from, query)) = reports.incoming.pop() {
-                if let Some(response) = peer_queries::run_query(&context, &executors, &query.kind()) {
-                    let response = PeerResponse { number: query.number, ..response };
-                    reports.outgoing.push((from, encode(ConsoleMessage::Response, &response)));
-                    executors.wake(REPLICA);
-                }
-            }
-            if Instant::now() < next {
-                continue;
-            }
-            next = Instant::now() + REPORT_INTERVAL;
-            if !context.progress.is_started() {
-                continue;
-            }
-            reports.rank_clients(&mut ranking, &executors);
-            let Some(server) = executors.query(needs, None).wait(EXECUTOR_TIMEOUT) else { continue };
-            context.quantile_window.lock().observe(&server);
-            sequences.warn(Instant::now(), &server.tree.highest_sequences);
-            let disk = disk_usage(&context.data.log_dir);
-            let now = Instant::now();
-            reports.publish(reporter.report(&context, &server, disk, now), now);
-            published += 1;
-            if published.is_multiple_of(REPORTS_PER_POINT) {
-                reports.add_history_point(now);
-            }
-        }
-    })?;
-    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use ringkeeper_core::peer::Traffic;
+    use std::thread;
 
     /// Returns false if the message is not for the console.
     fn deliver(to: &Reports, from: ServerId, head: &[u8]) -> bool {

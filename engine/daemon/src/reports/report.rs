@@ -119,7 +119,7 @@ impl Reporter {
     ) -> Report {
         let (memory, metrics) = (context.live.memory(), &server.measures);
         let (expiries, wall) = (context.live.expiries(), clock::wall());
-        let certificate = expiries.certificate_ends().map(|ends| (ends.0 - wall.0).div_euclid(DAY_MS));
+        let certificate = expiries.first_certificate_expiry().map(|ends| (ends.0 - wall.0).div_euclid(DAY_MS));
         let host_key = if server.clients.client_port.is_some() {
             &keys::CLIENT_PORT_ADDRESS
         } else {

@@ -1,17 +1,15 @@
-//! A server's connected sessions for the console: filtered, sorted, and cut to the first ones.
+//! The rows of the console's session list, with the rules by which a query selects them.
 
-use super::peer_queries::{EXECUTOR_TIMEOUT, MAX_ENTRIES, PeerResponse};
-use crate::executor::Executors;
+use super::peer_queries::MAX_ENTRIES;
 use ringkeeper_core::acl::{Id, user_name};
 use ringkeeper_core::tree::ListedSession;
 use serde::de::value::{Error, StrDeserializer};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
-use std::collections::HashMap;
 use std::net::SocketAddr;
 
 /// Longest text of a session's users. Clients choose their digest user names.
-pub(super) const USER_BYTES: usize = 128;
+pub(super) const MAX_USER_BYTES: usize = 128;
 
 /// A session with its connection. Servers of earlier releases leave out the optional fields.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Default)]
@@ -113,73 +111,21 @@ impl SessionQuery {
         }))
     }
 
-    fn matches(&self, Connected { id, address, user, .. }: &Connected) -> bool {
+    pub(super) fn matches(&self, Connected { id, address, user, .. }: &Connected) -> bool {
         id.contains(&self.text)
             || address.contains(&self.text)
             || user.as_ref().is_some_and(|user| user.to_lowercase().contains(&self.text))
     }
 }
 
-/// Returns the names of the identities other than the address, without password hashes, cut to [`USER_BYTES`].
+/// Returns the names of the identities other than the address, without password hashes, cut to [`MAX_USER_BYTES`].
 pub(crate) fn user_names(who: &[Id]) -> Option<String> {
     let names = who.iter().filter(|id| &*id.scheme != "ip").map(user_name).filter(|name| !name.is_empty());
     let mut text = String::new();
-    for name in names.take(USER_BYTES) {
+    for name in names.take(MAX_USER_BYTES) {
         text.push_str(if text.is_empty() { "" } else { ", " });
-        text.push_str(&name[..name.floor_char_boundary(USER_BYTES)]);
-        text.truncate(text.floor_char_boundary(USER_BYTES));
+        text.push_str(&name[..name.floor_char_boundary(MAX_USER_BYTES)]);
+        text.truncate(text.floor_char_boundary(MAX_USER_BYTES));
     }
     Some(text).filter(|text| !text.is_empty())
-}
-
-/// Lists the matching sessions on this server; `None` if an executor does not respond.
-pub(super) fn connected(executors: &Executors, query: &SessionQuery) -> Option<PeerResponse> {
-    let reader = executors.reader("console: sessions", EXECUTOR_TIMEOUT);
-    let mut ephemerals = HashMap::new();
-    if query.order == SessionOrder::Ephemerals {
-        reader.sessions(|batch| {
-            ephemerals.extend(
-                batch.iter().filter(|session| session.ephemerals > 0).map(|session| (session.id, session.ephemerals)),
-            );
-        })?;
-    }
-    let (mut connected, mut found, mut first) = (0, 0, Vec::new());
-    let with_users = query.with_users;
-    reader.connections(
-        move |view, info| {
-            let frontend = view.event_loop.frontend()?;
-            let watches = frontend.watched_count(info.id);
-            let who = if with_users { frontend.identities(info.id) } else { None };
-            Some((crate::monitoring::listed_connection(view, info)?, info.work, watches, who))
-        },
-        |batch| {
-            for (connection, work, watches, who) in batch {
-                let Some(session) = &connection.session else { continue };
-                let row = Connected {
-                    id: session.id.to_string(),
-                    address: connection.peer.to_string(),
-                    secure: connection.secure,
-                    timeout_ms: session.timeout_ms,
-                    silent_ms: connection.silent_ms,
-                    received: connection.received,
-                    waiting: connection.queued,
-                    // A unit of work is about one nanosecond.
-                    server_time_us: Some(work / 1_000),
-                    watches: Some(watches),
-                    user: who.and_then(|who| user_names(&who)),
-                };
-                connected += 1;
-                if query.matches(&row) {
-                    found += 1;
-                    let timeout_ms = i32::try_from(session.timeout_ms).unwrap_or(i32::MAX);
-                    let ephemerals = ephemerals.get(&session.id).copied().unwrap_or(0);
-                    first.push((ListedSession { id: session.id, timeout_ms, ephemerals }, row));
-                }
-            }
-            // All rows are from this server, so any server ID gives the same order.
-            query.keep_first(&mut first, |(session, row)| (*session, Some((0, row))));
-        },
-    )?;
-    let sessions = first.into_iter().map(|(_, row)| row).collect();
-    Some(PeerResponse { connected, found: Some(found), sessions, ..PeerResponse::default() })
 }

@@ -58,15 +58,15 @@ mod tests {
     fn auth_failures_beyond_the_log_limit_are_only_counted() {
         let failures =
             |n| vec![AuthFailure { client: ([10, 0, 0, 1], 7).into(), scheme: "SASL", why: "wrong".to_owned() }; n];
-        let (mut said, start) = (LoginFailures::default(), Instant::now());
+        let (mut log, start) = (LoginFailures::default(), Instant::now());
         let mut to_log = |after, n| {
-            let (suppressed, to_log) = said.admit(start + after, failures(n));
+            let (suppressed, to_log) = log.admit(start + after, failures(n));
             (suppressed, to_log.len())
         };
         assert_eq!(to_log(Duration::ZERO, 7), (0, 7));
         assert_eq!(to_log(Duration::ZERO, 1000), (0, 3));
         assert_eq!(to_log(INTERVAL / 2, 5), (0, 0));
         assert_eq!(to_log(INTERVAL, 1), (1002, 1));
-        assert_eq!(to_log(INTERVAL * 2, 0), (0, 0), "all were told");
+        assert_eq!(to_log(INTERVAL * 2, 0), (0, 0), "all were logged");
     }
 }

@@ -1,18 +1,20 @@
-//! Creates the SASL mechanisms for clients and peer links from the configuration, and reloads their credentials.
+//! Creates the SASL mechanisms for clients and peer links from the configuration.
 
 mod failures;
 mod peers;
+mod reloader;
 
 use crate::error::ServerFailed;
 pub(crate) use failures::LoginFailures;
 pub(crate) use peers::PeerLogin;
-use ringkeeper_config::{Config, KerberosClient, Logins, OwnCredentials, PeerSasl, keys};
+pub(crate) use reloader::SaslReloader;
+use ringkeeper_config::{Config, KerberosClient, Logins, OwnCredentials, keys};
 use ringkeeper_core::sasl::digest_md5::{DigestMd5, DigestMd5Login};
 use ringkeeper_core::sasl::names::NameRules;
 use ringkeeper_core::sasl::{Initiator, Mechanism, Sasl};
 pub(crate) use ringkeeper_credentials::kerberos::blocking;
 pub use ringkeeper_credentials::kerberos::use_configuration;
-use ringkeeper_credentials::kerberos::{self, Kerberos, Name, TicketLogin, check_credentials_offline};
+use ringkeeper_credentials::kerberos::{self, Kerberos, Name, TicketLogin};
 use ringkeeper_credentials::random::{nonce, random};
 use std::io;
 use std::sync::Arc;
@@ -29,7 +31,7 @@ pub(crate) fn for_clients(config: &Config) -> Result<Option<Arc<Sasl>>, ServerFa
     let mut names = config.names.clone();
     let failed = |error| ServerFailed::Start { what: "Kerberos", source: io::Error::other(error) };
     Ok(Some(Arc::new(Sasl {
-        mechanism: mechanism(&sasl.logins, &mut names).map_err(failed)?,
+        mechanism: open_mechanism(&sasl.logins, &mut names).map_err(failed)?,
         names,
         super_users: sasl.super_users.clone(),
         any_user: sasl.any_user.clone(),
@@ -79,64 +81,13 @@ fn kerberos_initiator(client: &KerberosClient, service: &str, host: &str) -> Box
 }
 
 /// Opens the mechanism. If `names` has no default realm, it gets that of the server's principal.
-fn mechanism(logins: &Logins, names: &mut NameRules) -> Result<Box<dyn Mechanism>, String> {
+fn open_mechanism(logins: &Logins, names: &mut NameRules) -> Result<Box<dyn Mechanism>, String> {
     Ok(match logins {
         Logins::Passwords(users) => Box::new(DigestMd5::new(users.expose())),
-        Logins::Kerberos { principal, key_table } => {
-            let kerberos = Kerberos::open(principal, key_table)?;
+        Logins::Kerberos { principal, keytab } => {
+            let kerberos = Kerberos::open(principal, keytab)?;
             names.default_realm.get_or_insert_with(|| kerberos.realm.clone());
             Box::new(kerberos)
         }
     })
-}
-
-/// Active credentials of clients and servers. Their file is read again on SIGHUP. If the new ones are unusable, the
-/// old ones stay active, so that a typing error cannot lock all users out.
-pub(crate) struct SaslReloader {
-    /// The configured credentials, to detect a change, and what was built from them.
-    clients: Option<(Logins, Arc<Sasl>)>,
-    servers: Option<(PeerSasl, Arc<PeerLogin>)>,
-}
-
-impl SaslReloader {
-    pub fn new(config: &Config, clients: Option<Arc<Sasl>>, servers: Option<Arc<PeerLogin>>) -> SaslReloader {
-        let peer_sasl = config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.clone());
-        SaslReloader {
-            clients: config.access.sasl.as_ref().map(|sasl| sasl.logins.clone()).zip(clients),
-            servers: peer_sasl.zip(servers),
-        }
-    }
-
-    pub(crate) fn reload_servers(&mut self, config: &Config) -> Result<(), String> {
-        if let Some((running, authenticator)) = &mut self.servers
-            && let Some(sasl) = config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref())
-            && (&sasl.servers, &sasl.own) != (&running.servers, &running.own)
-        {
-            authenticator.renew(sasl)?;
-            *running = sasl.clone();
-            info!("reloaded the server-to-server SASL credentials from the JAAS file");
-        }
-        Ok(())
-    }
-
-    /// Returns the new SASL settings for clients if they have changed.
-    pub(crate) fn reload_clients(&mut self, config: &Config) -> Result<Option<Arc<Sasl>>, String> {
-        if let Some(failure) = &config.access.sasl_failure {
-            return Err(failure.to_string());
-        }
-        let Some((running, before)) = &mut self.clients else { return Ok(None) };
-        let logins = &config.access.sasl.as_ref().ok_or("there are none")?.logins;
-        if running == logins {
-            return Ok(None);
-        }
-        let mut names = before.names.clone();
-        let mechanism = mechanism(logins, &mut names)?;
-        let Sasl { super_users, any_user, allow_failed, secret, .. } = &**before;
-        let (super_users, any_user) = (super_users.clone(), any_user.clone());
-        let (allow_failed, secret) = (*allow_failed, *secret);
-        let sasl = Arc::new(Sasl { mechanism, names, super_users, any_user, allow_failed, secret });
-        *running = logins.clone();
-        *before = Arc::clone(&sasl);
-        Ok(Some(sasl))
-    }
 }

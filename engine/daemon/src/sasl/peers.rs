@@ -1,13 +1,14 @@
 //! SASL between servers.
 
-use super::kerberos::Kerberos;
-use super::{check_credentials_offline, kerberos_initiator, nonce, random};
+use super::kerberos_initiator;
 use crate::error::ServerFailed;
 use parking_lot::Mutex;
 use ringkeeper_config::{Logins, OwnCredentials, PeerSasl};
 use ringkeeper_core::sasl::names::Principal;
 use ringkeeper_core::sasl::scram::{Scram, ScramLogin};
 use ringkeeper_core::sasl::{Exchange, Initiator, Mechanism};
+use ringkeeper_credentials::kerberos::{Kerberos, check_credentials_offline};
+use ringkeeper_credentials::random::{nonce, random};
 use ringkeeper_net::links::PeerAuthenticator;
 use std::io;
 use std::sync::Arc;
@@ -25,12 +26,12 @@ struct Credentials {
 }
 
 impl Credentials {
-    fn new(config: &PeerSasl) -> Result<Arc<Credentials>, String> {
+    fn open(config: &PeerSasl) -> Result<Arc<Credentials>, String> {
         let mut local = config.own.clone();
         let mechanism: Box<dyn Mechanism> = match &config.servers {
             Logins::Passwords(users) => Box::new(Scram::new(users.expose(), random())),
-            Logins::Kerberos { principal, key_table } => {
-                let kerberos = Kerberos::open(principal, key_table)?;
+            Logins::Kerberos { principal, keytab } => {
+                let kerberos = Kerberos::open(principal, keytab)?;
                 // Peers are compared with this principal, and a trusted realm may have one of the same name.
                 if let OwnCredentials::Kerberos { client, service } = &mut local {
                     for name in client.principal.iter_mut().chain([service]).filter(|name| !name.contains('@')) {
@@ -52,12 +53,12 @@ impl PeerLogin {
     /// The key of this server is not available.
     pub(crate) fn new(config: &PeerSasl) -> Result<Arc<PeerLogin>, ServerFailed> {
         let failed = |error| ServerFailed::Start { what: "server-to-server SASL", source: io::Error::other(error) };
-        Ok(Arc::new(PeerLogin(Mutex::new(Credentials::new(config).map_err(failed)?))))
+        Ok(Arc::new(PeerLogin(Mutex::new(Credentials::open(config).map_err(failed)?))))
     }
 
     /// Replaces the credentials. Existing links stay open.
     pub(crate) fn renew(&self, config: &PeerSasl) -> Result<(), String> {
-        *self.0.lock() = Credentials::new(config)?;
+        *self.0.lock() = Credentials::open(config)?;
         Ok(())
     }
 
@@ -71,7 +72,7 @@ impl PeerAuthenticator for PeerLogin {
         self.current().mechanism.begin(nonce())
     }
 
-    fn admits(&self, principal: &str, hosts: &[String]) -> Result<(), String> {
+    fn authorize(&self, principal: &str, hosts: &[String]) -> Result<(), String> {
         match &self.current().local {
             OwnCredentials::Password { .. } => Ok(()),
             local => check_server_principal(principal, local.principal().unwrap_or_default(), hosts),

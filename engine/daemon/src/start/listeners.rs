@@ -1,14 +1,13 @@
-//! Opens the listening sockets for clients and peers, and checks their addresses.
+//! Opens the listening sockets for clients and peers.
 
+use super::resources::memory_bound;
 use crate::error::{OTHER_SERVERS, ServerFailed};
 use crate::takeover::ports::{Port, SharedPorts};
 use ringkeeper_config::key_type::Key;
 use ringkeeper_config::{Address, Config, Ensemble, keys};
-use ringkeeper_core::memory::MemoryBound;
-use ringkeeper_host::cgroup;
 use ringkeeper_net::{DEFAULT_BACKLOG, ListenOptions, ListenerProtocol, Listening, listen_on_first};
 use std::io::{self, IsTerminal as _};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
 /// Log filters name this target, so it does not follow the path of the module.
 const LOG_TARGET: &str = "ringkeeper::start";
@@ -20,7 +19,8 @@ pub(super) struct Ports {
 }
 
 impl Ports {
-    pub(super) fn of(listeners: &[Listening]) -> io::Result<Ports> {
+    /// Logs the address of each listener, and returns their ports.
+    pub(super) fn announce(listeners: &[Listening]) -> io::Result<Ports> {
         let mut ports = Ports { plain: None, secure: None };
         for Listening { socket, protocol, .. } in listeners {
             let local = socket.local_addr()?;
@@ -48,7 +48,8 @@ impl Ports {
 
 /// Opens the sockets for clients. During a takeover, a port that ZooKeeper uses on this machine stays closed for now.
 pub(super) fn bind_client_ports(config: &Config, shared: &SharedPorts) -> Result<Vec<(Listening, Port)>, ServerFailed> {
-    let (clients, takes_over) = (&config.clients, !config.takeover.is_empty());
+    let clients = &config.clients;
+    let takes_over = !config.takeover.is_empty();
     let open = |setting_keys, audience, address: &Address, protocol| {
         let is_shared = takes_over && shared.shared().contains(&address.port);
         let bound = if is_shared {
@@ -111,50 +112,26 @@ pub(super) fn client_port_options(config: &Config) -> ListenOptions {
     ListenOptions { backlog, receive_buffer: memory_bound(config).receive_buffer() }
 }
 
-/// Returns the memory limit at startup; a limit of 0 is unknown.
-pub(super) fn memory_bound(config: &Config) -> MemoryBound {
-    let memory = config.limits.memory;
-    MemoryBound { limit: memory.bytes.or_else(cgroup::memory_limit).unwrap_or(0), percent: memory.percent }
+/// Opens the sockets for the other servers.
+pub(super) fn bind_quorum_ports(config: &Config, ensemble: &Ensemble) -> Result<Vec<TcpListener>, ServerFailed> {
+    map_quorum_ports(config, ensemble, |addresses| listen_on_first(addresses, ListenOptions::default()))
 }
 
-/// Calls `open` with the addresses of each port in this server's own entry.
-pub(super) fn open_own_entry<T>(
+/// Calls `bind` with the addresses of each quorum port in this server's `server.N` entry, which an error names.
+pub(super) fn map_quorum_ports<T>(
     config: &Config,
     ensemble: &Ensemble,
-    open: impl Fn(Vec<SocketAddr>) -> io::Result<T>,
+    bind: impl Fn(Vec<SocketAddr>) -> io::Result<T>,
 ) -> Result<Vec<T>, ServerFailed> {
     let setting = || {
         let key = format!("{}{}", keys::SERVER.name, ensemble.id);
         config.settings.members(&keys::SERVER).find(|line| line.name == key).map_or(key.clone(), ToString::to_string)
     };
     let addresses = ensemble.resolve().map_err(|source| ServerFailed::Resolve { setting: setting(), source })?;
-    addresses.into_iter().map(open).collect::<io::Result<_>>().map_err(|source| ServerFailed::Listen {
+    addresses.into_iter().map(bind).collect::<io::Result<_>>().map_err(|source| ServerFailed::Listen {
         setting: setting(),
         audience: OTHER_SERVERS,
         address: ensemble.me().peer_text(),
         source,
     })
-}
-
-/// Checks that this machine has every address that the server would listen on. It opens none of their ports.
-///
-/// # Errors
-/// The error with which the startup would fail.
-pub fn check_addresses(config: &Config) -> Result<(), ServerFailed> {
-    let try_bind = |address: &SocketAddr| UdpSocket::bind((address.ip(), 0)).map(drop);
-    let check_any_local = |addresses: Vec<SocketAddr>| {
-        match addresses.iter().map(try_bind).reduce(Result::or) {
-            Some(Err(error)) if error.kind() == io::ErrorKind::AddrNotAvailable => Err(error),
-            // Other errors say nothing about the address.
-            _ => Ok(()),
-        }
-    };
-    for (key, audience, address) in config.listeners() {
-        let setting = || config.settings.named(key);
-        let all = address.resolve().map_err(|source| ServerFailed::Resolve { setting: setting(), source })?;
-        let failed =
-            |source| ServerFailed::Listen { setting: setting(), audience, address: address.to_string(), source };
-        check_any_local(all).map_err(failed)?;
-    }
-    config.ensemble.iter().try_for_each(|ensemble| open_own_entry(config, ensemble, check_any_local).map(drop))
 }

@@ -1,10 +1,15 @@
 //! Starts a server from its configuration, and runs it.
 
+mod checks;
 mod components;
+mod defects;
 mod http;
+mod links;
 mod listeners;
+mod replica;
+mod resources;
 
-pub use listeners::check_addresses;
+pub use checks::{check_addresses, check_runtime};
 
 use crate::admin::{AdminContext, PortTls};
 use crate::audit::AuditLog;
@@ -21,12 +26,15 @@ use crate::takeover::ports::SharedPorts;
 use crate::takeover::record::Record;
 use crate::tls::{CertificateNames, TlsReloader};
 use crate::{directory, lock_file, logging, reports};
-use components::{frontend_config, links_config, replica_config, sockets_config};
+use components::{frontend_config, sockets_config};
 use http::{ruok_address, serve_http};
-use listeners::{Ports, bind_client_ports, client_port_options};
+use links::links_config;
+use listeners::{Ports, bind_client_ports, bind_quorum_ports, client_port_options};
+use replica::{ReplicaInputs, replica_config};
 use ringkeeper_config::{Address, Config, PeerSasl};
 use ringkeeper_core::frontend::FrontendConfig;
 use ringkeeper_core::replica::ReplicaConfig;
+use ringkeeper_core::sasl::Sasl;
 use ringkeeper_core::session::PasswordKey;
 use ringkeeper_host::clock::wall;
 use ringkeeper_net::links::{Admission, LinkSasl, PeerAuthenticator};
@@ -36,6 +44,7 @@ use ringkeeper_status::four_letter::Environment;
 use ringkeeper_status::version;
 use ringkeeper_txnlog::config::Durability;
 use std::hash::{BuildHasher, RandomState};
+use std::io;
 use std::sync::Arc;
 
 /// File descriptors reserved for the log, snapshots and the executor itself.
@@ -55,38 +64,26 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     let name = chosen.as_ref().map_or("none", |runtime| runtime.name());
     info!("ringkeeper {}: {}; runtime {name}", version::long(), config.announcement());
     let runtime = chosen?;
-    let failed = |what| move |source| ServerFailed::Start { what, source };
     let descriptors = raise_fd_limit().map_err(failed("raising the open file limit"))?;
+
     let Some(config) = directory::wait_until_usable(config, &controls.reload)? else { return Ok(()) };
     directory::examine_access(&config)?;
-    let tls = TlsReloader::begin(&config)?;
-    let sasl = sasl::for_clients(&config)?;
-    if let Some(warning) = sasl.as_ref().and_then(|sasl| sasl::realm_warning(&config, &sasl.names)) {
-        warn!("{warning}");
-    }
-    let peer_sasl = config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref());
-    let peer_authenticator = peer_sasl.map(PeerLogin::new).transpose()?;
-    let link_sasl = |(sasl, login): (&PeerSasl, &Arc<PeerLogin>)| LinkSasl {
-        login: Arc::clone(login) as Arc<dyn PeerAuthenticator>,
-        dial: sasl.dial,
-        required: sasl.required,
-    };
-    let peer_sasl = peer_sasl.zip(peer_authenticator.as_ref()).map(link_sasl);
-    let sasl_reloader = SaslReloader::new(&config, sasl.clone(), peer_authenticator);
+    let tls = TlsReloader::load(&config)?;
+    let sasl = open_sasl(&config)?;
     let admission = crate::admission::rules(&config).map(Admission::new);
     let (endpoint, peer_endpoint) = (tls.for_clients(), tls.for_peers());
     let admin_tls = tls.for_admin().map(|endpoint| PortTls { endpoint, or_plain: config.admin.or_plain });
     let metrics_tls = tls.for_metrics().map(|endpoint| PortTls { endpoint, or_plain: config.admin.metrics_or_plain });
+
     let shared_ports = Arc::new(SharedPorts::default());
-    shared_ports.share(Record::read(&config.data.dir).into_iter().flat_map(|record| record.shared_ports));
+    shared_ports.share(Record::read_or_warn(&config.data.dir).into_iter().flat_map(|record| record.shared_ports));
     let (listeners, configured): (Vec<_>, Vec<_>) = bind_client_ports(&config, &shared_ports)?.into_iter().unzip();
     let seed = RandomState::new().hash_one(std::process::id());
-    let ports = Ports::of(&listeners).map_err(failed("the listening socket"))?;
-    let members = config.ensemble.as_ref().map_or(0, |ensemble| ensemble.members.len() as u64);
-    let reserved = RESERVED_DESCRIPTORS + members;
-    let max_connections = u32::try_from(descriptors.saturating_sub(reserved)).unwrap_or(u32::MAX).max(1);
+    let ports = Ports::announce(&listeners).map_err(failed("the listening socket"))?;
+
+    let max_connections = max_connections(&config, descriptors);
     let limiter = ConnectionLimiter::new(connection_limits(&config.limits, max_connections));
-    let live = Arc::new(Live::new(Current { sasl: sasl.clone(), ..Current::of(&config) }));
+    let live = Arc::new(Live::new(Current { sasl: sasl.clients.clone(), ..Current::of(&config) }));
     let RuntimeControls { reload, logging } = controls;
     let oracle = config.ensemble.as_ref().and_then(|ensemble| ensemble.oracle.clone());
     let operator = Operator {
@@ -96,18 +93,16 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
         reload,
         logging,
         tls,
-        sasl: sasl_reloader,
+        sasl: sasl.reloader,
         admission: admission.clone(),
         oracle,
     };
     operator.start().map_err(failed("the configuration reload thread"))?;
+
     let takeover = Takeover::of(&config, peer_endpoint.clone(), Arc::clone(&shared_ports)).map(Arc::new);
-    let (environment, reports) = (Environment::gather(), Arc::<Reports>::default());
-    let directories = Directories::new(&config.data.dir, Some(&config.data.log_dir));
-    let audit = config.audit.as_ref().map(|audit| AuditLog::open(audit, directories, &environment.user_name, wall()));
-    let audit = audit.transpose().map_err(failed("the audit log"))?.map(Arc::new);
-    // During a takeover the open port may be temporary, so the configured one counts, unless that is 0 (any port).
-    let advertised_port = |open: u16, address: &Address| if address.port == 0 { open } else { address.port };
+    let environment = Environment::gather();
+    let reports = Arc::<Reports>::default();
+    let audit = open_audit_log(&config, &environment.user_name)?;
     let advertised_plain = ports.plain.map(|open| advertised_port(open, &config.clients.address));
     let access = &config.access;
     let context = Arc::new(ServerContext {
@@ -134,6 +129,7 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     if takeover.is_some() || !shared_ports.shared().is_empty() {
         shared_ports.start(configured, Arc::clone(&context.client_port)).map_err(failed("the client ports"))?;
     }
+
     let executors = Executors::new(u8::try_from(config.executors.client_cores).unwrap_or(u8::MAX));
     let admin = AdminContext::new(&config, executors.clone(), Arc::clone(&context), takeover, Arc::clone(&reports));
     serve_http(admin, admin_tls, metrics_tls, ruok_address(&config).as_ref())?;
@@ -141,22 +137,24 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     let defers_fsync = config.log.durability != Durability::Always;
     let lock_file = lock_file::start(Arc::clone(&context), executors.clone(), defers_fsync)
         .map_err(failed("the lock file thread"))?;
+
     let sockets = sockets_config(&config, limiter, endpoint);
-    let mut secret = [0; 32];
-    getrandom::fill(&mut secret).map_err(std::io::Error::other).map_err(failed("the key for session passwords"))?;
+    let replica = prepare_replica(&config, seed)?;
     let result = executor::run(Plan {
         runtime,
-        placement: executor::Placement::of(&config),
-        replica: ReplicaConfig { password_key: Some(PasswordKey::new(&secret)), ..replica_config(&config, seed) },
-        frontend: FrontendConfig { sasl, ..frontend_config(&config) },
+        placement: executor::Placement::reserve(&config),
+        replica,
+        frontend: FrontendConfig { sasl: sasl.clients, ..frontend_config(&config, wall()) },
         sockets,
         storage: StorageSettings::of(&config),
         links: config
             .ensemble
             .as_ref()
-            .map(|ensemble| links_config(&config, ensemble, peer_endpoint, seed))
+            .map(|ensemble| {
+                bind_quorum_ports(&config, ensemble).map(|listen| links_config(ensemble, listen, peer_endpoint, seed))
+            })
             .transpose()?,
-        peer_sasl,
+        peer_sasl: sasl.peers,
         admission,
         context,
         executors,
@@ -168,10 +166,62 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     result.inspect(|()| lock_file.finish())
 }
 
-/// Checks that this machine has the configured runtime and log driver.
-///
-/// # Errors
-/// The error with which the startup would fail.
-pub fn check_runtime(config: &Config) -> Result<(), ServerFailed> {
-    Ok(executor::choose(config).map(drop)?)
+/// Returns a function that wraps the error of the startup step `what`.
+fn failed(what: &'static str) -> impl Fn(io::Error) -> ServerFailed {
+    move |source| ServerFailed::Start { what, source }
+}
+
+struct SaslSetup {
+    clients: Option<Arc<Sasl>>,
+    peers: Option<LinkSasl>,
+    reloader: SaslReloader,
+}
+
+fn open_sasl(config: &Config) -> Result<SaslSetup, ServerFailed> {
+    let sasl = sasl::for_clients(config)?;
+    if let Some(warning) = sasl.as_ref().and_then(|sasl| sasl::realm_warning(config, &sasl.names)) {
+        warn!("{warning}");
+    }
+    let peer_sasl = config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref());
+    let peer_authenticator = peer_sasl.map(PeerLogin::new).transpose()?;
+    let link_sasl = |(sasl, login): (&PeerSasl, &Arc<PeerLogin>)| LinkSasl {
+        login: Arc::clone(login) as Arc<dyn PeerAuthenticator>,
+        dial: sasl.dial,
+        required: sasl.required,
+    };
+    let peer_sasl = peer_sasl.zip(peer_authenticator.as_ref()).map(link_sasl);
+    let sasl_reloader = SaslReloader::new(config, sasl.clone(), peer_authenticator);
+    Ok(SaslSetup { clients: sasl, peers: peer_sasl, reloader: sasl_reloader })
+}
+
+fn open_audit_log(config: &Config, user_name: &str) -> Result<Option<Arc<AuditLog>>, ServerFailed> {
+    let Some(audit) = &config.audit else { return Ok(None) };
+    let directories = Directories::new(&config.data.dir, Some(&config.data.log_dir));
+    let log = AuditLog::open(audit, directories, user_name, wall()).map_err(failed("the audit log"))?;
+    Ok(Some(Arc::new(log)))
+}
+
+/// Returns the number of client connections for which there are file descriptors.
+fn max_connections(config: &Config, descriptors: u64) -> u32 {
+    let members = config.ensemble.as_ref().map_or(0, |ensemble| ensemble.members.len() as u64);
+    u32::try_from(descriptors.saturating_sub(RESERVED_DESCRIPTORS + members)).unwrap_or(u32::MAX).max(1)
+}
+
+/// During a takeover the open port may be temporary, so the configured one is advertised, unless that is 0 (any port).
+fn advertised_port(open: u16, configured: &Address) -> u16 {
+    if configured.port == 0 { open } else { configured.port }
+}
+
+/// Configures the replica for this machine and data directory, with a new key for session passwords.
+fn prepare_replica(config: &Config, seed: u64) -> Result<ReplicaConfig, ServerFailed> {
+    let mut secret = [0; 32];
+    getrandom::fill(&mut secret).map_err(io::Error::other).map_err(failed("the key for session passwords"))?;
+    let inputs = ReplicaInputs {
+        seed,
+        memory: resources::memory_bound(config),
+        log_disk_bytes: resources::log_disk_bytes(config),
+        took_over: Record::read_or_warn(&config.data.dir).is_some_and(|record| record.votes.decided.is_some()),
+        defects: defects::from_environment(),
+    };
+    Ok(ReplicaConfig { password_key: Some(PasswordKey::new(&secret)), ..replica_config(config, inputs) })
 }

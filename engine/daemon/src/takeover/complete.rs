@@ -1,9 +1,12 @@
-//! Makes a copy ready when every ZooKeeper voter is fenced, and lets it take over when a majority has decided that.
+//! The last steps of a takeover. Once every ZooKeeper voter is fenced, this server's copy of the data is completed from
+//! their logs and verified. It becomes the server's data when a majority has decided so.
 
-use super::Takeover;
-use super::follow::encode_batch;
-use super::receipt::Continuation;
+use super::continuation::Continuation;
+use super::encoding::encode_batch;
+use super::members::{OldMembers, is_same};
+use super::{Shared, Takeover, receipt_files};
 use crate::executor::Executors;
+use ringkeeper_config::Origin;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::replica::Input;
 use ringkeeper_node::REPLICA;
@@ -12,60 +15,38 @@ use std::time::{Duration, Instant};
 /// Interval between checks for running ZooKeeper servers. A server that has missed an undo learns of it that way.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ZooKeeperState {
+    /// There may be a leader to follow.
+    MayBeRunning,
+    /// The voters are fenced, and none was found running.
+    Fenced,
+}
+
 impl Takeover {
-    /// Takes the next step towards the takeover. Returns false if there is a ZooKeeper ensemble to follow instead.
-    pub(super) fn try_complete(&self, executors: &Executors) -> bool {
+    /// Takes the next step towards the takeover if ZooKeeper is fenced.
+    pub(super) fn advance(&self, executors: &Executors) -> ZooKeeperState {
         let is_fenced = self.shared.lock().is_fenced();
-        if !is_fenced || !self.confirm_zookeeper_stopped() {
-            return false;
+        if !is_fenced || !self.confirm_stopped_or_discard_receipts() {
+            return ZooKeeperState::MayBeRunning;
         }
-        let mut guard = self.shared.lock();
-        let shared = &mut *guard;
-        if shared.is_completing || !shared.inputs.is_empty() || !shared.unapplied.is_empty() {
-            return true;
-        }
-        let (last, votes) = (shared.last(), shared.votes());
-        let Ok(Continuation { missing, digest, fences, completion }) = shared.receipts.continuation(last, &votes)
-        else {
-            // `Takeover::status` reports the reason to the operator.
-            return true;
-        };
-        let differs_since = shared.report.and_then(|report| report.differs_since);
-        match encode_batch(&missing, Zxid(last.cast_unsigned()), &shared.initial_sessions) {
-            Err(error) => shared.blocker = Some(format!("{error:#}")),
-            Ok(Some(_)) if shared.store_failure.is_some() => shared.blocker.clone_from(&shared.store_failure),
-            Ok(Some((step, digests))) => {
-                info!(transactions = missing.len(), "all ZooKeeper voters are fenced: completing the copy");
-                shared.inputs.push(Input::Copy(step, digests));
-                // The size only throttles further inputs, and no more transactions follow.
-                shared.unapplied.push_back((completion.last, 0));
-            }
-            Ok(None)
-                if differs_since.is_some()
-                    || digest.zip(shared.digest).is_some_and(|(logged, copied)| logged != copied) =>
-            {
-                let since = differs_since.unwrap_or(completion.last);
-                shared.blocker = Some(format!("the copy differs from ZooKeeper's data since {since}"));
-            }
-            Ok(None) if votes.decided.as_ref() == Some(&fences) => {
-                info!(last = %completion.last, "a majority has decided to take over");
-                shared.is_completing = true;
-                shared.inputs.push(Input::CompleteCopy(completion));
-            }
-            Ok(None) => {
-                shared.ready = Some(fences);
-                shared.blocker = None;
-            }
-        }
-        if !shared.inputs.is_empty() {
-            executors.wake(REPLICA);
-        }
-        true
+        advance_fenced(&mut self.shared.lock(), executors);
+        ZooKeeperState::Fenced
+    }
+
+    /// Returns the addresses in `takeover.from` at which a ZooKeeper server runs, unless that is known to be an
+    /// observer.
+    pub(crate) fn probe_voters(&self) -> Vec<String> {
+        let members =
+            self.shared.lock().record.as_ref().map(|record| OldMembers::parse(&record.membership)).unwrap_or_default();
+        let observers = || members.servers.values().filter(|member| !member.votes).flat_map(|member| &member.addresses);
+        let may_vote = |origin: &&Origin| !observers().any(|observer| is_same(observer, origin) == Some(true));
+        self.old.probe_running().into_iter().filter(may_vote).map(ToString::to_string).collect()
     }
 
     /// Returns true if no server of `takeover.from` runs. Otherwise the receipts are discarded: a server that ran after
     /// it was fenced may have acknowledged writes that its receipt lacks.
-    fn confirm_zookeeper_stopped(&self) -> bool {
+    fn confirm_stopped_or_discard_receipts(&self) -> bool {
         let mut shared = self.shared.lock();
         let is_decided = shared.votes().decided.is_some();
         if shared.probed_at.is_some_and(|probed_at| is_decided || probed_at.elapsed() < PROBE_INTERVAL) {
@@ -73,7 +54,7 @@ impl Takeover {
         }
         shared.probed_at = Some(Instant::now());
         drop(shared);
-        let running = self.running();
+        let running = self.probe_voters();
         if running.is_empty() {
             // The disk may have space again.
             self.shared.lock().store_failure = None;
@@ -87,7 +68,50 @@ impl Takeover {
         shared.probed_at = None;
         shared.found_running_at = Some(Instant::now());
         shared.receipts.clear();
-        self.remove_receipts();
+        receipt_files::remove_all(&self.dir);
         false
+    }
+}
+
+/// Does the first that is still due: submits the missing transactions, reports readiness, or takes over.
+fn advance_fenced(shared: &mut Shared, executors: &Executors) {
+    if shared.is_completing || !shared.inputs.is_empty() || !shared.unapplied.is_empty() {
+        return;
+    }
+    let last = shared.last();
+    let votes = shared.votes();
+    let Ok(Continuation { missing, digest, fences, completion }) = shared.receipts.continuation(last, &votes) else {
+        // `Takeover::status` reports the reason to the operator.
+        return;
+    };
+    let differs_since = shared.report.and_then(|report| report.differs_since);
+    match encode_batch(&missing, Zxid(last.cast_unsigned()), &shared.initial_sessions) {
+        Err(error) => shared.blocker = Some(format!("{error:#}")),
+        Ok(Some(_)) if shared.store_failure.is_some() => shared.blocker.clone_from(&shared.store_failure),
+        Ok(Some((step, digests))) => {
+            info!(transactions = missing.len(), "all ZooKeeper voters are fenced: completing the copy");
+            shared.inputs.push(Input::Copy(step, digests));
+            // The size only throttles further inputs, and no more transactions follow.
+            shared.unapplied.push_back((completion.last, 0));
+        }
+        Ok(None)
+            if differs_since.is_some()
+                || digest.zip(shared.digest).is_some_and(|(logged, copied)| logged != copied) =>
+        {
+            let since = differs_since.unwrap_or(completion.last);
+            shared.blocker = Some(format!("the copy differs from ZooKeeper's data since {since}"));
+        }
+        Ok(None) if votes.decided.as_ref() == Some(&fences) => {
+            info!(last = %completion.last, "a majority has decided to take over");
+            shared.is_completing = true;
+            shared.inputs.push(Input::CompleteCopy(completion));
+        }
+        Ok(None) => {
+            shared.ready = Some(fences);
+            shared.blocker = None;
+        }
+    }
+    if !shared.inputs.is_empty() {
+        executors.wake(REPLICA);
     }
 }

@@ -8,12 +8,13 @@
 //! ```
 
 use super::members::is_wildcard;
+use super::sync_dir;
 use super::zoo_cfg::ZooCfg;
 use anyhow::Context as _;
 use ringkeeper_config::Origin;
 use ringkeeper_config::address::address;
 use ringkeeper_core::takeover::{Disks, FenceId};
-use ringkeeper_offline::directories::create;
+use ringkeeper_offline::files::create;
 use ringkeeper_offline::zookeeper::ZooKeeperDirs;
 use rustix::fs::{Access, access};
 use serde::{Deserialize, Serialize};
@@ -25,7 +26,7 @@ use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
-pub(super) const EPOCH_FILE: &str = "currentEpoch";
+const EPOCH_FILE: &str = "currentEpoch";
 pub(super) const VERSION_DIR: &str = "version-2";
 const EPOCH_BACKUP_FILE: &str = "currentEpoch.before-takeover";
 const BLOCKING_DIR: &str = "currentEpoch.tmp";
@@ -98,7 +99,7 @@ impl OldServer {
         // Any other error means that locks are unavailable here, which must not prevent a takeover.
         if let Err(fs::TryLockError::WouldBlock) = lock.try_lock() {
             eprintln!("waiting for another takeover command on this server");
-            lock.lock()?;
+            lock.lock().with_context(|| config.data.display().to_string())?;
         }
         Ok(OldServer { config, version_dir, _lock: lock })
     }
@@ -140,7 +141,7 @@ impl OldServer {
     }
 
     /// Returns the fence, if there is one.
-    pub fn fence(&self) -> anyhow::Result<Option<Fence>> {
+    pub fn read_fence(&self) -> anyhow::Result<Option<Fence>> {
         let path = self.version_dir.join(BLOCKING_DIR).join(RECORD_FILE);
         match fs::read(&path) {
             Ok(text) => Ok(Some(serde_json::from_slice(&text).with_context(|| path.display().to_string())?)),
@@ -170,7 +171,7 @@ impl OldServer {
             self.write(&epoch, format!("taken over by Ringkeeper, fence {}\n", fence.name).as_bytes())?;
         }
         if blocking_dir.is_file() {
-            fs::remove_file(&blocking_dir)?;
+            fs::remove_file(&blocking_dir).with_context(|| blocking_dir.display().to_string())?;
         }
         fs::create_dir_all(&blocking_dir).with_context(|| blocking_dir.display().to_string())?;
         self.write(&blocking_dir.join(RECORD_FILE), format!("{}\n", serde_json::to_string_pretty(fence)?).as_bytes())?;
@@ -178,7 +179,7 @@ impl OldServer {
     }
 
     /// Removes the fence: the server can start again.
-    pub fn remove(&self) -> anyhow::Result<()> {
+    pub fn remove_fence(&self) -> anyhow::Result<()> {
         let epoch = self.version_dir.join(EPOCH_FILE);
         let backup = self.version_dir.join(EPOCH_BACKUP_FILE);
         let blocking_dir = self.version_dir.join(BLOCKING_DIR);
@@ -193,10 +194,16 @@ impl OldServer {
         sync_dir(&self.version_dir)
     }
 
+    /// Returns the metadata of `currentEpoch`, whose owner new files get.
+    pub(super) fn epoch_file_metadata(&self) -> anyhow::Result<fs::Metadata> {
+        let path = self.version_dir.join(EPOCH_FILE);
+        fs::metadata(&path).with_context(|| path.display().to_string())
+    }
+
     /// Replaces a file as a whole, durably, with the owner and the permissions of the old epoch: the server must be
     /// able to read it.
     fn write(&self, path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-        let template = fs::metadata(self.version_dir.join(EPOCH_FILE))?;
+        let template = self.epoch_file_metadata()?;
         let new = path.with_added_extension("new");
         let written = create(&new).and_then(|mut file| {
             file.write_all(bytes)?;
@@ -232,8 +239,4 @@ impl OldServer {
         let logs = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("log."));
         Ok(logs.filter_map(|entry| entry.metadata().ok()?.modified().ok()).max())
     }
-}
-
-pub(super) fn sync_dir(dir: &Path) -> anyhow::Result<()> {
-    File::open(dir).and_then(|dir| dir.sync_all()).with_context(|| dir.display().to_string())
 }

@@ -1,16 +1,18 @@
 //! The thread that copies the ZooKeeper ensemble. It finds the leader, catches up, and then follows it as an observer.
 
+use super::complete::ZooKeeperState;
+use super::encoding::{encode_batch, encode_snapshot};
+use super::mark::Mark;
 use super::members::OldMembers;
-use super::record::{Mark, Record, hash_paths};
+use super::receipt_files;
+use super::record::{Record, hash_paths};
 use super::{Source, Takeover};
 use crate::executor::Executors;
 use anyhow::Context as _;
-use ringkeeper_core::frame::{FrameBatch, FrameBuf};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::replica::Input;
-use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zab::CopyStep;
-use ringkeeper_zookeeper_files::{DataTree, Entry, Txn, append_frame, into_tree};
+use ringkeeper_zookeeper_files::{DataTree, Entry, into_tree};
 use ringkeeper_zookeeper_observer::{Error, Joined, LeaderEvent, Learner, Start};
 use std::collections::BTreeSet;
 use std::io;
@@ -31,11 +33,6 @@ const COSTLY_JOIN_TIME: Duration = Duration::from_secs(2);
 const MAX_MARKS: usize = 64;
 /// Timeout of the sessions that orphaned ephemeral znodes get.
 pub const ORPHAN_TIMEOUT_MS: i32 = 30_000;
-/// Number of znodes in each chunk of a snapshot.
-const SLICE_NODES: usize = 1 << 14;
-
-/// Part of a copy, and the digests that ZooKeeper's servers had after its transactions.
-type DigestedChunk = (CopyStep, Vec<(Zxid, u64)>);
 
 /// When and how the next attempt to follow is made.
 struct RetryState {
@@ -43,10 +40,14 @@ struct RetryState {
     backoff: Duration,
     /// True if only a snapshot can continue the copy.
     has_diverged: bool,
+    /// True if the current attempt may have made the leader send a snapshot that was not applied.
+    wasted_snapshot: bool,
 }
 
 impl RetryState {
-    fn schedule_next(&mut self, wasted_snapshot: bool, has_followed: bool) {
+    /// Ends the current attempt.
+    fn schedule_next(&mut self, has_followed: bool) {
+        let wasted_snapshot = std::mem::take(&mut self.wasted_snapshot);
         self.due_at = Instant::now() + if wasted_snapshot { self.backoff } else { RETRY_DELAY };
         if wasted_snapshot {
             self.backoff = (2 * self.backoff).min(MAX_BACKOFF);
@@ -58,16 +59,16 @@ impl RetryState {
 
 impl Takeover {
     /// Copies the old ensemble until this server takes part in consensus. `sessions` are those that the copy has
-    /// already; `None` if this server takes part in consensus.
+    /// already. `None` means that the server is past copying, so no thread is started.
     pub(super) fn start_copying(
         self: &Arc<Self>,
         executors: Executors,
         sessions: Option<BTreeSet<i64>>,
     ) -> io::Result<()> {
         let mut shared = self.shared.lock();
-        shared.record = Record::read(&self.dir);
+        shared.record = Record::read_or_warn(&self.dir);
         let Some(sessions) = sessions else {
-            self.remove_receipts();
+            receipt_files::remove_all(&self.dir);
             self.is_unused.store(shared.record.is_none(), Ordering::Relaxed);
             if shared.record.is_some() {
                 info!("this server copies no more: takeover.from has no effect, and can be removed");
@@ -82,9 +83,10 @@ impl Takeover {
             return Ok(());
         };
         let record = Record { shared_ports: self.ports.shared(), ..shared.record.clone().unwrap_or_else(Record::new) };
+        let disk = record.disk;
         shared.receipts.set_members(OldMembers::parse(&record.membership));
         self.store(&mut shared, record).map_err(|error| io::Error::other(format!("{error:#}")))?;
-        self.read_receipts(&mut shared);
+        receipt_files::recover(&self.dir, disk, &mut shared.receipts);
         shared.initial_sessions = sessions;
         drop(shared);
         let this = Arc::clone(self);
@@ -94,21 +96,19 @@ impl Takeover {
 
     fn run(&self, executors: &Executors) {
         let mut last_logged = None;
-        let mut retry = RetryState { due_at: Instant::now(), backoff: MIN_BACKOFF, has_diverged: false };
+        let mut retry =
+            RetryState { due_at: Instant::now(), backoff: MIN_BACKOFF, has_diverged: false, wasted_snapshot: false };
         while !self.is_finished.load(Ordering::Relaxed) {
             let report = self.shared.lock().report;
             if let Some(report) = report
                 && !report.status.complete
-                && !self.try_complete(executors)
+                && self.advance(executors) == ZooKeeperState::MayBeRunning
                 && retry.due_at <= Instant::now()
             {
-                let mut wasted_snapshot = false;
-                let result = self.follow(executors, report.status.last, &mut retry, &mut wasted_snapshot);
+                let result = self.follow(executors, report.status.last, &mut retry);
                 let mut shared = self.shared.lock();
-                retry.schedule_next(
-                    wasted_snapshot || shared.store_failure.is_some(),
-                    shared.source.following_since.is_some(),
-                );
+                retry.wasted_snapshot |= shared.store_failure.is_some();
+                retry.schedule_next(shared.source.following_since.is_some());
                 let failure = shared.store_failure.clone().or(result.err().map(|error| format!("{error:#}")));
                 if failure.is_some() && failure != last_logged {
                     warn!(trouble = failure, "not replicating from the ZooKeeper ensemble");
@@ -118,38 +118,31 @@ impl Takeover {
             }
             self.wait(RETRY_DELAY);
         }
-        self.remove_receipts();
+        receipt_files::remove_all(&self.dir);
     }
 
     /// Follows the current leader until the connection is closed. `last` is the last transaction of the copy.
-    /// `wasted_snapshot` is set if the leader may have sent a snapshot that was not applied.
-    fn follow(
-        &self,
-        executors: &Executors,
-        last: Zxid,
-        retry: &mut RetryState,
-        wasted_snapshot: &mut bool,
-    ) -> anyhow::Result<()> {
+    fn follow(&self, executors: &Executors, last: Zxid, retry: &mut RetryState) -> anyhow::Result<()> {
         let (leader, stream, socket) = self.old.connect_to_leader()?;
         info!(%leader, after = %last, "replicating from the ZooKeeper ensemble");
         self.shared.lock().source.leader = Some((leader.to_string(), socket));
         let started = Instant::now();
         // Claiming zxid 0 makes the leader send a snapshot.
         let known = if retry.has_diverged { 0 } else { last.wire() };
-        let joined = Learner::join(stream, self.old.own, known).inspect_err(|error| {
+        let joined = Learner::join(stream, self.old.observer_id, known).inspect_err(|error| {
             // After an undo, the copy may have transactions of the fenced logs that were never committed.
             retry.has_diverged |= matches!(error, Error::Diverged { .. });
-            *wasted_snapshot =
+            retry.wasted_snapshot =
                 matches!(error, Error::Data(_) | Error::Protocol(_)) || started.elapsed() > COSTLY_JOIN_TIME;
         });
         let Joined { mut learner, start, epoch, membership } = joined.with_context(|| format!("following {leader}"))?;
-        *wasted_snapshot = true;
+        retry.wasted_snapshot = true;
         OldMembers::parse(membership.as_deref().unwrap_or_default()).check_ids()?;
         let mut last = match start {
             Start::State(state) => self.submit_snapshot(executors, *state, last)?,
             Start::Transactions(entries) => self.submit_transactions(executors, &entries, last)?,
         };
-        *wasted_snapshot = false;
+        retry.wasted_snapshot = false;
         retry.has_diverged = false;
         info!(%leader, epoch, at = %last, "caught up with the ZooKeeper leader; following it");
         self.store_members(membership.unwrap_or_default())?;
@@ -236,68 +229,5 @@ impl Takeover {
         let (step, bytes) = encode_snapshot(&mut tree);
         self.submit(executors, Input::Copy(step, vec![(last, digest)]), last, bytes);
         Ok(last)
-    }
-}
-
-/// Encodes the transactions after `last`, and collects the digests that ZooKeeper's servers had after them; `None` if
-/// there are none. A transaction that creates one of `initial_sessions` becomes a no-op, because the copy already has
-/// that session.
-pub(super) fn encode_batch(
-    entries: &[Entry],
-    last: Zxid,
-    initial_sessions: &BTreeSet<i64>,
-) -> anyhow::Result<Option<DigestedChunk>> {
-    let (mut frames, mut digests, mut prev) = (FrameBuf::new(), Vec::new(), last);
-    for entry in entries {
-        if matches!(entry.txn, Txn::CreateSession { .. }) && initial_sessions.contains(&entry.header.session) {
-            append_frame(&mut frames, &Entry { txn: Txn::Error(0), ..entry.clone() }, prev)?;
-        } else {
-            append_frame(&mut frames, entry, prev)?;
-        }
-        prev = Zxid(entry.header.zxid.cast_unsigned());
-        digests.extend(entry.digest.filter(|digest| digest.is_known()).map(|digest| (prev, digest.value)));
-    }
-    Ok((!frames.is_empty()).then(|| (CopyStep::Transactions(Arc::new(FrameBatch::new(frames))), digests)))
-}
-
-/// Serializes the tree in chunks. Also returns their total size in bytes.
-fn encode_snapshot(tree: &mut Tree) -> (CopyStep, usize) {
-    let head = tree.snapshot_begin();
-    let mut chunks = Vec::new();
-    let mut bytes = 0;
-    let mut is_last = false;
-    while !is_last {
-        let mut chunk = Vec::new();
-        is_last = tree.snapshot_slice(SLICE_NODES, &mut chunk);
-        bytes += chunk.len();
-        chunks.push(chunk.into());
-    }
-    (CopyStep::State { head, pieces: chunks }, bytes)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use ringkeeper_core::txn::TxnType;
-    use std::slice;
-
-    #[test]
-    fn session_already_in_the_snapshot_is_not_created_again() {
-        let (zxid, session) = (1_i64 << 32 | 1, 7_i64);
-        let fields = [&session.to_be_bytes()[..], &1_i32.to_be_bytes(), &zxid.to_be_bytes(), &1_i64.to_be_bytes()];
-        let payload = [&fields.concat()[..], &(-10_i32).to_be_bytes(), &4000_i32.to_be_bytes()].concat();
-        let entry = Entry::read("a test", &payload).unwrap();
-        let made = |initial_sessions: &[i64]| {
-            let step = encode_batch(slice::from_ref(&entry), Zxid::ZERO, &initial_sessions.iter().copied().collect())
-                .unwrap()
-                .unwrap()
-                .0;
-            let CopyStep::Transactions(batch) = step else { unreachable!("these are transactions") };
-            let frame = batch.frames().next().unwrap();
-            (frame.zxid(), TxnType::from_wire(frame.txn_type()).unwrap())
-        };
-        let zxid = Zxid(zxid.cast_unsigned());
-        assert_eq!(made(&[]), (zxid, TxnType::CreateSession));
-        assert_eq!(made(&[7]), (zxid, TxnType::Multi), "an empty one");
     }
 }

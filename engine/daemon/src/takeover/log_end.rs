@@ -1,13 +1,17 @@
 //! Reads the end of a ZooKeeper server's transaction log, and compares it with what the new servers have copied.
 
-use super::record::Mark;
+use super::mark::Mark;
+use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::zookeeper::ZooKeeperDirs;
 use ringkeeper_zookeeper_files::{Entry, Files as _, LogReader, log_zxid, snapshot_zxid};
+use std::collections::BTreeMap;
 use std::io::BufReader;
+
+const READ_BUFFER_BYTES: usize = 1 << 20;
 
 /// Returns true for a zxid that stands for the start of an epoch. A leader has it until its first transaction.
 pub(crate) fn is_epoch_start(zxid: i64) -> bool {
-    zxid & 0xFFFF_FFFF == 0
+    Zxid(zxid.cast_unsigned()).counter() == 0
 }
 
 /// Whether a log belongs to the copied history.
@@ -42,9 +46,9 @@ impl LogEnd {
         logs.sort_unstable();
         let first = logs.partition_point(|(zxid, _)| *zxid <= from).saturating_sub(1);
         let mut end = LogEnd::default();
-        let marks: std::collections::BTreeMap<i64, Mark> = marks.iter().map(|mark| (mark.zxid(), *mark)).collect();
+        let marks: BTreeMap<i64, Mark> = marks.iter().map(|mark| (mark.zxid(), *mark)).collect();
         for (zxid, name) in &logs[first..] {
-            let file = BufReader::with_capacity(1 << 20, dirs.open(name)?);
+            let file = BufReader::with_capacity(READ_BUFFER_BYTES, dirs.open(name)?);
             let mut reader = LogReader::open(name, file)?.behind_snapshot(*zxid, from);
             while let Some(entry) = reader.next_entry()? {
                 let zxid = entry.header.zxid;
@@ -81,19 +85,8 @@ impl LogEnd {
 
     /// Returns what a copy that ends with `last` needs: the last transaction up to that one, as proof, and all later
     /// ones.
-    pub fn from(&self, last: i64) -> impl Iterator<Item = &[u8]> {
+    pub fn payloads_from(&self, last: i64) -> impl Iterator<Item = &[u8]> {
         let first = self.entries.partition_point(|(zxid, _)| *zxid <= last).saturating_sub(1);
         self.entries[first..].iter().map(|(_, payload)| &**payload)
-    }
-}
-
-impl Mark {
-    pub fn of(entry: &Entry) -> Mark {
-        Mark::Transaction { zxid: entry.header.zxid, time: entry.header.time, cxid: entry.header.cxid }
-    }
-
-    fn zxid(self) -> i64 {
-        let (Mark::Transaction { zxid, .. } | Mark::Snapshot { zxid, .. }) = self;
-        zxid
     }
 }

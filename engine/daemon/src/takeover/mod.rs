@@ -1,50 +1,59 @@
 //! Takeover of a running ZooKeeper ensemble. The server copies it as an observer that is not in its configuration,
 //! until every voter of it is fenced. Then the copy is completed from their logs, and a majority
-//! [decides](ringkeeper_core::takeover) to continue with it.
+//! [decides](ringkeeper_core::takeover) to continue with it. "The copy" is the data that this server has replicated.
 //!
 //! | file | contents |
 //! |---|---|
-//! | `follow`, `complete` | the thread that copies, and its last steps |
-//! | `requests`, `record` | what the commands ask of a server, and what it stores for them |
-//! | `receipt` | with which transactions a copy is complete |
+//! | `follow`, `encoding`, `complete` | the thread that copies, and its last steps |
+//! | `requests`, `decision`, `status` | the server's side of the `takeover` commands |
+//! | `record`, `receipt_files` | what survives a restart |
+//! | `receipt`, `continuation`, `mark` | how the logs of the fenced servers complete the copy |
 //! | `ids` | IDs of fences, data directories and the new ensemble |
 //! | `ports` | client ports that ZooKeeper uses, too |
 //! | `old_ensemble`, `members`, `dial` | the ZooKeeper servers, their leader, and connections to them |
 //! | `zoo_cfg`, `fence`, `log_end`, `rollback` | the files of a ZooKeeper server, for the commands on its machine |
 
 mod complete;
+mod continuation;
+pub mod decision;
 pub mod dial;
+mod encoding;
 pub mod fence;
 pub mod follow;
-mod ids;
+pub mod ids;
 pub mod log_end;
+pub mod mark;
 pub mod members;
 pub mod old_ensemble;
 pub(crate) mod ports;
 pub mod receipt;
+mod receipt_files;
 pub mod record;
-pub mod requests;
+mod requests;
 mod rollback;
+pub mod status;
 pub mod zoo_cfg;
 
 use crate::executor::Executors;
 use crate::executor::hooks::ExternalSource;
+use anyhow::Context as _;
+use continuation::Receipts;
 use dial::Dialler;
+use mark::Mark;
 use old_ensemble::OldEnsemble;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use ports::SharedPorts;
-use receipt::{Receipt, Receipts};
-use record::{Mark, Record};
+use record::Record;
 use ringkeeper_config::Config;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::replica::{CopyReport, Input};
 use ringkeeper_core::takeover::{Acceptor, Fences};
 use ringkeeper_net::TlsEndpoint;
 use ringkeeper_node::REPLICA;
-use ringkeeper_offline::directories::names;
 use ringkeeper_status::TakeoverMetrics;
 use ringkeeper_status::four_letter::Environment;
 use std::collections::{BTreeSet, VecDeque};
+use std::fs::File;
 use std::io;
 use std::net::{Shutdown, TcpStream};
 use std::path::{Path, PathBuf};
@@ -52,8 +61,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Prefix of a receipt's file name; the ID of the fenced server follows.
-const RECEIPT_PREFIX: &str = "takeover.receipt.";
 /// Maximum bytes that are submitted to the replica but not yet applied.
 const MAX_UNAPPLIED_BYTES: usize = 32 << 20;
 
@@ -134,7 +141,7 @@ impl Takeover {
             old: OldEnsemble::new(from, server.into(), Dialler::new(config, tls)),
             ensemble: ensemble_fingerprint(config),
             server,
-            voters: config.ensemble.as_ref().map_or([server].into(), |ensemble| ensemble.ids(true).collect()),
+            voters: config.ensemble.as_ref().map_or([server].into(), |ensemble| ensemble.voter_ids().collect()),
             dir: config.data.dir.clone(),
             ports,
             is_finished: AtomicBool::new(false),
@@ -167,31 +174,6 @@ impl Takeover {
         Ok(())
     }
 
-    fn receipt_files(&self) -> Vec<PathBuf> {
-        // If the directory cannot be listed, the receipts count as missing, which only delays the takeover.
-        let names = names(&self.dir).unwrap_or_default();
-        names.iter().filter(|name| name.starts_with(RECEIPT_PREFIX)).map(|name| self.dir.join(name)).collect()
-    }
-
-    /// Reads the receipts that this server had before its start.
-    fn read_receipts(&self, shared: &mut Shared) {
-        let disk = shared.record.as_ref().map(|record| record.disk);
-        for path in self.receipt_files() {
-            let read = || Receipt::decode(&std::fs::read(&path)?);
-            match read() {
-                Ok((receipt, log)) if Some(receipt.disk) == disk => {
-                    shared.receipts.insert(receipt, log);
-                }
-                // The file is incomplete, or for a former data directory. A repeated `takeover fence` replaces it.
-                _ => remove_receipt(&path),
-            }
-        }
-    }
-
-    fn remove_receipts(&self) {
-        self.receipt_files().iter().for_each(|path| remove_receipt(path));
-    }
-
     fn notify(&self, mut shared: MutexGuard<'_, Shared>) {
         shared.has_changed = true;
         drop(shared);
@@ -206,9 +188,9 @@ impl Takeover {
     }
 }
 
-fn remove_receipt(path: &Path) {
-    // Best effort: the next start examines any file that remains.
-    let _ = std::fs::remove_file(path);
+/// Makes the names in a directory durable.
+fn sync_dir(dir: &Path) -> anyhow::Result<()> {
+    File::open(dir).and_then(|dir| dir.sync_all()).with_context(|| dir.display().to_string())
 }
 
 /// Returns a name that all servers of an ensemble have, and no others.

@@ -24,21 +24,21 @@ const CALLER_ID_STRIDE: i64 = 1 << 16;
 pub struct OldEnsemble {
     pub servers: Vec<Origin>,
     /// The server ID under which this process joins as an observer.
-    pub own: i64,
+    pub observer_id: i64,
     dialler: Dialler,
 }
 
 impl OldEnsemble {
     /// `observer` distinguishes the observers of one ensemble.
     pub fn new(servers: Vec<Origin>, observer: u16, dialler: Dialler) -> OldEnsemble {
-        OldEnsemble { servers, own: OBSERVER_ID_BASE + i64::from(observer), dialler }
+        OldEnsemble { servers, observer_id: OBSERVER_ID_BASE + i64::from(observer), dialler }
     }
 
     /// Requests every server's vote, in parallel.
-    pub fn votes(&self) -> Vec<io::Result<Vote>> {
+    pub fn request_votes(&self) -> Vec<io::Result<Vote>> {
         // ZooKeeper keeps one connection for each server ID, and several threads may ask at once.
         static ROUNDS: AtomicI64 = AtomicI64::new(0);
-        let caller_id = self.own + (ROUNDS.fetch_add(1, Ordering::Relaxed) % CALLER_IDS) * CALLER_ID_STRIDE;
+        let caller_id = self.observer_id + (ROUNDS.fetch_add(1, Ordering::Relaxed) % CALLER_IDS) * CALLER_ID_STRIDE;
         let vote = |origin: &Origin| {
             let (stream, socket) = self.dialler.connect(&origin.host, origin.election)?;
             socket.set_read_timeout(Some(VOTE_TIMEOUT))?;
@@ -55,17 +55,17 @@ impl OldEnsemble {
 
     /// Returns the servers that vote, reject this server, or accept a connection and stay silent, as a paused one does.
     /// A proxy in front of a stopped server closes the connection instead.
-    pub fn running(&self) -> Vec<&Origin> {
+    pub fn probe_running(&self) -> Vec<&Origin> {
         use io::ErrorKind::{ConnectionReset, InvalidData, PermissionDenied, UnexpectedEof, WouldBlock};
         let failed_with = |vote: &io::Result<Vote>, kinds: &[io::ErrorKind]| {
             vote.as_ref().is_err_and(|error| kinds.contains(&error.kind()))
         };
         let is_running =
             |vote: &io::Result<Vote>| vote.is_ok() || failed_with(vote, &[WouldBlock, InvalidData, PermissionDenied]);
-        let first = self.votes();
+        let first = self.request_votes();
         // A running server closes a connection, too, if another one comes under the same server ID.
         let is_unclear = first.iter().any(|vote| failed_with(vote, &[UnexpectedEof, ConnectionReset]));
-        let second = if is_unclear { self.votes() } else { Vec::new() };
+        let second = if is_unclear { self.request_votes() } else { Vec::new() };
         let found =
             (0..first.len()).filter(|index| is_running(&first[*index]) || second.get(*index).is_some_and(is_running));
         found.map(|index| &self.servers[index]).collect()
@@ -74,7 +74,7 @@ impl OldEnsemble {
     /// Connects to the leader as a learner does. Also returns a handle to the socket, for setting timeouts and shutting
     /// it down.
     pub fn connect_to_leader(&self) -> anyhow::Result<(&Origin, Box<dyn Stream>, TcpStream)> {
-        let votes = self.votes();
+        let votes = self.request_votes();
         let errors = self.servers.iter().zip(&votes);
         let errors = errors.filter_map(|(origin, vote)| Some(format!("{origin}: {}", vote.as_ref().err()?)));
         let errors: Vec<String> = errors.collect();

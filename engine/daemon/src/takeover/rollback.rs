@@ -1,6 +1,7 @@
 //! The rollback to ZooKeeper: replaces the data of a fenced server, and keeps its former files in other directories.
 
-use super::fence::{EPOCH_FILE, OldServer, VERSION_DIR, sync_dir};
+use super::fence::{OldServer, VERSION_DIR};
+use super::sync_dir;
 use anyhow::Context as _;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_host::scratch::private_dir;
@@ -15,7 +16,7 @@ use std::path::{Path, PathBuf};
 const WITH_DIGEST: bool = false;
 
 impl OldServer {
-    /// Does all that [`OldServer::replace`] does with this tree, in directories of its own, and removes them again.
+    /// Checks that [`OldServer::replace`] can work, by writing this tree to a temporary directory and exchanging that.
     pub fn rehearse(&self, tree: &Tree) -> anyhow::Result<()> {
         for dir in [&self.config.data].into_iter().chain(&self.config.log) {
             let version_dir = dir.join(VERSION_DIR);
@@ -23,8 +24,9 @@ impl OldServer {
             let scratch = scratch.with_context(|| format!("cannot write to {}", dir.display()))?;
             // The directory is missing if an earlier attempt has already moved the transaction logs away.
             if let Ok(found) = fs::symlink_metadata(&version_dir) {
+                let parent = fs::metadata(dir).with_context(|| dir.display().to_string())?;
                 anyhow::ensure!(
-                    found.is_dir() && found.dev() == fs::metadata(dir)?.dev(),
+                    found.is_dir() && found.dev() == parent.dev(),
                     "{} is a link or a mount point, so it cannot be exchanged: make it a directory",
                     version_dir.display()
                 );
@@ -32,7 +34,7 @@ impl OldServer {
             if *dir == self.config.data {
                 let (new, other) = (scratch.path().join("new"), scratch.path().join("other"));
                 zookeeper::write(&new, tree, WITH_DIGEST)?;
-                fs::create_dir(&other)?;
+                fs::create_dir(&other).with_context(|| other.display().to_string())?;
                 exchange(&new, &other)?;
             }
         }
@@ -44,9 +46,10 @@ impl OldServer {
     pub fn replace(&self, tree: &Tree) -> anyhow::Result<Vec<PathBuf>> {
         let new = unused_path(&self.config.data, "takeover-back");
         zookeeper::write(&new, tree, WITH_DIGEST)?;
-        let template = fs::metadata(self.version_dir.join(EPOCH_FILE))?;
+        let template = self.epoch_file_metadata()?;
         let version_dir = new.join(VERSION_DIR);
-        for path in fs::read_dir(&version_dir)?.flatten().map(|entry| entry.path()).chain([version_dir.clone()]) {
+        let entries = fs::read_dir(&version_dir).with_context(|| version_dir.display().to_string())?;
+        for path in entries.flatten().map(|entry| entry.path()).chain([version_dir.clone()]) {
             // Only root may change the owner. Any other user is ZooKeeper's own, so a failure is harmless.
             let _ = chown(&path, Some(template.uid()), Some(template.gid()));
         }

@@ -11,8 +11,8 @@ use x509_parser::x509::X509Name;
 
 const DAY_MS: i64 = 86_400_000;
 pub(crate) const WARNING_DAYS: i64 = 14;
-/// A CRL is overdue in this last fraction of its validity. Many last only hours or days, and some CAs publish the next
-/// one late, such as 12 hours before the end of a week.
+/// A CRL's warning period is its validity divided by this, up to `WARNING_DAYS`. It is short because some CAs publish
+/// the next CRL late, such as 12 hours before a weekly one expires.
 const CRL_WARNING_DIVISOR: i64 = 20;
 
 /// The expiry of one certificate or CRL.
@@ -78,8 +78,7 @@ impl Expiry {
         now.0 >= self.warn_from.0
     }
 
-    /// Returns true if it has expired.
-    pub fn is_over(&self, now: WallMs) -> bool {
+    pub fn has_expired(&self, now: WallMs) -> bool {
         now.0 >= self.expires_at.0
     }
 
@@ -91,13 +90,13 @@ impl Expiry {
             Kind::Intermediate => "intermediate CA certificate",
             Kind::Crl => "CRL",
         };
-        let advice = match (self.kind, self.is_over(now)) {
+        let advice = match (self.kind, self.has_expired(now)) {
             _ if !self.is_due(now) => String::new(),
             (Kind::Crl, true) => ": this server will reject the certificates that depend on it".to_owned(),
             (_, true) => format!(": {peers} will reject it"),
             (_, false) => ": renew it".to_owned(),
         };
-        let verb = if self.is_over(now) { "expired" } else { "expires" };
+        let verb = if self.has_expired(now) { "expired" } else { "expires" };
         format!("the {what} ({name}) for TLS with {peers} {verb} on {} UTC{advice}", date::minute(self.expires_at))
     }
 
@@ -129,12 +128,12 @@ impl Expiries {
     }
 
     /// Returns the earliest expiry of a certificate.
-    pub(crate) fn certificate_ends(&self) -> Option<WallMs> {
+    pub(crate) fn first_certificate_expiry(&self) -> Option<WallMs> {
         self.0.iter().find(|expiry| expiry.kind != Kind::Crl).map(|expiry| expiry.expires_at)
     }
 
     /// Returns the earliest expiry of a CRL.
-    pub(crate) fn crl_ends(&self) -> Option<WallMs> {
+    pub(crate) fn first_crl_expiry(&self) -> Option<WallMs> {
         self.0.iter().find(|expiry| expiry.kind == Kind::Crl).map(|expiry| expiry.expires_at)
     }
 
@@ -144,13 +143,13 @@ impl Expiries {
 
     /// Returns the reason why this server could not rejoin after a restart.
     pub(crate) fn warning(&self, now: WallMs) -> Option<String> {
-        let expired = self.0.iter().find(|expiry| expiry.blocks_rejoin && expiry.is_over(now))?;
+        let expired = self.0.iter().find(|expiry| expiry.blocks_rejoin && expiry.has_expired(now))?;
         Some(format!("{}; renew it and reload, because a restarted server could not rejoin", expired.describe(now)))
     }
 
-    /// Describes everything else that has expired or will soon.
+    /// Describes what has expired or will soon, except for expiries that already prevent a rejoin.
     pub(crate) fn notes(&self, now: WallMs) -> Vec<String> {
-        let others = self.due(now).filter(|expiry| !(expiry.blocks_rejoin && expiry.is_over(now)));
+        let others = self.due(now).filter(|expiry| !(expiry.blocks_rejoin && expiry.has_expired(now)));
         others.map(|expiry| expiry.describe(now)).collect()
     }
 }

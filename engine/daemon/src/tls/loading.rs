@@ -1,20 +1,21 @@
 //! Turns the TLS settings and their files into the parameters of connections.
 
+use super::protocols::{provider, versions};
 use super::self_check::check_certificate;
-use super::{Expiry, revocation};
+use super::{Expiry, crl_file};
 use ringkeeper_config::{ClientAuth, PeerKind, Tls, UnusablePath};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_credentials::certificate::{CertificateInfo, certificate_info};
 use ringkeeper_credentials::store::StoreReader;
 use ringkeeper_host::date;
-use ringkeeper_net::{OwnPath, Revocations, TlsConfig, Trust, crypto_provider};
+use ringkeeper_net::{OwnPath, Revocations, TlsConfig, Trust};
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, NoServerSessionStorage};
-use rustls::sign::SingleCertAndKey;
-use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion, version};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, ServerConfig};
 use std::fmt;
 use std::sync::Arc;
 
@@ -55,7 +56,7 @@ pub(crate) struct ServedCertificate {
 
 impl fmt::Display for ServedCertificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let until = ringkeeper_host::date::minute(self.expires_at);
+        let until = date::minute(self.expires_at);
         write!(f, "certificate of {}, valid until {until} UTC; ", self.subject)?;
         match self.trusted_cas.as_slice() {
             [] => write!(f, "{} need no certificates", self.peer_kind.name()),
@@ -72,9 +73,9 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
     let info =
         certificate_info(&certified.cert[0]).expect("the certificate was parsed when it was matched with its key");
     let mut rejected_until = info.not_before;
-    let mut rejections = Vec::from_iter(not_valid_yet(tls, info.clone(), now));
+    let mut rejections = Vec::from_iter(not_yet_valid_warning(tls, &info, now));
     let fingerprint = crc32c::crc32c(&certified.cert[0]);
-    let revocations = tls.revocation.as_ref().map(revocation::read).transpose()?;
+    let revocations = tls.revocation.as_ref().map(crl_file::load).transpose()?;
     let (trust, names) = load_trust(tls, &provider, revocations.clone())?;
     if let (Some(revocations), Some(config)) = (&revocations, &tls.revocation) {
         // The other servers mostly have certificates of the same CAs, so their CRLs are fetched before the first
@@ -83,7 +84,6 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
         let ignored = revocations.verify_configured(u64::try_from(now.0 / 1000).unwrap_or(0), &provider);
         warnings.extend(ignored.iter().map(|warning| format!("{}: {warning}", config.setting)));
     }
-    let unusable = |problem: String, hint: &str| UnusablePath::file(&tls.key_store.setting, problem, hint);
     if tls.peer_kind == PeerKind::Servers
         && let Some(trust) = &trust
     {
@@ -93,41 +93,15 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
         }
         rejections.extend(problems);
     }
-    let path = own_path(tls, &certified.cert, trust.as_deref(), &provider);
+    let path = load_certification_path(tls, &certified.cert, trust.as_deref(), &provider);
     let expiries = Expiry::all(tls, &path, revocations.as_deref(), now);
-    let no_usable_protocol = |reason: rustls::Error| {
-        unusable(
+    let tls_config = build_tls_config(tls, &provider, certified, trust).map_err(|reason| {
+        UnusablePath::file(
+            &tls.key_store.setting,
             format!("cannot be used with the configured TLS protocols and cipher suites: {reason}"),
             "enable more cipher suites, or another protocol version",
         )
-    };
-    let certified = Arc::new(SingleCertAndKey::from(certified));
-    let mut accept = ServerConfig::builder_with_provider(Arc::clone(&provider))
-        .with_protocol_versions(versions(tls))
-        .map_err(no_usable_protocol)?
-        .with_client_cert_verifier(verifier(tls, trust.as_ref()))
-        .with_cert_resolver(Arc::clone(&certified) as Arc<_>);
-    // TLS sessions are never resumed: connections live long, and each must be checked by the current settings.
-    accept.session_storage = Arc::new(NoServerSessionStorage {});
-    accept.send_tls13_tickets = 0;
-    // Only links between servers have outgoing connections.
-    let peer_trust = if tls.peer_kind == PeerKind::Servers { trust } else { None };
-    let connect = peer_trust.map(|trust| {
-        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
-        let builder = builder.with_protocol_versions(versions(tls)).map_err(no_usable_protocol)?;
-        let builder = builder.dangerous().with_custom_certificate_verifier(trust.peer_verifier());
-        let mut config = builder.with_client_cert_resolver(certified);
-        config.resumption = Resumption::disabled();
-        Ok(Arc::new(config))
-    });
-    let tls_config = TlsConfig {
-        accept: Arc::new(accept),
-        connect: connect.transpose()?,
-        handshake_timeout: tls.handshake_timeout,
-        max_handshakes: tls.max_handshakes,
-        verify_accepted: tls.verify_accepted,
-        verify_connected: tls.verify_connected,
-    };
+    })?;
     let trusted_cas = if tls.client_auth == ClientAuth::None { Vec::new() } else { names };
     let served = ServedCertificate {
         peer_kind: tls.peer_kind,
@@ -139,29 +113,61 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
     Ok(Loaded { tls_config, served, path, revocations, warnings, rejections, rejected_until, expiries })
 }
 
-static ALL_VERSIONS: &[&SupportedProtocolVersion] = &[&version::TLS13, &version::TLS12];
-
-fn versions(tls: &Tls) -> &'static [&'static SupportedProtocolVersion] {
-    match (tls.v12, tls.v13) {
-        (true, true) => ALL_VERSIONS,
-        (true, false) => &ALL_VERSIONS[1..],
-        _ => &ALL_VERSIONS[..1],
-    }
-}
-
-fn not_valid_yet(
+/// Builds the rustls configurations. Fails if no cipher suite fits the enabled protocol versions.
+fn build_tls_config(
     tls: &Tls,
-    CertificateInfo { subject, not_before, .. }: CertificateInfo,
-    now: WallMs,
-) -> Option<String> {
-    let (setting, from) = (&tls.key_store.setting, date::minute(not_before));
-    (now.0 < not_before.0).then(|| format!("{setting} has a certificate ({subject}) that is not valid before {from} UTC: until then, peers will reject it"))
+    provider: &Arc<CryptoProvider>,
+    certified: CertifiedKey,
+    trust: Option<Arc<Trust>>,
+) -> Result<TlsConfig, rustls::Error> {
+    let certified = Arc::new(SingleCertAndKey::from(certified));
+    let mut accept = ServerConfig::builder_with_provider(Arc::clone(provider))
+        .with_protocol_versions(versions(tls))?
+        .with_client_cert_verifier(verifier(tls, trust.as_ref()))
+        .with_cert_resolver(Arc::clone(&certified) as Arc<_>);
+    // TLS sessions are never resumed: connections live long, and each must be checked by the current settings.
+    accept.session_storage = Arc::new(NoServerSessionStorage {});
+    accept.send_tls13_tickets = 0;
+    // Only links between servers have outgoing connections.
+    let peer_trust = if tls.peer_kind == PeerKind::Servers { trust } else { None };
+    let connect = peer_trust.map(|trust| {
+        let builder = ClientConfig::builder_with_provider(Arc::clone(provider));
+        let builder = builder.with_protocol_versions(versions(tls))?;
+        let builder = builder.dangerous().with_custom_certificate_verifier(trust.peer_verifier());
+        let mut config = builder.with_client_cert_resolver(certified);
+        config.resumption = Resumption::disabled();
+        Ok::<_, rustls::Error>(Arc::new(config))
+    });
+    Ok(TlsConfig {
+        accept: Arc::new(accept),
+        connect: connect.transpose()?,
+        handshake_timeout: tls.handshake_timeout,
+        max_handshakes: tls.max_handshakes,
+        verify_accepted: tls.verify_accepted,
+        verify_connected: tls.verify_connected,
+    })
 }
 
-fn own_path(tls: &Tls, chain: &[CertificateDer<'_>], trust: Option<&Trust>, provider: &CryptoProvider) -> OwnPath {
-    // A trust store that this port does not need still shows which CAs are roots. It may be unreadable, though.
-    let unneeded = || StoreReader(tls.trust_store.as_ref()?).certificates().ok();
-    let store = trust.map(|trust| trust.certificates().to_vec()).or_else(unneeded).unwrap_or_default();
+fn not_yet_valid_warning(tls: &Tls, info: &CertificateInfo, now: WallMs) -> Option<String> {
+    (now < info.not_before).then(|| {
+        format!(
+            "{} has a certificate ({}) that is not valid before {} UTC: until then, peers will reject it",
+            tls.key_store.setting,
+            info.subject,
+            date::minute(info.not_before)
+        )
+    })
+}
+
+fn load_certification_path(
+    tls: &Tls,
+    chain: &[CertificateDer<'_>],
+    trust: Option<&Trust>,
+    provider: &CryptoProvider,
+) -> OwnPath {
+    // A trust store that this port does not need still shows which CAs are roots. Errors in it are ignored.
+    let read_unused_store = || StoreReader(tls.trust_store.as_ref()?).certificates().ok();
+    let store = trust.map(|trust| trust.certificates().to_vec()).or_else(read_unused_store).unwrap_or_default();
     match tls.peer_kind {
         PeerKind::Servers => OwnPath::for_servers(chain, &store, provider),
         _ => OwnPath::for_clients(chain, &store, provider),
@@ -195,33 +201,4 @@ fn verifier(tls: &Tls, trust: Option<&Arc<Trust>>) -> Arc<dyn ClientCertVerifier
         (auth, Some(trust)) if tls.peer_kind == PeerKind::Servers => trust.client_verifier(auth == ClientAuth::Need),
         (auth, Some(trust)) => trust.application_verifier(auth == ClientAuth::Need),
     }
-}
-
-/// Returns the cryptography provider with the configured cipher suites.
-fn provider(tls: &Tls, warnings: &mut Vec<String>) -> Result<CryptoProvider, UnusablePath> {
-    let all = crypto_provider();
-    let Some(wanted) = &tls.cipher_suites else { return Ok(all) };
-    let name = format!("{}ciphersuites", tls.peer_kind.prefix());
-    let suite = |name: &String| all.cipher_suites.iter().copied().find(|suite| java_name(suite) == *name);
-    let suites: Vec<SupportedCipherSuite> = wanted.iter().filter_map(suite).collect();
-    let missing: Vec<&str> = wanted.iter().filter(|name| suite(name).is_none()).map(String::as_str).collect();
-    let known = || all.cipher_suites.iter().map(java_name).collect::<Vec<_>>().join(", ");
-    if suites.is_empty() {
-        let setting = format!("{name}={}", wanted.join(","));
-        let hint = format!("use one or more of {}", known());
-        return Err(UnusablePath::file(&setting, "contains no supported cipher suite", hint));
-    }
-    if !missing.is_empty() {
-        warnings.push(format!(
-            "{name} contains {}, which are unsupported and ignored; supported cipher suites: {}",
-            missing.join(", "),
-            known()
-        ));
-    }
-    Ok(CryptoProvider { cipher_suites: suites, ..all })
-}
-
-/// Returns the standard name of a cipher suite, which Java uses.
-fn java_name(suite: &SupportedCipherSuite) -> String {
-    suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
 }

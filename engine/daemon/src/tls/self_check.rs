@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use x509_parser::parse_x509_certificate;
 
-/// Returns a warning for each reason. The certificate's expiry is reported elsewhere.
+/// Returns a warning for each reason. The certificate's expiry is reported elsewhere. `chain` must not be empty.
 pub(super) fn check_certificate(
     tls: &Tls,
     trust: &Arc<Trust>,
@@ -53,12 +53,14 @@ fn verify(trust: &Arc<Trust>, chain: &[CertificateDer<'_>], now: WallMs) -> Resu
 
 /// Returns true for errors that depend on the current time, or on CRLs that are not downloaded yet.
 fn is_time_dependent(reason: &Error) -> bool {
-    use rustls::CertificateError as Bad;
-    let Error::InvalidCertificate(bad) = reason else { return false };
-    // Lists of revoked certificates may still have to be fetched.
-    let lacks_current_crl = matches!(bad, Bad::UnknownRevocationStatus | Bad::ExpiredRevocationList);
+    use rustls::CertificateError as Reason;
+    let Error::InvalidCertificate(reason) = reason else { return false };
+    let lacks_current_crl = matches!(reason, Reason::UnknownRevocationStatus | Reason::ExpiredRevocationList);
     lacks_current_crl
-        || matches!(bad, Bad::Expired | Bad::ExpiredContext { .. } | Bad::NotValidYet | Bad::NotValidYetContext { .. })
+        || matches!(
+            reason,
+            Reason::Expired | Reason::ExpiredContext { .. } | Reason::NotValidYet | Reason::NotValidYetContext { .. }
+        )
 }
 
 /// The other servers may trust a self-signed certificate that is missing in this server's trust store, which has only

@@ -200,7 +200,7 @@ fn only_certificates_that_peers_need_count_for_the_expiry() {
     let years = |chain: &[&Ca<'_>], trusted: &[&Ca<'_>]| {
         [PeerKind::Servers, PeerKind::Clients].map(|peer_kind| {
             let tls = Tls { peer_kind, ..with_stores(&bench, &keys[4], chain, trusted) };
-            year(Expiries::new(load(&tls, NOW).unwrap().expiries).certificate_ends())
+            year(Expiries::new(load(&tls, NOW).unwrap().expiries).first_certificate_expiry())
         })
     };
     assert_eq!(years(&[&own, &previous, &other_key, &issuing, &cross, &old_root], &[&old_root, &root]), [2030, 2030]);
@@ -237,7 +237,7 @@ fn only_the_newest_crls_of_trusted_cas_count_for_the_expiry() {
             ..with_stores(&bench, &keys[3], &[&own], &[&root, &other])
         };
         let expiries = Expiries::new(load(&tls, NOW).unwrap().expiries);
-        (year(expiries.crl_ends()), expiries.is_crl_overdue(NOW), expiries.warning(NOW).is_some())
+        (year(expiries.first_crl_expiry()), expiries.is_crl_overdue(NOW), expiries.warning(NOW).is_some())
     };
     assert_eq!(state(&[(&root, 2030), (&root, 2020), (&retired, 2021)]), (2030, false, false));
     assert_eq!(state(&[(&root, 2030), (&other, 2022)]), (2022, true, false));
@@ -262,11 +262,11 @@ fn passwords_open_keys_and_stores() {
         tls.key_store.password = password;
         load(&tls, NOW).map(|loaded| loaded.served.subject).map_err(|reason| reason.to_string())
     };
-    let in_file = || Password::In(bench.file("password", "secret\n"));
+    let in_file = || Password::File(bench.file("password", "secret\n"));
     for path in [&pem, &bench.dir.path().join("store.p12")] {
-        assert_eq!(with(path, Password::Is("secret".into())).unwrap(), "CN=server", "{}", path.display());
+        assert_eq!(with(path, Password::Literal("secret".into())).unwrap(), "CN=server", "{}", path.display());
         assert_eq!(with(path, in_file()).unwrap(), "CN=server");
-        let wrong = with(path, Password::Is("wrong".into())).unwrap_err();
+        let wrong = with(path, Password::Literal("wrong".into())).unwrap_err();
         assert!(wrong.contains("password") && !wrong.contains("secret"), "{wrong}");
     }
     assert!(with(&pem, Password::None).unwrap_err().contains("passwordPath=FILE"));
@@ -412,15 +412,15 @@ fn certificate_reload_is_all_or_nothing() {
     let bench = Bench::new();
     certify(&bench, 2040);
     let config = configured(&bench, "secureClientPort=2281\nsslQuorum=true");
-    let mut renewals = TlsReloader::begin(&config).unwrap();
+    let mut reloader = TlsReloader::load(&config).unwrap();
     certify(&bench, 2050);
     bench.file("quorum.pem", "nonsense");
-    let wrong = renewals.renew(&config).unwrap_err().to_string();
+    let wrong = reloader.reload(&config).unwrap_err().to_string();
     assert!(wrong.contains("ssl.quorum.keyStore.location") && wrong.contains("neither PEM nor"), "{wrong}");
-    assert_eq!(year(renewals.check_expiries(NOW).certificate_ends()), 2040);
+    assert_eq!(year(reloader.check_expiries(NOW).first_certificate_expiry()), 2040);
     certify(&bench, 2050);
-    renewals.renew(&config).unwrap();
-    assert_eq!(year(renewals.check_expiries(NOW).certificate_ends()), 2050);
+    reloader.reload(&config).unwrap();
+    assert_eq!(year(reloader.check_expiries(NOW).first_certificate_expiry()), 2050);
 }
 
 #[test]
@@ -429,7 +429,7 @@ fn enabling_or_disabling_tls_needs_a_restart() {
     certify(&bench, 2040);
     let with = |lines: &str| configured(&bench, lines);
     let waiting =
-        |running: &str, read: &str| TlsReloader::begin(&with(running)).unwrap().waiting_for_restart(&with(read));
+        |running: &str, read: &str| TlsReloader::load(&with(running)).unwrap().waiting_for_restart(&with(read));
     let (clients, servers) = ("secureClientPort=2281", "sslQuorum=true");
     assert_eq!(waiting(clients, ""), [Group::Tls]);
     assert_eq!(waiting("", clients), [Group::Tls]);

@@ -296,7 +296,7 @@ impl Ensemble {
     pub fn send(&mut self, client: Client, bytes: &[u8]) {
         let (server, now) = (&mut self.servers[client.server], self.clock.0);
         server.on(client.executor, |event_loop| {
-            let (frontend, tree) = event_loop.reading();
+            let (frontend, tree) = event_loop.prepare_reads();
             let buffer = (bytes.len() >= OWN_BUFFER_BYTES).then(|| SharedBytes::from(bytes));
             let read = buffer.as_ref().map_or(bytes.into(), Shareable::from);
             for range in frames(bytes).filter_map(|frame| range_within(bytes, frame)) {

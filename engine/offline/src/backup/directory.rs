@@ -1,9 +1,12 @@
-//! The directory of a backup: its identity and lock, and the reading, adding and removing of its files.
+//! Access to the files in a backup directory.
 
 use super::Checkpoint;
 use super::frames_file::{self, file_name, read_head};
-use super::inventory::{CORRUPT_PREFIX, Chain, DataFile, Inventory, REACHED_PREFIX};
-use crate::directories::{IGNORED_NAMES, create, names, write_atomically};
+use super::identity::{IDENTITY_FILE, identity_content, lost_identity_error, read_identity};
+use super::inventory::{CORRUPT_PREFIX, DataFile, Inventory};
+use super::reached_marker::{marker_content, marker_name, parse_marker};
+use crate::directories::IGNORED_NAMES;
+use crate::files::{create, names, write_atomically};
 use crate::reserve::Reserve;
 use crate::source::verify_snapshot;
 use crate::zookeeper;
@@ -11,15 +14,11 @@ use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_txnlog::disk::ViewDisk;
 use ringkeeper_txnlog::snapshot::{SnapshotReader, snapshot_name, snapshot_tmp_name};
-use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
-use std::io::{self, Read as _, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-pub(super) const IDENTITY_FILE: &str = "backup.json";
-const FORMAT: u64 = 1;
 /// Unit of `st_blocks`, on every file system.
 const STAT_BLOCK_BYTES: u64 = 512;
 
@@ -127,9 +126,10 @@ impl BackupDir {
         // The directory itself may be new. Its parent need not be readable.
         let _ = sync_directory(&self.path.join(".."));
         self.ensemble = ensemble;
-        Ok(sync_directory(&self.path)?)
+        sync_directory(&self.path).with_context(|| format!("syncing {}", self.path.display()))
     }
 
+    /// Lists the files. A marker that cannot be read only leaves the checkpoint unknown: it must not prevent a restore.
     pub(super) fn inventory(&self) -> anyhow::Result<Inventory> {
         const ATTEMPTS: usize = 3;
         let mut inventory = Inventory::default();
@@ -147,24 +147,6 @@ impl BackupDir {
         Ok(inventory)
     }
 
-    /// Reads the headers of all files.
-    ///
-    /// # Errors
-    /// A file belongs to another ensemble, its content does not match its name, or the file system fails.
-    pub fn contents(&self) -> anyhow::Result<Contents> {
-        let inventory = self.inventory()?;
-        let mut contents = Contents { inventory: inventory.clone(), file_info: BTreeMap::new(), damaged: Vec::new() };
-        for file in inventory.files() {
-            match self.file_info(file) {
-                Ok(file_info) => {
-                    contents.file_info.insert(file, file_info);
-                }
-                Err(error) => contents.exclude(file, error)?,
-            }
-        }
-        Ok(contents)
-    }
-
     /// Reads the header of a file, and checks its end.
     pub(super) fn file_info(&self, file: DataFile) -> anyhow::Result<FileInfo> {
         let (name, path) = (file.name(), self.path.join(file.name()));
@@ -175,21 +157,26 @@ impl BackupDir {
             return Ok(FileInfo { wall, transactions: 0, length, is_complete: reader.has_end() });
         }
         let mut opened = File::open(&path).with_context(display_path)?;
-        let head = read_head(&mut opened).with_context(display_path)?;
+        let header = read_head(&mut opened).with_context(display_path)?;
         let (path, ensemble) = (path.display(), self.ensemble);
-        if head.ensemble != ensemble {
-            let ids = format!("{:016x}, not {ensemble:016x}", head.ensemble);
+        if header.ensemble != ensemble {
+            let ids = format!("{:016x}, not {ensemble:016x}", header.ensemble);
             anyhow::bail!(Misplaced(format!("{path} belongs to another ensemble ({ids}): move it out of the backup")));
         }
-        if file_name(head) != name {
-            let span = format!("after {} through {}", head.prev, head.last);
+        if file_name(header) != name {
+            let span = format!("after {} through {}", header.prev, header.last);
             anyhow::bail!(Misplaced(format!(
                 "{path} has transactions {span}, and should be named {}",
-                file_name(head)
+                file_name(header)
             )));
         }
         let length = opened.metadata().with_context(display_path)?.len();
-        Ok(FileInfo { wall: head.wall, transactions: head.frames, length, is_complete: length >= head.file_length() })
+        Ok(FileInfo {
+            wall: header.wall,
+            transactions: header.frames,
+            length,
+            is_complete: length >= header.file_length(),
+        })
     }
 
     /// Returns the disk space that a file takes; 0 if that is not known.
@@ -272,121 +259,12 @@ impl BackupDir {
     }
 }
 
-/// Returns the ensemble's ID; 0 if the backup has none yet.
-fn read_identity(mut file: &File, dir: &Path) -> anyhow::Result<u64> {
-    let mut text = Vec::new();
-    file.read_to_end(&mut text)?;
-    let identity: Value = match serde_json::from_slice(&text) {
-        Ok(identity) => identity,
-        Err(error) => {
-            if let Some(error) = lost_identity_error(dir) {
-                return Err(error);
-            }
-            return if text.is_empty() { Ok(0) } else { Err(error.into()) };
-        }
-    };
-    let format = &identity["format"];
-    anyhow::ensure!(format.as_u64() == Some(FORMAT), "format {format}, but this release reads format {FORMAT}");
-    parse_hex(&identity["ensemble"]).context("the ensemble ID is missing or invalid")
-}
-
-fn parse_hex(text: &Value) -> Option<u64> {
-    u64::from_str_radix(text.as_str()?, 16).ok()
-}
-
-fn marker_content(Checkpoint { zxid, digest }: Checkpoint) -> Value {
-    let [zxid, digest] = [zxid.0, digest].map(|number| format!("{number:016x}"));
-    let crc = crc32c::crc32c(format!("{zxid}{digest}").as_bytes());
-    json!({"zxid": zxid, "digest": digest, "crc": format!("{crc:08x}")})
-}
-
-/// Returns `None` for a marker that is empty or corrupt, which must not prevent a restore.
-fn parse_marker(text: &[u8]) -> Option<Checkpoint> {
-    let marker: Value = serde_json::from_slice(text).ok()?;
-    let reported = Checkpoint { zxid: Zxid(parse_hex(&marker["zxid"])?), digest: parse_hex(&marker["digest"])? };
-    (marker["crc"] == marker_content(reported)["crc"]).then_some(reported)
-}
-
-fn identity_content(ensemble: u64) -> Value {
-    json!({"format": FORMAT, "ensemble": format!("{ensemble:016x}")})
-}
-
-/// Returns the error for a missing or corrupt `backup.json`, if its content can be derived from the other files.
-fn lost_identity_error(dir: &Path) -> Option<anyhow::Error> {
-    // Any one intact header has the ensemble ID, so unreadable files are skipped.
-    let names = names(dir).ok()?.into_iter().filter(|name| matches!(DataFile::parse(name), Some(DataFile::Frames(_))));
-    let mut heads = names.filter_map(|name| read_head(&mut File::open(dir.join(name)).ok()?).ok());
-    let (file, content) = (dir.join(IDENTITY_FILE), identity_content(heads.next()?.ensemble));
-    Some(anyhow::anyhow!("{} is missing or corrupt: write this line into it: {content}", file.display()))
-}
-
-fn marker_name(zxid: Zxid) -> String {
-    format!("{REACHED_PREFIX}{:016x}", zxid.0)
-}
-
 /// Makes the names in a directory durable. Some network and FUSE file systems have no such operation, and need none:
 /// their server completes each change of a directory before it responds.
 pub fn sync_directory(dir: &Path) -> io::Result<()> {
     match File::open(dir)?.sync_all() {
         Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => Ok(()),
         synced => synced,
-    }
-}
-
-/// The files of a backup whose headers are intact.
-#[derive(Clone)]
-pub struct Contents {
-    pub(super) inventory: Inventory,
-    file_info: BTreeMap<DataFile, FileInfo>,
-    /// Errors of the files that cannot be read. Nothing is restored from them.
-    pub damaged: Vec<String>,
-}
-
-impl Contents {
-    pub(super) fn exclude(&mut self, file: DataFile, error: anyhow::Error) -> anyhow::Result<()> {
-        if error.is::<Misplaced>() {
-            return Err(error);
-        }
-        self.inventory.exclude(file);
-        self.damaged.push(format!("{error:#}"));
-        Ok(())
-    }
-
-    /// Also leaves out the files that are truncated, or have failed a verification.
-    pub fn without_known_corruption(mut self) -> Contents {
-        for (file, file_info) in &self.file_info {
-            let name = file.name();
-            if !file_info.is_complete || self.inventory.corrupt.contains(&name) {
-                self.inventory.exclude(*file);
-                let what = if file_info.is_complete { "has failed a verification" } else { "is truncated" };
-                self.damaged.push(format!("{name} {what}"));
-            }
-        }
-        self
-    }
-
-    /// Returns the ranges of states that can be restored, oldest first.
-    pub fn ranges(&self) -> Vec<Chain> {
-        self.inventory.ranges()
-    }
-
-    /// Returns the newest state that the backup has ever had.
-    pub fn reached(&self) -> Zxid {
-        self.inventory.reached
-    }
-
-    pub fn snapshot_wall(&self, zxid: Zxid) -> WallMs {
-        self.file_info[&DataFile::Snapshot(zxid)].wall
-    }
-
-    /// Returns the time of a chain's newest state.
-    pub fn last_wall(&self, chain: &Chain) -> WallMs {
-        chain.files().next_back().map_or(WallMs(0), |file| self.file_info[&file].wall)
-    }
-
-    /// Returns the number of transactions in a chain's files.
-    pub fn transactions(&self, chain: &Chain) -> u64 {
-        chain.files().map(|file| self.file_info[&file].transactions).sum()
     }
 }
 
@@ -421,14 +299,6 @@ mod tests {
             assert!(BackupDir::is_backup(tmp.path()) && error.ends_with(content.trim()), "{error}");
             assert_eq!(lock_error(tmp.path()), Some(error));
         }
-    }
-
-    #[test]
-    fn a_corrupt_marker_is_ignored() {
-        let reported = Checkpoint { zxid: Zxid(7), digest: 0xabc };
-        let text = marker_content(reported).to_string();
-        assert_eq!(parse_marker(text.as_bytes()), Some(reported));
-        assert_eq!(parse_marker(text.replace("abc", "abd").as_bytes()), None);
     }
 
     #[test]

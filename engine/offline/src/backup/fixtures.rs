@@ -1,7 +1,7 @@
 //! Builds small backups for the tests.
 
 use super::frames_file::FramesWriter;
-use super::{BackupDir, Head};
+use super::{BackupDir, FramesHeader};
 use ringkeeper_core::frame::{Frame, FrameBuf, FrameHeader, encode};
 use ringkeeper_core::ids::{SessionId, Tag, WallMs, Zxid};
 use std::path::Path;
@@ -21,7 +21,7 @@ pub(super) fn frame(prev: u64, zxid: u64, wall: i64) -> FrameBuf {
 }
 
 /// Writes a file of transactions, which are given by zxid and time.
-pub(super) fn frames_file(dir: &Path, ensemble: u64, mut prev: u64, transactions: &[(u64, i64)]) -> Head {
+pub(super) fn frames_file(dir: &Path, ensemble: u64, mut prev: u64, transactions: &[(u64, i64)]) -> FramesHeader {
     let mut writer = FramesWriter::new(dir, Zxid(prev), crate::reserve::Reserve::default());
     for (zxid, wall) in transactions {
         writer.add(&Frame::parse(&frame(prev, *zxid, *wall)).unwrap());

@@ -3,13 +3,13 @@
 
 use super::inventory::Span;
 use super::sync_directory;
-use crate::directories::create;
+use crate::files::create;
 use crate::reserve::{Guarded, Reserve};
 use anyhow::Context as _;
 use ringkeeper_core::frame::{Frame, FrameBuf, MAX_LEN};
 use ringkeeper_core::ids::{WallMs, Zxid};
-use ringkeeper_txnlog::frames_header::HEADER;
-pub use ringkeeper_txnlog::frames_header::Head;
+pub use ringkeeper_txnlog::frames_header::FramesHeader;
+use ringkeeper_txnlog::frames_header::HEADER_LEN;
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::FileExt as _;
@@ -20,20 +20,20 @@ const BUFFER_BYTES: usize = 1 << 20;
 /// Size of the length field that a frame begins with. The length includes the field.
 const LENGTH_BYTES: usize = 4;
 
-impl From<Head> for Span {
-    fn from(head: Head) -> Span {
-        Span { prev: head.prev, last: head.last }
+impl From<FramesHeader> for Span {
+    fn from(header: FramesHeader) -> Span {
+        Span { prev: header.prev, last: header.last }
     }
 }
 
-pub fn file_name(head: Head) -> String {
-    Span::from(head).name()
+pub fn file_name(header: FramesHeader) -> String {
+    Span::from(header).name()
 }
 
-pub fn read_head(file: &mut impl Read) -> anyhow::Result<Head> {
-    let mut header = [0; HEADER];
-    read_exact(file, &mut header).context("at offset 0")?;
-    Head::decode(&header).map_err(anyhow::Error::msg)
+pub fn read_head(file: &mut impl Read) -> anyhow::Result<FramesHeader> {
+    let mut bytes = [0; HEADER_LEN];
+    read_exact(file, &mut bytes).context("at offset 0")?;
+    FramesHeader::decode(&bytes).map_err(anyhow::Error::msg)
 }
 
 /// Writes a file, which gets its name only when it is complete.
@@ -42,15 +42,15 @@ pub(super) struct FramesWriter {
     /// Created for the first transaction.
     file: Option<BufWriter<Guarded<File>>>,
     reserve: Reserve,
-    head: Head,
+    header: FramesHeader,
     /// The first error, after which nothing more is written.
     error: Option<anyhow::Error>,
 }
 
 impl FramesWriter {
     pub(super) fn new(dir: &Path, prev: Zxid, reserve: Reserve) -> FramesWriter {
-        let head = Head { prev, last: prev, frames: 0, bytes: 0, ensemble: 0, wall: WallMs(0) };
-        FramesWriter { dir: dir.to_owned(), file: None, reserve, head, error: None }
+        let header = FramesHeader { prev, last: prev, frames: 0, bytes: 0, ensemble: 0, wall: WallMs(0) };
+        FramesWriter { dir: dir.to_owned(), file: None, reserve, header, error: None }
     }
 
     /// Returns false after an error, which [`FramesWriter::finish`] reports.
@@ -62,7 +62,7 @@ impl FramesWriter {
     }
 
     fn write(&mut self, frame: &Frame<'_>) -> anyhow::Result<()> {
-        let (last, prev) = (self.head.last, frame.prev_zxid());
+        let (last, prev) = (self.header.last, frame.prev_zxid());
         anyhow::ensure!(prev == last, "transaction {} follows {prev}, the backup ends at {last}", frame.zxid());
         let file = match &mut self.file {
             Some(file) => file,
@@ -70,33 +70,33 @@ impl FramesWriter {
                 let file = self.reserve.guard(create(&self.dir.join(TEMP_FILE))?);
                 let file = self.file.insert(BufWriter::with_capacity(BUFFER_BYTES, file));
                 // `finish` fills in the header, when the totals are known.
-                file.write_all(&[0; HEADER])?;
+                file.write_all(&[0; HEADER_LEN])?;
                 file
             }
         };
         file.write_all(frame.as_bytes())?;
-        self.head.last = frame.zxid();
-        self.head.wall = frame.wall();
-        self.head.frames += 1;
-        self.head.bytes += frame.as_bytes().len() as u64;
+        self.header.last = frame.zxid();
+        self.header.wall = frame.wall();
+        self.header.frames += 1;
+        self.header.bytes += frame.as_bytes().len() as u64;
         Ok(())
     }
 
     /// Completes the file: once this returns, it is on the disk and has its name. Without transactions there is no
     /// file.
-    pub(super) fn finish(mut self, ensemble: u64) -> anyhow::Result<Head> {
-        let (head, tmp) = (Head { ensemble, ..self.head }, self.dir.join(TEMP_FILE));
+    pub(super) fn finish(mut self, ensemble: u64) -> anyhow::Result<FramesHeader> {
+        let (header, tmp) = (FramesHeader { ensemble, ..self.header }, self.dir.join(TEMP_FILE));
         let written = self.error.take().map_or(Ok(()), Err).and_then(|()| {
             let Some(file) = &mut self.file else { return Ok(()) };
             file.flush()?;
-            file.get_ref().file.write_all_at(&head.encode(), 0)?;
+            file.get_ref().file.write_all_at(&header.encode(), 0)?;
             file.get_ref().file.sync_all()?;
             // SMB cannot rename an open file, and some FUSE file systems store a file only when it is closed.
             self.file = None;
-            fs::rename(&tmp, self.dir.join(file_name(head)))?;
+            fs::rename(&tmp, self.dir.join(file_name(header)))?;
             Ok(sync_directory(&self.dir)?)
         });
-        written.with_context(|| format!("writing {}", tmp.display())).map(|()| head)
+        written.with_context(|| format!("writing {}", tmp.display())).map(|()| header)
     }
 }
 
@@ -118,11 +118,11 @@ pub(super) fn read(path: &Path, mut each: impl FnMut(&Frame<'_>) -> anyhow::Resu
 /// Passes the transactions in the content of a file to `each` in order, every one verified, until it returns false.
 pub fn read_frames(file: impl Read, each: &mut impl FnMut(&Frame<'_>) -> anyhow::Result<bool>) -> anyhow::Result<()> {
     let mut file = BufReader::with_capacity(BUFFER_BYTES, file);
-    let head = read_head(&mut file)?;
-    let mut last = head.prev;
-    let mut at = HEADER as u64;
+    let header = read_head(&mut file)?;
+    let mut last = header.prev;
+    let mut at = HEADER_LEN as u64;
     let mut frame = FrameBuf::new();
-    for _ in 0..head.frames {
+    for _ in 0..header.frames {
         let offset = || format!("at offset {at}, after transaction {last}");
         let mut len = [0; LENGTH_BYTES];
         read_exact(&mut file, &mut len).with_context(offset)?;
@@ -145,7 +145,7 @@ pub fn read_frames(file: impl Read, each: &mut impl FnMut(&Frame<'_>) -> anyhow:
         last = zxid;
         at += frame_len as u64;
     }
-    anyhow::ensure!(last == head.last, "the file ends with transaction {last}, not {}", head.last);
+    anyhow::ensure!(last == header.last, "the file ends with transaction {last}, not {}", header.last);
     Ok(())
 }
 

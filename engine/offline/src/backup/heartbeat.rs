@@ -1,13 +1,9 @@
 //! The status that a running server writes into its lock file, so that a backup of its directory can tell whether the
 //! server is current. The file is not part of the stored state: it is never synced, and no start reads it.
-//!
-//! A backup cannot write to the directory. It asks for a snapshot by holding a record lock on the file.
 
 use super::Checkpoint;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_txnlog::disk::LOCK;
-use rustix::fs::{FlockOperation, fcntl_lock};
-use rustix::process::{FlockType, fcntl_getlk};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt as _;
@@ -16,6 +12,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Time between two heartbeats.
 pub const INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Age beyond which a heartbeat has been missed.
 const MAX_AGE: Duration = INTERVAL.saturating_mul(2);
 /// Prefix of the second line, which holds [`Heartbeat::defers_fsync`]. Earlier releases read only the first line.
@@ -70,7 +67,7 @@ impl Heartbeat {
             if started_at.elapsed() > MAX_AGE {
                 return Err(io::ErrorKind::TimedOut.into());
             }
-            std::thread::sleep(INTERVAL / 10);
+            std::thread::sleep(POLL_INTERVAL);
             // A read fails if it overlaps a write; the next iteration repeats it.
             newest = Heartbeat::read(data_dir).unwrap_or(first);
         }
@@ -96,7 +93,7 @@ pub(crate) enum Shutdown {
 
 impl Shutdown {
     pub(crate) fn read(data_dir: &Path) -> Shutdown {
-        let text = fs::read_to_string(data_dir.join(LOCK)).unwrap_or_default();
+        let Ok(text) = fs::read_to_string(data_dir.join(LOCK)) else { return Shutdown::Unknown };
         let Some(heartbeat) = parse(&text) else { return Shutdown::Unknown };
         let running = text.lines().find_map(|line| line.strip_prefix(RUNNING));
         if text.lines().next().zip(running).is_some_and(|(first, crc)| first.ends_with(crc)) {
@@ -109,20 +106,6 @@ impl Shutdown {
 /// Marks the last heartbeat as that of a graceful shutdown. `file` is from [`Heartbeat::open`].
 pub fn record_shutdown(file: &File) -> io::Result<()> {
     io::read_to_string(file)?.find(RUNNING).map_or(Ok(()), |end| file.set_len(end as u64))
-}
-
-/// Asks the server for a snapshot, until this process closes any of its descriptors of the file.
-pub(crate) fn request_snapshot(data_dir: &Path) -> io::Result<File> {
-    let file = File::open(data_dir.join(LOCK))?;
-    fcntl_lock(&file, FlockOperation::NonBlockingLockShared)?;
-    Ok(file)
-}
-
-/// Returns true while a backup asks for a snapshot. `file` is from [`Heartbeat::open`].
-pub fn is_snapshot_requested(file: &File) -> bool {
-    // On a file system without record locks, no backup can have made a request.
-    fcntl_getlk(file, &FlockType::WriteLock.into())
-        .is_ok_and(|held| held.is_some_and(|lock| lock.typ == FlockType::ReadLock))
 }
 
 fn parse(text: &str) -> Option<Heartbeat> {

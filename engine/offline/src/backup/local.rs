@@ -1,8 +1,9 @@
 //! Reads a server's directories for a backup. Snapshots never change and the log only grows, so the server may be
 //! running.
 
-use super::frames_file::{FramesWriter, Head};
-use super::heartbeat::{Heartbeat, Shutdown, request_snapshot};
+use super::frames_file::{FramesHeader, FramesWriter};
+use super::heartbeat::{Heartbeat, Shutdown};
+use super::snapshot_request::request_snapshot;
 use super::{BackupDir, Fetched, NoNewerSnapshot, Reach, ServerState, Source};
 use crate::Directories;
 use crate::reserve::{Reserve, is_disk_full};
@@ -156,12 +157,17 @@ impl Source for LocalSource<'_> {
     }
 }
 
-/// Writes a file with the transactions after `after` into a directory, as many as half of its free space holds. Returns
-/// the server's ensemble if it is known, and the file's header, or `None` if the log is not intact back to there.
-///
-/// # Errors
-/// `after` is none of the server's transactions, or the file system fails.
-pub fn take_after(from: &Directories, to: &Path, after: Zxid) -> (Option<u64>, anyhow::Result<Option<Head>>) {
+/// Result of [`take_after`].
+pub struct LogExport {
+    /// The server's ensemble ID, which may be known even if the export has failed.
+    pub ensemble: Option<u64>,
+    /// The file's header; `None` if the log is not intact back to the requested zxid. It is an error if the server
+    /// has no such transaction, or if the file system fails.
+    pub header: anyhow::Result<Option<FramesHeader>>,
+}
+
+/// Writes a file with the transactions after `after` into a directory, as many as half of its free space holds.
+pub fn take_after(from: &Directories, to: &Path, after: Zxid) -> LogExport {
     let reserve = Reserve::minimum(from, to);
     let max_bytes = reserve.available() / 2;
     let (mut bytes, mut count) = (0, 0);
@@ -172,13 +178,13 @@ pub fn take_after(from: &Directories, to: &Path, after: Zxid) -> (Option<u64>, a
         // A backup requests its last transaction again, so it needs at least two to make progress.
         (bytes <= max_bytes || count <= 2) && writer.add(frame)
     });
-    let head = match read {
-        Ok(Reach::Continues) => writer.finish(ensemble.unwrap_or(0)).map(Some),
+    let header = match read {
+        Ok(Reach::Continues) => writer.finish(ensemble.expect("a log that was read has an epoch record")).map(Some),
         Ok(_) => Ok(None),
         Err(error) if is_corruption(&error) => Ok(None),
         Err(error) => Err(error),
     };
-    (ensemble, head)
+    LogExport { ensemble, header }
 }
 
 fn is_corruption(error: &anyhow::Error) -> bool {

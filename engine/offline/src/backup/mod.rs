@@ -4,23 +4,30 @@
 //! A backup takes only committed transactions: those that the log marks as committed, and all of a stopped server that
 //! ran standalone. So every state between the oldest and the newest can be restored exactly.
 
+mod contents;
 mod directory;
 #[cfg(test)]
 mod fixtures;
 mod frames_file;
 pub mod heartbeat;
+mod identity;
 mod inventory;
 mod local;
+mod point_in_time;
+mod reached_marker;
 mod restore;
 mod run;
+mod snapshot_request;
 mod source;
 mod verify;
 
-pub use directory::{BackupDir, Contents, sync_directory};
-pub use frames_file::{Head, file_name, read_frames, read_head};
+pub use contents::Contents;
+pub use directory::{BackupDir, sync_directory};
+pub use frames_file::{FramesHeader, file_name, read_frames, read_head};
 pub use inventory::Chain;
-pub use local::{LocalSource, take_after};
+pub use local::{LocalSource, LogExport, take_after};
 pub use restore::{BackupTooShort, Restored, Target, count_after, rebuild};
 pub use run::{BackupResult, StaleBackup, take};
+pub use snapshot_request::is_snapshot_requested;
 pub use source::{Checkpoint, Fetched, NoNewerSnapshot, Reach, ServerState, Source};
 pub use verify::{Verified, verify};

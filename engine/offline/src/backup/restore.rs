@@ -2,6 +2,7 @@
 
 use super::frames_file::read;
 use super::inventory::DataFile;
+use super::point_in_time::find_txn_at_time;
 use super::{BackupDir, Chain, Checkpoint, Contents};
 use crate::describe;
 use crate::source::read_snapshot;
@@ -16,11 +17,11 @@ pub enum Target {
     Newest,
     /// State after exactly this transaction.
     Zxid(Zxid),
-    /// State at this time: without the first transaction that is later, and all that follow it.
+    /// State at this time: if timestamps are out of order, the state that the fewest of them contradict.
     Time(WallMs),
 }
 
-/// The wanted time is after the last transaction that the backup has before it, so later ones may be missing.
+/// The requested time is after the last transaction of the backup, so later ones may be missing.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the backup ends with transaction {last} at {at}, so writes between then and the requested time may be missing: \
@@ -29,61 +30,6 @@ pub enum Target {
 pub struct BackupTooShort {
     last: Zxid,
     at: String,
-}
-
-/// Last transaction before a given time.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct TxnBeforeTime {
-    zxid: Zxid,
-    /// Number of transactions before it with a later time, and after it with an earlier one.
-    contradicting: u64,
-}
-
-/// Finds the last transaction at or before a time; `None` if there is none. Corrupt files are excluded from `contents`.
-fn find_txn_at_time(
-    from: &BackupDir,
-    contents: &mut Contents,
-    wanted: WallMs,
-    progress: &mut dyn FnMut(),
-) -> anyhow::Result<Option<TxnBeforeTime>> {
-    // A snapshot has a time, too. It counts if the backup lacks the snapshot's last transaction.
-    let mut states: Vec<(Zxid, WallMs)> =
-        contents.inventory.snapshots.iter().map(|zxid| (*zxid, contents.snapshot_wall(*zxid))).collect();
-    for span in contents.ranges().into_iter().flat_map(|range| range.spans) {
-        let read = read(&from.path.join(span.name()), |frame| {
-            progress();
-            states.push((frame.zxid(), frame.wall()));
-            Ok(true)
-        });
-        if let Err(error) = read {
-            drop(states);
-            contents.exclude(DataFile::Frames(span), error)?;
-            return find_txn_at_time(from, contents, wanted, progress);
-        }
-    }
-    states.sort_unstable();
-    states.dedup_by_key(|(zxid, _)| *zxid);
-    Ok(split_at_time(&states, wanted))
-}
-
-/// Finds the transaction that divides the history at a time with the fewest contradicting times. So a leader whose
-/// clock was wrong for a while is outvoted by the other transactions.
-fn split_at_time(states: &[(Zxid, WallMs)], wanted: WallMs) -> Option<TxnBeforeTime> {
-    let mut contradicting = states.iter().filter(|(_, wall)| *wall <= wanted).count() as u64;
-    let mut fewest = contradicting;
-    let mut best = None;
-    for (zxid, wall) in states {
-        if *wall <= wanted {
-            contradicting -= 1;
-        } else {
-            contradicting += 1;
-        }
-        if contradicting <= fewest {
-            fewest = contradicting;
-            best = Some(*zxid);
-        }
-    }
-    best.map(|zxid| TxnBeforeTime { zxid, contradicting: fewest })
 }
 
 /// A state that was rebuilt from a backup.
@@ -108,11 +54,11 @@ pub struct Restored {
 pub fn rebuild(from: &BackupDir, target: Target, progress: &mut dyn FnMut()) -> anyhow::Result<Restored> {
     let all = from.contents()?;
     let intact = all.clone().without_known_corruption();
-    let is_same = intact.inventory == all.inventory;
+    let has_corrupt_files = intact.inventory != all.inventory;
     match rebuild_from(from, intact, target, progress) {
         // The first part of a corrupt file may be enough. If not, the first error is kept, which names the corrupt
         // files.
-        Err(error) if !is_same => rebuild_from(from, all, target, progress).map_err(|_| error),
+        Err(error) if has_corrupt_files => rebuild_from(from, all, target, progress).map_err(|_| error),
         rebuilt => rebuilt,
     }
 }
@@ -146,9 +92,9 @@ fn rebuild_from(
     let mut damaged = contents.damaged.clone();
     let reported = contents.inventory.reported;
     // Transactions after the end of the chain may be lost, and may belong to the wanted state.
-    let is_end = !matches!(target, Target::Zxid(_)) && wanted.is_none_or(|zxid| zxid == last);
+    let targets_chain_end = !matches!(target, Target::Zxid(_)) && wanted.is_none_or(|zxid| zxid == last);
     anyhow::ensure!(
-        reached == last || !is_end,
+        reached == last || !targets_chain_end,
         "{} was backed up through {reached}, but the transactions after {last} at {} are missing{}: look for the \
          missing files, or restore what is left with --to-zxid {last}",
         from.path.display(),
@@ -166,7 +112,7 @@ fn rebuild_from(
     let restored = restored?;
     let zxid = restored.tree.last_zxid();
     if let Target::Time(wanted) = target
-        && is_end
+        && targets_chain_end
         && last_wall < wanted
     {
         return Err(BackupTooShort { last, at: describe::moment(last_wall) }.into());
@@ -299,24 +245,24 @@ mod tests {
             let to = Directories::new(&tmp.path().join(wanted.get().to_string()), None);
             restore(&backup, target, &to, &mut || ()).map(|restored| (restored.tree.last_zxid(), restored.transactions))
         };
-        let said = |target| format!("{:#}", restored(target).expect_err("it is not there"));
+        let message = |target| format!("{:#}", restored(target).expect_err("it is not there"));
         assert_eq!(restored(Target::Zxid(Zxid(2))).unwrap(), (Zxid(2), 2));
         assert_eq!(restored(Target::Newest).unwrap(), (Zxid(1 << 32 | 1), 4));
-        assert!(said(Target::Zxid(Zxid(9))).contains("does not exist; the one before it is 0x3"));
-        assert!(said(Target::Zxid(Zxid(2 << 32))).contains("does not have that state"));
+        assert!(message(Target::Zxid(Zxid(9))).contains("does not exist; the one before it is 0x3"));
+        assert!(message(Target::Zxid(Zxid(2 << 32))).contains("does not have that state"));
         let at = |ms| restored(Target::Time(WallMs(ms))).unwrap().0;
         assert_eq!([at(1999), at(2000), at(3999), at(4000)], [1, 3, 3, 1 << 32 | 1].map(Zxid));
-        assert!(said(Target::Time(WallMs(4001))).contains("--to-zxid 0x100000001"), "later writes may be missing");
-        assert!(said(Target::Time(WallMs(999))).contains("no transaction yet"));
+        assert!(message(Target::Time(WallMs(4001))).contains("--to-zxid 0x100000001"), "later writes may be missing");
+        assert!(message(Target::Time(WallMs(999))).contains("no transaction yet"));
     }
 
     #[test]
     fn restore_accepts_overlapping_files_and_reports_gaps() {
         let tmp = tempfile::tempdir().unwrap();
-        let restored = |target: Target, name: &str, pieces: &[(u64, &[(u64, i64)])]| {
+        let restored = |target: Target, name: &str, files: &[(u64, &[(u64, i64)])]| {
             let dir = tmp.path().join(name);
             let backup = begin(&dir, 7);
-            for (prev, transactions) in pieces {
+            for (prev, transactions) in files {
                 frames_file(&dir, 7, *prev, transactions);
             }
             std::fs::write(dir.join("reached.0000000000000003"), "").unwrap();
@@ -324,17 +270,17 @@ mod tests {
             let restored = restore(&backup, target, &to, &mut || ()).map_err(|error| format!("{error:#}"));
             restored.map(|restored| (restored.tree.last_zxid().0, restored.transactions))
         };
-        let newest = |name: &str, pieces: &[(u64, &[(u64, i64)])]| restored(Target::Newest, name, pieces);
+        let newest = |name: &str, files: &[(u64, &[(u64, i64)])]| restored(Target::Newest, name, files);
         let [one, two, three, four] = TRANSACTIONS;
         let last = 1 << 32 | 1;
-        // Each transaction is restored once, even if several pieces have it.
+        // Each transaction is restored once, even if several files have it.
         assert_eq!(newest("overlap", &[(0, &[one, two]), (1, &[two, three]), (2, &[three, four])]), Ok((last, 4)));
         assert_eq!(newest("further", &[(0, &[one, two, three]), (1, &[two, three, four])]), Ok((last, 4)));
         assert_eq!(newest("within", &[(0, &[one, two, three, four]), (1, &[two])]), Ok((last, 4)));
         // Lost transactions are reported.
         let lost = newest("end", &[(0, &[one, two])]).unwrap_err();
-        let said = "backed up through 0x3, but the transactions after 0x2 at 1970-01-01T00:00:02.000Z are missing";
-        assert!(lost.contains(said) && lost.contains("restore what is left with --to-zxid 0x2"), "{lost}");
+        let message = "backed up through 0x3, but the transactions after 0x2 at 1970-01-01T00:00:02.000Z are missing";
+        assert!(lost.contains(message) && lost.contains("restore what is left with --to-zxid 0x2"), "{lost}");
         assert_eq!(restored(Target::Zxid(Zxid(2)), "left", &[(0, &[one, two])]), Ok((2, 2)));
         let at = |ms: i64, name: &str| restored(Target::Time(WallMs(ms)), name, &[(0, &[one, two])]);
         assert_eq!(at(1999, "before"), Ok((1, 1)));
@@ -345,7 +291,7 @@ mod tests {
             "it is of no use: {gap}"
         );
         assert!(newest("begin", &[(2, &[three, four])]).unwrap_err().contains("it has none"));
-        // These pieces join by number, but come from different histories.
+        // These files join by number, but come from different histories.
         let other = newest("other", &[(0, &[one, three]), (2, &[four])]);
         assert!(other.unwrap_err().contains("follows 0x2, not 0x3"));
     }
@@ -359,10 +305,10 @@ mod tests {
         restore(&backup, Target::Newest, &whole, &mut || ()).unwrap();
         let newest = snapshot_name(Zxid(1 << 32 | 1));
         std::fs::copy(whole.data.join(&newest), dir.join(&newest)).unwrap();
-        let rotten = dir.join(Span { prev: Zxid(0), last: Zxid(1 << 32 | 1) }.name());
-        let mut bytes = std::fs::read(&rotten).unwrap();
+        let corrupt = dir.join(Span { prev: Zxid(0), last: Zxid(1 << 32 | 1) }.name());
+        let mut bytes = std::fs::read(&corrupt).unwrap();
         bytes[30] ^= 1;
-        std::fs::write(&rotten, bytes).unwrap();
+        std::fs::write(&corrupt, bytes).unwrap();
 
         let to = |name: &str| Directories::new(&tmp.path().join(name), None);
         let restored = restore(&backup, Target::Newest, &to("newest"), &mut || ()).unwrap();
@@ -374,13 +320,13 @@ mod tests {
     fn foreign_or_misnamed_frames_file_is_rejected() {
         let tmp = tempfile::tempdir().unwrap();
         let backup = backup(tmp.path());
-        let said = || format!("{:#}", backup.contents().map(drop).unwrap_err());
+        let message = || format!("{:#}", backup.contents().map(drop).unwrap_err());
         frames_file(tmp.path(), 8, 1 << 32 | 1, &[(1 << 32 | 2, 5000)]);
-        assert!(said().contains("belongs to another ensemble"), "{}", said());
+        assert!(message().contains("belongs to another ensemble"), "{}", message());
         let name = |prev: u64, last: u64| tmp.path().join(format!("frames.{prev:016x}-{last:016x}"));
         std::fs::remove_file(name(1 << 32 | 1, 1 << 32 | 2)).unwrap();
         std::fs::rename(name(0, 1 << 32 | 1), name(0, 9)).unwrap();
-        assert!(said().contains("has transactions"), "{}", said());
+        assert!(message().contains("has transactions"), "{}", message());
     }
 
     #[test]
@@ -394,20 +340,5 @@ mod tests {
         assert_eq!(restored(Target::Zxid(Zxid(3))).unwrap(), Zxid(3));
         assert!(restored(Target::Newest).unwrap_err().to_string().contains("is truncated"));
         assert!(restored(Target::Time(WallMs(4000))).is_err());
-    }
-
-    #[test]
-    fn restore_to_a_time_ignores_a_minority_of_wrong_timestamps() {
-        let found = |walls: &[i64], wanted: i64| {
-            let states: Vec<(Zxid, WallMs)> = (1..).map(Zxid).zip(walls.iter().copied().map(WallMs)).collect();
-            split_at_time(&states, WallMs(wanted)).map_or((0, 0), |split| (split.zxid.0, split.contradicting))
-        };
-        assert_eq!(found(&[10, 20, 30], 25), (2, 0));
-        assert_eq!(found(&[10, 20, 30], 5), (0, 0));
-        assert_eq!(found(&[10, 20, 20, 30], 20), (3, 0));
-        assert_eq!(found(&[], 20), (0, 0));
-        // One leader is an hour ahead, another an hour behind.
-        assert_eq!(found(&[10, 20, 3600, 3601, 30, 40, 50, 60], 55), (7, 2));
-        assert_eq!(found(&[10, 20, 30, 40, 50, 60, 65, -3600, -3601, 70], 45), (4, 2));
     }
 }

@@ -1,6 +1,6 @@
 //! Proves that a backup can be restored.
 
-use super::directory::IDENTITY_FILE;
+use super::identity::IDENTITY_FILE;
 use super::inventory::{DataFile, Inventory};
 use super::restore::replay;
 use super::{BackupDir, Chain, Checkpoint};

@@ -1,7 +1,8 @@
 //! Opens and inspects a server's directories, which the server may be using at the same time.
 
 use super::stored::{Stored, read};
-use crate::directories::{Directories, names, sync};
+use crate::directories::Directories;
+use crate::files::{names, sync};
 use crate::unfinished;
 use anyhow::Context as _;
 use ringkeeper_txnlog::disk::{Disk, FsDisk, LOCK, ViewDisk};
@@ -19,26 +20,6 @@ const MAX_READ_ATTEMPTS: u32 = 10;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 impl Directories {
-    /// `log` defaults to `data`.
-    pub fn new(data: &Path, log: Option<&Path>) -> Directories {
-        Directories { data: data.to_owned(), log: log.unwrap_or(data).to_owned() }
-    }
-
-    /// Returns both paths, or one if they are the same.
-    pub fn each(&self) -> impl Iterator<Item = &Path> {
-        [self.data.as_path()].into_iter().chain(self.separate_log())
-    }
-
-    /// Returns true if one of the directories is at or below a path. One may be inside the other.
-    pub fn is_below(&self, path: &Path) -> bool {
-        self.each().any(|dir| dir.starts_with(path))
-    }
-
-    /// Returns the directory of the log, unless it is the data directory.
-    pub fn separate_log(&self) -> Option<&Path> {
-        Some(self.log.as_path()).filter(|log| *log != self.data)
-    }
-
     /// Opens the directories for reading, without a lock: a server can use them meanwhile.
     ///
     /// # Errors

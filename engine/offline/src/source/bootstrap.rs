@@ -46,16 +46,17 @@ pub fn write_snapshot(scratch: &Directories, tree: &mut Tree, wall: WallMs) -> a
 /// ones, from elections after the last backup: their zxids, which also serve as fencing tokens, must stay in the past.
 pub fn epoch_after_restore(known: Epoch) -> Epoch {
     const UNKNOWN_ELECTIONS: u32 = 1000;
-    // Clients treat zxids as signed.
-    Epoch(known.0.saturating_add(UNKNOWN_ELECTIONS).min(i32::MAX.cast_unsigned() / 2)).max(known)
+    // Clients treat zxids as signed. Half of the positive range is left for future elections.
+    const MAX_EPOCH: u32 = i32::MAX.cast_unsigned() / 2;
+    Epoch(known.0.saturating_add(UNKNOWN_ELECTIONS).min(MAX_EPOCH)).max(known)
 }
 
 fn write(directories: &Directories, tree: &mut Tree, epoch: Epoch, wall: WallMs) -> Result<(), OpenError> {
     let clock = Clock::start();
     let (dirs, log_disk) = directories.open_locked()?;
     let log_config = LogConfig { segment_bytes: SEGMENT_BYTES, ..LogConfig::default() };
-    let snapshot_config = SnapshotConfig { rate: 0, ..SnapshotConfig::default() };
-    let mut recovery = Recovery::open(dirs, log_config, snapshot_config)?;
+    let unthrottled = SnapshotConfig { rate: 0, ..SnapshotConfig::default() };
+    let mut recovery = Recovery::open(dirs, log_config, unthrottled)?;
     recovery.replay(&mut Ignore)?;
     let mut log = pollster::block_on(Log::go_live(recovery, &log_disk, DriverKind::Thread, clock.now()))?;
     // Epoch 0 would tell a server that it has no history.
@@ -121,7 +122,7 @@ fn poll_until(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::directories::create;
+    use crate::files::create;
     use crate::source::read;
     use ringkeeper_core::ids::Zxid;
     use ringkeeper_core::tree::{Builder, NodeState};
@@ -140,8 +141,8 @@ mod tests {
         fs::write(data.join("myid"), "1").unwrap();
         directories.must_be_empty().expect("who the server is says nothing of its state");
         fs::write(log.join("segment.1"), "").unwrap();
-        let said = directories.must_be_empty().unwrap_err().to_string();
-        assert!(said.contains("log is not empty (it contains segment.1)"), "{said}");
+        let message = directories.must_be_empty().unwrap_err().to_string();
+        assert!(message.contains("log is not empty (it contains segment.1)"), "{message}");
         fs::remove_file(log.join("segment.1")).unwrap();
         fs::write(data.join("notes.txt"), "").unwrap();
         assert!(directories.must_be_empty().unwrap_err().to_string().contains("notes.txt"));
@@ -156,8 +157,8 @@ mod tests {
             fs::write(dir.join(file), "something").unwrap();
         }
         Directories::new(&data, Some(&log)).must_exist().unwrap();
-        let said = Directories::new(&log, Some(&data)).must_exist().unwrap_err().to_string();
-        assert!(said.ends_with("swap the two directories"), "{said}");
+        let message = Directories::new(&log, Some(&data)).must_exist().unwrap_err().to_string();
+        assert!(message.ends_with("swap the two directories"), "{message}");
         Directories::new(&log, None).must_exist().expect("a log alone can be looked at");
     }
 

@@ -52,7 +52,7 @@ impl Uncommitted {
 /// Reads the newest snapshot and the log after it. Changes nothing. All transactions of a standalone server are
 /// committed; the last ones of a server in an ensemble may not be.
 pub fn read(dirs: Dirs) -> Result<Stored, OpenError> {
-    recover_state(Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default())?, false)
+    recover_state(Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default())?, UncommittedTail::Omit)
 }
 
 /// Salvages as much as possible from corrupt directories, including transactions that may be uncommitted. Files that
@@ -63,7 +63,7 @@ pub fn read_damaged(from: &Directories) -> anyhow::Result<Stored> {
         .is_ok_and(|epochs| epochs.is_some_and(|epochs| epochs.has_lost_data()));
     let view = |dir: &Path| if has_lost_data { ViewDisk::before_repair(dir) } else { ViewDisk::new(dir) };
     let dirs = Dirs { log: view(&from.log), data: view(&from.data) };
-    Ok(recover_state(Recovery::open_for_salvage(dirs)?, true)?)
+    Ok(recover_state(Recovery::open_for_salvage(dirs)?, UncommittedTail::Apply)?)
 }
 
 /// Reads the state of a stopped server with its whole log. A server acknowledges a write before its log records the
@@ -75,7 +75,7 @@ pub fn read_whole_log(from: &Directories) -> anyhow::Result<Stored> {
     };
     ensure_stopped()?;
     let recovery = Recovery::open(from.open_read_only()?, LogConfig::default(), SnapshotConfig::default());
-    let stored = recovery.and_then(|recovery| recover_state(recovery, true));
+    let stored = recovery.and_then(|recovery| recover_state(recovery, UncommittedTail::Apply));
     // No lock is held, because the directories may be read-only or full.
     ensure_stopped()?;
     Ok(stored?)
@@ -90,13 +90,20 @@ pub fn verify_history(from: &Directories) -> anyhow::Result<(Zxid, Vec<Finding>)
     })
 }
 
-fn recover_state(mut recovery: Recovery, with_uncommitted: bool) -> Result<Stored, OpenError> {
+/// What to do with the transactions that are not known to be committed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum UncommittedTail {
+    Apply,
+    Omit,
+}
+
+fn recover_state(mut recovery: Recovery, tail: UncommittedTail) -> Result<Stored, OpenError> {
     let epochs = recovery.epochs();
     let mut recovered = recover(&mut recovery)?;
     let last = recovered.tail.last().map(|batch| batch.last());
     let after = recovered.tree.last_zxid();
     let uncommitted = if epochs.shared { last.map(|through| Uncommitted { after, through }) } else { None };
-    if with_uncommitted || uncommitted.is_none() {
+    if tail == UncommittedTail::Apply || uncommitted.is_none() {
         let mut applied = Applied::default();
         for frame in recovered.tail.iter().flat_map(|batch| batch.frames()) {
             let apply_error = |e| OpenError::Refused(format!("transaction {}: {e}", frame.zxid()));

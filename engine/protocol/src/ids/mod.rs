@@ -2,6 +2,7 @@
 
 mod epochs;
 mod stat;
+mod state_head;
 mod time;
 
 use core::fmt;
@@ -9,6 +10,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 pub use epochs::{Epochs, Standing};
 pub use stat::Stat;
+pub use state_head::StateHead;
 pub use time::{Instant, WallMs};
 
 /// Position in the ensemble's single order of transactions: epoch in the high 32 bits, counter in the low 32.
@@ -67,19 +69,6 @@ impl fmt::Debug for Zxid {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug, Archive, Serialize, Deserialize)]
 pub struct Epoch(pub u32);
 
-/// Head of a full snapshot: its last transaction, and the numbers that its content must match.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Default, Debug)]
-pub struct StateHead {
-    /// Last transaction in the state.
-    pub zxid: Zxid,
-    /// Digest of the tree.
-    pub digest: u64,
-    /// Number of znodes.
-    pub nodes: u64,
-    /// Number of sessions.
-    pub sessions: u64,
-}
-
 /// Number of a server in its ensemble (`myid`). It is the top byte of the session ids that the server makes, except for
 /// server 255, see the core's `session` module.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug)]
@@ -125,21 +114,22 @@ impl Tag {
     /// Tag of the server's own transactions, which no client has requested.
     pub const NONE: Tag = Tag(0);
 
-    /// The bits below the server ID.
-    const COUNTER_MASK: u64 = (1 << 56) - 1;
+    /// Number of bits below the server ID.
+    const COUNTER_BITS: u32 = 56;
+    const COUNTER_MASK: u64 = (1 << Tag::COUNTER_BITS) - 1;
 
     /// Returns the first tag after a start of `server`. `seed` is random.
     #[inline]
     pub const fn first(server: ServerId, seed: u64) -> Tag {
         // Half of the numbers lie ahead, so that tags do not wrap around before the next start. Setting the lowest bit
         // rules out `NONE`.
-        Tag((server.0 as u64) << 56 | (seed & (Tag::COUNTER_MASK >> 1)) | 1)
+        Tag((server.0 as u64) << Tag::COUNTER_BITS | (seed & (Tag::COUNTER_MASK >> 1)) | 1)
     }
 
     /// Returns the server that received the request from its client.
     #[inline]
     pub const fn server(self) -> ServerId {
-        ServerId((self.0 >> 56) as u8)
+        ServerId((self.0 >> Tag::COUNTER_BITS) as u8)
     }
 
     /// Returns the next tag of the same server.

@@ -8,10 +8,10 @@ use core::time::Duration;
 pub struct Instant(pub u64);
 
 impl Instant {
-    /// Returns this instant plus `d`; saturates on overflow.
+    /// Returns this instant plus `duration`; saturates on overflow.
     #[inline]
-    pub fn plus(self, d: Duration) -> Instant {
-        Instant(self.0.saturating_add(u64::try_from(d.as_nanos()).unwrap_or(u64::MAX)))
+    pub fn plus(self, duration: Duration) -> Instant {
+        Instant(self.0.saturating_add(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)))
     }
 
     /// Returns the time passed since `earlier`; zero if `earlier` is later.

@@ -1,8 +1,7 @@
-//! The connect request and response, the headers of requests and replies, watch events, and auth packets.
+//! The connect exchange, which opens or resumes a session.
 
-use super::clickhouse::{Handshake, uncounted};
+use super::clickhouse::{Handshake, handshake_flag_bytes};
 use super::primitive::{ReadError, Reader, Writer};
-use std::borrow::Cow;
 
 /// First payload of a client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,7 +46,7 @@ impl<'a> ConnectRequest<'a> {
     pub fn encode(&self, w: &mut Writer<'_>) {
         w.i32(self.protocol_version);
         // The option flags of ClickHouse's handshake, if this version has any, are all off.
-        w.raw(&[0; 2][..uncounted(self.protocol_version)]);
+        w.raw(&[0; 2][..handshake_flag_bytes(self.protocol_version)]);
         w.i64(self.last_zxid_seen);
         w.i32(self.timeout_ms);
         w.i64(self.session_id);
@@ -99,120 +98,5 @@ impl<'a> ConnectResponse<'a> {
         if let Some(read_only) = self.read_only {
             w.bool(read_only);
         }
-    }
-}
-
-/// Header of every request.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct RequestHeader {
-    /// The client's number of the request, echoed in the reply.
-    pub xid: i32,
-    /// Opcode, perhaps an unknown one: see [`super::OpCode`].
-    pub op: i32,
-}
-
-impl RequestHeader {
-    /// Splits a payload into header and body.
-    ///
-    /// # Errors
-    /// [`ReadError::Truncated`] below 8 bytes: the connection is to be closed.
-    pub fn decode(payload: &[u8]) -> Result<(RequestHeader, &[u8]), ReadError> {
-        let mut r = Reader::new(payload);
-        Ok((RequestHeader { xid: r.i32()?, op: r.i32()? }, r.rest()))
-    }
-
-    pub fn encode(&self, w: &mut Writer<'_>) {
-        w.i32(self.xid);
-        w.i32(self.op);
-    }
-}
-
-/// Header of every reply and notification.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ReplyHeader {
-    /// The request's number, or one of the constants below.
-    pub xid: i32,
-    /// The zxid of a write, or else usually the last one that the server has applied.
-    pub zxid: i64,
-    /// 0 or an error code. A body follows only on 0, with few exceptions.
-    pub err: i32,
-}
-
-impl ReplyHeader {
-    /// Xid of watch events.
-    pub const NOTIFICATION: i32 = -1;
-    /// Xid of pings. The reply carries it even if the request did not.
-    pub const PING: i32 = -2;
-    /// Xid that clients use for auth packets.
-    pub const AUTH: i32 = -4;
-    /// Xid that clients use for setWatches.
-    pub const SET_WATCHES: i32 = -8;
-    pub const LEN: usize = 16;
-
-    pub fn decode(payload: &[u8]) -> Result<(ReplyHeader, &[u8]), ReadError> {
-        let mut r = Reader::new(payload);
-        Ok((ReplyHeader { xid: r.i32()?, zxid: r.i64()?, err: r.i32()? }, r.rest()))
-    }
-
-    #[inline]
-    pub fn encode(&self, w: &mut Writer<'_>) {
-        let mut bytes = [0; ReplyHeader::LEN];
-        bytes[..4].copy_from_slice(&self.xid.to_be_bytes());
-        bytes[4..12].copy_from_slice(&self.zxid.to_be_bytes());
-        bytes[12..].copy_from_slice(&self.err.to_be_bytes());
-        w.raw(&bytes);
-    }
-}
-
-/// Body of a watch notification.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct WatcherEvent<'a> {
-    /// Kind of event: one of the constants, or a number that only clients make.
-    pub kind: i32,
-    /// State of the connection: always [`WatcherEvent::SYNC_CONNECTED`] from a server.
-    pub state: i32,
-    pub path: Cow<'a, str>,
-}
-
-impl<'a> WatcherEvent<'a> {
-    pub const CREATED: i32 = 1;
-    pub const DELETED: i32 = 2;
-    pub const DATA_CHANGED: i32 = 3;
-    /// A child of the node was created or deleted.
-    pub const CHILDREN_CHANGED: i32 = 4;
-    /// The only state that a server sends.
-    pub const SYNC_CONNECTED: i32 = 3;
-
-    pub fn decode(body: &'a [u8]) -> Result<WatcherEvent<'a>, ReadError> {
-        let mut r = Reader::new(body);
-        Ok(WatcherEvent { kind: r.i32()?, state: r.i32()?, path: r.required_string()? })
-    }
-
-    pub fn encode(&self, w: &mut Writer<'_>) {
-        w.i32(self.kind);
-        w.i32(self.state);
-        w.string(&self.path);
-    }
-}
-
-/// Body of an auth request: credentials for the connection.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct AuthPacket<'a> {
-    /// 0; not checked.
-    pub kind: i32,
-    pub scheme: Option<Cow<'a, str>>,
-    /// Credentials in the form that the scheme requires.
-    pub auth: Option<&'a [u8]>,
-}
-
-impl<'a> AuthPacket<'a> {
-    pub fn read(r: &mut Reader<'a>) -> Result<AuthPacket<'a>, ReadError> {
-        Ok(AuthPacket { kind: r.i32()?, scheme: r.string()?, auth: r.buffer()? })
-    }
-
-    pub fn encode(&self, w: &mut Writer<'_>) {
-        w.i32(self.kind);
-        w.nullable_string(self.scheme.as_deref());
-        w.buffer(self.auth);
     }
 }

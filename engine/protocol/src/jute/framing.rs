@@ -1,6 +1,7 @@
 //! Frames payloads on the byte stream, each after its `i32` length, and appends a client's requests in that form.
 
-use super::connect::{ConnectRequest, RequestHeader};
+use super::connect::ConnectRequest;
+use super::header::RequestHeader;
 use super::primitive::{ReadError, Writer};
 use super::request::Request;
 

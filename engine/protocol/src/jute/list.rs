@@ -34,9 +34,12 @@ pub struct List<'a, T> {
 pub type StrList<'a> = List<'a, Cow<'a, str>>;
 pub type AclList<'a> = List<'a, AclItem<'a>>;
 
+/// Every bit of [`AclItem::perms`].
+const ALL_PERMS: i32 = 0b1_1111;
+
 /// The ACL that grants every permission to every client.
 pub const OPEN_ACL: AclList<'static> =
-    List::new(&[AclItem { perms: 31, scheme: Some(Cow::Borrowed("world")), id: Some(Cow::Borrowed("anyone")) }]);
+    List::new(&[AclItem { perms: ALL_PERMS, scheme: Some(Cow::Borrowed("world")), id: Some(Cow::Borrowed("anyone")) }]);
 
 impl<'a, T> List<'a, T> {
     pub const fn new(items: &'a [T]) -> List<'a, T> {

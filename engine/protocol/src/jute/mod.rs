@@ -15,6 +15,7 @@ pub mod arbitrary;
 pub mod clickhouse;
 mod connect;
 mod framing;
+mod header;
 mod internal;
 mod list;
 mod multi;
@@ -26,9 +27,11 @@ mod reply;
 mod request;
 mod response;
 mod utf8;
+mod watcher_event;
 
-pub use connect::{AuthPacket, ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, WatcherEvent};
+pub use connect::{ConnectRequest, ConnectResponse};
 pub use framing::{PREFIX_LEN, append_connect_request, append_payload, append_request, first_payload};
+pub use header::{ReplyHeader, RequestHeader};
 pub use internal::{ACT_FOR, END_SERVICE, RESTORE, append_act_for_request, append_end_request, append_restore_request};
 pub use list::{AclItem, AclList, ClientInfo, Item, List, OPEN_ACL, StrList};
 pub use multi::{MultiOp, MultiRead, MultiResult};
@@ -36,8 +39,9 @@ pub use opcode::OpCode;
 pub use primitive::{ReadError, Reader, STAT_LEN, Writer};
 pub use refusal::Refusal;
 pub use reply::{Part as ReplyPart, ReplyFrame, Vector, append_connect_response, append_notification};
-pub use request::{Create, DecodeError, Reconfig, Request, SetData, SetWatches};
+pub use request::{AuthPacket, Create, DecodeError, Reconfig, Request, SetData, SetWatches};
 pub use response::Response;
+pub use watcher_event::WatcherEvent;
 
 #[cfg(test)]
 mod tests;

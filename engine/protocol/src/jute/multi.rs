@@ -17,6 +17,8 @@ use crate::ids::Stat;
 use std::borrow::Cow;
 
 pub(super) const HEADER_LEN: usize = 9;
+/// The error field of a header that precedes no result.
+pub(super) const NO_RESULT: i32 = -1;
 
 /// Reads operations or results up to the closing header. A null path is reported only if there is no other error,
 /// because ZooKeeper checks paths after it has decoded all operations.
@@ -48,7 +50,7 @@ pub(super) fn write<'a, T: Item<'a>>(items: &List<'a, T>, w: &mut Writer<'_>) {
 pub(super) fn write_end(w: &mut Writer<'_>) {
     w.i32(-1);
     w.bool(true);
-    w.i32(-1);
+    w.i32(NO_RESULT);
 }
 
 /// The header before each operation or result.
@@ -138,7 +140,10 @@ impl<'a> Item<'a> for MultiOp<'a> {
                 | OpCode::CreateIfNotExists),
             ) => {
                 let create = Create::read(op, r)?;
-                create.path.is_some().then_some(MultiOp::Create(create)).ok_or(ReadError::Null)?
+                if create.path.is_none() {
+                    return Err(ReadError::Null);
+                }
+                MultiOp::Create(create)
             }
             Some(OpCode::SetData) => MultiOp::SetData(SetData::read(r)?),
             Some(op @ (OpCode::Delete | OpCode::Check | OpCode::CheckNotExists | OpCode::TryRemove)) => {
@@ -161,7 +166,7 @@ impl<'a> Item<'a> for MultiOp<'a> {
     }
 
     fn write(&self, w: &mut Writer<'_>) {
-        write_header(w, self.op(), -1);
+        write_header(w, self.op(), NO_RESULT);
         match self {
             MultiOp::Create(create) => create.write(w),
             MultiOp::SetData(set) => set.write(w),
@@ -215,7 +220,7 @@ impl<'a> Item<'a> for MultiRead<'a> {
             MultiRead::GetData { path, watch } => (OpCode::GetData, path, watch),
             MultiRead::GetChildren { path, watch } => (OpCode::GetChildren, path, watch),
         };
-        write_header(w, op, -1);
+        write_header(w, op, NO_RESULT);
         w.string(path);
         w.bool(*watch);
     }

@@ -18,7 +18,7 @@ const ANY_CONFIG_VERSION: i64 = -1;
 
 impl Reconfig<'_> {
     /// Creates the request to finalize the upgrade to the leader's release.
-    pub fn to_finalize() -> Reconfig<'static> {
+    pub fn finalize_upgrade() -> Reconfig<'static> {
         let leaving = Some(format!("{FINALIZE_PREFIX}{FORMAT_LEVEL}").into());
         Reconfig { joining: None, leaving, new_members: None, config_id: ANY_CONFIG_VERSION }
     }
@@ -30,13 +30,13 @@ impl Reconfig<'_> {
 
     /// Creates the request to transfer the leadership to `server`. It applies only in the epoch of `seen`, because it
     /// is resubmitted to the next leader, which must not transfer again.
-    pub fn to_lead(server: ServerId, seen: Zxid) -> Reconfig<'static> {
+    pub fn transfer_leadership(server: ServerId, seen: Zxid) -> Reconfig<'static> {
         let leaving = Some(format!("{LEADER_PREFIX}{}", server.0).into());
         Reconfig { joining: None, leaving, new_members: None, config_id: seen.wire() }
     }
 
     /// Creates the request to move this number of clients away from the server that receives it.
-    pub fn to_rebalance(clients: u16) -> Reconfig<'static> {
+    pub fn rebalance(clients: u16) -> Reconfig<'static> {
         Reconfig {
             joining: None,
             leaving: Some(format!("{CLIENTS_PREFIX}{clients}").into()),
@@ -71,11 +71,11 @@ mod tests {
 
     #[test]
     fn each_request_is_recognized_and_other_changes_are_not() {
-        let request = Reconfig::to_lead(ServerId(2), Zxid(7));
+        let request = Reconfig::transfer_leadership(ServerId(2), Zxid(7));
         assert_eq!((request.next_leader(), request.clients_to_move(), request.config_id), (Some(ServerId(2)), None, 7));
-        let rebalance = Reconfig::to_rebalance(300);
+        let rebalance = Reconfig::rebalance(300);
         assert_eq!((rebalance.next_leader(), rebalance.clients_to_move()), (None, Some(300)));
-        assert!(Reconfig::to_finalize().finalizes() && !request.finalizes());
+        assert!(Reconfig::finalize_upgrade().finalizes() && !request.finalizes());
         for other in ["2", "leader=", "leader=x", "leader=300", "2,leader=2"] {
             let change = Reconfig { leaving: Some(other.into()), ..request.clone() };
             assert_eq!(change.next_leader(), None, "{other}");

@@ -23,7 +23,7 @@ pub const STAT_LEN: usize = 68;
 pub enum ReadError {
     #[error("record is truncated")]
     Truncated,
-    /// A length below -1.
+    /// A field's length below -1, or a payload's length that is negative or above the limit.
     #[error("invalid length {0}")]
     BadLength(i32),
     #[error("a required value is null")]
@@ -51,16 +51,16 @@ impl<'a> Reader<'a> {
 
     #[inline]
     fn take<const N: usize>(&mut self) -> Result<[u8; N], ReadError> {
-        let (head, rest) = self.rest.split_first_chunk::<N>().ok_or(ReadError::Truncated)?;
+        let (taken, rest) = self.rest.split_first_chunk::<N>().ok_or(ReadError::Truncated)?;
         self.rest = rest;
-        Ok(*head)
+        Ok(*taken)
     }
 
     #[inline]
     fn take_slice(&mut self, len: usize) -> Result<&'a [u8], ReadError> {
-        let (head, rest) = self.rest.split_at_checked(len).ok_or(ReadError::Truncated)?;
+        let (taken, rest) = self.rest.split_at_checked(len).ok_or(ReadError::Truncated)?;
         self.rest = rest;
-        Ok(head)
+        Ok(taken)
     }
 
     #[inline]

@@ -1,12 +1,14 @@
 //! Appends replies and notifications to a server's output.
 
-use super::connect::{ConnectResponse, ReplyHeader, WatcherEvent};
+use super::connect::ConnectResponse;
 use super::framing::{PREFIX_LEN, append_payload};
+use super::header::ReplyHeader;
 use super::list::Item;
 use super::multi::{self, MultiResult};
 use super::opcode::OpCode;
 use super::primitive::{STAT_LEN, Writer};
 use super::response::Response;
+use super::watcher_event::WatcherEvent;
 use crate::error_code::ErrorCode;
 use crate::ids::Stat;
 use std::borrow::Cow;
@@ -173,7 +175,7 @@ impl<'o> ReplyFrame<'o> {
     pub fn fail_part(&mut self, part: Part, error: impl Into<i32>) {
         self.truncate(part.body);
         // The error code is the last field of the part's header.
-        self.writer.patch_i32(self.start + part.body - 4, error.into());
+        self.writer.patch_i32(self.start + part.body - size_of::<i32>(), error.into());
     }
 
     /// Removes the last part, with its header.

@@ -1,7 +1,6 @@
 //! Bodies of requests.
 
 use super::clickhouse::{self, CheckStat, ListChildren, Part};
-use super::connect::AuthPacket;
 use super::list::{AclList, List, StrList};
 use super::multi::{self, MultiOp, MultiRead};
 use super::opcode::OpCode;
@@ -12,10 +11,10 @@ use thiserror::Error;
 /// Reason why the body of a request cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum DecodeError {
-    /// The body does not fit the opcode: -5, the connection stays open.
+    /// The body does not fit the opcode: usually `MarshallingError`, see [`DecodeError::refusal`].
     #[error("malformed request: {0}")]
     Malformed(#[from] ReadError),
-    /// No client may send this opcode: -6 with zxid -1, then the connection is closed.
+    /// No client may send this opcode: `Unimplemented` with zxid -1, then the connection is closed.
     #[error("opcode {0} is not implemented")]
     Unimplemented(i32),
 }
@@ -155,14 +154,18 @@ pub struct Create<'a> {
     pub ttl: Option<i64>,
 }
 
-impl Create<'_> {
-    #[inline]
-    fn is_ephemeral(&self) -> bool {
-        self.op != OpCode::CreateContainer && matches!(self.flags, 1 | 3)
-    }
-}
+// Values of `Create::flags`.
+const EPHEMERAL: i32 = 1;
+const EPHEMERAL_SEQUENTIAL: i32 = 3;
+/// ZooKeeper's encoding of a missing TTL.
+const NO_TTL: i64 = -1;
 
 impl<'a> Create<'a> {
+    #[inline]
+    fn is_ephemeral(&self) -> bool {
+        self.op != OpCode::CreateContainer && matches!(self.flags, EPHEMERAL | EPHEMERAL_SEQUENTIAL)
+    }
+
     #[inline]
     pub(super) fn read(op: OpCode, r: &mut Reader<'a>) -> Result<Create<'a>, ReadError> {
         let (path, data, acl, flags) = (r.string()?, r.buffer()?, List::read(r)?, r.i32()?);
@@ -177,7 +180,7 @@ impl<'a> Create<'a> {
         List::write_nullable(self.acl.as_ref(), w);
         w.i32(self.flags);
         if self.op == OpCode::CreateTtl {
-            w.i64(self.ttl.unwrap_or(-1));
+            w.i64(self.ttl.unwrap_or(NO_TTL));
         }
     }
 }
@@ -220,7 +223,7 @@ pub struct SetWatches<'a> {
 }
 
 impl<'a> SetWatches<'a> {
-    fn read(r: &mut Reader<'a>, persistent: bool) -> Result<SetWatches<'a>, ReadError> {
+    fn read(op: OpCode, r: &mut Reader<'a>) -> Result<SetWatches<'a>, ReadError> {
         let mut watches = SetWatches {
             relative_zxid: r.i64()?,
             data: List::read_required(r)?,
@@ -229,7 +232,7 @@ impl<'a> SetWatches<'a> {
             persistent: List::new(&[]),
             persistent_recursive: List::new(&[]),
         };
-        if persistent {
+        if op == OpCode::SetWatches2 {
             watches.persistent = List::read_required(r)?;
             watches.persistent_recursive = List::read_required(r)?;
         }
@@ -237,15 +240,37 @@ impl<'a> SetWatches<'a> {
     }
 
     #[inline]
-    fn write(&self, w: &mut Writer<'_>, persistent: bool) {
+    fn write(&self, op: OpCode, w: &mut Writer<'_>) {
         w.i64(self.relative_zxid);
         self.data.write(w);
         self.exist.write(w);
         self.child.write(w);
-        if persistent {
+        if op == OpCode::SetWatches2 {
             self.persistent.write(w);
             self.persistent_recursive.write(w);
         }
+    }
+}
+
+/// Body of an auth request: credentials for the connection.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AuthPacket<'a> {
+    /// 0; not checked.
+    pub kind: i32,
+    pub scheme: Option<Cow<'a, str>>,
+    /// Credentials in the form that the scheme requires.
+    pub auth: Option<&'a [u8]>,
+}
+
+impl<'a> AuthPacket<'a> {
+    pub fn read(r: &mut Reader<'a>) -> Result<AuthPacket<'a>, ReadError> {
+        Ok(AuthPacket { kind: r.i32()?, scheme: r.string()?, auth: r.buffer()? })
+    }
+
+    pub fn encode(&self, w: &mut Writer<'_>) {
+        w.i32(self.kind);
+        w.nullable_string(self.scheme.as_deref());
+        w.buffer(self.auth);
     }
 }
 
@@ -295,8 +320,8 @@ impl<'a> Request<'a> {
             OpCode::MultiRead => Request::MultiRead(multi::read(r)?),
             OpCode::CloseSession => Request::CloseSession,
             OpCode::Auth => Request::Auth(AuthPacket::read(r)?),
-            OpCode::SetWatches => Request::SetWatches(SetWatches::read(r, false)?),
-            OpCode::SetWatches2 => Request::SetWatches2(SetWatches::read(r, true)?),
+            OpCode::SetWatches => Request::SetWatches(SetWatches::read(op, r)?),
+            OpCode::SetWatches2 => Request::SetWatches2(SetWatches::read(op, r)?),
             OpCode::AddWatch => Request::AddWatch { path: r.required_string()?, mode: r.i32()? },
             OpCode::RemoveWatches => Request::RemoveWatches { path: r.required_string()?, kind: r.i32()? },
             OpCode::CheckWatches => Request::CheckWatches { path: r.required_string()?, kind: r.i32()? },
@@ -394,8 +419,8 @@ impl<'a> Request<'a> {
             Request::Multi(ops) => multi::write(ops, w),
             Request::MultiRead(ops) => multi::write(ops, w),
             Request::Auth(auth) => auth.encode(w),
-            Request::SetWatches(watches) => watches.write(w, false),
-            Request::SetWatches2(watches) => watches.write(w, true),
+            Request::SetWatches(watches) => watches.write(OpCode::SetWatches, w),
+            Request::SetWatches2(watches) => watches.write(OpCode::SetWatches2, w),
             Request::GetEphemerals { prefix } => w.nullable_string(prefix.as_deref()),
             Request::Reconfig(reconfig) => {
                 w.nullable_string(reconfig.joining.as_deref());

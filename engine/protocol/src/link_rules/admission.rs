@@ -67,33 +67,34 @@ pub fn dials_first(server: ServerId, other: ServerId) -> bool {
 mod tests {
     use super::*;
 
-    const OWN_ID: ServerId = ServerId(2);
+    const LOCAL_ID: ServerId = ServerId(2);
 
     fn from_member(id: u8, existing_link: LinkState) -> InboundConnection {
         InboundConnection { peer: ServerId(id), incarnation: 7, is_member: true, existing_link }
     }
 
     #[test]
-    fn unlisted_server_connects_only_if_guests_are_allowed() {
+    fn unlisted_server_connects_only_if_non_members_are_allowed() {
         for id in [1, 3] {
-            let guest = InboundConnection { is_member: false, ..from_member(id, LinkState::Up { incarnation: 7 }) };
-            assert_eq!(guest.check(OWN_ID, true), Ok(()));
-            assert_eq!(guest.check(OWN_ID, false), Err(AdmissionError::NotAMember));
+            let non_member =
+                InboundConnection { is_member: false, ..from_member(id, LinkState::Up { incarnation: 7 }) };
+            assert_eq!(non_member.check(LOCAL_ID, true), Ok(()));
+            assert_eq!(non_member.check(LOCAL_ID, false), Err(AdmissionError::NotAMember));
         }
     }
 
     #[test]
     fn higher_id_wins_when_both_servers_dial() {
         for state in [LinkState::Handshaking, LinkState::Up { incarnation: 7 }] {
-            assert_eq!(from_member(3, state).check(OWN_ID, false), Ok(()));
-            assert_eq!(from_member(1, state).check(OWN_ID, false), Err(AdmissionError::Redundant));
+            assert_eq!(from_member(3, state).check(LOCAL_ID, false), Ok(()));
+            assert_eq!(from_member(1, state).check(LOCAL_ID, false), Err(AdmissionError::Redundant));
         }
     }
 
     #[test]
     fn lower_id_connects_if_its_process_has_no_connection() {
         for state in [LinkState::Down, LinkState::Up { incarnation: 8 }] {
-            assert_eq!(from_member(1, state).check(OWN_ID, false), Ok(()));
+            assert_eq!(from_member(1, state).check(LOCAL_ID, false), Ok(()));
         }
     }
 }

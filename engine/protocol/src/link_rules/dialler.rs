@@ -13,6 +13,12 @@ use std::collections::VecDeque;
 const STABLE_LINK_AGE: Duration = Duration::from_secs(1);
 /// Backoff after a rejection by a peer that dials first, in multiples of [`DialConfig::retry_max`].
 const REJECTED_BACKOFF_FACTOR: u32 = 12;
+/// One round in this many has a long connect timeout.
+const LONG_TIMEOUT_PERIOD: u32 = 4;
+/// The long timeout, in multiples of [`DialConfig::connect_timeout`].
+const LONG_TIMEOUT_FACTOR: u32 = 4;
+/// Keeps the shift that doubles the backoff from overflowing.
+const MAX_BACKOFF_DOUBLINGS: u32 = 16;
 
 #[derive(Clone, Copy, Debug)]
 pub struct DialConfig {
@@ -45,7 +51,7 @@ enum State {
     /// No address is known yet.
     Resolving,
     /// An attempt is in progress, or the link is up.
-    Connected,
+    Active,
 }
 
 /// Schedule of the connections to one peer, whose addresses have the type `A`.
@@ -104,15 +110,15 @@ impl<A: Copy> Dialler<A> {
     /// Returns the timeout of the next attempt. Most are short: the kernel retransmits a SYN only after a second, so a
     /// new attempt finds a restarted server sooner. Every fourth round allows for a long round trip.
     pub fn connect_timeout(&self) -> Duration {
-        let is_long = self.failed_rounds % 4 == 3;
-        if is_long { self.connect_timeout.saturating_mul(4) } else { self.connect_timeout }
+        let is_long = self.failed_rounds % LONG_TIMEOUT_PERIOD == LONG_TIMEOUT_PERIOD - 1;
+        if is_long { self.connect_timeout.saturating_mul(LONG_TIMEOUT_FACTOR) } else { self.connect_timeout }
     }
 
     /// Returns the time of the next step; `None` while it depends on a connection or a lookup.
     pub fn due(&self) -> Option<Instant> {
         match self.state {
             State::Waiting(until) => Some(until),
-            State::Resolving | State::Connected => None,
+            State::Resolving | State::Active => None,
         }
     }
 
@@ -128,7 +134,7 @@ impl<A: Copy> Dialler<A> {
             self.untried.extend(&self.known);
         }
         let address = self.untried.pop_front();
-        self.state = if address.is_some() { State::Connected } else { State::Resolving };
+        self.state = if address.is_some() { State::Active } else { State::Resolving };
         address.map(DialStep::Connect)
     }
 
@@ -154,7 +160,7 @@ impl<A: Copy> Dialler<A> {
 
     /// Records that the link is up, whichever side has opened it.
     pub fn on_link_up(&mut self, now: Instant) {
-        self.state = State::Connected;
+        self.state = State::Active;
         self.up_since = Some(now);
         self.untried.clear();
     }
@@ -180,8 +186,8 @@ impl<A: Copy> Dialler<A> {
 
     /// Counts a failed round, and returns the backoff after it.
     fn next_backoff(&mut self) -> Duration {
-        // The exponent is capped so that the shift cannot overflow.
-        let full = self.retry_min.saturating_mul(1 << self.failed_rounds.min(16)).min(self.retry_max);
+        let full =
+            self.retry_min.saturating_mul(1 << self.failed_rounds.min(MAX_BACKOFF_DOUBLINGS)).min(self.retry_max);
         self.failed_rounds = self.failed_rounds.saturating_add(1);
         self.jitter(full)
     }

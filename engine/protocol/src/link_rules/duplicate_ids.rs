@@ -95,7 +95,7 @@ impl ClaimHistory {
         ClaimDecision::ReplaceIdle
     }
 
-    /// Sets the process whose disk consensus has found to be superseded. Only the last one is remembered.
+    /// Sets the process whose disk has been replaced by a newer one. Only the last one is remembered.
     pub fn set_superseded(&mut self, incarnation: Option<u64>) {
         self.superseded = incarnation;
     }

@@ -12,6 +12,8 @@ use std::sync::Arc;
 const REALM: &str = "zk-sasl-md5";
 const SERVICE: &str = "zookeeper/zk-sasl-md5";
 const PEER_SERVICE: &str = "zookeeper-quorum/zk-quorum-sasl-md5";
+/// A nonce is used once, so its count is always 1.
+const FIRST_NONCE_COUNT: &str = "00000001";
 /// Longest response, as in Java.
 const MAX_RESPONSE_BYTES: usize = 4096;
 
@@ -135,7 +137,7 @@ impl Initiator for DigestMd5Login {
             ("cnonce", self.nonce.as_bytes()),
             ("digest-uri", self.service.as_bytes()),
         ];
-        let unquoted = [("charset", "utf-8"), ("nc", "00000001"), ("qop", "auth")];
+        let unquoted = [("charset", "utf-8"), ("nc", FIRST_NONCE_COUNT), ("qop", "auth")];
         let directives = quoted.iter().map(|(name, value)| ((*name).to_owned(), value.to_vec()));
         let directives =
             directives.chain(unquoted.iter().map(|(name, value)| ((*name).to_owned(), value.as_bytes().to_vec())));
@@ -206,7 +208,7 @@ impl Directives {
         self.get(name).ok_or_else(|| format!("the response has no {name}"))
     }
 
-    /// Returns the directive as text, in the encoding that the client states.
+    /// Returns the directive as text, in the encoding that the client states. A missing directive is empty.
     fn text(&self, name: &str) -> Result<String, String> {
         let bytes = self.get(name).unwrap_or_default();
         if self.get("charset").is_none() {
@@ -224,7 +226,7 @@ impl Directives {
             ("charset", equals_if_present("charset", "utf-8")),
             ("realm", self.get("realm") == Some(REALM.as_bytes())),
             ("nonce", self.get("nonce") == Some(nonce.as_bytes())),
-            ("nc", equals("nc", "00000001")),
+            ("nc", equals("nc", FIRST_NONCE_COUNT)),
             ("qop", equals_if_present("qop", "auth")),
             ("digest-uri", equals("digest-uri", SERVICE)),
         ];

@@ -15,6 +15,7 @@ use std::sync::Arc;
 /// PBKDF2 iterations for a password, which is the RFC's minimum.
 const ITERATIONS: u32 = 4096;
 const MAX_ITERATIONS: u32 = 1_000_000;
+const SALT_BYTES: usize = 16;
 /// The header for no channel binding and no authorization identity. The client's final message repeats it in Base64.
 const GS2_HEADER: &str = "n,,";
 const GS2_HEADER_BASE64: &str = "biws";
@@ -63,7 +64,7 @@ impl Keys {
 }
 
 fn salt(secret: &Hash, user: &str) -> Vec<u8> {
-    hmac_sha256(secret, user.as_bytes())[..16].to_vec()
+    hmac_sha256(secret, user.as_bytes())[..SALT_BYTES].to_vec()
 }
 
 fn salted_password(password: &str, salt: &[u8], iterations: u32) -> Hash {
@@ -131,7 +132,7 @@ enum State {
 
 impl Debug for ServerExchange {
     fn fmt(&self, f: &mut Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Conversation").finish_non_exhaustive()
+        f.debug_struct("ServerExchange").finish_non_exhaustive()
     }
 }
 

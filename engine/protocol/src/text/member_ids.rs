@@ -9,7 +9,7 @@ const PREFIX: &str = "Ensemble: ";
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MemberIds {
     /// The server that responds. It may follow without being a member.
-    pub own: u8,
+    pub server_id: u8,
     pub members: Vec<u8>,
     /// Members that do not follow, or have not caught up. Only the leader reports any.
     pub absent: Vec<u8>,
@@ -24,18 +24,18 @@ impl MemberIds {
             let list = line.split(' ').find_map(|field| field.strip_prefix(name)).unwrap_or_default();
             list.split(',').filter_map(|id| id.parse().ok()).collect()
         };
-        Some(MemberIds { own: *ids("id=").first()?, members: ids("members="), absent: ids("absent=") })
+        Some(MemberIds { server_id: *ids("id=").first()?, members: ids("members="), absent: ids("absent=") })
     }
 
     pub fn is_member(&self) -> bool {
-        self.members.contains(&self.own)
+        self.members.contains(&self.server_id)
     }
 }
 
 impl fmt::Display for MemberIds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let list = |ids: &[u8]| ids.iter().map(u8::to_string).collect::<Vec<_>>().join(",");
-        write!(f, "{PREFIX}id={} members={}", self.own, list(&self.members))?;
+        write!(f, "{PREFIX}id={} members={}", self.server_id, list(&self.members))?;
         if self.absent.is_empty() { Ok(()) } else { write!(f, " absent={}", list(&self.absent)) }
     }
 }

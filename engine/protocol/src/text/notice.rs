@@ -31,10 +31,10 @@ impl<'a> Notice<'a> {
         })
     }
 
-    /// Returns the text of the reason in a response; empty if there is none.
-    pub fn reason(srvr: &'a str) -> &'a str {
+    /// Returns the text of the reason in a response, if it has one. ZooKeeper gives none.
+    pub fn reason(srvr: &'a str) -> Option<&'a str> {
         let reason = |notice| if let Notice::Reason(text) = notice { Some(text) } else { None };
-        Notice::all(srvr).find_map(reason).unwrap_or_default()
+        Notice::all(srvr).find_map(reason)
     }
 }
 

@@ -96,7 +96,7 @@ fn srvr_notices_round_trip() {
     let lines = "Warning: a: b\nUpgrade: not finalized\nTakeover: not finalized\nReason: c: d\n";
     assert_eq!(notices.map(|notice| format!("{notice}\n")).concat(), lines);
     assert_eq!(Notice::all(&format!("Mode: leader\n{lines}")).collect::<Vec<_>>(), notices);
-    assert_eq!([Notice::reason(lines), Notice::reason("Mode: leader\n")], ["c: d", ""]);
+    assert_eq!([Notice::reason(lines), Notice::reason("Mode: leader\n")], [Some("c: d"), None]);
 }
 
 #[test]

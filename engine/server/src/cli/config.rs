@@ -1,9 +1,9 @@
-//! `ringkeeper config`: prints the effective settings with their sources, or checks whether a server would start with
-//! them.
+//! `ringkeeper config`: prints, checks or converts a server's configuration.
 
+use super::config_loading::{ConfigFile, available_cores, load_config, read_inputs};
 use super::machine::{self, Findings};
 use super::setting_flags::SettingFlag;
-use super::{ConfigFile, Failure, load, other_machine, print};
+use super::{Failure, other_machine, print};
 use clap::builder::PossibleValue;
 use clap::{Arg, ArgAction, Args};
 use ringkeeper_config::clickhouse::{self, ClickHouseConfigError, Loss};
@@ -80,7 +80,7 @@ pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCo
     if arguments.check {
         return check(arguments, flags);
     }
-    let (config, problems) = load(&arguments.file, flags)?;
+    let (config, problems) = load_config(&read_inputs(&arguments.file, flags)?)?;
     eprint!("{problems}");
     if let Some(failure) = &config.access.sasl_failure {
         eprintln!("warning: the server would not start: {failure}");
@@ -89,10 +89,10 @@ pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCo
 }
 
 fn check(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCode, Failure> {
-    let inputs = super::inputs(&arguments.file, flags)?;
+    let inputs = read_inputs(&arguments.file, flags)?;
     // The local checks fork and set environment variables, so they must run before `other_machine::check` starts
     // threads, even if their result is discarded.
-    let local = match Config::load(&inputs, super::cores()) {
+    let local = match Config::load(&inputs, available_cores()) {
         Ok((config, problems)) => {
             // This is not part of `machine::check`, because `doctor` has a separate rule for the runtime.
             let runtime = start::check_runtime(&config).err().map(|error| (error.status(), error.to_string()));
@@ -135,8 +135,8 @@ fn convert_keeper_config(files: &[PathBuf], accepted: &[Loss]) -> Result<ExitCod
 /// Formats the name, value and source of each setting in aligned columns.
 fn format_settings(config: &Config) -> String {
     let mut settings = config.settings.effective();
-    if let Some(port) =
-        settings.iter_mut().find(|setting| setting.name == keys::CLIENT_PORT.name && !config.clients.plain)
+    if !config.clients.plain
+        && let Some(port) = settings.iter_mut().find(|setting| setting.name == keys::CLIENT_PORT.name)
     {
         "(none)".clone_into(&mut port.value);
     }

@@ -1,8 +1,9 @@
 //! `ringkeeper doctor`: the command line of [`crate::doctor`].
 
-use super::progress::Progress;
+use super::config_loading::{ConfigFile, available_cores, read_inputs};
+use super::progress::StatusLine;
 use super::setting_flags::SettingFlag;
-use super::{ConfigFile, Failure, inputs, print};
+use super::{Failure, print};
 use crate::doctor::{DoctorOptions, Severity, examine};
 use anyhow::Context as _;
 use clap::{Args, value_parser};
@@ -74,13 +75,13 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCode, Failure> {
-    let inputs = inputs(&arguments.file, flags)?;
+    let inputs = read_inputs(&arguments.file, flags)?;
     // The flag guards no other data, so relaxed ordering is enough.
     let stop = Arc::new(AtomicBool::new(false));
     install_signal_handlers(&stop).context("cannot install signal handlers")?;
-    let mut progress = Progress::new("");
+    let mut progress = StatusLine::new();
     let show_progress = |done: u32, total: u32| progress.show(&format!("timing log writes: {done} of {total}"));
-    let report = examine(&build_options(arguments, inputs, &stop), show_progress);
+    let report = examine(&run_config_checks(arguments, inputs, &stop), show_progress);
     drop(progress);
     if stop.load(Ordering::Relaxed) {
         eprintln!("interrupted");
@@ -95,7 +96,8 @@ pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCo
     })
 }
 
-fn build_options(arguments: &Arguments, mut inputs: Inputs, stop: &Arc<AtomicBool>) -> DoctorOptions {
+/// Loads the configuration and runs the checks of `config --check`. Returns their results as input for `examine`.
+fn run_config_checks(arguments: &Arguments, mut inputs: Inputs, stop: &Arc<AtomicBool>) -> DoctorOptions {
     // Problems are ignored here, because loading the configuration below reports them. The directories may still be
     // right.
     let settings = Settings::resolve(&inputs, &mut Problems::default());
@@ -110,7 +112,7 @@ fn build_options(arguments: &Arguments, mut inputs: Inputs, stop: &Arc<AtomicBoo
         }
         PathBuf::from(DEFAULT_DATA_DIR)
     });
-    let config = Config::load(&inputs, super::cores());
+    let config = Config::load(&inputs, available_cores());
     // The host checks need a valid configuration. The errors of an invalid one are reported through `config`.
     let findings = config.as_ref().map(|(config, _)| super::machine::check(config)).unwrap_or_default();
     DoctorOptions {

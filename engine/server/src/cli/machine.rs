@@ -1,6 +1,8 @@
 //! Checks this machine for `config --check` and `doctor`: directories, TLS and Kerberos files, host names and listen
-//! addresses. It changes nothing and accepts no connection.
+//! addresses. It changes no file and accepts no connection.
 
+use super::config_loading::configure_kerberos;
+use super::dns::resolve_all;
 use crate::doctor::Certificates;
 use ringkeeper_config::exit::Status;
 use ringkeeper_config::{Config, Setting, keys};
@@ -8,14 +10,8 @@ use ringkeeper_daemon::{directory, sasl, start, tls};
 use ringkeeper_host::clock;
 use std::fs;
 use std::io::ErrorKind;
-use std::net::{SocketAddr, ToSocketAddrs};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::sync::mpsc::channel;
-use std::time::{Duration, Instant};
-
-/// Time limit for resolving all names together.
-const DNS_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Findings {
@@ -26,10 +22,10 @@ pub(super) struct Findings {
     pub(super) certificates: Certificates,
 }
 
-/// Checks the machine for a server with this configuration.
+/// Checks the machine for a server with this configuration. Call it before any thread starts, because it applies the
+/// Kerberos configuration to this process's environment.
 pub(super) fn check(config: &Config) -> Findings {
-    let mut findings =
-        Findings { warnings: super::configure_kerberos(config).into_iter().collect(), ..Findings::default() };
+    let mut findings = Findings { warnings: configure_kerberos(config).into_iter().collect(), ..Findings::default() };
     let directories = directory::examine(config).and_then(|()| directory::examine_access(config));
     findings.errors.extend(directories.err().map(|error| (error.status, error.to_string())));
     findings.errors.extend(audit_file_error(config).map(|error| (Status::Failed, error)));
@@ -40,7 +36,7 @@ pub(super) fn check(config: &Config) -> Findings {
     }
     findings.warnings.extend(world_readable_secrets(config));
     let names = host_names(config);
-    for (name, result) in names.iter().zip(resolve(&names.iter().map(|name| &*name.host).collect::<Vec<_>>())) {
+    for (name, result) in names.iter().zip(resolve_all(&names.iter().map(|name| &*name.host).collect::<Vec<_>>())) {
         let Err(reason) = result else { continue };
         let HostName { host, setting, is_listener } = name;
         let message =
@@ -73,7 +69,7 @@ fn check_tls(config: &Config, Findings { errors, warnings, certificates }: &mut 
     }
     let expiries = tls::Expiries::new(expiries);
     for expiry in expiries.due(now) {
-        let list = if expiry.is_over(now) { &mut certificates.rejected } else { &mut certificates.expiring };
+        let list = if expiry.has_expired(now) { &mut certificates.rejected } else { &mut certificates.expiring };
         list.push(expiry.message(now));
     }
     certificates.first_expiry = expiries.first().filter(|first| !first.is_due(now)).map(|first| first.message(now));
@@ -150,27 +146,6 @@ fn host_names(config: &Config) -> Vec<HostName> {
         }
     }
     names
-}
-
-/// Resolves all names at the same time, so that an unresponsive name server costs the time limit only once.
-pub(super) fn resolve(names: &[&str]) -> Vec<Result<Vec<SocketAddr>, String>> {
-    let (sender, receiver) = channel();
-    for (index, name) in names.iter().enumerate() {
-        let (sender, host) = (sender.clone(), (*name).to_owned());
-        std::thread::spawn(move || {
-            let result = (host.as_str(), 0).to_socket_addrs().map(Iterator::collect).map_err(|error| error.to_string());
-            // The receiver may be gone: after the time limit the result is not needed.
-            let _ = sender.send((index, result));
-        });
-    }
-    drop(sender);
-    let mut results = vec![Err("the DNS lookup timed out".to_owned()); names.len()];
-    let deadline = Instant::now() + DNS_TIMEOUT;
-    // The loop ends early when all names are resolved.
-    while let Ok((index, result)) = receiver.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-        results[index] = result;
-    }
-    results
 }
 
 #[cfg(test)]

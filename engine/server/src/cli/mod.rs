@@ -1,10 +1,13 @@
-//! The entry point of the command line: parses it, loads the configuration, and runs the server or another subcommand.
+//! The entry point of the command line: parses it and runs the subcommand.
 
 mod admin_client;
 mod config;
+mod config_loading;
 mod dev;
+mod dns;
 mod doctor;
 mod ensemble;
+mod failure;
 mod help;
 mod machine;
 mod members;
@@ -13,7 +16,9 @@ mod other_machine;
 mod pages;
 mod progress;
 mod report;
+mod serve;
 mod setting_flags;
+mod shared_flags;
 mod shell;
 mod status;
 mod takeover;
@@ -21,46 +26,23 @@ mod top;
 mod zookeeper_limits;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{ArgMatches, Args, Command, CommandFactory as _, FromArgMatches as _, Parser};
+use clap::{ArgMatches, Command, CommandFactory as _, FromArgMatches as _, Parser};
+use config_loading::{ConfigFile, configure_kerberos};
+use failure::Failure;
 use help::reflow_help;
 use ringkeeper_config::exit::{self, Status};
-use ringkeeper_config::{Config, Inputs, Problems, keys};
-use ringkeeper_connect::directories;
-use ringkeeper_daemon::start::{self, RuntimeControls};
-use ringkeeper_daemon::{logging, sasl};
 use ringkeeper_status::version;
-use setting_flags::{SettingFlag, with_common_settings};
+use setting_flags::with_common_settings;
 use std::ffi::OsString;
-use std::fmt::Display;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-
-const SERVE_EXAMPLES: &str = "\
-Examples:
-  Start in an empty directory, for local clients only:
-    ringkeeper serve --data-dir /tmp/rk --client-port-address 127.0.0.1
-  Use ZooKeeper's configuration file:
-    ringkeeper serve /etc/zookeeper/conf/zoo.cfg
-  Override the port, and any other setting by its zoo.cfg name:
-    ringkeeper serve zoo.cfg --client-port 2182 --set snapCount=50000
-  Start a member of the ensemble that the file lists (server.1=, server.2=, ...):
-    ringkeeper serve zoo.cfg --id 2
-  Read settings from the environment, as in a container:
-    RINGKEEPER_DATA_DIR=/data RINGKEEPER_LOGGING_FORMAT=json ringkeeper serve
-
-Flags override environment variables, which override the file, which overrides the defaults. `ringkeeper config` shows
-the effective values.
-
-SIGTERM and SIGINT stop the server. SIGHUP reloads the configuration: the server applies the settings that can change
-at run time, and logs which ones changed and which need a restart.";
 
 /// A ZooKeeper-compatible coordination server. Existing clients work unchanged.
 #[derive(Parser)]
 #[command(name = "ringkeeper", version = version::long(), max_term_width = 110, verbatim_doc_comment)]
 enum Invocation {
     /// Run a server
-    #[command(args = setting_flags::definitions(), after_help = format!("{SERVE_EXAMPLES}\n\n{}", exit::help()))]
+    #[command(args = setting_flags::definitions(), after_help = format!("{}\n\n{}", serve::EXAMPLES, exit::help()))]
     Serve(ConfigFile),
     Config(config::Arguments),
     Doctor(doctor::Arguments),
@@ -84,7 +66,7 @@ pub fn main() -> ExitCode {
     let matches = parse(&arguments).unwrap_or_else(|error| with_tip(error, &arguments).exit());
     let (_, subcommand) = matches.subcommand().expect("clap requires a subcommand");
     let outcome = match Invocation::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
-        Invocation::Serve(file) => serve(file, setting_flags::collect(subcommand)),
+        Invocation::Serve(file) => serve::run(file, setting_flags::collect(subcommand)),
         Invocation::Config(arguments) => config::run(&arguments, &setting_flags::collect(subcommand)),
         Invocation::Doctor(arguments) => doctor::run(&arguments, &setting_flags::collect(subcommand)),
         Invocation::Dev(arguments) => dev::run(&arguments),
@@ -95,42 +77,13 @@ pub fn main() -> ExitCode {
         Invocation::Top(arguments) => top::run(&arguments),
         Invocation::Report(arguments) => report::run(&arguments),
         Invocation::Offline(tool) => offline::run(&tool),
-        Invocation::Man(arguments) => pages::manual(&arguments),
-        Invocation::Completions(arguments) => Ok(pages::completions(&arguments)),
+        Invocation::Man(arguments) => pages::write_manual(&arguments),
+        Invocation::Completions(arguments) => Ok(pages::print_completions(&arguments)),
     };
     outcome.unwrap_or_else(|Failure { status, lines }| {
         lines.iter().for_each(|line| eprintln!("{line}"));
         status.into()
     })
-}
-
-/// Reason why a command has failed.
-struct Failure {
-    status: Status,
-    /// Message for standard error.
-    lines: Vec<String>,
-}
-
-impl Failure {
-    fn new(status: Status, error: impl Display) -> Failure {
-        Failure { status, lines: vec![format!("error: {error}")] }
-    }
-
-    fn usage(error: impl Display) -> Failure {
-        Failure::new(Status::Usage, error)
-    }
-}
-
-impl From<Problems> for Failure {
-    fn from(problems: Problems) -> Failure {
-        Failure { status: problems.status(), lines: problems.to_string().lines().map(str::to_owned).collect() }
-    }
-}
-
-impl From<anyhow::Error> for Failure {
-    fn from(error: anyhow::Error) -> Failure {
-        Failure::new(Status::Failed, format!("{error:#}"))
-    }
 }
 
 /// Adds a tip for mistakes that come from habits with other commands.
@@ -162,92 +115,23 @@ fn command() -> Command {
     reflow_help(Invocation::command())
 }
 
-#[derive(Args)]
-struct ConfigFile {
-    /// Configuration file in ZooKeeper's format (optional)
-    #[arg(id = "file", value_name = "zoo.cfg")]
-    path: Option<PathBuf>,
-}
-
-impl ConfigFile {
-    fn read(&self) -> Result<Option<(PathBuf, Vec<u8>)>, Failure> {
-        self.path.as_deref().map(read_config_file).transpose()
-    }
-}
-
-fn serve(file: ConfigFile, flags: Vec<SettingFlag>) -> Result<ExitCode, Failure> {
-    let mut inputs = Inputs { file: file.read()?, env: ringkeeper_connect::settings_environment(), flags };
-    inputs.env = directories::server_environment(inputs.clone());
-    let (config, problems) = validate(&inputs)?;
-    let kerberos_warning = configure_kerberos(&config);
-    let logging = logging::start(&config.logging)?;
-    for warning in problems.warnings.iter().map(ToString::to_string).chain(kerberos_warning) {
-        tracing::warn!("{warning}");
-    }
-    let reload = Box::new(move || {
-        file.read().and_then(|file| validate(&Inputs { file, ..inputs.clone() })).map_err(|failure| failure.lines)
-    });
-    let status = match start::run(config, RuntimeControls { reload, logging }) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            tracing::error!("{error}");
-            error.status().into()
-        }
-    };
-    logging::flush();
-    Ok(status)
-}
-
 /// Prints to standard output. A reader that closes the pipe, as `| head` does, is not a failure.
 fn print(text: &str) -> ExitCode {
     match io::stdout().write_all(text.as_bytes()) {
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Status::Failed.into(),
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            // Standard error may be unwritable too, and `eprintln!` would then panic.
+            let _ = writeln!(io::stderr(), "error: cannot write to standard output: {error}");
+            Status::Failed.into()
+        }
         _ => ExitCode::SUCCESS,
     }
-}
-
-/// Reads and validates the configuration. Returns it with its warnings.
-fn load(file: &ConfigFile, flags: &[SettingFlag]) -> Result<(Config, Problems), Failure> {
-    validate(&inputs(file, flags)?)
-}
-
-fn validate(inputs: &Inputs) -> Result<(Config, Problems), Failure> {
-    Ok(Config::load(inputs, cores())?)
-}
-
-/// Returns the number of cores that this process may use; 1 if that is unknown.
-fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
-}
-
-/// Gathers the sources of settings for a command other than `serve`: file, environment and flags.
-fn inputs(file: &ConfigFile, flags: &[SettingFlag]) -> Result<Inputs, Failure> {
-    directories::command_inputs(file.read()?, flags.to_vec()).map_err(|error| Failure::new(Status::Failed, error))
-}
-
-/// Applies `java.security.krb5.conf`, before the first thread starts. Returns a warning if it is ignored.
-fn configure_kerberos(config: &Config) -> Option<String> {
-    sasl::use_configuration(Path::new(config.settings.text(&keys::KERBEROS_FILE)?)).err()
-}
-
-fn read_config_file(path: &Path) -> Result<(PathBuf, Vec<u8>), Failure> {
-    std::fs::read(path).map(|bytes| (path.to_owned(), bytes)).map_err(|error| {
-        let hint = match error.kind() {
-            io::ErrorKind::NotFound => "correct the path, or omit it and pass --data-dir DIR",
-            io::ErrorKind::IsADirectory => "pass the path of the file, not of its directory",
-            io::ErrorKind::PermissionDenied => "make it readable by the user that the server runs as",
-            _ => "pass a readable file",
-        };
-        let path = path.display();
-        Failure::new(Status::File, format!("{path}: the configuration file cannot be read: {error}; {hint}"))
-    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringkeeper_config::common;
     use ringkeeper_config::key_type::Effect;
+    use ringkeeper_config::{common, keys};
 
     #[test]
     fn the_command_line_is_consistent() {

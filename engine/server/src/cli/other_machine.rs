@@ -1,20 +1,22 @@
 //! `config --check` on a machine that is none of the configuration's servers, as in CI. It validates the file alone.
 
-use super::machine::{Findings, resolve};
+use super::config_loading::available_cores;
+use super::dns::resolve_all;
+use super::machine::Findings;
 use ringkeeper_config::{Config, Inputs, Member, Problems, Settings, keys};
 use std::io::ErrorKind;
 use std::net::UdpSocket;
 use std::path::Path;
 
-/// Validates the file alone. Returns `None` if this machine may be one of the servers, or if the `server.N` entries or
-/// `dataDir` are unusable, which the local check reports.
+/// Validates the file alone, and prints a note about the skipped checks. Returns `None` if this machine may be one of
+/// the servers, or if the `server.N` entries or `dataDir` are unusable, which the local check reports.
 pub(super) fn check(inputs: &Inputs) -> Option<(Problems, Findings)> {
     let settings = Settings::resolve(inputs, &mut Problems::default());
     let entries = settings.members(&keys::SERVER).map(|line| Member::parse(&line.name, &line.value).ok());
     let members: Vec<Member> = entries.collect::<Option<_>>()?;
     let myid = Path::new(settings.text(&keys::DATA_DIR)?).join("myid");
     let lacks_myid = myid.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound);
-    // A server that gets its ID from a setting has data, but perhaps no `myid`.
+    // A server that gets its ID from a setting may lack `myid`, but has written the `owner` file.
     if !lacks_myid || myid.with_file_name("owner").exists() || is_any_local(&members) {
         return None;
     }
@@ -46,11 +48,11 @@ pub(super) fn check(inputs: &Inputs) -> Option<(Problems, Findings)> {
 /// Returns true if a member's address can be bound here. A name that does not resolve counts as remote.
 fn is_any_local(members: &[Member]) -> bool {
     let hosts: Vec<&str> = members.iter().flat_map(|member| &member.peer).map(|(host, _)| &**host).collect();
-    resolve(&hosts).into_iter().flatten().flatten().any(|address| UdpSocket::bind(address).is_ok())
+    resolve_all(&hosts).into_iter().flatten().flatten().any(|address| UdpSocket::bind(address).is_ok())
 }
 
 fn check_file(inputs: &Inputs, has_jaas_file: bool) -> (Problems, Findings) {
-    match Config::load(inputs, super::cores()) {
+    match Config::load(inputs, available_cores()) {
         Ok((config, problems)) => {
             // A JAAS file may exist only on the servers, so only inline SASL settings can be checked here.
             let failure = if has_jaas_file { None } else { config.access.sasl_failure.as_ref() };

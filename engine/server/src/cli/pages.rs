@@ -43,7 +43,7 @@ pub(super) struct Completions {
     shell: Shell,
 }
 
-pub(super) fn completions(arguments: &Completions) -> ExitCode {
+pub(super) fn print_completions(arguments: &Completions) -> ExitCode {
     let (mut command, mut script) = (without_hidden(&super::command()), Vec::new());
     clap_complete::generate(arguments.shell, &mut command, "ringkeeper", &mut script);
     print(&String::from_utf8_lossy(&script))
@@ -58,7 +58,7 @@ fn without_hidden(command: &Command) -> Command {
         .subcommands(command.get_subcommands().filter(|command| !command.is_hide_set()).map(without_hidden))
 }
 
-pub(super) fn manual(Manual { directory }: &Manual) -> Result<ExitCode, Failure> {
+pub(super) fn write_manual(Manual { directory }: &Manual) -> Result<ExitCode, Failure> {
     let mut command = super::command().disable_help_subcommand(true);
     command.build();
     let written = std::fs::create_dir_all(directory).and_then(|()| write_pages(&command, directory));

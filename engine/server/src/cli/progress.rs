@@ -17,44 +17,55 @@ const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A line on the terminal that is overwritten as work proceeds, and removed when the value is dropped. Write errors are
 /// ignored, because they must not fail the work.
-pub(super) struct Progress {
-    label: &'static str,
+pub(super) struct StatusLine {
     is_terminal: bool,
-    steps: u64,
     last_drawn_at: Option<Instant>,
 }
 
-impl Progress {
-    /// `label` is shown before the number of steps.
-    pub(super) fn new(label: &'static str) -> Progress {
-        Progress { label, is_terminal: stderr().is_terminal(), steps: 0, last_drawn_at: None }
+impl StatusLine {
+    pub(super) fn new() -> StatusLine {
+        StatusLine { is_terminal: stderr().is_terminal(), last_drawn_at: None }
     }
 
-    /// Counts one step, and redraws the line if that is due.
-    pub(super) fn step(&mut self) {
-        self.steps += 1;
-        if self.is_terminal
-            && self.steps.is_multiple_of(STEPS_PER_CLOCK_CHECK)
-            && self.last_drawn_at.is_none_or(|last_drawn_at| last_drawn_at.elapsed() >= REDRAW_INTERVAL)
-        {
-            self.last_drawn_at = Some(Instant::now());
-            let _ = write!(stderr(), "{CLEAR_LINE}{} {}", self.label, self.steps);
-        }
-    }
-
-    /// Shows a text instead of the number of steps.
+    /// Replaces the text of the line.
     pub(super) fn show(&mut self, text: &str) {
         if self.is_terminal {
             self.last_drawn_at = Some(Instant::now());
             let _ = write!(stderr(), "{CLEAR_LINE}{text}");
         }
     }
+
+    fn is_redraw_due(&self) -> bool {
+        self.is_terminal && self.last_drawn_at.is_none_or(|at| at.elapsed() >= REDRAW_INTERVAL)
+    }
 }
 
-impl Drop for Progress {
+impl Drop for StatusLine {
     fn drop(&mut self) {
         if self.last_drawn_at.is_some() {
             let _ = write!(stderr(), "{CLEAR_LINE}");
+        }
+    }
+}
+
+/// A status line that counts steps.
+pub(super) struct Progress {
+    line: StatusLine,
+    label: &'static str,
+    steps: u64,
+}
+
+impl Progress {
+    /// `label` is shown before the number of steps.
+    pub(super) fn new(label: &'static str) -> Progress {
+        Progress { line: StatusLine::new(), label, steps: 0 }
+    }
+
+    /// Counts one step, and redraws the line if that is due.
+    pub(super) fn step(&mut self) {
+        self.steps += 1;
+        if self.steps.is_multiple_of(STEPS_PER_CLOCK_CHECK) && self.line.is_redraw_due() {
+            self.line.show(&format!("{} {}", self.label, self.steps));
         }
     }
 }

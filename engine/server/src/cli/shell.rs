@@ -1,7 +1,7 @@
 //! `ringkeeper cli`: the command line of the shell.
 
 use super::Failure;
-use super::ensemble::PropertiesFile;
+use super::shared_flags::PropertiesFile;
 use clap::Args;
 use ringkeeper_client::{Login, Tls};
 use ringkeeper_config::units;
@@ -17,6 +17,8 @@ use std::time::Duration;
 
 /// Flags of zkCli.sh that have a single dash.
 const SINGLE_DASH_FLAGS: [&str; 4] = ["-server", "-timeout", "-waitforconnection", "-client-configuration"];
+/// Flags that take a value, in addition to the connection flags in `FLAGS`.
+const FLAGS_WITH_VALUE: [&str; 6] = ["servers", "s", "timeout", "client-configuration", "file", "f"];
 
 const EXAMPLES: &str = "\
 Examples:
@@ -84,7 +86,7 @@ fn parse_milliseconds(text: &str) -> Result<u32, String> {
 }
 
 /// Adds a second dash to the flags of zkCli.sh that have one. The shell's command and its flags stay as they are.
-pub fn with_long_flags(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
+pub(super) fn with_long_flags(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut arguments: Vec<OsString> = arguments.collect();
     if arguments.get(1).is_none_or(|name| name != "cli") {
         return arguments;
@@ -99,8 +101,7 @@ pub fn with_long_flags(arguments: impl Iterator<Item = OsString>) -> Vec<OsStrin
             arguments[index] = format!("-{argument}").into();
         }
         let name = argument.trim_start_matches('-');
-        let takes_value =
-            FLAGS.contains(&name) || ["servers", "s", "timeout", "client-configuration", "file", "f"].contains(&name);
+        let takes_value = FLAGS.contains(&name) || FLAGS_WITH_VALUE.contains(&name);
         index += if takes_value { 2 } else { 1 };
     }
     arguments

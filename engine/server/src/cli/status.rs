@@ -1,7 +1,8 @@
 //! `ringkeeper status`: reports whether an ensemble serves, and what to do if it does not.
 
 use super::Failure;
-use super::ensemble::{Ensemble, PropertiesFile, Targets, seconds_parser};
+use super::ensemble::{Ensemble, Targets};
+use super::shared_flags::{PropertiesFile, seconds_parser};
 use clap::Args;
 use ringkeeper_top::health::{self, HealthStatus};
 use std::process::ExitCode;

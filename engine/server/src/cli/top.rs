@@ -1,7 +1,8 @@
 //! `ringkeeper top`: the command line of the live view.
 
 use super::Failure;
-use super::ensemble::{Ensemble, Targets, seconds_parser};
+use super::ensemble::{Ensemble, Targets};
+use super::shared_flags::seconds_parser;
 use anyhow::Context as _;
 use clap::Args;
 use ringkeeper_top::Options;

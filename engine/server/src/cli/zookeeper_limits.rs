@@ -46,7 +46,7 @@ pub(super) fn oversized_znode(tree: &Tree, zookeeper_epoch: Option<i64>) -> Opti
 
 /// Returns each type of znode in the tree that not every ZooKeeper server keeps, with advice.
 pub(super) fn unsupported_znode_types(tree: &Tree) -> impl Iterator<Item = UnsupportedType> {
-    let present = super::offline::count_by_kind(tree);
+    let present = super::offline::tree::count_by_kind(tree);
     let ttl = "the data contains TTL znodes: start ZooKeeper 3.5 or later with -Dzookeeper.extendedTypesEnabled=true, \
                or it deletes them with their children";
     let container = "the data contains container znodes: use ZooKeeper 3.5 or later, because 3.4 deletes them with \
@@ -58,7 +58,8 @@ pub(super) fn unsupported_znode_types(tree: &Tree) -> impl Iterator<Item = Unsup
 
 /// Describes each value in a `zoo.cfg` that has a unit, where ZooKeeper expects a plain number.
 pub(super) fn values_with_units(file: &Path) -> Vec<String> {
-    // The path may be a data directory instead of a configuration. There is nothing to warn about then.
+    // The path may be a data directory instead of a configuration. These warnings are only advice, so a file
+    // that cannot be read or parsed gives none.
     let text = std::fs::read(file).ok().and_then(|bytes| properties::decode(&bytes).ok());
     let entries = text.and_then(|decoded| properties::parse(&decoded.text).ok()).unwrap_or_default();
     let describe = |entry: &properties::Entry| {

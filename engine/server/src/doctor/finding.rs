@@ -23,7 +23,7 @@ impl Severity {
     }
 }
 
-/// The field names are keys of `doctor --json`, and must stay stable.
+/// The serialized names are keys of `doctor --json`, and must stay stable.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct CheckResult {
     pub severity: Severity,
@@ -34,12 +34,13 @@ pub(super) struct CheckResult {
     pub why: String,
     /// Steps of the fix, each a sentence or a command.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub remedy: Vec<String>,
+    #[serde(rename = "remedy")]
+    pub fixes: Vec<String>,
 }
 
 impl CheckResult {
     pub(super) fn new(severity: Severity, found: impl Into<String>) -> CheckResult {
-        CheckResult { severity, found: found.into(), why: String::new(), remedy: Vec::new() }
+        CheckResult { severity, found: found.into(), why: String::new(), fixes: Vec::new() }
     }
 
     pub(super) fn ok(found: impl Into<String>) -> CheckResult {
@@ -66,7 +67,7 @@ impl CheckResult {
 
     /// Adds a sentence or a command.
     pub(super) fn with_fix(mut self, step: impl Into<String>) -> CheckResult {
-        self.remedy.push(step.into());
+        self.fixes.push(step.into());
         self
     }
 

@@ -15,6 +15,7 @@ mod recommend;
 mod rules;
 mod text;
 mod timing;
+mod units;
 
 pub(crate) use facts::Certificates;
 pub(crate) use finding::Severity;
@@ -64,8 +65,8 @@ pub(crate) fn examine(options: &DoctorOptions, progress: impl FnMut(u32, u32)) -
         Ok((config, problems)) => Requirements::from_config(config, problems),
         Err(problems) => Requirements::from_invalid_config(problems, &options.data_dir, &options.log_dir),
     };
-    requirements.refused.extend_from_slice(&options.host_errors);
-    requirements.warned.extend_from_slice(&options.host_warnings);
+    requirements.config_errors.extend_from_slice(&options.host_errors);
+    requirements.config_warnings.extend_from_slice(&options.host_warnings);
     let mut facts = Facts::read(&Host, requirements, &options.unit);
     facts.certificates = options.certificates.clone();
     facts.probe(&Host, options.config.as_ref().ok().map(|(config, _)| config));
@@ -75,7 +76,7 @@ pub(crate) fn examine(options: &DoctorOptions, progress: impl FnMut(u32, u32)) -
 
 /// Times log writes. Skips a log directory that is not writable: there is a finding for that already.
 fn measure_log_latency(facts: &mut Facts, options: &DoctorOptions, progress: impl FnMut(u32, u32)) {
-    let Some(dir) = facts.log_storage().filter(|storage| storage.not_writable.is_none()) else { return };
+    let Some(dir) = facts.log_storage().filter(|storage| storage.write_error.is_none()) else { return };
     if options.writes == 0 {
         return;
     }
@@ -87,7 +88,8 @@ fn measure_log_latency(facts: &mut Facts, options: &DoctorOptions, progress: imp
 
 impl Report {
     fn from_facts(facts: Facts) -> Report {
-        let (findings, recommendation) = (rules::findings(&facts), recommend::recommend(&facts));
+        let findings = rules::findings(&facts);
+        let recommendation = recommend::recommend(&facts);
         Report { version: ringkeeper_status::version::long(), findings, recommendation, facts }
     }
 
@@ -100,7 +102,7 @@ impl Report {
     }
 
     pub(crate) fn json(&self) -> String {
-        let json = serde_json::to_string_pretty(self).expect("a report has no keys but text");
+        let json = serde_json::to_string_pretty(self).expect("all map keys of a report are strings");
         json + "\n"
     }
 }

@@ -1,8 +1,9 @@
 //! Recommends a configuration for a host, with reasons.
 
 use super::facts::{Cpus, Facts, Reachability};
-use super::rules::{TIMEOUT_STEP_MS, fastest_driver, format_micros};
+use super::rules::{TIMEOUT_STEP_MS, fastest_driver};
 use super::timing::Percentiles;
+use super::units::format_micros;
 use ringkeeper_daemon::executor::DEDICATED_CORES;
 use serde::Serialize;
 
@@ -15,8 +16,12 @@ const DRIVER_SWITCH_RATIO: f64 = 0.6;
 const CLIENT_EXECUTOR_MIN_MEMORY: u64 = 2 << 30;
 /// With less memory than this a smaller history for followers is recommended.
 const LOW_MEMORY_BYTES: u64 = 1 << 30;
+const SMALL_HISTORY_BYTES: u64 = 16 << 20;
 /// Above this write latency, snapshots should be throttled to leave bandwidth for the transaction log.
 const SLOW_SYNC_US: f64 = 5_000.0;
+/// Snapshot rate for such a disk, in bytes per second.
+const THROTTLED_SNAPSHOT_RATE: u64 = 32 << 20;
+const BATCH_BYTES: u64 = 4 << 20;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct Recommendation {
@@ -36,11 +41,12 @@ pub(super) struct Advice {
     /// Reason for this choice.
     pub why: String,
     /// Effective value, if it differs.
-    pub in_force: Option<String>,
+    #[serde(rename = "in_force")]
+    pub effective: Option<String>,
 }
 
 pub(super) fn recommend(facts: &Facts) -> Recommendation {
-    let (profile, reason) = profile(&facts.processors);
+    let (profile, reason) = profile(&facts.cpus);
     let mut settings = vec![log_driver(facts)];
     settings.extend(batching());
     if profile == "dedicated" {
@@ -50,14 +56,14 @@ pub(super) fn recommend(facts: &Facts) -> Recommendation {
     settings.push(client_cores(facts));
     settings.extend(history_size(facts).into_iter().chain(snapshot_rate(facts)).chain(failure_timeout(facts)));
     for advice in &mut settings {
-        let effective = facts.wanted.in_force.get(advice.key).cloned();
-        advice.in_force = effective.filter(|value| *value != advice.value);
+        let effective = facts.requirements.effective.get(advice.key).cloned();
+        advice.effective = effective.filter(|value| *value != advice.value);
     }
     Recommendation { profile, why: reason, settings }
 }
 
 fn advice(key: &'static str, value: impl ToString, reason: impl Into<String>) -> Advice {
-    Advice { key, value: value.to_string(), why: reason.into(), in_force: None }
+    Advice { key, value: value.to_string(), why: reason.into(), effective: None }
 }
 
 /// Returns the name of the recommended profile, and the reason for it.
@@ -75,7 +81,7 @@ fn log_driver(facts: &Facts) -> Advice {
     if facts.log_storage().is_some_and(|storage| storage.direct == Some(false)) {
         return driver("auto", "the file system does not support direct I/O, so auto selects the thread driver".into());
     }
-    if facts.kernel.uring.refused.is_some() {
+    if facts.kernel.uring.errno.is_some() {
         return driver("auto", "io_uring is not available, so auto selects the thread driver".into());
     }
     let median = |name| facts.log.iter().find(|timing| timing.driver == name)?.latency_us.map(|times| times.p50);
@@ -84,7 +90,7 @@ fn log_driver(facts: &Facts) -> Advice {
     else {
         return driver("auto", "this is the default; write latency was not measured".into());
     };
-    if facts.processors.are_busy() {
+    if facts.cpus.are_busy() {
         let reason = "this is the default; the CPUs were busy during the measurement, so the results say little about \
                    the disk";
         return driver("auto", reason.into());
@@ -113,14 +119,14 @@ fn batching() -> [Advice; 2] {
             "transactions that arrive during one fsync form the next batch (group commit); a delay only adds latency \
              to every write"
         }),
-        advice("log.batch.max.bytes", 4 << 20, {
+        advice("log.batch.max.bytes", BATCH_BYTES, {
             "smaller batches need more fsyncs for the same writes, which limits throughput"
         }),
     ]
 }
 
 fn client_cores(facts: &Facts) -> Advice {
-    let usable = facts.processors.usable();
+    let usable = facts.cpus.usable();
     let has_enough_memory = facts.memory.usable().is_none_or(|bytes| bytes >= CLIENT_EXECUTOR_MIN_MEMORY);
     let cores = |value: usize, reason: &str| advice("client.cores", value, reason);
     if usable < DEDICATED_CORES {
@@ -140,7 +146,8 @@ fn history_size(facts: &Facts) -> Option<Advice> {
     let is_low_on_memory = facts.memory.usable().is_some_and(|bytes| bytes < LOW_MEMORY_BYTES);
     let reason =
         "this host has little memory; followers that lag further behind catch up from the transaction log on disk";
-    (is_low_on_memory && facts.wanted.history_bytes > 0).then(|| advice("ensemble.history.bytes", 16 << 20, reason))
+    (is_low_on_memory && facts.requirements.history_bytes > 0)
+        .then(|| advice("ensemble.history.bytes", SMALL_HISTORY_BYTES, reason))
 }
 
 fn snapshot_rate(facts: &Facts) -> Option<Advice> {
@@ -149,7 +156,7 @@ fn snapshot_rate(facts: &Facts) -> Option<Advice> {
         "median write latency is {}: limit the snapshot rate to leave disk bandwidth for the transaction log",
         format_micros(times.p50)
     );
-    (times.p50 > SLOW_SYNC_US).then(|| advice("snapshot.rate.bytes", 32 << 20, reason))
+    (times.p50 > SLOW_SYNC_US).then(|| advice("snapshot.rate.bytes", THROTTLED_SNAPSHOT_RATE, reason))
 }
 
 /// Recommends a longer failure-detection timeout if retransmissions to the farthest peer could exceed the configured
@@ -157,10 +164,10 @@ fn snapshot_rate(facts: &Facts) -> Option<Advice> {
 fn failure_timeout(facts: &Facts) -> Option<Advice> {
     let peers =
         facts.network.peers.iter().filter(|peer| matches!(peer.outcome, Reachability::Open | Reachability::Refused));
-    let farthest = peers.max_by_key(|peer| peer.required_timeout_ms(&facts.wanted))?;
-    let needed = farthest.required_timeout_ms(&facts.wanted);
+    let farthest = peers.max_by_key(|peer| peer.required_timeout_ms(&facts.requirements))?;
+    let needed = farthest.required_timeout_ms(&facts.requirements);
     let reason = format!("the round-trip time to the farthest server is {}", format_micros(farthest.round_trip_us?));
-    (needed > facts.wanted.silence_max_ms)
+    (needed > facts.requirements.max_failure_timeout_ms)
         .then(|| advice("ensemble.silence.max.ms", needed.next_multiple_of(TIMEOUT_STEP_MS), reason))
 }
 
@@ -194,7 +201,7 @@ mod tests {
         assert_eq!(of(&machine(include_str!("fixtures/arm.txt"))), ("dedicated", "3".to_owned()));
         let mut pod = machine(include_str!("fixtures/pod.txt"));
         assert_eq!(of(&pod), ("shared", "0".to_owned()), "32 cores, of which half a one may be used");
-        pod.processors.quota = None;
+        pod.cpus.quota = None;
         assert_eq!(of(&pod), ("dedicated", "0".to_owned()), "there is no memory for a second tree");
     }
 
@@ -206,9 +213,9 @@ mod tests {
         assert_eq!(value(&facts, "log.driver").unwrap(), "auto");
         facts.log[2] = timed("thread", 110.0);
         assert_eq!(value(&facts, "log.driver").unwrap(), "thread");
-        facts.processors.load = Some(2.0);
+        facts.cpus.load = Some(2.0);
         assert_eq!(value(&facts, "log.driver").unwrap(), "auto", "measured while others had the cores");
-        facts.processors.load = None;
+        facts.cpus.load = None;
         facts.storage[0].direct = Some(false);
         assert_eq!(value(&facts, "log.driver").unwrap(), "auto");
     }
@@ -220,7 +227,7 @@ mod tests {
             assert_eq!(value(&facts, key), None);
         }
         facts.log = vec![timed("uring-dsync", 9_000.0)];
-        (facts.memory.limit, facts.wanted.history_bytes) = (Some(512 << 20), 64 << 20);
+        (facts.memory.limit, facts.requirements.history_bytes) = (Some(512 << 20), 64 << 20);
         let round_trip_us = Some(400_000.0);
         facts.network.peers =
             vec![Peer { id: 2, address: String::new(), resolve_us: 1.0, outcome: Reachability::Open, round_trip_us }];
@@ -232,10 +239,10 @@ mod tests {
     #[test]
     fn effective_value_is_shown_only_if_it_differs_from_the_recommendation() {
         let mut facts = machine(include_str!("fixtures/virtual-machine.txt"));
-        facts.wanted.in_force.insert("client.cores".into(), "2".into());
-        facts.wanted.in_force.insert("log.driver".into(), "auto".into());
+        facts.requirements.effective.insert("client.cores".into(), "2".into());
+        facts.requirements.effective.insert("log.driver".into(), "auto".into());
         let settings = recommend(&facts).settings;
-        let in_force = |key| settings.iter().find(|advice| advice.key == key).unwrap().in_force.clone();
-        assert_eq!((in_force("client.cores"), in_force("log.driver")), (Some("2".to_owned()), None));
+        let effective = |key| settings.iter().find(|advice| advice.key == key).unwrap().effective.clone();
+        assert_eq!((effective("client.cores"), effective("log.driver")), (Some("2".to_owned()), None));
     }
 }

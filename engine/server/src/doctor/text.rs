@@ -4,8 +4,8 @@ use super::Report;
 use super::facts::Facts;
 use super::finding::{Finding, Severity};
 use super::recommend::Recommendation;
-use super::rules::{bytes, format_micros};
 use super::timing::Timing;
+use super::units::{bytes, format_micros};
 use std::fmt::Write as _;
 
 /// Columns of running text.
@@ -33,7 +33,7 @@ pub(super) fn render(report: &Report) -> String {
 fn format_header(facts: &Facts) -> String {
     let dirs: Vec<&str> = facts.storage.iter().map(|storage| storage.dir.as_str()).collect();
     let memory = facts.memory.total.map_or(String::new(), |total| format!(", {}", bytes(total)));
-    let cores = facts.processors.usable();
+    let cores = facts.cpus.usable();
     format!("Host check for a server in {} ({cores} usable cores{memory})\n", dirs.join(" and "))
 }
 
@@ -65,7 +65,7 @@ fn format_finding(finding: &Finding) -> String {
     if !result.why.is_empty() {
         text += &wrap(&to_sentence(&result.why), INDENT, INDENT);
     }
-    for step in &result.remedy {
+    for step in &result.fixes {
         text += &wrap(&format!("→ {step}"), INDENT, INDENT + 2);
     }
     text
@@ -113,7 +113,7 @@ fn format_recommendation(advice: &Recommendation) -> String {
     for setting in &advice.settings {
         let _ = writeln!(text, "  {}={}", setting.key, setting.value);
         let mut reason = to_sentence(&setting.why);
-        if let Some(value) = &setting.in_force {
+        if let Some(value) = &setting.effective {
             let _ = write!(reason, " Current value: {value}.");
         }
         text += &wrap(&reason, REASON_INDENT, REASON_INDENT);

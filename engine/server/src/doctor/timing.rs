@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-/// The drivers; `auto` is the first or the last of them.
+/// The drivers to time. `auto` is left out, because it selects one of them.
 const DRIVERS: [DriverKind; 3] = [DriverKind::UringDsync, DriverKind::UringFdatasync, DriverKind::Thread];
 /// Number of rounds that each driver gets. The drivers alternate, so that a machine whose speed drifts affects all
 /// alike.

@@ -261,7 +261,7 @@ impl Client {
             What::Login => Request::Auth(AuthPacket { kind: 0, scheme: Some("digest".into()), auth: Some(data) }),
             What::Close => Request::CloseSession,
             What::Reconfigure(members) => codec::replace_members(lines(*members)),
-            What::Lead(at) => Request::Reconfig(Reconfig::to_lead(ServerId(*at as u8 + 1), self.last_zxid)),
+            What::Lead(at) => Request::Reconfig(Reconfig::transfer_leadership(ServerId(*at as u8 + 1), self.last_zxid)),
             What::SetWatches => Request::SetWatches(SetWatches {
                 relative_zxid,
                 data: data_list,

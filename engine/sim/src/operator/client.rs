@@ -56,7 +56,7 @@ impl Client {
                 Request::Create(codec::create(OpCode::Create, &path, &data, 0))
             }
             Operation::Reconfig(lines) => codec::replace_members(lines.clone()),
-            Operation::Finalize => Request::Reconfig(Reconfig::to_finalize()),
+            Operation::Finalize => Request::Reconfig(Reconfig::finalize_upgrade()),
         };
         self.xid += 1;
         self.transmit(server, now, &codec::request(self.xid, &request));
@@ -64,7 +64,7 @@ impl Client {
     }
 
     fn transmit(&self, server: &mut EventLoop, now: Instant, payload: &[u8]) {
-        let (frontend, tree) = server.reading();
+        let (frontend, tree) = server.prepare_reads();
         frontend.receive(now, self.conn.expect("the client is connected"), payload, &tree);
     }
 

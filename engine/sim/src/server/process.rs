@@ -104,7 +104,7 @@ impl<State> Process<State> {
             0 => REPLICA,
             client_loops => 1 + self.accepted % client_loops,
         };
-        self.executors[executor].event_loop.reading().0.open_own(now)
+        self.executors[executor].event_loop.prepare_reads().0.open_own(now)
     }
 
     pub fn executor_of(&self, conn: ConnId) -> usize {

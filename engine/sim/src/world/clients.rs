@@ -70,7 +70,7 @@ impl World {
         let clock = server.clock.read(now).now();
         let Some(process) = server.process(life) else { return };
         let executor = process.executor_of(conn);
-        let (frontend, tree) = process.executors[executor].event_loop.reading();
+        let (frontend, tree) = process.executors[executor].event_loop.prepare_reads();
         if !frontend.accepts_input(conn) && matches!(wire.to_server.front(), Some((_, Carried::Bytes(_)))) {
             self.queue.at(now + MS, Event::ToServer(number));
             return;

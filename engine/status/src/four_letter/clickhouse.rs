@@ -1,12 +1,10 @@
-//! Words of ClickHouse Keeper, for its operators and for ClickHouse's table `system.zookeeper_info`.
+//! ClickHouse Keeper's four-letter responses, for its operators and for ClickHouse's table `system.zookeeper_info`.
 
 use super::mntr::MntrLine;
 use crate::model::{Mode, ServerStatus};
-use ringkeeper_config::four_letter::Word;
 use ringkeeper_config::keys;
-use ringkeeper_core::ids::{ServerId, Zxid};
+use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::jute::clickhouse::Feature;
-use ringkeeper_node::Learner;
 
 /// Version of the protocol that ClickHouse Keeper states.
 pub(super) const API_VERSION: &str = "2";
@@ -79,26 +77,5 @@ impl ServerStatus {
     pub fn clickhouse_role(&self) -> &'static str {
         let is_only_member = self.consensus.members.as_ref().is_some_and(|members| members.all.len() == 1);
         if self.mode == Mode::Leader && is_only_member { Mode::Standalone.name() } else { self.mode.name() }
-    }
-
-    /// Returns the servers that may take the leadership because of this word, the best one first. rqld: this one. ydld:
-    /// those that follow it, if it leads.
-    pub fn successors(&self, word: Word) -> Vec<ServerId> {
-        match (word, self.mode) {
-            (Word::Rqld, Mode::Follower) => vec![ServerId(self.consensus.server_id)],
-            (Word::Ydld, Mode::Leader) => {
-                let can_lead = |learner: &&Learner| learner.status.votes && learner.status.up_to_date;
-                let mut learners: Vec<_> = self
-                    .consensus
-                    .learners
-                    .iter()
-                    .filter(can_lead)
-                    .map(|learner| (learner.lag_transactions, learner.status.id))
-                    .collect();
-                learners.sort_unstable();
-                learners.into_iter().map(|(_, id)| id).collect()
-            }
-            _ => Vec::new(),
-        }
     }
 }

@@ -1,4 +1,4 @@
-//! The words conf and dirs: the configuration, and the sizes of the data directories.
+//! The four-letter words conf and dirs: the configuration, and the sizes of the data directories.
 
 use crate::model::{Members, ServerStatus};
 use ringkeeper_config::key_type::Key;

@@ -1,15 +1,24 @@
-//! The list of connections in the words cons and stat.
+//! The list of connections in the four-letter words cons and stat.
 
 use crate::model::{Connection, ConnectionSession, ServerStatus};
 use ringkeeper_core::acl::host_address;
 use std::fmt::Write;
 use std::net::SocketAddr;
 
-/// Writes a line for each connection. Only cons includes the sessions.
-pub(super) fn connections(server: &ServerStatus, with_sessions: bool, out: &mut String) {
+/// Whether the line of a connection describes its session, as in cons, or not, as in stat.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Detail {
+    Brief,
+    WithSession,
+}
+
+/// Writes a line for each connection.
+pub(super) fn write_connections(server: &ServerStatus, detail: Detail, out: &mut String) {
     for Connection { peer, interest, queued, received, sent, session, .. } in &server.listings.connections {
         let _ = write!(out, " {}[{interest:x}](queued={queued},recved={received},sent={sent}", java_address(*peer));
-        if with_sessions && let Some(session) = session {
+        if detail == Detail::WithSession
+            && let Some(session) = session
+        {
             write_session(session, out);
         }
         out.push_str(")\n");

@@ -1,4 +1,4 @@
-//! The word dump: sessions, ephemeral znodes and connections.
+//! The four-letter word dump: sessions, ephemeral znodes and connections.
 
 use super::cons::java_address;
 use crate::model::{Deadlines, Mode, ServerStatus};

@@ -1,7 +1,8 @@
-//! The word envi: the environment of the process. Java's properties are listed as unavailable, since tools expect them.
+//! The four-letter word envi: the environment of the process. Java's properties are listed as unavailable, since
+//! tools expect them.
 
 use crate::version;
-use ringkeeper_host::procfs::kib;
+use ringkeeper_host::procfs::field_bytes;
 use std::os::unix::fs::MetadataExt;
 
 /// Java's text for a property that does not exist.
@@ -34,7 +35,7 @@ impl Environment {
         let kernel = |name: &str| file(&format!("/proc/sys/kernel/{name}")).trim().to_owned();
         let variable = |name: &str| std::env::var(name).unwrap_or_default();
         let meminfo = file("/proc/meminfo");
-        let mib = |name: &str| kib(&meminfo, name).unwrap_or(0) >> 20;
+        let mib = |name: &str| field_bytes(&meminfo, name).unwrap_or(0) >> 20;
         Environment {
             host_name: kernel("hostname"),
             os_version: kernel("osrelease"),

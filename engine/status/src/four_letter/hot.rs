@@ -1,4 +1,4 @@
-//! The words hotp and hotc: the most requested paths, and the busiest clients. ZooKeeper has no such words.
+//! The four-letter words hotp and hotc: the most requested paths, and the busiest clients. ZooKeeper lacks them.
 
 use crate::model::{ClientLoad, ServerStatus};
 use ringkeeper_core::frontend::{HotPath, HotPaths, SAMPLE};

@@ -1,4 +1,4 @@
-//! The word mntr: one metric per line, as `zk_<name>`, a tab and the value.
+//! The four-letter word mntr: one metric per line, as `zk_<name>`, a tab and the value.
 
 use crate::metrics::{DetailLevel, Family, Labels, Series, Unit, decimals};
 use crate::model::{Mode, ServerStatus};

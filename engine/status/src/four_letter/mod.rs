@@ -23,6 +23,7 @@ mod cons;
 mod dump;
 mod envi;
 pub(crate) mod hot;
+mod leadership;
 mod mntr;
 mod srvr;
 #[cfg(test)]
@@ -73,7 +74,7 @@ fn write_status_response(word: Word, server: &ServerStatus, out: &mut String) {
     match word {
         Word::Apiv => out.push_str(clickhouse::API_VERSION),
         Word::Conf => conf::conf(server, out),
-        Word::Cons => cons::connections(server, true, out),
+        Word::Cons => cons::write_connections(server, cons::Detail::WithSession, out),
         Word::Crst => out.push_str("Connection stats reset.\n"),
         Word::Csnp => clickhouse::csnp(server, out),
         Word::Dirs if server.has_clickhouse_form() => clickhouse::dirs(server, out),

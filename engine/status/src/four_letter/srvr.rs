@@ -1,6 +1,6 @@
-//! The words srvr, stat and hash: the server's role and counters, and the digest of its tree.
+//! The four-letter words srvr, stat and hash: the server's role and counters, and the digest of its tree.
 
-use super::cons::connections;
+use super::cons::{Detail, write_connections};
 use crate::metrics::decimals;
 use crate::model::{Latency, Mode, ServerStatus};
 use crate::version;
@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 pub(super) fn srvr(server: &ServerStatus, out: &mut String) {
     write_version(server, out);
     write_counters(server, out);
+    write_notices(server, out);
     if let Some(ids) = member_ids(server) {
         line!(out, "{ids}");
     }
@@ -26,7 +27,7 @@ fn member_ids(server: &ServerStatus) -> Option<MemberIds> {
         learners.filter(|learner| learner.up_to_date).map(|learner| learner.id.0).chain([server_id]).collect();
     let members: Vec<u8> = all.iter().map(|member| member.id).collect();
     let absent = members.iter().copied().filter(|id| server.mode == Mode::Leader && !present.contains(id)).collect();
-    let ids = MemberIds { own: server_id, members, absent };
+    let ids = MemberIds { server_id, members, absent };
 
     let is_secured = server.clients.secure_client_port.is_some()
         || [&keys::SESSION_REQUIRE_SASL, &keys::ENFORCE_AUTH].iter().any(|key| server.settings.is_on(key));
@@ -36,8 +37,9 @@ fn member_ids(server: &ServerStatus) -> Option<MemberIds> {
 pub(super) fn stat(server: &ServerStatus, out: &mut String) {
     write_version(server, out);
     line!(out, "Clients:");
-    connections(server, false, out);
+    write_connections(server, Detail::Brief, out);
     write_counters(server, out);
+    write_notices(server, out);
 }
 
 pub(super) fn hash(server: &ServerStatus, out: &mut String) {
@@ -67,7 +69,10 @@ fn write_counters(server: &ServerStatus, out: &mut String) {
         let sizes = server.consensus.proposal_size;
         line!(out, "Proposal sizes last/min/max: {}/{}/{}", sizes.last, sizes.min, sizes.max);
     }
-    // ZooKeeper has no such lines. They appear only while there is a problem.
+}
+
+/// ZooKeeper has no such lines. They appear only while something needs attention.
+fn write_notices(server: &ServerStatus, out: &mut String) {
     server.warnings.iter().for_each(|warning| line!(out, "{}", Notice::Warning(warning)));
     server.notes.iter().for_each(|note| line!(out, "{}", Notice::Note(note)));
     if server.consensus.is_upgrade_pending {

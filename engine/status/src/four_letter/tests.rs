@@ -28,7 +28,7 @@ const SECOND: SessionId = SessionId(0x0100_0017_1aa2_0001);
 
 fn connection(port: u16, interest: u8, packets: (u64, u64), session: Option<ConnectionSession>) -> Connection {
     let peer = std::net::SocketAddr::from(([127, 0, 0, 1], port));
-    Connection { peer, secure: false, interest, queued: 0, received: packets.0, sent: packets.1, silent_ms: 0, session }
+    Connection { peer, secure: false, interest, queued: 0, received: packets.0, sent: packets.1, idle_ms: 0, session }
 }
 
 fn session(id: SessionId, times: (i64, u64), timeout_ms: u32, cxid: i32, latency: Latency) -> ConnectionSession {

@@ -1,4 +1,4 @@
-//! The words wchs, wchc and wchp: watches in total, by session and by path.
+//! The four-letter words wchs, wchc and wchp: watches in total, by session and by path.
 
 use crate::model::{ServerStatus, WatchCounts};
 use ringkeeper_core::ids::SessionId;

@@ -2,8 +2,9 @@
 
 use ringkeeper_core::histogram::Histogram;
 
-/// Powers of two of nanoseconds that [`Unit::FineSeconds`] splits into four buckets.
+/// Powers of two of nanoseconds that [`Unit::FineSeconds`] splits into [`FINE_BUCKETS`] buckets.
 const FINE_POWERS: std::ops::Range<u32> = 15..27;
+const FINE_BUCKETS: u64 = 4;
 
 /// Names and values that distinguish the series of a family.
 pub type Labels = Vec<(&'static str, String)>;
@@ -90,8 +91,8 @@ impl Unit {
     /// Returns the exclusive upper ends of the buckets.
     pub(super) fn bucket_ends(self) -> impl Iterator<Item = u64> {
         self.powers().flat_map(move |power| {
-            let parts = if self == Unit::FineSeconds && FINE_POWERS.contains(&power) { 4 } else { 1 };
-            (0..parts).map(move |part| (1 << power) + part * (1 << power) / 4)
+            let parts = if self == Unit::FineSeconds && FINE_POWERS.contains(&power) { FINE_BUCKETS } else { 1 };
+            (0..parts).map(move |part| (1 << power) + part * (1 << power) / FINE_BUCKETS)
         })
     }
 }

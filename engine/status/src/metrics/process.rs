@@ -5,7 +5,17 @@ use crate::model::Descriptors;
 use rustix::param::{clock_ticks_per_second, page_size};
 use std::fs;
 
-/// Returns metrics of the process, named as in Prometheus' own client libraries.
+// Field numbers of /proc/self/stat, from proc(5).
+const FIRST_AFTER_NAME: usize = 3;
+const UTIME: usize = 14;
+const STIME: usize = 15;
+const NUM_THREADS: usize = 20;
+const STARTTIME: usize = 22;
+const VSIZE: usize = 23;
+const RSS: usize = 24;
+
+/// Returns metrics of the process, named as in Prometheus' own client libraries. A scrape must not fail without
+/// `/proc`, so values that cannot be read are 0.
 pub fn families(descriptors: &Descriptors) -> Vec<Family> {
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let system_stat = fs::read_to_string("/proc/stat").unwrap_or_default();
@@ -44,17 +54,18 @@ struct Process {
 impl Process {
     /// Parses the texts of /proc/self/stat and /proc/stat.
     fn parse(process_stat: &str, system_stat: &str, ticks_per_second: f64, page_bytes: f64) -> Process {
-        // The second field is a name in brackets, which may contain anything. Field numbers are those of proc(5).
+        // The second field is a name in brackets, which may contain anything.
         let rest: Vec<&str> = process_stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace().collect();
-        let field = |number: usize| rest.get(number - 3).and_then(|text| text.parse::<f64>().ok()).unwrap_or(0.0);
+        let field = |number: usize| {
+            rest.get(number - FIRST_AFTER_NAME).and_then(|text| text.parse::<f64>().ok()).unwrap_or(0.0)
+        };
         let boot = system_stat.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse::<f64>().ok());
-        // The fields are utime and stime, num_threads, starttime, vsize and rss.
         Process {
-            cpu_seconds: (field(14) + field(15)) / ticks_per_second,
-            threads: field(20),
-            start_seconds: boot.unwrap_or(0.0) + field(22) / ticks_per_second,
-            virtual_bytes: field(23),
-            resident_bytes: field(24) * page_bytes,
+            cpu_seconds: (field(UTIME) + field(STIME)) / ticks_per_second,
+            threads: field(NUM_THREADS),
+            start_seconds: boot.unwrap_or(0.0) + field(STARTTIME) / ticks_per_second,
+            virtual_bytes: field(VSIZE),
+            resident_bytes: field(RSS) * page_bytes,
         }
     }
 }

@@ -24,7 +24,8 @@ impl QuantileWindow {
         let now = server.process.uptime_ms;
         let Some((last, _)) = self.samples.back() else {
             // All that was recorded since the start or a reset is recent.
-            return self.samples.push_back((now, BTreeMap::new()));
+            self.samples.push_back((now, BTreeMap::new()));
+            return;
         };
         if now < last + STEP_MS {
             return;

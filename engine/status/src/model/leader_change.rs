@@ -9,11 +9,11 @@ use std::time::Duration;
 pub struct LeaderChangeTimes {
     /// Time at which this server noticed that it had no leader, in microseconds since 1970.
     pub noticed_us: u64,
-    /// Time from then until it knew the leader that a quorum had elected.
+    /// Time from `noticed_us` until it knew the leader that a quorum had elected.
     pub elect: Duration,
-    /// Time from then until a quorum had the leader's history, or this server was up to date with the leader.
+    /// Time from the election until a quorum had the leader's history, or this server was up to date with the leader.
     pub synchronise: Duration,
-    /// Time from then until a transaction of the new epoch was committed; `None` before that.
+    /// Time from synchronization until a transaction of the new epoch was committed; `None` before that.
     pub first_commit: Option<Duration>,
 }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 /// Measurements of all executors.
 #[derive(Debug, Clone, Default)]
 pub struct Measurements {
-    /// Replica, log and links.
+    /// I/O statistics of the replica, the transaction log and the peer links.
     pub io: ReplicaIoStats,
     /// Sum over all frontends.
     pub frontend: FrontendMeasures,
@@ -75,7 +75,7 @@ pub struct AdminMetrics {
     pub snapshot_errors: u64,
     /// Snapshots rejected because they were requested too soon after another one.
     pub snapshots_too_soon: u64,
-    /// Failed restores, including those from a file that is no usable snapshot.
+    /// Failed restores, including those from a file that is not a usable snapshot.
     pub restore_errors: u64,
     /// Restores rejected because they were requested too soon after another one.
     pub restores_too_soon: u64,

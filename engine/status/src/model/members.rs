@@ -14,7 +14,7 @@ pub struct Members {
     pub all: Vec<Member>,
     /// Transaction that set the members; 0 if the configuration names them.
     version: Zxid,
-    /// Lines of the groups and weights of voters.
+    /// The `group.N` and `weight.N` lines of a hierarchical quorum.
     group_lines: String,
 }
 
@@ -33,7 +33,7 @@ impl Members {
         Members { me, all, version, group_lines }
     }
 
-    /// Returns the member with this id; `None` if the server is no member.
+    /// Returns the member with this id; `None` if the server is not a member.
     pub fn get(&self, id: u8) -> Option<&Member> {
         self.all.iter().find(|member| member.id == id)
     }

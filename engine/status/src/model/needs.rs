@@ -1,4 +1,4 @@
-//! What a status query collects and resets.
+//! Selects the expensive parts of the status that a query collects.
 
 use ringkeeper_config::four_letter::Word;
 
@@ -36,26 +36,6 @@ impl Needs {
             metrics: matches!(word, Word::Mntr),
             paths: matches!(word, Word::Hotp),
             root_acl: false,
-        }
-    }
-}
-
-/// Counters that a four-letter word resets.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reset {
-    /// Counters and latencies of each connection.
-    Connections,
-    /// Counters and latencies of the server, and all metrics.
-    Server,
-}
-
-impl Reset {
-    /// Returns the counters to reset before the response is sent.
-    pub const fn of(word: Word) -> Option<Reset> {
-        match word {
-            Word::Crst => Some(Reset::Connections),
-            Word::Srst => Some(Reset::Server),
-            _ => None,
         }
     }
 }

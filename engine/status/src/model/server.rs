@@ -2,7 +2,7 @@
 
 use super::{
     ClientLoad, Connection, Deadlines, Descriptors, Directories, Latency, LeaderChangeTimes, Measurements, Members,
-    SlowEntry, WatchCounts, Watches,
+    Mode, SlowEntry, WatchCounts, Watches,
 };
 use ringkeeper_config::Settings;
 use ringkeeper_core::acl::AclRef;
@@ -13,8 +13,7 @@ use ringkeeper_core::progress::Progress;
 use ringkeeper_core::text::{Cause, NotServing};
 use ringkeeper_core::tree::NamespaceQuota;
 use ringkeeper_core::zab::RoleChange;
-use ringkeeper_node::DiskUse;
-use ringkeeper_node::Learner;
+use ringkeeper_node::{DiskUse, Learner};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -51,14 +50,17 @@ pub struct ServerStatus {
 impl ServerStatus {
     /// Returns the reason why the server does not serve, if it is known, as the text of a [`NotServing`].
     pub fn why_not_serving(&self) -> Option<String> {
-        match (self.storage.log_room, &*self.consensus.why_no_leader) {
-            (_, reason) if self.consensus.has_diverged && !reason.is_empty() => {
-                Some(NotServing::Diverged(reason).to_string())
-            }
-            (false, _) => Some(NotServing::DiskFull.to_string()),
-            (true, "") => None,
-            (true, reason) if self.consensus.is_catching_up => Some(NotServing::CatchingUp(reason).to_string()),
-            (true, reason) => Some(NotServing::NoLeader(Cause::Other(&reason.replace('\n', " "))).to_string()),
+        let reason = self.consensus.why_no_leader.as_str();
+        if self.consensus.has_diverged && !reason.is_empty() {
+            Some(NotServing::Diverged(reason).to_string())
+        } else if !self.storage.log_room {
+            Some(NotServing::DiskFull.to_string())
+        } else if reason.is_empty() {
+            None
+        } else if self.consensus.is_catching_up {
+            Some(NotServing::CatchingUp(reason).to_string())
+        } else {
+            Some(NotServing::NoLeader(Cause::Other(&reason.replace('\n', " "))).to_string())
         }
     }
 
@@ -94,7 +96,7 @@ pub struct ConsensusStatus {
     pub is_catching_up: bool,
     /// True if the server does not serve because its data differs from another server's.
     pub has_diverged: bool,
-    /// Snapshots that it sends, receives or loads.
+    /// Progress of the snapshots that the server sends, receives or loads.
     pub progress: Vec<Progress>,
     /// Milliseconds since the server took on its role.
     pub role_duration_ms: u64,
@@ -141,7 +143,7 @@ pub struct TreeStatus {
     pub quotas: BTreeMap<String, NamespaceQuota>,
     /// Paths and counters of the parents that have used the most sequence numbers, the highest first.
     pub highest_sequences: Vec<(String, u32)>,
-    /// Digests of the tree with their zxids, for the word hash. The daemon reports only the current one.
+    /// Digests of the tree with their zxids, for the `hash` command. The daemon reports only the current one.
     pub digests: Vec<(Zxid, u64)>,
     /// ACL of the root; `None` for the open one.
     pub root_acl: AclRef,
@@ -156,7 +158,7 @@ pub struct ClientsStatus {
     pub secure_client_port: Option<u16>,
     /// Extensions of the protocol that clients may use.
     pub features: Features,
-    /// Open client connections, including the one that asked.
+    /// Open client connections, including the one that sent the query.
     pub alive_connections: u64,
     /// Sessions known to the ensemble.
     pub global_sessions: u64,
@@ -189,7 +191,7 @@ pub struct Listings {
     /// Connections by the time at which they are closed if nothing arrives, soonest first.
     pub connection_deadlines: Deadlines<(SocketAddr, SessionId)>,
     pub watches: Watches,
-    /// Counts of the watches; `None`: they follow from `watches`.
+    /// Counts of the watches; `None` if they must be computed from `watches`.
     pub watch_counts: Option<WatchCounts>,
     /// Sessions by expiry time, soonest first.
     pub sessions: Deadlines<SessionId>,
@@ -214,33 +216,4 @@ pub struct ProcessStatus {
     pub descriptors: Descriptors,
     /// Runtime of the executors; empty if it is not known.
     pub runtime: &'static str,
-}
-
-/// Role of a server, in ZooKeeper's terms.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Mode {
-    /// The only server.
-    #[default]
-    Standalone,
-    /// The leader of an ensemble.
-    Leader,
-    /// A voting member that follows.
-    Follower,
-    /// A member without a vote.
-    Observer,
-    /// A server without a quorum that serves read-only clients.
-    ReadOnly,
-}
-
-impl Mode {
-    /// Returns ZooKeeper's name of the role.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Mode::Standalone => "standalone",
-            Mode::Leader => "leader",
-            Mode::Follower => "follower",
-            Mode::Observer => "observer",
-            Mode::ReadOnly => "read-only",
-        }
-    }
 }

@@ -34,7 +34,7 @@ fn split_brain_steps(servers: &[(String, PollResult)]) -> Vec<String> {
 }
 
 fn per_server_steps(servers: &[(String, PollResult)]) -> Vec<String> {
-    // If the leader misses no server, one that is unreachable may follow from another address.
+    // If the leader counts all servers as its learners, an unreachable one may have moved to another address.
     let mut learner_counts = servers.iter().filter_map(|(_, result)| Some(result.sample()?.followers?.learners));
     let all_follow = learner_counts.any(|learners| learners + 1 >= servers.len() as u64);
     let mut steps = Vec::new();

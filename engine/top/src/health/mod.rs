@@ -7,9 +7,10 @@ mod summary;
 pub use advice::next_step;
 pub use format::state;
 
-use crate::discovery::{Credentials, Discovery, in_parallel};
+use crate::discovery::{Credentials, Discovery};
 use crate::membership;
 use crate::model::PollResult;
+use crate::parallel::in_parallel;
 use crate::sample::{self, Sample};
 use ringkeeper_client::HostList;
 use ringkeeper_protocol::text::MemberIds;

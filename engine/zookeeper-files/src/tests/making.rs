@@ -310,7 +310,7 @@ fn snapshot_with_an_orphan_znode_is_skipped_as_corrupt() {
     let files = Memory::with(&[("snapshot.0", &first_snapshot()), ("snapshot.5", &snapshot)]);
     let report = files.load().unwrap().report;
     assert!(
-        report.snapshot == "snapshot.0" && report.skipped_snapshots[0].contains("/b/c has no parent"),
+        report.snapshot.as_deref() == Some("snapshot.0") && report.skipped_snapshots[0].contains("/b/c has no parent"),
         "{report:?}"
     );
 }

@@ -120,7 +120,7 @@ fn snapshot_newer_than_the_target_zxid_is_skipped() {
     let mut all = files(&[("log.1", log(&nodes(1..9)))]);
     let through = |all: &Memory, zxid| {
         let loaded = through(all, zxid).unwrap();
-        (loaded.tree.last_zxid(), loaded.report.snapshot)
+        (loaded.tree.last_zxid(), loaded.report.snapshot.unwrap())
     };
     let mut plain = Vec::new();
     write_snapshot(&tree(&nodes(1..6)), false, &mut plain).unwrap();
@@ -326,7 +326,7 @@ fn logs_from_the_first_transaction_load_without_a_snapshot() {
         let name = format!("log.{first:x}");
         let bytes = log(&nodes(first..=first + 4));
         let loaded = Memory::with(&[(&name, &bytes)]).load().unwrap();
-        assert_eq!((loaded.report.snapshot.as_str(), loaded.report.transactions), ("", 5));
+        assert_eq!((loaded.report.snapshot.as_deref(), loaded.report.transactions), (None, 5));
         let with_snapshot = Memory::with(&[("snapshot.0", &first_snapshot()), (&name, &bytes)]).load().unwrap();
         assert_eq!(imported(loaded.tree).digest(), imported(with_snapshot.tree).digest());
     }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 /// Nanoseconds since the process's [`Clock`] was started.
 pub type Nanos = u64;
 
+pub const MILLISECOND: Nanos = 1_000_000;
 pub const SECOND: Nanos = 1_000_000_000;
 
 /// Monotonic clock with a common origin, so that readings of all threads compare.

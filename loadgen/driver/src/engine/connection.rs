@@ -1,11 +1,11 @@
 //! Connection of one session: buffers, handshake, operations in flight.
 
 use super::authentication::Authentication;
-use super::clock::{Clock, Nanos, SECOND, nanos};
+use super::clock::{Clock, MILLISECOND, Nanos, SECOND};
+use super::connect_options::ConnectOptions;
 use super::stream::Stream;
 use super::{Failure, Result};
 use crate::op_kind::OpKind;
-use crate::security::Security;
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 use ringkeeper_protocol::error_code::ErrorCode;
@@ -15,10 +15,12 @@ use ringkeeper_protocol::jute::{
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 /// Maximum length of a reply. Servers have no limit; this only detects a peer that speaks another protocol.
 const MAX_FRAME_BYTES: usize = 1 << 30;
+const LENGTH_PREFIX_BYTES: usize = 4;
+/// The password that a client sends when it requests a new session.
+const NO_PASSWORD: [u8; 16] = [0; 16];
 const SESSION_EXPIRED: i32 = ErrorCode::SessionExpired as i32;
 const AUTHENTICATION_REQUIRED: i32 = ErrorCode::SessionClosedRequireSaslAuth as i32;
 
@@ -79,29 +81,6 @@ pub struct Identity {
     pub(super) passwd: Vec<u8>,
     /// Newest zxid that the client has seen: a server that is behind it must not serve the client.
     pub(super) last_zxid: i64,
-}
-
-/// Servers, limits and credentials of new connections.
-#[derive(Clone, Debug)]
-pub struct ConnectOptions {
-    /// Servers at which a session continues when it loses its connection.
-    pub servers: Vec<SocketAddr>,
-    pub session_timeout: Nanos,
-    /// Timeout of each attempt, including the handshake: a paused server accepts connections but never responds.
-    pub connect_timeout: Nanos,
-    pub security: Security,
-}
-
-impl ConnectOptions {
-    pub fn new(
-        servers: Vec<SocketAddr>,
-        security: &Security,
-        session_timeout: Duration,
-        connect_timeout: Duration,
-    ) -> ConnectOptions {
-        let (session_timeout, connect_timeout) = (nanos(session_timeout), nanos(connect_timeout));
-        ConnectOptions { servers, session_timeout, connect_timeout, security: security.clone() }
-    }
 }
 
 /// A non-blocking connection to one server, with pipelined requests.
@@ -188,9 +167,9 @@ impl Connection {
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: self.identity.last_zxid,
-            timeout_ms: i32::try_from(self.timeout / 1_000_000).unwrap_or(i32::MAX),
+            timeout_ms: i32::try_from(self.timeout / MILLISECOND).unwrap_or(i32::MAX),
             session_id: self.identity.session,
-            passwd: Some(if self.identity.session == 0 { &[0; 16] } else { &self.identity.passwd }),
+            passwd: Some(if self.identity.session == 0 { &NO_PASSWORD } else { &self.identity.passwd }),
             read_only: Some(false),
         };
         append_connect_request(&mut self.out, &request);
@@ -317,12 +296,12 @@ impl Connection {
     /// Turns an incomplete frame that exceeds the limit into a complete, shorter one.
     fn truncate_partial(&mut self) {
         if let Some(limit) = self.reply_limit
-            && let Some((len, payload)) = self.partial.split_first_chunk_mut::<4>()
+            && let Some((len, payload)) = self.partial.split_first_chunk_mut::<LENGTH_PREFIX_BYTES>()
             && payload.len() >= limit
         {
             self.to_discard = u32::from_be_bytes(*len) as usize - payload.len();
             *len = (limit as u32).to_be_bytes();
-            self.partial.truncate(4 + limit);
+            self.partial.truncate(LENGTH_PREFIX_BYTES + limit);
         }
     }
 
@@ -333,11 +312,11 @@ impl Connection {
         handle: &mut impl FnMut(&mut Connection, ConnectionEvent<'_>) -> Result<()>,
     ) -> Result<usize> {
         let mut rest = bytes;
-        while let Some((head, tail)) = rest.split_first_chunk::<4>() {
-            let len = i32::from_be_bytes(*head);
+        while let Some((prefix, tail)) = rest.split_first_chunk::<LENGTH_PREFIX_BYTES>() {
+            let len = i32::from_be_bytes(*prefix);
             let len = usize::try_from(len).ok().filter(|&len| len <= MAX_FRAME_BYTES);
             let len =
-                len.ok_or_else(|| self.protocol_violation(format!("frame of {} bytes", i32::from_be_bytes(*head))))?;
+                len.ok_or_else(|| self.protocol_violation(format!("frame of {} bytes", i32::from_be_bytes(*prefix))))?;
             let Some((payload, tail)) = tail.split_at_checked(len) else { break };
             rest = tail;
             let event = if self.state != State::Handshaking {
@@ -426,7 +405,7 @@ impl Connection {
         }
         self.identity.session = response.session_id;
         self.identity.passwd = response.passwd.to_vec();
-        self.timeout = response.timeout_ms as Nanos * 1_000_000;
+        self.timeout = response.timeout_ms as Nanos * MILLISECOND;
         Ok(())
     }
 
@@ -434,10 +413,10 @@ impl Connection {
     /// replies may be waiting unread, in which case the read timeout is not checked.
     pub fn check_liveness(&mut self, now: Nanos, connect_timeout: Nanos, all_read: bool) -> Result<()> {
         let failure = match self.state {
-            State::Connecting | State::Handshaking => self.handshake_timeout(now, connect_timeout),
+            State::Connecting | State::Handshaking => self.handshake_timeout_failure(now, connect_timeout),
             State::Ready => match self.keep_alive(now) {
                 Err(cause) => Some(self.disconnect_failure(Some(cause))),
-                Ok(()) if all_read => self.read_timeout(now),
+                Ok(()) if all_read => self.read_timeout_failure(now),
                 Ok(()) => None,
             },
             State::Closing | State::Closed => None,
@@ -464,12 +443,12 @@ impl Connection {
     }
 
     /// Returns a failure if nothing was received for two thirds of the session timeout.
-    fn read_timeout(&self, now: Nanos) -> Option<Failure> {
+    fn read_timeout_failure(&self, now: Nanos) -> Option<Failure> {
         let idle = now.saturating_sub(self.last_received_at);
         (idle > self.timeout / 3 * 2).then(|| Failure::Unresponsive {
             server: self.server.to_string(),
             in_flight: self.in_flight.len(),
-            millis: idle / 1_000_000,
+            millis: idle / MILLISECOND,
         })
     }
 
@@ -508,7 +487,7 @@ impl Connection {
     }
 
     /// Returns the failure of a handshake that has lasted longer than `limit`.
-    fn handshake_timeout(&self, now: Nanos, limit: Nanos) -> Option<Failure> {
+    fn handshake_timeout_failure(&self, now: Nanos, limit: Nanos) -> Option<Failure> {
         (now.saturating_sub(self.started_at) > limit)
             .then(|| Failure::ConnectTimeout { server: self.server.to_string(), seconds: limit.div_ceil(SECOND) })
     }

@@ -6,30 +6,34 @@
 
 mod authentication;
 mod clock;
+mod connect_options;
 mod connection;
 mod drive;
 mod failure;
+mod job;
 mod pacer;
 pub mod pool;
 mod reconnect_policy;
 mod session;
+mod stop;
 mod stream;
 mod timer;
 
 pub use crate::op_kind::OpKind;
 pub use clock::{Clock, Nanos, SECOND, millis, nanos};
-pub use connection::{ConnectOptions, Connection, ConnectionEvent, Identity, InFlight, State};
+pub use connect_options::ConnectOptions;
+pub use connection::{Connection, ConnectionEvent, Identity, InFlight, State};
 pub use drive::{Drive, EndCondition};
 pub use failure::Failure;
+pub use job::{CheckResult, Job, Next};
 pub use pacer::{Arrival, Pacer};
+pub use stop::Stop;
 pub use timer::Timer;
 
 use crate::random::Random;
 use pool::{ReconnectingSession, SessionHandler, SessionPool};
 use reconnect_policy::ReconnectPolicy;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Maximum number of concurrent handshakes. It is below the smallest usual listen backlog (ZooKeeper's 50).
 pub const MAX_HANDSHAKES: usize = 32;
@@ -40,37 +44,11 @@ const CHECK_INTERVAL: Nanos = SECOND / 4;
 const MIN_CHECK_BATCH: usize = 20;
 /// Maximum number of batches in a [`CHECK_INTERVAL`].
 const MAX_CHECK_BATCHES: usize = 50;
+/// A short session timeout needs more frequent checks, because a ping is due after a third of it.
+const MIN_CHECKS_PER_TIMEOUT: u64 = 8;
 const CLOSE_TIMEOUT: Nanos = 2 * SECOND;
 
 pub type Result<T> = std::result::Result<T, Failure>;
-
-/// Result of a check by the job: an error is a protocol violation.
-pub type CheckResult = std::result::Result<(), String>;
-
-/// Result of [`Job::next`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Next {
-    /// A request of this kind was appended; the tag comes back with the reply.
-    Request(OpKind, u32),
-    /// No request: this connection has none until it gets a reply.
-    NotNow,
-    /// No request: the job is done, on all connections.
-    NoMore,
-}
-
-/// Generates the requests of a load, and validates their replies.
-pub trait Job {
-    /// Appends the next request of connection `conn` to `out` with the given xid, if there is one.
-    fn next(&mut self, conn: usize, out: &mut Vec<u8>, xid: i32) -> Next;
-
-    /// Checks a reply. An error is a protocol violation and ends the load; an error code is not one.
-    fn check_reply(&mut self, kind: OpKind, tag: u32, err: i32, body: &[u8]) -> CheckResult;
-
-    /// Checks the event of a watch.
-    fn check_event(&mut self) -> CheckResult {
-        Err("received an event for a watch that was not set".into())
-    }
-}
 
 /// Settings of an [`Engine`].
 #[derive(Clone, Debug)]
@@ -79,20 +57,6 @@ pub struct Options {
     pub depth: usize,
     /// Servers, limits and credentials. With fewer than two servers, a lost connection ends the load.
     pub connect_options: ConnectOptions,
-}
-
-/// Flag that ends a load early. It publishes no other data, so relaxed ordering is enough.
-#[derive(Clone, Debug, Default)]
-pub struct Stop(pub Arc<AtomicBool>);
-
-impl Stop {
-    pub fn set(&self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-
-    pub fn is_set(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
-    }
 }
 
 /// Runs loads on the sessions of one thread.
@@ -200,8 +164,8 @@ impl Engine {
         }
         let count = self.pool.clients.len();
         let batches = (count / MIN_CHECK_BATCH).clamp(1, MAX_CHECK_BATCHES);
-        // With a short session timeout, checks must be more frequent: a ping is due after a third of it.
-        self.next_check_at = now + CHECK_INTERVAL.min(self.pool.connect_options.session_timeout / 8) / batches as Nanos;
+        let interval = CHECK_INTERVAL.min(self.pool.connect_options.session_timeout / MIN_CHECKS_PER_TIMEOUT);
+        self.next_check_at = now + interval / batches as Nanos;
         let all_read = self.pool.has_all_events();
         let from = if self.next_check_index < count { self.next_check_index } else { 0 };
         self.next_check_index = (from + count.div_ceil(batches)).min(count);

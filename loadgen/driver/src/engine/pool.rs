@@ -227,7 +227,7 @@ impl<T: SessionHandler> SessionPool<T> {
         let message = failure.to_string();
         let client = &mut self.clients[index];
         client.reconnector.on_failure(failure, &self.connect_options, &mut client.random, now)?;
-        client.last_error = message;
+        client.last_error = Some(message);
         // The first failure of an outage is the loss of the connection, not a failed attempt.
         client.failed_attempts += u64::from(client.reconnector.failures() > 1);
         Ok(())
@@ -268,11 +268,7 @@ impl<T: SessionHandler> SessionPool<T> {
             if stop.is_set() {
                 return Err(Failure::Interrupted);
             } else if most_failed.attempts() >= attempts || self.now() > deadline {
-                let cause = if most_failed.last_error.is_empty() {
-                    "no reply within the timeout"
-                } else {
-                    &most_failed.last_error
-                };
+                let cause = most_failed.last_error().unwrap_or("no reply within the timeout");
                 return Err(Failure::NotAllConnected { open, all, cause: cause.into() });
             }
             progress(open.saturating_sub(reported));

@@ -2,14 +2,16 @@
 //!
 //! It runs only when a connection fails or is established, never for a request.
 
-use super::connection::{ConnectOptions, Connection, Identity};
+use super::clock::MILLISECOND;
+use super::connect_options::ConnectOptions;
+use super::connection::{Connection, Identity};
 use super::{Failure, Nanos, Result};
 use crate::random::Random;
 use mio::{Registry, Token};
 
 /// Backoff between attempts to connect, once every server was tried. Client libraries wait longer (Java's up to a
 /// second), which would hide how quickly the servers recover.
-const BACKOFF: Nanos = 20_000_000;
+const BACKOFF: Nanos = 20 * MILLISECOND;
 
 /// The rules that depend on the purpose of a session.
 #[derive(Clone, Copy, Debug)]

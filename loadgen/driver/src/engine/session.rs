@@ -38,8 +38,8 @@ pub struct ReconnectingSession<T> {
     /// session.
     pub failed_attempts: u64,
     pub(super) random: Random,
-    /// Message of the latest failure; empty if there was none.
-    pub(super) last_error: String,
+    /// Message of the latest failure.
+    pub(super) last_error: Option<String>,
 }
 
 impl<T: SessionHandler> ReconnectingSession<T> {
@@ -52,8 +52,15 @@ impl<T: SessionHandler> ReconnectingSession<T> {
 
     pub(super) fn with_policy(policy: ReconnectPolicy, handler: T, home: usize, random: Random) -> Self {
         let reconnector = Reconnector::new(policy, home);
-        let last_error = String::new();
-        ReconnectingSession { handler, home, connection: None, reconnector, failed_attempts: 0, random, last_error }
+        ReconnectingSession {
+            handler,
+            home,
+            connection: None,
+            reconnector,
+            failed_attempts: 0,
+            random,
+            last_error: None,
+        }
     }
 
     /// Returns the server to which the session is connected, or which it tries next.
@@ -61,8 +68,8 @@ impl<T: SessionHandler> ReconnectingSession<T> {
         self.reconnector.server()
     }
 
-    pub fn last_error(&self) -> &str {
-        &self.last_error
+    pub fn last_error(&self) -> Option<&str> {
+        self.last_error.as_deref()
     }
 
     /// Returns the number of failures since the session was connected, including the loss of that connection.

@@ -6,6 +6,9 @@ use std::str::FromStr;
 
 /// The exponent that the YCSB benchmark uses.
 const DEFAULT_ZIPF_EXPONENT: f64 = 0.99;
+const GOLDEN_SECTION: f64 = 0.618;
+/// This close to zero, a Taylor series replaces a division by the argument.
+const TAYLOR_THRESHOLD: f64 = 1e-8;
 
 /// Distribution of operations over the keys: uniform; Zipfian, where the key of rank r has the weight 1 / r^exponent;
 /// or a hot set, where a share of the keys gets a share of the operations (both 0 to 1).
@@ -128,7 +131,7 @@ fn stride(keys: u64) -> u64 {
         }
         a
     };
-    let near = (keys as f64 * 0.618) as u64;
+    let near = (keys as f64 * GOLDEN_SECTION) as u64;
     (near..=keys).find(|&step| step > 0 && gcd(step, keys) == 1).unwrap_or(1)
 }
 
@@ -183,12 +186,12 @@ impl Zipf {
 
 /// (e^x - 1) / x
 fn exp_m1_over_x(x: f64) -> f64 {
-    if x.abs() > 1e-8 { x.exp_m1() / x } else { 1.0 + x / 2.0 }
+    if x.abs() > TAYLOR_THRESHOLD { x.exp_m1() / x } else { 1.0 + x / 2.0 }
 }
 
 /// ln(1 + x) / x
 fn ln_1p_over_x(x: f64) -> f64 {
-    if x.abs() > 1e-8 { x.ln_1p() / x } else { 1.0 - x / 2.0 }
+    if x.abs() > TAYLOR_THRESHOLD { x.ln_1p() / x } else { 1.0 - x / 2.0 }
 }
 
 #[cfg(test)]

@@ -66,7 +66,10 @@ impl Mix {
     fn from_weights<'t>(parts: impl Iterator<Item = (&'t str, f64)>) -> Result<Mix, String> {
         let mut mix = Mix { weights: Vec::new(), multi_len: 0 };
         for (name, weight) in parts {
-            let kind = mix.parse_kind(name)?;
+            let (kind, multi_len) = Mix::parse_kind(name)?;
+            if let Some(multi_len) = multi_len {
+                mix.multi_len = multi_len;
+            }
             if !(weight.is_finite() && weight >= 0.0) {
                 return Err(format!("weight {weight} of {name}: it must be finite and not negative"));
             }
@@ -82,8 +85,8 @@ impl Mix {
         Ok(mix)
     }
 
-    /// Reads a kind; for a multi, also its length.
-    fn parse_kind(&mut self, name: &str) -> Result<OpKind, String> {
+    /// Parses `KIND` or `multi:N`. Returns the kind, and `N` for a multi.
+    fn parse_kind(name: &str) -> Result<(OpKind, Option<usize>), String> {
         let (name, length) = name.split_once(':').map_or((name, None), |(name, length)| (name, Some(length)));
         let is_selectable = |kind: &OpKind| !matches!(kind, OpKind::Release | OpKind::Ping | OpKind::Sync);
         let selectable = OpKind::ALL.into_iter().map(|(kind, ..)| kind).filter(is_selectable);
@@ -93,12 +96,14 @@ impl Mix {
         })?;
         if kind == OpKind::Multi {
             let length = length.and_then(|length| length.parse().ok()).filter(|n| (1..=MAX_MULTI_SETS).contains(n));
-            self.multi_len =
+            let length =
                 length.ok_or_else(|| format!("expected multi:N, a transaction of N sets (1 to {MAX_MULTI_SETS})"))?;
-        } else if length.is_some() {
+            return Ok((kind, Some(length)));
+        }
+        if length.is_some() {
             return Err(format!("{name} takes no number; only multi does"));
         }
-        Ok(kind)
+        Ok((kind, None))
     }
 }
 

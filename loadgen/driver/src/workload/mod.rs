@@ -15,6 +15,9 @@ use crate::random::Random;
 use ringkeeper_protocol::jute::{Create, List, MultiOp, OPEN_ACL, OpCode, Request, Response, SetData, append_request};
 use std::borrow::Cow;
 
+/// Expected version that makes a write unconditional.
+const ANY_VERSION: i32 = -1;
+const PERSISTENT: i32 = 0;
 /// Flag of a create for a node that ends with its session.
 const EPHEMERAL: i32 = 1;
 
@@ -81,13 +84,12 @@ impl Workload {
         let kind = found.expect("the last bound is the highest number").1;
         let nodes = &mut self.connections[conn];
         match kind {
-            OpKind::Delete if nodes.created.delete(&mut self.path) => return OpKind::Delete,
+            OpKind::Delete if nodes.created.next_to_delete(&mut self.path) => return OpKind::Delete,
             OpKind::Delete | OpKind::Create => {
-                nodes.created.create(&mut self.path);
+                nodes.created.next_to_create(&mut self.path);
                 return OpKind::Create;
             }
-            OpKind::Ephemeral if nodes.ephemeral.toggle(&mut self.path) => return OpKind::Release,
-            OpKind::Ephemeral => {}
+            OpKind::Ephemeral => return nodes.ephemeral.next_operation(&mut self.path),
             OpKind::Children => {
                 let parent = self.keys.parent_of(self.key_chooser.draw(&mut self.random));
                 self.keys.parent(parent, &mut self.path);
@@ -115,7 +117,7 @@ impl Job for Workload {
             OpKind::Watch => Request::GetData { path, watch: true },
             OpKind::Exists => Request::Exists { path, watch: false },
             OpKind::Children => Request::GetChildren { path, watch: false },
-            OpKind::Delete | OpKind::Release => Request::Delete { path, version: -1 },
+            OpKind::Delete | OpKind::Release => Request::Delete { path, version: ANY_VERSION },
             OpKind::Create => create(path, self.values.draw(&mut self.random)),
             OpKind::Ephemeral => create_with(EPHEMERAL, path, self.values.draw(&mut self.random)),
             OpKind::Multi => {
@@ -125,7 +127,7 @@ impl Job for Workload {
             }
             OpKind::CheckSet => {
                 let set = MultiOp::SetData(set(&self.path, self.values.draw(&mut self.random)));
-                check_and_set = [MultiOp::Check { path, version: -1 }, set];
+                check_and_set = [MultiOp::Check { path, version: ANY_VERSION }, set];
                 Request::Multi(List::new(&check_and_set))
             }
             OpKind::Ping | OpKind::Sync => unreachable!("a mix has neither"),
@@ -144,12 +146,12 @@ impl Job for Workload {
 }
 
 fn set<'a>(path: &'a str, data: &'a [u8]) -> SetData<'a> {
-    SetData { path: Cow::Borrowed(path), data: Some(data), version: -1 }
+    SetData { path: Cow::Borrowed(path), data: Some(data), version: ANY_VERSION }
 }
 
 /// Returns the create request for a persistent node with an open ACL.
 pub fn create<'a>(path: Cow<'a, str>, data: &'a [u8]) -> Request<'a> {
-    create_with(0, path, data)
+    create_with(PERSISTENT, path, data)
 }
 
 fn create_with<'a>(flags: i32, path: Cow<'a, str>, data: &'a [u8]) -> Request<'a> {

@@ -2,8 +2,8 @@
 //! be lost without it, and what to put into `zoo.cfg`.
 
 use super::cells::Cell;
-use super::definition::{Definition, Disk};
-use super::workload::disk_name;
+use super::definition::Definition;
+use super::disk::{Disk, disk_name};
 use crate::results::advice::{Advice, DiskAdvice, Item};
 use crate::results::verdict::{Finding, Outcome, Ratio};
 use crate::servers::variant::{Software, Variant};

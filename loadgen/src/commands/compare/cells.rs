@@ -1,7 +1,8 @@
 //! Results of a comparison: one cell for each variant and workload.
 
 use super::definition::Definition;
-use super::workload::{Workload, disk_name};
+use super::disk::disk_name;
+use super::workload::Workload;
 use crate::reports::curve_position::CurvePosition;
 use crate::results::metric::{Metric, Summary, of_command};
 use crate::results::spread::{Quantiles, Spread};

@@ -2,9 +2,9 @@
 
 use super::workload::{RunContext, Workload};
 use crate::arguments::credentials::Credentials;
-use crate::results::document::write_output;
-use crate::servers::ensemble::logged_command;
-use crate::servers::process::signal;
+use crate::commands::exit_code::{EXIT_ERROR_REPLIES, EXIT_THRESHOLD_VIOLATED};
+use crate::results::output::write_output;
+use crate::servers::process::{logged_command, signal};
 use anyhow::{Context, Result};
 use loadgen_driver::engine::Stop;
 use rustix::process::Signal;
@@ -42,12 +42,17 @@ pub fn run(
     credentials.pass_to(&mut command);
     let child = command.spawn().context("cannot start a loadgen child process")?;
     let status = wait(child, stop)?;
-    Ok(match status.code() {
-        // Error replies (3) and violated thresholds (4) are findings, not failures of the measurement.
-        Some(0 | 3 | 4) => Outcome::Measured(read_result(Path::new(context.json))?),
+    Ok(match status.code().and_then(|code| u8::try_from(code).ok()) {
+        // Error replies and violated thresholds are findings, not failures of the measurement.
+        Some(0 | EXIT_ERROR_REPLIES | EXIT_THRESHOLD_VIOLATED) => {
+            Outcome::Measured(read_result(Path::new(context.json))?)
+        }
         _ if stop.is_set() => Outcome::Interrupted,
-        // An unreadable log must not abort the comparison: the run is recorded as failed without a message.
-        _ => Outcome::Failed(error_line(&fs::read_to_string(&log_path).unwrap_or_default())),
+        // An unreadable log must not abort the comparison.
+        _ => Outcome::Failed(match fs::read_to_string(&log_path) {
+            Ok(output) => error_line(&output),
+            Err(error) => format!("{status}; cannot read {}: {error}", log_path.display()),
+        }),
     })
 }
 

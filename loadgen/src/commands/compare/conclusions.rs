@@ -42,6 +42,23 @@ pub struct Conclusions {
     pub undecided: usize,
 }
 
+impl Conclusions {
+    /// Compares all metrics of two cells of the same workload.
+    fn add_pair(&mut self, first: &Cell, second: &Cell) {
+        let comparable_metrics = of_command(first.command).iter().filter(|metric| metric.better != Better::Neither);
+        let findings = comparable_metrics.filter_map(|metric| first.compare_with(second, metric)).collect_vec();
+        for comparison in findings.iter().map(|finding| comparison(first, second, finding)) {
+            let is_primary = comparison.metric == first.primary_metric;
+            self.undecided += usize::from(is_primary && comparison.conclusion == Verdict::Undecided);
+            self.comparisons.push(comparison);
+        }
+        self.findings.extend(
+            describe([&first.label, &second.label], findings.into_iter())
+                .map(|text| format!("{}: {text}", first.workload)),
+        );
+    }
+}
+
 /// Draws the conclusions, and notes the primary metric in the cells.
 pub fn conclude(cells: &mut [Cell], definition: &Definition) -> Conclusions {
     let mut conclusions = Conclusions::default();
@@ -49,12 +66,7 @@ pub fn conclude(cells: &mut [Cell], definition: &Definition) -> Conclusions {
     for workload in &definition.workloads {
         let mut cells: Vec<&mut Cell> = cells.iter_mut().filter(|cell| cell.workload == workload.name).collect();
         let behind = cells.iter().filter(|cell| cell.fell_behind()).map(|cell| cell.label.clone()).collect_vec();
-        for at in 0..cells.len() {
-            cells[at].primary_metric = workload.primary_metric(behind.is_empty());
-            let baseline = definition.baseline.filter(|baseline| *baseline != at);
-            cells[at].baseline_ratio =
-                baseline.and_then(|baseline| cells[at].compare_with(cells[baseline], cells[at].primary())?.ratio);
-        }
+        set_primary_metric(&mut cells, workload.primary_metric(behind.is_empty()), definition.baseline);
         let cells: Vec<&Cell> = cells.into_iter().map(|cell| &*cell).collect();
         let named = |text: String| format!("{}: {text}", workload.name);
         let baseline = definition.baseline.map(|at| cells[at]).filter(|cell| cell.overall(cell.primary()).is_some());
@@ -70,18 +82,20 @@ pub fn conclude(cells: &mut [Cell], definition: &Definition) -> Conclusions {
             conclusions.best.push(named(format!("best {text}")));
         }
         for (first, second) in pairs.iter().map(|&(first, second)| (cells[first], cells[second])) {
-            let comparable_metrics =
-                of_command(workload.command).iter().filter(|metric| metric.better != Better::Neither);
-            let findings = comparable_metrics.filter_map(|metric| first.compare_with(second, metric)).collect_vec();
-            for comparison in findings.iter().map(|finding| comparison(first, second, finding)) {
-                let is_primary = comparison.metric == first.primary_metric;
-                conclusions.undecided += usize::from(is_primary && comparison.conclusion == Verdict::Undecided);
-                conclusions.comparisons.push(comparison);
-            }
-            conclusions.findings.extend(describe([&first.label, &second.label], findings.into_iter()).map(named));
+            conclusions.add_pair(first, second);
         }
     }
     conclusions
+}
+
+/// Stores the primary metric, and its ratio to the baseline's, in the cells of one workload.
+fn set_primary_metric(cells: &mut [&mut Cell], metric: &'static str, baseline: Option<usize>) {
+    for at in 0..cells.len() {
+        cells[at].primary_metric = metric;
+        let baseline = baseline.filter(|baseline| *baseline != at);
+        cells[at].baseline_ratio =
+            baseline.and_then(|baseline| cells[at].compare_with(cells[baseline], cells[at].primary())?.ratio);
+    }
 }
 
 /// Returns the pairs of variants to compare: each with the baseline if there is one, and otherwise all pairs. Without a

@@ -2,9 +2,9 @@
 
 use super::cells::Cell;
 use super::definition::Definition;
+use crate::machine::affinity::allowed_cores;
 use crate::machine::cpu;
 use crate::machine::description::Machine;
-use crate::machine::wake::allowed_cores;
 use crate::results::metric::select;
 use crate::results::spread::Spread;
 use crate::servers::variant::System;

@@ -1,11 +1,11 @@
 //! Definition of a comparison, from a file and from flags.
 
 use super::args::CompareArgs;
+use super::disk::{Disk, SYNC_DELAY, parse_sync_delay};
 use super::workload::{Workload, WorkloadFile};
 use crate::arguments::credentials::{Credentials, Variables};
 use crate::servers::settings::Settings;
 use crate::servers::variant::{Software, System, Variant, VariantFile, expand, file_name};
-use crate::units::parse_duration;
 use anyhow::{Context, Result, bail, ensure};
 use itertools::Itertools;
 use serde::{Deserialize, Serialize};
@@ -13,12 +13,6 @@ use std::time::Duration;
 
 const DEFAULT_SERVERS: u8 = 3;
 const DEFAULT_REPETITIONS: u32 = 3;
-/// Ringkeeper's setting that emulates a slower disk, and its maximum.
-pub const SYNC_DELAY: &str = "log.sync.delay.us";
-const MAX_SYNC_DELAY: Duration = Duration::from_millis(100);
-
-/// An emulated disk: the microseconds that are added to every fsync. `None` is the real disk.
-pub type Disk = Option<u64>;
 
 /// A checked definition.
 #[derive(Debug, Default, Serialize)]
@@ -71,10 +65,11 @@ impl Definition {
             None => String::new(),
         };
         let source = args.definition.as_ref().map_or_else(|| "the flags".into(), |path| path.display().to_string());
-        Definition::parse(&text, args).with_context(|| source)
+        Definition::load(&text, args).with_context(|| source)
     }
 
-    fn parse(text: &str, args: &CompareArgs) -> Result<Definition> {
+    /// Merges the TOML `text` with the flags, checks that the result can run here, and reads its credentials.
+    fn load(text: &str, args: &CompareArgs) -> Result<Definition> {
         let file: File = toml::from_str(text)?;
         let common = Settings::flatten(&file.settings).context("[settings]")?;
         let flags =
@@ -183,14 +178,6 @@ impl Definition {
     }
 }
 
-fn parse_sync_delay(text: &str) -> Result<Duration> {
-    let delay = parse_duration(text.trim()).map_err(anyhow::Error::msg).context("sync delay")?;
-    if delay > MAX_SYNC_DELAY {
-        bail!("a sync delay of {text:?} is above 100ms; a number without a unit is seconds");
-    }
-    Ok(delay)
-}
-
 /// Names variants by the settings in which they differ, if all of them come from one matrix.
 fn shorten_names(variants: &mut [Variant]) {
     let Some(first) = variants.first().map(|variant| variant.entry_name.clone()) else { return };
@@ -224,7 +211,7 @@ mod tests {
     fn read(text: &str, flags: &[&str]) -> Result<Definition> {
         let line = ["loadgen", "compare", "-o", "out"].iter().chain(flags);
         let AnyCommand::Compare(args) = Cli::try_parse_from(line).unwrap().command else { panic!() };
-        Definition::parse(text, &args)
+        Definition::load(text, &args)
     }
 
     /// An existing program, so that the check of variants passes.

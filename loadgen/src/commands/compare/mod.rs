@@ -11,16 +11,21 @@ mod child;
 mod conclusions;
 mod contention;
 mod definition;
+mod disk;
+mod plan;
 mod results;
 mod runner;
 mod schedule;
 mod setup;
+mod warm_up;
 mod workload;
+mod workload_command;
 
 use crate::commands::command::Command;
 use crate::commands::probe;
 use crate::commands::report::{ReportArgs, report_with_markdown};
-use crate::results::document::{Document, print_unless_closed, write_output};
+use crate::results::document::Document;
+use crate::results::output::{print_unless_closed, write_output};
 use crate::results::status::Exit;
 use crate::results::verdict;
 use crate::servers::settings_check::{IgnoredSetting, check_settings};
@@ -50,23 +55,9 @@ impl Command for CompareArgs {
 fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let mut definition = Definition::read(args)?;
-    let longest_delay = definition.disks().into_iter().max().flatten();
-    let effective_variants: Vec<Variant> =
-        (0..definition.variants.len()).map(|at| definition.on_disk(at, longest_delay)).collect();
-    for IgnoredSetting { variant, key, reason } in
-        check_settings(&effective_variants, &definition.common, definition.servers.into())?
-    {
-        let variant = &mut definition.variants[variant];
-        variant.settings.0.remove(&key);
-        let warning = format!(
-            "[settings]: {key} is omitted for {}, so the variants differ in this setting: {reason}",
-            variant.name
-        );
-        eprintln!("loadgen: warning: {warning}");
-        definition.warnings.push(warning);
-    }
+    omit_ignored_settings(&mut definition)?;
     if args.plan {
-        print!("{}", schedule::plan(&definition));
+        print!("{}", plan::describe(&definition));
         return Ok(Exit::Success);
     }
     let output = &args.output;
@@ -89,6 +80,26 @@ fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
     let outcome = comparison.run_repetitions();
     let results = comparison.conclude(outcome, baseline_latencies)?;
     publish(args, &definition, started, results)
+}
+
+/// Removes each common setting from the variants that would ignore it, with a warning. Fails on an invalid setting.
+fn omit_ignored_settings(definition: &mut Definition) -> Result<()> {
+    let longest_delay = definition.disks().into_iter().max().flatten();
+    let effective_variants: Vec<Variant> =
+        (0..definition.variants.len()).map(|at| definition.on_disk(at, longest_delay)).collect();
+    for IgnoredSetting { variant, key, reason } in
+        check_settings(&effective_variants, &definition.common, definition.servers.into())?
+    {
+        let variant = &mut definition.variants[variant];
+        variant.settings.0.remove(&key);
+        let warning = format!(
+            "[settings]: {key} is omitted for {}, so the variants differ in this setting: {reason}",
+            variant.name
+        );
+        eprintln!("loadgen: warning: {warning}");
+        definition.warnings.push(warning);
+    }
+    Ok(())
 }
 
 fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, results: CompareResults) -> Result<Exit> {
@@ -114,7 +125,7 @@ fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, res
     };
     // The results are complete without a report.
     let tables = report_with_markdown(&report).inspect_err(|error| eprintln!("loadgen: no report: {error:#}"));
-    let page = tables.unwrap_or_default() + &setup::setup(definition, results, &document.environment);
+    let page = tables.unwrap_or_default() + &setup::describe(definition, results, &document.environment);
     write_output(&args.output.join("compare.md"), &page)?;
     print_unless_closed(&page);
     if !args.quiet {

@@ -28,7 +28,8 @@ pub struct CompareResults {
     #[serde(flatten)]
     pub conclusions: Conclusions,
     /// Baseline latencies of the machine, if a variant uses its disk.
-    pub floor: Option<probe::ProbeResults>,
+    #[serde(rename = "floor")]
+    pub baseline_latencies: Option<probe::ProbeResults>,
 }
 
 /// The warm-up of freshly started servers. That of each workload is in its own result.

@@ -3,9 +3,11 @@
 use super::args::CompareArgs;
 use super::child::{self, Outcome};
 use super::contention::{self, CpuUse};
-use super::definition::{Definition, Disk};
+use super::definition::Definition;
+use super::disk::Disk;
 use super::results::{CompareResults, InitialWarmUp};
-use super::schedule::{Part, Progress, WarmUpTimes};
+use super::schedule::{Part, Progress};
+use super::warm_up::WarmUpTimes;
 use super::workload::{RunContext, Workload, WorkloadFile};
 use super::{advice, conclusions};
 use crate::commands::probe;
@@ -14,7 +16,8 @@ use crate::results::status::Status;
 use crate::results::verdict;
 use crate::servers::ensemble::{self, Ensemble};
 use crate::servers::launch::{Plan, create_empty_dir};
-use crate::servers::variant::{System, Variant, file_name, rotation};
+use crate::servers::rotation::rotation;
+use crate::servers::variant::{System, Variant, file_name};
 use crate::units::duration;
 use anyhow::{Context, Result};
 use itertools::Itertools;
@@ -67,7 +70,9 @@ impl ComparisonRun<'_> {
         let has_time = elapsed + elapsed / done <= limit;
         let next = if has_time { "adding one" } else { "the time limit is reached" };
         self.print_progress(&format!("undecided comparisons after repetition {done}: {undecided}; {next}"));
-        self.progress.add_repetition(self.definition.disks().len());
+        if has_time {
+            self.progress.add_repetition(self.definition.disks().len());
+        }
         has_time
     }
 
@@ -107,7 +112,7 @@ impl ComparisonRun<'_> {
             ));
             self.progress.start_part();
             let name = format!("{}-{}-{repetition}", file_name(&variant.name), file_name(&workload.name));
-            let outcome = self.run(&ensemble, workload, ("runs", &name), repetition, minimum)?;
+            let outcome = self.run(&ensemble, workload, "runs", &name, repetition, minimum)?;
             self.progress.finish_part(Part::Workload { variant: variant_index, workload: workload_index });
             self.record_outcome(cell, repetition, outcome)?;
             // A fault leaves a restarted, cold server. `run` warms the servers up; other commands change nothing.
@@ -137,7 +142,7 @@ impl ComparisonRun<'_> {
         self.print_progress(&format!("{} warming up {variant}, for at least {at_least}", self.progress.prefix()));
         let name = format!("{}-warm-up-for-{}-{repetition}", file_name(&variant), file_name(next_workload));
         let workload = WorkloadFile::from_flag("run", WARM_UP_OPTIONS).expand(&[])?.remove(0);
-        match self.run(ensemble, &workload, ("logs", &name), repetition, Some(minimum))? {
+        match self.run(ensemble, &workload, "logs", &name, repetition, Some(minimum))? {
             Outcome::Measured(mut result) => {
                 let warnings = result["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
                 self.results.cells[cell].warnings.extend(warnings.map(str::to_owned));
@@ -152,12 +157,13 @@ impl ComparisonRun<'_> {
         }
     }
 
-    /// Runs a workload, whose files get `name` in `folder` of the output.
+    /// Runs a workload, whose files get `name` in `subdirectory` of the output.
     fn run(
         &mut self,
         ensemble: &Ensemble<'_>,
         workload: &Workload,
-        (folder, name): (&str, &str),
+        subdirectory: &str,
+        name: &str,
         repetition: u32,
         steady_warmup: Option<Duration>,
     ) -> Result<Outcome> {
@@ -168,7 +174,7 @@ impl ComparisonRun<'_> {
             return Ok(Outcome::Failed(format!("{error:#}")));
         }
         // `with_extension` would take a dot in the name for the beginning of an extension.
-        let path = self.args.output.join(folder).join(name.replace('.', "_"));
+        let path = self.args.output.join(subdirectory).join(name.replace('.', "_"));
         let (json, hdr_log) = (path.with_extension("json"), path.with_extension("hlog"));
         let context = RunContext {
             addresses: ensemble.addresses(),
@@ -179,9 +185,9 @@ impl ComparisonRun<'_> {
             hdr_log: path_as_str(&hdr_log)?,
             seed: repetition,
         };
-        let next_workload = CpuUse::read(context.pids);
+        let cpu_before = CpuUse::read(context.pids);
         let outcome = child::run(workload, &context, &ensemble.credentials, &path, self.stop);
-        self.cpu_use.add(next_workload, CpuUse::read(context.pids));
+        self.cpu_use.add(cpu_before, CpuUse::read(context.pids));
         outcome
     }
 
@@ -215,7 +221,11 @@ impl ComparisonRun<'_> {
     }
 
     /// Draws the conclusions from the completed cells.
-    pub fn conclude(self, outcome: Result<()>, floor: Result<Option<probe::ProbeResults>>) -> Result<CompareResults> {
+    pub fn conclude(
+        self,
+        outcome: Result<()>,
+        baseline_latencies: Result<Option<probe::ProbeResults>>,
+    ) -> Result<CompareResults> {
         let interrupted = self.stop.is_set();
         let mut results = self.results;
         results.warnings = contention::warnings(&self.cpu_use, &results.cells, self.definition, &self.args.dir);
@@ -228,8 +238,8 @@ impl ComparisonRun<'_> {
             Err(error) => results.failures.push(format!("{error:#}")),
             Ok(()) => {}
         }
-        match floor {
-            Ok(floor) => results.floor = floor,
+        match baseline_latencies {
+            Ok(latencies) => results.baseline_latencies = latencies,
             Err(error) => results.failures.push(format!("cannot measure the machine's baseline latencies: {error:#}")),
         }
         let failed = !results.failures.is_empty() || results.cells.iter().any(|cell| !cell.failures.is_empty());

@@ -1,27 +1,10 @@
-//! The timing of a comparison: warm-up times, the estimate of the remaining time, and the output of `--plan`.
+//! Estimates the remaining time of a comparison.
 
 use super::definition::Definition;
+use super::warm_up::WarmUpTimes;
 use crate::servers::variant::System;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::time::{Duration, Instant};
-
-/// Minimum times of `--steady-warmup`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct WarmUpTimes {
-    /// After the start of the servers.
-    pub initial: Duration,
-    /// Before each workload.
-    pub each: Duration,
-}
-
-impl WarmUpTimes {
-    /// Native code only needs its caches and buffers filled.
-    pub const RINGKEEPER: WarmUpTimes =
-        WarmUpTimes { initial: Duration::from_millis(600), each: Duration::from_millis(600) };
-    /// A JVM compiles in steps, with plateaus between them that a shorter warm-up would take for the end.
-    pub const OTHER: WarmUpTimes = WarmUpTimes { initial: Duration::from_secs(30), each: Duration::from_secs(5) };
-}
 
 /// Estimated time to start and end an ensemble.
 const START_STOP_TIME: Duration = Duration::from_millis(300);
@@ -117,26 +100,6 @@ pub fn format_estimate(time: Duration) -> String {
         seconds if seconds < 90 => format!("{seconds} s"),
         seconds => format!("{} min", (seconds + 30) / 60),
     }
-}
-
-/// Returns the output of `--plan`.
-pub fn plan(definition: &Definition) -> String {
-    let Definition { title, repetitions, variants, servers, .. } = definition;
-    let variants = variants.len();
-    let time = format_estimate(Progress::new(definition).remaining());
-    let mut text = format!("{title}\n\n{repetitions} repetitions of {variants} variants with {servers} servers each; ");
-    let _ = writeln!(text, "estimated total time: {time}");
-    text.push_str(
-        "\nIn each repetition, each variant is started, runs all workloads, and is stopped, in rotating order:\n",
-    );
-    for variant in &definition.variants {
-        let _ = writeln!(text, "  {}  {}", variant.name, variant.settings.line());
-    }
-    text.push_str("\nWorkloads:\n");
-    for workload in &definition.workloads {
-        let _ = writeln!(text, "  {}: {} {}", workload.name, workload.command, workload.options.join(" "));
-    }
-    text
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use crate::units::bytes;
 use itertools::Itertools;
 use ringkeeper_connect::redact;
 
-pub fn setup(definition: &Definition, results: &CompareResults, environment: &Environment) -> String {
+pub fn describe(definition: &Definition, results: &CompareResults, environment: &Environment) -> String {
     let Environment { cpu, cores, kernel, loadgen, .. } = environment;
     let repetitions = results.repetitions;
     let memory = bytes(environment.memory_bytes as f64);
@@ -19,12 +19,12 @@ pub fn setup(definition: &Definition, results: &CompareResults, environment: &En
         format!("{repetitions} repetitions in rotating order; warm-up {warm_up}."),
         format!("loadgen {loadgen} ran on: {cpu}, {cores} cores, {memory}, kernel {kernel}."),
     ];
-    if let (Some(floor), Some(directory)) = (&results.floor, &environment.data_directory) {
+    if let (Some(latencies), Some(directory)) = (&results.baseline_latencies, &environment.data_directory) {
         let directory = directory.display();
         let mount = environment.file_system.as_deref().unwrap_or("unknown file system");
         facts.push(format!(
             "Data directory: {directory} ({mount}). Baseline without a server: {}.",
-            probe::describe_baseline(floor)
+            probe::describe_baseline(latencies)
         ));
     }
     facts.extend(
@@ -45,7 +45,7 @@ pub fn setup(definition: &Definition, results: &CompareResults, environment: &En
         let settings = format!("{} {jvm}", variant.settings.line()).trim().to_owned();
         vec![variant.name.clone(), version, settings, format!("{} {location}", variant.servers(definition.servers))]
     };
-    let head = ["variant", "version", "settings", "servers"].map(String::from);
+    let header = ["variant", "version", "settings", "servers"].map(String::from);
     let rows = definition.variants.iter().map(row);
-    Markdown.section(false, "Setup", &(Markdown.list(&facts) + &Markdown.table("", &head, &rows.collect::<Vec<_>>())))
+    Markdown.section(false, "Setup", &(Markdown.list(&facts) + &Markdown.table("", &header, &rows.collect::<Vec<_>>())))
 }

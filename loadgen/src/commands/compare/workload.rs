@@ -1,16 +1,12 @@
 //! A workload: a command of loadgen itself, which every variant gets.
 
-use crate::arguments::credentials::Variables;
-use crate::arguments::values::error_message;
-use crate::commands::command::Command;
-use crate::commands::failover::args::FailoverArgs;
-use crate::commands::neighbours::args::NeighboursArgs;
-use crate::commands::run::args::RunArgs;
-use crate::commands::sessions::args::SessionsArgs;
-use crate::commands::verify::args::VerifyArgs;
-use crate::commands::watch::args::WatchArgs;
+use super::disk::format_sync_delay;
+use super::workload_command::{
+    COMMANDS, EXPECTED_ONE_COMMAND, Requirements, SETUP_TIME, WorkloadCommand, requirements,
+};
+use crate::arguments::parse_error::error_message;
 use crate::reports::curve_position::CurvePosition;
-use crate::results::metric::{Unit, of_command};
+use crate::results::metric::of_command;
 use crate::servers::metrics::Source;
 use crate::units::exact;
 use anyhow::{Context, Result, bail, ensure};
@@ -19,11 +15,6 @@ use itertools::Itertools;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-/// Estimated time to prepare a run.
-const SETUP_TIME: Duration = Duration::from_millis(100);
-/// Estimated time for the election and the restart in a round of `failover`.
-const ROUND_OVERHEAD: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Workload {
@@ -139,7 +130,7 @@ impl Workload {
         workload.estimated_duration = estimated_duration + SETUP_TIME;
         workload.injects_faults = injects_faults;
         if let WorkloadCommand::Run(args) = &parsed {
-            let plan = args.plan().map_err(anyhow::Error::msg)?;
+            let plan = args.load_plan().map_err(anyhow::Error::msg)?;
             workload.is_open_loop = plan.rate.is_some();
             workload.threads = plan.all_threads();
             workload.is_single_client = !workload.is_open_loop && plan.connections * plan.depth == 1;
@@ -151,7 +142,7 @@ impl Workload {
     /// Returns this workload on a disk whose fsyncs take `delay` longer.
     pub fn with_sync_delay(&self, delay: Duration) -> Workload {
         let sync_delay_us = delay.as_micros() as u64;
-        let suffix = format!(", {}", added_to_fsync(sync_delay_us));
+        let suffix = format!(", {}", format_sync_delay(sync_delay_us));
         let curve = self.curve.as_ref().map(|curve| curve.with_suffix(&suffix));
         Workload { name: self.name.clone() + &suffix, sync_delay_us: Some(sync_delay_us), curve, ..self.clone() }
     }
@@ -194,100 +185,4 @@ impl Workload {
         line.extend(["--hdr-log".into(), context.hdr_log.into()]);
         line
     }
-}
-
-fn added_to_fsync(us: u64) -> String {
-    format!("fsync +{}", if us == 0 { "0 ms".into() } else { Unit::MICROS.short(us as f64) })
-}
-
-/// Names the disk whose fsyncs take this many microseconds longer.
-pub fn disk_name(sync_delay_us: Option<u64>) -> String {
-    match sync_delay_us {
-        None | Some(0) => "Real disk".into(),
-        Some(us) => format!("Slower disk ({})", added_to_fsync(us)),
-    }
-}
-
-/// The commands that can be a workload. Their options are parsed in advance, to find mistakes before a server starts.
-#[derive(Parser)]
-#[command(name = "loadgen", max_term_width = 110)]
-enum WorkloadCommand {
-    Run(Box<RunArgs>),
-    Failover(Box<FailoverArgs>),
-    Watch(Box<WatchArgs>),
-    Sessions(Box<SessionsArgs>),
-    Verify(Box<VerifyArgs>),
-    Neighbours(Box<NeighboursArgs>),
-}
-
-impl WorkloadCommand {
-    fn load(&mut self) -> Result<(), String> {
-        match self {
-            WorkloadCommand::Run(args) => args.load(Variables::Ignore),
-            WorkloadCommand::Failover(args) => args.load(Variables::Ignore),
-            WorkloadCommand::Watch(args) => args.load(Variables::Ignore),
-            WorkloadCommand::Sessions(args) => args.load(Variables::Ignore),
-            WorkloadCommand::Verify(args) => args.load(Variables::Ignore),
-            WorkloadCommand::Neighbours(args) => args.load(Variables::Ignore),
-        }
-    }
-}
-
-const COMMANDS: [&str; 6] = ["run", "failover", "watch", "sessions", "verify", "neighbours"];
-const EXPECTED_ONE_COMMAND: &str =
-    "either `run`, `failover`, `watch`, `sessions`, `verify` or `neighbours` is needed, with options";
-
-/// What a comparison must know about a command before it runs.
-struct Requirements {
-    /// Number of servers on the command line.
-    servers: usize,
-    /// Estimated duration.
-    estimated_duration: Duration,
-    injects_faults: bool,
-}
-
-fn requirements(command: &WorkloadCommand) -> Result<Requirements> {
-    Ok(match command {
-        WorkloadCommand::Run(args) => {
-            let plan = args.plan().map_err(anyhow::Error::msg)?;
-            Requirements {
-                servers: plan.target.servers.len(),
-                estimated_duration: plan.warmup + plan.duration,
-                injects_faults: false,
-            }
-        }
-        WorkloadCommand::Failover(args) => {
-            args.faults.check(&args.servers).map_err(anyhow::Error::msg)?;
-            // The load before a fault lasts 1.5 times `--lead` on average.
-            let round = args.lead.mul_f64(1.5) + args.faults.downtime + args.settle + ROUND_OVERHEAD;
-            Requirements { servers: args.servers.len(), estimated_duration: round * args.rounds, injects_faults: true }
-        }
-        WorkloadCommand::Watch(args) => {
-            Requirements { servers: args.target.servers.len(), estimated_duration: SETUP_TIME, injects_faults: false }
-        }
-        WorkloadCommand::Sessions(args) => {
-            args.faults.check_if_chosen(&args.servers).map_err(anyhow::Error::msg)?;
-            Requirements {
-                servers: args.servers.len(),
-                estimated_duration: args.duration + args.faults.downtime,
-                injects_faults: args.faults.chosen().is_some(),
-            }
-        }
-        WorkloadCommand::Verify(args) => {
-            args.faults.check_if_chosen(&args.servers).map_err(anyhow::Error::msg)?;
-            Requirements {
-                servers: args.servers.len(),
-                estimated_duration: args.duration,
-                injects_faults: args.faults.chosen().is_some(),
-            }
-        }
-        WorkloadCommand::Neighbours(args) if args.loads().len() == 1 => Requirements {
-            servers: args.servers.len(),
-            estimated_duration: args.estimated_duration(),
-            injects_faults: false,
-        },
-        WorkloadCommand::Neighbours(_) => {
-            bail!("each load of neighbours is a workload of its own: select one with --load")
-        }
-    })
 }

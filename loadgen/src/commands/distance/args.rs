@@ -1,9 +1,11 @@
 //! The command line of `distance`.
 
+use super::flag_values::{Jitter, Regions, RoundTrips, parse_loss};
 use super::results::DistanceResults;
-use super::topology::{self, Jitter, Regions, RoundTrips, Topology};
+use super::topology::Topology;
 use crate::arguments::output::SummaryArgs;
-use crate::arguments::values::{rate, seconds};
+use crate::arguments::serialize::seconds;
+use crate::arguments::values::rate;
 use crate::results::threshold::Thresholds;
 use crate::servers::settings::Settings;
 use crate::servers::variant::{Variant, VariantFile, expand};
@@ -79,7 +81,7 @@ pub struct DistanceArgs {
     #[arg(long, default_value = "0", value_parser = Jitter::parse, value_name = "PERCENT%|TIME")]
     pub jitter: Jitter,
     /// Percentage of the data that is lost and retransmitted a round trip later.
-    #[arg(long, default_value = "0", value_parser = topology::loss, value_name = "PERCENT%")]
+    #[arg(long, default_value = "0", value_parser = parse_loss, value_name = "PERCENT%")]
     pub loss: f64,
     /// Delay IP packets instead of stream data, so that the kernel's TCP behaves as on a real WAN link. Needs root.
     #[arg(long)]

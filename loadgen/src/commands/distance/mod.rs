@@ -6,20 +6,25 @@
 
 pub mod args;
 mod clients;
+mod flag_values;
+mod link;
+mod nat;
 mod network;
 mod packets;
 mod proxy;
 pub mod results;
 mod run;
+mod samples;
 mod summary;
 mod topology;
+mod tun;
 
 use crate::commands::command::Command;
 use crate::results::document::Document;
 use crate::results::status::Exit;
+use crate::servers::rotation::rotation;
 use crate::servers::settings::Settings;
 use crate::servers::settings_check::check_settings;
-use crate::servers::variant::rotation;
 use anyhow::{Context, Result, bail};
 use args::DistanceArgs;
 use loadgen_driver::engine::{Failure, Stop};

@@ -4,7 +4,8 @@
 //! Each server reaches each port of each other server through a separate proxy port ([`Routes::add`]), so both ends of
 //! every connection are known. One thread forwards all data. As in TCP, late bytes hold up those that follow.
 
-use super::network::{EventLoop, LinkProperties, Network, TIMER, WAKER};
+use super::link::LinkProperties;
+use super::network::{EventLoop, Network, TIMER, WAKER};
 use anyhow::{Context, Result};
 use loadgen_driver::engine::{Clock, Nanos};
 use mio::net::{TcpListener, TcpStream};
@@ -345,7 +346,8 @@ fn write_arrived(queue: &mut DelayQueue, end: &mut Endpoint, now: Nanos) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::distance::topology::{Jitter, Regions, RoundTrips, Topology};
+    use crate::commands::distance::flag_values::{Jitter, Regions, RoundTrips};
+    use crate::commands::distance::topology::Topology;
     use std::time::{Duration, Instant};
 
     /// Takes a few bytes at a time.

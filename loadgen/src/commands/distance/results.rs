@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct System {
     pub name: String,
+    /// Empty if the servers do not report it: result files always have a string here.
     pub version: String,
     #[serde(rename = "places")]
     pub regions: Vec<RegionSpread>,
@@ -60,8 +61,12 @@ impl System {
         }
     }
 
-    pub fn partitions(&self, of_leader: bool) -> Vec<&Partition> {
-        self.runs.iter().flat_map(|run| &run.cuts).filter(|cut| cut.led == of_leader).collect()
+    pub fn partitions(&self, role: Role) -> Vec<&Partition> {
+        self.runs
+            .iter()
+            .flat_map(|run| &run.partitions)
+            .filter(|partition| partition.led == (role == Role::Leader))
+            .collect()
     }
 }
 
@@ -165,7 +170,8 @@ pub struct RunResult {
     #[serde(rename = "places")]
     pub regions: Vec<RegionResult>,
     /// The network partitions: first of the leader's region, then of a follower's.
-    pub cuts: Vec<Partition>,
+    #[serde(rename = "cuts")]
+    pub partitions: Vec<Partition>,
     /// Error replies during the whole run, by name.
     pub errors: BTreeMap<String, u64>,
     /// Why the partitions were not completed.
@@ -182,6 +188,13 @@ pub struct RegionResult {
     /// Median write latency as a multiple of the round trip; `None` if that is 0, or no write succeeded.
     pub write_round_trips: Option<f64>,
     pub reads_us: Times,
+}
+
+/// Role of a region's server when it is partitioned.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Role {
+    Leader,
+    Follower,
 }
 
 /// One network partition of a region, and its recovery.
@@ -236,7 +249,7 @@ mod tests {
             leader: "us".into(),
             leader_changes: 0,
             regions,
-            cuts: vec![cut(true), cut(false)],
+            partitions: vec![cut(true), cut(false)],
             errors: BTreeMap::new(),
             failure: None,
         }

@@ -3,17 +3,19 @@
 
 use super::args::DistanceArgs;
 use super::clients::{Clients, POLL_INTERVAL, PREFIX, znode_path};
-use super::network::{LinkProperties, Network};
-use super::packets::{self, Device};
+use super::link::LinkProperties;
+use super::network::Network;
 use super::proxy::{self, Routes};
-use super::results::{Partition, RegionResult, RunResult};
+use super::results::{Partition, RegionResult, Role, RunResult};
+use super::samples::longest_gap;
 use super::topology::Topology;
+use super::{nat, packets, tun};
 use crate::arguments::credentials::Credentials;
 use crate::arguments::server_list::{self, Server, with_default_ids};
 use crate::arguments::target::TargetArgs;
 use crate::faults::task::join;
 use crate::measurement::prepare::TreeSetup;
-use crate::measurement::scheduled::{Observations, Sample};
+use crate::measurement::scheduled::Observations;
 use crate::measurement::setup::check_interrupt;
 use crate::servers::ensemble::Ensemble;
 use crate::servers::launch::{Plan, create_empty_dir};
@@ -45,11 +47,11 @@ pub fn run(
     let log = args.logs.as_ref().unwrap_or(&dir).join(&name);
     let properties = LinkProperties { topology: topology.clone(), jitter: args.jitter.clone(), loss: args.loss };
     let (plan, network) = if args.packets {
-        let device = Device::open()?;
-        let address = |from, to| if from == to { packets::SERVER_ADDRESS } else { packets::address(from, to) };
+        let device = tun::create_in_new_namespace()?;
+        let address = |from, to| if from == to { nat::SERVER_ADDRESS } else { nat::address(from, to) };
         let plan =
             Plan::with_routes(variant, regions, &dir, &log, |from, to, port| Ok((address(from, to), port).into()))?;
-        (plan, device.forward(properties, clock, u64::from(repetition))?)
+        (plan, packets::start(device, properties, clock, u64::from(repetition))?)
     } else {
         let mut routes = Routes::default();
         let plan = Plan::with_routes(variant, regions, &dir, &log, |from, to, port| {
@@ -113,12 +115,18 @@ impl Experiment<'_> {
         let regions = regions.collect();
         let leader_changes = self.clients.pool.observations.epoch - epoch;
         let leader = self.name(leader);
-        let mut result =
-            RunResult { leader, leader_changes, regions, cuts: Vec::new(), errors: BTreeMap::new(), failure: None };
+        let mut result = RunResult {
+            leader,
+            leader_changes,
+            regions,
+            partitions: Vec::new(),
+            errors: BTreeMap::new(),
+            failure: None,
+        };
         if !self.args.cut.is_zero() {
-            for of_leader in [true, false] {
-                match self.partition(of_leader) {
-                    Ok(partition) => result.cuts.push(partition),
+            for role in [Role::Leader, Role::Follower] {
+                match self.measure_partition(role) {
+                    Ok(partition) => result.partitions.push(partition),
                     Err(error) => {
                         // Earlier measurements stay valid.
                         result.failure = (!self.stop.is_set()).then(|| format!("{error:#}"));
@@ -199,10 +207,10 @@ impl Experiment<'_> {
     }
 
     /// Partitions the leader's region, or the region nearest to it, so that the quorum must include a more distant
-    /// server.
-    fn partition(&mut self, of_leader: bool) -> Result<Partition> {
+    /// server. Then heals the partition, and waits for the region to recover.
+    fn measure_partition(&mut self, role: Role) -> Result<Partition> {
         let leader = self.await_leader()?;
-        let region = if of_leader { leader } else { self.topology.nearest(leader) };
+        let region = if role == Role::Leader { leader } else { self.topology.nearest(leader) };
         let partitioned_at = self.clock.now();
         let timeout = nanos(self.args.timeout);
         self.network.partition(region)?;
@@ -240,7 +248,7 @@ impl Experiment<'_> {
         };
         Ok(Partition {
             region: name,
-            led: of_leader,
+            led: role == Role::Leader,
             lasted_ms: millis(healed_at - partitioned_at),
             others_without_write_ms: millis(longest_gap(&observations.samples, region, partitioned_at, healed_at)),
             reads_for_ms: millis(last_read.map_or(0, |sample| sample.answered - partitioned_at)),
@@ -249,66 +257,5 @@ impl Experiment<'_> {
             back_ms: millis(recovered_at - healed_at),
             leader_afterwards: self.name(leader_afterwards),
         })
-    }
-}
-
-impl Observations {
-    /// Returns true if an operation at this region that was scheduled after `since` was answered.
-    fn has_reply_since(&self, region: usize, kind: OpKind, since: Nanos) -> bool {
-        let newest = self.samples.iter().rev().find(|sample| (sample.group, sample.kind) == (region, kind));
-        newest.is_some_and(|sample| sample.intended > since)
-    }
-
-    /// Returns the time of the first write at this region that was answered after `since`.
-    fn written_at(&self, region: usize, since: Nanos) -> Option<Nanos> {
-        let later = self.samples.iter().rev().take_while(|sample| sample.answered > since);
-        let writes = later.filter(|sample| (sample.group, sample.kind) == (region, OpKind::Set));
-        writes.last().map(|sample| sample.answered)
-    }
-}
-
-/// Returns the longest time between two answered writes of the other regions, where the second came during the
-/// partition.
-fn longest_gap(samples: &[Sample], partitioned: usize, partitioned_at: Nanos, healed_at: Nanos) -> Nanos {
-    let writes = samples.iter().filter(|sample| sample.group != partitioned && sample.kind == OpKind::Set);
-    let reply_times: Vec<Nanos> = writes.map(|sample| sample.answered).collect();
-    let gaps = reply_times.windows(2).filter(|pair| (partitioned_at..=healed_at).contains(&pair[1]));
-    gaps.map(|pair| pair[1] - pair[0]).max().unwrap_or(healed_at - partitioned_at)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn samples(writes: &[(usize, Nanos)]) -> Vec<Sample> {
-        let sample = |(region, answered): &(usize, Nanos)| {
-            let (region, answered) = (*region, *answered);
-            Sample { group: region, kind: OpKind::Set, intended: answered - 5, answered }
-        };
-        writes.iter().map(sample).collect()
-    }
-
-    #[test]
-    fn write_gap_around_a_partition_excludes_the_partitioned_region() {
-        let writes = samples(&[(0, 10), (1, 90), (2, 100), (0, 105), (1, 160), (2, 170), (2, 400)]);
-        assert_eq!(
-            longest_gap(&writes, 0, 101, 200),
-            60,
-            "from the last before the cut; that of place 0 does not count"
-        );
-        assert_eq!(longest_gap(&writes, 1, 101, 200), 65);
-        assert_eq!(longest_gap(&writes, 1, 171, 200), 29, "nothing was written");
-    }
-
-    #[test]
-    fn region_counts_as_written_only_after_a_newer_response() {
-        let observations = Observations { samples: samples(&[(0, 10), (1, 20), (0, 30)]), ..Observations::default() };
-        let has_written = |region, since| observations.has_reply_since(region, OpKind::Set, since);
-        assert!(has_written(0, 24) && !has_written(0, 25) && !has_written(2, 0));
-        assert!(!observations.has_reply_since(0, OpKind::Get, 0));
-        assert_eq!(
-            [0, 10, 29, 30].map(|since| observations.written_at(0, since)),
-            [Some(10), Some(30), Some(30), None]
-        );
     }
 }

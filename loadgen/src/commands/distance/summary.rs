@@ -1,7 +1,7 @@
 //! The text summary of `distance`.
 
 use super::args::DistanceArgs;
-use super::results::{DistanceResults, Partition, Ratio, System};
+use super::results::{DistanceResults, Partition, Ratio, Role, System};
 use crate::measurement::error_codes::errors;
 use crate::results::spread::Spread;
 use crate::results::summary::footer;
@@ -36,8 +36,8 @@ pub fn summary(args: &DistanceArgs, results: &DistanceResults) -> String {
         let version = system.version.split(',').next().unwrap_or_default();
         let _ = writeln!(text, "\n{} ({version})", system.name);
         push_table(&mut text, system);
-        for of_leader in [true, false] {
-            push_partitions(&mut text, system, of_leader);
+        for role in [Role::Leader, Role::Follower] {
+            push_partitions(&mut text, system, role);
         }
         let mut codes = BTreeMap::new();
         for (code, n) in system.runs.iter().flat_map(|run| &run.errors) {
@@ -83,8 +83,8 @@ fn push_table(text: &mut String, system: &System) {
     }
 }
 
-fn push_partitions(text: &mut String, system: &System, of_leader: bool) {
-    let partitions = system.partitions(of_leader);
+fn push_partitions(text: &mut String, system: &System, role: Role) {
+    let partitions = system.partitions(role);
     if partitions.is_empty() {
         return;
     }
@@ -96,7 +96,7 @@ fn push_partitions(text: &mut String, system: &System, of_leader: bool) {
         text,
         "  {} partitioned for {}: write downtime in other regions {}; its own clients could read for {}, lost {} \
          connections, {} sessions expired; recovery time {}",
-        if of_leader { "the leader's region" } else { "a follower's region" },
+        if role == Role::Leader { "the leader's region" } else { "a follower's region" },
         format_median(of(|partition| partition.lasted_ms), duration_ms),
         format_median(of(|partition| partition.others_without_write_ms), duration_ms),
         format_median(of(|partition| partition.reads_for_ms), duration_ms),

@@ -1,201 +1,7 @@
-//! Regions of the servers, the round trips between them, and their jitter.
+//! The matrix of round-trip times between the regions.
 
-use crate::units::{duration, parse_duration};
-use loadgen_driver::engine::{Nanos, nanos};
-use serde::Serialize;
-use std::time::Duration;
-
-/// Number of regions: enough to lose one, up to the largest ensemble of voters in practice.
-const REGION_COUNTS: std::ops::RangeInclusive<usize> = 3..=9;
-const MAX_JITTER_PERCENT: f64 = 1_000.0;
-const MAX_ROUND_TRIP: Duration = Duration::from_secs(10);
-
-/// Round trips from the command line: one for all pairs, or one for each pair.
-#[derive(Clone, Debug, Serialize)]
-#[serde(transparent)]
-pub struct RoundTrips {
-    text: String,
-    #[serde(skip)]
-    table: Table,
-}
-
-#[derive(Clone, Debug)]
-enum Table {
-    Same(Nanos),
-    Pairs(Vec<Pair>),
-}
-
-/// The round-trip time between two regions, in either order.
-#[derive(Clone, Debug)]
-struct Pair {
-    one: String,
-    other: String,
-    time: Nanos,
-}
-
-/// Regions from the command line: their number, or their names.
-#[derive(Clone, Debug, Serialize)]
-#[serde(untagged)]
-pub enum Regions {
-    Count(usize),
-    Names(Vec<String>),
-}
-
-/// Random delay that is added to a one-way delay.
-#[derive(Clone, Debug, Serialize)]
-#[serde(transparent)]
-pub struct Jitter {
-    pub text: String,
-    #[serde(skip)]
-    amount: Amount,
-}
-
-#[derive(Clone, Copy, PartialEq, Debug)]
-enum Amount {
-    /// Share of the one-way delay.
-    Share(f64),
-    /// Time for each round trip; each direction gets up to half of it.
-    Time(Nanos),
-}
-
-/// Reads a time that must have a unit: elsewhere a bare number is seconds, and here most people mean milliseconds.
-fn parse_time(text: &str) -> Result<Nanos, String> {
-    let text = text.trim();
-    if text.parse::<f64>().is_ok_and(|number| number > 0.0) {
-        return Err(format!("{text:?} has no unit: use {text}ms"));
-    }
-    if !text.starts_with(|first: char| first.is_ascii_digit() || first == '.') {
-        return Err(format!("{text:?} is not a duration: expected a value such as 80ms"));
-    }
-    match parse_duration(text)? {
-        time if time > MAX_ROUND_TRIP => {
-            Err(format!("{text} is too long: the maximum is {} s", MAX_ROUND_TRIP.as_secs()))
-        }
-        time => Ok(nanos(time)),
-    }
-}
-
-impl RoundTrips {
-    /// Reads `80ms`, or `eu-us=80ms,eu-asia=200ms,us-asia=150ms`.
-    pub fn parse(text: &str) -> Result<RoundTrips, String> {
-        let table = if text.contains('=') {
-            let pairs = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
-            Table::Pairs(pairs.map(parse_pair).collect::<Result<_, String>>()?)
-        } else if text.contains(',') {
-            return Err(
-                "several round-trip times need region names, such as eu-us=80ms,eu-asia=200ms,us-asia=150ms".into()
-            );
-        } else {
-            Table::Same(parse_time(text)?)
-        };
-        Ok(RoundTrips { text: text.to_owned(), table })
-    }
-
-    /// Formats the round trips as text.
-    pub fn describe(&self) -> String {
-        match &self.table {
-            Table::Same(time) => format!("{} between any two regions", duration(*time as f64)),
-            Table::Pairs(pairs) => {
-                let entries =
-                    pairs.iter().map(|Pair { one, other, time }| format!("{one}-{other} {}", duration(*time as f64)));
-                entries.collect::<Vec<_>>().join(", ")
-            }
-        }
-    }
-}
-
-fn parse_pair(entry: &str) -> Result<Pair, String> {
-    let (names, distance) = entry.split_once('=').ok_or_else(|| {
-        format!("{entry:?} is not a pair of regions with a time: expected a value such as eu-us=80ms")
-    })?;
-    let names = names.trim();
-    let split = names.split_once('/').or_else(|| names.split_once('-').filter(|(_, other)| !other.contains('-')));
-    let (one, other) = split.ok_or_else(|| match names.contains('-') {
-        true => format!("{names:?} is ambiguous: separate the regions with a slash, as in us-east/eu-west=80ms"),
-        false => format!("{names:?} is not a pair of regions: expected a value such as eu-us=80ms"),
-    })?;
-    let (one, other) = (parse_name(one)?, parse_name(other)?);
-    if one == other {
-        return Err(format!("{names:?} names the same region twice"));
-    }
-    let time = parse_time(distance).map_err(|reason| format!("{names}: {reason}"))?;
-    Ok(Pair { one, other, time })
-}
-
-fn parse_name(text: &str) -> Result<String, String> {
-    let text = text.trim();
-    let matches = |c: char| c.is_alphanumeric() || ['-', '_', '.'].contains(&c);
-    match text.is_empty() || !text.chars().all(matches) {
-        true => Err(format!("{text:?} is not a valid region name: use letters, digits, dashes, dots and underscores")),
-        false => Ok(text.to_owned()),
-    }
-}
-
-impl Regions {
-    /// Parses the number of regions (`5`) or their names (`eu,us,asia`).
-    pub fn parse(text: &str) -> Result<Regions, String> {
-        if let Ok(count) = text.trim().parse() {
-            return check_count(count).map(|()| Regions::Count(count));
-        }
-        let names: Vec<String> = text.split(',').map(parse_name).collect::<Result<_, String>>()?;
-        check_count(names.len())?;
-        match names.iter().enumerate().find(|(at, name)| names[..*at].contains(name)) {
-            Some((_, twice)) => Err(format!("{twice:?} is named twice")),
-            None => Ok(Regions::Names(names)),
-        }
-    }
-}
-
-fn check_count(count: usize) -> Result<(), String> {
-    match REGION_COUNTS.contains(&count) {
-        true => Ok(()),
-        false => Err(format!(
-            "{count} regions: there must be {} to {}, with one server each, so that a quorum remains when one is \
-             partitioned",
-            REGION_COUNTS.start(),
-            REGION_COUNTS.end()
-        )),
-    }
-}
-
-/// Reads `25%`. Returns `None` if there is no percent sign.
-fn parse_percentage(text: &str, max_percent: f64) -> Option<Result<f64, String>> {
-    let percent = text.trim().strip_suffix('%')?.trim().parse().ok();
-    let share = percent.filter(|percent| (0.0..=max_percent).contains(percent)).map(|percent: f64| percent / 100.0);
-    Some(share.ok_or_else(|| format!("{text:?} is not a percentage between 0% and {max_percent}%")))
-}
-
-/// Reads the share of lost data: `0.1%`.
-pub fn loss(text: &str) -> Result<f64, String> {
-    const MAX_PERCENT: f64 = 50.0;
-    match parse_percentage(text, MAX_PERCENT) {
-        Some(share) => share,
-        None if text.trim() == "0" => Ok(0.0),
-        None => Err(format!("{text:?} is not a percentage: expected a value such as 0.1%")),
-    }
-}
-
-impl Jitter {
-    /// Reads `25%` or `20ms`.
-    pub fn parse(text: &str) -> Result<Jitter, String> {
-        let amount = match parse_percentage(text, MAX_JITTER_PERCENT) {
-            Some(share) => Amount::Share(share?),
-            None if text.trim().parse::<f64>().is_ok_and(|number| number != 0.0) => {
-                return Err(format!("{text:?} has no unit: expected a value such as 25% or 20ms"));
-            }
-            None => Amount::Time(parse_time(text)?),
-        };
-        Ok(Jitter { text: text.trim().to_owned(), amount })
-    }
-
-    /// Returns the largest delay that is added to this one-way delay.
-    pub fn max_delay(&self, one_way: Nanos) -> Nanos {
-        match self.amount {
-            Amount::Share(share) => (one_way as f64 * share) as Nanos,
-            Amount::Time(time) => time / 2,
-        }
-    }
-}
+use super::flag_values::{Pair, REGION_COUNTS, Regions, RoundTrips, Table, check_count};
+use loadgen_driver::engine::Nanos;
 
 /// Regions with the round trip between each pair.
 #[derive(Clone, Debug)]
@@ -234,7 +40,7 @@ impl Topology {
             return Err(format!("--rtt names {missing:?}, but --places does not"));
         }
         check_count(regions.len())?;
-        let distance = |one: &String, other: &String| {
+        let round_trip = |one: &String, other: &String| {
             let matches =
                 |pair: &&Pair| (&pair.one, &pair.other) == (one, other) || (&pair.one, &pair.other) == (other, one);
             let mut found = pairs.iter().filter(matches).map(|pair| pair.time);
@@ -245,7 +51,7 @@ impl Topology {
                 (Some(time), None) => Ok(time),
             }
         };
-        let row = |one| regions.iter().map(|other| distance(one, other)).collect::<Result<Vec<_>, String>>();
+        let row = |one| regions.iter().map(|other| round_trip(one, other)).collect::<Result<Vec<_>, String>>();
         let round_trips = regions.iter().map(row).collect::<Result<_, String>>()?;
         Ok(Topology { regions, round_trips })
     }
@@ -256,10 +62,10 @@ impl Topology {
 
     /// Returns the time that a leader needs for the acknowledgements of its nearest quorum.
     pub fn quorum_round_trip(&self, leader: usize) -> Nanos {
-        let mut others = self.round_trips[leader].clone();
-        others.sort_unstable();
+        let mut times = self.round_trips[leader].clone();
+        times.sort_unstable();
         // The first one is the leader itself.
-        others[others.len() / 2]
+        times[times.len() / 2]
     }
 
     /// Returns the region nearest to another one.
@@ -335,22 +141,5 @@ mod tests {
             let refused = topology(rtt, regions).unwrap_err();
             assert!(refused.contains(says), "{rtt} {regions:?}: {refused}");
         }
-    }
-
-    #[test]
-    fn jitter_is_a_percentage_of_the_delay_or_a_duration() {
-        let max_percent = |text: &str| Jitter::parse(text).unwrap().max_delay(40 * MS);
-        assert_eq!(["25%", "0", "20ms", "0%"].map(max_percent), [10 * MS, 0, 10 * MS, 0]);
-        for (text, says) in [
-            ("0.25", "25% or 20ms"),
-            ("x%", "not a percentage"),
-            ("-5%", "not a percentage"),
-            ("much", "not a duration"),
-        ] {
-            let refused = Jitter::parse(text).unwrap_err();
-            assert!(refused.contains(says), "{text}: {refused}");
-        }
-        assert_eq!(["0", "0.1%", "50 %"].map(|text| loss(text).unwrap()), [0.0, 0.001, 0.5]);
-        assert!(["0.1", "51%", "1 of 10"].iter().all(|text| loss(text).unwrap_err().contains("not a percentage")));
     }
 }

@@ -1,13 +1,10 @@
-//! Clients of `failover`: sessions that survive their servers, with writes and reads on a schedule that does not wait
-//! for replies.
+//! One client of `failover`, which checks that it can read its own writes.
 
 use super::history::{WriteHistory, WriteId, WriteOutcome};
+use super::recording::{ErrorReply, Loss, Recording, Sample};
 use crate::measurement::error_codes::error_name;
-use loadgen_driver::engine::pool::{SessionHandler, SessionPool};
-use loadgen_driver::engine::{
-    Arrival, CheckResult, Connection, ConnectionEvent, Failure, InFlight, Nanos, OpKind, Pacer, Result, SECOND, State,
-};
-use loadgen_driver::random::Random;
+use loadgen_driver::engine::pool::SessionHandler;
+use loadgen_driver::engine::{CheckResult, Connection, ConnectionEvent, Failure, InFlight, Nanos, OpKind, State};
 use loadgen_driver::workload::{check_body, create};
 use ringkeeper_protocol::jute::{Request, append_request};
 use std::borrow::Cow;
@@ -40,6 +37,19 @@ struct AcknowledgedWrite {
 impl FailoverClient {
     pub fn new(number: usize) -> FailoverClient {
         FailoverClient { number, unsent: VecDeque::new(), last_acknowledged: None }
+    }
+
+    /// Queues an operation, to be sent as soon as the session is connected.
+    pub fn enqueue(&mut self, kind: OpKind, intended: Nanos) {
+        self.unsent.push_back((kind, intended));
+    }
+
+    pub fn has_unsent(&self) -> bool {
+        !self.unsent.is_empty()
+    }
+
+    pub fn discard_unsent(&mut self) {
+        self.unsent.clear();
     }
 
     /// Returns true if a write that was sent after `when` was acknowledged.
@@ -127,115 +137,5 @@ impl SessionHandler for FailoverClient {
 
     fn on_expired(&mut self, _: Nanos, observations: &mut Observations) {
         observations.recording.expired.push(self.number);
-    }
-}
-
-/// An operation that succeeded.
-#[derive(Clone, Copy, Debug)]
-pub struct Sample {
-    pub client: usize,
-    pub kind: OpKind,
-    pub scheduled_at: Nanos,
-    pub replied_at: Nanos,
-}
-
-/// A lost connection.
-#[derive(Clone, Copy, Debug)]
-pub struct Loss {
-    pub client: usize,
-    /// How the client noticed the loss: see [`Failure::kind`].
-    pub kind: &'static str,
-    /// Writes in flight: their outcome is unknown.
-    pub unknown_writes: u64,
-    pub unanswered_reads: u64,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub struct ErrorReply {
-    pub client: usize,
-    pub kind: OpKind,
-    pub code: i32,
-}
-
-/// Observations of the clients in a round, in order.
-#[derive(Clone, Debug, Default)]
-pub struct Recording {
-    pub samples: Vec<Sample>,
-    pub losses: Vec<Loss>,
-    pub error_replies: Vec<ErrorReply>,
-    /// Clients whose session had expired, with one entry for each time.
-    pub expired: Vec<usize>,
-    /// Reads that did not find a value that was acknowledged to the same client before.
-    pub stale_reads: Vec<String>,
-    /// Longest delay from the intended time of an operation until it was handed to its client: loadgen's own lateness.
-    pub max_lateness: Nanos,
-}
-
-/// Schedule of one kind of operation: equal intervals, the clients round-robin. (Random arrivals would cause gaps of
-/// their own.)
-struct Schedule {
-    kind: OpKind,
-    pacer: Pacer,
-    next_client: usize,
-}
-
-/// Clients and their schedules.
-pub struct Fleet {
-    pub pool: SessionPool<FailoverClient>,
-    schedules: Vec<Schedule>,
-}
-
-impl Fleet {
-    pub fn new(pool: SessionPool<FailoverClient>) -> Fleet {
-        Fleet { pool, schedules: Vec::new() }
-    }
-
-    /// Starts the load at `origin`, with these rates per second over all clients.
-    pub fn start_load(&mut self, writes: f64, reads: f64, origin: Nanos) {
-        let pacer = |rate, origin| Pacer::new(Arrival::Fixed, rate, 0, 1, origin, Random::new(0));
-        self.schedules = vec![Schedule { kind: OpKind::Create, pacer: pacer(writes, origin), next_client: 0 }];
-        if reads > 0.0 {
-            // Reads fall between the writes.
-            let origin = origin + (SECOND as f64 / reads / 2.0) as Nanos;
-            self.schedules.push(Schedule { kind: OpKind::Get, pacer: pacer(reads, origin), next_client: 0 });
-        }
-    }
-
-    /// Ends the load, and waits until `deadline` for the last replies. Writes without a reply are of unknown outcome.
-    pub fn end_load(&mut self, deadline: Nanos) -> Result<()> {
-        self.schedules.clear();
-        while !self.pool.all(|client| client.handler.unsent.is_empty() && client.in_flight() == 0)
-            && self.pool.now() < deadline
-        {
-            self.run_once(deadline)?;
-        }
-        let now = self.pool.now();
-        for client in &mut self.pool.clients {
-            client.handler.unsent.clear();
-            client.abandon_in_flight(now, &mut self.pool.observations);
-        }
-        Ok(())
-    }
-
-    /// Returns the observations since the last call.
-    pub fn take_recording(&mut self) -> Recording {
-        std::mem::take(&mut self.pool.observations.recording)
-    }
-
-    /// Hands operations that are due to their clients, connected or not, and runs the clients, at most until `until`.
-    pub fn run_once(&mut self, until: Nanos) -> Result<()> {
-        let now = self.pool.now();
-        let mut wake_at = until;
-        for schedule in &mut self.schedules {
-            while schedule.pacer.next() <= now {
-                let intended = schedule.pacer.take();
-                let max_lateness = &mut self.pool.observations.recording.max_lateness;
-                *max_lateness = now.saturating_sub(intended).max(*max_lateness);
-                self.pool.clients[schedule.next_client].handler.unsent.push_back((schedule.kind, intended));
-                schedule.next_client = (schedule.next_client + 1) % self.pool.clients.len();
-            }
-            wake_at = wake_at.min(schedule.pacer.next());
-        }
-        self.pool.run_once(wake_at)
     }
 }

@@ -2,7 +2,7 @@
 //! of its last leader change, ZooKeeper only the duration of its elections.
 
 use crate::arguments::server_list::Server;
-use crate::servers::role::send_command;
+use crate::servers::four_letter::send_command;
 use loadgen_driver::engine::Nanos;
 use ringkeeper_client::four_letter::Fields;
 use std::time::{SystemTime, UNIX_EPOCH};

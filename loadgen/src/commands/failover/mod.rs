@@ -3,13 +3,17 @@
 //! The [`runner`] repeats a [`round`], in which the [`client`]s write and read during a fault. Each round leaves a
 //! [`record`], from which the [`results`] are computed. At the end, [`verify`] reads every write back.
 
+mod accumulator;
+mod analysis;
 pub mod args;
 mod client;
 mod election;
+mod fleet;
 mod gap;
 mod history;
 mod phases;
 mod record;
+mod recording;
 pub mod results;
 mod round;
 mod runner;
@@ -20,7 +24,7 @@ mod verify;
 use crate::arguments::credentials::Variables;
 use crate::commands::command::Command;
 use crate::faults::args::Settings;
-use crate::measurement::setup::seed_from;
+use crate::measurement::seed::seed_from;
 use crate::results::document::Document;
 use crate::results::status::Exit;
 use anyhow::Result;
@@ -47,7 +51,7 @@ fn failover(args: &FailoverArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let seed = args.seed.unwrap_or_else(|| seed_from(started));
     let run_id = (seed_from(started) >> 8) as u32;
-    let mut run = FailoverRun::new(args, run_id, seed, stop)?;
+    let mut run = FailoverRun::set_up(args, run_id, seed, stop)?;
     let clock_origin = SystemTime::now() - Duration::from_nanos(run.clock.now());
     let failures: Vec<String> = run.run_rounds().err().iter().map(|error| format!("{error:#}")).collect();
     let results = run.finish(failures);

@@ -1,7 +1,7 @@
 //! The raw observations of one round, from which the results are computed.
 
-use super::client::Recording;
 use super::election::LeaderChange;
+use super::recording::Recording;
 use loadgen_driver::engine::{Nanos, OpKind};
 
 /// One round. Times are by loadgen's monotonic clock, except for `fault_unix_us`.
@@ -17,8 +17,8 @@ pub struct Record {
     pub fault_at: Nanos,
     /// Time of the fault by the wall clock, in microseconds since 1970.
     pub fault_unix_us: f64,
-    /// Time at which the process had exited or paused, or the fault command had returned; 0 if the injection failed.
-    pub fault_effective_at: Nanos,
+    /// Time at which the process had exited or paused, or the fault command had returned; `None` if that failed.
+    pub fault_effective_at: Option<Nanos>,
     /// Time at which loadgen began to undo the fault.
     pub undo_started_at: Nanos,
     /// Time at which the ensemble was healthy again; `None` if the round ended before that.

@@ -11,6 +11,7 @@ use crate::servers::role::await_leader;
 use anyhow::{Context, Error, Result, bail};
 use loadgen_driver::engine::pool::ReconnectingSession;
 use loadgen_driver::engine::{Nanos, SECOND, nanos};
+use std::process::Child;
 use std::thread::spawn;
 
 /// Time from scheduling the load until its first operation is due.
@@ -36,7 +37,7 @@ impl FailoverRun<'_> {
         let target = self.args.faults.target.choose(leader, self.servers.len(), &mut self.random);
         let mut fault = Fault::prepare(&self.args.faults, &self.servers[target])?;
         let servers = self.servers.clone();
-        let ensemble = self.poll_until_done(spawn(move || Ok(StateBeforeFault::take(&servers, leader, target))))?;
+        let state_before = self.poll_until_done(spawn(move || Ok(StateBeforeFault::take(&servers, leader, target))))?;
         self.connect_to_home_servers()?;
         let losses_before_round = self.fleet.take_recording().losses.len() as u64;
         let started_at = self.clock.now() + START_DELAY;
@@ -52,32 +53,21 @@ impl FailoverRun<'_> {
         record.client_servers = self.fleet.pool.clients.iter().map(ReconnectingSession::server).collect();
         record.fault_at = self.clock.now();
         record.fault_unix_us = now_unix_us();
-        let watch = (target != leader && self.args.faults.needs_effect_watch()).then(|| ensemble.clone().watch());
+        let watch = (target != leader && self.args.faults.needs_effect_watch()).then(|| state_before.clone().watch());
         let injection = fault.inject()?;
         let mut failure = self.await_recovery(injection, &mut record).err();
         let interrupted = self.stop.is_set();
         let needs_election = target == leader && !self.args.faults.allow_no_effect;
         let effect = match failure {
             None if !interrupted && needs_election => {
-                self.poll_until_done(spawn(move || ensemble.require_new_leader()))
+                self.poll_until_done(spawn(move || state_before.require_new_leader()))
             }
             None if !interrupted => self.poll_until_done(spawn(move || watch.map_or(Ok(()), EffectWatch::finish))),
             _ => Ok(()),
         };
         record.undo_started_at = self.clock.now();
-        match fault.undo(self.stop.clone()).and_then(|returning| self.poll_until_done(returning)) {
-            Ok(process) => {
-                self.processes.extend(process);
-                // A leader that was paused or partitioned claims to serve until it learns of its successor.
-                match self.await_leader() {
-                    Ok(_) => record.recovered_at = Some(self.clock.now()),
-                    // The interrupt is the cause of this error.
-                    Err(_) if self.stop.is_set() => {}
-                    Err(error) => failure = failure.or(Some(error)),
-                }
-            }
-            Err(error) => failure = failure.or(Some(error)),
-        }
+        let rejoined = fault.undo(self.stop.clone()).and_then(|undoing| self.await_rejoin(undoing, &mut record));
+        failure = failure.or(rejoined.err());
         if failure.is_none() {
             self.poll_until(self.clock.now() + nanos(self.args.settle))?;
         }
@@ -92,6 +82,20 @@ impl FailoverRun<'_> {
         record.leader_change =
             election::leader_change(&metrics_before, &self.election_metrics()?, record.fault_unix_us);
         Ok(Some(FinishedRound { record, failure }))
+    }
+
+    /// Waits until the fault is undone and the ensemble is healthy, and records that time.
+    fn await_rejoin(&mut self, undoing: Task<Option<Child>>, record: &mut Record) -> Result<()> {
+        let restarted = self.poll_until_done(undoing)?;
+        self.processes.extend(restarted);
+        // A leader that was paused or partitioned claims to serve until it learns of its successor.
+        match self.await_leader() {
+            Ok(_) => record.recovered_at = Some(self.clock.now()),
+            // The interrupt is the cause of this error.
+            Err(_) if self.stop.is_set() => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
     }
 
     /// Waits until one server leads and all others follow.
@@ -139,8 +143,8 @@ impl FailoverRun<'_> {
             self.fleet.run_once(self.clock.now() + POLL_INTERVAL)?;
         }
         task::join(injection).context("injecting the fault")?;
-        record.fault_effective_at = self.clock.now();
-        let since = record.fault_effective_at;
+        let since = self.clock.now();
+        record.fault_effective_at = Some(since);
         let recovered = |client: &ReconnectingSession<FailoverClient>| client.handler.has_written_since(since);
         let earliest_undo_at = record.fault_at + nanos(self.args.faults.downtime);
         while !self.fleet.pool.all(recovered) || self.clock.now() < earliest_undo_at {
@@ -151,7 +155,8 @@ impl FailoverRun<'_> {
                 let clients = &self.fleet.pool.clients;
                 let stalled: Vec<_> = clients.iter().filter(|client| !recovered(client)).collect();
                 let disconnected = stalled.first().filter(|client| !client.is_connected());
-                let reason = disconnected.map_or("connected, but no response", |client| client.last_error());
+                let reason = disconnected
+                    .map_or("connected, but no response", |client| client.last_error().unwrap_or("not connected"));
                 let n = stalled.len();
                 let all = clients.len();
                 let seconds = self.args.faults.timeout.as_secs();

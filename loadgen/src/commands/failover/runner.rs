@@ -1,14 +1,18 @@
 //! A whole run of `failover`: setup, the rounds, verification of the writes, and cleanup.
 
+use super::accumulator::Accumulator;
 use super::args::FailoverArgs;
-use super::client::{FailoverClient, Fleet, Observations, Recording};
+use super::client::{FailoverClient, Observations};
+use super::fleet::Fleet;
 use super::history::WriteHistory;
-use super::results::{Accumulator, FailoverResults};
+use super::recording::Recording;
+use super::results::FailoverResults;
 use super::summary;
 use super::verify::{self, Verification};
 use crate::arguments::server_list::{self, Server};
 use crate::arguments::target::TargetArgs;
-use crate::faults::injector::{check_injectable, report_restarted_servers};
+use crate::faults::injector::check_injectable;
+use crate::faults::restarted::report_restarted_servers;
 use crate::machine::cpu;
 use crate::measurement::prepare::TreeSetup;
 use anyhow::Result;
@@ -44,7 +48,7 @@ pub struct FailoverRun<'a> {
 
 impl<'a> FailoverRun<'a> {
     /// Checks the ensemble and makes the znodes.
-    pub fn new(args: &'a FailoverArgs, run_id: u32, seed: u64, stop: &'a Stop) -> Result<FailoverRun<'a>> {
+    pub fn set_up(args: &'a FailoverArgs, run_id: u32, seed: u64, stop: &'a Stop) -> Result<FailoverRun<'a>> {
         let servers = server_list::with_default_ids(&args.servers);
         let keys = KeySpace::new(&args.prefix, 1, 1)?;
         // A fault that cannot be injected is reported before anything is written.
@@ -160,10 +164,10 @@ impl<'a> FailoverRun<'a> {
         let writes: Vec<String> = history.writes().map(|(id, _)| history.path(id)).collect();
         // An interrupt that ended the load must not stop the cleanup.
         setup.prepare(&Stop::default(), |tree| {
-            tree.remove(&writes, "deleting znodes")?;
-            tree.remove(&history.parents(), "")?;
-            tree.remove(&[history.root().to_owned()], "")?;
-            tree.remove(&[self.keys.prefix().to_owned()], "")
+            tree.remove_with_progress(&writes, "deleting znodes")?;
+            tree.remove(&history.parents())?;
+            tree.remove(&[history.root().to_owned()])?;
+            tree.remove(&[self.keys.prefix().to_owned()])
         })
     }
 }

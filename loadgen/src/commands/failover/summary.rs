@@ -59,7 +59,7 @@ pub fn summary(args: &FailoverArgs, results: &FailoverResults) -> String {
     }
     push_verification(&mut text, results);
     let late = duration_ms(results.late_ms);
-    let _ = writeln!(text, "loadgen issued operations at most {late} late; it used {:.2} cores", results.own_cores);
+    let _ = writeln!(text, "loadgen issued operations at most {late} late; it used {:.2} cores", results.loadgen_cores);
     text + &footer(results.status, &results.failures)
 }
 
@@ -164,7 +164,7 @@ fn push_verification(text: &mut String, results: &FailoverResults) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::failover::results::Accumulator;
+    use crate::commands::failover::accumulator::Accumulator;
     use crate::results::threshold::Threshold;
 
     #[test]

@@ -3,14 +3,18 @@
 use super::load::Load;
 use super::results::NeighboursResults;
 use crate::arguments::output::FileArgs;
+use crate::arguments::serialize::seconds;
 use crate::arguments::server_list::ServerList;
-use crate::arguments::values::{prefix, seconds};
+use crate::arguments::values::prefix;
 use crate::results::threshold::Thresholds;
 use crate::units::parse_duration;
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 use std::time::Duration;
+
+/// Typical time to create and remove the znodes of one load at scale 1.
+const SETUP_TIME: Duration = Duration::from_secs(3);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -109,7 +113,7 @@ impl NeighboursArgs {
             Load::Expire => self.expire_timeout,
             _ => self.duration,
         };
-        let setup = Duration::from_secs(3).mul_f64(self.scale);
+        let setup = SETUP_TIME.mul_f64(self.scale);
         self.loads().into_iter().map(|load| setup + self.warmup + measured(load)).sum()
     }
 }

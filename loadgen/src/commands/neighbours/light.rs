@@ -2,7 +2,7 @@
 //!
 //! Reads and writes use separate sessions, because a session's read waits for its earlier writes.
 
-use super::clients::{CLOSE_TIMEOUT, Target};
+use super::target::{CLOSE_TIMEOUT, Target};
 use crate::measurement::scheduled::{Observations, Sample, ScheduledClient, enqueue_due};
 use anyhow::Result;
 use loadgen_driver::engine::pool::SessionPool;
@@ -30,15 +30,18 @@ impl LightClient {
     pub fn start(target: Target<'_>, server: usize, path: &str) -> Result<LightClient> {
         let session =
             |kind| ScheduledClient { group: 0, kind, path: path.into(), value: b"x", resends: true, due: [].into() };
-        let pool =
-            target.open(server, [OpKind::Get, OpKind::Set].map(session).into_iter(), target.args.session_timeout)?;
+        let pool = target.open_sessions(
+            server,
+            [OpKind::Get, OpKind::Set].map(session).into_iter(),
+            target.args.session_timeout,
+        )?;
         let finish = Stop::default();
         let stop = target.stop.clone();
         let timeout = nanos(target.args.timeout);
-        let flag = finish.clone();
+        let thread_finish = finish.clone();
         let start = pool.now();
         let thread = std::thread::Builder::new().name("light client".into());
-        let thread = thread.spawn(move || run(pool, start, &flag, &stop, timeout))?;
+        let thread = thread.spawn(move || run(pool, start, &thread_finish, &stop, timeout))?;
         Ok(LightClient { finish, thread: Some(thread) })
     }
 
@@ -63,7 +66,7 @@ impl Drop for LightClient {
 impl Samples {
     /// Returns the latencies of the requests that were due in a period. It is extended by one interval, so that it
     /// contains a request however short it is.
-    pub fn between(&self, kind: OpKind, from: Nanos, until: Nanos) -> Times {
+    pub fn latencies_between(&self, kind: OpKind, from: Nanos, until: Nanos) -> Times {
         self.observations.latencies(|sample| {
             sample.kind == kind && (from.saturating_sub(INTERVAL)..=until).contains(&sample.intended)
         })
@@ -89,13 +92,18 @@ fn run(
         pool.run_once(next)?;
     }
     pool.await_all(pool.now() + timeout, stop, |client| client.handler.due.is_empty() && client.in_flight() == 0)?;
-    let answered = pool.now();
+    let ended_at = pool.now();
     let mut unanswered = 0;
     for client in &mut pool.clients {
-        client.abandon_in_flight(answered, &mut pool.observations);
+        client.abandon_in_flight(ended_at, &mut pool.observations);
         let ScheduledClient { kind, ref mut due, .. } = client.handler;
         unanswered += due.len() as u64;
-        pool.observations.samples.extend(due.drain(..).map(|intended| Sample { group: 0, kind, intended, answered }));
+        pool.observations.samples.extend(due.drain(..).map(|intended| Sample {
+            group: 0,
+            kind,
+            intended,
+            answered: ended_at,
+        }));
     }
     let observations = std::mem::take(&mut pool.observations);
     // A session that cannot be closed expires.

@@ -9,21 +9,25 @@ mod light;
 mod load;
 mod results;
 mod scenario;
+mod step;
+mod target;
 
 use crate::arguments::credentials::Variables;
 use crate::arguments::server_list;
 use crate::commands::command::Command;
-use crate::measurement::setup::{allow_open_files, seed_from};
+use crate::measurement::seed::seed_from;
+use crate::measurement::setup::allow_open_files;
 use crate::results::document::Document;
 use crate::results::status::{Exit, Status};
 use crate::servers::role::{HEALTH_CHECK_TIMEOUT, Role, await_leader, role};
 use anyhow::{Context, Result, bail};
 use args::NeighboursArgs;
-use clients::{Clients, Target};
+use clients::Clients;
 use loadgen_driver::engine::{Clock, Failure, Stop};
 use results::NeighboursResults;
 use scenario::Scenario;
 use std::time::SystemTime;
+use target::Target;
 
 /// Connections in addition to the heavy clients: two of the light client, and one that checks the znodes.
 const OTHER_CONNECTIONS: usize = 3;

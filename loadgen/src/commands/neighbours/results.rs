@@ -79,8 +79,8 @@ impl NeighboursResults {
     pub fn summary(&self, servers: &str) -> String {
         let mut text = format!("A light client and heavy clients at the leader of {servers}\n\n");
         if !self.rows.is_empty() {
-            let heads = ["elections", "lost", "read p50", "p99", "max", "write p50", "p99", "max"];
-            text += &line("load", heads.map(str::to_owned));
+            let headers = ["elections", "lost", "read p50", "p99", "max", "write p50", "p99", "max"];
+            text += &line("load", headers.map(str::to_owned));
             self.rows.iter().for_each(|row| text += &line(row.load.name(), row.cells()));
             text.push('\n');
             self.rows.iter().for_each(|row| row.describe(&mut text));

@@ -1,9 +1,11 @@
 //! One heavy load from start to end: setup, warm-up, measurement, cleanup.
 
-use super::clients::{Clients, POLL_INTERVAL, Step, Target};
+use super::clients::{Clients, POLL_INTERVAL};
 use super::light::LightClient;
 use super::load::Load;
 use super::results::{HeavyResults, Row};
+use super::step::Step;
+use super::target::Target;
 use crate::machine::cpu;
 use crate::measurement::error_codes::error_name;
 use crate::measurement::setup::check_interrupt;
@@ -25,6 +27,8 @@ const EXPIRY_TOLERANCE: Nanos = SECOND / 2;
 /// Time for which the light client is still measured after ephemeral znodes are gone: a server may defer part of the
 /// work.
 const TRAILING_TIME: Nanos = SECOND / 5;
+/// Data that [`Load::Write`] sets.
+const WRITE_VALUE: &[u8] = &[b'x'; 1024];
 
 pub struct Scenario<'a> {
     target: Target<'a>,
@@ -55,10 +59,11 @@ impl<'a> Scenario<'a> {
     pub fn run(&self) -> Result<Row> {
         let first_epoch = self.set_up()?;
         self.warm_up().context("warm-up")?;
-        let (epoch, lost_before) = (self.epoch()?, self.connections_lost.get());
+        let epoch = self.probe_epoch()?;
+        let lost_before = self.connections_lost.get();
         let row = self.measure(self.load, self.target.args.duration)?;
         Ok(Row {
-            elections: self.epoch()? - epoch,
+            elections: self.probe_epoch()? - epoch,
             setup_elections: epoch - first_epoch,
             setup_connections_lost: lost_before,
             ..row
@@ -71,7 +76,7 @@ impl<'a> Scenario<'a> {
         let ancestors = self.parent.match_indices('/').skip(1).map(|(end, _)| self.parent[..end].into());
         let paths: Vec<Rc<str>> = ancestors.chain([self.parent.clone(), self.light.clone()]).collect();
         client.run(1, |_| paths.iter().cloned().map(Step::Create).collect())?;
-        let epoch = self.epoch()?;
+        let epoch = self.probe_epoch()?;
         if !self.load.has_ephemerals() {
             client.run(BATCH_DEPTH, |_| self.create_steps(0))?;
         }
@@ -112,10 +117,10 @@ impl<'a> Scenario<'a> {
         let parent = self.parent.clone();
         let znodes = load.znodes(args.scale);
         let outcome = match load {
-            Load::Count => self.repeat(&mut heavy, &Step::Count(parent, znodes), length),
-            Load::List => self.repeat(&mut heavy, &Step::List(parent, znodes), length),
-            // The load none has no clients that would send this.
-            Load::None | Load::Write => self.repeat(&mut heavy, &Step::Write(parent, &[b'x'; 1024]), length),
+            Load::Count => self.repeat(&mut heavy, &Step::Count { path: parent, expected: znodes }, length),
+            Load::List => self.repeat(&mut heavy, &Step::List { path: parent, expected: znodes }, length),
+            // `Load::None` has no clients that would send this.
+            Load::None | Load::Write => self.repeat(&mut heavy, &Step::Write(parent, WRITE_VALUE), length),
             Load::Close | Load::Expire => self.end_sessions(&mut heavy, load, leader),
         };
         let Outcome { period, heavy: achieved, gone_ms, failure } = outcome?;
@@ -131,7 +136,7 @@ impl<'a> Scenario<'a> {
         let connections_lost = heavy.replies().connections_lost + light_connections_lost;
         self.add_lost_connections(connections_lost);
         let [read_us, write_us] =
-            [OpKind::Get, OpKind::Set].map(|kind| samples.between(kind, period.start, period.end));
+            [OpKind::Get, OpKind::Set].map(|kind| samples.latencies_between(kind, period.start, period.end));
         let mut failures = Vec::from_iter(failure);
         if samples.unanswered > 0 {
             failures.push(format!("{} requests of the light client got no reply", count(samples.unanswered as f64)));
@@ -188,19 +193,19 @@ impl<'a> Scenario<'a> {
     fn end_sessions(&self, heavy: &mut Clients<'_>, load: Load, leader: usize) -> Result<Outcome> {
         let Target { args, clock, .. } = self.target;
         let expiry = (load == Load::Expire).then(|| heavy.disconnect());
-        let mut observer = Clients::open(self.target, leader, 1, args.session_timeout)?;
+        let mut monitor = Clients::open(self.target, leader, 1, args.session_timeout)?;
         let from = expiry.unwrap_or_else(|| clock.now());
         if expiry.is_none() {
             heavy.close_sessions()?;
         }
         let (remaining, now) = loop {
-            let remaining = self.count_children(&mut observer)?;
+            let remaining = self.count_children(&mut monitor)?;
             let now = clock.now();
             if remaining == 0 || now > from + nanos(args.timeout) {
                 break (remaining, now);
             }
             heavy.poll(0)?;
-            observer.poll(POLL_INTERVAL)?;
+            monitor.poll(POLL_INTERVAL)?;
         };
         let failure = if remaining > 0 {
             let remaining = count(f64::from(remaining));
@@ -246,7 +251,7 @@ impl<'a> Scenario<'a> {
     }
 
     /// Returns the current epoch, from the zxid of a write: a leader that was just deposed could still answer `srvr`.
-    fn epoch(&self) -> Result<i64> {
+    fn probe_epoch(&self) -> Result<i64> {
         let mut client = self.connect(self.target)?;
         client.run(1, |_| vec![Step::Write(self.light.clone(), &[])])?;
         Ok(client.replies().zxid >> 32)

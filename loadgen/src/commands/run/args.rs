@@ -3,7 +3,7 @@
 use super::workload_settings::WorkloadSettings;
 use crate::arguments::credentials::Credentials;
 use crate::arguments::output::OutputArgs;
-use crate::arguments::values::optional_seconds;
+use crate::arguments::serialize::optional_seconds;
 use crate::results::measured::Measured;
 use crate::results::threshold::{Threshold, Thresholds};
 use crate::servers::metrics::Source;

@@ -33,7 +33,7 @@ struct Worker {
     has_reported: bool,
 }
 
-/// Runs one worker in the place of a load thread. Returns the CPU time that it used in the measured window.
+/// Starts a worker and relays its reports as a load thread's messages. Returns its CPU time in the measured window.
 pub fn relay(
     command: &str,
     assignment: &Assignment,

@@ -18,10 +18,11 @@ use crate::arguments::credentials::Variables;
 use crate::commands::command::Command;
 use crate::measurement::prepare::{Preparation, TreeSetup};
 use crate::measurement::progress::LiveLine;
-use crate::measurement::setup::{check_resources, seed_from};
+use crate::measurement::seed::seed_from;
+use crate::measurement::setup::check_resources;
 use crate::results::document::Document;
+use crate::results::publish::publish_load;
 use crate::results::status::Exit;
-use crate::results::summary::publish_load;
 use crate::results::warm_up::WarmUp;
 use crate::servers::metrics::scrape_all;
 use crate::units::count;
@@ -48,7 +49,7 @@ impl Command for RunArgs {
     }
 
     fn check(&self) -> Result<(), String> {
-        self.plan().map(drop)
+        self.load_plan().map(drop)
     }
 
     fn run(&self, stop: &Stop) -> Result<Exit> {
@@ -58,7 +59,7 @@ impl Command for RunArgs {
 
 fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
-    let plan = args.plan().map_err(anyhow::Error::msg)?;
+    let plan = args.load_plan().map_err(anyhow::Error::msg)?;
     let quiet = plan.output.quiet;
     let seed = plan.seed.unwrap_or_else(|| seed_from(started));
     let keys = KeySpace::new(&plan.prefix, plan.keys, plan.keys_per_parent)?;

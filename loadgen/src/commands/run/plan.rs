@@ -4,8 +4,8 @@ use super::args::{RunArgs, RunOptions};
 use super::workload_settings::WorkloadSettings;
 use crate::arguments::credentials::{Credentials, DEFAULT_SERVER, Variables};
 use crate::arguments::output::OutputArgs;
+use crate::arguments::serialize::seconds;
 use crate::arguments::target::TargetArgs;
-use crate::arguments::values::seconds;
 use crate::measurement::load::{LoadSpec, Span};
 use crate::units::exact;
 use anyhow::Result;
@@ -15,6 +15,17 @@ use serde::{Serialize, Serializer};
 use std::fmt::Display;
 use std::time::Duration;
 
+const DEFAULT_SESSION_TIMEOUT: Duration = Duration::from_secs(30);
+const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const DEFAULT_CONNECTIONS: usize = 16;
+const DEFAULT_VALUE_BYTES: usize = 100;
+const DEFAULT_READ_RATIO: f64 = 0.5;
+const DEFAULT_KEYS: u64 = 10_000;
+const DEFAULT_KEYS_PER_PARENT: u64 = 100;
+const DEFAULT_DURATION: Duration = Duration::from_secs(10);
+const DEFAULT_WARMUP: Duration = Duration::from_secs(3);
+const DEFAULT_SEARCH_STEP_DURATION: Duration = Duration::from_secs(5);
+const DEFAULT_SEARCH_STEP_WARMUP: Duration = Duration::from_secs(2);
 /// Default depth of an open loop, which must not wait for replies: deep enough that the limit is rarely reached.
 const OPEN_LOOP_DEPTH: usize = 256;
 
@@ -50,13 +61,14 @@ pub struct Plan {
 }
 
 impl RunArgs {
-    /// See [`Credentials::load`]. The servers of a workload file override the variable.
+    /// See [`Credentials::load`]. The servers of a workload file override `RINGKEEPER_SERVERS`.
     pub fn load_credentials(&mut self, variables: Variables) -> Result<(), String> {
-        let servers = self.with_file()?.servers.unwrap_or_default();
+        let servers = self.read_settings()?.servers.unwrap_or_default();
         self.credentials.load(self.settings.servers.insert(servers), Some(DEFAULT_SERVER), variables)
     }
 
-    fn with_file(&self) -> Result<WorkloadSettings, String> {
+    /// Reads the workload file, if there is one, and overrides its settings with the flags.
+    fn read_settings(&self) -> Result<WorkloadSettings, String> {
         let file = match &self.run_options.workload {
             Some(path) => WorkloadSettings::read(path).map_err(|error| format!("{error:#}"))?,
             None => WorkloadSettings::default(),
@@ -65,8 +77,8 @@ impl RunArgs {
     }
 
     /// Combines flags, file and defaults.
-    pub fn plan(&self) -> Result<Plan, String> {
-        let mut plan = Plan::new(self.with_file()?, self.run_options.clone(), self.output.clone())?;
+    pub fn load_plan(&self) -> Result<Plan, String> {
+        let mut plan = Plan::new(self.read_settings()?, self.run_options.clone(), self.output.clone())?;
         plan.target.credentials = self.credentials.clone();
         let (threads, connections) = (plan.all_threads(), plan.connections);
         if threads > connections {
@@ -93,27 +105,28 @@ impl Plan {
                     .into(),
             );
         }
-        let (duration_secs, warmup_secs) = if searching { (5, 2) } else { (10, 3) };
+        let default_duration = if searching { DEFAULT_SEARCH_STEP_DURATION } else { DEFAULT_DURATION };
+        let default_warmup = if searching { DEFAULT_SEARCH_STEP_WARMUP } else { DEFAULT_WARMUP };
         Ok(Plan {
             target: TargetArgs {
                 servers: settings.servers.unwrap_or_else(|| vec![DEFAULT_SERVER.into()]),
-                session_timeout: settings.session_timeout.unwrap_or(Duration::from_secs(30)),
-                connect_timeout: settings.connect_timeout.unwrap_or(Duration::from_secs(10)),
+                session_timeout: settings.session_timeout.unwrap_or(DEFAULT_SESSION_TIMEOUT),
+                connect_timeout: settings.connect_timeout.unwrap_or(DEFAULT_CONNECT_TIMEOUT),
                 credentials: Credentials::default(),
             },
-            connections: settings.connections.unwrap_or(16),
+            connections: settings.connections.unwrap_or(DEFAULT_CONNECTIONS),
             depth: settings.depth.unwrap_or(if searching || settings.rate.is_some() { OPEN_LOOP_DEPTH } else { 1 }),
-            value_size: settings.value_size.unwrap_or_else(|| Sizes::fixed(100)),
-            mix: settings.mix.unwrap_or_else(|| Mix::reads(settings.read_ratio.unwrap_or(0.5))),
-            keys: settings.keys.unwrap_or(10_000),
+            value_size: settings.value_size.unwrap_or_else(|| Sizes::fixed(DEFAULT_VALUE_BYTES)),
+            mix: settings.mix.unwrap_or_else(|| Mix::reads(settings.read_ratio.unwrap_or(DEFAULT_READ_RATIO))),
+            keys: settings.keys.unwrap_or(DEFAULT_KEYS),
             key_distribution: settings.key_distribution.unwrap_or_default(),
-            keys_per_parent: settings.keys_per_parent.unwrap_or(100),
+            keys_per_parent: settings.keys_per_parent.unwrap_or(DEFAULT_KEYS_PER_PARENT),
             prefix: settings.prefix.unwrap_or_else(|| "/loadgen".into()),
             rate: settings.rate,
             arrival: settings.arrival.unwrap_or(Arrival::Poisson),
-            duration: settings.duration.unwrap_or(Duration::from_secs(duration_secs)),
+            duration: settings.duration.unwrap_or(default_duration),
             ops: settings.ops,
-            warmup: settings.warmup.unwrap_or(Duration::from_secs(warmup_secs)),
+            warmup: settings.warmup.unwrap_or(default_warmup),
             threads: settings.threads.unwrap_or(1),
             seed: settings.seed,
             run_options,
@@ -131,7 +144,7 @@ impl Plan {
     }
 
     /// Returns the options of `loadgen run` that send the load of this measurement. They may contain a password.
-    pub fn options(&self, load_spec: &LoadSpec) -> Vec<String> {
+    pub fn worker_options(&self, load_spec: &LoadSpec) -> Vec<String> {
         let time = |time: Duration| format!("{}s", time.as_secs_f64());
         let mut options = vec![
             format!("--session-timeout={}", time(self.target.session_timeout)),

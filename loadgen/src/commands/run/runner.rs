@@ -62,17 +62,18 @@ impl Run<'_> {
     fn execute(&self, load_spec: &LoadSpec, step: u32, live: &mut LiveLine) -> Outcome {
         let generators = &self.plan.run_options.generator;
         if generators.is_empty() {
-            return load_spec.execute(live, self.job(step));
+            return load_spec.execute(live, self.workload_factory(step));
         }
-        let (options, id) = (self.plan.options(load_spec), self.id.wrapping_add(step));
+        let options = self.plan.worker_options(load_spec);
+        let id = self.id.wrapping_add(step);
         load_spec.execute_remote(live, |worker, out, window| {
             let assignment = Assignment::new(options.clone(), id, worker, load_spec.threads);
             generator::relay(&generators[worker % generators.len()], &assignment, load_spec, out, window)
         })
     }
 
-    /// Returns the function that makes the job of a thread from its number and its connections.
-    pub fn job(&self, step: u32) -> impl Fn(usize, Range<usize>) -> Workload + Sync {
+    /// Returns the function that makes the workload of a thread from its number and its connections.
+    pub fn workload_factory(&self, step: u32) -> impl Fn(usize, Range<usize>) -> Workload + Sync {
         let Plan { mix, prefix, key_distribution, value_size, .. } = self.plan;
         let (keys, seed, id) = (self.setup.keys, self.seed, self.id.wrapping_add(step));
         move |thread, connections| {

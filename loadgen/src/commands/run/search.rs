@@ -7,6 +7,8 @@ use crate::results::status::Status;
 use crate::results::threshold::Threshold;
 use crate::units::{count, exact};
 
+/// Rate at which the search starts by default.
+const DEFAULT_START_RATE: f64 = 1_000.0;
 /// Factor by which the rate grows until it does not hold.
 const GROWTH_FACTOR: f64 = 2.0;
 /// Factor by which the rate falls until it holds.
@@ -15,7 +17,7 @@ const BACKOFF_FACTOR: f64 = 4.0;
 const PRECISION: f64 = 1.05;
 /// Below this rate, a step has too few operations to be meaningful.
 const MIN_RATE: f64 = 1.0;
-/// Maximum number of steps: enough to get from a thousand to thirty million.
+/// Maximum number of steps, which ends a search whose bound always holds.
 const MAX_STEPS: u32 = 20;
 
 #[derive(Clone, Debug)]
@@ -60,9 +62,6 @@ fn round_to_three_digits(rate: f64) -> f64 {
     (rate / unit).round() * unit
 }
 
-/// Rate at which the search starts by default.
-const DEFAULT_START_RATE: f64 = 1_000.0;
-
 /// Runs the search. The result is the step at the rate found, or the last step if there is none or the search was
 /// interrupted.
 pub fn saturate(run: &mut Run<'_>, bound: &Threshold) -> RunOutput {
@@ -73,7 +72,7 @@ pub fn saturate(run: &mut Run<'_>, bound: &Threshold) -> RunOutput {
     let mut output = loop {
         let output = run.measure(Some(rate), steps.len() as u32);
         let is_complete = output.measured.status == Status::Complete;
-        let step = Step::of(&output.measured, check(&output.measured, bound));
+        let step = Step::new(rate, &output.measured, evaluate(&output.measured, bound));
         if !run.plan.output.quiet {
             eprintln!("step {}: {}/s: {}", steps.len() + 1, exact(rate), step.verdict);
         }
@@ -85,7 +84,10 @@ pub fn saturate(run: &mut Run<'_>, bound: &Threshold) -> RunOutput {
         let held = step.held;
         steps.push(step);
         match (held, next) {
-            (true, Some(next)) => (best, rate) = (Some(output), next),
+            (true, Some(next)) => {
+                best = Some(output);
+                rate = next;
+            }
             (false, Some(next)) => rate = next,
             (true, None) => break output,
             (false, None) if is_complete => break best.unwrap_or(output),
@@ -97,36 +99,45 @@ pub fn saturate(run: &mut Run<'_>, bound: &Threshold) -> RunOutput {
     output
 }
 
-/// Returns a description of the step: `Ok` if the rate holds, `Err` if not.
-fn check(measured: &Measured, bound: &Threshold) -> Result<String, String> {
+/// Whether a rate held, with the reason for the user.
+enum StepOutcome {
+    Held(String),
+    Failed(String),
+}
+
+fn evaluate(measured: &Measured, bound: &Threshold) -> StepOutcome {
     if let Some(failure) = measured.failures.first() {
-        return Err(failure.clone());
+        return StepOutcome::Failed(failure.clone());
     }
     if measured.status == Status::Interrupted {
-        return Err("interrupted".into());
+        return StepOutcome::Failed("interrupted".into());
     }
     let errors = measured.error_replies();
     if errors > 0 {
-        return Err(format!("error replies: {}", count(errors as f64)));
+        return StepOutcome::Failed(format!("error replies: {}", count(errors as f64)));
     }
     if !measured.keeps_up() {
-        return Err(format!("only {}/s were completed", count(measured.rate)));
+        return StepOutcome::Failed(format!("only {}/s were completed", count(measured.rate)));
     }
     let value = bound.describe(measured);
     match bound.holds(measured) {
-        Some(true) => Ok(value),
-        Some(false) => Err(format!("{value}: bound exceeded")),
-        None => Err(value),
+        Some(true) => StepOutcome::Held(value),
+        Some(false) => StepOutcome::Failed(format!("{value}: bound exceeded")),
+        None => StepOutcome::Failed(value),
     }
 }
 
 impl Step {
-    fn of(measured: &Measured, verdict: Result<String, String>) -> Step {
+    fn new(offered_rate: f64, measured: &Measured, outcome: StepOutcome) -> Step {
+        let (held, verdict) = match outcome {
+            StepOutcome::Held(reason) => (true, reason),
+            StepOutcome::Failed(reason) => (false, reason),
+        };
         Step {
-            offered_rate: measured.offered_rate.unwrap_or(0.0),
+            offered_rate,
             rate: measured.rate,
-            held: verdict.is_ok(),
-            verdict: verdict.unwrap_or_else(|reason| reason),
+            held,
+            verdict,
             latency_us: measured.all.latency_us,
             service_us: measured.all.service_us,
             errors: measured.error_replies(),

@@ -53,25 +53,25 @@ fn run_assignment(stop: &Stop) -> Result<()> {
         serde_json::from_str(&line).ok().filter(|assignment: &Assignment| assignment.protocol == PROTOCOL_VERSION);
     let Assignment { options, id, worker, workers, .. } = assignment.context("its version of loadgen differs")?;
     let mut options = Options::try_parse_from(options)
-        .map_err(|error| anyhow!("{}", crate::arguments::values::error_message(&error)))?;
+        .map_err(|error| anyhow!("{}", crate::arguments::parse_error::error_message(&error)))?;
     // Kerberos is configured while there is only one thread.
     options.run.load_credentials(Variables::Ignore).map_err(anyhow::Error::msg)?;
     let closed = stop.clone();
     let input = &spawn_line_reader(std::io::stdin(), move || closed.set());
-    let mut plan = options.run.plan().map_err(anyhow::Error::msg)?;
+    let mut plan = options.run.load_plan().map_err(anyhow::Error::msg)?;
     plan.threads = workers;
     allow_open_files(plan.connections.div_ceil(workers))?;
     let keys = KeySpace::new(&plan.prefix, plan.keys, plan.keys_per_parent)?;
     let servers = resolve(&plan.target.servers)?;
     let setup = TreeSetup { target: &plan.target, servers: &servers, keys: &keys, clock: Clock::start(), quiet: true };
-    let seed = plan.seed.unwrap_or_default();
+    let seed = plan.seed.context("the assignment has no seed")?;
     let live = LiveLine::new(true, None);
     let run = Run { plan: &plan, setup: &setup, seed, id, stop, live };
     let load_spec = run.load_spec(plan.rate, plan.warmup, plan.span());
-    let job = run.job(0);
+    let new_workload = run.workload_factory(0);
     let (out, messages) = channel();
     std::thread::scope(|scope| {
-        let thread = load_spec.spawn(scope, worker, out, &job);
+        let thread = load_spec.spawn(scope, worker, out, &new_workload);
         let reported = forward_messages(&messages, &thread.start_signal, input, load_spec.clock);
         // Also ends a load whose coordinator is gone.
         stop.set();

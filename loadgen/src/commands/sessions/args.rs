@@ -2,8 +2,9 @@
 
 use super::results::SessionsResults;
 use crate::arguments::output::OutputArgs;
+use crate::arguments::serialize::seconds;
 use crate::arguments::server_list::{ServerList, with_default_server};
-use crate::arguments::values::{positive_count, seconds};
+use crate::arguments::values::positive_count;
 use crate::faults::args::FaultArgs;
 use crate::results::threshold::Thresholds;
 use crate::units::parse_duration;

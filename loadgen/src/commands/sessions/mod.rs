@@ -1,13 +1,15 @@
 //! `loadgen sessions`: opens many idle sessions, holds them, and has them reconnect when their server dies.
 
 pub mod args;
+mod idle_session;
 pub mod results;
 mod summary;
 
 use crate::arguments::credentials::{DEFAULT_SERVER, Variables};
 use crate::arguments::server_list;
 use crate::commands::command::Command;
-use crate::faults::injector::{FaultInjector, report_restarted_servers};
+use crate::faults::injector::FaultInjector;
+use crate::faults::restarted::report_restarted_servers;
 use crate::faults::task;
 use crate::machine::cpu::{self, Usage};
 use crate::measurement::progress::Progress;
@@ -17,18 +19,16 @@ use crate::results::status::{Exit, Status};
 use crate::units::count;
 use anyhow::{Result, bail};
 use args::SessionsArgs;
-use loadgen_driver::engine::pool::{ReconnectingSession, SessionHandler, SessionPool};
-use loadgen_driver::engine::{
-    CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, MAX_HANDSHAKES, Nanos, SECOND, Stop,
-    nanos,
-};
+use idle_session::{IdleSession, Observations};
+use loadgen_driver::engine::pool::{ReconnectingSession, SessionPool};
+use loadgen_driver::engine::{Clock, ConnectOptions, MAX_HANDSHAKES, Nanos, SECOND, Stop, nanos};
 use loadgen_driver::random::Random;
-use loadgen_driver::times::Times;
 use results::SessionsResults;
 use std::time::SystemTime;
 
 /// Consecutive failed attempts after which a server counts as unreachable.
 const MAX_CONNECT_ATTEMPTS: usize = 5;
+const CLOSE_TIMEOUT: Nanos = SECOND;
 const POLL_INTERVAL: Nanos = SECOND / 100;
 
 impl Command for SessionsArgs {
@@ -51,15 +51,16 @@ fn sessions(args: &SessionsArgs, stop: &Stop) -> Result<Exit> {
     check_resources(sessions, &args.output)?;
     let servers = server_list::with_default_ids(&args.servers);
     let clock = Clock::start();
-    let injector = FaultInjector::new(&servers, &args.faults, clock, stop)?;
+    let injector = FaultInjector::prepare(&servers, &args.faults, clock, stop)?;
     let connect_options = ConnectOptions::new(
         server_list::addresses(&servers),
         args.servers.security(),
         args.session_timeout,
         args.connect_timeout,
     );
-    let idle_session =
-        |at: usize| ReconnectingSession::new(IdleSession::default(), at % servers.len(), Random::stream(1, at as u64));
+    let idle_session = |index: usize| {
+        ReconnectingSession::new(IdleSession::default(), index % servers.len(), Random::stream(1, index as u64))
+    };
     let mut pool = SessionPool::new(connect_options, (0..sessions).map(idle_session), Observations::default(), clock)?;
     let mut results = open_and_hold(args, &mut pool, stop)?;
     if let Some(injector) = injector
@@ -75,7 +76,7 @@ fn sessions(args: &SessionsArgs, stop: &Stop) -> Result<Exit> {
     }
     finish_results(args, &mut results, &pool, stop);
     // Errors of a session that is being closed do not matter.
-    let _ = pool.close(SECOND);
+    let _ = pool.close(CLOSE_TIMEOUT);
     report_restarted_servers(&servers);
     let document = Document::new("sessions", started, args, results);
     let results = &document.result;
@@ -121,6 +122,7 @@ fn open_and_hold(args: &SessionsArgs, pool: &mut SessionPool<IdleSession>, stop:
     let failure = hold(pool, nanos(args.duration), stop).err();
     let after = usage();
     let held_ns = (pool.now() - opened_at).max(1);
+    // Only the attempts after a fault are reported.
     pool.clients.iter_mut().for_each(|client| client.failed_attempts = 0);
     let growth = |before: Usage, after: Usage| after.rss_bytes as f64 - before.rss_bytes as f64;
     // The factor converts microseconds to nanoseconds, and the ratio to a percentage.
@@ -143,7 +145,7 @@ fn hold(pool: &mut SessionPool<IdleSession>, time: Nanos, stop: &Stop) -> Result
     while pool.now() < until && !stop.is_set() {
         pool.run_once(pool.now() + POLL_INTERVAL)?;
         if pool.all(|client| !client.is_connected() && client.attempts() >= MAX_CONNECT_ATTEMPTS) {
-            bail!("all sessions are disconnected: {}", pool.clients[0].last_error());
+            bail!("all sessions are disconnected: {}", pool.clients[0].last_error().unwrap_or("no reply"));
         }
     }
     Ok(())
@@ -172,50 +174,4 @@ fn measure_reconnect(
         all_connected_at = pool.now();
     }
     Ok(all_connected_at.saturating_sub(fault.at) as f64 / 1e6)
-}
-
-#[derive(Default)]
-struct IdleSession {
-    lost_at: Option<Nanos>,
-}
-
-/// Latencies, losses and expiries of all sessions.
-#[derive(Default)]
-struct Observations {
-    /// Time from the sending of each ping to its reply.
-    pings: Times,
-    /// Time from the loss of each connection to the next one.
-    reconnect_times: Times,
-    lost: u64,
-    expired: u64,
-}
-
-impl SessionHandler for IdleSession {
-    type Observations = Observations;
-
-    fn on_established(&mut self, _: &Connection, now: Nanos, observations: &mut Observations) {
-        if let Some(lost_at) = self.lost_at.take() {
-            observations.reconnect_times.record(now - lost_at);
-        }
-    }
-
-    fn on_received(&mut self, event: ConnectionEvent<'_>, now: Nanos, observations: &mut Observations) -> CheckResult {
-        match event {
-            ConnectionEvent::Pong { sent } => observations.pings.record(now.saturating_sub(sent)),
-            ConnectionEvent::Session | ConnectionEvent::SessionClosed { .. } => {}
-            ConnectionEvent::Reply { .. } | ConnectionEvent::Event { .. } => {
-                return Err("reply to a request that was not sent".into());
-            }
-        }
-        Ok(())
-    }
-
-    fn on_lost(&mut self, _: &Connection, _: &Failure, now: Nanos, observations: &mut Observations) {
-        observations.lost += 1;
-        self.lost_at = Some(now);
-    }
-
-    fn on_expired(&mut self, _: Nanos, observations: &mut Observations) {
-        observations.expired += 1;
-    }
 }

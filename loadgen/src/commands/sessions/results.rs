@@ -30,7 +30,7 @@ pub struct SessionsResults {
     pub all_back_ms: Option<f64>,
     /// Time from the loss of a session's connection to the next one, in microseconds.
     pub back_us: Times,
-    /// Attempts to connect that failed after the sessions were open.
+    /// Attempts to connect that failed after the fault.
     pub failed_attempts: u64,
 }
 

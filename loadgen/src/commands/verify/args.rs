@@ -2,8 +2,9 @@
 
 use super::script::Load;
 use crate::arguments::output::SummaryArgs;
+use crate::arguments::serialize::seconds;
 use crate::arguments::server_list::ServerList;
-use crate::arguments::values::{count_in_range, prefix, rate, seconds};
+use crate::arguments::values::{count_in_range, prefix, rate};
 use crate::faults::args::FaultArgs;
 use crate::units::parse_duration;
 use clap::Args;

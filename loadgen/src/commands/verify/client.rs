@@ -1,7 +1,8 @@
 //! A client of `verify`: sends requests, restores its watches after a reconnect, and records everything in the history.
 
-use super::history::{Entry, History, Op, OpRequest, OpResponse, WatchKind};
+use super::history::{Entry, Op, OpRequest, OpResponse, WatchKind};
 use super::script::Script;
+use super::storage::History;
 use super::wire;
 use loadgen_driver::engine::pool::{ReconnectingSession, SessionHandler};
 use loadgen_driver::engine::{CheckResult, Connection, ConnectionEvent, Failure, InFlight, Nanos, OpKind, State};
@@ -31,24 +32,23 @@ pub struct Client {
 }
 
 impl Client {
-    /// Makes a client that follows a script, one dispatched step at a time. It starts at the server `home`.
-    pub fn with_script(number: u32, home: usize, script: Script, random: Random) -> ReconnectingSession<Client> {
+    /// Makes a client that follows a script, one dispatched step at a time. It starts at `server`.
+    pub fn with_script(number: u32, server: usize, script: Script, random: Random) -> ReconnectingSession<Client> {
         let mut client =
-            ReconnectingSession::new(Client { number, script: Some(script), ..Client::default() }, home, random);
+            ReconnectingSession::new(Client { number, script: Some(script), ..Client::default() }, server, random);
         client.unpin();
         client
     }
 
-    /// Makes a client that sends these operations to the server `home`. With `is_recursive`, it also reads all nodes
-    /// that it finds in lists.
-    pub fn with_requests(
-        number: u32,
-        home: usize,
-        requests: Vec<OpRequest>,
-        is_recursive: bool,
-    ) -> ReconnectingSession<Client> {
-        let client = Client { number, waiting: requests.into(), is_recursive, ..Client::default() };
-        ReconnectingSession::new(client, home, Random::new(0))
+    /// Makes a client that sends these operations to `server`.
+    pub fn with_requests(number: u32, server: usize, requests: Vec<OpRequest>) -> ReconnectingSession<Client> {
+        let client = Client { number, waiting: requests.into(), ..Client::default() };
+        ReconnectingSession::new(client, server, Random::new(0))
+    }
+
+    /// Makes the client read every node that it finds in a list of children.
+    pub fn enable_recursive_reads(&mut self) {
+        self.is_recursive = true;
     }
 
     pub fn queue_next_step(&mut self, now: Nanos) {
@@ -71,9 +71,19 @@ impl Client {
         self.waiting.len() + self.in_flight.len()
     }
 
-    fn watched_paths(&self, kind: WatchKind, node_existed: bool) -> Vec<String> {
-        let matching = self.watches.iter().filter(|((_, other), existed)| *other == kind && **existed == node_existed);
-        matching.map(|((path, _), _)| path.clone()).collect()
+    /// Returns the request that restores the watches on a new connection.
+    fn set_watches_request(&self) -> OpRequest {
+        let mut data = Vec::new();
+        let mut exist = Vec::new();
+        let mut child = Vec::new();
+        for ((path, kind), node_existed) in &self.watches {
+            match kind {
+                WatchKind::Data if *node_existed => data.push(path.clone()),
+                WatchKind::Data => exist.push(path.clone()),
+                WatchKind::Child => child.push(path.clone()),
+            }
+        }
+        OpRequest::SetWatches { since: self.newest_zxid, data, exist, child }
     }
 
     /// Returns the record of an operation without a response.
@@ -153,10 +163,7 @@ impl SessionHandler for Client {
 
     fn send_requests(&mut self, connection: &mut Connection, now: Nanos, _: &mut History) {
         if std::mem::take(&mut self.watches_lost) {
-            let data = self.watched_paths(WatchKind::Data, true);
-            let exist = self.watched_paths(WatchKind::Data, false);
-            let child = self.watched_paths(WatchKind::Child, true);
-            self.waiting.push_front(OpRequest::SetWatches { since: self.newest_zxid, data, exist, child });
+            self.waiting.push_front(self.set_watches_request());
         }
         while let Some(request) = self.waiting.pop_front() {
             let (out, xid) = connection.request_buffer();

@@ -1,14 +1,11 @@
-//! History of all clients' requests and observations, as JSON lines: one entry a line, the entries of a client in
-//! order.
+//! The entries of a history: what the clients requested and observed. Their serialized names are a file format.
 
 use crate::measurement::error_codes::error_name;
-use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 use std::fmt;
-use std::fs::File;
-use std::io::{BufRead, BufReader, BufWriter, Write};
-use std::path::Path;
+
+/// The version of an unconditional write.
+pub const ANY_VERSION: i32 = -1;
 
 /// An entry of a history. Times are nanoseconds from the start of the run.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -56,6 +53,14 @@ impl Op {
             self.is_ok()
         } else {
             !matches!(self.request, OpRequest::Sync { .. } | OpRequest::SetWatches { .. })
+        }
+    }
+
+    /// Returns the responses to [`OpRequest::parts`].
+    pub fn responses(&self) -> &[OpResponse] {
+        match &self.response {
+            OpResponse::Results(results) => results,
+            single => std::slice::from_ref(single),
         }
     }
 
@@ -184,62 +189,6 @@ impl fmt::Display for Op {
             Some(at) => write!(f, "returned {} at {at:.6} s with zxid 0x{zxid:x})", error_name(*err)),
         }
     }
-}
-
-/// Collects entries in memory, and writes them to a file if there is one.
-#[derive(Default)]
-pub struct History {
-    entries: Vec<Entry>,
-    file: Option<BufWriter<File>>,
-    write_error: Option<std::io::Error>,
-}
-
-impl History {
-    pub fn new(path: Option<&Path>) -> Result<History> {
-        let create = |path: &Path| File::create(path).with_context(|| format!("cannot write {}", path.display()));
-        let file = path.map(create).transpose()?.map(BufWriter::new);
-        Ok(History { file, ..History::default() })
-    }
-
-    /// Returns the nodes that clients tried to create.
-    pub fn created_paths(&self) -> BTreeSet<String> {
-        let created = |entry: &Entry| match entry {
-            Entry::Op(Op { request: OpRequest::Create { path, .. }, .. }) => Some(path.clone()),
-            _ => None,
-        };
-        self.entries.iter().filter_map(created).collect()
-    }
-
-    /// Appends an entry. A write error is deferred until [`History::finish`], so that it does not disturb the load.
-    pub fn record(&mut self, entry: Entry) {
-        if let (Some(file), None) = (&mut self.file, &self.write_error) {
-            let written = serde_json::to_writer(&mut *file, &entry).map_err(Into::into);
-            self.write_error = written.and_then(|()| file.write_all(b"\n")).err();
-        }
-        self.entries.push(entry);
-    }
-
-    pub fn finish(mut self) -> Result<Vec<Entry>> {
-        let flushed = self.file.as_mut().map_or(Ok(()), Write::flush);
-        self.write_error.map_or(flushed, Err).context("cannot write the history")?;
-        Ok(self.entries)
-    }
-}
-
-/// Reads a history from a file.
-pub fn read(path: &Path) -> Result<Vec<Entry>> {
-    let name = path.display();
-    let file = File::open(path).with_context(|| format!("cannot read {name}"))?;
-    let mut entries = Vec::new();
-    for (number, line) in BufReader::new(file).lines().enumerate() {
-        let line = line.with_context(|| format!("cannot read {name}"))?;
-        let number = number + 1;
-        let entry = serde_json::from_str(&line)
-            .with_context(|| format!("{name}, line {number}: not a history written by `loadgen verify`"))?;
-        entries.push(entry);
-    }
-    anyhow::ensure!(!entries.is_empty(), "{name} contains no history: it is empty");
-    Ok(entries)
 }
 
 /// Kind of a watch: for a node's data and existence, or for its children.

@@ -1,16 +1,13 @@
-//! The results of `verify`, and their text summary.
+//! The results of `verify`, as computed from a history.
 
 use super::args::VerifyArgs;
+use super::check::check_history;
 use super::check::report::CheckReport;
-use crate::arguments::server_list;
-use crate::results::guarantees::with_display_names;
+use super::history::Entry;
 use crate::results::status::Status;
-use crate::results::summary::footer;
-use crate::units::{count, duration};
 use loadgen_driver::times::Times;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 #[derive(Debug, Serialize)]
 pub struct VerifyResults {
@@ -41,43 +38,61 @@ pub struct FaultRecord {
     pub back_s: f64,
 }
 
-fn title(args: &VerifyArgs) -> String {
-    if let Some(path) = &args.check {
-        return format!("the history in {}", path.display());
+/// Checks a history. The results have only what the history shows: nothing about faults or interrupts.
+pub fn evaluate(args: &VerifyArgs, entries: &[Entry]) -> VerifyResults {
+    let start = std::time::Instant::now();
+    let report = check_history(entries, !args.weak_sync);
+    let failures = report.violations.clone();
+    VerifyResults {
+        status: if failures.is_empty() { Status::Complete } else { Status::Failed },
+        failures,
+        seconds: None,
+        faults: Vec::new(),
+        connections_lost: entries.iter().filter(|entry| matches!(entry, Entry::Lost { .. })).count() as u64,
+        sessions_expired: entries.iter().filter(|entry| matches!(entry, Entry::Expired { .. })).count() as u64,
+        check_seconds: start.elapsed().as_secs_f64(),
+        latency_us: latencies(entries),
+        report,
     }
-    let VerifyArgs { clients, depth, keys, .. } = args;
-    let (servers, rate, target) = (server_list::names(&args.servers), count(args.rate), args.faults.target.noun());
-    let faults = args.faults.chosen().map_or("no faults".into(), |kind| format!("{} for {target}", kind.noun()));
-    format!(
-        "{clients} clients x depth {depth} at {servers}; {rate} operations per second offered on {keys} keys; {faults}"
-    )
 }
 
-pub fn summary(args: &VerifyArgs, results: &VerifyResults) -> String {
-    let report = &results.report;
-    let number = |n: u64| count(n as f64);
-    let mut text = format!("{}\n\n", title(args));
-    let [succeeded, failed, unknown] = [report.done, report.refused, report.unknown].map(number);
-    let [seen, events, sessions] = [report.unknown_done, report.events, report.sessions].map(number);
-    let _ =
-        write!(text, "{succeeded} operations succeeded, {failed} returned an error, {unknown} with unknown outcome ");
-    let _ = writeln!(text, "({seen} of these were seen to be applied); {events} watch events; {sessions} sessions");
-    for FaultRecord { server, led, at_s, back_s } in &results.faults {
-        let role = if *led { "leader" } else { "follower" };
-        let (at, downtime) = (duration(at_s * 1e9), duration((back_s - at_s) * 1e9));
-        let _ = writeln!(text, "fault at {at}: {server} ({role}), recovered {downtime} later");
-    }
-    let (lost, expired) = (number(results.connections_lost), number(results.sessions_expired));
-    let time = duration(results.check_seconds * 1e9);
-    let _ = writeln!(text, "{lost} connections lost, {expired} sessions expired; checked in {time}");
-    let failures: Vec<String> = results.failures.iter().map(|failure| with_display_names(failure)).collect();
-    text += &footer(results.status, &failures);
-    if report.counts.is_empty() && results.failures.is_empty() {
-        text.push_str("No consistency violations found.\n");
-    } else {
-        for (guarantee, n) in &report.counts {
-            let _ = writeln!(text, "VIOLATED {} times: {}", number(*n), with_display_names(guarantee));
+/// Returns the latencies of successful operations, by kind.
+fn latencies(entries: &[Entry]) -> BTreeMap<&'static str, Times> {
+    let mut kinds = BTreeMap::new();
+    for entry in entries {
+        if let Entry::Op(op) = entry
+            && let (Some(returned), 0) = (op.returned, op.err)
+        {
+            kinds.entry(op.request.name()).or_insert_with(Times::default).record(returned.saturating_sub(op.called));
         }
     }
-    text
+    kinds
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::verify::history::{Op, OpRequest, OpResponse};
+
+    #[test]
+    fn only_successful_operations_count_in_the_latencies_by_kind() {
+        let entry = |request: OpRequest, returned: Option<u64>, err: i32| {
+            let response = OpResponse::Nothing;
+            Entry::Op(Op { client: 1, session: 7, called: 1_000, returned, zxid: 1, err, request, response })
+        };
+        let sync = || OpRequest::Sync { path: "/x".into() };
+        let entries = [
+            entry(sync(), Some(6_000), 0),
+            entry(OpRequest::Multi(vec![sync()]), Some(1_900), 0),
+            entry(sync(), Some(9_000_000), -101),
+            entry(sync(), None, 0),
+            // A file may have any content, also a response before its request.
+            entry(OpRequest::Close, Some(0), 0),
+            Entry::Expired { client: 1, session: 7, at: 9 },
+        ];
+        let kinds = latencies(&entries);
+        let counts: Vec<(&str, u64, bool)> =
+            kinds.iter().map(|(name, times)| (*name, times.0.len(), times.0.max() < 10_000)).collect();
+        assert_eq!(counts, [("close", 1, true), ("multi", 1, true), ("sync", 1, true)]);
+    }
 }

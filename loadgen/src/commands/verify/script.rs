@@ -13,7 +13,7 @@
 //! ROOT/r2-7        created, set, compared and set, deleted, read after a sync; slot 2, generation 7
 //! ```
 
-use super::history::OpRequest;
+use super::history::{ANY_VERSION, OpRequest};
 use loadgen_driver::engine::{Nanos, SECOND};
 use loadgen_driver::random::Random;
 use serde::Serialize;
@@ -25,7 +25,6 @@ const MAX_QUEUED: usize = 5;
 const LOCKS: u64 = 3;
 const BRANCHES: u64 = 2;
 const LEAVES_PER_BRANCH: u64 = 2;
-const ANY_VERSION: i32 = -1;
 
 /// Time for which a register is in use. A checker that searches for an order needs few operations on each node, but a
 /// fault should begin and end while a node is in use.
@@ -129,12 +128,12 @@ impl Script {
         let watch = self.random.below(3) == 0;
         match self.random.below(100) {
             0..18 => self.set(),
-            18..26 => self.create('k', self.keys, false),
-            26..32 => self.create('e', LOCKS, true),
+            18..26 => OpRequest::create(self.random_path('k', self.keys), self.unique_value()),
+            26..32 => self.create_lock(),
             32..40 => self.delete(),
             40..58 => OpRequest::Get { path: self.random_key_or_lock(), watch },
             58..66 => OpRequest::Exists { path: self.random_key_or_lock(), watch },
-            66..74 => self.queue_request(),
+            66..74 => self.sequential_request(),
             74..80 => OpRequest::Children { path: format!("{}/q", self.root), watch },
             80..88 => self.branch(watch),
             88..95 => self.multi(),
@@ -152,9 +151,9 @@ impl Script {
         OpRequest::Set { data: self.unique_value(), path, version }
     }
 
-    fn create(&mut self, letter: char, count: u64, ephemeral: bool) -> OpRequest {
-        let path = self.random_path(letter, count);
-        OpRequest::Create { data: self.unique_value(), path, ephemeral, sequential: false }
+    fn create_lock(&mut self) -> OpRequest {
+        let path = self.random_path('e', LOCKS);
+        OpRequest::Create { data: self.unique_value(), path, ephemeral: true, sequential: false }
     }
 
     fn delete(&mut self) -> OpRequest {
@@ -163,7 +162,7 @@ impl Script {
         OpRequest::Delete { path, version }
     }
 
-    fn queue_request(&mut self) -> OpRequest {
+    fn sequential_request(&mut self) -> OpRequest {
         if self.queued.len() > MAX_QUEUED {
             return OpRequest::Delete { path: self.queued.remove(0), version: ANY_VERSION };
         }

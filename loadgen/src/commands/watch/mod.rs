@@ -1,8 +1,10 @@
 //! `loadgen watch`: measures how fast one change reaches many watchers.
 
 pub mod args;
+mod client;
 pub mod results;
 mod round;
+mod summary;
 
 use crate::arguments::addresses::resolve;
 use crate::arguments::credentials::Variables;
@@ -10,20 +12,21 @@ use crate::commands::command::Command;
 use crate::machine::cpu;
 use crate::measurement::prepare::TreeSetup;
 use crate::measurement::progress::Progress;
-use crate::measurement::setup::{check_resources, seed_from};
+use crate::measurement::seed::seed_from;
+use crate::measurement::setup::check_resources;
 use crate::results::document::Document;
 use crate::results::status::{Exit, Status};
-use crate::results::summary::footer;
-use crate::units::count;
 use anyhow::Result;
 use args::WatchArgs;
+use client::{Client, Role};
 use loadgen_driver::engine::pool::{ReconnectingSession, SessionPool};
 use loadgen_driver::engine::{Clock, MAX_HANDSHAKES, SECOND, Stop};
 use loadgen_driver::keyspace::KeySpace;
 use loadgen_driver::random::Random;
 use results::WatchResults;
-use round::{Watcher, run_round};
+use round::{WRITER_INDEX, run_round};
 use std::time::SystemTime;
+use summary::summary;
 
 impl Command for WatchArgs {
     fn load(&mut self, variables: Variables) -> Result<(), String> {
@@ -49,12 +52,13 @@ fn watch(args: &WatchArgs, stop: &Stop) -> Result<Exit> {
         tree.create(std::slice::from_ref(&node))?;
         tree.sync(&node)
     })?;
-    let watcher = |at: usize| {
-        let watcher = Watcher { is_writer: at == 0, persistent: args.persistent, ..Watcher::default() };
-        ReconnectingSession::new(watcher, at % servers.len(), Random::new(at as u64))
+    let watcher_role = if args.persistent { Role::PersistentWatcher } else { Role::OneShotWatcher };
+    let new_session = |index: usize| {
+        let role = if index == WRITER_INDEX { Role::Writer } else { watcher_role };
+        ReconnectingSession::new(Client::new(role), index % servers.len(), Random::new(index as u64))
     };
     let connect_options = args.target.connect_options(servers.clone());
-    let mut pool = SessionPool::new(connect_options, (0..=watchers).map(watcher), node.clone(), clock)?;
+    let mut pool = SessionPool::new(connect_options, (0..=watchers).map(new_session), node.clone(), clock)?;
     pool.max_handshakes = MAX_HANDSHAKES;
     pool.reconnects = false;
     let results = measure(args, &mut pool, stop);
@@ -62,8 +66,8 @@ fn watch(args: &WatchArgs, stop: &Stop) -> Result<Exit> {
     let _ = pool.close(SECOND);
     // An interrupt that ended the rounds must not stop the cleanup.
     let removed = setup.prepare(&Stop::default(), |tree| {
-        tree.remove(std::slice::from_ref(&node), "")?;
-        tree.remove(std::slice::from_ref(&args.prefix), "")
+        tree.remove(std::slice::from_ref(&node))?;
+        tree.remove(std::slice::from_ref(&args.prefix))
     });
     if let Err(failure) = removed {
         eprintln!("loadgen: {node} was not deleted: {failure}");
@@ -79,7 +83,7 @@ fn watch(args: &WatchArgs, stop: &Stop) -> Result<Exit> {
     Ok(args.limits.check(results.status, results))
 }
 
-fn measure(args: &WatchArgs, pool: &mut SessionPool<Watcher>, stop: &Stop) -> WatchResults {
+fn measure(args: &WatchArgs, pool: &mut SessionPool<Client>, stop: &Stop) -> WatchResults {
     let mut results = WatchResults::default();
     // The process IDs were valid at the start. If a server has exited since, the CPU time is left out.
     let server_usage = || cpu::of_processes(&args.output.server_pid).ok();
@@ -91,8 +95,11 @@ fn measure(args: &WatchArgs, pool: &mut SessionPool<Watcher>, stop: &Stop) -> Wa
             before = server_usage();
         }
         match run_round(pool, stop) {
-            Ok(()) if number >= args.warmup => delivery_time += results.add(pool),
-            Ok(()) => {}
+            Ok(round) if number >= args.warmup => {
+                results.add(&round);
+                delivery_time += round.delivery_time();
+            }
+            Ok(_) => {}
             // The interrupt is the cause of this error.
             Err(_) if stop.is_set() => break,
             Err(error) => {
@@ -113,25 +120,4 @@ fn measure(args: &WatchArgs, pool: &mut SessionPool<Watcher>, stop: &Stop) -> Wa
         results.server_cpu_us_per_event = Some(after.cpu.since(&before.cpu).total_us() / events);
     }
     results
-}
-
-fn summary(args: &WatchArgs, results: &WatchResults) -> String {
-    let kind = if args.persistent { "persistent watches" } else { "watches" };
-    let watchers = count(args.watchers as f64);
-    let servers = args.target.servers.join(",");
-    let mut text = format!("{watchers} {kind} at {servers}; {} changes\n\n", results.rounds);
-    for (name, times) in [
-        ("event after the change was sent", &results.from_sending_us),
-        ("event after the change's response", &results.from_answer_us),
-        ("last event of a round", &results.last_event_us),
-    ] {
-        if let Some(times) = times.percentiles() {
-            text += &format!("{name:<38} {}\n", times.describe(["p50", "p99", "max"]));
-        }
-    }
-    text += &format!("{} events, {}/s during delivery", count(results.events as f64), count(results.events_per_second));
-    if let Some(us) = results.server_cpu_us_per_event {
-        text += &format!("; {us:.2} µs of server CPU time each");
-    }
-    text + "\n" + &footer(results.status, &results.failures)
 }

@@ -1,11 +1,9 @@
 //! The results of `watch`, and their metrics for `--fail-if`.
 
-use super::round::Watcher;
+use super::round::Round;
 use crate::results::metric::Metric;
 use crate::results::status::Status;
 use crate::results::threshold::Metrics;
-use loadgen_driver::engine::Nanos;
-use loadgen_driver::engine::pool::SessionPool;
 use loadgen_driver::times::Times;
 use serde::Serialize;
 
@@ -28,22 +26,14 @@ pub struct WatchResults {
 }
 
 impl WatchResults {
-    /// Adds a round. Returns the time from the change to the last event.
-    pub fn add(&mut self, pool: &SessionPool<Watcher>) -> Nanos {
-        let writer = &pool.clients[0].handler;
-        let sent_at = writer.sent_at;
-        // A round completes only after the writer has its reply.
-        let replied_at = writer.ready_at.unwrap_or_default();
-        let mut last_event_at = sent_at;
-        for at in pool.clients.iter().filter_map(|client| client.handler.notified_at) {
+    pub fn add(&mut self, round: &Round) {
+        for at in &round.events_at {
             self.events += 1;
-            self.from_sending_us.record(at.saturating_sub(sent_at));
-            self.from_answer_us.record(at.saturating_sub(replied_at));
-            last_event_at = last_event_at.max(at);
+            self.from_sending_us.record(at.saturating_sub(round.change_sent_at));
+            self.from_answer_us.record(at.saturating_sub(round.change_replied_at));
         }
         self.rounds += 1;
-        self.last_event_us.record(last_event_at - sent_at);
-        last_event_at - sent_at
+        self.last_event_us.record(round.delivery_time());
     }
 }
 

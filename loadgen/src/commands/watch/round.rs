@@ -1,101 +1,60 @@
-//! One round of `watch`, and the sessions that take part in it.
+//! One round of `watch`: a change of the znode, timed until every watcher has its event.
 
-use crate::measurement::error_codes::error_name;
+use super::client::Client;
 use crate::measurement::setup::check_interrupt;
 use anyhow::{Result, bail};
-use loadgen_driver::engine::pool::{ReconnectingSession, SessionHandler, SessionPool};
-use loadgen_driver::engine::{CheckResult, Connection, ConnectionEvent, InFlight, Nanos, OpKind, SECOND, Stop};
-use ringkeeper_protocol::jute::{Request, SetData};
-use std::borrow::Cow;
+use loadgen_driver::engine::pool::{ReconnectingSession, SessionPool};
+use loadgen_driver::engine::{Nanos, SECOND, Stop};
 
 /// Time limit for setting the watches of a round, and again for its events.
 const PHASE_TIMEOUT: Nanos = 30 * SECOND;
-/// ZooKeeper's `AddWatchMode.PERSISTENT`.
-const PERSISTENT_MODE: i32 = 0;
 
-/// Runs one round: all sessions but the first set a watch, the first changes the znode, and the others get an event.
-pub fn run_round(pool: &mut SessionPool<Watcher>, stop: &Stop) -> Result<()> {
-    let is_ready = |watcher: &Watcher| watcher.is_writer || watcher.ready_at.is_some();
-    await_all(pool, "watches", stop, |client| client.is_connected() && is_ready(&client.handler))?;
+/// Index of the session that changes the znode.
+pub const WRITER_INDEX: usize = 0;
+
+/// The times of a completed round.
+pub struct Round {
+    pub change_sent_at: Nanos,
+    pub change_replied_at: Nanos,
+    /// Arrival time of each watcher's event.
+    pub events_at: Vec<Nanos>,
+}
+
+impl Round {
+    /// Returns the time from sending the change to the last event.
+    pub fn delivery_time(&self) -> Nanos {
+        self.events_at.iter().map(|at| at.saturating_sub(self.change_sent_at)).max().unwrap_or(0)
+    }
+}
+
+/// Waits until all watches are set, changes the znode, and waits for the events.
+pub fn run_round(pool: &mut SessionPool<Client>, stop: &Stop) -> Result<Round> {
+    await_all(pool, "watches", stop, |client| client.is_connected() && client.handler.is_ready_for_change())?;
     pool.clients.iter_mut().for_each(|client| client.handler.notified_at = None);
-    let writer = &mut pool.clients[0].handler;
+    let writer = &mut pool.clients[WRITER_INDEX].handler;
     writer.has_request = true;
-    writer.ready_at = None;
-    let is_done =
-        |watcher: &Watcher| if watcher.is_writer { watcher.ready_at.is_some() } else { watcher.notified_at.is_some() };
-    await_all(pool, "events", stop, |client| is_done(&client.handler))
+    writer.replied_at = None;
+    await_all(pool, "events", stop, |client| client.handler.has_seen_change())?;
+    let writer = &pool.clients[WRITER_INDEX].handler;
+    Ok(Round {
+        change_sent_at: writer.sent_at,
+        change_replied_at: writer.replied_at.expect("the wait ends only after the writer has its reply"),
+        events_at: pool.clients.iter().filter_map(|client| client.handler.notified_at).collect(),
+    })
 }
 
 /// Waits until the condition holds for all sessions.
 fn await_all(
-    pool: &mut SessionPool<Watcher>,
+    pool: &mut SessionPool<Client>,
     what: &str,
     stop: &Stop,
-    condition: impl Fn(&ReconnectingSession<Watcher>) -> bool,
+    condition: impl Fn(&ReconnectingSession<Client>) -> bool,
 ) -> Result<()> {
     if !pool.await_all(pool.now() + PHASE_TIMEOUT, stop, &condition)? {
         check_interrupt(stop)?;
         let n = pool.clients.iter().filter(|client| !condition(client)).count();
-        let reason = pool.clients.iter().map(ReconnectingSession::last_error).find(|reason| !reason.is_empty());
+        let reason = pool.clients.iter().find_map(ReconnectingSession::last_error);
         bail!("{what}: {n} sessions are still waiting after {} s {}", PHASE_TIMEOUT / SECOND, reason.unwrap_or(""));
     }
     Ok(())
-}
-
-/// Session of `watch`: the first one changes the znode, the others watch it.
-#[derive(Default)]
-pub struct Watcher {
-    pub is_writer: bool,
-    pub persistent: bool,
-    /// A request is waiting to be sent.
-    pub has_request: bool,
-    /// Time at which the watch was set, or the change was acknowledged.
-    pub ready_at: Option<Nanos>,
-    /// Time at which the last request was sent.
-    pub sent_at: Nanos,
-    /// Time at which this round's event arrived.
-    pub notified_at: Option<Nanos>,
-}
-
-impl SessionHandler for Watcher {
-    /// Path of the znode.
-    type Observations = String;
-
-    fn send_requests(&mut self, connection: &mut Connection, now: Nanos, node: &mut String) {
-        if std::mem::take(&mut self.has_request) {
-            let path = Cow::Borrowed(node.as_str());
-            let request = match (self.is_writer, self.persistent) {
-                (true, _) => Request::SetData(SetData { path, data: Some(b"changed"), version: -1 }),
-                (false, true) => Request::AddWatch { path, mode: PERSISTENT_MODE },
-                (false, false) => Request::GetData { path, watch: true },
-            };
-            connection.send(&request, InFlight { intended: now, sent: now, tag: 0, kind: OpKind::Get });
-            self.sent_at = now;
-        }
-    }
-
-    fn on_established(&mut self, _: &Connection, _: Nanos, _: &mut String) {
-        self.has_request = !self.is_writer;
-    }
-
-    fn on_received(&mut self, event: ConnectionEvent<'_>, now: Nanos, _: &mut String) -> CheckResult {
-        match event {
-            ConnectionEvent::Reply { err: 0, .. } => self.ready_at = Some(now),
-            ConnectionEvent::Reply { err, .. } => {
-                return Err(format!("setting a watch returned {}", error_name(err)));
-            }
-            ConnectionEvent::Event { .. } if self.notified_at.is_some() => {
-                return Err("duplicate watch event".into());
-            }
-            ConnectionEvent::Event { .. } => {
-                self.notified_at = Some(now);
-                if !self.persistent {
-                    self.ready_at = None;
-                    self.has_request = true;
-                }
-            }
-            ConnectionEvent::Session | ConnectionEvent::Pong { .. } | ConnectionEvent::SessionClosed { .. } => {}
-        }
-        Ok(())
-    }
 }

@@ -7,6 +7,13 @@ use crate::results::verdict::{Finding, Outcome, format_ratio};
 use itertools::Itertools;
 
 const ROW_HEIGHT: f64 = 19.0;
+const BAR_HEIGHT: f64 = 17.0;
+const CAPTION_HEIGHT: f64 = 17.0;
+/// From the top of a row to the baseline of its text.
+const TEXT_BASELINE: f64 = 12.0;
+/// From the top of a row to the line that shows the range.
+const WHISKER_OFFSET: f64 = 16.0;
+const TEXT_PADDING: f64 = 3.0;
 const MARGIN: f64 = 8.0;
 /// A range extends the axis to at most this multiple of its median: one stalled run would otherwise shrink all bars.
 const MAX_RANGE_TO_MEDIAN: f64 = 1.25;
@@ -26,7 +33,7 @@ pub fn headlines(section: &Section, name: String) -> Option<Chart> {
         let top = svg.bottom;
         for (metric, left) in row.iter().zip([MARGIN, NARROW_WIDTH + MARGIN]) {
             svg.bottom = top;
-            let bars = Bars::new(metric, &[section], left, false);
+            let bars = Bars::new(metric, &[section], left);
             bars.draw_caption(&mut svg, "", &label_with_direction(metric));
             bars.draw(&mut svg, section);
         }
@@ -57,7 +64,7 @@ pub fn overview(sections: &[Section], with_verdicts: bool) -> Option<Chart> {
     for &(load, metric) in loads.iter().take(MAX_OVERVIEW_LOADS) {
         let disks =
             compared.iter().filter(|(key, _)| *key == (load, metric)).map(|(_, section)| *section).collect_vec();
-        let bars = Bars::new(metric, &disks, MARGIN, with_verdicts);
+        let bars = Bars { with_verdicts, ..Bars::new(metric, &disks, MARGIN) };
         let heading = format!("{load}: {}", label_with_direction(metric));
         if text_width(&heading) > NARROW_WIDTH {
             bars.draw_caption(&mut svg, "strong", load);
@@ -86,27 +93,29 @@ struct Bars<'m> {
     axis: Axis,
     /// X coordinate at which the bars begin.
     left: f64,
-    /// Length of the axis in pixels.
-    length: f64,
     with_verdicts: bool,
 }
 
 impl<'m> Bars<'m> {
-    fn new(metric: &'m Metric, sections: &[&Section], left: f64, with_verdicts: bool) -> Bars<'m> {
+    fn new(metric: &'m Metric, sections: &[&Section], left: f64) -> Bars<'m> {
         let spreads = sections.iter().flat_map(|section| &section.systems).filter_map(|system| system.spread(metric));
         let values = spreads.map(|spread| spread.max.min(MAX_RANGE_TO_MEDIAN * spread.median));
-        let length = NARROW_WIDTH - 2.0 * MARGIN - if with_verdicts { VERDICT_WIDTH } else { 0.0 };
-        Bars { metric, axis: Axis::spanning("", metric.unit, values.chain([0.0])), left, length, with_verdicts }
+        Bars { metric, axis: Axis::spanning("", metric.unit, values.chain([0.0])), left, with_verdicts: false }
+    }
+
+    /// Returns the length of the axis in pixels.
+    fn length(&self) -> f64 {
+        NARROW_WIDTH - 2.0 * MARGIN - if self.with_verdicts { VERDICT_WIDTH } else { 0.0 }
     }
 
     fn draw_caption(&self, svg: &mut ChartBuilder, class: &str, text: &str) {
-        svg.canvas.text(class, (self.left, svg.bottom + 12.0), Anchor::Start, &ellipsize(text, NARROW_WIDTH));
-        svg.bottom += 17.0;
+        svg.canvas.text(class, (self.left, svg.bottom + TEXT_BASELINE), Anchor::Start, &ellipsize(text, NARROW_WIDTH));
+        svg.bottom += CAPTION_HEIGHT;
     }
 
     fn draw(&self, svg: &mut ChartBuilder, section: &Section) {
         let left = self.left;
-        let to_x = |value: f64| left + self.axis.position(value) * self.length;
+        let to_x = |value: f64| left + self.axis.position(value) * self.length();
         for system in &section.systems {
             let top = svg.bottom;
             let spread = system.spread(self.metric);
@@ -114,21 +123,16 @@ impl<'m> Bars<'m> {
             if let Some(spread) = spread {
                 let class = format!("bar {}", fill_class(system.style));
                 let length = (to_x(spread.median) - left).max(1.0);
-                svg.canvas.rect(
-                    &class,
-                    (left, top),
-                    (length, ROW_HEIGHT - 2.0),
-                    &median_and_range(self.metric, system),
-                );
+                svg.canvas.rect(&class, (left, top), (length, BAR_HEIGHT), &median_and_range(self.metric, system));
                 svg.canvas.line(
                     "whisker",
-                    (to_x(spread.min), top + ROW_HEIGHT - 3.0),
-                    (to_x(spread.max), top + ROW_HEIGHT - 3.0),
+                    (to_x(spread.min), top + WHISKER_OFFSET),
+                    (to_x(spread.max), top + WHISKER_OFFSET),
                 );
             }
-            let label = ellipsize(&system.label, self.length - text_width(&value) - MARGIN);
-            svg.canvas.text("", (left + 3.0, top + 12.0), Anchor::Start, &label);
-            svg.canvas.text("", (left + self.length - 3.0, top + 12.0), Anchor::End, &value);
+            let label = ellipsize(&system.label, self.length() - text_width(&value) - MARGIN);
+            svg.canvas.text("", (left + TEXT_PADDING, top + TEXT_BASELINE), Anchor::Start, &label);
+            svg.canvas.text("", (left + self.length() - TEXT_PADDING, top + TEXT_BASELINE), Anchor::End, &value);
             let ratio = system.measurements.first().and_then(|measurement| measurement.baseline_ratio);
             if self.with_verdicts
                 && let Some(ratio) = ratio
@@ -137,7 +141,12 @@ impl<'m> Bars<'m> {
                 let outcome = Finding { metric: self.metric, values: [0.0; 2], ratio: Some(ratio) }.outcome();
                 let class = if matches!(outcome, Outcome::Better | Outcome::Worse) { "strong" } else { "soft" };
                 let text = format!("{}×, {}", format_ratio(ratio.estimate), outcome.name());
-                svg.canvas.text(class, (left + self.length + 6.0, top + 12.0), Anchor::Start, &text);
+                svg.canvas.text(
+                    class,
+                    (left + self.length() + 2.0 * TEXT_PADDING, top + TEXT_BASELINE),
+                    Anchor::Start,
+                    &text,
+                );
             }
             svg.bottom += ROW_HEIGHT;
         }

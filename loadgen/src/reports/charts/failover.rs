@@ -7,6 +7,11 @@ use crate::results::metric::Unit;
 use crate::results::spread::Spread;
 use itertools::Itertools;
 
+const GAPS_PANEL_HEIGHT: f64 = 230.0;
+const ROUNDS_PANEL_HEIGHT: f64 = 240.0;
+/// The axis of the write rate covers at most this multiple of the median rate.
+const MAX_RATE_TO_MEDIAN: f64 = 3.0;
+
 /// Draws one chart for each group of clients.
 pub fn draw_gaps(section: &Section, name: &dyn Fn(&str) -> String) -> Vec<Chart> {
     let first = section.measurements().find(|measurement| !measurement.gaps.is_empty());
@@ -29,8 +34,11 @@ fn gaps_chart(section: &Section, clients: &str, name: String) -> Option<Chart> {
     let mut svg = ChartBuilder::new(&format!("Write downtime seen by {clients}"), &section.title);
     svg.legend(lines.iter().map(|(system, gaps)| (system.style, format!("{} ({} samples)", system.label, gaps.len()))));
     let x = Axis::log("write downtime around the fault", Unit::NANOS, all());
-    let panel =
-        svg.panel(230.0, x, Axis::from_zero("fraction of samples at or below this downtime", Unit::Share, [1.0]));
+    let panel = svg.panel(
+        GAPS_PANEL_HEIGHT,
+        x,
+        Axis::from_zero("fraction of samples at or below this downtime", Unit::Share, [1.0]),
+    );
     for (system, lengths) in &lines {
         let share = |n: usize| n as f64 / lengths.len() as f64;
         let step = |(index, ns): (usize, &f64)| [(*ns, share(index)), (*ns, share(index + 1))];
@@ -73,9 +81,9 @@ pub fn draw_rounds(section: &Section, name: String) -> Option<Chart> {
     let x = Axis::spanning("time from the fault", Unit::NANOS, points().map(|point| point.0));
     // The scale is limited: delayed writes are acknowledged in a burst that would flatten the rest of the curve.
     let rates: Vec<f64> = points().map(|point| point.1).filter(|rate| *rate > 0.0).collect();
-    let max_rate = Spread::of(rates).map_or(1.0, |spread| spread.max.min(spread.median * 3.0));
+    let max_rate = Spread::of(rates).map_or(1.0, |spread| spread.max.min(spread.median * MAX_RATE_TO_MEDIAN));
     let y = Axis::from_zero("writes per second (bursts are clipped)", Unit::Rate, [max_rate]);
-    let panel = svg.panel(240.0, x, y);
+    let panel = svg.panel(ROUNDS_PANEL_HEIGHT, x, y);
     for (system, rounds) in &lines {
         let median = *lower_median(rounds);
         for round in rounds.iter().take(MAX_FAINT_ROUNDS).filter(|round| !std::ptr::eq(**round, median)) {

@@ -10,6 +10,9 @@ use itertools::Itertools;
 const MAX_KINDS: usize = 3;
 /// Quantiles that get a mark: those with a label on the axis.
 const MARKED_QUANTILES: [f64; 6] = [0.5, 0.9, 0.99, 0.999, 0.9999, 0.99999];
+/// Documents store rounded quantiles.
+const QUANTILE_TOLERANCE: f64 = 1e-9;
+const PANEL_HEIGHT: f64 = 300.0;
 
 /// A line of a chart: the curve of one repetition.
 struct Line<'s> {
@@ -78,7 +81,7 @@ fn curves_chart(lines: &[Line<'_>], title: &str, section: &Section, name: String
     svg.legend(legend.into_iter());
     let times = lines.iter().flat_map(|line| &line.curve.points).map(|point| point.1);
     let x = Axis::nines("fraction of operations at or below this latency", max_count);
-    let panel = svg.panel(300.0, x, Axis::log("latency", Unit::NANOS, times));
+    let panel = svg.panel(PANEL_HEIGHT, x, Axis::log("latency", Unit::NANOS, times));
     for line in lines {
         // The last point is the maximum. Its position on the axis follows from the number of values.
         let max_quantile = 1.0 - 1.0 / sample_count(line.curve).max(2) as f64;
@@ -86,7 +89,9 @@ fn curves_chart(lines: &[Line<'_>], title: &str, section: &Section, name: String
         let kind = if line.is_highlighted { "main" } else { "faint" };
         svg.canvas.polyline(line.series, kind, &points);
         for (&(q, ns), pixel) in line.curve.points.iter().zip(points) {
-            if line.is_highlighted && (q >= 1.0 || MARKED_QUANTILES.iter().any(|marked| (q - marked).abs() < 1e-9)) {
+            if line.is_highlighted
+                && (q >= 1.0 || MARKED_QUANTILES.iter().any(|marked| (q - marked).abs() < QUANTILE_TOLERANCE))
+            {
                 let percentile = if q >= 1.0 { "maximum".to_owned() } else { format!("{} %", (q * 1e7).round() / 1e5) };
                 let tip = format!("{}: {percentile} {}", line.label, Unit::NANOS.show(ns));
                 svg.canvas.marker(line.series, pixel, &tip);
@@ -104,8 +109,9 @@ fn sample_count(curve: &Curve) -> u64 {
 }
 
 fn describe_curve(line: &Line<'_>) -> String {
-    let latency_at =
-        |wanted: f64| line.curve.points.iter().find(|(q, _)| *q >= wanted - 1e-9).map_or(0.0, |point| point.1);
+    let latency_at = |wanted: f64| {
+        line.curve.points.iter().find(|(q, _)| *q >= wanted - QUANTILE_TOLERANCE).map_or(0.0, |point| point.1)
+    };
     let [p50, p99, max] = [0.5, 0.99, 1.0].map(|q| Unit::NANOS.show(latency_at(q)));
     format!("{}: p50 {p50}, p99 {p99}, max {max}.", line.label)
 }

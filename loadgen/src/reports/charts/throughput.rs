@@ -15,6 +15,7 @@ const MIN_RATE_LEVELS: usize = 2;
 const MIN_CONCURRENCY_LEVELS: usize = 3;
 /// Ratio of the highest to the lowest rate from which the axis is logarithmic.
 const LOG_AXIS_RATIO: f64 = 20.0;
+const PANEL_HEIGHT: f64 = 170.0;
 
 /// The points of one system by load level. The key is `f64::to_bits` of the level, which preserves the order of
 /// positive numbers.
@@ -80,7 +81,7 @@ impl CurveFamily<'_> {
         let percentiles: [(&str, LatencyGetter); 2] = [("p50", |point| point.p50), ("p99", |point| point.p99)];
         for (percentile, latency) in percentiles {
             let y = Axis::log(&format!("{percentile} latency"), Unit::NANOS, points().map(latency));
-            let panel = svg.panel(170.0, x.clone(), y);
+            let panel = svg.panel(PANEL_HEIGHT, x.clone(), y);
             for (style, label, points) in &lines {
                 let path = panel.path(points.iter().map(|point| (point.achieved, latency(point))));
                 svg.canvas.polyline(*style, "main", &path);

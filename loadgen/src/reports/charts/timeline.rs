@@ -8,6 +8,10 @@ use itertools::Itertools;
 
 /// Minimum length of a timeline, in intervals. A shorter one shows no trend.
 const MIN_POINTS: usize = 5;
+const RATE_PANEL_HEIGHT: f64 = 170.0;
+const LATENCY_PANEL_HEIGHT: f64 = 190.0;
+/// A triangle that points down.
+const ERROR_MARKER: [(f64, f64); 3] = [(-5.0, -5.0), (5.0, -5.0), (0.0, 4.0)];
 
 /// Draws throughput and latency of each system's median repetition in two panels, one above the other; `None` if no
 /// timeline is long enough.
@@ -24,14 +28,16 @@ pub fn draw_timeline(section: &Section, name: String) -> Option<Chart> {
     let time = Axis::spanning("time since the load began", Unit::NANOS, intervals().map(Point::end_ns).chain([0.0]));
     let warmup_end = intervals().filter(|interval| interval.is_warmup()).map(Point::end_ns).fold(0.0, f64::max);
     let rates = intervals().map(|interval| interval.rate);
-    let throughput = svg.panel(170.0, time.clone(), Axis::from_zero("replies per second", Unit::Rate, rates));
+    let throughput =
+        svg.panel(RATE_PANEL_HEIGHT, time.clone(), Axis::from_zero("replies per second", Unit::Rate, rates));
     throughput.shade(&mut svg.canvas, 0.0, warmup_end, "warm-up");
     for (system, timeline) in &timelines {
         draw_rate(&mut svg.canvas, &throughput, system, timeline);
     }
     let latencies: Vec<f64> = intervals().flat_map(Point::latencies).flatten().collect();
     if !latencies.is_empty() {
-        let latency = svg.panel(190.0, time, Axis::log("latency: p50 thick, p99 thin", Unit::NANOS, latencies));
+        let latency =
+            svg.panel(LATENCY_PANEL_HEIGHT, time, Axis::log("latency: p50 thick, p99 thin", Unit::NANOS, latencies));
         latency.shade(&mut svg.canvas, 0.0, warmup_end, "warm-up");
         for (system, timeline) in &timelines {
             for (percentile, kind) in ["main", "light"].into_iter().enumerate() {
@@ -53,7 +59,7 @@ fn draw_rate(canvas: &mut Canvas, panel: &Panel, system: &System, timeline: &[Po
         let when = format!("{}, {}", system.label, Unit::NANOS.short(interval.end_ns()));
         if interval.errors > 0 {
             let tip = format!("{when}: {} errors", Unit::Count.show(interval.errors as f64));
-            canvas.polygon("mark-warn", pixel, &[(-5.0, -5.0), (5.0, -5.0), (0.0, 4.0)], &tip);
+            canvas.polygon("mark-warn", pixel, &ERROR_MARKER, &tip);
         } else if index % marker_step == marker_step / 2 {
             canvas.marker(system.style, pixel, &format!("{when}: {}", Unit::Rate.show(interval.rate)));
         }

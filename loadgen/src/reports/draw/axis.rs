@@ -18,6 +18,13 @@ enum Scale {
     Nines { nines: f64 },
 }
 
+/// Where a linear axis ends, relative to its highest value.
+#[derive(Clone, Copy)]
+enum End {
+    Exact,
+    NextTick,
+}
+
 #[derive(Clone, PartialEq, Debug)]
 pub struct Tick {
     /// Position on the axis, from 0 at the beginning to 1 at the end.
@@ -32,6 +39,8 @@ const MAX_LOG_RANGE: f64 = 1e12;
 const MAX_LINEAR_STEPS: f64 = 6.0;
 /// Bounds the ticks even if a step is too small to change a huge value.
 const MAX_LINEAR_TICKS: i32 = 20;
+/// A logarithmic axis skips powers of ten only if at least this many remain.
+const TARGET_DECADE_TICKS: i32 = 8;
 /// A shorter logarithmic axis has seven ticks per decade.
 const MAX_DECADES_FOR_FINE_TICKS: f64 = 1.3;
 /// A longer logarithmic axis has labels only at powers of ten.
@@ -43,7 +52,7 @@ impl Axis {
     /// Makes a linear axis from zero to a round number that covers the values.
     pub fn from_zero(title: &str, unit: Unit, values: impl IntoIterator<Item = f64>) -> Axis {
         let high = values.into_iter().filter(|v| v.is_finite()).fold(0.0, f64::max);
-        Axis::linear(title, unit, 0.0, if high > 0.0 { high } else { 1.0 }, true)
+        Axis::linear(title, unit, 0.0, if high > 0.0 { high } else { 1.0 }, End::NextTick)
     }
 
     /// Makes an axis from the smallest to the largest of the values.
@@ -51,15 +60,17 @@ impl Axis {
         let finite = values.into_iter().filter(|v| v.is_finite());
         let (low, high) = finite.fold((f64::MAX, f64::MIN), |(low, high), v| (low.min(v), high.max(v)));
         let (low, high) = if low < high { (low, high) } else { (0.0, 1.0) };
-        Axis::linear(title, unit, low, high, false)
+        Axis::linear(title, unit, low, high, End::Exact)
     }
 
-    /// Makes a linear axis. With `round`, it continues to the next round number.
-    fn linear(title: &str, unit: Unit, low: f64, high: f64, round: bool) -> Axis {
+    fn linear(title: &str, unit: Unit, low: f64, high: f64, end: End) -> Axis {
         // Bounded, so that the difference of two values is finite.
         let (low, high) = (low.clamp(-1e300, 1e300), high.clamp(-1e300, 1e300));
         let step = round_above((high - low) / MAX_LINEAR_STEPS);
-        let high = if round { (high / step).ceil() * step } else { high };
+        let high = match end {
+            End::NextTick => (high / step).ceil() * step,
+            End::Exact => high,
+        };
         Axis { title: title.to_owned(), unit, scale: Scale::Linear { low, high, step } }
     }
 
@@ -115,7 +126,7 @@ impl Axis {
     fn log_ticks(&self, low: f64, high: f64) -> Vec<Tick> {
         let (first, last) = (low.log10().floor() as i32, high.log10().ceil() as i32);
         let decades = (high / low).log10();
-        let decade_step = ((last - first) / 8).max(1);
+        let decade_step = ((last - first) / TARGET_DECADE_TICKS).max(1);
         let digits: &[f64] =
             if decades < MAX_DECADES_FOR_FINE_TICKS { &[1.0, 1.5, 2.0, 3.0, 4.0, 5.0, 7.0] } else { &[1.0, 2.0, 5.0] };
         let mut ticks = Vec::new();

@@ -3,9 +3,13 @@
 mod axis;
 mod canvas;
 mod chart;
+mod layout;
+mod panel;
 mod style;
 
 pub use axis::Axis;
 pub use canvas::{Anchor, Canvas, ellipsize, escape, text_width};
-pub use chart::{Chart, ChartBuilder, NARROW_WIDTH, Panel};
+pub use chart::{Chart, ChartBuilder};
+pub use layout::NARROW_WIDTH;
+pub use panel::Panel;
 pub use style::{CHART_CSS, DARK_THEME, LIGHT_THEME, fill_class, series_css};

@@ -8,7 +8,6 @@ use crate::reports::curve_position::CurvePosition;
 use crate::reports::model::{Conclusions, Measurement, series};
 use crate::results::metric::of_command;
 use crate::results::verdict::Ratio;
-use anyhow::Result;
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -3,7 +3,6 @@
 use crate::reports::model::{Measurement, RoundTimeline, series};
 use crate::results::metric::{of_command, select};
 use crate::results::phases::phases_of;
-use anyhow::Result;
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -2,7 +2,6 @@
 
 use crate::reports::model::{Curve, LoadPoint, Measurement, NANOS_PER_MICRO, Point, Series, series};
 use crate::results::metric::of_command;
-use anyhow::Result;
 use loadgen_driver::times::Percentiles;
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -1,7 +1,9 @@
 //! The rule is tested on recorded noise: that of real machines has outliers and drifts, which generated noise lacks.
 
 use super::*;
-use crate::servers::variant::rotation;
+use crate::results::metric::Summary;
+use crate::servers::rotation::rotation;
+use itertools::Itertools;
 
 const IDLE: &str = include_str!("noise-idle.csv");
 const BUSY: &str = include_str!("noise-busy.csv");

@@ -1,7 +1,6 @@
-//! How the null server is configured to behave, and the requests that it has counted.
+//! How the null server is configured to behave.
 
 use std::net::Ipv4Addr;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 #[derive(Clone, Debug)]
@@ -9,7 +8,7 @@ pub struct Behaviour {
     /// Loopback address on which it listens.
     pub host: Ipv4Addr,
     pub handshake: Handshake,
-    /// Fault at the setData with this number, from 1.
+    /// The number of a `setData` request, counted from 1, and the fault that it triggers.
     pub fault: Option<(u64, Fault)>,
 }
 
@@ -51,19 +50,4 @@ pub enum Fault {
     Close,
     /// Stops replying, even to pings.
     Unresponsive,
-}
-
-/// Numbers of requests by kind. They publish no other data, so relaxed ordering is enough.
-#[derive(Debug, Default)]
-pub struct Counts {
-    pub sessions: AtomicU64,
-    pub sets: AtomicU64,
-    pub gets: AtomicU64,
-    pub creates: AtomicU64,
-    pub deletes: AtomicU64,
-    pub multis: AtomicU64,
-    /// Gets that left a watch; its event was sent at once.
-    pub watches: AtomicU64,
-    pub pings: AtomicU64,
-    pub closes: AtomicU64,
 }

@@ -1,6 +1,7 @@
 //! The null server's thread: accepts connections, and replies to each request or injects a fault.
 
-use super::behaviour::{Behaviour, Counts, Fault, Handshake};
+use super::behaviour::{Behaviour, Fault, Handshake};
+use super::counts::Counts;
 use super::wire::{
     CLOSE, CONNECT_REQUEST_BYTES, CONNECT_TIMEOUT_FIELD, CREATE, DATA_CHANGED, DELETE, EXISTS, GET_CHILDREN, GET_DATA,
     MULTI, NOTIFICATION_XID, OK_HEADER, PING, PING_XID, Replies, SET_DATA, SYNC, split_buffer, split_int,
@@ -14,6 +15,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 const MAX_EVENTS: usize = 1024;
 const READ_BUFFER_BYTES: usize = 256 << 10;
+/// Cuts a reply in the middle of its stat.
+const SHORT_REPLY_BYTES: usize = 40;
 
 pub const LISTENER: Token = Token(usize::MAX);
 /// A wake-up closes all connections.
@@ -221,7 +224,7 @@ impl EventLoop {
             }
             Fault::Error(code) => reply(client, xid, &[&[0; 8], &code.to_be_bytes()[..]].concat()),
             Fault::WrongXid => reply(client, xid + 1, &self.replies.stat),
-            Fault::ShortBody => reply(client, xid, &self.replies.stat[..40]),
+            Fault::ShortBody => reply(client, xid, &self.replies.stat[..SHORT_REPLY_BYTES]),
             Fault::Notification => reply(client, NOTIFICATION_XID, &self.replies.empty),
             Fault::Garbage => client.output.extend_from_slice(b"HTTP/1.1 400 Bad Request\r\n\r\n"),
             Fault::Close => return false,

@@ -1,13 +1,15 @@
 //! A server that immediately sends a canned reply to every request, to measure and test loadgen itself.
 //!
 //! It encodes its replies by hand, so that it cannot share a bug with the codec that loadgen uses. `self-test` measures
-//! loadgen against it. The system tests include this folder by path, so it must not import the rest of the crate.
+//! loadgen against it. The system tests include this module by path, so it must not import the rest of the crate.
 
 pub mod behaviour;
+pub mod counts;
 mod event_loop;
 mod wire;
 
-use behaviour::{Behaviour, Counts};
+use behaviour::Behaviour;
+use counts::Counts;
 use event_loop::{EventLoop, LISTENER, WAKER};
 use mio::net::TcpListener;
 use mio::{Interest, Poll, Waker};

@@ -21,6 +21,8 @@ use std::time::{Duration, Instant};
 
 /// Time limit for resolving the names of an unlisted server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Matches every port of an entry.
+const ANY_PORT: u16 = 0;
 
 impl Links {
     /// Checks the credentials of peers by these rules, which replace the host name settings in the TLS config. Without
@@ -112,8 +114,8 @@ impl Links {
                 .verify_hosts(hosts)
                 .map_err(|presented_names| wrong_host_error(id, entry, presented_names, link.origin))?;
         }
-        // The peer's listening port may not be known yet; 0 matches any.
-        let is_at_entry = peer.is_some_and(|peer| peer.is_at_listed_address(link, 0));
+        // The peer's listening port may not be known yet.
+        let is_at_entry = peer.is_some_and(|peer| peer.is_at_listed_address(link, ANY_PORT));
         let verified_hosts = if is_at_entry { hosts.as_deref() } else { None };
         let usage = credentials.check_usage(&rules, verified_hosts);
         usage.and_then(|()| credentials.check_pattern(&rules)).map_err(HandshakeError::NotAServer)
@@ -130,7 +132,7 @@ impl Links {
                 None => credentials.principal_host.iter().cloned().collect(),
             };
             let to_error = |reason| HandshakeError::Sasl(format!("the peer authenticated as {principal}, {reason}"));
-            sasl.login.admits(principal, &hosts).map_err(to_error)?;
+            sasl.login.authorize(principal, &hosts).map_err(to_error)?;
         }
         if link.origin != Origin::Accepted {
             return Ok(Vec::new());

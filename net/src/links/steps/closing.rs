@@ -64,7 +64,7 @@ impl Links {
     fn report_closed(&self, link: &Link, reason: &CloseReason) {
         let peer = self.peers.of(link);
         if let Some(peer) = &peer {
-            // The peer has connected by itself while this server probed it.
+            // Another connection has become the link meanwhile, so this attempt's failure does not count.
             if !link.was_up.get() && peer.link().is_some() {
                 return tracing::debug!(target: log_target::LINKS, server = peer.id().0, %reason,
                     "a redundant peer connection was closed");

@@ -1,4 +1,4 @@
-//! Opens the connections and starts the lookups that the peers' diallers request, and sets up new sockets.
+//! Opens outgoing connections, as the peers' diallers request. Accepted connections share the setup of the socket.
 
 use super::links::Links;
 use crate::links::close_reason::{CloseReason, LinkDown};
@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::time::Instant;
 
 impl Links {
-    /// Takes the steps that are due towards peers without a link.
+    /// Starts the DNS lookups and connection attempts that are due for peers without a link.
     pub(super) fn dial_peers(&self, now: Instant) {
         self.peers.for_each(|peer| {
             let Some(entry) = peer.entry() else { return };
@@ -47,7 +47,7 @@ impl Links {
 
     /// Continues with a connection that the kernel has made, or failed to make.
     pub(super) fn on_connected(&self, link: &Rc<Link>) {
-        if let Err(error) = link.connect_error() {
+        if let Err(error) = link.finish_connect() {
             return self.close(link, CloseReason::Down(error.into()));
         }
         let Origin::Dialled(peer) = link.origin else {

@@ -72,10 +72,14 @@ impl Links {
             return;
         }
         let neighbours: Vec<Neighbour> = self.peers.all().iter().filter_map(Neighbour::of).collect();
-        let mut has_names = false;
+        self.schedule_hinted_attempts(&neighbours, now);
+        self.share_hints(&neighbours);
+    }
+
+    /// Gives each listed peer the usable hints that the other neighbours have sent about it.
+    fn schedule_hinted_attempts(&self, neighbours: &[Neighbour], now: Instant) {
         for peer in self.peers.all() {
             let Some(entry) = peer.entry() else { continue };
-            has_names |= entry.address().named_ports().next().is_some();
             let mut usable = Vec::new();
             for Neighbour { link, .. } in neighbours.iter().filter(|sender| sender.peer.id() != peer.id()) {
                 let received = link.hints_received.borrow();
@@ -84,11 +88,18 @@ impl Links {
             }
             entry.hints().replace(&usable, now);
         }
-        // A server that awaits its peers may be a copy. It must not attract connections, which it would take as proof
-        // that it is the original.
+    }
+
+    /// Sends each neighbour the hints about this server and about the other neighbours.
+    fn share_hints(&self, neighbours: &[Neighbour]) {
+        // Hints stand in for DNS, so a list with only IP addresses needs none.
+        let has_host_name = |entry: Rc<Entry>| entry.address().named_ports().next().is_some();
+        let has_names = self.peers.all().iter().filter_map(|peer| peer.entry()).any(has_host_name);
+        // A server that waits to be dialled may run on a clone of another server's disk. It must not attract
+        // connections, which it would take as proof that it is the original.
         let shares_hints = has_names && self.peers.awaited().is_empty();
         let others: Vec<Hint> = neighbours.iter().filter_map(Neighbour::hint).collect();
-        for receiver in &neighbours {
+        for receiver in neighbours {
             let others = others.iter().copied().filter(|hint| hint.server != receiver.peer.id());
             let list = if shares_hints {
                 self.local_hint(&receiver.link).into_iter().chain(others).collect()
@@ -106,6 +117,7 @@ impl Links {
             bound.ip().to_canonical() == ip || bound.ip().is_unspecified() && (bound.is_ipv6() || ip.is_ipv4())
         };
         let address = SocketAddr::new(ip, self.listeners.addresses().into_iter().find(covers)?.port());
+        // The neighbour fills in `entry_crc` when it passes the hint on.
         Some(Hint { server: self.identity.id, address, incarnation: self.identity.incarnation, entry_crc: 0 })
     }
 

@@ -78,6 +78,7 @@ impl Links {
     }
 }
 
+/// Describes the process that currently has the peer's link, if any.
 fn holder(peer: &Peer) -> Option<Holder> {
     let link = peer.link()?;
     let claim = Claim {

@@ -57,7 +57,7 @@ impl Links {
         let needs_sasl = self
             .authenticate(link, peer_info.peer)
             .and_then(|()| self.check_duplicate_id(link, &peer_info))
-            .and_then(|()| self.security.needs_sasl(link.origin, peer_info.uses_sasl));
+            .and_then(|()| self.security.negotiate_sasl(link.origin, peer_info.uses_sasl));
         match needs_sasl {
             Ok(true) => self.begin_sasl(link, peer_info),
             Ok(false) => self.admit(link, peer_info),

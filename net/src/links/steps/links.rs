@@ -3,18 +3,18 @@
 use crate::links::config::{LinkLimits, LinksConfig};
 use crate::links::connections::Connections;
 use crate::links::diagnostics::Diagnostics;
+use crate::links::heartbeats::Heartbeats;
 use crate::links::hello::Ensemble;
 use crate::links::identity::Identity;
 use crate::links::idle::IdleCheck;
 use crate::links::listeners::Listeners;
 use crate::links::lookups::Lookups;
-use crate::links::outbound::TailChecksums;
 use crate::links::peer_table::PeerTable;
 use crate::links::resolver::Resolver;
 use crate::links::sasl::{LinkSasl, SaslThreads};
 use crate::links::security::Security;
 use crate::links::service::{LinkService, LinkStats, ServiceHandle};
-use crate::links::stream::Heartbeats;
+use crate::links::tail::TailChecksums;
 use crate::links::timer::Timer;
 use crate::readiness::Readiness;
 use crate::sockets::SCRATCH_BYTES;
@@ -74,10 +74,11 @@ pub struct Links {
 }
 
 impl Links {
-    /// Creates the set, without links: [`Links::run`] makes and accepts them. With `sasl`, the servers authenticate
-    /// each other.
+    /// Registers the listeners and the peers. There are no connections until [`Links::run`] makes and accepts them.
+    /// With `sasl`, the servers authenticate each other.
     pub fn new(config: LinksConfig, sasl: Option<LinkSasl>, service: Rc<dyn LinkService>) -> io::Result<Rc<Links>> {
-        let LinksConfig { own, ensemble, incarnation, listen, peers, guests, seed, tls, limits } = config;
+        let LinksConfig { local_id, ensemble, incarnation, listen, peers, allows_non_members, seed, tls, limits } =
+            config;
         let readiness = Readiness::new()?;
         let waker = Arc::new(ThreadWaker::new()?);
         let timer = Timer::new()?;
@@ -87,13 +88,14 @@ impl Links {
         }
         readiness.add_listener(waker.fd(), WAKER_TOKEN)?;
         readiness.add_listener(timer.fd(), TIMER_TOKEN)?;
+        // In a hello, port 0 means that the port is unknown.
         let port = listeners.addresses().first().map_or(0, SocketAddr::port);
         let links = Links {
-            identity: Identity { id: own, port, incarnation, ensemble: Ensemble::new(&ensemble) },
+            identity: Identity { id: local_id, port, incarnation, ensemble: Ensemble::new(&ensemble) },
             limits,
             security: Security::new(tls, sasl),
             service: ServiceHandle::new(service),
-            peers: PeerTable::new(own, guests, seed),
+            peers: PeerTable::new(local_id, allows_non_members, seed),
             connections: Connections::default(),
             listeners,
             idle_check: IdleCheck::new(limits.idle_timeout, Instant::now()),

@@ -39,7 +39,7 @@ impl Links {
         self.waker.wake();
     }
 
-    /// Stops dialling these peers; they can still connect to this server. An empty set ends that.
+    /// Stops dialling these peers; they can still connect to this server. Replaces the previous set.
     pub fn await_peers(&self, peers: ServerSet) {
         self.peers.set_awaited(peers);
         self.invalidate_hints();

@@ -1,5 +1,5 @@
-//! The methods of [`Links`], by topic. They move a connection through the parts, and are the only code that sees all of
-//! them.
+//! The methods of [`Links`], by topic. They take a connection from dialling or accepting it, through its handshake, to
+//! closing it. The other modules of `links` each hold one part of the state; only this one combines them.
 
 mod accepting;
 mod admission;

@@ -1,4 +1,4 @@
-//! Drives the SASL exchange of a connection. `links/sasl.rs` has its frames and its state.
+//! Drives the SASL exchange of a connection. `links/sasl/` has its frames and its state.
 
 use super::links::Links;
 use crate::links::close_reason::CloseReason;
@@ -31,7 +31,7 @@ impl Links {
             }
             Origin::Dialled(_) => match sasl.login.initiate(&self.listed_hosts(peer_info.peer)) {
                 Ok(initiator) => Role::Initiator(Some(initiator)),
-                Err(reason) => return self.close(link, CloseReason::Handshake(HandshakeError::Sasl(reason))),
+                Err(reason) => return self.fail_sasl(link, reason),
             },
         };
         let is_initiator = matches!(role, Role::Initiator(_));
@@ -74,7 +74,10 @@ impl Links {
                 StepResult::Initiator { initiator, result } => {
                     *role = Role::Initiator(Some(initiator));
                     drop(session);
-                    self.send_token(&link, result);
+                    match result {
+                        Ok(token) => self.send_token(&link, &token),
+                        Err(reason) => self.fail_sasl(&link, reason),
+                    }
                 }
                 StepResult::Acceptor { exchange, result } => {
                     *role = Role::Acceptor(Some(exchange));
@@ -92,7 +95,7 @@ impl Links {
         }
     }
 
-    /// Closes the connection of a peer that has begun a SASL exchange.
+    /// Sends a rejection to a peer that has begun a SASL exchange, and closes its connection.
     pub(super) fn reject_sasl(&self, link: &Rc<Link>, error: HandshakeError) {
         link.stream.lock().outbound.push_raw(&encode_frame(STATUS_REJECTED, &[]));
         // The connection is closed anyway, so a failure to send does not matter.
@@ -120,7 +123,7 @@ impl Links {
                 drop(session);
                 match finished {
                     Ok(()) => self.establish(link, peer_info),
-                    Err(reason) => self.close(link, CloseReason::Handshake(HandshakeError::Sasl(reason))),
+                    Err(reason) => self.fail_sasl(link, reason),
                 }
             }
             Role::Initiator(_) => {
@@ -140,7 +143,7 @@ impl Links {
             Err(reason) => return self.reject_sasl(link, HandshakeError::Sasl(reason)),
         };
         let Some(principal) = principal else {
-            return self.send_token(link, Ok(token));
+            return self.send_token(link, &token);
         };
         if let Some(session) = &mut *link.sasl.borrow_mut() {
             session.set_final_token(token);
@@ -158,25 +161,24 @@ impl Links {
         let started =
             link.sasl.borrow_mut().as_mut().map(|session| session.start_step(&self.sasl_threads, link.token, token));
         if let Some(Err(reason)) = started {
-            self.close(link, CloseReason::Handshake(HandshakeError::Sasl(reason)));
+            self.fail_sasl(link, reason);
         }
     }
 
-    /// Sends the token that a step has produced, or closes the connection if the step has failed.
-    fn send_token(&self, link: &Rc<Link>, token: Result<Vec<u8>, String>) {
-        match token {
-            Ok(token) if token.len() <= MAX_TOKEN_BYTES => {
-                let bytes = encode_frame(STATUS_CONTINUE, &token);
-                link.stream.lock().outbound.push_raw(&bytes);
-                if let Err(error) = link.send_queued(bytes.len()) {
-                    self.close(link, CloseReason::Down(error.into()));
-                }
-            }
-            Ok(_) => self.close(
-                link,
-                CloseReason::Handshake(HandshakeError::Sasl("this server's token is too long".to_owned())),
-            ),
-            Err(reason) => self.close(link, CloseReason::Handshake(HandshakeError::Sasl(reason))),
+    /// Sends the token that a step has produced.
+    fn send_token(&self, link: &Rc<Link>, token: &[u8]) {
+        if token.len() > MAX_TOKEN_BYTES {
+            return self.fail_sasl(link, "this server's token is too long".to_owned());
         }
+        let bytes = encode_frame(STATUS_CONTINUE, token);
+        link.stream.lock().outbound.push_raw(&bytes);
+        if let Err(error) = link.send_queued(bytes.len()) {
+            self.close(link, CloseReason::Down(error.into()));
+        }
+    }
+
+    /// Closes the connection. Unlike [`Links::reject_sasl`], it sends the peer nothing.
+    fn fail_sasl(&self, link: &Rc<Link>, reason: String) {
+        self.close(link, CloseReason::Handshake(HandshakeError::Sasl(reason)));
     }
 }

@@ -4,8 +4,9 @@ use super::links::Links;
 use crate::links::close_reason::{CloseReason, LinkDown};
 use crate::links::hello::NO_TAIL_CRC_SINCE_VERSION;
 use crate::links::link::{Link, Stage};
-use crate::links::outbound::{Outbound, Tail};
+use crate::links::outbound::Outbound;
 use crate::links::stream::FLUSH_BYTES;
+use crate::links::tail::Tail;
 use ringkeeper_protocol::ids::ServerId;
 use ringkeeper_protocol::shared_bytes::Payload;
 use std::rc::Rc;
@@ -59,7 +60,8 @@ impl Links {
         }
     }
 
-    /// Lets `push`, which gets the version of the link protocol, queue a message.
+    /// Calls `push` with the link's queue and protocol version. Returns false if there is no link, or if the queue
+    /// overflows, which closes the link.
     fn queue(&self, to: ServerId, push: impl FnOnce(&mut Outbound, u16)) -> bool {
         let Some(peer) = self.peers.get(to) else { return false };
         let Some(link) = peer.link() else { return false };

@@ -6,10 +6,10 @@
 use super::links::Links;
 use super::receiving::ReadAttempt;
 use crate::links::close_reason::{CloseReason, LinkDown};
-use crate::links::credentials::PeerCertificate;
 use crate::links::handshake_error::HandshakeError;
 use crate::links::identity::Origin;
 use crate::links::link::{Link, Stage};
+use crate::links::peer_certificate::PeerCertificate;
 use crate::links::stream::Transport;
 use crate::links::tls_advice::explain_tls_error;
 use crate::nonblocking;
@@ -24,7 +24,7 @@ use std::time::Instant;
 const WIRE_BYTES: usize = SCRATCH_BYTES - RECORD_BYTES;
 
 impl Links {
-    /// Begins TLS on a connection that this server has made. Returns false if such connections have none.
+    /// Begins TLS on a connection that this server has made. Returns false if outgoing connections do not use TLS.
     pub(super) fn begin_tls(&self, link: &Rc<Link>, peer: ServerId) -> bool {
         let Some(tls) = self.security.tls().filter(|tls| tls.dial) else {
             return false;
@@ -81,7 +81,7 @@ impl Links {
         let mut state = link.stream.lock();
         let (plaintext, completed) = match &mut state.transport {
             Transport::Tls(session) => (session.decrypt(wire, &mut scratch), session.take_completion(link.remote.ip())),
-            _ => unreachable!("only what speaks TLS is opened"),
+            _ => unreachable!("only a connection with a TLS session is decrypted"),
         };
         state.failed |= plaintext.is_err();
         drop(state);
@@ -100,7 +100,8 @@ impl Links {
             return self.close(link, CloseReason::Down(error.into()));
         }
         if let Some(outcome) = completed {
-            // The session compares the names with the source address, and fails, only if there are no admission rules.
+            // With admission rules, the outcome always has the peer's certificate, if it sent one. Without them, it has
+            // none if its names do not match the source address; `authenticate` still checks a member's names.
             link.credentials.borrow_mut().certificate = outcome.into_certificate().map(PeerCertificate::parse);
             self.on_tls_established(link);
         }

@@ -1,20 +1,17 @@
-//! ACLs as the console shows and receives them, and the permissions that they give a user.
+//! The JSON form of ACLs, as the console shows and receives them.
 
-use super::{ConsoleRequest, Rejection};
-use crate::admin::context::StatusError;
+use super::Rejection;
 use crate::admin::http::Status;
-use ringkeeper_config::keys;
-use ringkeeper_core::acl::{Acl, AclRef, Id, allows, perms};
+use ringkeeper_core::acl::{Acl, perms};
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::VisibleNode;
 use ringkeeper_core::jute::AclItem;
-use ringkeeper_status::ServerStatus;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::borrow::Cow;
 
 /// The letters of permissions, as zkCli.sh shows them.
-const LETTERS: [(char, i32); 5] =
+pub(super) const LETTERS: [(char, i32); 5] =
     [('c', perms::CREATE), ('d', perms::DELETE), ('r', perms::READ), ('w', perms::WRITE), ('a', perms::ADMIN)];
 
 /// An entry of an ACL in JSON.
@@ -45,6 +42,11 @@ impl Entry {
         node.acl.iter().map(entry).collect()
     }
 
+    /// Converts an entry for a user who may administer its znode, and so may see password hashes.
+    pub(super) fn unmasked(entry: &Acl) -> Entry {
+        Entry { scheme: entry.scheme.to_string(), id: entry.id.to_string(), perms: permission_letters(entry.perms) }
+    }
+
     /// Returns the memory that the entry takes.
     pub(super) fn bytes(&self) -> usize {
         size_of::<Entry>() + self.scheme.len() + self.id.len()
@@ -72,53 +74,6 @@ pub(super) fn items(acl: &[Acl]) -> Vec<AclItem<'_>> {
 
 fn permission_letters(perms: i32) -> String {
     LETTERS.iter().filter(|(_, bit)| perms & bit != 0).map(|(letter, _)| letter).collect()
-}
-
-/// A user's identities, and whether the server checks ACLs at all.
-#[derive(Debug, Clone)]
-pub(super) struct Permissions {
-    pub(super) who: Vec<Id>,
-    skip_acl: bool,
-}
-
-impl Permissions {
-    pub(super) fn of(call: &ConsoleRequest<'_>, server: &ServerStatus) -> Result<Permissions, Rejection> {
-        Ok(Permissions { who: call.reader_identities()?, skip_acl: server.settings.is_on(&keys::SKIP_ACL) })
-    }
-
-    pub(super) fn permits(&self, acl: &AclRef, perm: i32) -> bool {
-        self.skip_acl || allows(acl, perm, &self.who)
-    }
-
-    /// Returns the letters of the permissions that the ACL gives the user.
-    pub(super) fn granted(&self, acl: &AclRef) -> String {
-        LETTERS.iter().filter(|(_, bit)| self.permits(acl, *bit)).map(|(letter, _)| letter).collect()
-    }
-}
-
-/// Returns a znode's ACL like getACL. Unlike the znode itself, it is also shown to a user who may only administer it.
-pub(super) fn handle(call: &ConsoleRequest<'_>) -> Result<WithAcl, Rejection> {
-    let server = super::tree::server_status(call)?;
-    let path = call.argument("path").to_owned();
-    let permissions = Permissions::of(call, &server)?;
-    let read = call.reader("console: ACL").read(move |frontend, tree, budget| {
-        let visible = super::tree::visible(frontend, tree, &path, &permissions.who, budget);
-        let (node, entries) = match (visible, tree.get(&path)) {
-            (Ok(visible), _) => (visible.node, Entry::list_for(&visible)),
-            (Err(ErrorCode::NoAuth), Some(node)) if permissions.permits(node.acl(), perms::ADMIN) => {
-                let entry = |entry: &Acl| Entry {
-                    scheme: entry.scheme.to_string(),
-                    id: entry.id.to_string(),
-                    perms: permission_letters(entry.perms),
-                };
-                (node, node.acl().iter().flat_map(|acl| acl.iter()).map(entry).collect())
-            }
-            (Err(code), _) => return Err(code),
-        };
-        Ok((entries, node.stat().aversion, permissions.granted(node.acl())))
-    });
-    let (acl, aversion, permissions) = read.ok_or(StatusError::Unresponsive)??;
-    Ok(WithAcl { fields: json!({ "aversion": aversion, "permissions": permissions, "stale": !server.serving }), acl })
 }
 
 #[cfg(test)]

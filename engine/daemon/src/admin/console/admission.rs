@@ -14,11 +14,13 @@ const MAX_SHORT_BODY_BYTES: usize = 4 << 10;
 /// Limit of a body with a path and an ACL.
 const MAX_METADATA_BYTES: usize = 64 << 10;
 
+/// Checks the CSRF token of a POST request, and that the console may make the requested change.
+///
 /// Returns the limit of the request's body; `None` if no body is read. `path` is below the console's root.
 ///
 /// # Errors
 /// The response that rejects the request.
-pub(in crate::admin) fn body_limit(
+pub(in crate::admin) fn check_head(
     path: &str,
     request: &Request,
     context: &AdminContext,

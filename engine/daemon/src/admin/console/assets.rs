@@ -1,4 +1,4 @@
-//! The console's static files, and the security headers of its responses.
+//! The console's static files, which are embedded in the program.
 
 use crate::admin::http::{Response, Status};
 
@@ -33,10 +33,6 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/znode.js", SCRIPT, include_str!("page/znode.js")),
 ];
 
-/// Only files of this server may run or be shown, and no other page may frame this one.
-const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
-    base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
-
 pub(super) fn handle(path: &str) -> Response {
     if path.is_empty() {
         // The page names its files relative to its own address.
@@ -48,15 +44,4 @@ pub(super) fn handle(path: &str) -> Response {
         Some((_, content_type, content)) => Response::new(Status::OK, content_type, content.as_bytes().to_vec()),
         None => Response::text(Status::NOT_FOUND, "console file not found\n"),
     }
-}
-
-pub(super) fn security_headers() -> [(&'static str, String); 5] {
-    [
-        ("Content-Security-Policy", CONTENT_SECURITY_POLICY),
-        ("X-Content-Type-Options", "nosniff"),
-        ("X-Frame-Options", "DENY"),
-        ("Referrer-Policy", "no-referrer"),
-        ("Cross-Origin-Resource-Policy", "same-origin"),
-    ]
-    .map(|(name, value)| (name, value.to_owned()))
 }

@@ -1,10 +1,12 @@
 //! Writes from the console. The server sends them through an internal session that has the user's permissions.
 
-use super::acl::{self, Entry, Permissions};
+use super::acl::{self, Entry};
+use super::json::parse;
+use super::permissions::Permissions;
 use super::{ConsoleRequest, JsonResult, Rejection, tree};
 use crate::admin::context::StatusError;
 use crate::admin::http::Status;
-use crate::internal_session::{InternalSession, InternalSessionError};
+use crate::internal_session::InternalSession;
 use crate::monitoring::visibility::lacks_authentication;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -14,37 +16,11 @@ use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::jute::{Create, List, OpCode, PREFIX_LEN, Request, Response, SetData, append_request};
 use ringkeeper_status::ServerStatus;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::time::Duration;
 
 /// Time limit for a change. After that its outcome is unknown.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
-/// Maximum length of a JSON parse error in a response.
-const MAX_ERROR_CHARS: usize = 200;
-
-impl From<InternalSessionError> for Rejection {
-    fn from(error: InternalSessionError) -> Rejection {
-        match error {
-            InternalSessionError::Rejected { code: Some(code), .. } => code.into(),
-            rejected @ InternalSessionError::Rejected { .. } => Rejection::new(Status::CONFLICT, rejected),
-            InternalSessionError::Lost(error) => {
-                info!(%error, "no response to a write from the console");
-                let reason = "no response, possibly because there is no leader: check whether the change was applied";
-                Rejection::new(Status::SERVICE_UNAVAILABLE, reason)
-            }
-        }
-    }
-}
-
-/// Parses a request body. Unknown fields are skipped without taking memory.
-pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Rejection> {
-    serde_json::from_slice(body).map_err(|error| {
-        // The error may quote a string of the body.
-        let error: String = error.to_string().chars().take(MAX_ERROR_CHARS).collect();
-        Rejection::new(Status::BAD_REQUEST, format!("invalid request body: {error}"))
-    })
-}
 
 /// Returns the identities of a user whom the client port would admit.
 fn authenticated_identities(call: &ConsoleRequest<'_>) -> Result<Vec<Id>, Rejection> {
@@ -95,8 +71,8 @@ impl Precondition<'_> {
         }
         session.send(&Request::Sync { path: Some(self.path.into()) })?;
         session.send(&Request::Exists { path: self.path.into(), watch: false })?;
-        session.reply(String::new)?;
-        let reply = session.reply(String::new)?;
+        session.reply(|| "sync".to_owned())?;
+        let reply = session.reply(|| "exists".to_owned())?;
         match Response::decode(OpCode::Exists, &reply.body) {
             Ok(Response::Stat(stat))
                 if self.czxid.is_none_or(|czxid| czxid == tree::zxid(stat.czxid))
@@ -115,7 +91,7 @@ fn send(call: &ConsoleRequest<'_>, request: &Request<'_>, precondition: &Precond
     let mut session = open_session(call)?;
     precondition.check(&mut session)?;
     session.send(request)?;
-    session.reply(String::new)?;
+    session.reply(|| "write".to_owned())?;
     Ok(json!({}))
 }
 
@@ -174,7 +150,7 @@ pub(super) fn create(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
 }
 
 fn acl_of_parent(call: &ConsoleRequest<'_>, path: &str) -> Result<Vec<Acl>, Rejection> {
-    // The result reveals whether the parent exists.
+    // The result reveals whether the parent exists, so the user must be authenticated first.
     authenticated_identities(call)?;
     let parent = ringkeeper_core::tree::path::parent(path).to_owned();
     let acl = call.reader("console: ACL").read(move |_, tree, _| tree.get(&parent).map(|node| node.acl().clone()));

@@ -22,7 +22,7 @@ use std::sync::Arc;
 const PAGE_SIZE: usize = 200;
 /// Number of child lists that are cached for their next pages.
 const MAX_CACHED_LISTS: usize = 8;
-/// Number of children from which only one list is built at a time.
+/// Lists with at least this many children are built one at a time, to bound their memory.
 const LARGE_LIST_LEN: i32 = 10_000;
 /// Length of the suffix of a sequential znode.
 const SEQUENCE_DIGITS: usize = 10;
@@ -66,7 +66,8 @@ fn sequence_number(name: &str) -> Option<u64> {
 /// Returns a page of a znode's children, all or those whose names contain a text. They are sorted by name; with
 /// `order=newest`, sequential ones follow the others, by descending sequence number.
 pub(super) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
-    let (path, who) = (call.argument("path").to_owned(), call.reader_identities()?);
+    let path = call.argument("path").to_owned();
+    let who = call.reader_identities()?;
     let stale = !server_status(call)?.serving;
     let names = sorted_names(call, &path, &who)?;
     let wanted = call.argument("find").to_lowercase();

@@ -1,23 +1,21 @@
-//! The console's ensemble view: the state of each server, current problems, and the load of the last hour.
+//! The console's overview of the ensemble, as this server sees it.
 
-use super::problems::{self, Server};
-use super::{ConsoleRequest, JsonResult, quorum};
+use super::server_state::{Server, State};
+use super::{ConsoleRequest, JsonResult, problems, quorum};
 use crate::executor::hooks::{LinkState, REPORTS_SINCE_VERSION};
-use crate::reports::{Load, Report, STALE_AFTER};
+use crate::reports::{Report, STALE_AFTER};
 use ringkeeper_config::Member;
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::{Membership, address};
 use ringkeeper_core::voters::VoterSet;
 use ringkeeper_status::{Members, Mode, Needs};
-use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::net::IpAddr;
 use std::time::Duration;
 
 /// Returns the servers, the quorum headroom and the problems, as this server sees them.
 pub(super) fn overview(call: &ConsoleRequest<'_>) -> JsonResult {
-    let reports = &call.context.reports;
-    let mut latest = reports.last();
+    let mut latest = call.context.reports.last();
     let status = call.context.query(Needs::default(), None);
     let local_id = call.server_id();
     let configured = call.context.server.ensemble.as_deref();
@@ -28,32 +26,15 @@ pub(super) fn overview(call: &ConsoleRequest<'_>) -> JsonResult {
     };
     let voters = members.as_ref().map_or_else(|| [ServerId(local_id)].into_iter().collect(), voters);
     let members = members.map(|members| members.all).unwrap_or_default();
-    let mut server = |id: u8, name: String, votes: bool| {
-        let (age, report) = latest.remove(&id).unzip();
-        let is_fresh = age.is_some_and(|age| age < STALE_AFTER);
-        let link = reports.link(id);
-        let state = match link {
-            _ if id == local_id => State::Reporting,
-            Some(LinkState::Down) => State::Unreachable,
-            Some(LinkState::Up(version)) if version < REPORTS_SINCE_VERSION => State::OldRelease,
-            _ if is_fresh => State::Reporting,
-            _ => State::Unresponsive,
-        };
-        let report = if state == State::Reporting && is_fresh { report } else { None };
-        (Server { id, name, state, age, report }, votes)
-    };
-    let servers: Vec<_> = match members.is_empty() {
-        true => vec![server(local_id, "this server".to_owned(), true)],
-        false => members.iter().map(|member| server(member.id, member.peer_text(), member.votes)).collect(),
-    };
+    let servers = servers(call, &members, |id| latest.remove(&id));
     let not_serving = match &status {
         Ok(status) if status.serving => None,
         Ok(status) => Some(status.why_not_serving().unwrap_or_else(|| "it has no leader yet".to_owned())),
         Err(error) => Some(error.to_string()),
     };
-    let problems = problems::list(local_id, not_serving.as_deref(), servers.iter().map(|(server, _)| server));
+    let problems = problems::list(local_id, not_serving.as_deref(), servers.iter());
     let mode = status.as_ref().ok().filter(|status| status.serving).map(|status| status.mode);
-    let up = voters_up(local_id, mode, &servers.iter().map(|(server, _)| server).collect::<Vec<_>>());
+    let up = voters_up(local_id, mode, &servers);
     let has_oracle = configured.is_some_and(|ensemble| ensemble.oracle.is_some()) && voters.len() == 2;
     let headroom = quorum::headroom(&voters, |id| up.contains(&id.0));
     let quorum = json!({
@@ -66,13 +47,13 @@ pub(super) fn overview(call: &ConsoleRequest<'_>) -> JsonResult {
         "weighted": voters.is_weighted(),
         "oracle": has_oracle,
     });
-    let servers = servers.iter().map(|(server, votes)| {
+    let servers = servers.iter().map(|server| {
         let member = members.iter().find(|member| member.id == server.id);
         let share = voters.shares().find(|(id, ..)| id.0 == server.id && voters.is_weighted());
         json!({
             "id": server.id,
             "name": server.name,
-            "votes": votes,
+            "votes": server.votes,
             "weight": share.map(|(_, _, weight)| weight),
             "clientAddress": member.and_then(|member| client_address(member, server.report.as_ref())),
             "state": server.state,
@@ -90,6 +71,33 @@ pub(super) fn overview(call: &ConsoleRequest<'_>) -> JsonResult {
     }))
 }
 
+/// Describes each member, or only this server if it is standalone. `last_report` returns a report with its age.
+fn servers(
+    call: &ConsoleRequest<'_>,
+    members: &[Member],
+    mut last_report: impl FnMut(u8) -> Option<(Duration, Report)>,
+) -> Vec<Server> {
+    let local_id = call.server_id();
+    let mut server = |id: u8, name: String, votes: bool| {
+        let (age, report) = last_report(id).unzip();
+        let is_fresh = age.is_some_and(|age| age < STALE_AFTER);
+        let link = call.context.reports.link(id);
+        let state = match link {
+            _ if id == local_id => State::Reporting,
+            Some(LinkState::Down) => State::Unreachable,
+            Some(LinkState::Up(version)) if version < REPORTS_SINCE_VERSION => State::OldRelease,
+            _ if is_fresh => State::Reporting,
+            _ => State::Unresponsive,
+        };
+        let report = if state == State::Reporting && is_fresh { report } else { None };
+        Server { id, name, votes, state, age, report }
+    };
+    if members.is_empty() {
+        return vec![server(local_id, "this server".to_owned(), true)];
+    }
+    members.iter().map(|member| server(member.id, member.peer_text(), member.votes)).collect()
+}
+
 /// Returns the voters with their groups and weights.
 fn voters(members: &Members) -> VoterSet {
     let weighted = Membership::read(&members.text()).and_then(|(membership, _)| membership.voter_list());
@@ -97,10 +105,10 @@ fn voters(members: &Members) -> VoterSet {
 }
 
 /// Returns the servers that lead or follow. `mode` is the role of this server while it serves.
-fn voters_up(local_id: u8, mode: Option<Mode>, servers: &[&Server]) -> Vec<u8> {
+fn voters_up(local_id: u8, mode: Option<Mode>, servers: &[Server]) -> Vec<u8> {
     let reports = || servers.iter().filter_map(|server| server.report.as_ref());
     let leader = reports().filter(|report| report.role == "leader").max_by_key(|report| report.zxid);
-    let is_up = |server: &&&Server| match (&server.report, server.state, leader) {
+    let is_up = |server: &&Server| match (&server.report, server.state, leader) {
         _ if server.id == local_id => mode.is_some_and(|mode| mode != Mode::ReadOnly),
         (Some(report), ..) => matches!(&*report.role, "leader" | "follower"),
         // The leader may reach a server that this one does not.
@@ -124,41 +132,6 @@ fn client_address(member: &Member, report: Option<&Report>) -> Option<String> {
     let mut hosts =
         hosts.into_iter().flatten().filter(|host| !host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()));
     Some(address(hosts.next().or(member.peer.first().map(|(host, _)| &**host))?, port))
-}
-
-/// Reachability of a server.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub(super) enum State {
-    /// It is this server, or sends reports.
-    #[serde(rename = "here")]
-    Reporting,
-    /// There is no link to it.
-    #[serde(rename = "away")]
-    Unreachable,
-    /// It is of a release that sends no reports.
-    #[serde(rename = "older")]
-    OldRelease,
-    /// It is linked, but has not reported for a while: it is starting, or hangs.
-    #[serde(rename = "silent")]
-    Unresponsive,
-}
-
-/// Returns the history from the point with index `after` on. Each load is an array, to keep the response small.
-pub(super) fn history(call: &ConsoleRequest<'_>) -> Value {
-    let (first, points) = call.context.reports.history(call.argument("after").parse().unwrap_or(0));
-    let points = points.iter().map(|point| {
-        let loads: serde_json::Map<String, Value> =
-            point.loads.iter().map(|(server, load)| (server.to_string(), load_values(load))).collect();
-        json!({ "at": point.at, "leader": point.leader, "loads": loads })
-    });
-    json!({ "first": first, "points": points.collect::<Vec<_>>() })
-}
-
-fn load_values(load: &Load) -> Value {
-    let Load { reads_per_second, writes_per_second, read_p99, write_p50, write_p99, stages } = load;
-    let numbers = [reads_per_second, writes_per_second, read_p99, write_p50, write_p99].into_iter().chain(stages);
-    // Converting through text avoids the spurious digits that widening an `f32` adds.
-    numbers.map(|number| number.to_string().parse::<f64>().unwrap_or(0.0)).collect()
 }
 
 #[cfg(test)]
@@ -195,9 +168,9 @@ mod tests {
             (5, State::Unreachable, None),
             (6, State::Reporting, Some(read_only)),
         ]
-        .map(|(id, state, report)| Server { id, name: String::new(), state, age: None, report });
-        assert_eq!(voters_up(1, Some(Mode::Follower), &servers.each_ref()), [1, 2, 3]);
-        assert_eq!(voters_up(1, None, &servers.each_ref()), [2, 3]);
+        .map(|(id, state, report)| Server { id, name: String::new(), votes: true, state, age: None, report });
+        assert_eq!(voters_up(1, Some(Mode::Follower), &servers), [1, 2, 3]);
+        assert_eq!(voters_up(1, None, &servers), [2, 3]);
     }
 
     #[test]

@@ -1,24 +1,9 @@
 //! Lists the problems of the ensemble, each with a hint from the manual.
 
-use super::ensemble::State;
+use super::server_state::{Server, State};
 use crate::executor::TOLERATED_MS;
-use crate::reports::Report;
 use crate::tls::WARNING_DAYS;
 use serde_json::{Value, json};
-use std::time::Duration;
-
-/// A server as this one knows it.
-#[derive(Debug)]
-pub(super) struct Server {
-    pub(super) id: u8,
-    /// Its quorum address, or a placeholder for a standalone server.
-    pub(super) name: String,
-    pub(super) state: State,
-    /// Age of its last report, if there was one.
-    pub(super) age: Option<Duration>,
-    /// Its last report; `None` if that is stale.
-    pub(super) report: Option<Report>,
-}
 
 /// Sentences of docs/reference/log-messages.md, without the Markdown formatting.
 mod help {
@@ -131,6 +116,8 @@ fn server_problems(server: &Server, local_id: u8) -> Vec<Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::reports::Report;
+    use std::time::Duration;
 
     #[test]
     fn help_texts_are_quoted_from_the_manual() {
@@ -146,6 +133,7 @@ mod tests {
         let server = |id, state, report| Server {
             id,
             name: format!("zk{id}:2888"),
+            votes: true,
             state,
             age: Some(Duration::from_secs(9)),
             report: Some(report),

@@ -1,9 +1,11 @@
 //! The console's requests view, across all servers: the busiest clients and paths, slow requests, rejections by limits,
 //! and recent changes.
 
+use super::call::AllResponses;
 use super::{ConsoleRequest, JsonResult};
 use crate::admin::context::StatusError;
-use crate::reports::QueryKind;
+use crate::monitoring::visibility::Viewer;
+use crate::reports::{PeerResponse, QueryKind};
 use ringkeeper_config::keys;
 use ringkeeper_status::ClientLoad;
 use serde_json::{Value, json};
@@ -22,13 +24,8 @@ struct Rates {
 pub(super) fn handle(call: &ConsoleRequest<'_>) -> JsonResult {
     let viewer = call.viewer()?;
     // The other servers do not know the user, so they send whole paths and this server shortens them.
-    let (mut responses, is_complete) = call.query_all_servers(QueryKind::Requests { sees_all: true })?;
-    let entries = responses.iter_mut().flat_map(|(_, response)| response.hot.iter_mut().chain(&mut response.slow));
-    let path_fields: Vec<&mut Value> = entries.filter_map(|entry| entry.get_mut("path")).collect();
-    let full_paths = path_fields.iter().filter_map(|path| path.as_str()).map(str::to_owned).collect();
-    let visible =
-        viewer.visible_prefixes(call.reader("console: requests"), full_paths).ok_or(StatusError::Unresponsive)?;
-    path_fields.into_iter().for_each(|path| *path = path.as_str().map(|path| visible[path].as_str()).into());
+    let AllResponses { mut responses, is_complete } = call.query_all_servers(QueryKind::Requests { sees_all: true })?;
+    redact_paths(call, &viewer, &mut responses)?;
 
     let mut paths: BTreeMap<String, Rates> = BTreeMap::new();
     let (mut slow, mut rejections, mut changes) = (Vec::new(), Vec::new(), Vec::new());
@@ -65,6 +62,21 @@ pub(super) fn handle(call: &ConsoleRequest<'_>) -> JsonResult {
         // Audit records name znodes and users, so only administrators may see them.
         "changes": viewer.sees_everything().then(|| newest(changes, "at")),
     }))
+}
+
+/// Shortens each path in the responses to the prefix that the user may see.
+fn redact_paths(
+    call: &ConsoleRequest<'_>,
+    viewer: &Viewer,
+    responses: &mut [(u8, PeerResponse)],
+) -> Result<(), StatusError> {
+    let entries = responses.iter_mut().flat_map(|(_, response)| response.hot.iter_mut().chain(&mut response.slow));
+    let path_fields: Vec<&mut Value> = entries.filter_map(|entry| entry.get_mut("path")).collect();
+    let full_paths = path_fields.iter().filter_map(|path| path.as_str()).map(str::to_owned).collect();
+    let visible =
+        viewer.visible_prefixes(call.reader("console: requests"), full_paths).ok_or(StatusError::Unresponsive)?;
+    path_fields.into_iter().for_each(|path| *path = path.as_str().map(|path| visible[path].as_str()).into());
+    Ok(())
 }
 
 /// Returns the newest entries, by the time in this field.

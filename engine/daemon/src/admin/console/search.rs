@@ -2,7 +2,8 @@
 
 use super::tree::{self, visible};
 use super::{ConsoleRequest, JsonResult};
-use crate::admin::context::{StatusError, lock_or_reject};
+use crate::admin::context::StatusError;
+use crate::admin::rejection::lock_or_reject;
 use ringkeeper_core::acl::Id;
 use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::tree::{ChildCursor, ListedChild, Tree};
@@ -114,10 +115,10 @@ mod tests {
         let frontend = Frontend::new(FrontendConfig::default());
         let parents = || ["/", "/closed", "/open"].map(|path| (path.to_owned(), ChildCursor::default())).to_vec();
         let (groups, left) = list_slice(&frontend, &tree, &[], parents(), &mut Budget::default());
-        let listed = |family: &Siblings| {
-            family.children.iter().map(|child| (child.name.clone(), child.has_children)).collect::<BTreeSet<_>>()
+        let listed = |siblings: &Siblings| {
+            siblings.children.iter().map(|child| (child.name.clone(), child.has_children)).collect::<BTreeSet<_>>()
         };
-        assert_eq!(groups.iter().map(|family| &*family.parent).collect::<Vec<_>>(), ["/open", "/"]);
+        assert_eq!(groups.iter().map(|siblings| &*siblings.parent).collect::<Vec<_>>(), ["/open", "/"]);
         assert_eq!(listed(&groups[0]), [("leaf".to_owned(), false)].into());
         assert!(left.is_empty() && listed(&groups[1]).contains(&("closed".to_owned(), true)));
 

@@ -34,7 +34,7 @@ struct Table {
 
 impl Table {
     /// Closes the oldest connection of the address with the greatest total weight, but not `spared` or one without
-    /// weight. Returns false if there is none.
+    /// weight. Protected connections go last. Returns false if there is none.
     fn evict(&mut self, spared: u64, weight: impl Fn(&Entry) -> usize, limit: &'static str) -> bool {
         let mut totals = HashMap::<IpAddr, usize>::new();
         for entry in self.entries.values() {
@@ -74,18 +74,20 @@ pub(super) struct Slot {
 }
 
 impl Slot {
-    /// Records the size of the body that the connection holds now.
+    /// Records the size of the body that the connection holds now. Over the memory limit, it evicts other connections.
     pub(super) fn set_buffered(&self, bytes: usize) {
         let mut table = self.connections.0.lock();
         let Some(entry) = table.entries.get_mut(&self.id) else { return };
-        entry.buffered_bytes = if bytes > SMALL_BODY_BYTES { bytes } else { 0 };
-        let is_over = |table: &Table| {
-            table.entries.values().map(|entry| entry.buffered_bytes).sum::<usize>() > MAX_BUFFERED_BYTES
-        };
-        while bytes > SMALL_BODY_BYTES
-            && is_over(&table)
-            && table.evict(self.id, |entry| entry.buffered_bytes, "memory")
-        {}
+        if bytes <= SMALL_BODY_BYTES {
+            entry.buffered_bytes = 0;
+            return;
+        }
+        entry.buffered_bytes = bytes;
+        while table.entries.values().map(|entry| entry.buffered_bytes).sum::<usize>() > MAX_BUFFERED_BYTES {
+            if !table.evict(self.id, |entry| entry.buffered_bytes, "memory") {
+                break;
+            }
+        }
     }
 
     /// Makes this connection the last to be evicted.

@@ -7,7 +7,7 @@ use super::response::{Body, Outgoing, Response, Status};
 use super::upload::{PendingBody, Upload};
 use super::workers::WorkerError;
 use crate::admin::authorization::Caller;
-use crate::admin::context::Call;
+use crate::admin::call::Call;
 use crate::admin::routes::Route;
 use hyper::body::Incoming;
 use hyper::header::CONTENT_LENGTH;
@@ -57,7 +57,7 @@ async fn handle(
         })?;
     }
     let mut received = Vec::new();
-    if let Some(limit) = route.body_limit(&request, &port.context)? {
+    if let Some(limit) = route.check_head(&request, &port.context)? {
         let collected = body.collect(limit.bytes, port.request_timeout(), |bytes| slot.set_buffered(bytes));
         received = collected.await.map_err(|error| match error.kind() {
             ErrorKind::FileTooLarge => route.reject(Status::PAYLOAD_TOO_LARGE, limit.error),

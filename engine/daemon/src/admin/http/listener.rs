@@ -1,11 +1,11 @@
 //! Accepts the connections of a port, performs their TLS handshakes, and hands them to hyper.
 
 use super::connections::{Connections, Slot};
-use super::exchange;
-use super::http_version::{self, AlwaysHttp11};
+use super::http_version::AlwaysHttp11;
 use super::origin::HostPolicy;
 use super::pace::PacedSocket;
 use super::workers::Workers;
+use super::{exchange, header_case};
 use crate::admin::authorization::Caller;
 use crate::admin::context::AdminContext;
 use crate::admin::routes::Site;
@@ -57,7 +57,7 @@ pub(super) struct Port {
     pub(super) context: Arc<AdminContext>,
     pub(super) hosts: HostPolicy,
     pub(super) workers: Workers,
-    /// Letter case of the response headers; see [`http_version::header_names`].
+    /// Letter case of the response headers; see [`header_case::header_names`].
     pub(super) header_spellings: Extensions,
     tls: Option<PortTls>,
 }
@@ -89,7 +89,7 @@ pub(crate) fn serve(
     let runtime = tokio::runtime::Builder::new_current_thread().thread_name("admin-worker").enable_all().build()?;
     listener.set_nonblocking(true)?;
     let listener = runtime.block_on(async { TcpListener::from_std(listener) })?;
-    let header_spellings = runtime.block_on(http_version::header_names());
+    let header_spellings = runtime.block_on(header_case::header_names());
     let port = Arc::new(Port { site, context, hosts, workers: Workers::new(), header_spellings, tls });
     std::thread::Builder::new().name("admin".into()).spawn(move || runtime.block_on(accept(listener, port)))?;
     Ok(())

@@ -5,6 +5,7 @@
 
 mod connections;
 mod exchange;
+mod header_case;
 mod http_version;
 mod listener;
 mod origin;

@@ -50,12 +50,14 @@ fn session_fields(session: &ConnectionSession) -> Value {
     })
 }
 
+/// Lists the sessions by expiry time, and their ephemeral znodes.
+///
 /// Times are wall-clock times. (ZooKeeper returns milliseconds of a clock with an arbitrary start.)
 pub(in crate::admin) fn dump(input: &CommandInput<'_>) -> Fields {
     let server = input.server;
     let ids = |sessions: &[SessionId]| -> Value { sessions.iter().map(|session| session.0).collect() };
     let mut by_time: BTreeMap<WallMs, Vec<SessionId>> = server.listings.sessions.0.iter().cloned().collect();
-    // Only a leader lists its own sessions here, as in ZooKeeper.
+    // Only a leader lists its local sessions here, as in ZooKeeper.
     if server.mode == Mode::Leader
         && let Some(local) = &server.listings.local_sessions
     {

@@ -10,6 +10,9 @@ use ringkeeper_txnlog::snapshot::snapshot_name;
 use serde_json::{Value, json};
 use std::time::UNIX_EPOCH;
 
+/// The version that ZooKeeper reports for its digests.
+const DIGEST_VERSION: u32 = 2;
+
 pub(in crate::admin) fn configuration(input: &CommandInput<'_>) -> Fields {
     let server = input.server;
     let number = |key| server.settings.int(key);
@@ -38,8 +41,9 @@ pub(in crate::admin) fn environment(input: &CommandInput<'_>) -> Fields {
 /// Returns the digests of the tree at recent transactions, oldest first.
 pub(in crate::admin) fn hash(input: &CommandInput<'_>) -> Fields {
     let digests = input.server.tree.digests.iter();
-    let digests: Vec<Value> =
-        digests.map(|(zxid, digest)| json!({"zxid": zxid.0, "digest": digest, "digest_version": 2})).collect();
+    let digests: Vec<Value> = digests
+        .map(|(zxid, digest)| json!({"zxid": zxid.0, "digest": digest, "digest_version": DIGEST_VERSION}))
+        .collect();
     Ok(json!({"digests": digests}))
 }
 
@@ -115,6 +119,7 @@ fn statistics(server: &ServerStatus) -> Value {
         "server_state": server.mode.name(),
         "outstanding_requests": server.clients.outstanding,
         "min_latency": latency.min_us / 1000,
+        // Milliseconds, rounded to four decimal places.
         "avg_latency": (latency.avg_us / 1000.0 * 1e4).round() / 1e4,
         "max_latency": latency.max_us / 1000,
         "data_dir_size": server.storage.directories.data_bytes,

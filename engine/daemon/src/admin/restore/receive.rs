@@ -1,7 +1,7 @@
 //! Saves an uploaded snapshot to a temporary file, and fully validates it before any state changes.
 
-use crate::admin::context::Rejection;
 use crate::admin::http::{Status, Upload};
+use crate::admin::rejection::Rejection;
 use crate::admin::temp_directory::TempDirectory;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::source::read_snapshot;
@@ -11,7 +11,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::Path;
 
-/// Folder in the data directory; it exists only during a restore.
+/// Subdirectory of the data directory; it exists only during a restore.
 const TEMP_DIR: &str = "restore.tmp";
 /// Length of a snapshot's header in bytes.
 const HEADER_BYTES: usize = 4096;
@@ -21,10 +21,10 @@ const ZOOKEEPER_MAGIC: &[u8] = b"ZKSN";
 /// Receives a snapshot and reads it.
 pub(super) fn receive_snapshot(upload: &mut Upload<'_>, data_dir: &Path) -> Result<Tree, Rejection> {
     let bad_request = |reason: String| Rejection::new(Status::BAD_REQUEST, reason);
-    let path = data_dir.join(TEMP_DIR);
+    let temp_path = data_dir.join(TEMP_DIR);
     let io_error =
-        |error: io::Error| Rejection::new(Status::INTERNAL_SERVER_ERROR, format!("{}: {error}", path.display()));
-    let temp_dir = TempDirectory::new(data_dir, TEMP_DIR).map_err(io_error)?;
+        |error: io::Error| Rejection::new(Status::INTERNAL_SERVER_ERROR, format!("{}: {error}", temp_path.display()));
+    let temp_dir = TempDirectory::create(data_dir, TEMP_DIR).map_err(io_error)?;
     let path = temp_dir.path().join("received");
     let mut file = File::create(&path).map_err(io_error)?;
     upload.save(&mut file).map_err(|error| bad_request(format!("cannot receive the snapshot: {error}")))?;
@@ -32,11 +32,13 @@ pub(super) fn receive_snapshot(upload: &mut Upload<'_>, data_dir: &Path) -> Resu
     let mut header = Vec::new();
     File::open(&path).and_then(|file| file.take(HEADER_BYTES as u64).read_to_end(&mut header)).map_err(io_error)?;
     let zxid = zxid_of_file(&header).ok_or_else(|| {
-        let zookeepers = "this is a ZooKeeper snapshot, which is fuzzy and needs its transaction logs: create a data \
-            directory from both with `ringkeeper import`, and send the snapshot from that directory";
-        let foreign = "not a Ringkeeper snapshot: send a file that was downloaded with the admin command `snapshot`";
-        bad_request(if header.starts_with(ZOOKEEPER_MAGIC) { zookeepers } else { foreign }.to_owned())
+        let from_zookeeper = "this is a ZooKeeper snapshot, which is fuzzy and needs its transaction logs: create a \
+            data directory from both with `ringkeeper import`, and send the snapshot from that directory";
+        let unknown_format =
+            "not a Ringkeeper snapshot: send a file that was downloaded with the admin command `snapshot`";
+        bad_request(if header.starts_with(ZOOKEEPER_MAGIC) { from_zookeeper } else { unknown_format }.to_owned())
     })?;
+    // A snapshot file is read under the name that its zxid gives it.
     let named = temp_dir.path().join(snapshot_name(zxid));
     fs::rename(&path, &named).map_err(io_error)?;
     let tree = read_snapshot(&named, &mut || {}).map_err(|error| bad_request(describe_read_error(&error)))?;

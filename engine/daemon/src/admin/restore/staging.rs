@@ -11,9 +11,20 @@ use std::borrow::Cow;
 const MAX_IN_FLIGHT: usize = 4;
 /// Number of nodes in a slice of the snapshot.
 const SLICE_NODES: usize = 1024;
+/// Matches every version of a znode.
+const ANY_VERSION: i32 = -1;
 
 const DENY_ALL: AclList<'static> =
     AclList::new(&[AclItem { perms: 0, scheme: Some(Cow::Borrowed("world")), id: Some(Cow::Borrowed("anyone")) }]);
+
+/// Result of [`Staging::commit`].
+pub(super) struct Committed {
+    /// The transaction that replaced the tree.
+    pub(super) zxid: i64,
+    pub(super) digest: String,
+    pub(super) sessions_closed: Option<u64>,
+    pub(super) sessions_restored: Option<u64>,
+}
 
 /// A snapshot that is being written into the tree.
 pub(super) struct Staging<'a> {
@@ -30,8 +41,8 @@ impl<'a> Staging<'a> {
     /// Removes the remains of earlier restores, and creates the node for the chunks.
     pub(super) fn begin(session: &'a mut InternalSession) -> Result<Staging<'a>, InternalSessionError> {
         deny_clients(session, RESTORE_PATH)?;
-        for remaining in session.children(RESTORE_PATH)? {
-            remove(session, &format!("{RESTORE_PATH}/{remaining}"))?;
+        for name in session.children(RESTORE_PATH)? {
+            remove(session, &format!("{RESTORE_PATH}/{name}"))?;
         }
         let path = format!("{RESTORE_PATH}/{:016x}", session.id);
         let mut staging = Staging { session, path: path.clone(), chunks: 0, in_flight: 0 };
@@ -67,11 +78,19 @@ impl<'a> Staging<'a> {
         }
     }
 
-    /// Replaces the tree with the snapshot. Returns the transaction's zxid and the replica's summary.
-    pub(super) fn commit(&mut self) -> Result<(i64, String), InternalSessionError> {
+    /// Replaces the tree with the snapshot.
+    pub(super) fn commit(&mut self) -> Result<Committed, InternalSessionError> {
         let reply = self.session.restore(&self.path)?;
-        let text = ringkeeper_core::jute::Reader::new(&reply.body).required_string();
-        Ok((reply.zxid, text.map(Cow::into_owned).map_err(std::io::Error::other)?))
+        let summary = jute::Reader::new(&reply.body).required_string().map_err(std::io::Error::other)?;
+        // The summary is `<digest> <closed> <restored>`. The tree is already replaced, so a missing count is no error.
+        let (digest, counts) = summary.split_once(' ').unwrap_or((&summary, ""));
+        let count = |index| counts.split(' ').nth(index)?.parse::<u64>().ok();
+        Ok(Committed {
+            zxid: reply.zxid,
+            digest: digest.to_owned(),
+            sessions_closed: count(0),
+            sessions_restored: count(1),
+        })
     }
 
     /// Removes the chunks from the tree.
@@ -100,7 +119,7 @@ impl<'a> Staging<'a> {
 fn remove(session: &mut InternalSession, path: &str) -> Result<(), InternalSessionError> {
     let mut remaining = vec![path.to_owned()];
     while let Some(path) = remaining.last().cloned() {
-        session.send(&jute::Request::Delete { path: Cow::Borrowed(&path), version: -1 })?;
+        session.send(&jute::Request::Delete { path: Cow::Borrowed(&path), version: ANY_VERSION })?;
         match session.reply(|| format!("removing {path}")) {
             Err(InternalSessionError::Rejected { code: Some(ErrorCode::NotEmpty), .. }) => {
                 deny_clients(session, &path)?;
@@ -117,7 +136,7 @@ fn remove(session: &mut InternalSession, path: &str) -> Result<(), InternalSessi
 
 /// Keeps clients from creating nodes below this one.
 fn deny_clients(session: &mut InternalSession, path: &str) -> Result<(), InternalSessionError> {
-    session.send(&jute::Request::SetAcl { path: Cow::Borrowed(path), acl: Some(DENY_ALL), version: -1 })?;
+    session.send(&jute::Request::SetAcl { path: Cow::Borrowed(path), acl: Some(DENY_ALL), version: ANY_VERSION })?;
     match session.reply(|| format!("setting the ACL of {path} to deny client access")) {
         Err(InternalSessionError::Rejected { code: Some(ErrorCode::NoNode), .. }) => Ok(()),
         other => other.map(drop),

@@ -6,7 +6,7 @@ use crate::executor::context::ServerContext;
 use crate::executor::hooks::StatusRequest;
 use crate::executor::queries::{AdminCommand, Lane};
 use crate::executor::race::{Either, race};
-use ringkeeper_config::four_letter::{ConnectionPrefix, Whitelist, Word};
+use ringkeeper_config::four_letter::{Whitelist, Word};
 use ringkeeper_core::ids::ConnId;
 use ringkeeper_core::text::Notice;
 use ringkeeper_node::Clock as _;
@@ -60,9 +60,7 @@ impl Request {
 impl Worker {
     /// Collects the status that the word shows, responds, and closes the connection.
     pub(super) async fn serve_word(self: Rc<Self>, conn: ConnId, name: [u8; 4], mask: u64) {
-        let ConnectionPrefix::Word(word) = ConnectionPrefix::of(name) else {
-            unreachable!("the sockets know the words of the same table")
-        };
+        let Some(word) = Word::from_bytes(name) else { unreachable!("the sockets know the words of the same table") };
         let context = &self.context;
         let snapshot = (word == Word::Csnp).then_some(AdminCommand::TakeSnapshot);
         let command = Reset::of(word).map(AdminCommand::Reset).or(snapshot);

@@ -6,7 +6,7 @@
 
 use crate::executor::TICK;
 use ringkeeper_core::ids::{Instant, SessionId};
-use ringkeeper_core::work::Cause;
+use ringkeeper_core::work::{Cause, Work};
 use ringkeeper_host::clock::thread_time;
 use ringkeeper_status::ExecutorLoad;
 use std::time::Duration;
@@ -19,6 +19,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 const STALL_THRESHOLD: Duration = Duration::from_millis(10);
 /// A thread counts as blocked if an iteration takes more than this multiple of its CPU time.
 const BLOCKED_RATIO: u32 = 4;
+/// Work is estimated in nanoseconds.
+const WORK_PER_MS: Work = 1_000_000;
 
 /// Parts of an iteration, in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -83,7 +85,7 @@ impl LongIteration {
             peer = request.and_then(|cause| cause.peer).map(tracing::field::display),
             session =
                 request.map(|cause| cause.session).filter(|id| *id != SessionId::NONE).map(tracing::field::display),
-            estimated_ms = request.map(|cause| cause.work / 1_000_000),
+            estimated_ms = request.map(|cause| cause.work / WORK_PER_MS),
             suppressed = Some(self.suppressed_count).filter(|count| *count > 0),
             "long event loop iteration"
         );

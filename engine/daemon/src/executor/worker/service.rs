@@ -10,15 +10,15 @@ use ringkeeper_runtime::spawn_local;
 use std::net::SocketAddr;
 
 impl Service for Worker {
-    fn opened(&self, peer: SocketAddr) -> ConnId {
+    fn on_opened(&self, peer: SocketAddr) -> ConnId {
         self.with_frontend(|frontend| frontend.open(self.clock.now(), peer))
     }
 
-    fn opened_internal(&self) -> ConnId {
+    fn on_opened_internal(&self) -> ConnId {
         self.with_frontend(|frontend| frontend.open_own(self.clock.now()))
     }
 
-    fn secured(&self, conn: ConnId, certificate: Option<&[u8]>) {
+    fn on_tls_established(&self, conn: ConnId, certificate: Option<&[u8]>) {
         let identities = self.context.certificate_names.identities(certificate);
         self.with_frontend(|frontend| frontend.secured(conn, identities));
     }
@@ -46,7 +46,7 @@ impl Service for Worker {
         {
             clients.await_link_input();
         }
-        let (frontend, tree) = event_loop.reading();
+        let (frontend, tree) = event_loop.prepare_reads();
         while let Some(frame) = next {
             frontend.receive_shareable(now, conn, frame, &tree);
             if !self.can_read_from(frontend, conn) {
@@ -61,23 +61,23 @@ impl Service for Worker {
         self.with_frontend(|frontend| self.can_read_from(frontend, conn))
     }
 
-    fn word(&self, conn: ConnId, word: [u8; 4], rest: &[u8]) {
+    fn on_four_letter_word(&self, conn: ConnId, word: [u8; 4], rest: &[u8]) {
         // Only stmk has an argument: a trace mask.
         let mask = rest.first_chunk::<8>().map_or(0, |mask| u64::from_be_bytes(*mask));
         let this = self.weak_self.upgrade().expect("the executor holds it while sockets are read");
         spawn_local(this.serve_word(conn, word, mask)).detach();
     }
 
-    fn heard(&self, conn: ConnId) {
+    fn on_activity(&self, conn: ConnId) {
         self.with_frontend(|frontend| frontend.heard(conn));
     }
 
-    fn unsent(&self, conn: ConnId, bytes: usize) {
+    fn on_output_backlog(&self, conn: ConnId, bytes: usize) {
         self.with_frontend(|frontend| frontend.unsent(conn, bytes));
         self.due.raise();
     }
 
-    fn gone(&self, conn: ConnId) {
+    fn on_closed(&self, conn: ConnId) {
         self.with_frontend(|frontend| frontend.gone(self.clock.now(), conn));
         self.due.raise();
     }

@@ -35,7 +35,7 @@ impl Worker {
             if query.command == Some(AdminCommand::Reset(Reset::Server)) {
                 frontend.reset_stats();
             }
-            let mut clients = FrontendStatus::of(event_loop.reading().0, query.needs, self.clock.now());
+            let mut clients = FrontendStatus::of(event_loop.prepare_reads().0, query.needs, self.clock.now());
             clients.is_stopping = self.is_stopping.get();
             clients.sockets = self.role.sockets().map(|sockets| sockets.stats()).unwrap_or_default();
             if self.index != REPLICA && query.needs.metrics {

@@ -7,7 +7,7 @@ use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::memory::Budgets;
 use ringkeeper_core::replica::Input;
 use ringkeeper_net::{MemoryLimits, Sockets};
-use ringkeeper_node::Clock as _;
+use ringkeeper_node::{Clock as _, ReplicaLoop};
 
 /// Longest data of a znode, whatever `jute.maxbuffer` allows.
 const MAX_DATA_BYTES: usize = ringkeeper_core::frame::MAX_LEN / 2;
@@ -36,20 +36,23 @@ impl Worker {
         if let (Some(clients), Some(frontend)) = (self.role.clients(), event_loop.frontend()) {
             self.tick_clients(clients, frontend, &memory, pressure_change);
         }
-        if let (Some(replica), Some(is_under_pressure)) = (event_loop.replica(), pressure_change) {
-            replica.io.inputs.push(Input::MemoryShort(is_under_pressure));
+        let oracle_change = self.live.take_oracle_change();
+        if let Some(replica) = event_loop.replica() {
+            replica.io.inputs.extend(pressure_change.map(Input::MemoryShort));
+            replica.io.inputs.extend(oracle_change.map(|permits| Input::Oracle { permits }));
+            self.update_membership_files(replica);
         }
-        if let (Some(replica), Some(permits)) = (event_loop.replica(), self.live.take_oracle_change()) {
-            replica.io.inputs.push(Input::Oracle { permits });
-        }
-        if let (Some(ensemble), Some(replica)) = (self.role.ensemble(), event_loop.replica())
+        self.due.raise();
+    }
+
+    fn update_membership_files(&self, replica: &ReplicaLoop) {
+        if let Some(ensemble) = self.role.ensemble()
             && let Some(files) = &ensemble.membership_files
             && let Some(current) = replica.io.replica.membership()
             && replica.io.replica.is_at_replicated_address()
         {
             files.update(current, || replica.io.replica.status(&replica.tree()).serving);
         }
-        self.due.raise();
     }
 
     /// Runs the periodic work of connections. `pressure_change` is set if memory pressure has begun or ended.

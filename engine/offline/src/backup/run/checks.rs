@@ -1,15 +1,16 @@
 //! Checks a backup's files at the start of a run, and excludes the corrupt ones.
 
 use super::{Anchor, MAX_CHAIN_FILES, NEW_DIRECTORY_ADVICE, Run, Sizes};
-use crate::backup::directory::{IDENTITY_FILE, Misplaced};
+use crate::backup::directory::Misplaced;
 use crate::backup::frames_file;
+use crate::backup::identity::IDENTITY_FILE;
 use crate::backup::inventory::DataFile;
 use crate::backup::verify::is_io_error;
 
 impl Run<'_> {
     /// Checks the headers and lengths of the newest chain, and the checksums of the newest file. What is corrupt counts
-    /// as missing, and is fetched again.
-    pub(super) fn exclude_corrupt_files(&mut self) -> anyhow::Result<()> {
+    /// as missing, and is fetched again. Removes the temporary files of killed runs first.
+    pub(super) fn prepare(&mut self) -> anyhow::Result<()> {
         self.inventory.temporary.iter().try_for_each(|name| self.dir.remove(name))?;
         self.find_anchor()?;
         self.exclude_marked_files()?;

@@ -96,15 +96,15 @@ impl Run<'_> {
         if reach != Reach::Continues {
             return Ok(reach);
         }
-        let head = writer.finish(self.dir.ensemble)?;
+        let header = writer.finish(self.dir.ensemble)?;
         if let Some(last) = last {
-            self.record_frames(head.into())?;
+            self.record_frames(header.into())?;
             self.anchor = self.anchor.into_iter().chain([last]).max_by_key(|anchor| anchor.span.last);
             // Transactions that this run's new snapshot covers serve only as an anchor, and are not counted.
-            if head.last > self.inventory.newest().first() || self.result.snapshot.is_none() {
-                self.sizes.log += head.file_length();
-                self.result.transactions += head.frames;
-                self.result.bytes += head.bytes;
+            if header.last > self.inventory.newest().first() || self.result.snapshot.is_none() {
+                self.sizes.log += header.file_length();
+                self.result.transactions += header.frames;
+                self.result.bytes += header.bytes;
             }
         }
         Ok(if server_anchor == anchor { Reach::Continues } else { Reach::Behind })

@@ -85,13 +85,16 @@ pub fn take(
         result: BackupResult::default(),
         warn,
     };
-    run.exclude_corrupt_files()?;
+    run.prepare()?;
     // Only a server that is current can prove that the backup's newest transactions are gone.
     let may_roll_back = !matches!(state, ServerState::Stale(_) | ServerState::JustStopped);
-    let updated = match run.update_within_reserve(&state) {
-        Err(error) if may_roll_back && run.roll_back_for(&error)? => run.update_within_reserve(&state),
-        updated => updated,
-    };
+    let mut updated = run.update_within_reserve(&state);
+    if may_roll_back
+        && let Err(error) = &updated
+        && run.roll_back_for(error)?
+    {
+        updated = run.update_within_reserve(&state);
+    }
     if updated.is_err() {
         run.dir.remove_if_unused();
     }

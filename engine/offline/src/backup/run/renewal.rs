@@ -2,7 +2,7 @@
 
 use super::{MAX_CHAIN_FILES, MAX_REPLAY_LOG_BYTES, MAX_REPLAY_SNAPSHOT_BYTES, NEW_DIRECTORY_ADVICE, Run, Sizes};
 use crate::Directories;
-use crate::backup::directory::IDENTITY_FILE;
+use crate::backup::identity::IDENTITY_FILE;
 use crate::backup::restore::replay;
 use crate::backup::verify::is_io_error;
 use crate::backup::{Chain, NoNewerSnapshot, Restored};
@@ -66,8 +66,10 @@ impl Run<'_> {
 
     /// Adds a snapshot of a replayed state to the backup, and returns its zxid.
     fn add_replayed(&self, Restored { mut tree, wall, .. }: Restored) -> anyhow::Result<Zxid> {
+        // Only the empty state has no time.
+        let wall = wall.unwrap_or(WallMs(0));
         let scratch = private_dir(&std::env::temp_dir(), "ringkeeper-backup")?;
-        let path = write_snapshot(&Directories::new(scratch.path(), None), &mut tree, wall.unwrap_or(WallMs(0)))?;
+        let path = write_snapshot(&Directories::new(scratch.path(), None), &mut tree, wall)?;
         self.dir.add_snapshot(tree.last_zxid(), |copy| Ok(io::copy(&mut File::open(path)?, copy).map(drop)?))?;
         Ok(tree.last_zxid())
     }

@@ -19,7 +19,7 @@ pub(super) enum Discontinued {
 
 impl Run<'_> {
     /// Rolls the backup back to the history that it shares with the server. Returns false, and changes nothing, if
-    /// neither of the two expected events explains the error.
+    /// neither a power failure nor joining an ensemble explains the error.
     pub(super) fn roll_back_for(&mut self, error: &anyhow::Error) -> anyhow::Result<bool> {
         match error.downcast_ref() {
             Some(Discontinued::OtherEnsemble(_)) if self.has_only_sessions() => {
@@ -42,7 +42,7 @@ impl Run<'_> {
         self.inventory = self.dir.inventory()?;
         self.anchor = None;
         self.excluded.clear();
-        self.exclude_corrupt_files().map(|()| true)
+        self.prepare().map(|()| true)
     }
 
     /// Returns true if no client has written a znode, so that the backup may be discarded. One that cannot be replayed

@@ -2,16 +2,16 @@
 
 use super::messages::{ReadyServer, describe_exit, print_line, tail, welcome_message};
 use super::plan::Plan;
+use super::process::spawn;
 use anyhow::Context;
 use ringkeeper_client::four_letter;
-use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
+use ringkeeper_config::exit::Status;
+use rustix::process::{Pid, Signal, kill_process};
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Write};
+use std::io;
 use std::net::Ipv4Addr;
-use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ExitCode, ExitStatus};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -60,7 +60,7 @@ pub(super) struct Fleet {
 
 impl Fleet {
     /// Starts the servers.
-    pub(super) fn new(plan: Plan) -> anyhow::Result<Fleet> {
+    pub(super) fn start(plan: Plan) -> anyhow::Result<Fleet> {
         let signals = forward_signals().context("cannot install signal handlers")?;
         let ids: Vec<u8> = (1..).zip(&plan.ports).map(|(id, _)| id).collect();
         print_line(&format!("Starting {} in {}", format_server_count(ids.len()), plan.dir.display()));
@@ -75,12 +75,12 @@ impl Fleet {
         Ok(fleet)
     }
 
-    /// Supervises the servers until all have exited. Returns true if a signal stopped them, and false if they failed.
-    pub(super) fn run(mut self) -> anyhow::Result<bool> {
+    /// Supervises the servers until all have exited. The exit status is success if a signal stopped them.
+    pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         loop {
             self.reap()?;
             if !self.servers.iter().any(Server::is_running_or_restarting) {
-                return Ok(!self.has_failed);
+                return Ok(if self.has_failed { Status::Failed.into() } else { ExitCode::SUCCESS });
             }
             self.restart()?;
             self.probe();
@@ -125,13 +125,13 @@ impl Fleet {
         }
         // A server that never served would probably fail again, and the others may wait for it.
         let log = self.plan.log_path(id);
-        // If the log cannot be read, the message still names its path.
-        let log_bytes = std::fs::read(&log).unwrap_or_default();
-        print_line(&format!(
-            "Last lines of {}:\n{}",
-            log.display(),
-            tail(&String::from_utf8_lossy(&log_bytes), LOG_TAIL_LINES)
-        ));
+        match std::fs::read(&log) {
+            Ok(bytes) => {
+                let last_lines = tail(&String::from_utf8_lossy(&bytes), LOG_TAIL_LINES);
+                print_line(&format!("Last lines of {}:\n{last_lines}", log.display()));
+            }
+            Err(error) => print_line(&format!("cannot read {}: {error}", log.display())),
+        }
         self.has_failed = true;
         self.stop()
     }
@@ -154,7 +154,7 @@ impl Fleet {
         }
         let mut has_rejoined = false;
         for server in &mut self.servers {
-            let port = self.plan.ports[usize::from(server.id) - 1].client;
+            let port = self.plan.ports_of(server.id).client;
             let State::Running { child, mode: mode @ None } = &mut server.state else { continue };
             *mode = query_mode(port);
             if let Some(mode) = mode {
@@ -190,7 +190,7 @@ impl Fleet {
     fn print_leader(&self) {
         for server in &self.servers {
             let State::Running { child, .. } = &server.state else { continue };
-            if query_mode(self.plan.ports[usize::from(server.id) - 1].client).as_deref() == Some("leader") {
+            if query_mode(self.plan.ports_of(server.id).client).as_deref() == Some("leader") {
                 print_line(&format!("the leader is server {} (pid {})", server.id, child.id()));
             }
         }
@@ -278,34 +278,6 @@ fn forward_signals() -> io::Result<Receiver<i32>> {
         let _ = signals.forever().try_for_each(|signal| sender.send(signal));
     })?;
     Ok(receiver)
-}
-
-fn spawn(plan: &Plan, id: u8) -> anyhow::Result<Child> {
-    let log = plan.log_path(id);
-    let open = || File::options().create(true).append(true).open(&log);
-    let file = open().with_context(|| format!("{} cannot be written", log.display()))?;
-    let mut command = Command::new(&plan.program);
-    command.args(plan.command_line(id)).stdin(Stdio::null()).stdout(Stdio::null());
-    // A separate process group keeps Ctrl-C from the server, so that this program controls the shutdown.
-    command.process_group(0);
-    // SAFETY: one system call between fork and exec; it has the kernel stop the server if this program is killed.
-    unsafe { command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::TERM))?)) };
-    command.stderr(if plan.show_logs { Stdio::piped() } else { Stdio::from(file.try_clone()?) });
-    let mut child = command.spawn().with_context(|| format!("server {id} cannot be started"))?;
-    if let Some(messages) = child.stderr.take() {
-        thread::Builder::new().name(format!("messages-{id}")).spawn(move || forward_log(id, messages, file))?;
-    }
-    Ok(child)
-}
-
-/// Copies a server's output to its log file, and to standard error with its ID as a prefix.
-fn forward_log(id: u8, messages: impl io::Read, mut log: File) {
-    for line in BufReader::new(messages).split(b'\n').map_while(Result::ok) {
-        let line = String::from_utf8_lossy(&line);
-        // Keep reading after a failed write, so that the server can still write to the pipe.
-        let _ = writeln!(log, "{line}");
-        let _ = writeln!(io::stderr(), "[{id}] {line}");
-    }
 }
 
 /// Returns the server's role (`standalone`, `leader`, `follower`); `None` if it is not serving. Connection errors are

@@ -25,9 +25,9 @@ pub(super) fn welcome_message(plan: &Plan, servers: &[ReadyServer<'_>]) -> Strin
     for (id, ReadyServer { pid, mode }) in (1..).zip(servers) {
         text += &format!("  server {id}: pid {pid}, {mode}, log in {}\n", plan.log_path(id).display());
     }
-    let admin_port = plan.ports.first().map_or(0, |ports| ports.admin);
+    let admin_port = plan.ports_of(1).admin;
     let leader = servers.iter().find(|server| server.mode == "leader");
-    let pid_to_kill = leader.or(servers.last()).map_or(0, |server| server.pid);
+    let pid_to_kill = leader.or(servers.last()).expect("there is at least one server").pid;
     let kill = if leader.is_some() { "Kill leader: " } else { "Kill it:     " };
     let outcome = match (servers.len(), plan.restart) {
         (1, true) => "It restarts after a second, with all acknowledged writes.",

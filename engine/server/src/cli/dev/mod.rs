@@ -3,16 +3,18 @@
 mod fleet;
 mod messages;
 mod plan;
+mod ports;
+mod process;
 
 use super::Failure;
+use anyhow::Context as _;
 use clap::{Args, value_parser};
 use fleet::Fleet;
 use messages::print_line;
-use plan::{BasePorts, Plan, allocate_ports, is_free};
-use ringkeeper_config::exit::Status;
+use plan::Plan;
+use ports::{BasePorts, allocate_ports, is_free};
 use ringkeeper_host::scratch::{TempDir, private_dir};
 use std::ffi::OsString;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -60,38 +62,40 @@ pub(super) struct Arguments {
 
 /// Runs until a signal stops it.
 pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
-    Ok(if run_ensemble(arguments)? { ExitCode::SUCCESS } else { Status::Failed.into() })
-}
-
-/// Returns true if a signal stopped the ensemble, and false if it failed.
-fn run_ensemble(arguments: &Arguments) -> anyhow::Result<bool> {
     let bases = BasePorts { client: arguments.client_port, admin: arguments.admin_port };
-    let ports = allocate_ports(arguments.servers.parse()?, bases, std::process::id(), &is_free)?;
+    let ports = allocate_ports(
+        arguments.servers.parse().expect("clap allows only numbers"),
+        bases,
+        std::process::id(),
+        &is_free,
+    )?;
     let (dir, scratch) = create_directory(arguments)?;
     let plan = Plan {
-        program: std::env::current_exe()?,
+        program: std::env::current_exe().context("cannot find the path of this program")?,
         dir: dir.clone(),
         ports,
         restart: !arguments.no_restart,
         show_logs: arguments.logs,
         arguments: arguments.arguments.clone(),
     };
-    let outcome = Fleet::new(plan)?.run();
+    let outcome = Fleet::start(plan)?.run();
     if scratch.is_none() {
         print_line(&format!("Data and logs are in {}.", dir.display()));
     }
-    outcome
+    Ok(outcome?)
 }
 
 /// Returns the directory of data and logs. A temporary one is removed when the second value is dropped.
-fn create_directory(arguments: &Arguments) -> io::Result<(PathBuf, Option<TempDir>)> {
+fn create_directory(arguments: &Arguments) -> anyhow::Result<(PathBuf, Option<TempDir>)> {
+    let canonicalize = |path: &Path| path.canonicalize().with_context(|| format!("cannot resolve {}", path.display()));
     if let Some(path) = &arguments.dir {
-        std::fs::create_dir_all(path)?;
-        return Ok((path.canonicalize()?, None));
+        std::fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))?;
+        return Ok((canonicalize(path)?, None));
     }
     let target = Path::new("target");
-    let parent = if target.is_dir() { target.canonicalize()? } else { std::env::temp_dir() };
-    let scratch = private_dir(&parent, "ringkeeper-dev")?;
+    let parent = if target.is_dir() { canonicalize(target)? } else { std::env::temp_dir() };
+    let scratch = private_dir(&parent, "ringkeeper-dev")
+        .with_context(|| format!("cannot create a directory in {}", parent.display()))?;
     Ok(if arguments.keep { (scratch.keep(), None) } else { (scratch.path().to_owned(), Some(scratch)) })
 }
 

@@ -5,7 +5,8 @@
 
 use super::committed_config::CommittedConfig;
 use super::connector::Connector;
-use super::survey::{Server, Survey};
+use super::server::Server;
+use super::survey::Survey;
 use super::{Report, errors, fetch_config};
 use ringkeeper_client::{Client, Error};
 use std::thread;
@@ -40,7 +41,8 @@ pub(super) fn balance(connector: &Connector) -> Result<Report, String> {
             return Ok(Report { survey, connections, ..Report::default() });
         }
         for (server, surplus) in surplus.into_iter().filter(|(_, surplus)| *surplus > 0) {
-            let clients: u64 = surplus.min(server.connections().unwrap_or_default().div_ceil(SHED_DIVISOR));
+            let connections = server.connections().expect("a surplus is derived from a connection count");
+            let clients: u64 = surplus.min(connections.div_ceil(SHED_DIVISOR));
             shed_clients(connector, server, u16::try_from(clients).unwrap_or(u16::MAX)).map_err(|error| {
                 let reason: String = errors::describe_admin_error(&error);
                 format!("cannot move clients away from server {}: {reason}", server.id)
@@ -65,7 +67,7 @@ fn surplus_by_server(survey: &Survey) -> Result<Vec<(&Server, u64)>, String> {
 }
 
 fn shed_clients(connector: &Connector, server: &Server, clients: u16) -> Result<(), Error> {
-    let address: &str = server.address.as_deref().expect("a server that has answered has an address");
+    let address: &str = server.address.as_deref().expect("a server that has responded has an address");
     let session: Client = connector.authenticated_session_at(address)?;
     session.shed_clients(clients)
 }

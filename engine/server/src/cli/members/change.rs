@@ -1,11 +1,11 @@
-//! Plans changes of an ensemble's members, and the commands that undo them.
+//! Plans changes of an ensemble's members.
 
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::{Member, Membership};
 use ringkeeper_core::server_line::ServerLine;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A server line from the command line.
+/// A `server.N` entry from the command line.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ServerEntry {
     id: u8,
@@ -41,8 +41,10 @@ pub(super) enum RequestedChange {
     Remove(Vec<u8>),
     /// Removes the server with this ID, and adds the entry.
     Replace(u8, ServerEntry),
-    /// Promotes these servers to voters (true), or demotes them to observers (false).
-    SetVoting(Vec<u8>, bool),
+    /// Makes these observers voters.
+    Promote(Vec<u8>),
+    /// Makes these voters observers.
+    Demote(Vec<u8>),
 }
 
 pub(super) type MembersById = BTreeMap<u8, Member>;
@@ -72,8 +74,9 @@ impl Change {
                     change.leaving.insert(id);
                 }
             }
-            RequestedChange::SetVoting(ids, votes) => {
-                for id in ids {
+            RequestedChange::Promote(ref ids) | RequestedChange::Demote(ref ids) => {
+                let votes = matches!(requested, RequestedChange::Promote(_));
+                for &id in ids {
                     let member: &Member = find_member(members, id)?;
                     if member.votes == votes {
                         let role: &str = if votes { "a participant" } else { "an observer" };
@@ -121,36 +124,9 @@ pub(super) fn find_member(members: &MembersById, id: u8) -> Result<&Member, Stri
     })
 }
 
-/// Returns the arguments of the `ringkeeper members` commands that change `after` back to `before`.
-pub(super) fn undo_commands(before: &MembersById, after: &MembersById) -> Vec<Vec<String>> {
-    let new: Vec<String> = after.keys().filter(|id| !before.contains_key(id)).map(u8::to_string).collect();
-    let changed: BTreeMap<&u8, &Member> = before.iter().filter(|(id, member)| after.get(id) != Some(member)).collect();
-    let only_role_changed = |votes: bool| {
-        let differs = |(id, member): (&&u8, &&Member)| {
-            member.votes == votes && after.get(id) == Some(&Member { votes: !votes, ..(*member).clone() })
-        };
-        !changed.is_empty() && changed.iter().all(differs)
-    };
-    let line = |(id, member): (&&u8, &&Member)| {
-        let client: &str = if member.client.is_none() { ";CLIENT_PORT" } else { "" };
-        format!("{id}={member}{client}")
-    };
-    let command = |name: &str, arguments: Vec<String>| [vec![name.to_owned()], arguments].concat();
-    let ids = || changed.keys().map(ToString::to_string).collect();
-    let mut lines: Vec<String> = changed.iter().map(line).collect();
-    match (&new[..], lines.len()) {
-        ([], 0) => Vec::new(),
-        ([], _) if only_role_changed(true) => vec![command("promote", ids())],
-        ([], _) if only_role_changed(false) => vec![command("demote", ids())],
-        ([], _) => vec![command("add", lines)],
-        (_, 0) => vec![command("remove", new)],
-        ([one], 1) => vec![command("replace", vec![one.clone(), lines.remove(0)])],
-        _ => vec![command("add", lines), command("remove", new)],
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use super::super::undo::undo_commands;
     use super::*;
 
     fn members(text: &str) -> MembersById {
@@ -199,8 +175,8 @@ mod tests {
                 "2",
                 "replace 4 2=b:1:2:participant;0.0.0.0:3",
             ),
-            (RequestedChange::SetVoting(vec![3], true), "server.3=c:1:2:participant;0.0.0.0:3", "", "demote 3"),
-            (RequestedChange::SetVoting(vec![2], false), "server.2=b:1:2:observer;0.0.0.0:3", "", "promote 2"),
+            (RequestedChange::Promote(vec![3]), "server.3=c:1:2:participant;0.0.0.0:3", "", "demote 3"),
+            (RequestedChange::Demote(vec![2]), "server.2=b:1:2:observer;0.0.0.0:3", "", "promote 2"),
             (
                 RequestedChange::Add(vec![line("2=x:1:2;3")]),
                 "server.2=x:1:2;3",
@@ -231,17 +207,13 @@ mod tests {
     fn changes_without_effect_are_rejected() {
         for (requested, why) in [
             (RequestedChange::Remove(vec![7]), "not a member; the members are 1 2 3"),
-            (RequestedChange::SetVoting(vec![1], true), "already a participant"),
-            (RequestedChange::SetVoting(vec![3], false), "already an observer"),
+            (RequestedChange::Promote(vec![1]), "already a participant"),
+            (RequestedChange::Demote(vec![3]), "already an observer"),
         ] {
             assert!(Change::plan(requested, &three()).unwrap_err().contains(why), "{why}");
         }
         let without_port = members("server.1=a:1:2\nserver.2=b:1:2");
-        assert!(
-            Change::plan(RequestedChange::SetVoting(vec![1], false), &without_port)
-                .unwrap_err()
-                .contains("no client port")
-        );
+        assert!(Change::plan(RequestedChange::Demote(vec![1]), &without_port).unwrap_err().contains("no client port"));
         assert_eq!(
             undo_commands(&without_port, &members("server.1=a:1:2")),
             [["add", "2=b:1:2:participant;CLIENT_PORT"]]
@@ -252,7 +224,7 @@ mod tests {
     fn a_promotion_can_take_two_steps() {
         let (current, _) = Membership::read("server.1=a:1:2;3\nserver.3=c:1:2:observer;3").unwrap();
         let lines = members("server.1=a:1:2;3\nserver.3=c:1:2:observer;3");
-        let change = Change::plan(RequestedChange::SetVoting(vec![3], true), &lines).unwrap();
+        let change = Change::plan(RequestedChange::Promote(vec![3]), &lines).unwrap();
         let [first, second] = change.split_promotion(&current).unwrap();
         assert_eq!((first.leaving_text().as_deref(), first.joining_text()), (Some("3"), None));
         assert_eq!(second, change);

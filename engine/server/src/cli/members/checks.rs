@@ -1,10 +1,11 @@
 //! Preflight checks that keep a membership change from costing the ensemble its quorum.
 
+use super::addresses::client_address;
 use super::change::Change;
 use super::committed_config::CommittedConfig;
 use super::connector::{Connector, is_same_server_id, session_server_id};
 use super::errors;
-use super::survey::{Survey, client_address};
+use super::survey::Survey;
 use ringkeeper_client::{Client, Error};
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::membership::Membership;

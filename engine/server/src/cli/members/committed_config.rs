@@ -9,12 +9,13 @@ use ringkeeper_core::membership::Membership;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct CommittedConfig {
     pub(super) members: Membership,
-    /// Transaction that set them; 0 if configuration files name them.
+    /// The transaction that set them. As on the wire, 0 means that they come from the configuration files.
     pub(super) version: Zxid,
 }
 
 impl CommittedConfig {
-    /// Parses the data of `/zookeeper/config`. Returns `None` for a standalone server.
+    /// Parses the data of `/zookeeper/config`. Returns `None` if it has no valid member list, as on a standalone
+    /// server.
     pub(super) fn parse(text: Option<Vec<u8>>) -> Option<CommittedConfig> {
         let text: Vec<u8> = text.unwrap_or_default();
         let (members, version) = Membership::read(&String::from_utf8_lossy(&text))?;

@@ -23,11 +23,18 @@ pub(super) struct Connector {
     pub(super) timeout: Duration,
 }
 
+/// Whether a session may be opened at a server that has lost its quorum.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    ReadWrite,
+    AllowReadOnly,
+}
+
 impl Connector {
     /// Opens a session at one of the servers of the command line.
     pub(super) fn session(&self) -> Result<Client, Error> {
         // Read-only mode is allowed, because a server without a quorum can still list the members.
-        self.authenticate(self.open(&self.servers, self.tls.clone(), true)?)
+        self.authenticate(self.open(&self.servers, self.tls.clone(), Access::AllowReadOnly)?)
     }
 
     /// As [`Connector::session`]. An error names the credential that is missing or wrong.
@@ -41,12 +48,12 @@ impl Connector {
                 let advice = health::next_step(&name, &result)?;
                 Some(format!("{name}: {}; {advice}", health::state(&result)))
             };
-            let rejections = discovery::in_parallel(self.servers.names(), rejection);
+            let rejections = ringkeeper_top::in_parallel(self.servers.names(), rejection);
             rejections.into_iter().flatten().next().unwrap_or_else(|| errors::describe(&error))
         })
     }
 
-    /// Returns true if the command uses TLS, and this port does not accept it.
+    /// Probes a port. Returns true if the command uses TLS, and the port does not accept it.
     pub(super) fn is_plaintext(&self, address: &str) -> bool {
         let poll = || sample::poll(address, self.tls.as_ref(), self.timeout);
         self.tls.is_some() && matches!(poll(), PollResult::Rejected(HandshakeFailure::Plaintext, _))
@@ -54,7 +61,7 @@ impl Connector {
 
     /// Opens a session at the server with this address, with the rights of `auth`.
     pub(super) fn authenticated_session_at(&self, address: &str) -> Result<Client, Error> {
-        self.authenticate(self.open(&HostList::parse(address)?, self.tls.clone(), false)?)
+        self.authenticate(self.open(&HostList::parse(address)?, self.tls.clone(), Access::ReadWrite)?)
     }
 
     fn authenticate(&self, client: Client) -> Result<Client, Error> {
@@ -64,22 +71,22 @@ impl Connector {
         Ok(client)
     }
 
-    /// Opens a session at the server with this address. The client port in a server line is often one without TLS, so
+    /// Opens a session at the server with this address. The client port in a `server.N` entry is often plaintext, so
     /// that is tried, too; the password of `auth` is sent only to a server that TLS has verified.
     pub(super) fn session_at(&self, address: &str) -> Result<Client, Error> {
         let server: HostList = HostList::parse(address)?;
-        match self.open(&server, self.tls.clone(), false) {
+        match self.open(&server, self.tls.clone(), Access::ReadWrite) {
             Ok(client) if self.tls.is_some() => self.authenticate(client),
             // If both attempts fail, report the TLS error, because the operator has chosen TLS.
-            Err(error) if self.tls.is_some() => self.open(&server, None, false).map_err(|_| error),
+            Err(error) if self.tls.is_some() => self.open(&server, None, Access::ReadWrite).map_err(|_| error),
             result => result,
         }
     }
 
-    fn open(&self, servers: &HostList, tls: Option<Tls>, read_only: bool) -> Result<Client, Error> {
+    fn open(&self, servers: &HostList, tls: Option<Tls>, access: Access) -> Result<Client, Error> {
         let mut options =
             Options::new(servers.clone()).with_session_timeout(SESSION_TIMEOUT).with_connection_timeout(self.timeout);
-        options.read_only = read_only;
+        options.read_only = access == Access::AllowReadOnly;
         // Never send SASL credentials over the plaintext fallback.
         options.login = if tls.is_some() == self.tls.is_some() { self.login.clone() } else { None };
         options.tls = tls;

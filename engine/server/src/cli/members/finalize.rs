@@ -2,6 +2,7 @@
 //! rollback to ZooKeeper expires sessions.
 
 use super::connector::Connector;
+use super::report::format_table;
 use super::survey::Survey;
 use super::{Report, errors, fetch_config};
 use ringkeeper_client::{Client, Error, code};
@@ -24,7 +25,7 @@ pub(super) fn finalize(connector: &Connector) -> Result<Report, String> {
         Err(Error::Refused { code: code::NO_NODE, .. }) => Err(format!(
             "every member must run this release and be connected to the leader: upgrade, start or remove those that \
              do not\n{}",
-            survey().text().trim_end()
+            format_table(&survey()).trim_end()
         )),
         Err(error) => Err(errors::describe_admin_error(&error)),
     }

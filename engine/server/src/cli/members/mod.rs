@@ -1,6 +1,7 @@
 //! `ringkeeper members`: shows the servers of an ensemble, changes them while it runs, moves the leadership, and
 //! spreads the clients.
 
+mod addresses;
 mod balance;
 mod change;
 mod checks;
@@ -11,9 +12,11 @@ mod finalize;
 mod lead;
 mod reconfig;
 mod report;
+mod server;
 mod survey;
+mod undo;
 
-use super::ensemble::seconds_parser;
+use super::shared_flags::seconds_parser;
 use super::{Failure, print};
 use change::{RequestedChange, ServerEntry};
 use clap::{Args, Subcommand};
@@ -130,8 +133,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
         Some(Action::Add { checks, lines }) => change(RequestedChange::Add(lines), checks),
         Some(Action::Remove(Selection { checks, ids })) => change(RequestedChange::Remove(ids), checks),
         Some(Action::Replace { checks, id, line }) => change(RequestedChange::Replace(id, line), checks),
-        Some(Action::Promote(Selection { checks, ids })) => change(RequestedChange::SetVoting(ids, true), checks),
-        Some(Action::Demote(Selection { checks, ids })) => change(RequestedChange::SetVoting(ids, false), checks),
+        Some(Action::Promote(Selection { checks, ids })) => change(RequestedChange::Promote(ids), checks),
+        Some(Action::Demote(Selection { checks, ids })) => change(RequestedChange::Demote(ids), checks),
         Some(Action::Lead { id }) => lead::lead(&connector, id),
         Some(Action::Balance) => balance::balance(&connector),
         Some(Action::Finalize) => finalize::finalize(&connector),

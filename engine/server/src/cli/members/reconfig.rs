@@ -1,9 +1,10 @@
 //! Carries out a membership change with `reconfig` requests.
 
-use super::change::{Change, RequestedChange, undo_commands};
+use super::change::{Change, RequestedChange};
 use super::committed_config::{CommittedConfig, fetch_config};
 use super::connector::Connector;
 use super::survey::Survey;
+use super::undo::undo_commands;
 use super::{Report, checks, errors, retry_while};
 use ringkeeper_client::{self as client, Client, Error, code};
 use ringkeeper_core::membership::Membership;
@@ -17,7 +18,7 @@ pub(super) fn change_members(connector: &Connector, requested: RequestedChange, 
     let survey = Survey::collect(connector, &current);
     let before = survey.members_by_id();
     let change = Change::plan(requested, &before)?;
-    let next: Membership = apply_change(&current.members, &change)?;
+    let next: Membership = members_after(&current.members, &change)?;
     if !force {
         checks::check(connector, &survey, &current, &next, &change)?;
     }
@@ -31,13 +32,14 @@ pub(super) fn change_members(connector: &Connector, requested: RequestedChange, 
     };
     let remaining_servers: Option<String> = survey.remaining_servers(&change.leaving, &connector.servers);
     // A new voter set may have to elect a leader first.
-    let survey: Survey = retry_while(connector, || Survey::collect(connector, &result), |survey| !survey.has_leader());
+    let survey: Survey =
+        retry_while(connector, || Survey::collect(connector, &result), |survey| !survey.has_serving_leader());
     let undo = undo_commands(&before, &survey.members_by_id());
     Ok(Report { survey, undo, remaining_servers, connections: None })
 }
 
 /// Returns the members after a change.
-fn apply_change(current: &Membership, change: &Change) -> Result<Membership, String> {
+fn members_after(current: &Membership, change: &Change) -> Result<Membership, String> {
     if !current.rule().is_empty() {
         return Err(
             "the ensemble uses groups, so its members can only be changed as a whole: use `reconfig -members` \

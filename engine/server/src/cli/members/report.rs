@@ -1,8 +1,9 @@
 //! Formats the result of a `members` command as text or JSON.
 
+use super::server::Server;
 use super::survey::Survey;
 use ringkeeper_connect::{ConnectionArgs, Servers};
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// Output of the command.
 #[derive(Default)]
@@ -26,7 +27,7 @@ impl Report {
             hosts => self.remaining_servers.clone().or_else(|| hosts.as_ref().map(ToString::to_string)),
         };
         let files: Vec<String> = connection.credentials.file_flags();
-        let mut text: String = self.survey.text();
+        let mut text: String = format_table(&self.survey);
         text.extend(self.connections.iter().map(|connections| format!("connections {connections}\n")));
         if !self.undo.is_empty() && connection.credentials.auth.is_some() {
             text += "note: to undo this, pass --auth again, or set RINGKEEPER_AUTH\n";
@@ -34,17 +35,73 @@ impl Report {
         for arguments in &self.undo {
             let servers = servers.iter().flat_map(|servers| ["-s", servers]);
             let arguments: Vec<&str> = servers.chain(files.iter().chain(arguments).map(String::as_str)).collect();
-            // Quoting fails only on a NUL byte, which no command line can contain.
-            text += &format!("undo: ringkeeper members {}\n", shlex::try_join(arguments).unwrap_or_default());
+            let quoted = shlex::try_join(arguments).unwrap_or_else(|error| format!("({error})"));
+            text += &format!("undo: ringkeeper members {quoted}\n");
         }
         text
     }
 
     pub(super) fn json(&self) -> String {
-        let mut object = self.survey.json();
+        let mut object = survey_json(&self.survey);
         if !self.undo.is_empty() {
             object["undo"] = json!(self.undo);
         }
         format!("{object}\n")
     }
+}
+
+/// Formats the servers as a table.
+pub(super) fn format_table(survey: &Survey) -> String {
+    if survey.servers.is_empty() {
+        return "standalone server: no members\n".to_owned();
+    }
+    let mut rows: Vec<[String; 5]> = vec![["ID", "ROLE", "RELEASE", "ENTRY", "STATE"].map(str::to_owned)];
+    rows.extend(survey.servers.iter().map(table_row));
+    let widths: [usize; 4] =
+        [0, 1, 2, 3].map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default());
+    let [id_width, role_width, release_width, entry_width] = widths;
+    let format_row = |[id, role, release, entry, state]: &[String; 5]| {
+        let row =
+            format!("{id:id_width$}  {role:role_width$}  {release:release_width$}  {entry:entry_width$}  {state}");
+        row.trim_end().to_owned() + "\n"
+    };
+    let mut text: String = rows.iter().map(format_row).collect();
+    match survey.unlisted_followers() {
+        0 => {}
+        1 => text += "one more server follows without being a member\n",
+        more => text += &format!("{more} more servers follow without being members\n"),
+    }
+    text + &survey.groups_and_weights + &format!("version {:x}\n", survey.version.0)
+}
+
+fn survey_json(survey: &Survey) -> Value {
+    json!({
+        "version": format!("{:x}", survey.version.0),
+        "servers": survey.servers.iter().map(server_json).collect::<Vec<_>>(),
+        "groupsAndWeights": survey.groups_and_weights.lines().collect::<Vec<_>>(),
+        "furtherFollowers": survey.unlisted_followers(),
+    })
+}
+
+fn table_row(server: &Server) -> [String; 5] {
+    let text = |text: Option<&str>| text.unwrap_or("-").to_owned();
+    let line: Option<String> = server.member.as_ref().map(ToString::to_string);
+    let role: Option<&str> = server.role().or(server.configured_role());
+    [server.id.to_string(), text(role), text(server.release()), text(line.as_deref()), server.display_state()]
+}
+
+fn server_json(server: &Server) -> Value {
+    json!({
+        "id": server.id,
+        "member": server.member.is_some(),
+        "role": server.configured_role(),
+        "now": server.role(),
+        "serves": server.sample().is_some(),
+        "state": server.state(),
+        "line": server.member.as_ref().map(ToString::to_string),
+        "address": server.address,
+        "release": server.release(),
+        "connections": server.connections(),
+        "zxid": server.sample().and_then(|sample| sample.zxid).map(|zxid| format!("{zxid:#x}")),
+    })
 }

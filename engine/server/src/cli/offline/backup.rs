@@ -1,10 +1,12 @@
 //! `ringkeeper backup`: makes an incremental backup of a local or remote server, or downloads a single snapshot.
 
-use super::download::{RemoteSource, save_snapshot};
-use super::output::print_result;
-use super::remote::Remote;
+use super::download::RemoteSource;
+use super::flags::{JSON_HELP, LOG_DIR_HELP};
+use super::locate;
+use super::output::{print_result, written_directories};
+use super::server_flags::Remote;
+use super::snapshot_file::save_snapshot;
 use super::target::{give_to_owner, non_root_owner};
-use super::{JSON_HELP, LOG_DIR_HELP, locate};
 use crate::cli::admin_client::Address;
 use crate::cli::progress::with_progress;
 use anyhow::Context as _;
@@ -13,7 +15,7 @@ use ringkeeper_config::units;
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{self, BackupDir, BackupResult, LocalSource, Source, StaleBackup};
-use ringkeeper_offline::directories::names;
+use ringkeeper_offline::files::names;
 use ringkeeper_offline::ownership::is_root;
 use ringkeeper_txnlog::snapshot::snapshot_name;
 use serde_json::json;
@@ -111,7 +113,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         "reaches_zxid": result.last.to_string(),
         "deleted_files": keep_from.is_some().then_some(result.deleted),
     });
-    let status = print_result([summary, locate::written_directories([to])], arguments.json)?;
+    let status = print_result([summary, written_directories([to])], arguments.json)?;
     error.map_or(Ok(status), Err)
 }
 
@@ -157,7 +159,7 @@ fn download_snapshot(server: &Address, arguments: &Arguments) -> anyhow::Result<
     let directories = RemoteSource(server).directories();
     let bytes = save_snapshot(&to, directories.as_ref(), |file| super::download::receive(&mut response, file))?;
     let summary = json!({"backup": to.display().to_string(), "zxid": zxid.to_string(), "bytes": bytes});
-    print_result([summary, locate::written_directories(to.parent())], arguments.json)
+    print_result([summary, written_directories(to.parent())], arguments.json)
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! `ringkeeper snapshot diff`: prints the differences between two trees.
 
-use super::absolute;
+use super::tree::client_path;
 use ringkeeper_core::tree::{Node, Tree};
 use ringkeeper_offline::describe;
 use ringkeeper_zookeeper_files::nodes;
+use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::{self, BufWriter, Write};
@@ -12,14 +13,22 @@ use std::process::ExitCode;
 /// Exit status if two states differ.
 const EXIT_DIFFERENT: u8 = 3;
 
+/// A field of a znode that differs. The names are keys of the JSON output.
+#[derive(Serialize)]
+struct FieldChange {
+    field: String,
+    from: Value,
+    to: Value,
+}
+
 /// Prints a line for each session or znode that is only in `left` (`-`) or only in `right` (`+`), and for each znode
 /// that has changed (`~`).
 pub(super) fn print_diff(left: &Tree, right: &Tree, json: bool) -> anyhow::Result<ExitCode> {
     let mut out = BufWriter::new(io::stdout().lock());
     let mut is_identical = true;
-    let mut print_change = |sign: &str, path: &str, changes: Vec<Value>| {
+    let mut print_change = |sign: &str, path: &str, changes: Vec<FieldChange>| {
         is_identical = false;
-        let path = absolute(path);
+        let path = client_path(path);
         match json {
             true => writeln!(out, "{}", json!({"change": sign, "path": path, "fields": changes})),
             false => {
@@ -36,13 +45,13 @@ pub(super) fn print_diff(left: &Tree, right: &Tree, json: bool) -> anyhow::Resul
         these.difference(others).try_for_each(|name| print_change(sign, name, Vec::new()))?;
     }
     for (path, node) in nodes(left) {
-        match right.get(absolute(&path)).map(|other| changed_fields(&node, &other)) {
+        match right.get(client_path(&path)).map(|other| changed_fields(&node, &other)) {
             None => print_change("-", &path, Vec::new())?,
             Some(changes) if changes.is_empty() => {}
             Some(changes) => print_change("~", &path, changes)?,
         }
     }
-    for (path, _) in nodes(right).filter(|(path, _)| left.get(absolute(path)).is_none()) {
+    for (path, _) in nodes(right).filter(|(path, _)| left.get(client_path(path)).is_none()) {
         print_change("+", &path, Vec::new())?;
     }
     out.flush()?;
@@ -50,22 +59,23 @@ pub(super) fn print_diff(left: &Tree, right: &Tree, json: bool) -> anyhow::Resul
 }
 
 /// Returns the fields that differ, each with both values.
-fn changed_fields(left: &Node<'_>, right: &Node<'_>) -> Vec<Value> {
-    let (before, after) = (describe::node("", left, true), describe::node("", right, true));
+fn changed_fields(left: &Node<'_>, right: &Node<'_>) -> Vec<FieldChange> {
+    // Both znodes have the same path, so it is left empty.
+    let with_data = true;
+    let (before, after) = (describe::node("", left, with_data), describe::node("", right, with_data));
     let differs = |name: &String| before[name] != after[name];
     before
         .keys()
         .filter(|name| differs(name))
-        .map(|name| json!({"field": name, "from": before[name], "to": after[name]}))
+        .map(|name| FieldChange { field: name.clone(), from: before[name].clone(), to: after[name].clone() })
         .collect()
 }
 
 /// Formats a changed field as `name:old->new`. Data may be large, so it is only named.
-fn format_change(change: &Value) -> String {
+fn format_change(FieldChange { field, from, to }: &FieldChange) -> String {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let field = text(&change["field"]);
     match field.as_str() {
-        "data" => field,
-        _ => format!("{field}:{}->{}", text(&change["from"]), text(&change["to"])),
+        "data" => field.clone(),
+        _ => format!("{field}:{}->{}", text(from), text(to)),
     }
 }

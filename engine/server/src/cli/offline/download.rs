@@ -1,18 +1,14 @@
 //! Downloads snapshots and transactions from an admin server.
 
 use crate::cli::admin_client::{Address, HttpResponse};
-use crate::cli::progress::Progress;
+use crate::cli::progress::{Progress, StatusLine};
 use anyhow::Context as _;
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{
-    BackupDir, Checkpoint, Fetched, NoNewerSnapshot, Reach, ServerState, Source, read_frames, sync_directory,
+    BackupDir, Checkpoint, Fetched, NoNewerSnapshot, Reach, ServerState, Source, read_frames,
 };
-use ringkeeper_offline::directories::create;
-use ringkeeper_offline::reserve::{Reserve, directory_of, is_disk_full};
-use ringkeeper_offline::source::check_snapshot;
-use std::fs;
 use std::io::Write;
 use std::path::Path;
 
@@ -89,28 +85,6 @@ impl Source for RemoteSource<'_> {
 
 /// Writes the body of a response to a file, and shows the progress. Returns its length.
 pub(super) fn receive(response: &mut HttpResponse, mut file: &mut dyn Write) -> anyhow::Result<u64> {
-    let mut progress = Progress::new("received:");
+    let mut progress = StatusLine::new();
     response.save(&mut file, &mut |done| progress.show(&format!("received {} MiB", done / MIB)))
-}
-
-/// Saves a snapshot that `fill` writes. The file gets its name only when it is durable and has passed all checksums. If
-/// it shares a file system with the directories in `server`, it leaves the server a reserve of disk space.
-pub(super) fn save_snapshot<T>(
-    to: &Path,
-    server: Option<&Directories>,
-    fill: impl FnOnce(&mut dyn Write) -> anyhow::Result<T>,
-) -> anyhow::Result<T> {
-    let partial = to.with_added_extension("part");
-    let reserve = server.map(|server| Reserve::for_backups(server, directory_of(to))).unwrap_or_default();
-    let mut file = create(&partial).with_context(|| partial.display().to_string())?;
-    let result = fill(&mut reserve.guard(&mut file)).and_then(|result| Ok(file.sync_all().map(|()| result)?));
-    // A partial file must not keep the disk full. If it cannot be removed, the error below names it.
-    if result.as_ref().is_err_and(is_disk_full) && fs::remove_file(&partial).is_ok() {
-        return result.with_context(|| format!("writing {}", to.display()));
-    }
-    let result = result.with_context(|| format!("{} is not complete", partial.display()))?;
-    drop(file);
-    check_snapshot(&partial)?;
-    let renamed = fs::rename(&partial, to).and_then(|()| sync_directory(&to.with_file_name(".")));
-    renamed.with_context(|| to.display().to_string()).map(|()| result)
 }

@@ -1,8 +1,10 @@
 //! `ringkeeper export`: converts a Ringkeeper data directory to one that ZooKeeper starts from.
 
-use super::output::{print_findings, print_result};
-use super::{JSON_HELP, LOG_DIR_HELP, TARGET_HELP, locate, target, tree_summary};
-use crate::cli::progress::Progress;
+use super::flags::{JSON_HELP, LOG_DIR_HELP, TARGET_HELP};
+use super::output::{print_findings, print_result, written_directories};
+use super::tree::tree_summary;
+use super::{locate, target};
+use crate::cli::progress::StatusLine;
 use crate::cli::zookeeper_limits::{oversized_znode, unsupported_znode_types, values_with_units};
 use anyhow::Context as _;
 use clap::Args;
@@ -60,7 +62,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     // If the target is a zoo.cfg, omit the digest: a JVM flag may disable it there, and ZooKeeper can start without it.
     let with_digest = !arguments.no_digest && !arguments.zookeeper_dir.is_file();
     let to = &target_dirs.data;
-    let mut progress = Progress::new("reading");
+    let mut progress = StatusLine::new();
     progress.show("reading");
     let stored = source::read_whole_log(&from)?;
     drop(progress);
@@ -105,7 +107,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     print_result(
         [
             summary,
-            locate::written_directories(target_dirs.each()),
+            written_directories(target_dirs.each()),
             tree_summary(&stored.tree),
             json!({"sessions_that_expire": expiring, "bytes_written": bytes}),
         ],

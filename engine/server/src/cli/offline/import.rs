@@ -1,8 +1,10 @@
 //! `ringkeeper import`: converts a ZooKeeper data directory to one of Ringkeeper's.
 
+use super::flags::{JSON_HELP, TARGET_HELP, TARGET_LOG_HELP, parse_zxid};
 use super::lockout::Lockout;
-use super::output::{print_findings, print_result};
-use super::{JSON_HELP, TARGET_HELP, TARGET_LOG_HELP, locate, target, tree_summary};
+use super::output::{print_findings, print_result, written_directories};
+use super::tree::tree_summary;
+use super::{locate, target};
 use crate::cli::progress::Progress;
 use clap::Args;
 use ringkeeper_core::ids::{Epoch, WallMs, Zxid};
@@ -51,7 +53,7 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, value_name = "DIR", help = TARGET_LOG_HELP)]
     log_dir: Option<PathBuf>,
     /// Ignore the transactions after this one
-    #[arg(long, value_name = "ZXID", value_parser = super::parse_zxid)]
+    #[arg(long, value_name = "ZXID", value_parser = parse_zxid)]
     through: Option<u64>,
     #[arg(long, help = JSON_HELP)]
     json: bool,
@@ -92,7 +94,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let source = json!({
         "imported": from.describe(),
         "into": to.data.display().to_string(),
-        "snapshot": Some(&report.snapshot).filter(|name| !name.is_empty()),
+        "snapshot": report.snapshot,
         "log_files": report.logs,
         "transactions_after_the_snapshot": report.transactions,
         "last_change_at": report.last_change.map(|at| moment(WallMs(at))),
@@ -102,10 +104,8 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         "ephemeral_nodes_without_a_session": repairs.orphans.len(),
         "nodes_with_a_missing_acl": repairs.lost_acls,
     });
-    let status = print_result(
-        [source, locate::written_directories(to.each()), imported, checks, lockout.summary()],
-        arguments.json,
-    );
+    let status =
+        print_result([source, written_directories(to.each()), imported, checks, lockout.summary()], arguments.json);
     // Warnings are printed last, so that they do not scroll away.
     warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
     print_findings(&findings);

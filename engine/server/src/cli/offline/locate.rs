@@ -1,11 +1,11 @@
 //! Finds a server's directories from an argument that is either its dataDir or its configuration file.
 
+use super::output::display_absolute;
 use anyhow::Context as _;
 use ringkeeper_config::{Inputs, Problems, Settings, keys};
 use ringkeeper_connect::directories::command_inputs;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::source::is_snapshot_file;
-use serde_json::{Value, json};
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
@@ -14,6 +14,7 @@ use std::path::Path;
 const MAX_CONFIG_BYTES: u64 = 1 << 20;
 
 /// Returns the directories of a Ringkeeper server. `log` is the directory of the log, if the command line has one.
+/// Prints a note if the environment overrides the configuration file.
 pub(super) fn ringkeeper_dirs(path: &Path, log: Option<&Path>) -> anyhow::Result<Directories> {
     let Some(file) = read_configuration(path)? else { return Ok(Directories::new(path, log)) };
     let in_file = configured_dirs(path, &file, log);
@@ -40,18 +41,6 @@ pub(super) fn is_configuration(path: &Path) -> bool {
     // The dataDir may come from the environment.
     let has_settings = || is_named_like_configuration(path) || zookeeper_dirs(path, None).is_ok();
     path.is_file() && !is_snapshot_file(path) && has_settings()
-}
-
-/// Returns the `directories` field of a command's result.
-pub(super) fn written_directories(dirs: impl IntoIterator<Item = impl AsRef<Path>>) -> Value {
-    json!({"directories": dirs.into_iter().map(display_absolute).collect::<Vec<_>>()})
-}
-
-/// Formats a path as an absolute one. It stays relative if the working directory is unknown.
-pub(super) fn display_absolute(dir: impl AsRef<Path>) -> String {
-    // The parent of a bare file name is empty.
-    let dir = Path::new(".").join(dir);
-    std::path::absolute(&dir).unwrap_or(dir).display().to_string()
 }
 
 /// Reads the argument as a configuration file; `None` if it is a directory, which need not exist yet.

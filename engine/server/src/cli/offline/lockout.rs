@@ -1,5 +1,6 @@
 //! Finds the znodes that clients are locked out of after a migration, unless Ringkeeper has the same SASL users.
 
+use super::tree::client_path;
 use ringkeeper_core::acl::{Acl, perms};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::describe;
@@ -45,7 +46,7 @@ impl Lockout {
                     &mut lockout.partly_sasl_examples
                 };
                 if examples.len() < MAX_EXAMPLES {
-                    let path = super::absolute(&path);
+                    let path = client_path(&path);
                     examples.push(format!("{path} {}", describe::acl_of(list.as_deref()).as_str().unwrap_or_default()));
                 }
             }

@@ -1,8 +1,9 @@
 //! `ringkeeper log`: prints or checks a transaction log.
 
+use super::flags::{JSON_HELP, parse_zxid};
+use super::locate;
 use super::log_scan::{Location, LogScan, read_log};
 use super::output::{fail_on_defects, print_result};
-use super::{JSON_HELP, locate};
 use crate::cli::progress::{Progress, with_progress};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
@@ -45,10 +46,10 @@ pub(in crate::cli) enum Action {
         #[command(flatten)]
         input: Input,
         /// First transaction to print
-        #[arg(long, value_name = "ZXID", value_parser = super::parse_zxid)]
+        #[arg(long, value_name = "ZXID", value_parser = parse_zxid)]
         from: Option<u64>,
         /// Last transaction to print
-        #[arg(long, value_name = "ZXID", value_parser = super::parse_zxid)]
+        #[arg(long, value_name = "ZXID", value_parser = parse_zxid)]
         through: Option<u64>,
     },
     /// Verify every transaction
@@ -100,12 +101,11 @@ fn check(input: &Input) -> anyhow::Result<ExitCode> {
     drop(progress);
     let scan = scan?;
     let (end, findings) = check_history(&location, &scan)?;
-    let zxid = |zxid: u64| (scan.transactions > 0).then(|| describe::zxid(zxid));
     let summary = json!({
         "intact": !findings.iter().any(|finding| finding.is_defect),
         "transactions": scan.transactions,
-        "first": zxid(scan.first),
-        "last": zxid(scan.last),
+        "first": scan.first.map(describe::zxid),
+        "last": scan.last.map(describe::zxid),
         "zxid": end.map(|end| end.to_string()),
         "repeated": (scan.repeated > 0).then_some(scan.repeated),
         "committed_through": scan.committed.map(|zxid| zxid.to_string()),

@@ -31,10 +31,10 @@ impl Location {
 #[derive(Default)]
 pub(super) struct LogScan {
     pub(super) transactions: u64,
-    /// First zxid; 0 if there are no transactions.
-    pub(super) first: u64,
-    /// Highest zxid; 0 if there are no transactions.
-    pub(super) last: u64,
+    /// First zxid.
+    pub(super) first: Option<u64>,
+    /// Highest zxid.
+    pub(super) last: Option<u64>,
     /// Transactions that ZooKeeper has logged more than once.
     pub(super) repeated: u64,
     /// Last transaction that is known to be committed; only for logs of Ringkeeper.
@@ -47,12 +47,10 @@ pub(super) struct LogScan {
 
 impl LogScan {
     fn record(&mut self, zxid: u64) {
-        if self.transactions == 0 {
-            self.first = zxid;
-        }
+        self.first.get_or_insert(zxid);
         self.transactions += 1;
-        self.repeated += u64::from(zxid <= self.last);
-        self.last = self.last.max(zxid);
+        self.repeated += u64::from(self.last.is_some_and(|last| zxid <= last));
+        self.last = self.last.max(Some(zxid));
     }
 }
 
@@ -62,14 +60,14 @@ type Visitor<'a> = &'a mut dyn FnMut(u64, &dyn Fn() -> Object) -> io::Result<()>
 /// Calls `visit` for every transaction.
 pub(super) fn read_log(location: &Location, visit: Visitor<'_>) -> anyhow::Result<LogScan> {
     let path = location.log.as_path();
-    let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
+    let is_zookeeper_log = path.file_name().is_some_and(|name| log_zxid(&name.to_string_lossy()).is_some());
+    let open = || File::open(path).with_context(|| path.display().to_string());
     let mut scan = LogScan::default();
-    if path.is_file() && log_zxid(&name).is_some() {
-        let file = File::open(path).with_context(|| path.display().to_string())?;
-        read_zookeeper_log(&path.display().to_string(), file, &mut scan, visit)?;
-    } else if path.is_file() && File::open(path).is_ok_and(|mut file| read_head(&mut file).is_ok()) {
+    if path.is_file() && is_zookeeper_log {
+        read_zookeeper_log(&path.display().to_string(), open()?, &mut scan, visit)?;
+    } else if path.is_file() && read_head(&mut open()?).is_ok() {
         // A file of frames: part of a backup, or a `lost.*` file.
-        let read = read_frames(File::open(path)?, &mut |frame| {
+        let read = read_frames(open()?, &mut |frame| {
             scan.record(frame.zxid().0);
             Ok(visit(frame.zxid().0, &|| describe::frame(frame, true)).map(|()| true)?)
         });
@@ -99,8 +97,11 @@ fn read_zookeeper_log(name: &str, file: impl io::Read, scan: &mut LogScan, visit
     let mut reader = LogReader::open(name, io::BufReader::with_capacity(READ_BUFFER_BYTES, file))?;
     while let Some(entry) = reader.next_entry()? {
         let zxid = entry.header.zxid as u64;
-        if scan.transactions > 0 && zxid > scan.last && !follows(scan.last.cast_signed(), entry.header.zxid) {
-            scan.gaps.push(format!("in {name}, transaction 0x{zxid:x} follows 0x{:x}", scan.last));
+        if let Some(last) = scan.last
+            && zxid > last
+            && !follows(last.cast_signed(), entry.header.zxid)
+        {
+            scan.gaps.push(format!("in {name}, transaction 0x{zxid:x} follows 0x{last:x}"));
         }
         scan.record(zxid);
         visit(zxid, &|| describe::entry(&entry))?;

@@ -2,8 +2,9 @@
 
 use ringkeeper_offline::describe;
 use ringkeeper_zookeeper_files::Finding;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::io::{self, Write as _};
+use std::path::Path;
 use std::process::ExitCode;
 
 pub(super) fn print_findings(findings: &[Finding]) {
@@ -52,4 +53,16 @@ fn write_fields(summary: describe::Object, json: bool) -> io::Result<()> {
         writeln!(out, "{:width$}  {text}", name.replace('_', " "))?;
     }
     Ok(())
+}
+
+/// Returns the `directories` field of a command's result.
+pub(super) fn written_directories(dirs: impl IntoIterator<Item = impl AsRef<Path>>) -> Value {
+    json!({"directories": dirs.into_iter().map(display_absolute).collect::<Vec<_>>()})
+}
+
+/// Formats a path as an absolute one. It stays relative if the working directory is unknown.
+pub(super) fn display_absolute(dir: impl AsRef<Path>) -> String {
+    // The parent of a bare file name is empty.
+    let dir = Path::new(".").join(dir);
+    std::path::absolute(&dir).unwrap_or(dir).display().to_string()
 }

@@ -1,6 +1,6 @@
 //! The plan of a restore. It is shown before anything changes, and at a terminal the user must confirm it.
 
-use super::absolute;
+use super::tree::client_path;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::describe::moment;
@@ -23,7 +23,7 @@ impl Difference {
     pub(super) fn between(current: &Tree, restored: &Tree) -> Difference {
         let mut counts = Difference::default();
         for (path, node) in nodes(current) {
-            match restored.get(absolute(&path)) {
+            match restored.get(client_path(&path)) {
                 None => counts.nodes_deleted += 1,
                 Some(other) => {
                     let (before, after) = (node.stat(), other.stat());
@@ -33,7 +33,7 @@ impl Difference {
                 }
             }
         }
-        counts.nodes_recreated = nodes(restored).filter(|(path, _)| current.get(absolute(path)).is_none()).count();
+        counts.nodes_recreated = nodes(restored).filter(|(path, _)| current.get(client_path(path)).is_none()).count();
         let sessions = |tree: &Tree| tree.sessions().map(|(id, _)| id).collect::<BTreeSet<_>>();
         let (before, after) = (sessions(current), sessions(restored));
         counts.sessions_closed = before.difference(&after).count();

@@ -1,19 +1,18 @@
 //! `ringkeeper restore --server`: replaces the state of a running ensemble, through its admin server.
 
-use super::download::{MIB, RemoteSource, TOO_MANY_REQUESTS, receive, save_snapshot};
+use super::download::{MIB, RemoteSource, TOO_MANY_REQUESTS, receive};
 use super::output::print_result;
 use super::plan::{Difference, Plan, confirm};
 use super::restore::{Arguments, print_restore_warnings};
-use crate::cli::admin_client::{self, Address, AdminCredentials, Body};
-use crate::cli::progress::{Progress, with_progress};
+use super::snapshot_file::save_snapshot;
+use crate::cli::admin_client::{self, Address, Body};
+use crate::cli::progress::{StatusLine, with_progress};
 use anyhow::Context as _;
-use clap::{Arg, Args};
-use ringkeeper_connect::CredentialArgs;
 use ringkeeper_core::ids::{WallMs, Zxid};
-use ringkeeper_host::scratch::private_dir;
+use ringkeeper_host::scratch::{TempDir, private_dir};
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{self, BackupDir, BackupTooShort, Source as _, Target};
-use ringkeeper_offline::reserve::directory_of;
+use ringkeeper_offline::files::directory_of;
 use ringkeeper_offline::source::{bootstrap, read_snapshot};
 use ringkeeper_txnlog::snapshot::snapshot_zxid;
 use serde_json::{Value, json};
@@ -21,31 +20,6 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
-
-const FLAGS_REQUIRING_SERVER: [&str; 4] = ["tls_ca", "tls_cert", "tls_key", "login"];
-
-/// The arguments that `backup` and `restore` have for a server.
-#[derive(Args)]
-#[command(mut_args = require_server)]
-pub(super) struct Remote {
-    #[arg(short, long, value_name = "URL", help_heading = "Connection")]
-    #[arg(help = "A running server's admin server: [http[s]://]HOST[:8080][/commands]; HTTPS by default with a CA")]
-    server: Option<String>,
-    #[command(flatten)]
-    credentials: CredentialArgs,
-}
-
-fn require_server(argument: Arg) -> Arg {
-    if FLAGS_REQUIRING_SERVER.contains(&argument.get_id().as_str()) { argument.requires("server") } else { argument }
-}
-
-impl Remote {
-    /// Returns the address of the server, if one is given.
-    pub(super) fn address(&self) -> anyhow::Result<Option<Address>> {
-        let parse = |url| Address::parse(url, &AdminCredentials::from_flags(&self.credentials)?);
-        self.server.as_deref().map(parse).transpose()
-    }
-}
 
 /// The snapshot file to upload.
 struct Snapshot {
@@ -59,7 +33,7 @@ pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -
     let from = arguments.from.as_deref().context("no source: pass --from SNAPSHOT or --from BACKUP_DIR")?;
     let scratch;
     let snapshot = if from.is_dir() {
-        scratch = private_dir(&std::env::temp_dir(), "ringkeeper-restore")?;
+        scratch = create_scratch_dir("ringkeeper-restore")?;
         match build_snapshot(from, target, scratch.path()) {
             Err(error) if error.is::<BackupTooShort>() => {
                 extend_and_build_snapshot(server, from, target, scratch.path())?
@@ -74,8 +48,15 @@ pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -
         );
         Snapshot { path: from.to_owned(), written_at: None }
     };
-    confirm_restore(server, &snapshot, from, arguments)?;
-    let mut progress = Progress::new("");
+    let plan = save_state_and_plan(server, &snapshot, from, arguments)?;
+    confirm(&plan, arguments.yes)?;
+    let response = upload(server, &snapshot)?;
+    print_result([json!({"restored": from.display().to_string()}), response], arguments.json)
+}
+
+/// Sends the snapshot, and waits until it has replaced the tree. Returns the fields of the response that are printed.
+fn upload(server: &Address, snapshot: &Snapshot) -> anyhow::Result<Value> {
+    let mut progress = StatusLine::new();
     let file = File::open(&snapshot.path).with_context(|| snapshot.path.display().to_string())?;
     let size = file.metadata()?.len();
     let mut show_progress = |done: u64| {
@@ -92,7 +73,7 @@ pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -
             *value = Zxid(zxid).to_string().into();
         }
     }
-    print_result([json!({"restored": from.display().to_string()}), json!(fields)], arguments.json)
+    Ok(json!(fields))
 }
 
 /// Writes a state of a backup as a snapshot into `dir`.
@@ -102,9 +83,9 @@ fn build_snapshot(from: &Path, target: Target, dir: &Path) -> anyhow::Result<Sna
     print_restore_warnings(&restored);
     let epoch = restored.tree.last_zxid().epoch();
     bootstrap(&Directories::new(dir, None), &mut restored.tree, epoch)?;
-    // If the snapshot cannot be listed, the error below reports it as missing.
-    let mut entries = fs::read_dir(dir)?.filter_map(Result::ok);
-    let snapshot = entries.find(|entry| snapshot_zxid(&entry.file_name().to_string_lossy()).is_some());
+    let entries = fs::read_dir(dir).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let entries = entries.with_context(|| format!("listing {}", dir.display()))?;
+    let snapshot = entries.iter().find(|entry| snapshot_zxid(&entry.file_name().to_string_lossy()).is_some());
     Ok(Snapshot {
         path: snapshot.context("no snapshot could be built from the backup")?.path(),
         written_at: restored.wall,
@@ -126,9 +107,14 @@ fn extend_and_build_snapshot(server: &Address, from: &Path, target: Target, dir:
     }
 }
 
-/// Shows the consequences of a restore, and saves the present state so that a mistake can be undone. At a terminal the
-/// user must confirm.
-fn confirm_restore(server: &Address, snapshot: &Snapshot, from: &Path, arguments: &Arguments) -> anyhow::Result<()> {
+/// Saves the current state so that a mistake can be undone, and compares it with the snapshot. `--no-safety-copy`
+/// skips both.
+fn save_state_and_plan(
+    server: &Address,
+    snapshot: &Snapshot,
+    from: &Path,
+    arguments: &Arguments,
+) -> anyhow::Result<Plan> {
     let restored = read_snapshot(&snapshot.path, &mut || ())?;
     let mut plan = Plan { zxid: restored.last_zxid(), written_at: snapshot.written_at, newest: None, undone: None };
     if arguments.no_safety_copy {
@@ -146,7 +132,7 @@ fn confirm_restore(server: &Address, snapshot: &Snapshot, from: &Path, arguments
             copy.display()
         );
     }
-    confirm(&plan, arguments.yes)
+    Ok(plan)
 }
 
 /// Saves the current state to a file next to the source of the restore.
@@ -157,7 +143,7 @@ fn save_safety_copy(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
     // Snapshot downloads are rate-limited, and a backup may just have made one. Transaction downloads are not.
     if response.status == TOO_MANY_REQUESTS && from.is_dir() {
         let copy = path_for(extend_backup(server, from)?);
-        let scratch = private_dir(&std::env::temp_dir(), "ringkeeper-present")?;
+        let scratch = create_scratch_dir("ringkeeper-present")?;
         let snapshot = build_snapshot(from, Target::Newest, scratch.path())?;
         save_snapshot(&copy, directories.as_ref(), |file| Ok(std::io::copy(&mut File::open(snapshot.path)?, file)?))?;
         return Ok(copy);
@@ -171,4 +157,9 @@ fn save_safety_copy(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
 /// Extends a backup until it has everything that the server has applied, and returns its last zxid.
 fn extend_backup(server: &Address, to: &Path) -> anyhow::Result<Zxid> {
     Ok(super::backup::take_backup(&mut RemoteSource(server), to, None)?.last)
+}
+
+fn create_scratch_dir(purpose: &str) -> anyhow::Result<TempDir> {
+    let parent = std::env::temp_dir();
+    private_dir(&parent, purpose).with_context(|| format!("creating a directory in {}", parent.display()))
 }

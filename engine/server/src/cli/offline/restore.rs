@@ -1,19 +1,23 @@
-//! `ringkeeper restore`: lists, verifies or restores a backup, or salvages a corrupt data directory.
+//! `ringkeeper restore`: chooses the kind of restore from the command line, and restores into a new directory.
 
-use super::output::print_result;
+use super::flags::{JSON_HELP, TARGET_HELP, TARGET_LOG_HELP, parse_zxid};
+use super::inspect_backup::{list, verify, warn_of_corrupt_files};
+use super::locate;
+use super::output::{print_result, written_directories};
 use super::plan::{Difference, Plan, confirm};
-use super::remote::{self, Remote};
+use super::remote;
+use super::salvage::salvage;
+use super::server_flags::Remote;
 use super::target::bootstrap;
 use super::time::{self, ParsedTime};
-use super::{JSON_HELP, TARGET_HELP, TARGET_LOG_HELP, locate, tree_summary};
-use crate::cli::progress::{Progress, with_progress};
-use anyhow::Context as _;
+use super::tree::tree_summary;
+use crate::cli::progress::with_progress;
 use clap::Args;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
-use ringkeeper_offline::backup::{self, BackupDir, Restored, Target, Verified};
+use ringkeeper_offline::backup::{self, BackupDir, Restored, Target};
 use ringkeeper_offline::describe::moment;
-use ringkeeper_offline::source::{self, Stored, epoch_after_restore, read_snapshot};
+use ringkeeper_offline::source::{epoch_after_restore, read_snapshot};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -77,7 +81,7 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, requires = "server")]
     pub(super) no_safety_copy: bool,
     /// Restore the state after this transaction [default: the newest]
-    #[arg(long, value_name = "ZXID", value_parser = super::parse_zxid, conflicts_with = "to_time")]
+    #[arg(long, value_name = "ZXID", value_parser = parse_zxid, conflicts_with = "to_time")]
     to_zxid: Option<u64>,
     /// Restore the state at this time: 2026-11-26T12:00:00Z, or 2026-11-26T12:00:00+01:00 with a UTC offset [default
     /// zone: local time]
@@ -113,12 +117,14 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     if let Some(server) = arguments.remote.address()? {
         return remote::restore(&server, arguments, restore_target(arguments));
     }
-    let (from, target) = (arguments.backup.as_deref().expect("clap requires it"), restore_target(arguments));
-    let (needs_history, json) = (arguments.list || target != Target::Newest, arguments.json);
+    let from = arguments.backup.as_deref().expect("clap requires it");
+    let target = restore_target(arguments);
+    let needs_history = arguments.list || target != Target::Newest;
+    let json = arguments.json;
     let is_salvage = !needs_history && !arguments.verify && !BackupDir::is_backup(from);
     let from_log = arguments.from_log_dir.as_deref();
     if is_salvage && locate::is_configuration(from) {
-        return salvage(&locate::ringkeeper_dirs(from, from_log)?, arguments);
+        return salvage(&locate::ringkeeper_dirs(from, from_log)?, &destination(arguments)?, json);
     }
     anyhow::ensure!(!locate::is_configuration(from), "{} is a configuration: pass a backup directory", from.display());
     if from.is_file() {
@@ -131,7 +137,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     }
     // Anything but a data directory is opened as a backup below, which reports the error.
     if is_salvage && Directories::new(from, None).must_exist().is_ok() {
-        return salvage(&Directories::new(from, from_log), arguments);
+        return salvage(&Directories::new(from, from_log), &destination(arguments)?, json);
     }
     let from = BackupDir::open(from)?;
     if arguments.list {
@@ -140,11 +146,15 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     if arguments.verify {
         return verify(&from, json);
     }
+    restore_backup(&from, target, arguments)
+}
+
+fn restore_backup(from: &BackupDir, target: Target, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let to = destination(arguments)?;
-    let mut restored = with_progress("reading:", |step| backup::rebuild(&from, target, step))?;
+    let mut restored = with_progress("reading:", |step| backup::rebuild(from, target, step))?;
     print_restore_warnings(&restored);
     if target != Target::Newest {
-        confirm(&build_plan(&from, &restored), arguments.yes)?;
+        confirm(&build_plan(from, &restored), arguments.yes)?;
     }
     bootstrap(&to, &mut restored.tree, epoch_after_restore(restored.reached.epoch()))?;
     let summary = json!({
@@ -153,44 +163,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         "transactions_after_the_snapshot": restored.transactions,
         "last_transaction_at": restored.wall.map(moment),
     });
-    print_result([summary, locate::written_directories(to.each()), tree_summary(&restored.tree)], json)
-}
-
-/// Recovers the last intact state from the directories of a server that does not start.
-fn salvage(from: &Directories, arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let to = destination(arguments)?;
-    let data = from.data.display().to_string();
-    anyhow::ensure!(!from.in_use(), "a server is running on {data}: back it up with `ringkeeper backup` instead");
-    if !from.has_log() {
-        // Report a wrong path as such, and not as a missing log.
-        Directories::new(&from.data, None).must_exist()?;
-    }
-    anyhow::ensure!(
-        from.has_log(),
-        "{} has no transaction log, so all writes after the last snapshot would be missing: if the server has a \
-         dataLogDir, pass its zoo.cfg instead of {data}, or add --from-log-dir; if the log is lost, restore the newest \
-         snap.* file in {data}",
-        from.log.display()
-    );
-    from.must_exist()?;
-    let mut progress = Progress::new("reading");
-    progress.show("reading");
-    let Stored { mut tree, loss, epochs, uncommitted } = source::read_damaged(from).with_context(|| data.clone())?;
-    anyhow::ensure!(tree.last_zxid() != Zxid::ZERO, "{data}: no transaction could be recovered");
-    drop(progress);
-    let epoch = epoch_after_restore(tree.last_zxid().epoch().max(epochs.accepted));
-    bootstrap(&to, &mut tree, epoch)?;
-    if let Some(end) = uncommitted {
-        eprintln!("warning: {}", end.describe_included());
-    }
-    if let Some(loss) = &loss {
-        eprintln!("warning: transactions after {} are missing: {loss}", tree.last_zxid());
-    } else if epochs.has_lost_data() {
-        eprintln!("warning: this server had lost data, so transactions after {} may be missing", tree.last_zxid());
-    }
-    let summary =
-        json!({"restored": data, "into": to.data.display().to_string(), "lost": loss.map(|loss| loss.to_string())});
-    print_result([summary, locate::written_directories(to.each()), tree_summary(&tree)], arguments.json)
+    print_result([summary, written_directories(to.each()), tree_summary(&restored.tree)], arguments.json)
 }
 
 /// Restores or verifies a single snapshot, as `backup --to` writes it.
@@ -204,9 +177,10 @@ fn restore_snapshot(from: &Path, arguments: &Arguments) -> anyhow::Result<ExitCo
     let epoch = epoch_after_restore(tree.last_zxid().epoch());
     bootstrap(&to, &mut tree, epoch)?;
     let summary = json!({"restored": from.display().to_string(), "into": to.data.display().to_string()});
-    print_result([summary, locate::written_directories(to.each()), tree_summary(&tree)], arguments.json)
+    print_result([summary, written_directories(to.each()), tree_summary(&tree)], arguments.json)
 }
 
+/// Returns the state to restore. Prints a note if the time zone had to be assumed.
 fn restore_target(arguments: &Arguments) -> Target {
     let zxid = arguments.to_zxid.map(|zxid| Target::Zxid(Zxid(zxid)));
     let to_time = arguments.to_time.as_ref();
@@ -214,40 +188,6 @@ fn restore_target(arguments: &Arguments) -> Target {
         eprintln!("note: --to-time {zone_note}");
     }
     zxid.or(to_time.map(|to_time| Target::Time(to_time.at))).unwrap_or(Target::Newest)
-}
-
-fn list(from: &BackupDir, json: bool) -> anyhow::Result<ExitCode> {
-    let contents = from.contents()?.without_known_corruption();
-    warn_of_corrupt_files(&contents.damaged);
-    let (ranges, reached) = (contents.ranges(), contents.reached());
-    for (n, range) in ranges.iter().enumerate() {
-        let has_missing_tail = n + 1 == ranges.len() && range.last() < reached;
-        let summary = json!({
-            "from_zxid": range.first().to_string(),
-            "through_zxid": range.last().to_string(),
-            "snapshot_at": range.base.map(|base| moment(contents.snapshot_wall(base))),
-            "last_transaction_at": moment(contents.last_wall(range)),
-            "transactions": contents.transactions(range),
-            "missing_through_zxid": has_missing_tail.then(|| reached.to_string()),
-        });
-        print_result([summary], json)?;
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-fn verify(from: &BackupDir, json: bool) -> anyhow::Result<ExitCode> {
-    let Verified { files, ranges, tree, compared } = with_progress("verifying:", |step| backup::verify(from, step))?;
-    if compared.is_none() {
-        eprintln!("note: the backup has no digest from the server for its newest states, so none was compared");
-    }
-    let ranges: Vec<String> = ranges.iter().map(|range| format!("{} to {}", range.first(), range.last())).collect();
-    let summary = json!({
-        "verified": from.path.display().to_string(),
-        "files": files,
-        "ranges": ranges,
-        "matches_the_server_at": compared.map(|zxid| zxid.to_string()),
-    });
-    print_result([summary, tree_summary(&tree)], json)
 }
 
 /// Warns about corrupt backup files, and about clock skew that makes the restore point uncertain.
@@ -271,11 +211,5 @@ fn build_plan(from: &BackupDir, restored: &Restored) -> Plan {
         written_at: restored.wall,
         undone: backup::count_after(from, restored.tree.last_zxid()).ok().flatten(),
         newest: newest.map(|newest| (newest.tree.last_zxid(), Difference::between(&newest.tree, &restored.tree))),
-    }
-}
-
-fn warn_of_corrupt_files(files: &[String]) {
-    for file in files {
-        eprintln!("warning: skipped a corrupt backup file: {file}");
     }
 }

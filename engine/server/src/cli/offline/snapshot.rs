@@ -1,19 +1,17 @@
-//! `ringkeeper snapshot`: summarises, prints, checks and compares stored state.
+//! `ringkeeper snapshot`: the commands that inspect stored state.
 
 use super::diff::print_diff;
-use super::output::{fail_on_defects, print_findings, print_result};
+use super::flags::{JSON_HELP, LOG_DIR_HELP};
+use super::output::{print_findings, print_result};
+use super::snapshot_check::check;
 use super::stats::{RankedNode, TreeStats};
-use super::{JSON_HELP, LOG_DIR_HELP, tree_summary};
+use super::tree::tree_summary;
 use crate::cli::progress::with_progress;
 use clap::{Args, Subcommand};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::describe;
-use ringkeeper_offline::directories::names;
-use ringkeeper_offline::source::{Source, read_snapshot};
-use ringkeeper_offline::zookeeper::ZooKeeperDirs;
-use ringkeeper_txnlog::snapshot::snapshot_zxid;
-use ringkeeper_zookeeper_files as files;
-use ringkeeper_zookeeper_files::{Files as _, Finding, nodes};
+use ringkeeper_offline::source::Source;
+use ringkeeper_zookeeper_files::nodes;
 use serde_json::json;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -94,7 +92,9 @@ pub(super) fn run(action: &Action) -> anyhow::Result<ExitCode> {
     match action {
         Action::Summary { input, depth, top } => print_summary(input, usize::from(*depth), usize::from(*top)),
         Action::Dump { input, path, no_data } => dump(input, path, !no_data),
-        Action::Check(input) => check(input),
+        Action::Check(input) => {
+            check(&find_source(&input.source, input.log_dir.as_deref())?, &input.source, input.json)
+        }
         Action::Diff { log_dir, json, left, right } => {
             print_diff(&read_tree(left, log_dir.as_deref())?, &read_tree(right, log_dir.as_deref())?, *json)
         }
@@ -150,7 +150,8 @@ fn print_stats(stats: &TreeStats, top: usize) -> io::Result<()> {
 }
 
 fn dump(input: &Input, root: &str, with_data: bool) -> anyhow::Result<ExitCode> {
-    let (tree, json) = (read_tree(&input.source, input.log_dir.as_deref())?, input.json);
+    let tree = read_tree(&input.source, input.log_dir.as_deref())?;
+    let json = input.json;
     anyhow::ensure!(tree.get(root).is_some(), "znode {root} does not exist");
     let root = if root == "/" { "" } else { root };
     let mut out = BufWriter::new(io::stdout().lock());
@@ -170,67 +171,4 @@ fn dump(input: &Input, root: &str, with_data: bool) -> anyhow::Result<ExitCode> 
     }
     out.flush()?;
     Ok(ExitCode::SUCCESS)
-}
-
-/// Checks each snapshot in a directory, and then the state that a server would load from it.
-fn check(input: &Input) -> anyhow::Result<ExitCode> {
-    let (path, json) = (&input.source, input.json);
-    let source = find_source(path, input.log_dir.as_deref())?;
-    let mut is_intact = true;
-    if let Source::Directories(directories) = &source {
-        directories.must_exist()?;
-        let mut files = names(&directories.data)?;
-        files.retain(|name| snapshot_zxid(name).is_some());
-        files.sort();
-        for file in files.into_iter().map(|name| directories.data.join(name)) {
-            is_intact &=
-                print_check_result(&file, with_progress("checking blocks:", |step| read_snapshot(&file, step)), json)?;
-        }
-    }
-    let read = with_progress("checking:", |step| match &source {
-        Source::ZooKeeper(dirs) => read_with_older_snapshots(dirs, step),
-        // A running server normally has uncommitted transactions, so a scheduled check must not warn about them.
-        Source::Directories(dirs) if dirs.in_use() => {
-            dirs.read_committed().map(|stored| (stored.tree, dirs.describe_losses(stored.loss.as_ref(), stored.epochs)))
-        }
-        _ => source.read(step),
-    });
-    is_intact &=
-        print_check_result(path, read.and_then(|(tree, findings)| fail_on_defects(findings).map(|()| tree)), json)?;
-    Ok(if is_intact { ExitCode::SUCCESS } else { ringkeeper_config::exit::Status::Failed.into() })
-}
-
-/// Reads ZooKeeper's directories as `import` does, and also verifies the snapshots that it does not need.
-fn read_with_older_snapshots(dirs: &ZooKeeperDirs, progress: &mut dyn FnMut()) -> anyhow::Result<(Tree, Vec<Finding>)> {
-    let mut converted = dirs.convert(None, progress)?;
-    let used = files::snapshot_zxid(&converted.report.snapshot);
-    for name in dirs.names()?.iter().filter(|name| files::snapshot_zxid(name).is_some_and(|zxid| Some(zxid) < used)) {
-        if let Err(error) = files::verify_snapshot(dirs, name, progress) {
-            converted.findings.push(Finding::defect(format!("{error} (an import does not need this older snapshot)")));
-        }
-    }
-    Ok((converted.tree, converted.findings))
-}
-
-/// Prints the result of a check. Returns true if the state is intact.
-fn print_check_result(path: &Path, read: anyhow::Result<Tree>, json: bool) -> io::Result<bool> {
-    let mut out = io::stdout().lock();
-    let path = path.display().to_string();
-    let is_intact = read.is_ok();
-    match (read, json) {
-        (Ok(tree), true) => {
-            let (zxid, digest) = (tree.last_zxid().to_string(), format!("{:016x}", tree.digest()));
-            let nodes = tree.node_count();
-            writeln!(out, "{}", json!({"file": path, "intact": true, "zxid": zxid, "nodes": nodes, "digest": digest}))?;
-        }
-        (Ok(tree), false) => {
-            let (zxid, nodes, digest) = (tree.last_zxid(), tree.node_count(), tree.digest());
-            writeln!(out, "{path}: intact, zxid {zxid}, {nodes} nodes, digest {digest:016x}")?;
-        }
-        (Err(error), true) => {
-            writeln!(out, "{}", json!({"file": path, "intact": false, "error": format!("{error:#}")}))?
-        }
-        (Err(error), false) => writeln!(out, "{path}: NOT INTACT: {error:#}")?,
-    }
-    Ok(is_intact)
 }

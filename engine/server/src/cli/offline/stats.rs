@@ -1,6 +1,6 @@
 //! Statistics about a tree, for `ringkeeper snapshot summary`.
 
-use super::{absolute, count_by_kind};
+use super::tree::{client_path, count_by_kind};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_zookeeper_files::nodes;
 use serde_json::{Value, json};
@@ -45,7 +45,7 @@ impl TreeStats {
             let (len, children) = (node.data().map_or(0, <[u8]>::len) as u64, u64::from(node.child_count()));
             let level = path.matches('/').count() as u64;
             for end in prefix_lengths(&path).take(depth + 1) {
-                let size = stats.subtrees.entry(absolute(&path[..end]).to_owned()).or_default();
+                let size = stats.subtrees.entry(client_path(&path[..end]).to_owned()).or_default();
                 size.nodes += 1;
                 size.bytes += path.len() as u64 + len;
             }
@@ -79,7 +79,7 @@ impl TreeStats {
             "largest_subtrees": subtrees,
             "largest_nodes": list(&self.largest, "length"),
             "widest_nodes": list(&self.widest, "children"),
-            "deepest": {"depth": self.deepest.value, "path": absolute(&self.deepest.path)},
+            "deepest": {"depth": self.deepest.value, "path": client_path(&self.deepest.path)},
         })
     }
 }
@@ -93,7 +93,7 @@ fn prefix_lengths(path: &str) -> impl Iterator<Item = usize> {
 fn insert_ranked(list: &mut Vec<RankedNode>, top: usize, value: u64, path: &str) {
     let rank = list.partition_point(|other| other.value >= value);
     if value > 0 && rank < top {
-        list.insert(rank, RankedNode { value, path: absolute(path).to_owned() });
+        list.insert(rank, RankedNode { value, path: client_path(path).to_owned() });
         list.truncate(top);
     }
 }

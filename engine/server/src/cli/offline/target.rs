@@ -1,6 +1,6 @@
 //! Writes data directories so that the server's user can open them, also when root runs the command.
 
-use super::locate::display_absolute;
+use super::output::display_absolute;
 use ringkeeper_core::ids::Epoch;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::directories::IGNORED_NAMES;

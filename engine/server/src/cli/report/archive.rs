@@ -1,81 +1,23 @@
-//! The archive of a report: gathers its files, masks the secrets in them, and writes it.
+//! Writes the files of a report as a compressed tar archive.
 
 use anyhow::Context as _;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use regex::Regex;
-use ringkeeper_config::masked_file;
-use ringkeeper_config::secret::redact;
-use serde_json::Value;
-use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
-use std::sync::LazyLock;
 use std::time::Duration;
 
 const OWNER_ONLY_MODE: u32 = 0o600;
 
-/// Files of the archive, and a list of the missing ones.
-#[derive(Default)]
-pub(super) struct Collected {
-    pub(super) files: Vec<ArchiveFile>,
-    /// Missing items by reason.
-    pub(super) missing: BTreeMap<String, Vec<String>>,
-}
-
 pub(super) struct ArchiveFile {
-    /// Relative to the archive's top folder.
-    path: String,
-    text: String,
-}
-
-impl Collected {
-    /// Adds a file, with its secrets masked.
-    pub(super) fn add(&mut self, path: &str, text: String) {
-        let text = match serde_json::from_str(&text) {
-            Ok(mut json) if path.ends_with(".json") => {
-                mask_json(&mut json);
-                format!("{json:#}\n")
-            }
-            _ => mask_secrets(&text),
-        };
-        self.files.push(ArchiveFile { path: path.to_owned(), text });
-    }
-
-    pub(super) fn record_missing(&mut self, items: String, reason: impl ToString) {
-        self.missing.entry(reason.to_string()).or_default().push(items);
-    }
-
-    pub(super) fn append(&mut self, other: Collected) {
-        self.files.extend(other.files);
-        other.missing.into_iter().for_each(|(reason, items)| self.missing.entry(reason).or_default().extend(items));
-    }
-}
-
-/// Masks passwords, which ZooKeeper shows among its settings, and the values of ignored settings, which are in the logs
-/// of earlier releases.
-fn mask_secrets(text: &str) -> String {
-    static IGNORED: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r"=.*( has no effect( yet)?: )").expect("the pattern is valid"));
-    redact(&IGNORED.replace_all(text, "=***$1")).into_owned()
-}
-
-fn mask_json(json: &mut Value) {
-    match json {
-        Value::String(text) => *text = mask_secrets(text),
-        Value::Array(items) => items.iter_mut().for_each(mask_json),
-        Value::Object(fields) => fields.iter_mut().for_each(|(name, value)| match value {
-            // ZooKeeper returns its configuration file as it is.
-            Value::String(file) if name == "initial_configuration" => *file = masked_file(file),
-            value => mask_json(value),
-        }),
-        _ => {}
-    }
+    /// Relative to the archive's top-level directory.
+    pub(super) path: String,
+    pub(super) text: String,
 }
 
 /// Writes a new file that only its owner can read. `mtime` is the time since the Unix epoch.
-pub(super) fn write_archive(to: &Path, folder: &str, files: &[ArchiveFile], mtime: Duration) -> anyhow::Result<()> {
+pub(super) fn write_archive(to: &Path, top_dir: &str, files: &[ArchiveFile], mtime: Duration) -> anyhow::Result<()> {
     let file = OpenOptions::new()
         .write(true)
         .create_new(true)
@@ -88,27 +30,8 @@ pub(super) fn write_archive(to: &Path, folder: &str, files: &[ArchiveFile], mtim
         header.set_size(text.len() as u64);
         header.set_mode(OWNER_ONLY_MODE);
         header.set_mtime(mtime.as_secs());
-        archive.append_data(&mut header, format!("{folder}/{path}"), text.as_bytes())?;
+        archive.append_data(&mut header, format!("{top_dir}/{path}"), text.as_bytes())?;
     }
     archive.into_inner()?.finish()?.sync_all()?;
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn secrets_are_masked() {
-        let mut collected = Collected::default();
-        let file = "# old: hunter2\nsnapCount=7\nssl.key.pw=hunter2\nssl.trustStore.password = a hunter2\n";
-        let json = serde_json::json!({"initial_configuration": file, "paths": ["/secret=hunter2"]});
-        collected.add("settings.json", json.to_string());
-        collected
-            .add("log.txt", "zoo.cfg:3: ssl.pw=a hunter2 has no effect: why\nsuperDigest=a hunter2\nok".to_owned());
-        let json: serde_json::Value = serde_json::from_str(&collected.files[0].text).unwrap();
-        let file = "snapCount=7\nssl.key.pw=(set, not shown)\nssl.trustStore.password=(set, not shown)\n";
-        assert_eq!(json, serde_json::json!({"initial_configuration": file, "paths": ["/secret=***"]}));
-        assert_eq!(collected.files[1].text, "zoo.cfg:3: ssl.pw=*** has no effect: why\nsuperDigest=***\nok");
-    }
 }

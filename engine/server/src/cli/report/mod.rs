@@ -1,25 +1,32 @@
 //! `ringkeeper report`: one archive with the settings, logs, metrics and slow requests of all servers.
 
+mod admin_server;
 mod archive;
+mod collected;
 mod server;
+mod this_machine;
 
 use super::admin_client::AdminCredentials;
-use super::ensemble::{Ensemble, Targets, seconds_parser};
+use super::ensemble::{Ensemble, Targets};
+use super::shared_flags::seconds_parser;
 use super::{Failure, print};
+use admin_server::AdminOptions;
 use anyhow::Context as _;
-use archive::{Collected, write_archive};
+use archive::write_archive;
 use clap::{Args, value_parser};
+use collected::Collected;
 use ringkeeper_config::{Inputs, Problems, Settings};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_host::date;
 use ringkeeper_status::version;
-use ringkeeper_top::discovery::in_parallel;
 use ringkeeper_top::health;
-use server::{AdminOptions, collect_from_server};
+use ringkeeper_top::in_parallel;
+use server::collect_from_server;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{self, ExitCode};
+use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
+use this_machine::collect_from_this_machine;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -72,7 +79,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     collected.into_iter().for_each(|one| all.append(one));
     unaddressed.into_iter().for_each(|(name, _)| all.record_missing(name.clone(), "its address is not known: name it"));
     all.append(collect_from_this_machine(file));
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).context("the system clock is before 1970")?;
     let name = format!("ringkeeper-report-{}", date::compact(WallMs(now.as_millis() as i64)));
     let mut summary = health.text();
     for (reason, items) in &all.missing {
@@ -90,30 +97,4 @@ fn read_settings(file: &Path) -> anyhow::Result<Settings> {
     let bytes = std::fs::read(file).with_context(|| file.display().to_string())?;
     let inputs = Inputs { file: Some((file.to_owned(), bytes)), ..Inputs::default() };
     Ok(Settings::resolve(&inputs, &mut Problems::default()))
-}
-
-/// Runs the commands that an operator would run on this machine. Without a configuration file only the journal is read.
-fn collect_from_this_machine(file: Option<&Path>) -> Collected {
-    // If the path of this program is unknown, it is looked up in PATH.
-    let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("ringkeeper")).display().to_string();
-    let journal = "journalctl --unit ringkeeper --lines 5000 --no-pager --output short-iso".split(' ');
-    let mut commands = vec![("journal", journal.map(str::to_owned).collect::<Vec<_>>())];
-    if let Some(file) = file.map(|file| file.display().to_string()) {
-        commands.push(("settings", vec![program.clone(), "config".to_owned(), file.clone()]));
-        commands.push(("doctor", vec![program, "doctor".to_owned(), "--writes".to_owned(), "0".to_owned(), file]));
-    }
-    let mut collected = Collected::default();
-    for (name, command) in commands {
-        match process::Command::new(&command[0]).args(&command[1..]).output() {
-            Ok(output) if output.stdout.starts_with(b"-- No entries") => {}
-            Ok(output) => {
-                let text = [output.stdout, output.stderr].concat();
-                collected.add(&format!("this-machine/{name}.txt"), String::from_utf8_lossy(&text).into_owned());
-            }
-            Err(error) => {
-                collected.record_missing(format!("{name} of this machine"), format!("{}: {error}", command[0]))
-            }
-        }
-    }
-    collected
 }

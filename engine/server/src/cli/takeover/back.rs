@@ -1,26 +1,22 @@
 //! `ringkeeper takeover back`: runs on the machine of a fenced ZooKeeper server. It permanently stops Ringkeeper from
 //! serving, and gives the old server everything that was written since the takeover.
 
+use super::download::{download_current_tree, download_final_tree};
+use super::flags::{Credentials, TO_HELP};
 use super::new_server::NewServer;
+use super::output::print_directory;
+use super::requests::sleep_with_jitter;
 use super::survey::Survey;
-use super::{Credentials, TO_HELP, sleep_with_jitter};
 use crate::cli::admin_client::{self, Address};
-use crate::cli::offline::give_to_owner;
+use crate::cli::offline::target::give_to_owner;
 use crate::cli::zookeeper_limits::{UnsupportedType, oversized_znode, unsupported_znode_types};
 use anyhow::Context as _;
 use clap::{ArgAction, Args};
-use ringkeeper_core::frame::{Frame, FrameBuf, FrameHeader, encode};
-use ringkeeper_core::ids::{SessionId, Tag, WallMs, Zxid};
 use ringkeeper_core::takeover::Fences;
-use ringkeeper_core::tree::{Applied, ENDED_PATH, Tree};
-use ringkeeper_core::txn::{self, TxnType, v1};
+use ringkeeper_core::tree::Tree;
 use ringkeeper_daemon::takeover::fence::{Fence, OldServer};
-use ringkeeper_daemon::takeover::record::is_successor;
-use ringkeeper_host::scratch::private_dir;
-use ringkeeper_offline::source::read_snapshot;
+use ringkeeper_daemon::takeover::ids::is_successor;
 use ringkeeper_offline::zookeeper::{VERSION, unresumable_sessions};
-use ringkeeper_txnlog::snapshot::snapshot_name;
-use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -53,8 +49,10 @@ pub(in crate::cli) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let server = OldServer::open(&arguments.file)?;
-    let (id, force) = (server.id(), arguments.force);
-    let fence = server.fence()?.with_context(|| format!("server {id} is not fenced: there is nothing to roll back"))?;
+    let id = server.id();
+    let force = arguments.force;
+    let fence =
+        server.read_fence()?.with_context(|| format!("server {id} is not fenced: there is nothing to roll back"))?;
     server.wait_until_stopped()?;
     let Arguments { credentials, to, .. } = arguments;
     let addresses = if to.is_empty() { credentials.addresses(&fence.recipients) } else { credentials.addresses(to) };
@@ -65,7 +63,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         wait_for_server(&mut survey, decided.as_ref(), |server| server.is_serving() || server.is_rolled_back())?;
     let has_stopped =
         survey.servers.iter().any(|server| server.address.authority == source.authority && server.is_rolled_back());
-    let tree = download_tree(&source, !has_stopped)?;
+    let tree = if has_stopped { download_final_tree(&source)? } else { download_current_tree(&source)? };
     check_state(&server, &tree, force)?;
     // Once Ringkeeper has stopped, aborting the rollback would not save any session.
     if !has_stopped && !arguments.expire_sessions {
@@ -87,24 +85,31 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         // Free the rehearsal tree before the final one is loaded.
         drop(tree);
         let source = stop_writes(&mut survey, decided.as_ref())?;
-        download_tree(&source, false).context("Ringkeeper has stopped: run this command again")?
+        download_final_tree(&source).context("Ringkeeper has stopped: run this command again")?
     };
     println!("stopped    Ringkeeper accepts no more writes");
-    let kept = server.replace(&tree).context("Ringkeeper has stopped: fix this, and run the command again")?;
+    replace_data(&server, &tree)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Replaces the data of the ZooKeeper server with the tree, and prints the result.
+fn replace_data(server: &OldServer, tree: &Tree) -> anyhow::Result<()> {
+    let id = server.id();
+    let kept = server.replace(tree).context("Ringkeeper has stopped: fix this, and run the command again")?;
     // The new files get the owner of the old ones, unless that was not permitted.
     if server.config.data.join(VERSION).metadata().is_ok_and(|metadata| metadata.uid() == 0) {
         give_to_owner(&server.config.data, &|name| name == VERSION);
     }
     println!("back       server {id} has {} znodes at {}: start ZooKeeper", tree.node_count(), tree.last_zxid());
-    super::print_directory(&server.config.data);
-    report_differences(&tree);
+    print_directory(&server.config.data);
+    report_differences(tree);
     for dir in kept {
         println!(
             "kept       {}: the server's previous data; remove it after you have verified the rollback",
             dir.display()
         );
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Permanently stops the writes of the ensemble. Returns a server that has applied the request.
@@ -160,7 +165,7 @@ fn wait_for_server(
             survey.error_suffix()
         );
         sleep_with_jitter();
-        survey.refresh("check")?;
+        survey.refresh()?;
     }
 }
 
@@ -200,37 +205,4 @@ fn report_differences(tree: &Tree) {
             "sessions   {expiring} of {all} will expire, because ZooKeeper does not accept their random passwords"
         );
     }
-}
-
-/// Downloads the current tree for a rehearsal, or else the final one. Removes the znode that marks the ensemble as
-/// stopped.
-fn download_tree(from: &Address, is_rehearsal: bool) -> anyhow::Result<Tree> {
-    let scratch = private_dir(&std::env::temp_dir(), "ringkeeper-back")?;
-    let command = if is_rehearsal { "takeover?state&rehearsal" } else { "takeover?state" };
-    let mut response = from.get(command)?.error_for_status()?;
-    let path = scratch.path().join(snapshot_name(response.last_zxid()?));
-    response.save(&mut File::create(&path)?, &mut |_| {})?;
-    let mut tree = read_snapshot(&path, &mut || ())?;
-    if tree.get(ENDED_PATH).is_some() {
-        delete_stop_marker(&mut tree)?;
-    }
-    Ok(tree)
-}
-
-/// Deletes [`ENDED_PATH`] by applying one more transaction.
-fn delete_stop_marker(tree: &mut Tree) -> anyhow::Result<()> {
-    let last = tree.last_zxid();
-    let mut frame = FrameBuf::new();
-    let header = FrameHeader {
-        zxid: Zxid(last.0 + 1),
-        prev_zxid: last,
-        session: SessionId::NONE,
-        wall: WallMs(0),
-        cxid: 0,
-        txn_type: TxnType::Delete as i32,
-        tag: Tag::NONE,
-    };
-    encode(&mut frame, &header, |out| txn::write_delete(out, &v1::Delete { path: ENDED_PATH }));
-    tree.apply(&Frame::trusted(&frame), &mut Applied::default())?;
-    Ok(())
 }

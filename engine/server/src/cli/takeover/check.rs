@@ -1,11 +1,13 @@
 //! `ringkeeper takeover check`: copies a ZooKeeper ensemble into memory, and reports what would affect a takeover.
 
-use crate::cli::offline::{Lockout, tree_summary};
+use super::old_status::{has_local_sessions, query_version};
+use crate::cli::offline::lockout::Lockout;
+use crate::cli::offline::tree::count_by_kind;
 use crate::cli::zookeeper_limits::DEFAULT_MAX_BUFFER;
 use anyhow::Context as _;
 use clap::Args;
-use ringkeeper_client::four_letter::{Fields, send_command};
-use ringkeeper_config::{Origin, origin};
+use ringkeeper_config::{Config, Origin, origin};
+use ringkeeper_connect::directories;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_daemon::takeover::dial::Dialler;
 use ringkeeper_daemon::takeover::follow::ORPHAN_TIMEOUT_MS;
@@ -13,19 +15,14 @@ use ringkeeper_daemon::takeover::members::OldMembers;
 use ringkeeper_daemon::takeover::old_ensemble::OldEnsemble;
 use ringkeeper_daemon::tls::TlsReloader;
 use ringkeeper_zookeeper_files::{into_tree, nodes};
-use ringkeeper_zookeeper_observer::{Joined, Learner, Start, State, Vote};
+use ringkeeper_zookeeper_observer::{Joined, Learner, Start, State};
 use std::collections::BTreeMap;
-use std::net::ToSocketAddrs as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// Observer ID of this command. It cannot clash with Ringkeeper's servers, whose IDs are at most 255.
 const OBSERVER_ID: u16 = 1000;
-const FOUR_LETTER_TIMEOUT: Duration = Duration::from_secs(2);
-/// A server with the default quorum port is assumed to have the default client port too.
-const DEFAULT_QUORUM_PORT: u16 = 2888;
-const DEFAULT_CLIENT_PORT: u16 = 2181;
 const SUPPORTED_SCHEMES: [&str; 5] = ["world", "digest", "ip", "x509", "sasl"];
 pub(super) const LOCAL_SESSIONS_WARNING: &str =
     "local sessions (localSessionsEnabled) are not replicated, and expire at the cutover: their clients must reconnect";
@@ -46,11 +43,11 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut max_buffer = DEFAULT_MAX_BUFFER;
     let old = match &arguments.file {
         Some(file) => {
-            let config = super::load_config(file)?;
+            let config = load_config(file)?;
             anyhow::ensure!(!config.takeover.is_empty(), "{}: takeover.from is not set", file.display());
             crate::cli::configure_kerberos(&config).iter().for_each(|warning| println!("{:<10} {warning}", "warning"));
             max_buffer = config.clients.max_frame as usize;
-            let tls = TlsReloader::begin(&config)?.for_peers();
+            let tls = TlsReloader::load(&config)?.for_peers();
             OldEnsemble::new(config.takeover.clone(), OBSERVER_ID, Dialler::new(&config, tls))
         }
         None => {
@@ -58,7 +55,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             OldEnsemble::new(from, OBSERVER_ID, Dialler::plain())
         }
     };
-    for (origin, vote) in old.servers.iter().zip(old.votes()) {
+    for (origin, vote) in old.servers.iter().zip(old.request_votes()) {
         match vote {
             Ok(vote) => println!("{:<10} {origin}   {}", role_name(vote.state), query_version(&vote, origin)),
             Err(error) => println!("{:<10} {origin}   {error}", "no reply"),
@@ -70,7 +67,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let (leader, stream, _) = old.connect_to_leader()?;
     // Join with zxid 0, as a learner without data.
     let Joined { start, epoch, membership, .. } =
-        Learner::join(stream, old.own, 0).with_context(|| format!("following {leader}"))?;
+        Learner::join(stream, old.observer_id, 0).with_context(|| format!("following {leader}"))?;
     let members = OldMembers::parse(&membership.unwrap_or_default());
     members.check_ids()?;
     let Start::State(mut state) = start else {
@@ -79,13 +76,8 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let digest = state.digest();
     state.adopt_orphans(ORPHAN_TIMEOUT_MS);
     let (tree, repairs) = into_tree(*state).context("Ringkeeper cannot load this tree")?;
-    let (summary, seconds) = (tree_summary(&tree), started_at.elapsed().as_secs_f64());
-    let [nodes, sessions, bytes] = ["nodes", "sessions", "bytes_of_paths_and_data"].map(|name| &summary[name]);
-    let [ephemeral, containers, with_ttl] = ["ephemeral_nodes", "containers", "ttl_nodes"].map(|name| &summary[name]);
-    let mib = bytes.as_f64().unwrap_or_default() / f64::from(1 << 20);
     println!("{:<10} {leader}, epoch {epoch}", "source");
-    println!("{:<10} {nodes} znodes, {sessions} sessions, {mib:.1} MiB in {seconds:.1} s", "copy");
-    println!("{:<10} {ephemeral} ephemeral, {containers} containers, {with_ttl} with a TTL", "");
+    print_size(&tree, started_at.elapsed());
     let is_same = tree.zookeeper_digest() == digest.value;
     anyhow::ensure!(is_same, "the copy differs from what the leader sent: please report this");
     print_acl_schemes(&tree);
@@ -101,6 +93,29 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     }
     println!("{:<10} nothing was changed", "ready");
     Ok(ExitCode::SUCCESS)
+}
+
+fn load_config(file: &Path) -> anyhow::Result<Config> {
+    let bytes = std::fs::read(file).with_context(|| file.display().to_string())?;
+    let mut inputs =
+        directories::command_inputs(Some((file.to_owned(), bytes)), Vec::new()).map_err(anyhow::Error::msg)?;
+    // On a ZooKeeper host, the other variables describe the old server.
+    inputs.env.retain(|(name, _)| directories::is_variable(name));
+    // No executors are started, so the number of cores does not matter.
+    match Config::load(&inputs, 1) {
+        Ok((config, _)) => Ok(config),
+        Err(problems) => anyhow::bail!("{}", problems.to_string().trim_start_matches("error: ").trim_end()),
+    }
+}
+
+fn print_size(tree: &Tree, copy_time: Duration) {
+    let (nodes, sessions, ephemeral) = (tree.node_count(), tree.session_count(), tree.ephemeral_count());
+    let kinds = count_by_kind(tree);
+    let [containers, with_ttl] = ["container", "ttl"].map(|kind| kinds.get(kind).copied().unwrap_or(0));
+    let mib = tree.approximate_data_size() as f64 / f64::from(1 << 20);
+    let seconds = copy_time.as_secs_f64();
+    println!("{:<10} {nodes} znodes, {sessions} sessions, {mib:.1} MiB in {seconds:.1} s", "copy");
+    println!("{:<10} {ephemeral} ephemeral, {containers} containers, {with_ttl} with a TTL", "");
 }
 
 /// Prints the ACL schemes in use, with a warning for each unsupported one.
@@ -140,12 +155,6 @@ fn client_warnings(tree: &Tree, members: &OldMembers, max_buffer: usize) -> Vec<
     warnings
 }
 
-/// Returns true if the server reports local sessions. It can do so only if it allows `mntr`.
-fn has_local_sessions(origin: &Origin, members: &OldMembers) -> bool {
-    let text = send_four_letter_word(origin, members, "mntr").unwrap_or_default();
-    Fields::from_mntr(&text).get("zk_local_sessions").is_some_and(|count| count != "0")
-}
-
 /// Counts ACL entries by scheme, ignoring open ACLs and the `/zookeeper` subtree.
 fn count_acl_schemes(tree: &Tree) -> BTreeMap<Box<str>, u64> {
     let mut schemes = BTreeMap::new();
@@ -164,53 +173,5 @@ fn role_name(state: State) -> &'static str {
         State::Following => "follower",
         State::Leading => "leader",
         State::Observing => "observer",
-    }
-}
-
-/// Returns the version that `srvr` reports, or else what the format of the vote implies.
-fn query_version(vote: &Vote, origin: &Origin) -> String {
-    let Some(membership) = &vote.membership else { return "3.4".to_owned() };
-    let text = send_four_letter_word(origin, &OldMembers::parse(membership), "srvr").unwrap_or_default();
-    let version = Fields::from_srvr(&text).version().and_then(|version| version.split(['-', ',']).next());
-    version.unwrap_or("3.5 or later").to_owned()
-}
-
-/// Sends a four-letter word to a server. Returns `None` if its client port is unknown or the request fails: the
-/// response only adds detail to the report.
-fn send_four_letter_word(origin: &Origin, members: &OldMembers, command: &str) -> Option<String> {
-    let has_ports = |address: &Origin| (address.quorum, address.election) == (origin.quorum, origin.election);
-    let port = members.servers.values().find(|member| member.addresses.iter().any(has_ports));
-    let port = port
-        .and_then(|member| member.client_port)
-        .or((origin.quorum == DEFAULT_QUORUM_PORT).then_some(DEFAULT_CLIENT_PORT))?;
-    (&*origin.host, port)
-        .to_socket_addrs()
-        .ok()?
-        .find_map(|address| send_command(address, command, FOUR_LETTER_TIMEOUT).ok())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::io::{self, Read as _};
-    use std::net::TcpListener;
-
-    /// Sends `srvr` to a server that responds with so many bytes, and returns the length of the result.
-    fn accepted_length(bytes: u64) -> Option<usize> {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let members = OldMembers::parse(&format!("server.1=127.0.0.1:2888:3888;{port}"));
-        std::thread::spawn(move || {
-            let (mut stream, _) = listener.accept()?;
-            stream.read_exact(&mut [0; 4])?;
-            io::copy(&mut io::repeat(b'x').take(bytes), &mut stream)
-        });
-        send_four_letter_word(&members.servers[&1].addresses[0], &members, "srvr").map(|response| response.len())
-    }
-
-    #[test]
-    fn an_oversized_four_letter_response_is_dropped() {
-        assert_eq!(accepted_length(1000), Some(1000));
-        assert_eq!(accepted_length(65 << 20), None);
     }
 }

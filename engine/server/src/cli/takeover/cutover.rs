@@ -1,10 +1,11 @@
 //! The second half of `takeover fence`: delivers the fence receipt to the new servers, proposes to complete the
 //! takeover, and waits until they serve.
 
-use super::new_server::NewServer;
-use super::requests::Request;
-use super::survey::{RoundOutcome, Survey};
-use super::{format_ids, ids_field, sleep_with_jitter};
+use super::new_server::{NewServer, ids_field};
+use super::output::format_ids;
+use super::requests::{Request, sleep_with_jitter};
+use super::round::{self, RoundOutcome};
+use super::survey::Survey;
 use ringkeeper_core::takeover::{Goal, Proposal};
 use ringkeeper_daemon::takeover::fence::{Fence, OldServer};
 use ringkeeper_daemon::takeover::log_end::LogEnd;
@@ -46,15 +47,15 @@ impl<'a> Cutover<'a> {
         let mut serving_since = None;
         loop {
             self.deliver_receipt()?;
-            self.survey.refresh("check")?;
+            self.survey.refresh()?;
             let survey = &self.survey;
             match survey.decided() {
-                Some(fences) => survey.announce(fences)?,
+                Some(fences) => round::announce(survey, fences)?,
                 None => {
                     if let RoundOutcome::Chosen(Proposal::Complete(fences)) =
-                        survey.decide(Goal::Complete, || Ok(()))?
+                        round::decide(survey, Goal::Complete, || Ok(()))?
                     {
-                        survey.announce(&fences)?;
+                        round::announce(survey, &fences)?;
                         continue;
                     }
                     self.check_completable()?;
@@ -105,17 +106,17 @@ impl<'a> Cutover<'a> {
         if self.last_failed_at.is_some_and(|last_failed_at| last_failed_at.elapsed() < RESEND_DELAY) {
             return Ok(());
         }
-        let responses = self.survey.post(|copy| {
-            if !copy.is_copying() {
+        let responses = self.survey.post(|server| {
+            if !server.is_copying() {
                 return None;
             }
-            let decision = copy.decision.as_ref()?;
+            let decision = server.decision.as_ref()?;
             let disk = decision.record.disk;
             if disks.get(&decision.server) != Some(&disk) || self.delivered.contains(&disk) {
                 return None;
             }
             // No log can complete an empty copy (zxid 0), so it gets only the last transaction.
-            let log = self.log.from(if copy.last_zxid() == 0 { i64::MAX } else { copy.last_zxid() });
+            let log = self.log.payloads_from(if server.last_zxid() == 0 { i64::MAX } else { server.last_zxid() });
             let body = Receipt { disk, ..self.receipt.clone() }.encode(log);
             Some(Request { query: String::new(), body: Some(body) })
         });
@@ -125,21 +126,22 @@ impl<'a> Cutover<'a> {
             }
             self.last_failed_at = Some(Instant::now());
         }
-        self.delivered.extend(responses.servers.iter().filter_map(|copy| Some(copy.decision.as_ref()?.record.disk)));
+        self.delivered
+            .extend(responses.servers.iter().filter_map(|server| Some(server.decision.as_ref()?.record.disk)));
         Ok(())
     }
 
-    /// Returns the other ZooKeeper servers whose fences the copies wait for.
+    /// Returns the other ZooKeeper servers whose fences the new servers wait for.
     fn unfenced_servers(&self) -> Vec<i64> {
-        let has_copy_and_receipt = |copy: &&NewServer| {
+        let has_copy_and_receipt = |server: &&NewServer| {
             let has_receipt =
-                copy.decision.as_ref().is_some_and(|decision| decision.progress.held.contains(&self.fence.id()));
-            copy.has_copy() && has_receipt
+                server.decision.as_ref().is_some_and(|decision| decision.progress.held.contains(&self.fence.id()));
+            server.has_copy() && has_receipt
         };
-        let copies = || self.survey.servers.iter().filter(has_copy_and_receipt);
+        let receipt_holders = || self.survey.servers.iter().filter(has_copy_and_receipt);
         let majority_has_all_fences = self
             .survey
-            .is_majority(|copy| has_copy_and_receipt(&copy) && ids_field(&copy.status, "missing").is_empty());
+            .is_majority(|server| has_copy_and_receipt(&server) && ids_field(&server.status, "missing").is_empty());
         let holds_undone_fence =
             self.survey.replies().iter().any(|reply| !reply.held.iter().all(|id| reply.votes.counts(*id)));
         let is_waiting = (!majority_has_all_fences || holds_undone_fence)
@@ -147,18 +149,19 @@ impl<'a> Cutover<'a> {
         if !is_waiting {
             return Vec::new();
         }
-        let missing = copies().flat_map(|copy| ids_field(&copy.status, "missing"));
+        let missing = receipt_holders().flat_map(|server| ids_field(&server.status, "missing"));
         missing.collect::<BTreeSet<i64>>().into_iter().collect()
     }
 
-    /// Returns an error if too many copies cannot be completed.
+    /// Fails if at least half of the new voters report that their data cannot be completed.
     fn check_completable(&self) -> anyhow::Result<()> {
-        let is_stuck = |copy: &NewServer| copy.status["contradiction"].is_string();
+        let is_stuck = |server: &NewServer| server.status["contradiction"].is_string();
         if self.survey.count_voters(is_stuck) * 2 < self.survey.voter_count() {
             return Ok(());
         }
-        let reason =
-            |copy: &NewServer| Some(format!("{}: {}", copy.address.authority, copy.status["contradiction"].as_str()?));
+        let reason = |server: &NewServer| {
+            Some(format!("{}: {}", server.address.authority, server.status["contradiction"].as_str()?))
+        };
         let reasons: Vec<String> = self.survey.servers.iter().filter_map(reason).collect();
         anyhow::bail!(
             "Ringkeeper has not taken over ({}). Fix that and run this command again on each machine, or return to \

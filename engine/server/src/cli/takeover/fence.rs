@@ -3,14 +3,17 @@
 //! voters are fenced.
 
 use super::cutover::Cutover;
+use super::flags::{Credentials, TO_HELP};
 use super::new_server::NewServer;
+use super::output::print_directory;
 use super::survey::Survey;
-use super::{Credentials, TO_HELP, preflight, undo};
+use super::undo::Revocation;
+use super::{preflight, undo};
 use anyhow::Context as _;
 use clap::{ArgAction, Args};
 use ringkeeper_daemon::takeover::fence::{Fence, OldServer};
+use ringkeeper_daemon::takeover::ids::{ensemble_id, random};
 use ringkeeper_daemon::takeover::receipt::Receipt;
-use ringkeeper_daemon::takeover::record::{ensemble_id, random};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -51,7 +54,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     }
     let without: BTreeSet<i64> = arguments.without.iter().copied().collect();
     // A takeover that an earlier release has begun can still be completed.
-    if server.fence()?.is_none() {
+    if server.read_fence()?.is_none() {
         server.config.members.check_ids()?;
     }
     preflight::check_lost_servers(&server, &without)?;
@@ -59,7 +62,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     // Fail before anything is written if the epochs cannot be read.
     server.epochs()?;
     let mut survey = Survey::collect(arguments.credentials.addresses(&arguments.to)?)?;
-    let existing_fence = server.fence()?;
+    let existing_fence = server.read_fence()?;
     let is_decided =
         existing_fence.as_ref().zip(survey.decided()).is_some_and(|(fence, fences)| fences.contains(&fence.id()));
     // The takeover is complete, and takeover.from has been removed: there is nothing left to send.
@@ -84,17 +87,13 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         return dry_run(&server, &survey);
     }
     preflight::wait_until_stopped(&server, &mut survey)?;
-    // The copies have moved on while ZooKeeper was stopping.
-    survey.refresh("check")?;
+    // The new servers have replicated more transactions while ZooKeeper was stopping.
+    survey.refresh()?;
     let last_written_at = server.last_written()?;
     let mut log = preflight::read_log_end(&server, &survey)?;
     let mut fence = match existing_fence {
-        Some(fence) if !fence.is_undoing => fence,
-        // Finish an interrupted undo first. If it succeeds, the old fence is void, and a new ID is needed.
-        Some(mut fence) => match undo::revoke(&server, &mut fence, &mut survey, false)? {
-            true => Fence { recipients: fence.recipients, ..Fence::new(random(), ensemble) },
-            false => fence,
-        },
+        Some(fence) if fence.is_undoing => finish_undo(&server, fence, &mut survey)?,
+        Some(fence) => fence,
         None => Fence { after: survey.decided().map(ensemble_id), ..Fence::new(random(), ensemble) },
     };
     fence.recipients.extend(arguments.to.iter().cloned());
@@ -121,9 +120,19 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         copied: survey.servers.iter().map(NewServer::last_zxid).max().unwrap_or(0),
     };
     println!("fenced     server {} (epoch {epoch}, 0x{:x})", server.id(), log.last);
-    super::print_directory(&server.config.data);
+    print_directory(&server.config.data);
     Cutover::new(&server, fence, receipt, log, survey).run()?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Finishes an interrupted undo, and returns the fence to continue with. A revoked fence is replaced by one with a new
+/// ID.
+fn finish_undo(server: &OldServer, mut fence: Fence, survey: &mut Survey) -> anyhow::Result<Fence> {
+    let force = false;
+    Ok(match undo::revoke(server, &mut fence, survey, force)? {
+        Revocation::Revoked => Fence { recipients: fence.recipients, ..Fence::new(random(), fence.ensemble) },
+        Revocation::TakenOver => fence,
+    })
 }
 
 fn dry_run(server: &OldServer, survey: &Survey) -> anyhow::Result<ExitCode> {

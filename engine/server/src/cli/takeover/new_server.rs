@@ -1,10 +1,11 @@
 //! Interprets the takeover status of one Ringkeeper server. Its *copy* is its replica of ZooKeeper's data.
 
-use super::zxid_field;
 use crate::cli::admin_client::Address;
 use ringkeeper_core::takeover::Fences;
 use ringkeeper_core::text::ErrorPhrase;
-use ringkeeper_daemon::takeover::record::{DecisionState, is_successor};
+use ringkeeper_daemon::takeover::decision::DecisionState;
+use ringkeeper_daemon::takeover::ids::is_successor;
+use ringkeeper_daemon::takeover::status::lag;
 use serde_json::Value;
 
 /// A new server that has responded.
@@ -65,4 +66,20 @@ impl NewServer {
         let is_intact = self.status["digests_differ_since"].is_null() && self.status["cannot_store"] != true;
         self.is_copying() && self.last_zxid() > 0 && is_intact
     }
+}
+
+/// Reads a hexadecimal zxid from a status. A server that reports none has no transactions, which is zxid 0.
+pub(super) fn zxid_field(status: &Value, name: &str) -> i64 {
+    let text = status[name].as_str().and_then(|text| text.strip_prefix("0x"));
+    text.and_then(|hex| i64::from_str_radix(hex, 16).ok()).unwrap_or(0)
+}
+
+/// Reads a list of server IDs from a status. It is empty if the field is missing.
+pub(super) fn ids_field(status: &Value, name: &str) -> Vec<i64> {
+    status[name].as_array().into_iter().flatten().filter_map(Value::as_i64).collect()
+}
+
+/// Returns the number of transactions by which a server is behind ZooKeeper's leader.
+pub(super) fn replication_lag(status: &Value) -> i64 {
+    lag(zxid_field(status, "last_zxid"), zxid_field(status, "proposed_zxid"))
 }

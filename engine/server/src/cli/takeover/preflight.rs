@@ -1,7 +1,7 @@
 //! Everything that `takeover fence` checks before it writes. All but [`wait_until_stopped`] works while ZooKeeper runs.
 
-use super::format_ids;
 use super::new_server::NewServer;
+use super::output::format_ids;
 use super::survey::Survey;
 use anyhow::Context as _;
 use ringkeeper_config::origin::origin;
@@ -49,7 +49,8 @@ pub(super) fn check_new_servers(survey: &Survey) -> anyhow::Result<String> {
 
 /// Checks the servers that are declared lost.
 pub(super) fn check_lost_servers(server: &OldServer, lost: &BTreeSet<i64>) -> anyhow::Result<()> {
-    let (members, voters) = (&server.config.members, server.config.members.voters());
+    let members = &server.config.members;
+    let voters = members.voters();
     if lost.is_empty() {
         return Ok(());
     }
@@ -69,7 +70,7 @@ pub(super) fn check_lost_servers(server: &OldServer, lost: &BTreeSet<i64>) -> an
 
 /// Reads the end of the server's log, and checks that it belongs to the history that was copied.
 pub(super) fn read_log_end(server: &OldServer, survey: &Survey) -> anyhow::Result<LogEnd> {
-    let copied_zxids = survey.servers.iter().filter(|copy| copy.has_copy()).map(NewServer::last_zxid);
+    let copied_zxids = survey.servers.iter().filter(|new_server| new_server.has_copy()).map(NewServer::last_zxid);
     let marks: Vec<_> = survey.decision_states().flat_map(|decision| decision.progress.marks.clone()).collect();
     // Read from the copy that is furthest behind. Without a copy, only the last transaction is needed.
     let log = LogEnd::read(&server.dirs()?, copied_zxids.min().unwrap_or(i64::MAX), &marks)?;
@@ -84,9 +85,12 @@ pub(super) fn read_log_end(server: &OldServer, survey: &Survey) -> anyhow::Resul
         }
         _ => {}
     }
-    let fits_in_receipt = |copy: &NewServer| {
-        copy.has_copy()
-            && log.from(copy.last_zxid()).map(|payload| payload.len() as u64 + LENGTH_PREFIX_BYTES).sum::<u64>()
+    let fits_in_receipt = |new_server: &NewServer| {
+        new_server.has_copy()
+            && log
+                .payloads_from(new_server.last_zxid())
+                .map(|payload| payload.len() as u64 + LENGTH_PREFIX_BYTES)
+                .sum::<u64>()
                 < MAX_RECEIPT_BYTES
     };
     anyhow::ensure!(
@@ -111,8 +115,9 @@ pub(super) fn wait_until_stopped(server: &OldServer, survey: &mut Survey) -> any
     };
     let started_at = Instant::now();
     loop {
-        survey.refresh("probe")?;
-        let probes: Vec<_> = survey.servers.iter().filter_map(|copy| copy.status["running"].as_array()).collect();
+        survey.probe_zookeeper()?;
+        let probes: Vec<_> =
+            survey.servers.iter().filter_map(|new_server| new_server.status["running"].as_array()).collect();
         anyhow::ensure!(
             !probes.is_empty(),
             "no new server can check that ZooKeeper has stopped{}",

@@ -1,11 +1,14 @@
-//! Sends the admin command `takeover` to several servers in parallel.
+//! Sends the admin command `takeover` to the new servers.
 
 use super::new_server::NewServer;
 use crate::cli::admin_client::{self, Address, Body};
-use crate::cli::offline::is_io_error;
+use serde_json::Value;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 use std::{io, thread};
+
+const MIN_RETRY_DELAY_MS: u64 = 5;
+const RETRY_JITTER_MS: u64 = 20;
 
 const UNAUTHORIZED: u16 = 401;
 const FORBIDDEN: u16 = 403;
@@ -80,22 +83,35 @@ pub(super) fn post_all(requests: Vec<(Address, Request)>, grace: Option<Duration
 }
 
 fn post(to: &Address, Request { query, body }: Request) -> Result<NewServer, PostError> {
-    let (command, name) = (format!("takeover?{query}"), || to.authority.clone());
+    let command = format!("takeover?{query}");
+    let name = || to.authority.clone();
     let response = match admin_client::request(to, "POST", &command, body.map(Body::bytes), &mut |_| {}) {
         Ok(response) => response,
         // A socket reports its timeout as `WouldBlock`.
-        Err(error) if is_io_error(&error, io::ErrorKind::WouldBlock) => {
+        Err(error) if error.downcast_ref().map(io::Error::kind) == Some(io::ErrorKind::WouldBlock) => {
             return Err(PostError { http_status: None, error: anyhow::anyhow!("{}: no response in time", name()) });
         }
         Err(error) => return Err(PostError { http_status: None, error }),
     };
     let http_status = response.status;
     let status = match response.error_for_status().and_then(admin_client::HttpResponse::json) {
-        // Release 0.1 has accepted the credentials, and takes the request for a receipt.
-        Err(_) if http_status == LENGTH_REQUIRED => super::fetch_status(to),
+        // Release 0.1 expects a receipt in every POST. It has accepted the credentials, so its status is fetched.
+        Err(_) if http_status == LENGTH_REQUIRED => fetch_status(to),
         status => status,
     };
     status
         .map(|status| NewServer::new(to.clone(), status))
         .map_err(|error| PostError { http_status: Some(http_status), error: error.context(name()) })
+}
+
+/// Fetches a server's takeover status.
+pub(super) fn fetch_status(server: &Address) -> anyhow::Result<Value> {
+    server.get("takeover")?.error_for_status()?.json()
+}
+
+/// Sleeps before a retry. The jitter keeps concurrent commands from preempting each other's ballots forever.
+pub(super) fn sleep_with_jitter() {
+    thread::sleep(Duration::from_millis(
+        MIN_RETRY_DELAY_MS + ringkeeper_daemon::takeover::ids::random() % RETRY_JITTER_MS,
+    ));
 }

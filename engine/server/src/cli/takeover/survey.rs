@@ -1,11 +1,11 @@
-//! Polls the new servers, and runs the Paxos-style rounds in which they decide to complete or undo a takeover.
+//! The takeover status of all new servers, kept current by polling.
 
 use super::new_server::NewServer;
-use super::requests::{Request, RoundResponses, post_all};
+use super::requests::{Request, RoundResponses, post_all, sleep_with_jitter};
 use crate::cli::admin_client::Address;
-use ringkeeper_core::takeover::{Ballot, Blocked, Fences, Goal, Proposal, Reply, Round};
+use ringkeeper_core::takeover::{Fences, Reply};
+use ringkeeper_daemon::takeover::decision::DecisionState;
 use ringkeeper_daemon::takeover::fence::Fence;
-use ringkeeper_daemon::takeover::record::{DecisionState, Vote};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -33,12 +33,6 @@ pub(super) struct Survey {
     is_starting: bool,
 }
 
-/// The result of [`Survey::decide`].
-pub(super) enum RoundOutcome {
-    Chosen(Proposal),
-    Blocked(Blocked),
-}
-
 impl Survey {
     pub(super) fn from_servers(servers: Vec<NewServer>) -> Survey {
         Survey { servers, ..Survey::default() }
@@ -51,16 +45,25 @@ impl Survey {
     pub(super) fn collect(addresses: Vec<Address>) -> anyhow::Result<Survey> {
         let mut survey = Survey { addresses, ..Survey::default() };
         let started_at = Instant::now();
-        survey.refresh("check")?;
+        survey.refresh()?;
         while survey.is_starting && !survey.is_majority(|_| true) && started_at.elapsed() < STARTUP_TIMEOUT {
-            super::sleep_with_jitter();
-            survey.refresh("check")?;
+            sleep_with_jitter();
+            survey.refresh()?;
         }
         Ok(survey)
     }
 
-    /// Polls all servers again, with the query `check` or `probe`.
-    pub(super) fn refresh(&mut self, query: &str) -> anyhow::Result<()> {
+    /// Polls all servers again.
+    pub(super) fn refresh(&mut self) -> anyhow::Result<()> {
+        self.poll("check")
+    }
+
+    /// As [`Survey::refresh`], but each server also probes which ZooKeeper servers are running.
+    pub(super) fn probe_zookeeper(&mut self) -> anyhow::Result<()> {
+        self.poll("probe")
+    }
+
+    fn poll(&mut self, query: &str) -> anyhow::Result<()> {
         let requests = self
             .addresses
             .iter()
@@ -91,7 +94,7 @@ impl Survey {
     /// Polls again. From now on, slow servers get the full response timeout instead of the grace period.
     pub(super) fn wait_for_all(&mut self) -> anyhow::Result<()> {
         self.waits_for_all = true;
-        self.refresh("check")
+        self.refresh()
     }
 
     /// Fails if a server's release does not support the decision protocol.
@@ -102,7 +105,7 @@ impl Survey {
         anyhow::bail!("{} runs an older release: upgrade it, or use its program for this", old.address.authority)
     }
 
-    /// Sends a request to each server for which there is one.
+    /// Posts to each server for which `request` returns a request.
     pub(super) fn post(&self, request: impl Fn(&NewServer) -> Option<Request>) -> RoundResponses {
         let requests = self.servers.iter().filter_map(|server| Some((server.address.clone(), request(server)?)));
         post_all(requests.collect(), (!self.waits_for_all).then_some(GRACE_PERIOD))
@@ -136,9 +139,11 @@ impl Survey {
         self.count_voters(predicate) * 2 > self.voter_count()
     }
 
-    /// Fails if the copies lack different ACLs. Each ZooKeeper server loses its own, and may reuse their numbers later.
+    /// Fails if the servers disagree about which ACLs are missing. They may have replicated different ZooKeeper
+    /// servers, each of which can lose other ACLs and later reuse their IDs.
     pub(super) fn check_lost_acls(&self) -> anyhow::Result<()> {
-        let copies = self.servers.iter().filter(|server| server.has_copy()).filter_map(|copy| copy.decision.as_ref());
+        let copies =
+            self.servers.iter().filter(|server| server.has_copy()).filter_map(|server| server.decision.as_ref());
         let hashes: BTreeSet<Option<u64>> = copies.map(|decision| decision.record.lost_acls).collect();
         anyhow::ensure!(
             hashes.len() <= 1,
@@ -166,48 +171,6 @@ impl Survey {
         for decision in self.decision_states() {
             disks.entry(decision.server).or_insert(decision.record.disk);
         }
-    }
-
-    /// Sends the decision to the servers that have not learned it.
-    pub(super) fn announce(&self, fences: &Fences) -> anyhow::Result<()> {
-        self.vote(&Vote::Learn(fences.clone()), |decision| decision.record.votes.decided.is_none()).map(drop)
-    }
-
-    /// Sends one message of a round. Returns the replies of the voters that have granted it.
-    fn vote(&self, vote: &Vote, is_recipient: impl Fn(&DecisionState) -> bool) -> anyhow::Result<Vec<Reply>> {
-        let body = serde_json::to_vec(vote)?;
-        let responses = self.post(|server| {
-            let decision = server.decision.as_ref().filter(|decision| is_recipient(decision))?;
-            Some(Request { query: format!("vote={}", decision.record.disk), body: Some(body.clone()) })
-        });
-        let granted = responses.servers.iter().filter(|server| server.status["granted"] == true);
-        Ok(granted.filter_map(|server| server.decision.as_ref()?.reply()).collect())
-    }
-
-    /// Runs one round. `before_proposal` is called before any server can accept it. [`Blocked::NoMajority`] may also
-    /// mean that another command was faster.
-    pub(super) fn decide(
-        &self,
-        goal: Goal,
-        before_proposal: impl FnOnce() -> anyhow::Result<()>,
-    ) -> anyhow::Result<RoundOutcome> {
-        let (round, known) = (Round { voters: self.voter_count(), goal }, self.replies());
-        // A round that cannot succeed would only disturb those of other commands.
-        if let Err(blocked) = round.propose(&known) {
-            return Ok(RoundOutcome::Blocked(blocked));
-        }
-        let ballot: Ballot = known.iter().map(|reply| reply.votes.promised).max().unwrap_or(0) + 1;
-        let proposal = match round.propose(&self.vote(&Vote::Prepare(ballot), |_| true)?) {
-            Ok(proposal) => proposal,
-            Err(blocked) => return Ok(RoundOutcome::Blocked(blocked)),
-        };
-        before_proposal()?;
-        let vote = match &proposal {
-            Proposal::Complete(fences) => Vote::Complete(ballot, fences.clone()),
-            Proposal::Undo(fence) => Vote::Undo(ballot, *fence),
-        };
-        let is_chosen = round.is_chosen(&proposal, &self.vote(&vote, |_| true)?);
-        Ok(if is_chosen { RoundOutcome::Chosen(proposal) } else { RoundOutcome::Blocked(Blocked::NoMajority) })
     }
 
     /// Describes the servers that did not respond, as the end of a sentence.

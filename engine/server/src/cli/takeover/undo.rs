@@ -1,9 +1,11 @@
 //! `ringkeeper takeover fence --undo`: removes a fence, once a majority of the new servers has agreed never to take
 //! over with it.
 
+use super::flags::Credentials;
 use super::new_server::NewServer;
-use super::survey::{RoundOutcome, Survey};
-use super::{Credentials, sleep_with_jitter};
+use super::requests::sleep_with_jitter;
+use super::round::{self, RoundOutcome};
+use super::survey::Survey;
 use ringkeeper_core::takeover::{Blocked, Goal};
 use ringkeeper_daemon::takeover::fence::{Fence, OldServer};
 use std::process::ExitCode;
@@ -20,9 +22,9 @@ pub(super) fn run(
     to: &[String],
     force: bool,
 ) -> anyhow::Result<ExitCode> {
-    let Some(mut fence) = server.fence()? else {
+    let Some(mut fence) = server.read_fence()? else {
         // An interrupted command may have left part of a fence.
-        server.remove()?;
+        server.remove_fence()?;
         println!("undone     server {} is not fenced", server.id());
         return Ok(ExitCode::SUCCESS);
     };
@@ -32,37 +34,52 @@ pub(super) fn run(
         survey.wait_for_all()?;
     }
     survey.check_release()?;
-    anyhow::ensure!(revoke(server, &mut fence, &mut survey, force)?, ALREADY_TAKEN_OVER);
+    let revocation = revoke(server, &mut fence, &mut survey, force)?;
+    anyhow::ensure!(revocation == Revocation::Revoked, ALREADY_TAKEN_OVER);
     if force {
         for error in &survey.errors {
             eprintln!("warning: {error}: this server must never start again with its data");
         }
     }
-    server.remove()?;
+    server.remove_fence()?;
     println!("undone     start ZooKeeper server {}", server.id());
     Ok(ExitCode::SUCCESS)
 }
 
-/// Gets the new servers to agree that the fence is void. Returns false if they have decided to take over.
-pub(super) fn revoke(server: &OldServer, fence: &mut Fence, survey: &mut Survey, force: bool) -> anyhow::Result<bool> {
+/// The result of [`revoke`].
+#[derive(PartialEq, Eq)]
+pub(super) enum Revocation {
+    Revoked,
+    /// The fence must stay, because the new servers have decided to take over, or may have.
+    TakenOver,
+}
+
+/// Gets the new servers to agree that the fence is void.
+pub(super) fn revoke(
+    server: &OldServer,
+    fence: &mut Fence,
+    survey: &mut Survey,
+    force: bool,
+) -> anyhow::Result<Revocation> {
     let is_legacy_fence = fence.disks.is_none();
     for _ in 0..MAX_ROUNDS {
         // A nonzero ensemble ID means that the server belongs to an ensemble. That may result from this fence if the
         // decision is unknown: release 0.1 recorded none, and with `force` the servers that have it may be down.
-        let may_be_successor = |copy: &NewServer| (force || is_legacy_fence) && copy.status["ensemble_id"] != 0;
+        let may_be_successor =
+            |new_server: &NewServer| (force || is_legacy_fence) && new_server.status["ensemble_id"] != 0;
         if survey.decided().is_some() || survey.servers.iter().any(may_be_successor) {
-            return Ok(false);
+            return Ok(Revocation::TakenOver);
         }
         survey.record_disks(fence);
         // With `force`, only the servers that respond have to agree.
         let only = force.then(|| survey.replies().iter().map(|reply| reply.server).collect());
         let goal = Goal::Undo { fence: fence.id(), disks: fence.disks.clone().unwrap_or_default(), only };
-        match survey.decide(goal, || server.write_fence(&Fence { is_undoing: true, ..fence.clone() }))? {
-            RoundOutcome::Chosen(_) => return Ok(true),
-            RoundOutcome::Blocked(Blocked::Committed) => return Ok(false),
+        match round::decide(survey, goal, || server.write_fence(&Fence { is_undoing: true, ..fence.clone() }))? {
+            RoundOutcome::Chosen(_) => return Ok(Revocation::Revoked),
+            RoundOutcome::Blocked(Blocked::Committed) => return Ok(Revocation::TakenOver),
             RoundOutcome::Blocked(_) => sleep_with_jitter(),
         }
-        survey.refresh("check")?;
+        survey.refresh()?;
     }
     anyhow::bail!(
         "a majority of the new servers must agree to the undo, with the data directories that they had at the fence: \

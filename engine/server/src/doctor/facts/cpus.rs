@@ -1,7 +1,7 @@
 //! Facts about the CPUs: how many are usable, how busy they are, and their power management.
 
 use super::files::parse_range_list;
-use ringkeeper_host::cgroup::{quota, throttled};
+use ringkeeper_host::cgroup::{cpu_quota, throttled_periods};
 use ringkeeper_host::procfs::{Files, status_field};
 use serde::Serialize;
 
@@ -52,8 +52,8 @@ impl Cpus {
         Cpus {
             allowed: status_field(&status, "Cpus_allowed_list").map(parse_range_list).unwrap_or_default(),
             isolated: read_list(&format!("{cpu}/isolated")),
-            quota: quota(files),
-            throttled: throttled(files),
+            quota: cpu_quota(files),
+            throttled: throttled_periods(files),
             governors: read_governors(files, &online),
             wake_up_us: max_exit_latency_us(files),
             nodes: read_list("/sys/devices/system/node/online").len(),
@@ -112,11 +112,11 @@ fn parse_steal_percent(text: &str) -> Option<f64> {
     (all > 0.0).then(|| steal / all * 100.0)
 }
 
-/// Adds up the interrupts of devices, by CPU: the lines that begin with a number. The head has one column for each
+/// Adds up the interrupts of devices, by CPU: the lines that begin with a number. The header has one column for each
 /// CPU.
 fn count_device_interrupts(text: &str) -> Vec<u64> {
     let mut lines = text.lines();
-    let cpus = lines.next().map_or(0, |head| head.split_ascii_whitespace().count());
+    let cpus = lines.next().map_or(0, |header| header.split_ascii_whitespace().count());
     let mut sums = vec![0; cpus];
     let named = lines.filter_map(|line| line.split_once(':'));
     for (_, counts) in named.filter(|(name, _)| name.trim().parse::<u32>().is_ok()) {

@@ -1,14 +1,4 @@
-//! Path lookup, and parsers for value formats that several files in /proc and /sys share.
-
-use ringkeeper_host::procfs::Files;
-use std::path::Path;
-
-/// Returns the nearest existing directory: `dir` itself, or one above it.
-pub(in crate::doctor) fn nearest_existing_dir(files: &dyn Files, dir: &str) -> Option<String> {
-    let mut paths = Path::new(dir).ancestors().filter_map(Path::to_str).filter(|path| !path.is_empty());
-    // A relative path of which no part exists is below the current directory.
-    paths.find_map(|path| files.resolve(path)).or_else(|| files.resolve("."))
-}
+//! Parsers for value formats that several files in /proc and /sys share.
 
 /// Parses a list such as `0-3,8`. Malformed parts are skipped.
 pub(super) fn parse_range_list(list: &str) -> Vec<usize> {
@@ -30,26 +20,17 @@ pub(super) fn selected_option(text: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::facts::Recorded;
-    use ringkeeper_host::procfs::Host;
-
-    const TREE: &str = "@ /sys/a/b\n one \n@ /sys/link -> /sys/a\n@ /sys/empty\n\n";
 
     #[test]
-    fn recorded_files_are_read_as_real_ones() {
-        let files = Recorded::parse(TREE);
-        assert_eq!(files.text("/sys/link/b").as_deref(), Some("one"));
-        assert_eq!((files.text("/sys/empty"), files.text("/sys/none")), (None, None));
-        assert_eq!(files.names("/sys"), ["a", "empty", "link"]);
-        assert_eq!(files.resolve("/sys/link").as_deref(), Some("/sys/a"));
-        assert_eq!(files.resolve("/sys/none"), None);
+    fn cpu_lists_are_parsed() {
+        assert_eq!(parse_range_list("0-2,8\n"), [0, 1, 2, 8]);
+        assert!(parse_range_list("").is_empty() && parse_range_list("x-y,-").is_empty());
+        assert!(parse_range_list("0-99999999999").len() <= 8192);
     }
 
     #[test]
-    fn the_nearest_directory_that_exists_is_found() {
-        let files = Recorded::parse(TREE);
-        assert_eq!(nearest_existing_dir(&files, "/sys/a/x/y").as_deref(), Some("/sys/a"));
-        assert_eq!(nearest_existing_dir(&files, "/nothing").as_deref(), Some("/"));
-        assert!(nearest_existing_dir(&Host, "nothing/here").is_some(), "the current directory");
+    fn selected_sysfs_option_is_the_one_in_brackets() {
+        assert_eq!(selected_option("always [madvise] never").as_deref(), Some("madvise"));
+        assert_eq!((selected_option("none"), selected_option("]x[")), (None, None));
     }
 }

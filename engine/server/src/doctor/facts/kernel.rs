@@ -1,4 +1,4 @@
-//! Facts about the kernel: its version, io_uring, the clock, and whether this is a container or a virtual machine.
+//! Facts about the kernel that the server would run on.
 
 use ringkeeper_daemon::executor;
 use ringkeeper_host::procfs::{Files, status_field};
@@ -25,7 +25,8 @@ pub(in crate::doctor) struct Kernel {
 #[derive(Clone, Debug, Default, Serialize)]
 pub(in crate::doctor) struct Uring {
     /// The `errno` of the failed io_uring probe; `None` if it succeeded, or has not run.
-    pub refused: Option<i32>,
+    #[serde(rename = "refused")]
+    pub errno: Option<i32>,
     /// `kernel.io_uring_disabled`: 0 allows all users, 1 only a group, 2 none.
     pub disabled: Option<u64>,
     /// `kernel.io_uring_group`.
@@ -56,7 +57,7 @@ impl Kernel {
             version: release.as_deref().and_then(parse_version),
             release,
             uring: Uring {
-                refused: None,
+                errno: None,
                 disabled: files.number("/proc/sys/kernel/io_uring_disabled"),
                 group: files.text("/proc/sys/kernel/io_uring_group"),
                 seccomp: status_field(&status, "Seccomp").is_some_and(|mode| mode != "0"),
@@ -74,7 +75,7 @@ impl Kernel {
 
     /// Adds the facts that need system calls.
     pub(super) fn probe(&mut self) {
-        self.uring.refused = executor::uring_refusal();
+        self.uring.errno = executor::uring_refusal();
         self.clock.read_ns = Some(measure_clock_read_ns());
         self.clock.synchronised = is_clock_synchronised();
     }

@@ -13,7 +13,8 @@ pub(in crate::doctor) struct Limits {
     /// Open files; `None` is no limit.
     pub open_files: Option<u64>,
     /// Highest possible limit on open files, `fs.nr_open`.
-    pub most_open_files: Option<u64>,
+    #[serde(rename = "most_open_files")]
+    pub nr_open: Option<u64>,
     /// Systemd unit that starts the server, if there is one.
     pub unit: Option<Unit>,
 }
@@ -36,11 +37,7 @@ pub(in crate::doctor) enum UnitLimit {
 
 impl Limits {
     pub(super) fn read(files: &dyn Files, unit: &str) -> Limits {
-        Limits {
-            unit: Unit::read(files, unit),
-            most_open_files: files.number("/proc/sys/fs/nr_open"),
-            ..Limits::default()
-        }
+        Limits { unit: Unit::read(files, unit), nr_open: files.number("/proc/sys/fs/nr_open"), ..Limits::default() }
     }
 
     pub(super) fn probe(&mut self) {

@@ -1,8 +1,8 @@
 //! Facts about memory: how much a server can use, swap, and transparent huge pages.
 
 use super::files::selected_option;
-use ringkeeper_host::cgroup::{MEMORY, memory};
-use ringkeeper_host::procfs::{Files, kib};
+use ringkeeper_host::cgroup::memory_threshold;
+use ringkeeper_host::procfs::{Files, field_bytes};
 use serde::Serialize;
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -26,12 +26,12 @@ pub(in crate::doctor) struct Memory {
 impl Memory {
     pub(super) fn read(files: &dyn Files) -> Memory {
         let text = files.text("/proc/meminfo").unwrap_or_default();
-        let bytes = |name| kib(&text, name);
+        let bytes = |name| field_bytes(&text, name);
         let pages = |name: &str| selected_option(&files.text(&format!("/sys/kernel/mm/transparent_hugepage/{name}"))?);
         Memory {
             total: bytes("MemTotal"),
             available: bytes("MemAvailable"),
-            limit: memory(files, &MEMORY),
+            limit: memory_threshold(files),
             swap: bytes("SwapTotal"),
             swappiness: files.number("/proc/sys/vm/swappiness"),
             huge_pages: pages("enabled"),

@@ -1,14 +1,16 @@
 //! Collects facts about the host. Those that the host does not expose are left empty.
 //!
 //! Each `read` function uses only files such as those in /proc and /sys, which tests replace with fixtures. Each
-//! `probe` function uses system calls. The field names are the keys of `doctor --json`, and must stay stable.
+//! `probe` function uses system calls. The serialized names are the keys of `doctor --json`, and must stay stable.
 
 mod cpus;
+mod devices;
 mod files;
 mod kernel;
 mod limits;
 mod memory;
 mod network;
+mod peers;
 #[cfg(test)]
 mod recorded;
 mod requirements;
@@ -17,7 +19,8 @@ mod storage;
 pub(super) use cpus::Cpus;
 pub(super) use kernel::Kernel;
 pub(super) use limits::{Unit, UnitLimit};
-pub(super) use network::{Listener, Peer, Reachability};
+pub(super) use network::Listener;
+pub(super) use peers::{Peer, Reachability};
 #[cfg(test)]
 pub(super) use recorded::Recorded;
 pub(super) use requirements::Requirements;
@@ -34,11 +37,12 @@ use serde::Serialize;
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Facts {
     /// What the configuration requires of the host.
-    pub wanted: Requirements,
+    #[serde(rename = "wanted")]
+    pub requirements: Requirements,
     pub certificates: Certificates,
     pub kernel: Kernel,
-    /// The CPUs.
-    pub processors: Cpus,
+    #[serde(rename = "processors")]
+    pub cpus: Cpus,
     pub memory: Memory,
     /// Directories of data and log; one entry if they are the same.
     pub storage: Vec<Storage>,
@@ -51,20 +55,20 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    pub(super) fn read(files: &dyn Files, wanted: Requirements, unit: &str) -> Facts {
-        let (data, log) = (&wanted.data_dir, &wanted.log_dir);
+    pub(super) fn read(files: &dyn Files, requirements: Requirements, unit: &str) -> Facts {
+        let (data, log) = (&requirements.data_dir, &requirements.log_dir);
         let storage = match data == log {
             true => vec![Storage::read(files, "data and log", data)],
             false => vec![Storage::read(files, "data", data), Storage::read(files, "log", log)],
         };
         Facts {
             kernel: Kernel::read(files),
-            processors: Cpus::read(files),
+            cpus: Cpus::read(files),
             memory: Memory::read(files),
             storage,
             limits: Limits::read(files, unit),
             network: Network::read(files),
-            wanted,
+            requirements,
             ..Facts::default()
         }
     }
@@ -98,16 +102,8 @@ pub(crate) struct Certificates {
 
 #[cfg(test)]
 mod tests {
-    use super::files::{parse_range_list, selected_option};
     use super::*;
-    use ringkeeper_host::cgroup::{MEMORY, memory, quota, throttled};
-
-    #[test]
-    fn cpu_lists_are_parsed() {
-        assert_eq!(parse_range_list("0-2,8\n"), [0, 1, 2, 8]);
-        assert!(parse_range_list("").is_empty() && parse_range_list("x-y,-").is_empty());
-        assert!(parse_range_list("0-99999999999").len() <= 8192);
-    }
+    use ringkeeper_host::cgroup::{cpu_quota, memory_threshold, throttled_periods};
 
     #[test]
     fn smallest_limit_of_all_ancestor_cgroups_applies() {
@@ -117,7 +113,10 @@ mod tests {
              @ /sys/fs/cgroup/kubepods/pod1/c/memory.max\n2147483648\n@ /sys/fs/cgroup/kubepods/memory.max\nmax\n\
              @ /sys/fs/cgroup/kubepods/pod1/c/cpu.stat\nusage_usec 7\nnr_periods 9\nnr_throttled 4\n",
         );
-        assert_eq!((quota(&files), memory(&files, &MEMORY), throttled(&files)), (Some(1.5), Some(2 << 30), Some(4)));
+        assert_eq!(
+            (cpu_quota(&files), memory_threshold(&files), throttled_periods(&files)),
+            (Some(1.5), Some(2 << 30), Some(4))
+        );
     }
 
     #[test]
@@ -128,18 +127,12 @@ mod tests {
              @ /sys/fs/cgroup/cpu/docker/cpu.cfs_quota_us\n50000\n@ /sys/fs/cgroup/cpu/docker/cpu.cfs_period_us\n100000\n\
              @ /sys/fs/cgroup/memory/docker/x/memory.limit_in_bytes\n9223372036854771712\n",
         );
-        assert_eq!((quota(&files), memory(&files, &MEMORY), throttled(&files)), (Some(0.5), None, None));
+        assert_eq!((cpu_quota(&files), memory_threshold(&files), throttled_periods(&files)), (Some(0.5), None, None));
     }
 
     #[test]
     fn no_cgroups_means_no_limits() {
         let files = Recorded::parse("");
-        assert_eq!((quota(&files), memory(&files, &MEMORY), throttled(&files)), (None, None, None));
-    }
-
-    #[test]
-    fn selected_sysfs_option_is_the_one_in_brackets() {
-        assert_eq!(selected_option("always [madvise] never").as_deref(), Some("madvise"));
-        assert_eq!((selected_option("none"), selected_option("]x[")), (None, None));
+        assert_eq!((cpu_quota(&files), memory_threshold(&files), throttled_periods(&files)), (None, None, None));
     }
 }

@@ -14,10 +14,10 @@ impl Recorded {
     pub(in crate::doctor) fn parse(text: &str) -> Recorded {
         let mut recorded = Recorded::default();
         for entry in format!("\n{text}").split("\n@ ").skip(1) {
-            let (head, text) = entry.split_once('\n').unwrap_or((entry, ""));
-            match head.split_once(" -> ") {
+            let (header, text) = entry.split_once('\n').unwrap_or((entry, ""));
+            match header.split_once(" -> ") {
                 Some((path, target)) => recorded.links.insert(path.to_owned(), target.to_owned()),
-                None => recorded.texts.insert(head.to_owned(), text.to_owned()),
+                None => recorded.texts.insert(header.to_owned(), text.to_owned()),
             };
         }
         recorded
@@ -29,13 +29,13 @@ impl Recorded {
         self
     }
 
-    fn follow(&self, path: &str) -> String {
+    fn follow_link(&self, path: &str) -> String {
         let link = self.links.iter().find(|(link, _)| path == *link || path.starts_with(&format!("{link}/")));
         link.map_or_else(|| path.to_owned(), |(link, target)| format!("{target}{}", &path[link.len()..]))
     }
 
-    fn below(&self, dir: &str) -> BTreeSet<String> {
-        let prefix = format!("{}/", self.follow(dir).trim_end_matches('/'));
+    fn child_names(&self, dir: &str) -> BTreeSet<String> {
+        let prefix = format!("{}/", self.follow_link(dir).trim_end_matches('/'));
         let all = self.texts.keys().chain(self.links.keys());
         let rest = all.filter_map(|path| path.strip_prefix(&prefix)?.split('/').next());
         rest.map(str::to_owned).collect()
@@ -44,17 +44,32 @@ impl Recorded {
 
 impl Files for Recorded {
     fn text(&self, path: &str) -> Option<String> {
-        let text = self.texts.get(&self.follow(path))?.trim();
+        let text = self.texts.get(&self.follow_link(path))?.trim();
         (!text.is_empty()).then(|| text.to_owned())
     }
 
     fn names(&self, dir: &str) -> Vec<String> {
-        self.below(dir).into_iter().collect()
+        self.child_names(dir).into_iter().collect()
     }
 
     fn resolve(&self, path: &str) -> Option<String> {
-        let path = self.follow(path);
-        let exists = self.texts.contains_key(&path) || path == "/" || !self.below(&path).is_empty();
+        let path = self.follow_link(path);
+        let exists = self.texts.contains_key(&path) || path == "/" || !self.child_names(&path).is_empty();
         exists.then_some(path)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recorded_files_are_read_as_real_ones() {
+        let files = Recorded::parse("@ /sys/a/b\n one \n@ /sys/link -> /sys/a\n@ /sys/empty\n\n");
+        assert_eq!(files.text("/sys/link/b").as_deref(), Some("one"));
+        assert_eq!((files.text("/sys/empty"), files.text("/sys/none")), (None, None));
+        assert_eq!(files.names("/sys"), ["a", "empty", "link"]);
+        assert_eq!(files.resolve("/sys/link").as_deref(), Some("/sys/a"));
+        assert_eq!(files.resolve("/sys/none"), None);
     }
 }

@@ -5,13 +5,15 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// The field names are keys of `doctor --json`, and must stay stable.
+/// The serialized names are keys of `doctor --json`, and must stay stable.
 #[derive(Clone, Debug, Serialize)]
 pub(in crate::doctor) struct Requirements {
     /// Errors of the configuration, with which the server would not start.
-    pub refused: Vec<String>,
+    #[serde(rename = "refused")]
+    pub config_errors: Vec<String>,
     /// Warnings about the configuration.
-    pub warned: Vec<String>,
+    #[serde(rename = "warned")]
+    pub config_warnings: Vec<String>,
     pub data_dir: PathBuf,
     pub log_dir: PathBuf,
     /// The value of `log.driver`.
@@ -29,23 +31,26 @@ pub(in crate::doctor) struct Requirements {
     /// Number of other members of the ensemble.
     pub peers: usize,
     /// Lower bound of the failure-detection timeout.
-    pub silence_min_ms: u64,
+    #[serde(rename = "silence_min_ms")]
+    pub min_failure_timeout_ms: u64,
     /// Upper bound of the failure-detection timeout.
-    pub silence_max_ms: u64,
+    #[serde(rename = "silence_max_ms")]
+    pub max_failure_timeout_ms: u64,
     /// Number of connections that the server must be able to accept; `None` if it is not limited.
     pub connections: Option<u32>,
     /// Length of the queue of connections that are not yet accepted.
     pub backlog: u32,
     /// Effective value of every setting; empty if the configuration is invalid. Secrets are masked.
-    pub in_force: BTreeMap<String, String>,
+    #[serde(rename = "in_force")]
+    pub effective: BTreeMap<String, String>,
 }
 
 impl Default for Requirements {
     /// Returns the values that are assumed without a valid configuration: a standalone server with default settings.
     fn default() -> Requirements {
         Requirements {
-            refused: Vec::new(),
-            warned: Vec::new(),
+            config_errors: Vec::new(),
+            config_warnings: Vec::new(),
             data_dir: PathBuf::from("/var/lib/ringkeeper"),
             log_dir: PathBuf::from("/var/lib/ringkeeper"),
             driver: driver_name(DriverKind::Auto),
@@ -55,11 +60,11 @@ impl Default for Requirements {
             segment_bytes: 64 << 20,
             history_bytes: 0,
             peers: 0,
-            silence_min_ms: 170,
-            silence_max_ms: 1500,
+            min_failure_timeout_ms: 170,
+            max_failure_timeout_ms: 1500,
             connections: None,
             backlog: ringkeeper_net::DEFAULT_BACKLOG.unsigned_abs(),
-            in_force: BTreeMap::new(),
+            effective: BTreeMap::new(),
         }
     }
 }
@@ -72,7 +77,7 @@ impl Requirements {
 
     /// Returns true if the setting `runtime` selects glommio; false if the configuration is invalid.
     pub(in crate::doctor) fn uses_glommio(&self) -> bool {
-        let runtime = self.in_force.get(keys::RUNTIME.name);
+        let runtime = self.effective.get(keys::RUNTIME.name);
         runtime.is_some_and(|name| ["glommio", "io_uring"].iter().any(|known| name.eq_ignore_ascii_case(known)))
     }
 
@@ -81,7 +86,7 @@ impl Requirements {
         let ensemble = config.ensemble.as_ref();
         let millis = |time: std::time::Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         Requirements {
-            warned: problems.warnings.iter().map(ToString::to_string).collect(),
+            config_warnings: problems.warnings.iter().map(ToString::to_string).collect(),
             data_dir: config.data.dir.clone(),
             log_dir: config.data.log_dir.clone(),
             driver: driver_name(config.log.driver),
@@ -91,11 +96,13 @@ impl Requirements {
             segment_bytes: config.log.segment_bytes,
             history_bytes: ensemble.map_or(0, |ensemble| ensemble.history_bytes),
             peers: ensemble.map_or(0, |ensemble| ensemble.members.len().saturating_sub(1)),
-            silence_min_ms: ensemble.map_or(defaults.silence_min_ms, |ensemble| millis(ensemble.silence_min)),
-            silence_max_ms: ensemble.map_or(defaults.silence_max_ms, |ensemble| millis(ensemble.silence_max)),
+            min_failure_timeout_ms: ensemble
+                .map_or(defaults.min_failure_timeout_ms, |ensemble| millis(ensemble.silence_min)),
+            max_failure_timeout_ms: ensemble
+                .map_or(defaults.max_failure_timeout_ms, |ensemble| millis(ensemble.silence_max)),
             connections: config.limits.connections,
             backlog: config.clients.backlog.unwrap_or(defaults.backlog),
-            in_force: config.settings.effective().into_iter().map(|setting| (setting.name, setting.value)).collect(),
+            effective: config.settings.effective().into_iter().map(|setting| (setting.name, setting.value)).collect(),
             ..defaults
         }
     }
@@ -103,8 +110,8 @@ impl Requirements {
     /// Uses default settings, so that the host and these directories can be checked despite the errors.
     pub(in crate::doctor) fn from_invalid_config(problems: &Problems, data_dir: &Path, log_dir: &Path) -> Requirements {
         Requirements {
-            refused: problems.errors.iter().map(ToString::to_string).collect(),
-            warned: problems.warnings.iter().map(ToString::to_string).collect(),
+            config_errors: problems.errors.iter().map(ToString::to_string).collect(),
+            config_warnings: problems.warnings.iter().map(ToString::to_string).collect(),
             data_dir: data_dir.to_owned(),
             log_dir: log_dir.to_owned(),
             ..Requirements::default()

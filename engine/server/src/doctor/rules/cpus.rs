@@ -16,7 +16,7 @@ const MIN_CORES_TO_BALANCE: usize = 4;
 const MIN_REPORTED_STEAL_PERCENT: f64 = 0.5;
 
 pub(super) fn cores(facts: &Facts) -> Vec<CheckResult> {
-    let (cpus, usable) = (&facts.processors, facts.processors.usable());
+    let (cpus, usable) = (&facts.cpus, facts.cpus.usable());
     if cpus.online.is_empty() {
         return Vec::new();
     }
@@ -37,12 +37,12 @@ pub(super) fn cores(facts: &Facts) -> Vec<CheckResult> {
 }
 
 pub(super) fn quota(facts: &Facts) -> Vec<CheckResult> {
-    let Some(quota) = facts.processors.quota else { return vec![CheckResult::ok("none")] };
+    let Some(quota) = facts.cpus.quota else { return vec![CheckResult::ok("none")] };
     let impact = "a cgroup that exhausts its CPU quota is throttled for the rest of the period, typically up to 100 \
                ms: responses are delayed, and a leader can be declared failed";
     let fix = "use CPU weights instead of quotas: CPUWeight= in the systemd unit; in Kubernetes, a CPU request \
                   without a limit";
-    let result = match facts.processors.throttled {
+    let result = match facts.cpus.throttled {
         Some(times) if times > 0 => {
             CheckResult::warning(format!("{quota:.1} CPUs; the cgroup was throttled {times} times"))
         }
@@ -53,7 +53,7 @@ pub(super) fn quota(facts: &Facts) -> Vec<CheckResult> {
 }
 
 pub(super) fn other_load(facts: &Facts) -> Vec<CheckResult> {
-    let cpus = &facts.processors;
+    let cpus = &facts.cpus;
     let load = cpus.load.map(|load| format!("load average {load:.1} on {} cores", cpus.online.len()));
     let pressure = cpus.pressure.map(|pressure| format!("CPU pressure {pressure:.0} % over the last minute"));
     let stolen = cpus
@@ -72,7 +72,7 @@ pub(super) fn other_load(facts: &Facts) -> Vec<CheckResult> {
 }
 
 pub(super) fn frequency(facts: &Facts) -> Vec<CheckResult> {
-    let governors = &facts.processors.governors;
+    let governors = &facts.cpus.governors;
     if governors.is_empty() {
         return vec![CheckResult::ok("not reported, which is normal in a virtual machine")];
     }
@@ -86,7 +86,7 @@ pub(super) fn frequency(facts: &Facts) -> Vec<CheckResult> {
 }
 
 pub(super) fn idle_states(facts: &Facts) -> Vec<CheckResult> {
-    let Some(us) = facts.processors.wake_up_us else { return Vec::new() };
+    let Some(us) = facts.cpus.wake_up_us else { return Vec::new() };
     let found = format!("the deepest state has an exit latency of {us} µs");
     let impact = "a single write wakes a core several times in a row on each server, and each wake-up can add this \
                latency";
@@ -95,7 +95,7 @@ pub(super) fn idle_states(facts: &Facts) -> Vec<CheckResult> {
 }
 
 pub(super) fn numa(facts: &Facts) -> Vec<CheckResult> {
-    let cpus = &facts.processors;
+    let cpus = &facts.cpus;
     if cpus.nodes <= 1 {
         return vec![CheckResult::ok("one node")];
     }
@@ -109,7 +109,7 @@ pub(super) fn numa(facts: &Facts) -> Vec<CheckResult> {
 }
 
 pub(super) fn interrupts(facts: &Facts) -> Vec<CheckResult> {
-    let (cpus, counts) = (&facts.processors, &facts.processors.interrupts);
+    let (cpus, counts) = (&facts.cpus, &facts.cpus.interrupts);
     let (total, busiest) = (counts.iter().sum::<u64>(), counts.iter().max().copied().unwrap_or(0));
     if counts.len() < 2 || total < MIN_INTERRUPT_SAMPLE {
         return Vec::new();

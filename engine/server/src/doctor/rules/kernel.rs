@@ -18,7 +18,7 @@ pub(super) fn version(facts: &Facts) -> Vec<CheckResult> {
     let result = if version < MIN_URING_VERSION {
         uring_unavailable(facts, format!("{release}, which lacks required io_uring features (added in 5.8)"))
             .with_fix("upgrade the kernel; all supported distributions provide 5.8 or later")
-    } else if version < CGROUP_ACCOUNTING_VERSION && facts.wanted.uses_glommio() {
+    } else if version < CGROUP_ACCOUNTING_VERSION && facts.requirements.uses_glommio() {
         CheckResult::note(format!("{release}, which is older than 5.12"))
             .because("io_uring rings count as locked memory on this kernel, so RLIMIT_MEMLOCK must be higher")
             .with_fix(
@@ -33,7 +33,7 @@ pub(super) fn version(facts: &Facts) -> Vec<CheckResult> {
 
 /// Reports that io_uring cannot be used. That is an error only if the configuration requires it.
 pub(super) fn uring_unavailable(facts: &Facts, found: impl Into<String>) -> CheckResult {
-    if facts.wanted.requires_uring() {
+    if facts.requirements.requires_uring() {
         CheckResult::error(found).because("runtime or log.driver requires io_uring, so the server will not start")
     } else {
         CheckResult::note(found).because("without io_uring, a thread writes the log, which uses more CPU time")
@@ -42,8 +42,8 @@ pub(super) fn uring_unavailable(facts: &Facts, found: impl Into<String>) -> Chec
 
 pub(super) fn uring(facts: &Facts) -> Vec<CheckResult> {
     let uring = &facts.kernel.uring;
-    let result = match (uring.refused, uring.disabled) {
-        _ if facts.wanted.driver == "thread" && !facts.wanted.requires_uring() => {
+    let result = match (uring.errno, uring.disabled) {
+        _ if facts.requirements.driver == "thread" && !facts.requirements.requires_uring() => {
             CheckResult::ok("not used: log.driver=thread")
         }
         // The probe succeeded, but io_uring is restricted to one group. The default, -1, means no group.

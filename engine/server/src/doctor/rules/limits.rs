@@ -1,9 +1,9 @@
 //! Rules about limits of the process, and about the unit that starts the server.
 
-use super::bytes;
 use super::kernel::{CGROUP_ACCOUNTING_VERSION, RAISE_MEMLOCK, uring_unavailable};
 use crate::doctor::facts::{Facts, Unit, UnitLimit};
 use crate::doctor::finding::CheckResult;
+use crate::doctor::units::bytes;
 use ringkeeper_runtime::MEMLOCK_BYTES;
 
 /// Recommended limit if connections are unlimited. With fewer descriptors, one leaking client could exhaust them.
@@ -21,10 +21,11 @@ fn effective_limit(facts: &Facts, key: &str, process_limit: Option<u64>) -> (Opt
 }
 
 pub(super) fn locked_memory(facts: &Facts) -> Vec<CheckResult> {
-    if !facts.wanted.uses_glommio() {
+    if !facts.requirements.uses_glommio() {
         return vec![CheckResult::ok("required only with runtime=glommio")];
     }
-    let executors = 1 + u64::from(facts.wanted.client_cores) + u64::from(facts.wanted.has_link_executor);
+    // One executor orders the writes; the others are optional.
+    let executors = 1 + u64::from(facts.requirements.client_cores) + u64::from(facts.requirements.has_link_executor);
     // Only old kernels count the rings, which need the same amount again.
     let required =
         MEMLOCK_BYTES * executors * if facts.kernel.version < Some(CGROUP_ACCOUNTING_VERSION) { 2 } else { 1 };
@@ -37,9 +38,9 @@ pub(super) fn locked_memory(facts: &Facts) -> Vec<CheckResult> {
 
 pub(super) fn open_files(facts: &Facts) -> Vec<CheckResult> {
     let (limit, origin) = effective_limit(facts, "LimitNOFILE", facts.limits.open_files);
-    let limit = limit.or(facts.limits.most_open_files);
+    let limit = limit.or(facts.limits.nr_open);
     let Some(limit) = limit else { return Vec::new() };
-    let required = facts.wanted.connections.map_or(MIN_OPEN_FILES, |n| u64::from(n) + RESERVED_FILES);
+    let required = facts.requirements.connections.map_or(MIN_OPEN_FILES, |n| u64::from(n) + RESERVED_FILES);
     if limit >= required {
         return vec![CheckResult::ok(format!("limit {limit} {origin}, for connections and files"))];
     }

@@ -1,9 +1,9 @@
 //! Rules about the measured write latency of the transaction log.
 
-use super::format_micros;
 use crate::doctor::facts::Facts;
 use crate::doctor::finding::CheckResult;
 use crate::doctor::timing::{Percentiles, Timing};
+use crate::doctor::units::format_micros;
 
 /// Above this median, the disk dominates the latency of writes.
 const SLOW_P50_US: f64 = 5_000.0;
@@ -46,7 +46,7 @@ fn check_latency(facts: &Facts, driver: &str, times: Percentiles) -> CheckResult
     let impact = "a durable write is acknowledged only after an fsync on a quorum, so disk latency adds to every write";
     let fix = "put the transaction log (dataLogDir) on a device with power-loss protection (enterprise NVMe), \
                   where an fsync takes 20 to 50 µs";
-    if max > facts.wanted.silence_min_ms as f64 * 1e3 && facts.wanted.peers > 0 {
+    if max > facts.requirements.min_failure_timeout_ms as f64 * 1e3 && facts.requirements.peers > 0 {
         return CheckResult::warning(found)
             .because("a stall of this length delays writes whenever a quorum needs this disk")
             .with_fix("check for other I/O on the disk (iostat -x 1), or for a failing disk (smartctl -a, dmesg)")

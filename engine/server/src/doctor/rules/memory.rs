@@ -1,8 +1,8 @@
 //! Rules about memory.
 
-use super::bytes;
 use crate::doctor::facts::Facts;
 use crate::doctor::finding::CheckResult;
+use crate::doctor::units::bytes;
 
 /// Resident memory of a node with 100 bytes of data (bench-results/README.md).
 const NODE_BYTES: u64 = 258;
@@ -12,12 +12,12 @@ const BASE_BYTES: u64 = 128 << 20;
 const MIN_NODE_CAPACITY: u64 = 100_000;
 
 pub(super) fn capacity(facts: &Facts) -> Vec<CheckResult> {
-    let (memory, requirements) = (&facts.memory, &facts.wanted);
+    let (memory, requirements) = (&facts.memory, &facts.requirements);
     let Some(usable) = memory.usable() else { return Vec::new() };
     let base = BASE_BYTES + requirements.history_bytes;
     // Client executors need a second copy of the tree's index. Doubling is an upper bound.
-    let copies = if requirements.client_cores > 0 { 2 } else { 1 };
-    let nodes = usable.saturating_sub(base) / (NODE_BYTES * copies);
+    let index_count = if requirements.client_cores > 0 { 2 } else { 1 };
+    let nodes = usable.saturating_sub(base) / (NODE_BYTES * index_count);
     let origin = if memory.limit == Some(usable) { "within the cgroup limit" } else { "available" };
     let found = format!("{} {origin}", bytes(usable));
     let impact = "the entire data tree is held in memory; if the kernel's OOM killer terminates the server, all its \

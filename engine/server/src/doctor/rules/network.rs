@@ -1,8 +1,9 @@
 //! Rules about listening ports, and about connectivity to the other servers.
 
-use super::{TIMEOUT_STEP_MS, format_micros};
+use super::TIMEOUT_STEP_MS;
 use crate::doctor::facts::{Facts, Listener, Peer, Reachability, Requirements};
 use crate::doctor::finding::CheckResult;
+use crate::doctor::units::format_micros;
 
 /// A slower lookup suggests a remote or unresponsive name server.
 const SLOW_DNS_US: f64 = 200_000.0;
@@ -24,7 +25,7 @@ pub(super) fn listening_ports(facts: &Facts) -> Vec<CheckResult> {
 }
 
 fn check_listener(listener: &Listener, server_pid: Option<u32>) -> CheckResult {
-    let Listener { purpose, address, port, refused: bind_error, taken: is_in_use } = listener;
+    let Listener { purpose, address, port, bind_error, is_in_use } = listener;
     match (bind_error, server_pid) {
         (None, _) => CheckResult::ok(format!("{address} is available for {purpose}")),
         (Some(_), Some(pid)) if *is_in_use => {
@@ -52,7 +53,7 @@ fn check_listener(listener: &Listener, server_pid: Option<u32>) -> CheckResult {
 
 pub(super) fn listen_backlog(facts: &Facts) -> Vec<CheckResult> {
     let Some(somaxconn) = facts.network.somaxconn else { return Vec::new() };
-    let backlog = u64::from(facts.wanted.backlog);
+    let backlog = u64::from(facts.requirements.backlog);
     let found = format!("net.core.somaxconn={somaxconn}, the server requests {backlog}");
     let impact = "when a server fails, all its clients reconnect to the others at once; connections that overflow the \
                backlog are delayed by a second or more";
@@ -61,7 +62,7 @@ pub(super) fn listen_backlog(facts: &Facts) -> Vec<CheckResult> {
 }
 
 pub(super) fn peers(facts: &Facts) -> Vec<CheckResult> {
-    facts.network.peers.iter().map(|peer| check_peer(peer, &facts.wanted)).collect()
+    facts.network.peers.iter().map(|peer| check_peer(peer, &facts.requirements)).collect()
 }
 
 fn check_peer(peer: &Peer, requirements: &Requirements) -> CheckResult {
@@ -89,11 +90,11 @@ fn check_peer(peer: &Peer, requirements: &Requirements) -> CheckResult {
                 )
                 .with_fix("add the addresses to /etc/hosts, or run a caching resolver on this host")
         }
-        _ if peer.required_timeout_ms(requirements) > requirements.silence_max_ms => {
+        _ if peer.required_timeout_ms(requirements) > requirements.max_failure_timeout_ms => {
             CheckResult::warning(format!("{name}{rtt_suffix}"))
                 .because(format!(
                     "with ensemble.silence.max.ms={}, a few lost packets are enough to declare this peer failed",
-                    requirements.silence_max_ms
+                    requirements.max_failure_timeout_ms
                 ))
                 .with_fix(format!(
                     "ensemble.silence.max.ms={}",

@@ -1,9 +1,9 @@
 //! Rules about the file systems, devices and free space of the data and log directories.
 
-use super::bytes;
 use crate::doctor::Severity;
 use crate::doctor::facts::{Facts, Storage};
 use crate::doctor::finding::CheckResult;
+use crate::doctor::units::bytes;
 use ringkeeper_daemon::directory::Mount;
 use ringkeeper_txnlog::space::RESERVE_SEGMENTS;
 
@@ -74,8 +74,8 @@ fn check_each_directory(facts: &Facts, mut rule: impl FnMut(&Storage) -> Option<
 }
 
 pub(super) fn directory(facts: &Facts) -> Vec<CheckResult> {
-    check_each_directory(facts, |Storage { dir, examined, exists, not_writable, in_use_by, .. }| {
-        Some(match (not_writable, in_use_by) {
+    check_each_directory(facts, |Storage { dir, examined, exists, write_error, in_use_by, .. }| {
+        Some(match (write_error, in_use_by) {
             (Some(reason), _) => CheckResult::error(format!("{examined}: {reason}"))
                 .because(
                     "the current user cannot write to this directory; this may be expected if the server runs as \
@@ -92,7 +92,7 @@ pub(super) fn directory(facts: &Facts) -> Vec<CheckResult> {
 }
 
 pub(super) fn file_system(facts: &Facts) -> Vec<CheckResult> {
-    let durable = facts.wanted.durable;
+    let durable = facts.requirements.durable;
     check_each_directory(facts, |storage| storage.mount.as_ref().map(|mount| check_mount(mount, durable)))
 }
 
@@ -193,9 +193,10 @@ pub(super) fn space(facts: &Facts) -> Vec<CheckResult> {
         }
         // A new snapshot is written before an old one is removed, so it needs extra space.
         let snapshots = storage.snapshot.unwrap_or(0) * 2;
-        let (segment, reserve) = (facts.wanted.segment_bytes, RESERVE_SEGMENTS * facts.wanted.segment_bytes);
+        let segment = facts.requirements.segment_bytes;
+        let reserve = RESERVE_SEGMENTS * segment;
         // The space of an existing log is reused.
-        let required = (segment * MIN_SEGMENTS).saturating_sub(storage.log).max(reserve) + snapshots;
+        let required = (segment * MIN_SEGMENTS).saturating_sub(storage.log_bytes).max(reserve) + snapshots;
         let impact = "when space is low, the server deletes old snapshots and transaction logs early; when the disk is \
                    full, it rejects writes and continues to serve reads";
         Some(if free < required {

@@ -15,8 +15,8 @@ fn machine(text: &str) -> Facts {
     of(&Recorded::parse(text), Requirements::default())
 }
 
-fn of(files: &Recorded, wanted: Requirements) -> Facts {
-    let mut facts = Facts::read(files, wanted, UNIT);
+fn of(files: &Recorded, requirements: Requirements) -> Facts {
+    let mut facts = Facts::read(files, requirements, UNIT);
     // Facts that only trying shows, as on a machine without problems.
     facts.kernel.clock.read_ns = Some(25.0);
     facts.kernel.clock.synchronised = Some(true);
@@ -39,15 +39,15 @@ fn concerns(facts: &Facts) -> Vec<String> {
 fn says(facts: &Facts, check: &str) -> (Severity, String) {
     let all: Vec<_> = findings(facts).into_iter().filter(|finding| finding.check == check).collect();
     let worst = all.iter().map(|finding| finding.result.severity).max();
-    let text = all.iter().map(|f| format!("{} {} {}\n", f.result.found, f.result.why, f.result.remedy.join(" ")));
+    let text = all.iter().map(|f| format!("{} {} {}\n", f.result.found, f.result.why, f.result.fixes.join(" ")));
     (worst.unwrap_or_else(|| panic!("{check} says nothing")), text.collect())
 }
 
 #[test]
 fn recorded_machines_get_the_expected_findings() {
     assert_eq!(concerns(&machine(VIRTUAL_MACHINE)), Vec::<String>::new());
-    let wanted = Requirements { log_dir: "/srv/log".into(), ..Requirements::default() };
-    assert_eq!(concerns(&of(&Recorded::parse(ARM), wanted)), Vec::<String>::new());
+    let requirements = Requirements { log_dir: "/srv/log".into(), ..Requirements::default() };
+    assert_eq!(concerns(&of(&Recorded::parse(ARM), requirements)), Vec::<String>::new());
     let pod =
         ["note container", "note cores", "warning quota", "warning other load", "error room", "warning file system"];
     assert_eq!(concerns(&machine(POD)), pod);
@@ -80,7 +80,7 @@ fn every_problem_has_a_reason_and_from_warning_on_a_fix() {
         for finding in findings(&machine(text)) {
             let result = &finding.result;
             assert_eq!(result.severity > Ok, !result.why.is_empty(), "{finding:?}");
-            assert!(result.severity < Warning || !result.remedy.is_empty(), "{finding:?}");
+            assert!(result.severity < Warning || !result.fixes.is_empty(), "{finding:?}");
         }
     }
 }
@@ -113,11 +113,11 @@ fn an_active_tuned_profile_must_have_its_effect() {
 fn unavailable_io_uring_is_explained_by_cause() {
     let case = |errno: i32, disabled: Option<u64>, seccomp: bool, expected: &str| {
         let mut facts = machine(VIRTUAL_MACHINE);
-        (facts.kernel.uring.refused, facts.kernel.uring.disabled) = (Some(errno), disabled);
+        (facts.kernel.uring.errno, facts.kernel.uring.disabled) = (Some(errno), disabled);
         facts.kernel.uring.seccomp = seccomp;
         let (severity, text) = says(&facts, "io_uring");
         assert!(severity == Note && text.contains(expected), "{errno} {disabled:?} {seccomp}: {text}");
-        facts.wanted.driver = "uring-dsync";
+        facts.requirements.driver = "uring-dsync";
         assert_eq!(says(&facts, "io_uring").0, Error, "without it the server does not start");
     };
     case(libc::EPERM, Some(2), false, "sysctl -w kernel.io_uring_disabled=0");
@@ -131,7 +131,7 @@ fn unavailable_io_uring_is_explained_by_cause() {
 }
 
 fn on(runtime: &str) -> Requirements {
-    Requirements { in_force: [("runtime".to_owned(), runtime.to_owned())].into(), ..Requirements::default() }
+    Requirements { effective: [("runtime".to_owned(), runtime.to_owned())].into(), ..Requirements::default() }
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn memory_check_accounts_for_history_and_tree_copies() {
     let with = |limit: u64, client_cores: u16, history_bytes: u64| {
         let mut facts = machine(VIRTUAL_MACHINE);
         facts.memory.limit = Some(limit);
-        (facts.wanted.client_cores, facts.wanted.history_bytes) = (client_cores, history_bytes);
+        (facts.requirements.client_cores, facts.requirements.history_bytes) = (client_cores, history_bytes);
         says(&facts, "room")
     };
     assert_eq!(with(128 << 20, 0, 0).0, Error);
@@ -193,10 +193,10 @@ fn file_system_severity_depends_on_type_and_barriers() {
 #[test]
 fn directory_permissions_lock_and_direct_io_are_checked() {
     let mut facts = machine(VIRTUAL_MACHINE);
-    facts.storage[0].not_writable = Some("Permission denied".into());
+    facts.storage[0].write_error = Some("Permission denied".into());
     let (severity, text) = says(&facts, "directory");
     assert!(severity == Error && text.contains("sudo -u ringkeeper") && text.contains("install -d"), "{text}");
-    facts.storage[0].not_writable = None;
+    facts.storage[0].write_error = None;
     facts.storage[0].in_use_by = Some(4711);
     assert_eq!(says(&facts, "directory").0, Note);
     facts.storage[0].alignment = Some(16384);
@@ -230,7 +230,7 @@ fn timed(driver: &'static str, p50: f64, p99: f64, max: f64) -> Timing {
 fn log_write_latency_and_stalls_are_checked() {
     let with = |p50: f64, p99: f64, max: f64, peers: usize| {
         let mut facts = machine(VIRTUAL_MACHINE);
-        facts.wanted.peers = peers;
+        facts.requirements.peers = peers;
         facts.log = vec![timed("thread", p50 * 2.0, p99, max), timed("uring-dsync", p50, p99, max)];
         says(&facts, "log writes")
     };
@@ -257,12 +257,12 @@ fn unavailable_driver_is_a_note_and_a_hung_disk_an_error() {
 
 #[test]
 fn listening_ports_are_checked_for_conflicts() {
-    let own = |refused: Option<&str>, taken| Listener {
+    let own = |refused: Option<&str>, is_in_use| Listener {
         purpose: "clients",
         address: "*:2181".into(),
         port: 2181,
-        refused: refused.map(str::to_owned),
-        taken,
+        bind_error: refused.map(str::to_owned),
+        is_in_use,
     };
     let mut facts = machine(VIRTUAL_MACHINE);
     facts.network.listening = vec![own(None, false)];
@@ -301,8 +301,8 @@ fn peers_are_checked_for_reachability_and_latency() {
 #[test]
 fn invalid_configuration_is_an_error_finding() {
     let mut facts = machine(VIRTUAL_MACHINE);
-    facts.wanted.refused = vec!["zoo.cfg:3: clientPort=x is no number".into()];
-    facts.wanted.warned = vec!["zoo.cfg:4: foo is not a known setting".into()];
+    facts.requirements.config_errors = vec!["zoo.cfg:3: clientPort=x is no number".into()];
+    facts.requirements.config_warnings = vec!["zoo.cfg:4: foo is not a known setting".into()];
     let (severity, text) = says(&facts, "configuration");
     assert!(severity == Error && text.contains("zoo.cfg:3") && text.contains("zoo.cfg:4"), "{text}");
 }
@@ -312,9 +312,9 @@ fn memlock_and_open_file_limits_are_checked() {
     let mut facts = machine(VIRTUAL_MACHINE);
     facts.limits.unit = None;
     assert_eq!(says(&facts, "locked memory").0, Ok);
-    facts.wanted = on("io_uring");
+    facts.requirements = on("io_uring");
     let mut locked = |kernel, cores, bytes| {
-        (facts.kernel.version, facts.wanted.client_cores) = (Some(kernel), cores);
+        (facts.kernel.version, facts.requirements.client_cores) = (Some(kernel), cores);
         facts.limits.locked_memory = Some(bytes);
         says(&facts, "locked memory").0
     };
@@ -323,8 +323,8 @@ fn memlock_and_open_file_limits_are_checked() {
     assert_eq!([locked((6, 1), 2, 3 * one), locked((6, 1), 2, 3 * one - 1)], [Ok, Error], "for each executor");
     assert_eq!([locked((5, 11), 0, 2 * one), locked((5, 11), 0, 2 * one - 1)], [Ok, Error], "rings count, too");
     let mut files = |own: Option<u64>, most: Option<u64>, connections: Option<u32>| {
-        (facts.limits.open_files, facts.limits.most_open_files) = (own, most);
-        facts.wanted.connections = connections;
+        (facts.limits.open_files, facts.limits.nr_open) = (own, most);
+        facts.requirements.connections = connections;
         says(&facts, "open files").0
     };
     assert_eq!([files(Some(8192), None, None), files(Some(8191), None, None)], [Ok, Warning]);
@@ -351,14 +351,14 @@ fn systemd_unit_settings_are_checked() {
 fn cpu_quota_and_interrupt_balance_are_checked() {
     let mut facts = machine(VIRTUAL_MACHINE);
     let mut quota = |quota, throttled| {
-        (facts.processors.quota, facts.processors.throttled) = (Some(quota), throttled);
+        (facts.cpus.quota, facts.cpus.throttled) = (Some(quota), throttled);
         says(&facts, "quota").0
     };
     assert_eq!([quota(1.0, None), quota(0.9, None), quota(4.0, Some(0)), quota(4.0, Some(1))], {
         [Note, Warning, Note, Warning]
     });
     let mut interrupts = |counts: &[u64], irqbalance| {
-        (facts.processors.interrupts, facts.processors.irqbalance) = (counts.to_vec(), irqbalance);
+        (facts.cpus.interrupts, facts.cpus.irqbalance) = (counts.to_vec(), irqbalance);
         says(&facts, "interrupts").0
     };
     let million = 1_000_000;

@@ -18,7 +18,7 @@ pub(super) fn profile(facts: &Facts) -> Vec<CheckResult> {
         // The profile sets it to 1. Without the profile, a higher value matters only if the server can be swapped out.
         ("vm.swappiness", facts.memory.swappiness.is_some_and(|value| value > 1) && (is_active || fails(memory::swap))),
         ("net.core.somaxconn", fails(network::listen_backlog)),
-        ("kernel.numa_balancing", facts.processors.numa_balancing && facts.processors.nodes > 1),
+        ("kernel.numa_balancing", facts.cpus.numa_balancing && facts.cpus.nodes > 1),
     ];
     let untuned: Vec<&str> = settings.into_iter().filter(|(_, fails)| *fails).map(|(name, _)| name).collect();
     let untuned = untuned.join(", ");

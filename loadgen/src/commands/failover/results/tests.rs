@@ -1,7 +1,11 @@
 use super::*;
-use crate::commands::failover::client::{ErrorReply, Loss, Recording};
+use crate::arguments::server_list::Server;
+use crate::commands::failover::accumulator::Accumulator;
+use crate::commands::failover::analysis::SERIES;
 use crate::commands::failover::election::{LeaderChange, PhaseTimes};
-use loadgen_driver::engine::Nanos;
+use crate::commands::failover::record::Record;
+use crate::commands::failover::recording::{ErrorReply, Loss, Recording, Sample};
+use loadgen_driver::engine::{Nanos, OpKind};
 
 const MS: Nanos = 1_000_000;
 
@@ -35,7 +39,7 @@ fn record() -> Record {
         started_at: 0,
         fault_at: 1_000 * MS,
         fault_unix_us: 0.0,
-        fault_effective_at: 1_002 * MS,
+        fault_effective_at: Some(1_002 * MS),
         undo_started_at: 2_000 * MS,
         recovered_at: Some(2_150 * MS),
         ended_at: 2_990 * MS,

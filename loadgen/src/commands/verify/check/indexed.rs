@@ -1,6 +1,7 @@
 //! A history, indexed for the checks.
 
-use crate::commands::verify::history::{Entry, Op, OpRequest, OpResponse};
+use super::node_history::Change;
+use crate::commands::verify::history::{Entry, Op};
 use std::collections::HashMap;
 
 /// A history with the indexes that all checks need.
@@ -30,11 +31,13 @@ pub struct Floor {
 impl<'h> IndexedHistory<'h> {
     pub fn new(entries: &'h [Entry]) -> IndexedHistory<'h> {
         let mut history = IndexedHistory { entries, ..IndexedHistory::default() };
-        let mut newest: HashMap<i64, (i64, i64)> = HashMap::new();
+        let mut seen_by_session: HashMap<i64, i64> = HashMap::new();
+        let mut state_by_session: HashMap<i64, i64> = HashMap::new();
         for entry in entries {
             history.op_index.push(history.ops.len());
             if let Entry::Op(op) = entry {
-                let (last_seen_zxid, last_state_zxid) = newest.entry(op.session).or_default();
+                let last_seen_zxid = seen_by_session.entry(op.session).or_default();
+                let last_state_zxid = state_by_session.entry(op.session).or_default();
                 history.last_seen_zxid.push(*last_seen_zxid);
                 history.last_state_zxid.push(*last_state_zxid);
                 if op.returned.is_some() {
@@ -70,24 +73,15 @@ impl<'h> IndexedHistory<'h> {
         floors
     }
 
+    /// Describes the change that preceded a violation, for its message.
+    pub fn describe_previous(&self, change: Option<&Change>) -> String {
+        change.map_or("it had no earlier change".into(), |change| {
+            format!("the previous change was {}", self.ops[change.op])
+        })
+    }
+
     /// Returns the zxid after which an operation can have taken effect.
     pub fn lower_bound(&self, index: usize) -> i64 {
         self.last_state_zxid[index].max(self.floor[index].zxid)
-    }
-}
-
-/// Returns the creates of an operation, with the paths of the new nodes.
-pub fn created_nodes(op: &Op) -> impl Iterator<Item = (&OpRequest, &str)> {
-    op.request.parts().iter().zip(responses(op)).filter_map(|(request, response)| match response {
-        OpResponse::Created(path, _) => Some((request, path.as_str())),
-        _ => None,
-    })
-}
-
-/// Returns the responses to the parts of an operation.
-pub fn responses(op: &Op) -> &[OpResponse] {
-    match &op.response {
-        OpResponse::Results(results) => results,
-        single => std::slice::from_ref(single),
     }
 }

@@ -13,14 +13,16 @@
 //! | sequence numbers rise | [`order`] |
 //! | every write and every error is consistent with the preceding state | [`states`] |
 //! | a read shows the state at some point between what the session has seen and the zxid of the response | [`states`] |
-//! | lists of children have all nodes that were created and not deleted | [`states`] |
+//! | lists of children have all nodes that were created and not deleted | [`children`] |
 //! | ephemeral nodes are there until their session ends, and not after | [`states`], [`order`] |
 //! | a watch fires once, only for a matching change, and before its session sees a newer state | [`watches`] |
 //!
 //! Acknowledged writes that are lost are found by the reads of all nodes at the end of a history.
 
+mod children;
 mod indexed;
 mod model;
+mod node_history;
 mod order;
 pub mod report;
 mod states;
@@ -52,7 +54,7 @@ pub fn check_history(entries: &[Entry], strict_sync: bool) -> CheckReport {
     }
     report.sessions = sessions.len() as u64;
     order::check(&history, strict_sync, &mut report);
-    let model = model::Model::new(&history, &mut report);
+    let model = model::Model::build(&history, &mut report);
     states::check(&history, &model, &mut report);
     watches::check(&history, &model, &mut report);
     report

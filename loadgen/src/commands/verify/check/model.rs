@@ -1,99 +1,16 @@
 //! Model of a history: the state of each node over time.
 
-use super::indexed::{IndexedHistory, responses};
+use super::indexed::IndexedHistory;
+use super::node_history::{Change, Node, NodeHistory, UncertainChange};
 use super::report::CheckReport;
 use crate::commands::verify::history::{OpRequest, OpResponse, Stat};
 use std::collections::HashMap;
 
+/// A key in result files. Users see the name in `results::guarantees`.
+const VALUE_GUARANTEE: &str = "what is read was written";
+
 /// Length of the number that a server appends to the name of a sequential node.
 pub const SEQUENCE_DIGITS: usize = 10;
-
-/// State of an existing node. A field is `None` if the history does not reveal it.
-#[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Node {
-    pub czxid: Option<i64>,
-    /// Data version.
-    pub version: Option<i32>,
-    /// Session that owns the ephemeral node; 0 for others.
-    pub owner: i64,
-}
-
-/// A change that is known to have happened.
-#[derive(Clone, Copy, Debug)]
-pub struct Change {
-    pub zxid: i64,
-    /// Index within a multi.
-    pub part: usize,
-    /// Index of the operation that caused the change.
-    pub op: usize,
-    /// State after the change; `None` if the node was deleted.
-    pub after: Option<Node>,
-}
-
-impl Change {
-    /// Decides from the change alone, because the preceding state may be unknown.
-    pub fn is_create_or_delete(&self) -> bool {
-        self.after.is_none_or(|node| node.czxid == Some(self.zxid))
-    }
-}
-
-/// A change that may have happened, at a zxid strictly between `low` and `high`. `i64::MAX` is no upper bound.
-#[derive(Clone, Copy, Debug)]
-pub struct UncertainChange {
-    pub low: i64,
-    pub high: i64,
-}
-
-/// Changes of a path over time.
-#[derive(Default, Debug)]
-pub struct NodeHistory {
-    /// Known changes, in order.
-    pub changes: Vec<Change>,
-    /// Possible changes, unordered.
-    pub uncertain: Vec<UncertainChange>,
-}
-
-impl NodeHistory {
-    /// Completes sets without a response: the node's creation and owner are those of the state before.
-    fn fill_in_unacknowledged_sets(&mut self) {
-        for index in 1..self.changes.len() {
-            let (previous, change) = (self.changes[index - 1], self.changes[index]);
-            if let (Some(before), Some(after @ Node { czxid: None, .. })) = (previous.after, change.after) {
-                // Other writes without a response may have deleted the node and created it again.
-                let czxid = if self.is_uncertain(previous.zxid, change.zxid) { None } else { before.czxid };
-                self.changes[index].after = Some(Node { czxid, owner: before.owner, ..after });
-            }
-        }
-    }
-
-    /// Returns the number of changes up to a zxid.
-    pub fn count_through(&self, zxid: i64) -> usize {
-        self.changes.partition_point(|change| change.zxid <= zxid)
-    }
-
-    pub fn first_after(&self, zxid: i64) -> Option<&Change> {
-        self.changes.get(self.count_through(zxid))
-    }
-
-    pub fn last_through(&self, zxid: i64) -> Option<&Change> {
-        self.changes[..self.count_through(zxid)].last()
-    }
-
-    /// Returns true if an operation with unknown outcome may have changed the node before `high`, and after the last
-    /// known change up to `low`.
-    pub fn is_uncertain(&self, low: i64, high: i64) -> bool {
-        let last_known = self.last_through(low).map_or(0, |change| change.zxid);
-        self.uncertain.iter().any(|candidate| candidate.low < high && candidate.high > last_known)
-    }
-
-    /// Returns true if the condition may have held for the node at some point from `low` through `high`.
-    pub fn may_satisfy(&self, low: i64, high: i64, predicate: impl Fn(Option<Node>) -> bool) -> bool {
-        let first = self.count_through(low);
-        let before = first.checked_sub(1).and_then(|index| self.changes[index].after);
-        let during = self.changes[first..].iter().take_while(|change| change.zxid <= high);
-        predicate(before) || during.into_iter().any(|change| predicate(change.after)) || self.is_uncertain(low, high)
-    }
-}
 
 /// The changes of every node, as far as the history reveals them.
 pub struct Model<'h> {
@@ -108,8 +25,9 @@ pub struct Model<'h> {
 }
 
 impl<'h> Model<'h> {
-    /// Builds the model of a history. Values that no client can have written are violations.
-    pub fn new(history: &IndexedHistory<'h>, report: &mut CheckReport) -> Model<'h> {
+    /// Builds the model of a history. Adds to `report` the reads of values that no client can have written, and the
+    /// number of unacknowledged writes that were read.
+    pub fn build(history: &IndexedHistory<'h>, report: &mut CheckReport) -> Model<'h> {
         let applied_zxid =
             history.ops.iter().map(|op| (op.is_ok() && op.request.is_write()).then_some(op.zxid)).collect();
         let mut model = Model {
@@ -171,8 +89,7 @@ impl<'h> Model<'h> {
                 continue;
             };
             let Some((index, request)) = writers.get(data.as_str()) else {
-                report
-                    .add_violation("what is read was written", || format!("{op} read {data:?}, which no client wrote"));
+                report.add_violation(VALUE_GUARANTEE, || format!("{op} read {data:?}, which no client wrote"));
                 continue;
             };
             let writer = history.ops[*index];
@@ -193,7 +110,7 @@ impl<'h> Model<'h> {
                 None
             };
             if let Some(violation) = violation {
-                report.add_violation("what is read was written", || {
+                report.add_violation(VALUE_GUARANTEE, || {
                     format!("{op} read {data:?} with mzxid 0x{:x}, {violation}: {writer}", stat.mzxid)
                 });
                 continue;
@@ -202,7 +119,7 @@ impl<'h> Model<'h> {
             if writer.returned.is_none() {
                 observed_paths.insert(*index, path.as_str());
                 if stat.mzxid <= history.lower_bound(*index) {
-                    report.add_violation("what is read was written", || {
+                    report.add_violation(VALUE_GUARANTEE, || {
                         format!("{op} read {data:?} with mzxid 0x{:x}, which is older than {writer}", stat.mzxid)
                     });
                 }
@@ -215,7 +132,7 @@ impl<'h> Model<'h> {
     fn add_known_changes(&mut self, history: &IndexedHistory<'h>, observed_paths: &HashMap<usize, &'h str>) {
         for (index, op) in history.ops.iter().enumerate() {
             let Some(zxid) = self.applied_zxid[index] else { continue };
-            let responses = responses(op);
+            let responses = op.responses();
             for (part, request) in op.request.parts().iter().enumerate() {
                 let (path, after) = match request {
                     OpRequest::Create { path, ephemeral, sequential, .. } => {
@@ -315,7 +232,7 @@ pub fn parent(path: &str) -> Option<&str> {
     path.rsplit_once('/').map(|(parent, _)| parent).filter(|parent| !parent.is_empty())
 }
 
-pub fn stat_of(response: &OpResponse) -> Option<&Stat> {
+fn stat_of(response: &OpResponse) -> Option<&Stat> {
     match response {
         OpResponse::Created(_, stat) => stat.as_ref(),
         OpResponse::Stat(stat) | OpResponse::Data(_, stat) | OpResponse::Children(_, stat) => Some(stat),

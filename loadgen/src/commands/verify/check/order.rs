@@ -1,9 +1,9 @@
 //! Checks the guarantees that need only zxids and times: order, sequence numbers and session expiry.
 
-use super::indexed::{Floor, IndexedHistory, created_nodes};
+use super::indexed::{Floor, IndexedHistory};
 use super::model::SEQUENCE_DIGITS;
 use super::report::CheckReport;
-use crate::commands::verify::history::{Entry, Op, OpRequest};
+use crate::commands::verify::history::{Entry, Op, OpRequest, OpResponse};
 use std::collections::HashMap;
 
 pub fn check(history: &IndexedHistory<'_>, strict_sync: bool, report: &mut CheckReport) {
@@ -101,6 +101,14 @@ fn check_sequence_numbers(history: &IndexedHistory<'_>, report: &mut CheckReport
             }
         }
     }
+}
+
+/// Returns the creates of an operation, with the paths of the new nodes.
+fn created_nodes(op: &Op) -> impl Iterator<Item = (&OpRequest, &str)> {
+    op.request.parts().iter().zip(op.responses()).filter_map(|(request, response)| match response {
+        OpResponse::Created(path, _) => Some((request, path.as_str())),
+        _ => None,
+    })
 }
 
 /// Checks that no session expires before its timeout.

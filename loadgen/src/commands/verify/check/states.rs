@@ -1,31 +1,24 @@
 //! Checks that writes, errors and reads are consistent with the state of the nodes at the time.
 
-use super::indexed::{IndexedHistory, responses};
-use super::model::{Change, Model, Node, NodeHistory, SEQUENCE_DIGITS, parent};
+use super::children::{Listing, check_child_lists};
+use super::indexed::IndexedHistory;
+use super::model::{Model, parent};
+use super::node_history::{Change, Node, NodeHistory};
 use super::report::CheckReport;
 use crate::commands::verify::history::{Op, OpRequest, OpResponse, Stat};
 use ringkeeper_protocol::error_code::ErrorCode;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 // These texts are keys in result files. Users see the names in `results::guarantees`.
 const WRITE_GUARANTEE: &str = "every write fits what was there";
 const ERROR_GUARANTEE: &str = "every refusal has a reason";
 const READ_GUARANTEE: &str = "reads show the state at some point between what the session has seen and the answer";
-const CHILDREN_GUARANTEE: &str = "lists of children are what was created and not deleted";
 
 const NO_NODE: i32 = ErrorCode::NoNode as i32;
 const BAD_VERSION: i32 = ErrorCode::BadVersion as i32;
 const NODE_EXISTS: i32 = ErrorCode::NodeExists as i32;
 const NOT_EMPTY: i32 = ErrorCode::NotEmpty as i32;
 const SESSION_MOVED: i32 = ErrorCode::SessionMoved as i32;
-
-/// A response to `getChildren`.
-struct Listing<'h> {
-    /// Index of the operation.
-    index: usize,
-    names: &'h [String],
-    stat: &'h Stat,
-}
 
 pub fn check(history: &IndexedHistory<'_>, model: &Model<'_>, report: &mut CheckReport) {
     let mut lists: HashMap<&str, Vec<Listing<'_>>> = HashMap::new();
@@ -54,12 +47,6 @@ pub fn check(history: &IndexedHistory<'_>, model: &Model<'_>, report: &mut Check
     }
 }
 
-fn describe_previous(history: &IndexedHistory<'_>, change: Option<&Change>) -> String {
-    change.map_or("it had no earlier change".into(), |change| {
-        format!("the previous change was {}", history.ops[change.op])
-    })
-}
-
 /// Checks each change of a node against the state before it.
 fn check_writes(
     history: &IndexedHistory<'_>,
@@ -78,7 +65,7 @@ fn check_writes(
             let old = before.and_then(|before| before.after);
             if let Some(violation) = write_conflict(op, path, change, old) {
                 report.add_violation(WRITE_GUARANTEE, || {
-                    format!("{op}: {path} {violation}; {}", describe_previous(history, before))
+                    format!("{op}: {path} {violation}; {}", history.describe_previous(before))
                 });
             }
         }
@@ -95,7 +82,7 @@ fn check_writes(
             report.add_violation(WRITE_GUARANTEE, || {
                 format!(
                     "{op}: its parent did not exist; {}",
-                    describe_previous(history, parent_node.last_through(just_before))
+                    history.describe_previous(parent_node.last_through(just_before))
                 )
             });
         }
@@ -104,7 +91,7 @@ fn check_writes(
                 let child = model.path(child);
                 if !child.may_satisfy(just_before, just_before, |node| node.is_none()) {
                     report.add_violation(WRITE_GUARANTEE, || {
-                        format!("{op}: it had a child; {}", describe_previous(history, child.last_through(just_before)))
+                        format!("{op}: it had a child; {}", history.describe_previous(child.last_through(just_before)))
                     });
                 }
             }
@@ -144,23 +131,28 @@ fn known_to_differ<T: PartialEq>(a: Option<T>, b: Option<T>) -> bool {
 }
 
 /// Checks a node that a read found.
-fn check_read(history: &IndexedHistory<'_>, path: &NodeHistory, index: usize, stat: &Stat, report: &mut CheckReport) {
+fn check_read(
+    history: &IndexedHistory<'_>,
+    node_history: &NodeHistory,
+    index: usize,
+    stat: &Stat,
+    report: &mut CheckReport,
+) {
     let op = history.ops[index];
-    let change = path.last_through(stat.mzxid).filter(|change| change.zxid == stat.mzxid);
+    let change = node_history.last_through(stat.mzxid).filter(|change| change.zxid == stat.mzxid);
     let violation = match change {
-        None if path.uncertain.iter().any(|candidate| candidate.low < stat.mzxid && stat.mzxid < candidate.high) => {
+        None if node_history
+            .uncertain
+            .iter()
+            .any(|candidate| candidate.low < stat.mzxid && stat.mzxid < candidate.high) =>
+        {
             return;
         }
         None => format!("its mzxid 0x{:x} matches no change of this znode", stat.mzxid),
         Some(change) => match change.after {
             None => format!("it had been deleted by {}", history.ops[change.op]),
-            Some(node) if known_to_differ(node.version, Some(stat.version)) => {
-                format!(
-                    "version {}, but {} produced version {:?}",
-                    stat.version,
-                    history.ops[change.op],
-                    node.version.unwrap_or(-1)
-                )
+            Some(Node { version: Some(version), .. }) if version != stat.version => {
+                format!("version {}, but {} produced version {version}", stat.version, history.ops[change.op])
             }
             Some(node) if known_to_differ(node.czxid, Some(stat.czxid)) => {
                 format!("czxid 0x{:x} is not that of {}", stat.czxid, history.ops[change.op])
@@ -168,7 +160,10 @@ fn check_read(history: &IndexedHistory<'_>, path: &NodeHistory, index: usize, st
             Some(_) if stat.mzxid > op.zxid => {
                 format!("mzxid 0x{:x} is newer than the zxid of the response", stat.mzxid)
             }
-            Some(_) => match path.first_after(stat.mzxid).filter(|next| next.zxid <= history.last_seen_zxid[index]) {
+            Some(_) => match node_history
+                .first_after(stat.mzxid)
+                .filter(|next| next.zxid <= history.last_seen_zxid[index])
+            {
                 Some(next) => format!("mzxid 0x{:x}, though the session had seen {}", stat.mzxid, history.ops[next.op]),
                 None => return,
             },
@@ -183,7 +178,7 @@ fn check_error(history: &IndexedHistory<'_>, model: &Model<'_>, index: usize, re
     let low = if op.request.is_write() { history.lower_bound(index) } else { history.last_seen_zxid[index] };
     let request = match &op.request {
         OpRequest::Multi(parts) => {
-            let failed = parts.iter().zip(responses(op)).find(|(_, result)| **result == OpResponse::Error(op.err));
+            let failed = parts.iter().zip(op.responses()).find(|(_, result)| **result == OpResponse::Error(op.err));
             let Some((part, _)) = failed else { return };
             part
         }
@@ -232,85 +227,8 @@ fn check_error(history: &IndexedHistory<'_>, model: &Model<'_>, index: usize, re
         report.add_violation(guarantee, || {
             format!(
                 "{op}: no state of {subject} since zxid 0x{low:x} explains this response; {}",
-                describe_previous(history, node.last_through(op.zxid))
+                history.describe_previous(node.last_through(op.zxid))
             )
         });
     }
-}
-
-/// Checks the lists of a node's children. Each list is the state at its pzxid.
-fn check_child_lists(
-    history: &IndexedHistory<'_>,
-    model: &Model<'_>,
-    path: &str,
-    mut lists: Vec<Listing<'_>>,
-    report: &mut CheckReport,
-) {
-    let children = model.children.get(path).map_or(&[][..], Vec::as_slice);
-    let mut changes: Vec<(&Change, &str)> = Vec::new();
-    for &child in children {
-        changes.extend(creates_and_deletes(&model.path(child).changes).map(|change| (change, child)));
-    }
-    changes.sort_by_key(|(change, _)| (change.zxid, change.part));
-    lists.sort_by_key(|listing| listing.stat.pzxid);
-    let (mut existing, mut next) = (BTreeSet::new(), 0);
-    for Listing { index, names, stat } in lists {
-        let op = history.ops[index];
-        while let Some((change, child)) = changes.get(next).filter(|(change, _)| change.zxid <= stat.pzxid) {
-            if change.after.is_some() {
-                existing.insert(*child);
-            } else {
-                existing.remove(child);
-            }
-            next += 1;
-        }
-        let listed: BTreeSet<String> = names.iter().map(|name| format!("{path}/{name}")).collect();
-        for child in &listed {
-            let unresolved =
-                sequential_prefix(child).is_some_and(|prefix| model.unresolved_sequentials.contains_key(prefix));
-            if !existing.contains(child.as_str())
-                && !unresolved
-                && !model.path(child).is_uncertain(stat.pzxid, stat.pzxid)
-            {
-                let last = describe_previous(history, model.path(child).last_through(stat.pzxid));
-                report.add_violation(CHILDREN_GUARANTEE, || format!("{op}: {child} should not be listed; {last}"));
-            }
-        }
-        for child in existing.iter().filter(|child| !listed.contains(**child)) {
-            if !model.path(child).is_uncertain(stat.pzxid, stat.pzxid) {
-                let last = describe_previous(history, model.path(child).last_through(stat.pzxid));
-                report.add_violation(CHILDREN_GUARANTEE, || format!("{op}: {child} is missing; {last}"));
-            }
-        }
-        let missed = changes.get(next).filter(|(change, _)| change.zxid <= history.last_seen_zxid[index]);
-        if let Some((change, child)) = missed {
-            report.add_violation(CHILDREN_GUARANTEE, || {
-                format!(
-                    "{op}: the list is as of zxid 0x{:x}, but the session had seen the change to {child} by {}",
-                    stat.pzxid, history.ops[change.op]
-                )
-            });
-        }
-        if stat.pzxid > op.zxid {
-            report.add_violation(CHILDREN_GUARANTEE, || {
-                format!("{op}: the list is as of zxid 0x{:x}, which is newer than the zxid of the response", stat.pzxid)
-            });
-        }
-    }
-}
-
-/// Returns the path that a sequential create of this node would have requested. `None` if the path is too short, or
-/// the sequence number would begin inside a multi-byte character.
-fn sequential_prefix(path: &str) -> Option<&str> {
-    path.get(..path.len().checked_sub(SEQUENCE_DIGITS)?).filter(|prefix| !prefix.is_empty())
-}
-
-/// Returns the changes that created or deleted a node.
-fn creates_and_deletes(changes: &[Change]) -> impl Iterator<Item = &Change> {
-    let existed_before = |index: usize| index > 0 && changes[index - 1].after.is_some();
-    changes
-        .iter()
-        .enumerate()
-        .filter(move |(index, change)| change.after.is_some() != existed_before(*index))
-        .map(|(_, change)| change)
 }

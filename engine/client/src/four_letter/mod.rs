@@ -1,0 +1,185 @@
+//! Four-letter words (`srvr`, `mntr`, `ruok`, …): one command and one response per connection, without a session.
+//!
+//! ```no_run
+//! use ringkeeper_client::four_letter::{Fields, send_command};
+//! use std::time::Duration;
+//!
+//! let response = send_command("127.0.0.1:2181".parse()?, "srvr", Duration::from_secs(1))?;
+//! let fields = Fields::from_srvr(&response);
+//! println!("mode {:?}, {:?} znodes", fields.mode(), fields.number::<u64>("Node count"));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+mod fields;
+
+pub use fields::Fields;
+
+use crate::stream::{Stream, Tls};
+use ringkeeper_protocol::text::{NOT_SERVING, NOT_WHITELISTED};
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::{Duration, Instant};
+
+/// Longest response that is accepted, in bytes. It is enough for a server with very many connections or watches.
+const MAX_RESPONSE_BYTES: u64 = 64 << 20;
+
+/// Sends a four-letter word to a server and returns the whole response.
+///
+/// # Errors
+/// Those of the connection; [`ErrorKind::TimedOut`] if the response is not complete within `timeout`;
+/// [`ErrorKind::InvalidData`] if it exceeds 64 MiB.
+pub fn send_command(server: SocketAddr, command: &str, timeout: Duration) -> io::Result<String> {
+    // Only TLS uses the host name.
+    send_command_tls(None, ("", server), command, timeout)
+}
+
+/// Like [`send_command`], but over TLS if `tls` is given. The server's certificate must be valid for `host`.
+///
+/// # Errors
+/// Those of [`send_command`] and of the TLS handshake.
+pub fn send_command_tls(
+    tls: Option<&Tls>,
+    (host, server): (&str, SocketAddr),
+    command: &str,
+    timeout: Duration,
+) -> io::Result<String> {
+    let deadline = Instant::now() + timeout;
+    let tcp = TcpStream::connect_timeout(&server, timeout)?;
+    tcp.set_write_timeout(Some(timeout))?;
+    let mut stream = DeadlineStream { stream: Stream::establish(tcp, tls, host, timeout)?, deadline, received: 0 };
+    // `DeadlineStream` enforces the size limit, with an error instead of truncation.
+    send_command_on(&mut stream, command, u64::MAX)
+}
+
+/// Sends a four-letter word on a stream that the caller has connected, and reads until the server closes it. A response
+/// is truncated to `max_bytes`.
+///
+/// # Errors
+/// Those of the stream, unchanged. Only the stream's own timeouts apply.
+pub fn send_command_on(mut stream: impl Read + Write, command: &str, max_bytes: u64) -> io::Result<String> {
+    stream.write_all(command.as_bytes())?;
+    stream.flush()?;
+    let mut response = Vec::new();
+    stream.take(max_bytes).read_to_end(&mut response)?;
+    Ok(String::from_utf8_lossy(&response).into_owned())
+}
+
+/// Former name of [`send_command`].
+#[deprecated(since = "0.2.0", note = "renamed to `send_command`")]
+pub fn ask(server: SocketAddr, word: &str, timeout: Duration) -> io::Result<String> {
+    send_command(server, word, timeout)
+}
+
+/// Former name of [`send_command_tls`].
+#[deprecated(since = "0.2.0", note = "renamed to `send_command_tls`")]
+pub fn ask_over(tls: Option<&Tls>, server: (&str, SocketAddr), word: &str, timeout: Duration) -> io::Result<String> {
+    send_command_tls(tls, server, word, timeout)
+}
+
+/// Returns true if the response says that the command is not in the server's `4lw.commands.whitelist`.
+pub fn is_not_allowed(response: &str) -> bool {
+    response.contains(NOT_WHITELISTED)
+}
+
+/// Former name of [`is_not_allowed`].
+#[deprecated(since = "0.2.0", note = "renamed to `is_not_allowed`")]
+pub fn is_refused(response: &str) -> bool {
+    is_not_allowed(response)
+}
+
+/// Returns true if the response says that the server is running but serves no clients, for example without a quorum.
+pub fn is_not_serving(response: &str) -> bool {
+    response.contains(NOT_SERVING)
+}
+
+/// A stream with one deadline for all reads, so that a server cannot hold the caller by responding slowly or endlessly.
+struct DeadlineStream {
+    stream: Stream,
+    deadline: Instant,
+    received: u64,
+}
+
+impl Read for DeadlineStream {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let remaining = self.deadline.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
+                return Err(io::Error::new(ErrorKind::TimedOut, "timed out waiting for a complete response"));
+            }
+            self.stream.set_read_timeout(remaining)?;
+            match self.stream.read(buffer) {
+                Ok(n) if self.received + n as u64 > MAX_RESPONSE_BYTES => {
+                    return Err(io::Error::new(ErrorKind::InvalidData, "the response exceeds 64 MiB"));
+                }
+                Ok(n) => {
+                    self.received += n as u64;
+                    return Ok(n);
+                }
+                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
+                // Some servers reset the connection after their response.
+                Err(error) if error.kind() == ErrorKind::ConnectionReset && self.received > 0 => return Ok(0),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}
+
+impl Write for DeadlineStream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.stream.write_all(bytes).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::{Ipv4Addr, TcpListener};
+    use std::thread;
+
+    const TIMEOUT: Duration = Duration::from_secs(60);
+
+    /// Starts a server for one connection. It reads the command and then calls `respond`.
+    fn server(respond: impl FnOnce(TcpStream, [u8; 4]) + Send + 'static) -> SocketAddr {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let address = listener.local_addr().unwrap();
+        thread::spawn(move || {
+            let (mut stream, mut command) = (listener.accept().unwrap().0, [0; 4]);
+            stream.read_exact(&mut command).unwrap();
+            respond(stream, command);
+        });
+        address
+    }
+
+    #[test]
+    fn a_response_is_read_to_its_end_or_truncated() {
+        let echo = || server(|mut stream, command| stream.write_all(&command.repeat(2)).unwrap());
+        assert_eq!(send_command(echo(), "ruok", TIMEOUT).unwrap(), "ruokruok");
+        assert_eq!(send_command_on(TcpStream::connect(echo()).unwrap(), "srvr", 6).unwrap(), "srvrsr");
+    }
+
+    #[test]
+    fn an_endless_response_is_an_error() {
+        let slow = server(|mut stream, _| {
+            while stream.write_all(b"x").is_ok() {
+                thread::sleep(Duration::from_millis(5));
+            }
+        });
+        assert_eq!(send_command(slow, "cons", Duration::from_millis(200)).unwrap_err().kind(), ErrorKind::TimedOut);
+        let fast = server(|mut stream, _| while stream.write_all(&[b'x'; 1 << 16]).is_ok() {});
+        assert_eq!(send_command(fast, "cons", TIMEOUT).unwrap_err().kind(), ErrorKind::InvalidData);
+    }
+
+    #[test]
+    fn error_messages_are_recognized() {
+        let not_serving = "This ZooKeeper instance is not currently serving requests\n";
+        let not_allowed = "mntr is not executed because it is not in the whitelist.\n";
+        assert!(is_not_serving(not_serving) && !is_not_serving(not_allowed));
+        assert!(is_not_allowed(not_allowed) && !is_not_allowed(not_serving));
+        assert_eq!(Fields::from_srvr(not_serving).mode(), None);
+        assert_eq!(Fields::from_mntr(not_allowed), Fields::default());
+    }
+}

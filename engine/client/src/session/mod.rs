@@ -1,0 +1,252 @@
+//! The session's background thread, which keeps it connected to one of the servers.
+
+mod diagnosis;
+mod shared;
+
+pub(crate) use shared::Shared;
+
+use crate::connection::{Connection, Granted, Opened};
+use crate::error::{Error, io_error_message};
+use crate::event::{Event, EventKind, State};
+use crate::options::Options;
+use crate::path;
+use crate::sasl::SaslOutcome;
+use crate::stream::Stream;
+use diagnosis::diagnose_failure;
+use ringkeeper_protocol::jute::{ConnectRequest, ReplyHeader, Request, WatcherEvent, append_request};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Bounds of the delay after all servers have failed. It doubles with each round.
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
+/// Bounds of the time that one server has to respond before the next one is tried.
+const MIN_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Longest wait on the condition variable before a thread checks its condition and its timeout again.
+pub(crate) const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Callback for the events of a session, called from its thread.
+pub(crate) type Listener = Box<dyn Fn(Event) + Send + Sync>;
+
+/// A session, owned jointly by its thread and the client.
+pub(crate) struct Session {
+    pub options: Options,
+    listener: Listener,
+    shared: Mutex<Shared>,
+    /// Notified when the state changes, and after each pass over the servers.
+    changed: Condvar,
+}
+
+impl Session {
+    pub(crate) fn new(options: Options, listener: Listener) -> Session {
+        let shared = Shared::new(options.timeout);
+        Session { options, listener, shared: Mutex::new(shared), changed: Condvar::new() }
+    }
+
+    /// Locks the state. Poisoning is ignored, because a panic leaves the state consistent.
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Shared> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits for a change of the state, for at most `time`.
+    pub(crate) fn wait<'g>(&self, guard: MutexGuard<'g, Shared>, time: Duration) -> MutexGuard<'g, Shared> {
+        self.changed.wait_timeout(guard, time).unwrap_or_else(PoisonError::into_inner).0
+    }
+
+    /// Body of the session's thread; returns when the session ends.
+    pub(crate) fn run(&self) {
+        let (mut next, mut backoff) = (0, MIN_BACKOFF);
+        while self.lock().state == State::Connecting {
+            let (addresses, unresolved) = self.options.servers.resolve_named();
+            if addresses.is_empty()
+                && let Some(failure) = unresolved
+            {
+                self.lock().last_failure = failure;
+            }
+            for _ in 0..addresses.len() {
+                let (host, address) = addresses[next % addresses.len()];
+                // After a lost connection the next server is tried.
+                next = (next + 1) % addresses.len();
+                match self.run_connection((host, address), addresses.len()) {
+                    Ok(()) => backoff = MIN_BACKOFF,
+                    Err(error) => {
+                        let reason = diagnose_failure(&self.options, address, &error);
+                        self.lock().last_failure = format!("{address}: {reason}");
+                    }
+                }
+                if self.lock().state != State::Connecting {
+                    return;
+                }
+            }
+            let mut shared = self.lock();
+            shared.rounds += 1;
+            self.changed.notify_all();
+            if shared.state == State::Connecting {
+                drop(self.wait(shared, backoff));
+            }
+            backoff = (backoff * 2).min(MAX_BACKOFF);
+        }
+    }
+
+    /// Connects to one server, and returns when the connection is lost. An error means that there was no connection.
+    fn run_connection(&self, (host, address): (&str, SocketAddr), server_count: usize) -> io::Result<()> {
+        let timeout =
+            (self.options.timeout / server_count.max(1) as u32).clamp(MIN_CONNECT_TIMEOUT, MAX_CONNECT_TIMEOUT);
+        let (session, passwd, last_zxid) = {
+            let shared = self.lock();
+            (shared.session_id, shared.passwd.clone(), shared.last_zxid)
+        };
+        let request = ConnectRequest {
+            protocol_version: 0,
+            last_zxid_seen: last_zxid,
+            timeout_ms: i32::try_from(self.options.timeout.as_millis()).unwrap_or(i32::MAX),
+            session_id: session,
+            passwd: Some(&passwd),
+            read_only: Some(self.options.read_only),
+        };
+        match Connection::open((host, address), &request, &self.options, timeout)? {
+            Opened::Expired => self.end(State::Expired),
+            Opened::Granted(mut connection, granted) => {
+                if let Some(login) = &self.options.login
+                    && let SaslOutcome::Failed(reason) = connection.authenticate_sasl(host, login, timeout)?
+                {
+                    self.lock().last_failure = format!("{address}: {reason}");
+                    self.end(State::AuthFailed);
+                    return Ok(());
+                }
+                self.on_connected(address, granted, connection.writer())?;
+                let lost = self.read_until_lost(&mut connection);
+                self.on_disconnected(&lost);
+            }
+        }
+        Ok(())
+    }
+
+    /// Restores credentials and watches on a new connection, and then wakes the waiting callers.
+    fn on_connected(&self, address: SocketAddr, granted: Granted, writer: Stream) -> io::Result<()> {
+        let mut shared = self.lock();
+        if !shared.state.is_alive() {
+            return Err(io::Error::new(io::ErrorKind::Interrupted, "closed"));
+        }
+        shared.attach_connection(address, granted, writer)?;
+        self.notify_state(shared);
+        Ok(())
+    }
+
+    /// Reads and pings until the connection is lost; returns the reason.
+    fn read_until_lost(&self, connection: &mut Connection) -> io::Error {
+        let mut last_received_at = Instant::now();
+        loop {
+            let (timeout, last_sent_at) = {
+                let shared = self.lock();
+                (shared.timeout, shared.last_sent_at)
+            };
+            // As in ZooKeeper's client, the last third of the session timeout is left for finding another server.
+            let (ping_at, dead_at) = (last_sent_at + timeout / 3, last_received_at + timeout * 2 / 3);
+            match connection.read_frame_until(ping_at.min(dead_at)) {
+                Err(error) => return error,
+                Ok(Some(frame)) => {
+                    last_received_at = Instant::now();
+                    if let Err(error) = self.handle_frame(&frame) {
+                        return io::Error::new(io::ErrorKind::InvalidData, error);
+                    }
+                }
+                Ok(None) if Instant::now() >= dead_at => {
+                    return io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for the server to respond");
+                }
+                Ok(None) => {
+                    let mut out = Vec::new();
+                    append_request(&mut out, ReplyHeader::PING, &Request::Ping);
+                    if let Err(error) = self.lock().send(&out) {
+                        return error;
+                    }
+                }
+            }
+        }
+    }
+
+    fn handle_frame(&self, frame: &[u8]) -> Result<(), Error> {
+        let (header, body) = ReplyHeader::decode(frame)?;
+        let mut shared = self.lock();
+        if header.zxid > shared.last_zxid {
+            shared.last_zxid = header.zxid;
+        }
+        match header.xid {
+            ReplyHeader::PING | ReplyHeader::SET_WATCHES => {}
+            ReplyHeader::NOTIFICATION => {
+                let event = WatcherEvent::decode(body)?;
+                // Events of an unknown kind are ignored.
+                let Some(kind) = EventKind::from_wire(event.kind) else { return Ok(()) };
+                shared.watches.fired(kind, &event.path);
+                let state = shared.state;
+                drop(shared);
+                let path = Some(path::to_client(self.options.servers.chroot(), &event.path).to_owned());
+                self.notify(Event { kind, state, path, zxid: header.zxid });
+            }
+            ReplyHeader::AUTH => {
+                if let Some(Some(waiter)) = shared.auth_waiters.pop_front() {
+                    // A caller that no longer waits does not need the result.
+                    let _ = waiter.send(header.err);
+                }
+                drop(shared);
+                if header.err != 0 {
+                    self.end(State::AuthFailed);
+                }
+            }
+            xid => {
+                let Shared { pending, watches, .. } = &mut *shared;
+                pending.complete(xid, header.err, body, watches)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Handles the loss of the connection: the session may continue on another server.
+    fn on_disconnected(&self, reason: &io::Error) {
+        let mut shared = self.lock();
+        if shared.closing {
+            // The closing thread ends the session, so that the listener has been notified when `close` returns.
+            shared.drop_connection(&Error::Closed);
+            while shared.state.is_alive() {
+                shared = self.wait(shared, RECHECK_INTERVAL);
+            }
+            return;
+        }
+        if shared.state.is_alive() {
+            shared.last_failure = io_error_message(reason);
+        }
+        shared.drop_connection(&Error::ConnectionLost { path: None });
+        if shared.state.is_alive() {
+            shared.state = State::Connecting;
+            self.notify_state(shared);
+        }
+    }
+
+    /// Ends the session for good; pending requests fail.
+    pub(crate) fn end(&self, state: State) {
+        let mut shared = self.lock();
+        if !shared.state.is_alive() {
+            return;
+        }
+        shared.state = state;
+        let error = shared.terminal_error().unwrap_or(Error::Closed);
+        shared.drop_connection(&error);
+        self.notify_state(shared);
+    }
+
+    /// Wakes the callers that wait for another state, and notifies the listener.
+    fn notify_state(&self, shared: MutexGuard<'_, Shared>) {
+        let state = shared.state;
+        drop(shared);
+        self.changed.notify_all();
+        self.notify(Event { kind: EventKind::None, state, path: None, zxid: -1 });
+    }
+
+    pub(crate) fn notify(&self, event: Event) {
+        (self.listener)(event);
+    }
+}

@@ -1,0 +1,41 @@
+//! Turns a single variable of a container image into a setting.
+
+use crate::settings::kubernetes::is_service_link;
+use crate::settings::problem::{Problem, Problems};
+use crate::settings::{Setting, Source};
+
+/// Removes quotes around a value. In the list form of a Compose file's `environment`, they become part of it.
+pub(super) fn unquoted(text: &str) -> &str {
+    let within = |quote| text.strip_prefix(quote).and_then(|rest| rest.strip_suffix(quote));
+    within('"').or_else(|| within('\'')).unwrap_or(text)
+}
+
+pub(super) fn setting(variable: &str, name: &str, value: &str) -> Setting {
+    Setting { name: name.to_owned(), value: value.to_owned(), source: Source::Env(variable.to_owned()) }
+}
+
+/// Returns the value of a variable, unless it is empty or Kubernetes set it for a Service.
+pub(super) fn env_value<'a>(env: &'a [(String, String)], variable: &str) -> Option<&'a str> {
+    let (_, value) = env.iter().find(|(name, value)| name == variable && !value.trim().is_empty())?;
+    (!is_service_link(env, variable, value)).then(|| value.trim())
+}
+
+/// Returns the value of a variable, or the content of the file that `VARIABLE_FILE` names, as for secrets.
+pub(super) fn read_variable(env: &[(String, String)], variable: &str, problems: &mut Problems) -> Option<String> {
+    let file_variable = format!("{variable}_FILE");
+    let Some(path) = env_value(env, &file_variable) else { return env_value(env, variable).map(str::to_owned) };
+    match std::fs::read_to_string(path) {
+        Ok(text) => Some(text.trim().to_owned()).filter(|text| !text.is_empty()),
+        Err(error) => {
+            let hint = format!("correct the path, or set {variable} directly");
+            problems.reject(Problem::at(Source::Env(file_variable), path, format!("cannot be read: {error}"), hint));
+            None
+        }
+    }
+}
+
+/// Returns a default that the images apply when `variable` is set.
+pub(super) fn image_default(variable: &str, name: &str, value: &str) -> Setting {
+    let source = Source::Derived(format!("default of the ZooKeeper image with {variable}"));
+    Setting { name: name.to_owned(), value: value.to_owned(), source }
+}

@@ -1,0 +1,117 @@
+//! Builds [`Ensemble`] from the settings.
+
+use super::standalone::configure_standalone;
+use super::timeouts::{adjust_default_failure_timeout, check_timeouts};
+use super::{Ensemble, format_ids};
+use crate::exit::Status;
+use crate::settings::problem::Problems;
+use crate::settings::{Setting, Settings, keys};
+use crate::typed::client_address::apply_client_address;
+use crate::typed::entries::{self, ServerEntry};
+use crate::typed::membership::Member;
+use crate::typed::reconfig::{self, Reconfig};
+use crate::typed::{groups, peer_sasl, server_id, tls};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// A server looks for a leader for at least this long before it becomes read-only; elections take less.
+const READ_ONLY_GRACE: Duration = Duration::from_secs(2);
+
+/// Reads the `server.N` entries and the settings that depend on them. A client address in this server's entry becomes
+/// a setting. Returns `None` for a standalone server, or after reporting that this server's entry is unknown.
+pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Problems) -> Option<Ensemble> {
+    let mut given: Vec<Setting> = settings.members(&keys::SERVER).cloned().collect();
+    let reconfig = Reconfig::from_settings(settings);
+    if reconfig.enabled {
+        reconfig::check_unfinished_reconfig(settings, problems);
+        let former = data.and_then(|data| reconfig::entry_of_removed_server(settings, data, &given));
+        given.extend(former);
+    }
+    if given.is_empty() && !reconfig.standalone && settings.given(&keys::DYNAMIC_CONFIG_FILE).is_some() {
+        let reason = "has no server entries, and standaloneEnabled=false";
+        let hint = "add the server.N entries to it, as `ringkeeper cli config` shows them on another server";
+        problems.reject(settings.problem(&keys::DYNAMIC_CONFIG_FILE, reason, hint));
+    }
+    let lines = entries::parse(&given, reconfig, problems);
+    if given.len() < 2 && (reconfig.standalone || given.is_empty()) {
+        configure_standalone(settings, lines.first(), data, reconfig, problems);
+        return None;
+    }
+    entries::check_ids(&lines, problems);
+    entries::check_addresses(&lines, problems);
+    let voters: Vec<u8> = lines.iter().filter(|(_, member)| member.votes).map(|(_, member)| member.id).collect();
+    // With reconfiguration the count may be off: a joining server lists itself before it is a member.
+    if !reconfig.enabled || voters.is_empty() {
+        entries::check_voter_count(settings, &lines, voters.len(), problems);
+    }
+    let groups = reconfig.enabled.then(|| groups::entries(settings, lines.iter().map(|(_, member)| member))).flatten();
+    if groups.is_none() {
+        groups::warn_if_ignored(settings, &voters, problems);
+    }
+    let id = server_id::resolve_server_id(settings, data, problems);
+    let local = id.and_then(|id| find_local_entry(settings, id, &lines, reconfig, problems));
+    if let Some((line, member)) = local {
+        check_peer_type(settings, line, member, problems);
+        apply_client_address(settings, line, member.client.as_ref(), reconfig.enabled, problems);
+    }
+    adjust_default_failure_timeout(settings);
+    check_timeouts(settings, problems);
+    let tls = tls::build_for_peers(settings, problems);
+    let (id, has_alternatives) = local.map(|(_, member)| (member.id, member.peer.len() > 1))?;
+    Some(Ensemble {
+        id,
+        name: settings.text(&keys::ENSEMBLE_NAME).unwrap_or_default().to_owned(),
+        groups: groups.unwrap_or_default(),
+        members: lines.into_iter().map(|(_, member)| member).collect(),
+        hold_clients: settings.millis(&keys::HOLD_CLIENTS),
+        read_only_after: settings
+            .is_on(&keys::READ_ONLY)
+            .then(|| settings.millis(&keys::TICK_TIME).max(READ_ONLY_GRACE)),
+        heartbeat: settings.millis(&keys::HEARTBEAT),
+        silence_min: settings.millis(&keys::SILENCE_MIN),
+        silence_max: settings.millis(&keys::SILENCE_MAX),
+        catch_up: settings.millis(&keys::TICK_TIME) * settings.count(&keys::INIT_LIMIT),
+        history_bytes: settings.size(&keys::HISTORY_BYTES),
+        bootstrap: settings.is_on(&keys::BOOTSTRAP),
+        repair: settings.is(&keys::REPAIR, "auto"),
+        tls,
+        sasl: peer_sasl::build(settings, problems),
+        leader_serves: settings.is(&keys::LEADER_SERVES, "yes"),
+        uses_observer_master: settings.count(&keys::OBSERVER_MASTER_PORT) != 0,
+        oracle: settings.text(&keys::ORACLE).map(PathBuf::from),
+        local_sessions: settings.is_on(&keys::LOCAL_SESSIONS),
+        upgrade_sessions: settings.is_on(&keys::LOCAL_SESSIONS_UPGRADING),
+        reconfig,
+        listen_on_all: settings.is_on(&keys::QUORUM_LISTEN_ON_ALL) || has_alternatives,
+    })
+}
+
+fn find_local_entry<'a>(
+    settings: &Settings,
+    id: u8,
+    lines: &'a [ServerEntry],
+    reconfig: Reconfig,
+    problems: &mut Problems,
+) -> Option<&'a ServerEntry> {
+    let local = lines.iter().find(|(_, member)| member.id == id);
+    if local.is_none() {
+        let members = format_ids(lines.iter().map(|(_, member)| member.id));
+        let reason = format!("is not among the configured server IDs ({members})");
+        let problem = settings.problem(&keys::SERVER_ID, reason, reconfig.missing_entry_hint(id));
+        problems.reject(problem.map(|problem| problem.with_status(Status::Identity)));
+    }
+    local
+}
+
+/// Warns if `peerType` differs from the role in the server's entry. The entry wins, since all servers read it.
+fn check_peer_type(settings: &Settings, line: &Setting, member: &Member, problems: &mut Problems) {
+    let (role, description) = if member.votes { ("participant", "a participant") } else { ("observer", "an observer") };
+    if !settings.is(&keys::PEER_TYPE, role) {
+        let reason = format!(
+            "has no effect: {} ({}) makes this server {description}, and takes precedence",
+            line.name, line.source
+        );
+        let hint = "set the role at the end of that entry on every server, and remove peerType";
+        problems.warn(settings.problem(&keys::PEER_TYPE, reason, hint));
+    }
+}

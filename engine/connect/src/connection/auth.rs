@@ -1,0 +1,89 @@
+//! Chooses the credentials with which a command authenticates.
+
+use super::Connection;
+use crate::login::{HostName, SaslLogin};
+use crate::variables::{AUTH, LOGIN};
+use ringkeeper_config::OwnCredentials;
+use ringkeeper_config::client::ClientLogin;
+use ringkeeper_config::secret::Secret;
+use ringkeeper_credentials::kerberos;
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// Credentials for an admin server.
+#[derive(Debug, PartialEq, Eq)]
+pub enum AdminAuth {
+    /// The value of `--auth`.
+    Scheme(Secret),
+    Sasl {
+        user: String,
+        password: Secret,
+    },
+}
+
+impl Connection {
+    /// Loads the SASL credentials of `--login` or its variable. It may set `KRB5_CONFIG`, so call it before the process
+    /// has a second thread.
+    pub fn login(&self) -> Result<Option<SaslLogin>, String> {
+        self.flags.login.clone().or_else(|| self.variable_path(LOGIN)).map(|file| self.set_up_sasl(&file)).transpose()
+    }
+
+    /// As [`Connection::login`], or else the JAAS file in `CLIENT_JVMFLAGS`. Like ZooKeeper's shell, `zkCli.sh` warns
+    /// and continues if the latter is unusable: its flags often name the server's file, or an empty ticket cache.
+    pub fn login_or_java_flags(&self) -> Result<Option<SaslLogin>, String> {
+        if let Some(login) = self.login()? {
+            return Ok(Some(login));
+        }
+        let login = self.properties.jaas_file().and_then(|file| file.map(|file| self.set_up_sasl(&file)).transpose());
+        if !self.is_zkcli {
+            return login;
+        }
+        let check = |login: SaslLogin| kerberos::check_credentials(&login.credentials).map(|()| login);
+        Ok(login.and_then(|login| login.map(check).transpose()).unwrap_or_else(|error| {
+            eprintln!("warning: continuing without SASL authentication: {error}");
+            None
+        }))
+    }
+
+    /// Reads a JAAS file, points Kerberos to the configured `krb5.conf`, and prints any warnings.
+    fn set_up_sasl(&self, file: &Path) -> Result<SaslLogin, String> {
+        let ClientLogin { credentials, mut warnings } = self.properties.login(file)?;
+        warnings.extend(self.properties.kerberos_file().and_then(|file| kerberos::use_configuration(file).err()));
+        warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        let is_canonical = self.is_zkcli && self.properties.canonicalizes_host();
+        let preferred_name = if is_canonical { HostName::Canonical } else { HostName::Given };
+        Ok(SaslLogin { credentials, preferred_name, resolved: BTreeMap::new() })
+    }
+
+    pub(super) fn auth(&self) -> Option<Secret> {
+        self.flags.auth.clone().or_else(|| self.variables.get(AUTH).map(|value| value.to_string_lossy().into()))
+    }
+
+    /// Returns the scheme and credential to add to a session. `ip` and `x509` need no request, so they yield `None`.
+    pub fn session_auth(&self) -> Result<Option<(String, Secret)>, String> {
+        let Some(auth) = self.auth().filter(|auth| !["ip", "x509"].contains(&auth.expose())) else { return Ok(None) };
+        let source = if self.flags.auth.is_some() { "--auth" } else { AUTH };
+        let (scheme, credential) =
+            auth.expose().split_once(':').ok_or_else(|| format!("{source}: expected digest:user:password"))?;
+        Ok(Some((scheme.to_owned(), credential.into())))
+    }
+
+    /// As [`Connection::session_auth`], but `RINGKEEPER_AUTH` counts only if another option variable is set. Scripts
+    /// for earlier releases export it alone, for other commands. If the shell used it, it would gain that user's
+    /// permissions, and the user would be written into ACLs with the scheme `auth`.
+    pub fn shell_auth(&self) -> Result<Option<(String, Secret)>, String> {
+        if self.flags.auth.is_some() || self.variables.len() > 1 { self.session_auth() } else { Ok(None) }
+    }
+
+    /// Returns the one identity that an HTTP request can have. Kerberos is not among the choices.
+    pub fn admin_auth(&self) -> Result<Option<AdminAuth>, String> {
+        let auth = self.auth().map(AdminAuth::Scheme);
+        if self.flags.auth.is_some() || auth.is_some() && self.flags.login.is_none() {
+            return Ok(auth);
+        }
+        Ok(match self.login()?.map(|login| login.credentials) {
+            Some(OwnCredentials::Password { user, password }) => Some(AdminAuth::Sasl { user, password }),
+            Some(OwnCredentials::Kerberos { .. }) | None => auth,
+        })
+    }
+}

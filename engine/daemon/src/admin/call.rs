@@ -1,0 +1,76 @@
+//! A request together with its caller, which decides what a handler may do and show.
+
+use super::authorization::{Caller, Denied, check_full_access};
+use super::context::{AdminContext, StatusError};
+use super::http::{Request, Status};
+use super::rejection::Rejection;
+use crate::monitoring::visibility::{Viewer, has_full_access};
+use ringkeeper_config::secret::Secret;
+use ringkeeper_core::acl::{Id, host_address};
+use ringkeeper_status::ServerStatus;
+
+/// A request, its caller, and the server that handles it.
+#[derive(Clone, Copy)]
+pub(super) struct Call<'a> {
+    pub(super) request: &'a Request,
+    pub(super) caller: &'a Caller,
+    pub(super) context: &'a AdminContext,
+}
+
+impl Call<'_> {
+    /// Checks that the server is serving clients and that the caller may access all data. `not_serving` is the error
+    /// for a server that is not serving.
+    pub(super) fn require_serving_and_authorized(self, not_serving: &str) -> Result<(), Rejection> {
+        let server = self.context.query_root_acl()?;
+        if !server.serving {
+            return Err(Rejection::new(Status::SERVICE_UNAVAILABLE, not_serving));
+        }
+        Ok(self.authorize(&server)?)
+    }
+
+    /// Checks that the caller may access all data. `server` must include the ACL of the root.
+    pub(super) fn authorize(self, server: &ServerStatus) -> Result<(), Denied> {
+        if let Some(who) = self.sasl_identities() {
+            return if has_full_access(&server.tree.root_acl, &who) { Ok(()) } else { Err(Denied::NotGranted) };
+        }
+        let super_digest = self.context.super_digest.as_ref().map(Secret::expose);
+        let digest = self.context.digest;
+        check_full_access(
+            self.request.authorization.as_deref(),
+            self.caller,
+            &server.tree.root_acl,
+            super_digest,
+            digest,
+        )
+    }
+
+    /// Returns the identities that `Authorization: sasl user:password` proves; `None` without such a header, or if
+    /// SASL is not configured.
+    fn sasl_identities(self) -> Option<Vec<Id>> {
+        let (scheme, credential) = self.request.authorization.as_deref()?.split_once(' ')?;
+        if !scheme.eq_ignore_ascii_case("sasl") {
+            return None;
+        }
+        let (user, password) = credential.trim().split_once(':')?;
+        // A wrong password proves no identity.
+        Some(self.context.server.live.current().sasl.as_ref()?.log_in(user, password).unwrap_or_default())
+    }
+
+    /// Returns what the caller may see by its address, its certificate and the password in `Authorization`.
+    pub(super) fn viewer(self) -> Result<Viewer, StatusError> {
+        self.viewer_with(&self.caller.identities)
+    }
+
+    /// As [`Call::viewer`], with these identities instead of those of the caller's certificate.
+    pub(super) fn viewer_with(self, certificate: &[Id]) -> Result<Viewer, StatusError> {
+        let mut who = vec![Id::new("ip", &host_address(self.caller.addr))];
+        who.extend_from_slice(certificate);
+        who.extend(self.sasl_identities().unwrap_or_default());
+        if let Some((scheme, credential)) = self.request.authorization.as_deref().and_then(|text| text.split_once(' '))
+            && scheme.eq_ignore_ascii_case("digest")
+        {
+            who.extend(self.context.digest_identities(credential.trim()).unwrap_or_default());
+        }
+        Ok(Viewer::new(&self.context.server, who, &self.context.query_root_acl()?.tree.root_acl))
+    }
+}

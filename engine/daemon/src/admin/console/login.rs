@@ -1,0 +1,98 @@
+//! Handlers that start a browser session, or replace it when the user logs in or out.
+
+use super::browser_sessions::{BrowserSession, cookie_name};
+use super::login_attempts::MAX_LOGIN_ATTEMPTS;
+use super::{ConsoleRequest, error, serialize};
+use crate::admin::context::AdminContext;
+use crate::admin::http::{Response, Status};
+use crate::monitoring::visibility::{lacks_authentication, lacks_certificate};
+use ringkeeper_core::acl::{Id, user_name};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::time::Instant;
+
+/// Log filters name this target, so it does not follow the path of the module.
+const LOG_TARGET: &str = "ringkeeper::admin::console::visits";
+
+/// Maximum length of the user name in the log entry of a failed login.
+const LOGGED_USER_CHARS: usize = 128;
+
+/// Returns true if these identities may not read the tree, and a SASL login would change that.
+fn needs_sasl(AdminContext { server, .. }: &AdminContext, who: &[Id]) -> bool {
+    let is_admitted = |who: &[Id]| !lacks_authentication(server, who) && !lacks_certificate(server, who);
+    server.live.current().sasl.is_some() && !is_admitted(who) && is_admitted(&[who, &[Id::new("sasl", "")]].concat())
+}
+
+/// Returns the response that describes a session and sets its cookie.
+fn session_response(call: &ConsoleRequest<'_>, session: &BrowserSession) -> Response {
+    let who = ConsoleRequest { browser_session: Some(session.clone()), ..*call }.identities();
+    let names = who.iter().filter(|id| !matches!(&*id.scheme, "ip" | "sasl*" | "super"));
+    let names: Vec<Value> = names.map(|id| json!({ "scheme": id.scheme, "name": user_name(id) })).collect();
+    let mut response = serialize(Ok(json!({
+        "token": session.token,
+        "identities": names,
+        "super": who.iter().any(|id| &*id.scheme == "super"),
+        "mayWrite": call.context.settings.console_writes,
+        "hasSasl": call.context.server.live.current().sasl.is_some(),
+        "needsSasl": needs_sasl(call.context, &who),
+        "hasDigest": call.context.digest.is_some(),
+    })));
+    let secure = if call.caller.secure { "; Secure" } else { "" };
+    // Without `Path`, a browser returns the cookie only to this API, under whichever prefix a proxy serves it.
+    let cookie = format!("{}={}; HttpOnly; SameSite=Strict{secure}", cookie_name(call.context), session.key);
+    response.headers.push(("Set-Cookie", cookie));
+    response
+}
+
+/// Starts a session, or resumes the one that the browser's cookie names.
+pub(super) fn start_session(call: &ConsoleRequest<'_>) -> Response {
+    // Another site cannot set this header, and so cannot begin sessions in the user's name.
+    if call.request.token.is_none() {
+        return error(
+            Status::FORBIDDEN,
+            "missing X-Console-Token header: only the console page can start a console session",
+        );
+    }
+    let session =
+        call.browser_session.clone().unwrap_or_else(|| call.context.console.browser_sessions.create(Vec::new()));
+    session_response(call, &session)
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Login {
+    scheme: String,
+    user: String,
+    password: String,
+}
+
+pub(super) fn log_in(call: &ConsoleRequest<'_>, session: &BrowserSession, body: &[u8]) -> Response {
+    let context = call.context;
+    if !context.console.login_attempts.try_acquire(call.caller.addr.ip(), Instant::now()) {
+        let reason = format!("too many login attempts (limit: {MAX_LOGIN_ATTEMPTS} per minute): try again later");
+        return error(Status::TOO_MANY_REQUESTS, reason);
+    }
+    // The parser's error is not passed on, because it may quote the password.
+    let Ok(Login { scheme, user, password }) = &serde_json::from_slice(body) else {
+        let reason = "the request body must be a JSON object with the strings scheme, user and password";
+        return error(Status::BAD_REQUEST, reason);
+    };
+    let authenticated = match scheme.as_str() {
+        _ if user.is_empty() => None,
+        "sasl" => context.server.live.current().sasl.as_ref().and_then(|sasl| sasl.log_in(user, password)),
+        _ => context.digest_identities(&format!("{user}:{password}")),
+    };
+    let Some(identities) = authenticated else {
+        let user: String = user.chars().take(LOGGED_USER_CHARS).collect();
+        tracing::warn!(target: LOG_TARGET, peer = %call.caller.addr, user, "console login failed");
+        return error(Status::UNAUTHORIZED, "invalid user name or password");
+    };
+    // A new cookie prevents session fixation.
+    context.console.browser_sessions.remove(session);
+    session_response(call, &context.console.browser_sessions.create(identities))
+}
+
+pub(super) fn log_out(call: &ConsoleRequest<'_>, session: &BrowserSession) -> Response {
+    call.context.console.browser_sessions.remove(session);
+    session_response(call, &call.context.console.browser_sessions.create(Vec::new()))
+}

@@ -1,0 +1,86 @@
+//! Closes a client's session at the request of a console user.
+
+use super::invalid_session_id;
+use crate::admin::console::json::parse;
+use crate::admin::console::{ConsoleRequest, JsonResult, Rejection, changes};
+use crate::admin::context::StatusError;
+use crate::admin::http::Status;
+use crate::internal_session::{InternalSession, InternalSessionError};
+use crate::reports::user_names;
+use ringkeeper_core::error_code::ErrorCode;
+use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
+use ringkeeper_core::ids::SessionId;
+use ringkeeper_host::clock;
+use serde::Deserialize;
+use serde_json::json;
+use std::io::ErrorKind;
+
+/// Log filters name this target, so it does not follow the path of the module.
+const LOG_TARGET: &str = "ringkeeper::admin::console::sessions";
+
+/// Maximum attempts to close a session whose client keeps reconnecting.
+const CLOSE_ATTEMPTS: u32 = 5;
+
+/// Body of `end-session`.
+#[derive(Deserialize)]
+struct CloseRequest {
+    id: String,
+}
+
+/// Closes a session as its client would. Only a user with access to all data may do this.
+pub(in crate::admin::console) fn close(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
+    let id = SessionId::parse(&parse::<CloseRequest>(body)?.id).ok_or_else(invalid_session_id)?;
+    if !call.viewer()?.sees_everything() {
+        let reason = "permission denied: to close a session, you must be the super user, or the ACL of / must explicitly \
+            grant you all permissions";
+        return Err(Rejection::new(Status::FORBIDDEN, reason));
+    }
+    let (peer, user) = (call.caller.addr, user_names(&call.identities()));
+    tracing::info!(
+        target: LOG_TARGET, %peer, user, session = %id,
+        "closing a session at the request of a console user"
+    );
+    let closed = resume_and_close(call, id);
+    audit(call, id, &closed);
+    closed
+}
+
+/// Records who has closed a session. The session's own records name only its client.
+fn audit(call: &ConsoleRequest<'_>, session: SessionId, closed: &JsonResult) {
+    let Some(log) = &call.context.server.audit else { return };
+    let outcome = match closed {
+        Ok(_) => AuditOutcome::Success,
+        Err(rejection) if rejection.status == Status::SERVICE_UNAVAILABLE => AuditOutcome::Invoked,
+        Err(_) => AuditOutcome::Failure,
+    };
+    let now = clock::wall();
+    let client = Some((call.identities().into(), call.caller.addr));
+    let record =
+        AuditRecord { session, client, operation: "closeSession", path: None, node_type: None, acl: None, outcome };
+    log.write(now, vec![record]);
+}
+
+fn resume_and_close(call: &ConsoleRequest<'_>, id: SessionId) -> JsonResult {
+    // Without a password, the attempt fails as for any session that has ended.
+    let password = call.reader("console: session").session_password(id).ok_or(StatusError::Unresponsive)?;
+    let close = || {
+        let session = InternalSession::connect(&call.context.server.progress, changes::TIMEOUT, id, &password)?;
+        session.map(InternalSession::close).transpose()
+    };
+    // A client that reconnects at once may take its session back before it is closed.
+    let was_taken_back = |error: &InternalSessionError| match error {
+        InternalSessionError::Lost(error) => !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut),
+        InternalSessionError::Rejected { code, .. } => *code == Some(ErrorCode::SessionMoved),
+    };
+    let mut attempt = 1;
+    loop {
+        match close() {
+            Ok(None) if attempt == 1 => {
+                return Err(Rejection::new(Status::NOT_FOUND, "the session is already closed or expired"));
+            }
+            Ok(_) => return Ok(json!({})),
+            Err(error) if attempt < CLOSE_ATTEMPTS && was_taken_back(&error) => attempt += 1,
+            Err(error) => return Err(error.into()),
+        }
+    }
+}

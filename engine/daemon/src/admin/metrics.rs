@@ -1,0 +1,22 @@
+//! Serves `/metrics` in Prometheus' text format.
+
+use super::call::Call;
+use super::http::{Response, Status};
+use super::routes::Site;
+use ringkeeper_status::Needs;
+use ringkeeper_status::metrics::{self, prometheus};
+
+pub(super) fn handle(site: Site, call: Call<'_>) -> Response {
+    // The metrics port has a trust store of its own, whose CAs must not be able to issue the identities of ACLs.
+    let certificate = if site == Site::Admin { &call.caller.identities[..] } else { &[] };
+    let viewer = call.viewer_with(certificate);
+    match viewer.and_then(|viewer| call.context.query_for(&viewer, Needs { metrics: true, ..Needs::default() }, None)) {
+        Ok(server) => {
+            let mut families = metrics::families(&server);
+            call.context.server.quantile_window.lock().apply(server.process.uptime_ms, &mut families);
+            let text = prometheus::text(&families);
+            Response::new(Status::OK, prometheus::CONTENT_TYPE, text.into_bytes())
+        }
+        Err(reason) => Response::text(Status::SERVICE_UNAVAILABLE, format!("metrics unavailable: {reason}\n")),
+    }
+}

@@ -1,0 +1,109 @@
+//! The thread that writes audit records, so that a slow disk never blocks an executor.
+
+use super::file::AuditFile;
+use super::line::LineFormat;
+use super::space::SpaceCheck;
+use super::{Batch, Shared, bytes_of};
+use crate::logging::REPORT_INTERVAL;
+use std::io::{self, Write};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+/// Log filters name this target, so it does not follow the path of the module.
+const LOG_TARGET: &str = "ringkeeper::audit";
+
+/// Records that arrive within this time are written together, because a wakeup and a write for each would cost more
+/// than the record itself. A change is still in the file soon after its reply, and stays there if the server crashes.
+const BATCH_DELAY: Duration = Duration::from_millis(2);
+/// Buffered lines are written as soon as they exceed this size.
+const FLUSH_BYTES: usize = 1 << 20;
+/// Minimum time between messages about lost records.
+const LOSS_REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Destination of the lines.
+pub(super) enum Sink {
+    /// Standard error, among the server's own messages.
+    Stderr,
+    File(AuditFile, SpaceCheck),
+}
+
+pub(super) struct Writer {
+    sink: Sink,
+    format: LineFormat,
+    shared: Arc<Shared>,
+    /// Time of the last message about lost records.
+    loss_reported_at: Option<Instant>,
+    /// The last error since then.
+    error: Option<io::Error>,
+}
+
+impl Writer {
+    pub(super) fn new(sink: Sink, format: LineFormat, shared: Arc<Shared>) -> Writer {
+        Writer { sink, format, shared, loss_reported_at: None, error: None }
+    }
+
+    /// Writes batches until their sender is dropped.
+    pub(super) fn run(mut self, batches: &Receiver<Batch>) {
+        loop {
+            self.shared.failures.report(Instant::now());
+            let first = match batches.recv_timeout(REPORT_INTERVAL) {
+                Ok(first) => first,
+                Err(RecvTimeoutError::Timeout) => {
+                    self.report_losses();
+                    continue;
+                }
+                // A time one interval ahead forces the final report, even if it is not due yet.
+                Err(RecvTimeoutError::Disconnected) => {
+                    return self.shared.failures.report(Instant::now() + REPORT_INTERVAL);
+                }
+            };
+            std::thread::sleep(BATCH_DELAY);
+            let (mut lines, mut count) = (String::new(), 0);
+            for (now, records) in std::iter::once(first).chain(batches.try_iter()) {
+                let time = self.format.time(now);
+                for record in &records {
+                    self.format.write(&mut lines, &time, record);
+                    count += 1;
+                    // Each line repeats the client's identities, so one multi can produce a lot of text.
+                    if lines.len() > FLUSH_BYTES {
+                        self.flush(&mut lines, &mut count);
+                    }
+                }
+                self.shared.waiting_bytes.fetch_sub(bytes_of(&records), Ordering::Relaxed);
+                self.shared.recent.add(now, records);
+            }
+            self.flush(&mut lines, &mut count);
+            self.report_losses();
+        }
+    }
+
+    /// Writes the lines of `count` records, and clears both.
+    fn flush(&mut self, lines: &mut String, count: &mut usize) {
+        let result = match &mut self.sink {
+            Sink::Stderr => io::stderr().lock().write_all(lines.as_bytes()),
+            Sink::File(file, space) => space.check(lines.len()).and_then(|()| file.write(lines)),
+        };
+        if let Err(error) = result {
+            self.shared.lost.fetch_add(*count as u64, Ordering::Relaxed);
+            self.error = Some(error);
+            self.report_losses();
+        }
+        self.shared.waiting_records.fetch_sub(std::mem::take(count), Ordering::Relaxed);
+        lines.clear();
+    }
+
+    /// Logs how many records were lost, if any were, and the reason.
+    fn report_losses(&mut self) {
+        if self.loss_reported_at.is_some_and(|at| at.elapsed() < LOSS_REPORT_INTERVAL) {
+            return;
+        }
+        let lost = self.shared.lost.swap(0, Ordering::Relaxed);
+        if lost > 0 {
+            self.loss_reported_at = Some(Instant::now());
+            let reason = self.error.take().map_or_else(|| "the disk is too slow".to_owned(), |error| error.to_string());
+            tracing::error!(target: LOG_TARGET, lost, "audit log records were dropped: {reason}");
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! The receiving side of the links to the other servers: turns their events into the replica's input.
+
+use super::hooks::PeerReports;
+use super::peer_clocks::PeerClocks;
+use ringkeeper_core::frame::FrameBuf;
+use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::peer::{self, Traffic};
+use ringkeeper_core::replica::Input;
+use ringkeeper_core::zab::{LinkTraits, Message};
+use ringkeeper_host::clock;
+use ringkeeper_net::Signal;
+use ringkeeper_net::links::{LinkDown, LinkService};
+use ringkeeper_node::LinkQueues;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// Log filters name this target, so it does not follow the path of the module.
+const LOG_TARGET: &str = "ringkeeper::executor::peer_links";
+
+/// Version of the link protocol whose servers read the formats of a finalized ensemble.
+const FINALIZES_SINCE_VERSION: u16 = 4;
+/// Version of the link protocol whose servers accept a snapshot as it is stored.
+const SNAPSHOT_FILES_SINCE_VERSION: u16 = 7;
+/// Version of the link protocol whose servers compare their histories and digests.
+const COMPARES_SINCE_VERSION: u16 = 8;
+
+/// Events of the links that the next iteration takes.
+pub(super) struct LinkEvents {
+    pub(super) inputs: RefCell<Vec<Input>>,
+    /// Servers that sent an invalid message: their links must end.
+    pub(super) faulty_peers: RefCell<Vec<ServerId>>,
+    pub(super) clocks: RefCell<PeerClocks>,
+    pub(super) reports: Arc<dyn PeerReports>,
+    /// Milliseconds to add to this server's time.
+    pub(super) clock_correction_ms: Cell<i64>,
+    /// True if there is a new link: the other servers get a clock reading at once.
+    pub(super) has_new_link: Cell<bool>,
+    due: Rc<Signal>,
+    /// Set if the replica is on another executor.
+    queues: Option<Arc<LinkQueues>>,
+}
+
+impl LinkEvents {
+    /// `due` is raised when events have arrived.
+    pub(super) fn new(due: Rc<Signal>, queues: Option<Arc<LinkQueues>>, reports: Arc<dyn PeerReports>) -> LinkEvents {
+        LinkEvents {
+            due,
+            queues,
+            reports,
+            inputs: RefCell::default(),
+            faulty_peers: RefCell::default(),
+            clocks: RefCell::default(),
+            clock_correction_ms: Cell::default(),
+            has_new_link: Cell::default(),
+        }
+    }
+
+    fn note_round_trip(&self, peer: ServerId, clocks: &PeerClocks) {
+        let input = clocks.round_trip(peer).map(|round_trip| Input::RoundTrip(peer, round_trip));
+        self.inputs.borrow_mut().extend(input);
+    }
+}
+
+impl LinkService for LinkEvents {
+    fn up(&self, peer: ServerId, _incarnation: u64) {
+        self.has_new_link.set(true);
+        self.inputs.borrow_mut().push(Input::LinkUp(peer));
+        self.note_round_trip(peer, &self.clocks.borrow());
+    }
+
+    fn handshake(&self, peer: ServerId, version: u16, is_at_listed_address: bool, is_inbound: bool) {
+        let can_finalize = version >= FINALIZES_SINCE_VERSION;
+        let takes_files = version >= SNAPSHOT_FILES_SINCE_VERSION;
+        let compares_data = version >= COMPARES_SINCE_VERSION;
+        let traits = LinkTraits { can_finalize, takes_files, compares_data, is_at_listed_address, is_inbound };
+        self.inputs.borrow_mut().push(Input::LinkTraits(peer, traits));
+    }
+
+    fn message(&self, peer: ServerId, head: &[u8], tail: Option<FrameBuf>) {
+        // The replica must not see the messages that follow a corrupt one.
+        if self.faulty_peers.borrow().contains(&peer) {
+            return;
+        }
+        match Traffic::of(head, tail.is_some()) {
+            Traffic::Console(kind, json) => return self.reports.receive(peer, kind, json),
+            Traffic::Clock(reading) => {
+                let mut clocks = self.clocks.borrow_mut();
+                clocks.record_reading(peer, reading, clock::wall().0);
+                self.note_round_trip(peer, &clocks);
+                return self.clock_correction_ms.set(clocks.correction());
+            }
+            Traffic::Consensus => {}
+        }
+        match peer::decode(head, tail) {
+            Ok(message) => self.inputs.borrow_mut().push(Input::Message(peer, message)),
+            Err(error) => {
+                tracing::error!(
+                    target: LOG_TARGET,
+                    peer = peer.0, %error,
+                    "disconnecting a peer after a malformed or corrupted message"
+                );
+                self.faulty_peers.borrow_mut().push(peer);
+            }
+        }
+    }
+
+    fn partial_message(&self, peer: ServerId) {
+        // A long message delays the heartbeats after it, so its progress counts as one.
+        self.inputs.borrow_mut().push(Input::Message(peer, Message::Ping));
+    }
+
+    fn down(&self, peer: ServerId, _reason: &LinkDown) {
+        self.inputs.borrow_mut().push(Input::LinkDown(peer));
+    }
+
+    fn received(&self) {
+        self.due.raise();
+    }
+
+    fn is_congested(&self) -> bool {
+        self.queues.as_ref().is_some_and(|queues| queues.is_congested())
+    }
+}

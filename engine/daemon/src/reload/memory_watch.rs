@@ -1,0 +1,43 @@
+//! Periodically adapts the process to its memory limit, which can change while it runs.
+
+use super::Live;
+use super::allocator::Allocator;
+use super::trim_schedule::TrimSchedule;
+use ringkeeper_core::memory::MemoryBound;
+use ringkeeper_core::workers::Workers as _;
+use ringkeeper_host::cgroup::memory_limit;
+use ringkeeper_host::clock::process_time;
+use ringkeeper_runtime::AllCores;
+use std::time::{Duration, Instant};
+
+/// Interval at which the memory limit is read again. The limit of a cgroup can change, but rarely does.
+const LIMIT_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub(super) struct MemoryWatch {
+    /// Time of the last reading, and the memory of the machine or its cgroup.
+    system_limit: Option<(Instant, u64)>,
+    allocator: Allocator,
+    trims: TrimSchedule,
+}
+
+impl MemoryWatch {
+    /// Updates the limit, measures the memory in use, and releases free memory if a trim is due.
+    pub(super) fn poll(&mut self, live: &Live, now: Instant) {
+        let configured = live.current().limits.memory;
+        let limit = configured.bytes.unwrap_or_else(|| self.limit(now));
+        live.memory.set_bound(MemoryBound { limit, percent: configured.percent });
+        self.allocator.set_limit(limit);
+        let memory = live.memory.measure();
+        self.trims.record_freed(now, memory.freed);
+        if self.trims.poll(now, process_time(), memory.used, memory.bound.is_near(memory.used)) {
+            AllCores.release_free_memory();
+        }
+    }
+
+    /// Returns the memory of the machine or its cgroup in bytes, from a cache; 0 if it is unknown.
+    fn limit(&mut self, now: Instant) -> u64 {
+        self.system_limit.take_if(|(read, _)| now - *read >= LIMIT_REFRESH_INTERVAL);
+        self.system_limit.get_or_insert_with(|| (now, memory_limit().unwrap_or(0))).1
+    }
+}

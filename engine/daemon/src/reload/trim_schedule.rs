@@ -1,0 +1,103 @@
+//! Schedules trims, in which the allocator returns its free pages to the system.
+
+use std::time::{Duration, Instant};
+
+/// Minimum time between two trims, and the time over which the process must have been idle.
+const TRIM_INTERVAL: Duration = Duration::from_secs(5);
+/// The process is idle if it uses less than one core divided by this.
+const IDLE_CPU_DIVISOR: u32 = 10;
+/// Growth that is worth a trim: at least this many bytes, and the memory in use divided by `GROWTH_DIVISOR`.
+const MIN_GROWTH_BYTES: u64 = 16 << 20;
+const GROWTH_DIVISOR: u64 = 16;
+
+/// Decides when unused memory is returned. That locks the allocator, and busy executors would soon need the pages
+/// again. So it waits until the server is idle after a burst, unless memory pressure is near.
+///
+/// Freeing memory does not lower the measurement, so nothing shows when a burst has ended. The trim is therefore
+/// repeated, after pauses that double.
+#[derive(Default)]
+pub(super) struct TrimSchedule {
+    /// Time of the last decision, and the CPU time of the process then.
+    last_decision: Option<(Instant, Duration)>,
+    /// Least memory in use since the last burst.
+    baseline: Option<u64>,
+    /// Earliest time of the next trim, and the pause after it.
+    next_trim: Option<(Instant, Duration)>,
+    /// Lowest amount of memory freed by the tree since deletes last scheduled a trim.
+    freed: u64,
+}
+
+impl TrimSchedule {
+    /// Notes how far the tree is below its largest size. Many deletes are worth a trim, as a burst is.
+    pub(super) fn record_freed(&mut self, now: Instant, freed: u64) {
+        self.freed = self.freed.min(freed);
+        if freed - self.freed >= MIN_GROWTH_BYTES {
+            self.freed = freed;
+            self.next_trim = Some((now, TRIM_INTERVAL));
+        }
+    }
+
+    /// Records a measurement, and returns true if the caller should trim now. `cpu` is the CPU time of the process.
+    pub(super) fn poll(&mut self, now: Instant, cpu: Duration, used: u64, is_pressure_near: bool) -> bool {
+        let baseline = self.baseline.insert(self.baseline.map_or(used, |baseline| baseline.min(used)));
+        if used - *baseline >= MIN_GROWTH_BYTES.max(used / GROWTH_DIVISOR) {
+            *baseline = used;
+            self.next_trim = Some((now, TRIM_INTERVAL));
+        }
+        let (since, cpu_before) = *self.last_decision.get_or_insert((now, cpu));
+        if now - since < TRIM_INTERVAL {
+            return false;
+        }
+        self.last_decision = Some((now, cpu));
+        let is_idle = cpu.saturating_sub(cpu_before) < (now - since) / IDLE_CPU_DIVISOR;
+        match self.next_trim {
+            Some((due, pause)) if is_idle && due <= now => {
+                self.next_trim = Some((now + pause, 2 * pause));
+                true
+            }
+            _ => is_pressure_near,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns a function that lets seconds pass, busy or idle, and then asks a schedule.
+    fn schedule() -> impl FnMut(u64, bool, u64, bool) -> bool {
+        let (mut schedule, mut now, mut cpu) = (TrimSchedule::default(), Instant::now(), Duration::ZERO);
+        move |seconds, is_busy, used_mib, is_pressure_near| {
+            now += Duration::from_secs(seconds);
+            cpu += Duration::from_secs(seconds) * u32::from(is_busy);
+            schedule.poll(now, cpu, used_mib << 20, is_pressure_near)
+        }
+    }
+
+    #[test]
+    fn memory_is_returned_when_idle_after_a_burst_and_regularly_under_pressure() {
+        let mut after = schedule();
+        assert_eq!([after(0, false, 10, false), after(5, false, 20, false), after(5, true, 90, false)], [false; 3]);
+        assert!(after(5, false, 90, false));
+        assert_eq!([after(5, true, 90, true), after(1, true, 90, true), after(4, true, 90, true)], [true, false, true]);
+    }
+
+    #[test]
+    fn pauses_between_trims_double_until_the_next_burst() {
+        let mut after = schedule();
+        after(0, false, 10, false);
+        let trims: Vec<u32> = (1..=100).filter(|_| after(5, false, 90, false)).collect();
+        assert_eq!(trims, [1, 2, 4, 8, 16, 32, 64]);
+        assert!(after(5, false, 110, false));
+    }
+
+    #[test]
+    fn a_trim_in_the_middle_of_a_burst_does_not_replace_the_one_after_it() {
+        let mut after = schedule();
+        after(0, false, 10, false);
+        assert_eq!(
+            [after(5, false, 175, false), after(30, true, 80, false), after(5, false, 70, false)],
+            [true, false, true]
+        );
+    }
+}

@@ -1,0 +1,77 @@
+//! Lets an executor detect what has changed in the shared state since its last tick.
+
+use super::{Current, Live, Measurement, ORACLE_ABSENT, ORACLE_PERMITS};
+use std::cell::Cell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// One executor's view of the shared state: the version that it has applied.
+#[derive(Debug)]
+pub(crate) struct LiveView {
+    live: Arc<Live>,
+    version: Cell<u64>,
+    /// Copy of `version` for the operator's thread; `u64::MAX` until the executor has clients.
+    applied_version: Arc<AtomicU64>,
+    // The values that this executor has last seen, to detect changes.
+    under_pressure: Cell<bool>,
+    leader_lacks_clickhouse: Cell<bool>,
+    oracle: Cell<u8>,
+}
+
+impl LiveView {
+    /// Creates the view of an executor that was started with the current settings.
+    pub(crate) fn new(live: Arc<Live>) -> LiveView {
+        let applied_version = Arc::new(AtomicU64::new(u64::MAX));
+        live.applied_version.lock().push(Arc::downgrade(&applied_version));
+        let version = Cell::new(0);
+        let under_pressure = Cell::new(false);
+        let leader_lacks_clickhouse = Cell::new(false);
+        LiveView {
+            version,
+            applied_version,
+            under_pressure,
+            leader_lacks_clickhouse,
+            oracle: Cell::new(ORACLE_ABSENT),
+            live,
+        }
+    }
+
+    /// Passes the current settings to `apply` if they have changed since the last call.
+    pub(crate) fn apply_changes(&self, apply: impl FnOnce(&Current)) {
+        let version = self.live.version.load(Ordering::Acquire);
+        if self.version.replace(version) != version {
+            apply(&self.live.current());
+        }
+        self.applied_version.store(version, Ordering::Release);
+    }
+
+    /// Returns whether the oracle permits this server to continue alone, if that has changed since the last call.
+    pub(crate) fn take_oracle_change(&self) -> Option<bool> {
+        let oracle = self.live.oracle.load(Ordering::Relaxed);
+        (self.oracle.replace(oracle) != oracle).then_some(oracle == ORACLE_PERMITS)
+    }
+
+    /// Notes whether the leader knows ClickHouse Keeper's dialect.
+    pub(crate) fn set_leader_knows_clickhouse(&self, knows: bool) {
+        self.live.leader_lacks_clickhouse.store(!knows, Ordering::Relaxed);
+    }
+
+    /// Returns whether the leader knows the dialect, if that has changed since the last call.
+    pub(crate) fn take_leader_knows_clickhouse_change(&self) -> Option<bool> {
+        let lacks = self.live.leader_lacks_clickhouse.load(Ordering::Relaxed);
+        (self.leader_lacks_clickhouse.replace(lacks) != lacks).then_some(!lacks)
+    }
+
+    pub(crate) fn set_freed_memory(&self, bytes: u64) {
+        self.live.memory.set_freed(bytes);
+    }
+
+    pub(crate) fn measure_memory(&self) -> Measurement {
+        self.live.memory.measure()
+    }
+
+    /// Returns whether there is memory pressure, if that has changed since the last call.
+    pub(crate) fn take_memory_change(&self, memory: &Measurement) -> Option<bool> {
+        (self.under_pressure.replace(memory.under_pressure) != memory.under_pressure).then_some(memory.under_pressure)
+    }
+}

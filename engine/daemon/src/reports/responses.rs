@@ -1,0 +1,143 @@
+//! Computes this server's response to a query of a console.
+
+use super::peer_queries::{MAX_ENTRIES, PeerResponse, QueryKind};
+use super::sessions::{Connected, SessionOrder, SessionQuery, user_names};
+use crate::executor::{Executors, ServerContext};
+use crate::monitoring::Viewer;
+use crate::reload::limit_lines;
+use ringkeeper_core::frontend::LimitCounts;
+use ringkeeper_core::ids::SessionId;
+use ringkeeper_core::tree::ListedSession;
+use ringkeeper_status::Needs;
+use ringkeeper_status::json;
+use serde_json::Value;
+use std::collections::HashMap;
+use std::time::Duration;
+
+/// Maximum total size of the entries of one list.
+const MAX_LIST_BYTES: usize = 32 << 10;
+/// Timeout for the responses of the executors.
+const EXECUTOR_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Runs a query on this server; `None` if an executor does not respond, or a session ID is invalid.
+pub(crate) fn run_query(context: &ServerContext, executors: &Executors, kind: &QueryKind) -> Option<PeerResponse> {
+    match kind {
+        QueryKind::Sessions(query) => list_sessions(executors, query),
+        QueryKind::Connected(text) => {
+            let by_id = SessionQuery { text: text.clone(), ..SessionQuery::default() };
+            let by_time = SessionQuery { order: SessionOrder::Time, descending: true, ..by_id.clone() };
+            let busiest = list_sessions(executors, &by_time)?.sessions;
+            Some(PeerResponse { busiest, ..list_sessions(executors, &by_id)? })
+        }
+        QueryKind::WatchesOf(session) => {
+            let paths = executors
+                .reader("console: session", EXECUTOR_TIMEOUT)
+                .watches_of(SessionId::parse(session)?, MAX_ENTRIES)?;
+            Some(PeerResponse { names: truncate_list(paths, String::len), ..PeerResponse::default() })
+        }
+        QueryKind::WatchersOf(path) => {
+            let path = path.clone();
+            let reader = executors.reader("console: znode", EXECUTOR_TIMEOUT);
+            let watchers = reader.read_each(move |frontend, _| frontend.some_watchers(&path, MAX_ENTRIES))?;
+            let names = truncate_list(watchers.into_iter().flatten().map(|session| session.to_string()), String::len);
+            Some(PeerResponse { names, ..PeerResponse::default() })
+        }
+        QueryKind::Requests { sees_all } => {
+            let viewer = if *sees_all { Viewer::Everything } else { Viewer::anonymous(context) };
+            let server = context.collect(
+                &viewer,
+                executors,
+                Needs { paths: true, ..Needs::default() },
+                None,
+                EXECUTOR_TIMEOUT,
+            )?;
+            let count = server.measures.sockets.refused;
+            let rejected =
+                (count > 0).then(|| format!("{count} connections closed: maxClientCnxns or maxCnxns reached"));
+            let others = limit_lines(&LimitCounts::default(), &server.measures.limits);
+            let audit = if *sees_all { context.audit.as_ref() } else { None };
+            let json_length = |entry: &Value| entry.to_string().len();
+            Some(PeerResponse {
+                names: rejected.into_iter().chain(others).collect(),
+                clients: server.clients.busiest_clients.clone(),
+                hot: truncate_list(json::hot(&server), json_length),
+                slow: truncate_list(json::slow(&server), json_length),
+                changes: audit.map(|audit| truncate_list(audit.recent().into_iter().rev(), json_length)),
+                ..PeerResponse::default()
+            })
+        }
+    }
+}
+
+/// Returns the first of the entries, as many as fit in a response. `length` returns the bytes of one.
+fn truncate_list<T>(entries: impl IntoIterator<Item = T>, length: impl Fn(&T) -> usize) -> Vec<T> {
+    let mut bytes = 0;
+    let fits = |entry: &T| {
+        bytes += length(entry);
+        bytes <= MAX_LIST_BYTES
+    };
+    entries.into_iter().take(MAX_ENTRIES).take_while(fits).collect()
+}
+
+/// Lists the matching sessions on this server; `None` if an executor does not respond.
+fn list_sessions(executors: &Executors, query: &SessionQuery) -> Option<PeerResponse> {
+    let reader = executors.reader("console: sessions", EXECUTOR_TIMEOUT);
+    let mut ephemerals = HashMap::new();
+    if query.order == SessionOrder::Ephemerals {
+        reader.sessions(|batch| {
+            ephemerals.extend(
+                batch.iter().filter(|session| session.ephemerals > 0).map(|session| (session.id, session.ephemerals)),
+            );
+        })?;
+    }
+    let (mut connected, mut found, mut first) = (0, 0, Vec::new());
+    let with_users = query.with_users;
+    reader.connections(
+        move |view, info| {
+            let frontend = view.event_loop.frontend()?;
+            let watches = frontend.watched_count(info.id);
+            let who = if with_users { frontend.identities(info.id) } else { None };
+            Some((crate::monitoring::listed_connection(view, info)?, info.work, watches, who))
+        },
+        |batch| {
+            for (connection, work, watches, who) in batch {
+                let Some(session) = &connection.session else { continue };
+                let row = Connected {
+                    id: session.id.to_string(),
+                    address: connection.peer.to_string(),
+                    secure: connection.secure,
+                    timeout_ms: session.timeout_ms,
+                    silent_ms: connection.idle_ms,
+                    received: connection.received,
+                    waiting: connection.queued,
+                    // A unit of work is about one nanosecond.
+                    server_time_us: Some(work / 1_000),
+                    watches: Some(watches),
+                    user: who.and_then(|who| user_names(&who)),
+                };
+                connected += 1;
+                if query.matches(&row) {
+                    found += 1;
+                    let timeout_ms = i32::try_from(session.timeout_ms).unwrap_or(i32::MAX);
+                    let ephemerals = ephemerals.get(&session.id).copied().unwrap_or(0);
+                    first.push((ListedSession { id: session.id, timeout_ms, ephemerals }, row));
+                }
+            }
+            // All rows are from this server, so any server ID gives the same order.
+            query.keep_first(&mut first, |(session, row)| (*session, Some((0, row))));
+        },
+    )?;
+    let sessions = first.into_iter().map(|(_, row)| row).collect();
+    Some(PeerResponse { connected, found: Some(found), sessions, ..PeerResponse::default() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn response_is_limited_in_entries_and_bytes() {
+        assert_eq!(truncate_list((0..500).map(|n| n.to_string()), String::len).len(), MAX_ENTRIES);
+        assert_eq!(truncate_list((0..500).map(|_| "a".repeat(10_000)), String::len).len(), 3);
+    }
+}

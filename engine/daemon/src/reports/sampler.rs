@@ -1,0 +1,93 @@
+//! The `reports` thread, which does the work for [`Reports`] that has to wait for the executors. Its periodic samples
+//! also advance the window of the quantile metrics, and reveal sequence numbers that are running out.
+
+use super::clients::Ranking;
+use super::report::{Reporter, Usage};
+use super::sequences::SequenceWarnings;
+use super::{PeerResponse, Reports, encode, run_query};
+use crate::executor::{Executors, ServerContext};
+use ringkeeper_core::peer::ConsoleMessage;
+use ringkeeper_core::work::{self, Work};
+use ringkeeper_node::REPLICA;
+use ringkeeper_status::Needs;
+use rustix::fs::statvfs;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// Time between two reports.
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+/// Number of reports between two points of the history.
+const REPORTS_PER_POINT: u32 = 5;
+/// Timeout for the responses of the executors.
+const EXECUTOR_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Starts the thread that makes the reports of this server, and answers the others' queries.
+pub(crate) fn start(reports: Arc<Reports>, context: Arc<ServerContext>, executors: Executors) -> io::Result<()> {
+    let needs = Needs { metrics: true, ..Needs::default() };
+    thread::Builder::new().name("reports".to_owned()).spawn(move || {
+        reports.responder.get_or_init(thread::current);
+        let mut reporter = Reporter::default();
+        let mut published = 0u32;
+        let mut next = Instant::now() + REPORT_INTERVAL;
+        let mut ranking = Ranking::new(Instant::now());
+        let mut sequences = SequenceWarnings::default();
+        loop {
+            // Waiting for an executor also parks this thread, and may have consumed the wake-up of a query.
+            if reports.incoming.is_empty() {
+                thread::park_timeout(next.saturating_duration_since(Instant::now()));
+            }
+            respond_to_peers(&reports, &context, &executors);
+            if Instant::now() < next {
+                continue;
+            }
+            next = Instant::now() + REPORT_INTERVAL;
+            if !context.progress.is_started() {
+                continue;
+            }
+            rank_clients(&reports, &mut ranking, &executors);
+            let Some(server) = executors.query(needs, None).wait(EXECUTOR_TIMEOUT) else { continue };
+            context.quantile_window.lock().observe(&server);
+            sequences.warn(Instant::now(), &server.tree.highest_sequences);
+            let disk = disk_usage(&context.data.log_dir);
+            let now = Instant::now();
+            reports.publish(reporter.report(&context, &server, disk, now), now);
+            published += 1;
+            if published.is_multiple_of(REPORTS_PER_POINT) {
+                reports.add_history_point(now);
+            }
+        }
+    })?;
+    Ok(())
+}
+
+fn respond_to_peers(reports: &Reports, context: &ServerContext, executors: &Executors) {
+    while let Some((from, query)) = reports.incoming.pop() {
+        if let Some(response) = run_query(context, executors, &query.kind()) {
+            let response = PeerResponse { number: query.number, ..response };
+            reports.outgoing.push((from, encode(ConsoleMessage::Response, &response)));
+            executors.wake(REPLICA);
+        }
+    }
+}
+
+fn rank_clients(reports: &Reports, ranking: &mut Ranking, executors: &Executors) {
+    let usage = executors.reader("client ranking", EXECUTOR_TIMEOUT).read_each(|frontend, budget| {
+        let usage = frontend.usage();
+        budget.charge(usage.iter().map(|address| 1 + address.connections as Work).sum::<Work>() * work::NODE);
+        usage
+    });
+    if let Some(usage) = usage {
+        let ranked = ranking.sample(Instant::now(), &usage);
+        *reports.busiest_clients.lock() = ranked;
+    }
+}
+
+/// Returns the usage of the file system of `dir`, without the blocks reserved for root; zero if it is unknown.
+fn disk_usage(dir: &Path) -> Usage {
+    let Ok(space) = statvfs(dir) else { return Usage::default() };
+    let used_blocks = space.f_blocks - space.f_bfree;
+    Usage { used: used_blocks * space.f_frsize, limit: (used_blocks + space.f_bavail) * space.f_frsize }
+}

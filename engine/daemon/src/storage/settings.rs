@@ -1,0 +1,82 @@
+//! Derives the storage settings from the configuration.
+
+use crate::directory::{Owner, StorageDirs};
+use ringkeeper_config::values::parse_purge_interval;
+use ringkeeper_config::{Config, keys};
+use ringkeeper_node::OnCorruption;
+use ringkeeper_txnlog::config::{DriverKind, LogConfig, SnapshotConfig};
+use ringkeeper_txnlog::recovery_progress::RecoveryProgress;
+use std::sync::Arc;
+
+/// Directories, log and snapshot settings of a server.
+#[derive(Clone, Debug)]
+pub(crate) struct StorageSettings {
+    pub(super) storage_dirs: StorageDirs,
+    pub(super) driver: DriverKind,
+    pub(super) log: LogConfig,
+    pub(super) snapshot: SnapshotConfig,
+    /// Identity to record in the directories; `None` for a standalone server.
+    pub(super) owner: Option<Owner>,
+    /// The ensemble is bootstrapped from this server's data.
+    pub(super) bootstrap: bool,
+}
+
+impl StorageSettings {
+    /// Reads the settings from the configuration.
+    pub(crate) fn of(config: &Config) -> StorageSettings {
+        let (log, snapshots) = (&config.log, &config.snapshots);
+        StorageSettings {
+            storage_dirs: StorageDirs::of(config),
+            driver: log.driver,
+            log: LogConfig {
+                durability: log.durability,
+                segment_bytes: log.segment_bytes,
+                batch_bytes: log.batch_max_bytes as usize,
+                batch_delay: log.batch_max_delay,
+                sync_delay: log.sync_delay,
+                slow_write: log.slow_write,
+                ..LogConfig::default()
+            },
+            snapshot: SnapshotConfig {
+                keep: snapshots.retain as usize,
+                // The configuration has validated the text. Without the setting, purging is not delayed.
+                purge_interval: config
+                    .settings
+                    .text(&keys::PURGE_INTERVAL)
+                    .and_then(parse_purge_interval)
+                    .unwrap_or_default(),
+                level: snapshots.zstd_level,
+                // 0 means no limit.
+                rate: snapshots.max_rate.unwrap_or(0),
+                ..SnapshotConfig::default()
+            },
+            owner: Owner::of(config),
+            bootstrap: config.ensemble.as_ref().is_some_and(|ensemble| ensemble.bootstrap),
+        }
+    }
+
+    pub(crate) fn progress(&self) -> Arc<RecoveryProgress> {
+        Arc::clone(&self.snapshot.recovery_progress)
+    }
+
+    /// Returns advice for an operator whose data is corrupt.
+    pub(crate) fn advice(&self) -> &'static str {
+        match self.storage_dirs.on_corruption {
+            OnCorruption::Alone => {
+                "this server is standalone, so no other server has the lost data: keep its directories, and restore \
+                 a backup into new ones; `ringkeeper restore DATA_DIR NEW_DIR` recovers their last intact state. If \
+                 they were copied from a running server, use `ringkeeper backup` instead: a slow copy can miss every \
+                 snapshot"
+            }
+            OnCorruption::Refuse => {
+                "with ensemble.repair=auto this server would discard the corrupt data and replicate it again from \
+                 the other servers"
+            }
+            OnCorruption::Discard => {
+                "this server cannot discard the corrupt data, which may be the only copy: keep its directories, and \
+                 start it with new ones to replicate everything from the other servers. If they were copied from a \
+                 running server, use `ringkeeper backup` instead: a slow copy can miss every snapshot"
+            }
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! Keeps fence receipts in the data directory, so that a takeover survives a restart.
+
+use super::continuation::Receipts;
+use super::receipt::Receipt;
+use super::sync_dir;
+use ringkeeper_offline::files::{names, write_atomically};
+use std::fs;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+/// Prefix of a receipt's file name; the ID of the fenced server follows.
+const RECEIPT_PREFIX: &str = "takeover.receipt.";
+
+/// Durably stores the encoded receipt of a fenced server.
+pub(super) fn write(dir: &Path, server: i64, bytes: &[u8]) -> anyhow::Result<()> {
+    write_atomically(&dir.join(format!("{RECEIPT_PREFIX}{server}")), |file| file.write_all(bytes))?;
+    sync_dir(dir)
+}
+
+/// Adds the stored receipts for the data directory ID `disk` to `receipts`, and deletes all other receipt files.
+pub(super) fn recover(dir: &Path, disk: u64, receipts: &mut Receipts) {
+    for path in list(dir) {
+        let read = || Receipt::decode(&fs::read(&path)?);
+        match read() {
+            Ok((receipt, log)) if receipt.disk == disk => {
+                receipts.insert(receipt, log);
+            }
+            // It is unreadable, incomplete, or for a former data directory. A repeated `takeover fence` replaces it.
+            _ => remove(&path),
+        }
+    }
+}
+
+pub(super) fn remove_all(dir: &Path) {
+    list(dir).iter().for_each(|path| remove(path));
+}
+
+fn list(dir: &Path) -> Vec<PathBuf> {
+    // If the directory cannot be listed, the receipts count as missing, which only delays the takeover.
+    let names = names(dir).unwrap_or_default();
+    names.iter().filter(|name| name.starts_with(RECEIPT_PREFIX)).map(|name| dir.join(name)).collect()
+}
+
+fn remove(path: &Path) {
+    // Best effort: the next start examines any file that remains.
+    let _ = fs::remove_file(path);
+}

@@ -1,0 +1,95 @@
+//! Keeps the settings of the links in step with the replica's view of the ensemble.
+
+use crate::ReplicaIo;
+use ringkeeper_core::ids::Zxid;
+use ringkeeper_core::replica::Replica;
+use ringkeeper_core::voters::ServerSet;
+use ringkeeper_core::zab::RoleChange;
+
+/// Source of the members that the links know.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KnownMembers {
+    /// This server has not followed any leader yet.
+    None,
+    /// The ensemble goes by the servers' configurations.
+    Configured,
+    /// The ensemble has agreed on them with this transaction.
+    Agreed(Zxid),
+}
+
+/// The settings that the links have, so that only changes are passed on.
+pub(crate) struct LinkSettings {
+    /// Members that were last passed to the links; `None` before the first iteration.
+    members: Option<KnownMembers>,
+    /// Servers that the links must not dial.
+    peers_not_to_dial: ServerSet,
+    /// Servers whose links must not time out, because of a snapshot transfer.
+    snapshot_peers: ServerSet,
+    /// True while changed `server.N` entries are not yet recorded in the data directory.
+    has_unrecorded_addresses: bool,
+}
+
+impl LinkSettings {
+    pub(crate) fn new(replica: &Replica) -> LinkSettings {
+        LinkSettings {
+            members: None,
+            snapshot_peers: ServerSet::default(),
+            peers_not_to_dial: replica.peers_not_to_dial(),
+            has_unrecorded_addresses: !replica.is_at_home() || replica.has_edited_addresses(),
+        }
+    }
+}
+
+impl ReplicaIo {
+    /// Exempts the links that carry a snapshot from timeouts.
+    pub(crate) fn update_snapshot_peers(&mut self) {
+        let peers = self.replica.snapshot_peers();
+        if std::mem::replace(&mut self.link_settings.snapshot_peers, peers) != peers {
+            self.peers().set_idle_exempt(peers);
+        }
+    }
+
+    /// For a server at a new address, updates which peers it may dial, and records the address once it is accepted. It
+    /// must follow [`ReplicaIo::update_link_members`]: a server on a cloned disk must not dial the addresses of the
+    /// ensemble that it was cloned from.
+    pub(crate) fn update_relocation(&mut self) {
+        let peers_not_to_dial = self.replica.peers_not_to_dial();
+        if std::mem::replace(&mut self.link_settings.peers_not_to_dial, peers_not_to_dial) != peers_not_to_dial {
+            self.peers().stop_dialling(peers_not_to_dial);
+        }
+        // A leader may apply the new addresses before its own log has them.
+        let is_durable = || self.replica.membership().is_none_or(|current| current.version <= self.durable());
+        let is_accepted = || self.replica.is_at_home() && !self.replica.has_edited_addresses();
+        if self.link_settings.has_unrecorded_addresses && is_accepted() && is_durable() {
+            self.link_settings.has_unrecorded_addresses = false;
+            self.peers().record_addresses();
+        }
+    }
+
+    /// Passes a changed membership to the links, except while this server catches up: it applies former memberships
+    /// then, and would leave the present members for addresses that are out of date.
+    pub(crate) fn update_link_members(&mut self) {
+        if matches!(self.link_settings.members, Some(KnownMembers::Agreed(_))) && self.replica.membership().is_none() {
+            self.link_settings.members = Some(KnownMembers::None);
+            self.peers().use_configured_members();
+        }
+        let is_looking = self.replica.role() == RoleChange::Looking;
+        let members = match self.replica.membership() {
+            Some(current) => KnownMembers::Agreed(current.version),
+            None if is_looking => KnownMembers::None,
+            None => KnownMembers::Configured,
+        };
+        if self.link_settings.members == Some(members) || self.link_settings.members.is_some() && is_looking {
+            return;
+        }
+        let is_first = self.link_settings.members.replace(members).is_none();
+        let Some(peers) = &self.peers else { return };
+        // Its own data has these members, or it has followed a leader that goes by the configuration.
+        if members == KnownMembers::Configured || is_first && members != KnownMembers::None {
+            peers.mark_as_member();
+        }
+        if let Some(members) = self.replica.members_to_link() {
+            peers.set_members(&members);
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Maps a time to a transaction of a backup, tolerating leaders whose clocks were wrong.
+
+use super::frames_file::read;
+use super::inventory::DataFile;
+use super::{BackupDir, Contents};
+use ringkeeper_core::ids::{WallMs, Zxid};
+
+/// Last transaction before a given time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct TxnBeforeTime {
+    pub(super) zxid: Zxid,
+    /// Number of transactions before it with a later time, and after it with an earlier one.
+    pub(super) contradicting: u64,
+}
+
+/// Finds the last transaction at or before a time; `None` if there is none. Corrupt files are excluded from `contents`.
+pub(super) fn find_txn_at_time(
+    from: &BackupDir,
+    contents: &mut Contents,
+    wanted: WallMs,
+    progress: &mut dyn FnMut(),
+) -> anyhow::Result<Option<TxnBeforeTime>> {
+    // A snapshot has a time, too. It counts if the backup lacks the snapshot's last transaction.
+    let mut states: Vec<(Zxid, WallMs)> =
+        contents.inventory.snapshots.iter().map(|zxid| (*zxid, contents.snapshot_wall(*zxid))).collect();
+    for span in contents.ranges().into_iter().flat_map(|range| range.spans) {
+        let read = read(&from.path.join(span.name()), |frame| {
+            progress();
+            states.push((frame.zxid(), frame.wall()));
+            Ok(true)
+        });
+        if let Err(error) = read {
+            drop(states);
+            contents.exclude(DataFile::Frames(span), error)?;
+            return find_txn_at_time(from, contents, wanted, progress);
+        }
+    }
+    states.sort_unstable();
+    states.dedup_by_key(|(zxid, _)| *zxid);
+    Ok(split_at_time(&states, wanted))
+}
+
+/// Finds the transaction that divides the history at a time with the fewest contradicting times. So a leader whose
+/// clock was wrong for a while is outvoted by the other transactions.
+fn split_at_time(states: &[(Zxid, WallMs)], wanted: WallMs) -> Option<TxnBeforeTime> {
+    let mut contradicting = states.iter().filter(|(_, wall)| *wall <= wanted).count() as u64;
+    let mut fewest = contradicting;
+    let mut best = None;
+    for (zxid, wall) in states {
+        if *wall <= wanted {
+            contradicting -= 1;
+        } else {
+            contradicting += 1;
+        }
+        if contradicting <= fewest {
+            fewest = contradicting;
+            best = Some(*zxid);
+        }
+    }
+    best.map(|zxid| TxnBeforeTime { zxid, contradicting: fewest })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restore_to_a_time_ignores_a_minority_of_wrong_timestamps() {
+        let found = |walls: &[i64], wanted: i64| {
+            let states: Vec<(Zxid, WallMs)> = (1..).map(Zxid).zip(walls.iter().copied().map(WallMs)).collect();
+            split_at_time(&states, WallMs(wanted)).map_or((0, 0), |split| (split.zxid.0, split.contradicting))
+        };
+        assert_eq!(found(&[10, 20, 30], 25), (2, 0));
+        assert_eq!(found(&[10, 20, 30], 5), (0, 0));
+        assert_eq!(found(&[10, 20, 20, 30], 20), (3, 0));
+        assert_eq!(found(&[], 20), (0, 0));
+        // One leader is an hour ahead, another an hour behind.
+        assert_eq!(found(&[10, 20, 3600, 3601, 30, 40, 50, 60], 55), (7, 2));
+        assert_eq!(found(&[10, 20, 30, 40, 50, 60, 65, -3600, -3601, 70], 45), (4, 2));
+    }
+}

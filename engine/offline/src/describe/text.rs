@@ -1,0 +1,60 @@
+//! Prints a description as one line.
+
+use super::Object;
+use serde_json::Value;
+use std::io::{self, Write};
+
+/// Longest value in a line of text, in characters.
+const MAX_VALUE_CHARS: usize = 60;
+
+/// Writes an object as one line: JSON, or text for people.
+pub fn write(out: &mut impl Write, fields: Object, json: bool) -> io::Result<()> {
+    match json {
+        true => writeln!(out, "{}", Value::Object(fields)),
+        false => writeln!(out, "{}", line(&fields)),
+    }
+}
+
+/// Formats an object as text. Omits null values and self-explanatory field names, and truncates long data.
+fn line(fields: &Object) -> String {
+    let format_field = |(name, value): (&String, &Value)| {
+        let text = match value {
+            Value::Null => return None,
+            Value::String(text) if name == "data" => format!("{:?}", truncate(text)),
+            Value::String(text) => text.clone(),
+            Value::Array(list) => {
+                let steps: Vec<String> = list.iter().map(|v| v.as_object().map_or(v.to_string(), line)).collect();
+                format!("[{}]", steps.join("; "))
+            }
+            other => other.to_string(),
+        };
+        let is_self_explanatory = matches!(name.as_str(), "zxid" | "time" | "type" | "path" | "kind" | "steps");
+        Some(if is_self_explanatory { text } else { format!("{name}={text}") })
+    };
+    fields.iter().filter_map(format_field).collect::<Vec<_>>().join(" ")
+}
+
+fn truncate(text: &str) -> String {
+    match text.char_indices().nth(MAX_VALUE_CHARS) {
+        Some((at, _)) => format!("{}...", &text[..at]),
+        None => text.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::describe::{moment, object, zxid};
+    use ringkeeper_core::ids::WallMs;
+    use serde_json::json;
+
+    #[test]
+    fn lines_omit_null_fields_and_truncate_long_data() {
+        let steps = [json!({"type": "delete", "path": "/a"})];
+        let fields = object(json!({
+            "zxid": zxid(26), "session": null, "type": "multi", "steps": steps, "data": "x".repeat(100),
+        }));
+        assert_eq!(line(&fields), format!("0x1a multi [delete /a] data=\"{}...\"", "x".repeat(60)));
+        assert_eq!(moment(WallMs(1_700_000_000_123)), "2023-11-14T22:13:20.123Z");
+    }
+}

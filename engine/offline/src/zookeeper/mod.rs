@@ -1,0 +1,190 @@
+//! The directories of a ZooKeeper server.
+
+mod detect;
+mod export;
+
+pub use detect::is_zookeeper_dir;
+pub use export::{must_be_empty, unresumable_sessions, write};
+
+use crate::describe::moment;
+use crate::files::names;
+use anyhow::Context as _;
+use detect::find_version_dir;
+use ringkeeper_core::ids::{Epoch, WallMs};
+use ringkeeper_core::tree::Tree;
+use ringkeeper_zookeeper_files::{
+    FileError, Files, Finding, Loaded, REPAIRED_SUFFIX, Repairs, Report, into_tree, load, log_zxid, snapshot_zxid,
+};
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Subdirectory of both directories that holds all files; the number is the version of their format.
+pub const VERSION: &str = "version-2";
+/// ZooKeeper writes a snapshot under its final name. An incomplete one that grows within this time is not corrupt.
+const SNAPSHOT_GROWTH_WAIT: Duration = Duration::from_millis(200);
+
+/// Directories in which a ZooKeeper server keeps its state.
+pub struct ZooKeeperDirs {
+    snapshots: PathBuf,
+    logs: PathBuf,
+    /// Warnings about files that are not read.
+    ignored: Vec<String>,
+}
+
+/// The state in ZooKeeper's directories, as `import` writes it.
+pub struct Converted {
+    pub tree: Tree,
+    pub report: Report,
+    pub repairs: Repairs,
+    pub findings: Vec<Finding>,
+}
+
+impl ZooKeeperDirs {
+    /// Finds the files from `dataDir` and `dataLogDir`, from their `version-2` subdirectories, or from copies of those
+    /// under any name.
+    ///
+    /// # Errors
+    /// There is no such directory, or one holds files that belong in the other.
+    pub fn find(data: &Path, log: Option<&Path>) -> anyhow::Result<ZooKeeperDirs> {
+        let snapshots = find_version_dir(data)?;
+        let logs = log.map(find_version_dir).transpose()?.unwrap_or_else(|| snapshots.clone());
+        let read_names = |dir: &Path| names(dir).with_context(|| format!("reading {}", dir.display()));
+        let (mut in_snapshots, in_logs) = (read_names(&snapshots)?, read_names(&logs)?);
+        in_snapshots.retain(|name| !name.ends_with(REPAIRED_SUFFIX));
+        let any = |names: &[String], zxid: fn(&str) -> Option<i64>| names.iter().any(|name| zxid(name).is_some());
+        let resolve = |dir: &Path| dir.canonicalize().with_context(|| format!("resolving {}", dir.display()));
+        // ZooKeeper does not start either if a file is in the wrong directory.
+        if resolve(&logs)? != resolve(&snapshots)? {
+            let (snapshots, logs) = (snapshots.display(), logs.display());
+            let has_misplaced_logs = any(&in_snapshots, log_zxid);
+            let has_misplaced_snapshots = any(&in_logs, snapshot_zxid);
+            let is_swapped = has_misplaced_logs && has_misplaced_snapshots && !any(&in_snapshots, snapshot_zxid);
+            anyhow::ensure!(
+                !is_swapped,
+                "{snapshots} has the transaction logs and {logs} the snapshots: swap the two directories"
+            );
+            let hint = "move away those that are not needed";
+            // A dataLogDir was added later, or was once forgotten.
+            anyhow::ensure!(
+                !has_misplaced_logs,
+                "there are transaction logs (log.*) in {snapshots}, which belong in {logs}: {hint}"
+            );
+            anyhow::ensure!(
+                !has_misplaced_snapshots,
+                "there are snapshots (snapshot.*) in {logs}, which belong in {snapshots}: {hint}"
+            );
+        }
+        let ignored = in_logs.iter().filter_map(|name| describe_ignored_log(name, &in_logs)).collect();
+        Ok(ZooKeeperDirs { snapshots, logs, ignored })
+    }
+
+    /// Reads the state after the last transaction, or after `through`. Calls `progress` at irregular intervals.
+    pub fn convert(&self, through: Option<i64>, progress: &mut dyn FnMut()) -> anyhow::Result<Converted> {
+        let newest = self.newest_snapshot();
+        let Loaded { tree, mut report } =
+            load(self, through, progress).with_context(|| self.describe_with_ignored())?;
+        let (tree, repairs) = into_tree(tree).map_err(Unsupported).with_context(|| self.describe())?;
+        let mut findings: Vec<Finding> = self.ignored.iter().cloned().map(Finding::warning).collect();
+        if !report.skipped_snapshots.is_empty() {
+            // Only waiting shows whether the skipped snapshot is still growing.
+            std::thread::sleep(SNAPSHOT_GROWTH_WAIT);
+            if self.newest_snapshot() != newest {
+                let skipped = report.skipped_snapshots.remove(0);
+                findings
+                    .push(Finding::warning(format!("ZooKeeper is running, and still writing a snapshot: {skipped}")));
+            }
+        }
+        findings.extend(report.findings());
+        findings.extend(repairs.findings());
+        if report.snapshot_only {
+            findings.push(Finding::warning(self.describe_missing_logs(&report)));
+        }
+        Ok(Converted { tree, report, repairs, findings })
+    }
+
+    /// Returns the name and length of the newest snapshot, to detect one that is growing. `load` reports read errors.
+    fn newest_snapshot(&self) -> Option<(String, u64)> {
+        let name = self.names().ok()?.into_iter().max_by_key(|name| snapshot_zxid(name))?;
+        let length = self.snapshots.join(&name).metadata().ok()?.len();
+        Some((name, length))
+    }
+
+    fn describe_missing_logs(&self, report: &Report) -> String {
+        let age = match report.last_change {
+            Some(at) => format!("whose last change is from {}", moment(WallMs(at))),
+            None => "which is empty".to_owned(),
+        };
+        let advice = if self.logs == self.snapshots {
+            "if ZooKeeper had a dataLogDir, pass its zoo.cfg (or, to `import`, --zookeeper-log-dir)".to_owned()
+        } else {
+            format!("check that {} is the right directory, and mounted", self.logs.display())
+        };
+        format!(
+            "no transaction logs were found for {}, {age}, so any later writes are missing. There are none right after \
+             an export or a snapshot from the leader. Otherwise, {advice}",
+            report.snapshot.as_deref().unwrap_or("the initial state")
+        )
+    }
+
+    /// Returns the paths for an error message. An ignored file may be the cause, or the fix.
+    pub fn describe_with_ignored(&self) -> String {
+        self.ignored.iter().fold(self.describe(), |text, ignored| format!("{text} ({ignored})"))
+    }
+
+    /// Reads the file `acceptedEpoch` or `currentEpoch`. Returns 0 if there is none, as on a standalone server.
+    pub fn read_epoch(&self, name: &str) -> anyhow::Result<Epoch> {
+        let path = self.snapshots.join(name);
+        let epoch = match std::fs::read_to_string(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
+            Err(error) => Err(error.into()),
+            Ok(text) => text.trim().parse().ok().with_context(|| format!("{:?} is not a valid epoch", text.trim())),
+        };
+        epoch.map(Epoch).with_context(|| format!("{} was ignored", path.display()))
+    }
+
+    /// Returns the paths for messages.
+    pub fn describe(&self) -> String {
+        match self.logs == self.snapshots {
+            true => self.snapshots.display().to_string(),
+            false => format!("{} and {}", self.snapshots.display(), self.logs.display()),
+        }
+    }
+}
+
+/// The files are intact, but Ringkeeper cannot hold their state.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Unsupported(FileError);
+
+/// Returns the original's name if this is the repaired copy of a log that still exists.
+fn original_of<'a>(name: &'a str, names: &[String]) -> Option<&'a str> {
+    name.strip_suffix(REPAIRED_SUFFIX).filter(|original| names.iter().any(|name| name == original))
+}
+
+/// Returns a warning if a file is not read, but may have transactions that no other file has.
+fn describe_ignored_log(name: &str, names: &[String]) -> Option<String> {
+    let (stem, _) = name.rsplit_once('.')?;
+    let zxid = log_zxid(stem)?;
+    if let Some(original) = original_of(name, names) {
+        return Some(format!("{name} was ignored: to use this repaired copy, move {original} out of the directory"));
+    }
+    let is_read = names.iter().any(|name| log_zxid(name) == Some(zxid));
+    (!is_read).then(|| format!("{name} was ignored: a transaction log must be uncompressed, and named {stem}"))
+}
+
+impl Files for ZooKeeperDirs {
+    fn names(&self) -> io::Result<Vec<String>> {
+        let mut all = names(&self.snapshots)?;
+        all.retain(|name| snapshot_zxid(name).is_some());
+        let logs = names(&self.logs)?;
+        all.extend(logs.iter().filter(|name| log_zxid(name).is_some() && original_of(name, &logs).is_none()).cloned());
+        Ok(all)
+    }
+
+    fn open(&self, name: &str) -> io::Result<Box<dyn Read + '_>> {
+        let dir = if log_zxid(name).is_some() { &self.logs } else { &self.snapshots };
+        Ok(Box::new(File::open(dir.join(name))?))
+    }
+}

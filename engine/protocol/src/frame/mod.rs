@@ -1,0 +1,369 @@
+//! The frame: one transaction as one byte string, made once by the leader and never re-encoded. The same bytes go to
+//! the followers, into every log and into catch-up, and are read in place when the transaction is applied.
+//!
+//! All integers are little-endian. A frame starts 16-aligned in memory and its length is a multiple of 16, so frames
+//! laid end to end keep their bodies aligned for in-place reading.
+//!
+//! ```text
+//!  off size field
+//!    0   4  len         bytes of the whole frame: header, body, padding
+//!    4   4  crc         CRC-32C of bytes 8..len
+//!    8   2  magic       0x5A01: also the version of header and body
+//!   10   1  kind        1 = transaction
+//!   11   1  flags       0
+//!   12   4  body_len    exact length of the archived body, at most len - 64
+//!   16   8  zxid
+//!   24   8  prev_zxid   zxid of the frame before it in the order: a gap or a stale tail cannot go unnoticed
+//!   32   8  session     0 for the server's own transactions
+//!   40   8  wall_ms     the leader's wall clock
+//!   48   4  cxid        the client's request number
+//!   52   4  txn_type    ZooKeeper's opcode: a log can be listed without decoding bodies
+//!   56   8  tag         number of the request in the ensemble, see `Tag`; 0 without a client request
+//!   64  ..  body        see `txn`, then zeros up to a multiple of 16
+//! ```
+//!
+//! Nothing in a frame depends on the server that stores it (no offsets, no segment generation).
+
+mod batch;
+
+pub use batch::{BatchError, FrameBatch, Frames};
+
+use crate::checksum::{self, DERIVED_BYTES};
+use crate::ids::{SessionId, Tag, WallMs, Zxid};
+use core::ops::Range;
+use rkyv::util::AlignedVec;
+use thiserror::Error;
+
+/// Newest level of stored formats that this release reads. Release 0.1.0 has level 0.
+pub const FORMAT_LEVEL: u32 = 1;
+
+/// Buffer that frames are built in and read from: 16-aligned.
+pub type FrameBuf = AlignedVec<16>;
+
+pub const HEADER_LEN: usize = 64;
+/// Alignment and length granularity of frames.
+pub const ALIGN: usize = 16;
+/// Longest frame that is ever made or accepted. A request is at most `jute.maxbuffer`, which is capped below this.
+pub const MAX_LEN: usize = 64 << 20;
+
+/// Byte positions of the header fields.
+mod field {
+    use core::ops::Range;
+
+    pub(super) const LEN: Range<usize> = 0..4;
+    pub(super) const CRC: Range<usize> = 4..8;
+    pub(super) const MAGIC: Range<usize> = 8..10;
+    pub(super) const KIND: usize = 10;
+    pub(super) const BODY_LEN: Range<usize> = 12..16;
+    pub(super) const ZXID: Range<usize> = 16..24;
+    pub(super) const PREV_ZXID: Range<usize> = 24..32;
+    pub(super) const SESSION: Range<usize> = 32..40;
+    pub(super) const WALL: Range<usize> = 40..48;
+    pub(super) const CXID: Range<usize> = 48..52;
+    pub(super) const TXN_TYPE: Range<usize> = 52..56;
+    pub(super) const TAG: Range<usize> = 56..64;
+}
+
+/// Offset of the first byte that a frame's checksum covers.
+const CHECKED_FROM: usize = field::CRC.end;
+const MAGIC: u16 = 0x5A01;
+const KIND_TXN: u8 = 1;
+
+/// Fields of the header that the leader sets for a transaction; see the module.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FrameHeader {
+    pub zxid: Zxid,
+    pub prev_zxid: Zxid,
+    pub session: SessionId,
+    pub wall: WallMs,
+    pub cxid: i32,
+    pub txn_type: i32,
+    pub tag: Tag,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
+pub enum FrameError {
+    #[error("frame is truncated: {have} of {need} bytes")]
+    Short { have: usize, need: usize },
+    #[error("invalid frame length {0}")]
+    Length(u32),
+    #[error("frame checksum mismatch: stored {stored:08x}, computed {computed:08x}")]
+    Checksum { stored: u32, computed: u32 },
+    #[error("unknown frame magic {magic:04x} or kind {kind}")]
+    Unknown { magic: u16, kind: u8 },
+    /// A bug of the caller.
+    #[error("frame is not 16-aligned in memory")]
+    Misaligned,
+}
+
+/// A verified frame, borrowed from the buffer that holds it.
+#[derive(Clone, Copy, Debug)]
+pub struct Frame<'a> {
+    bytes: &'a [u8],
+}
+
+impl<'a> Frame<'a> {
+    /// Checks the frame at the start of `bytes`. Bytes after it are ignored; they start at `as_bytes().len()`.
+    pub fn parse(bytes: &'a [u8]) -> Result<Frame<'a>, FrameError> {
+        if bytes.len() < HEADER_LEN {
+            return Err(FrameError::Short { have: bytes.len(), need: HEADER_LEN });
+        }
+        if !(bytes.as_ptr() as usize).is_multiple_of(ALIGN) {
+            return Err(FrameError::Misaligned);
+        }
+        let len = u32_at(bytes, field::LEN.start);
+        let need = len as usize;
+        if !(HEADER_LEN..=MAX_LEN).contains(&need) || !need.is_multiple_of(ALIGN) {
+            return Err(FrameError::Length(len));
+        }
+        if bytes.len() < need {
+            return Err(FrameError::Short { have: bytes.len(), need });
+        }
+        let frame = Frame { bytes: &bytes[..need] };
+        let (stored, computed) = (u32_at(bytes, field::CRC.start), checksum::crc32c(&bytes[CHECKED_FROM..need]));
+        if stored != computed {
+            return Err(FrameError::Checksum { stored, computed });
+        }
+        let (magic, kind) = (u16_at(bytes, field::MAGIC.start), bytes[field::KIND]);
+        if magic != MAGIC || kind != KIND_TXN {
+            return Err(FrameError::Unknown { magic, kind });
+        }
+        if u32_at(bytes, field::BODY_LEN.start) as usize > need - HEADER_LEN {
+            return Err(FrameError::Length(len));
+        }
+        Ok(frame)
+    }
+
+    /// Returns the frame at the start of `bytes`, which this process has built or verified before.
+    #[inline]
+    pub fn trusted(bytes: &'a [u8]) -> Frame<'a> {
+        let need = u32_at(bytes, field::LEN.start) as usize;
+        assert!(need >= HEADER_LEN && need <= bytes.len(), "trusted frame of {need} bytes in {}", bytes.len());
+        Frame { bytes: &bytes[..need] }
+    }
+
+    /// Returns the frame as it is sent and stored.
+    #[inline]
+    pub fn as_bytes(&self) -> &'a [u8] {
+        self.bytes
+    }
+
+    #[inline]
+    pub fn body(&self) -> &'a [u8] {
+        &self.bytes[HEADER_LEN..HEADER_LEN + u32_at(self.bytes, field::BODY_LEN.start) as usize]
+    }
+
+    /// Returns the CRC-32C of `value`. If that is most of this frame, it is derived from the frame's checksum: the
+    /// value is not scanned again, and has the checksum that the leader gave it.
+    #[inline]
+    pub fn checksum_of(&self, value: &[u8]) -> u32 {
+        let checked = &self.bytes[CHECKED_FROM..];
+        let is_worth_deriving = value.len() >= DERIVED_BYTES.max(checked.len() / 2);
+        match is_worth_deriving.then(|| range_within(checked, value)).flatten() {
+            Some(Range { start, end }) => checksum::derive_middle(
+                u32_at(self.bytes, field::CRC.start),
+                &checked[..start],
+                value.len() as u32,
+                &checked[end..],
+            ),
+            None => checksum::crc32c(value),
+        }
+    }
+
+    #[inline]
+    pub fn zxid(&self) -> Zxid {
+        Zxid(u64_at(self.bytes, field::ZXID.start))
+    }
+
+    #[inline]
+    pub fn prev_zxid(&self) -> Zxid {
+        Zxid(u64_at(self.bytes, field::PREV_ZXID.start))
+    }
+
+    #[inline]
+    pub fn session(&self) -> SessionId {
+        SessionId(u64_at(self.bytes, field::SESSION.start) as i64)
+    }
+
+    #[inline]
+    pub fn wall(&self) -> WallMs {
+        WallMs(u64_at(self.bytes, field::WALL.start) as i64)
+    }
+
+    #[inline]
+    pub fn cxid(&self) -> i32 {
+        u32_at(self.bytes, field::CXID.start) as i32
+    }
+
+    #[inline]
+    pub fn txn_type(&self) -> i32 {
+        u32_at(self.bytes, field::TXN_TYPE.start) as i32
+    }
+
+    #[inline]
+    pub fn tag(&self) -> Tag {
+        Tag(u64_at(self.bytes, field::TAG.start))
+    }
+
+    #[inline]
+    pub fn fingerprint(&self) -> Fingerprint {
+        let fields = [self.wall().0 as u64, self.session().0 as u64, self.cxid() as u64, self.tag().0];
+        // A multiplicative hash; the factor is 2^64 divided by the golden ratio.
+        let mix = |hash: u64, field: u64| (hash.rotate_left(29) ^ field).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+        Fingerprint { prev: self.prev_zxid(), zxid: self.zxid(), origin: fields.into_iter().fold(0, mix) }
+    }
+}
+
+/// Distinguishes a transaction from one that has the same zxid in another history.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Fingerprint {
+    pub prev: Zxid,
+    pub zxid: Zxid,
+    /// Hash of the time and the request. The frame's checksum would not do: in a takeover, each server encodes
+    /// ZooKeeper's transactions itself, and the result depends on the snapshot that it began with.
+    pub origin: u64,
+}
+
+impl Fingerprint {
+    /// Returns true if no history can have both transactions.
+    pub fn contradicts(&self, other: &Fingerprint) -> bool {
+        self.zxid == other.zxid && self.origin != other.origin
+    }
+}
+
+/// Appends one frame to `out`; `write_body` appends the archived body after the header that is reserved for it.
+/// Returns the length of the frame.
+///
+/// # Panics
+/// If `out` does not end on a frame boundary, or the frame would exceed [`MAX_LEN`]: requests are bounded far below.
+pub fn encode(out: &mut FrameBuf, header: &FrameHeader, write_body: impl FnOnce(&mut FrameBuf)) -> usize {
+    let start = out.len();
+    assert!(start.is_multiple_of(ALIGN), "frames are laid end to end on 16-byte boundaries");
+    assert!(header.prev_zxid < header.zxid, "the order of zxids rises");
+    out.extend_from_slice(&[0; HEADER_LEN]);
+    write_body(out);
+    let body_len = out.len() - start - HEADER_LEN;
+    let len = (HEADER_LEN + body_len).next_multiple_of(ALIGN);
+    assert!(len <= MAX_LEN, "frame of {len} bytes");
+    out.resize(start + len, 0);
+    let bytes = &mut out[start..];
+    bytes[field::LEN].copy_from_slice(&(len as u32).to_le_bytes());
+    bytes[field::MAGIC].copy_from_slice(&MAGIC.to_le_bytes());
+    bytes[field::KIND] = KIND_TXN;
+    bytes[field::BODY_LEN].copy_from_slice(&(body_len as u32).to_le_bytes());
+    bytes[field::ZXID].copy_from_slice(&header.zxid.0.to_le_bytes());
+    bytes[field::PREV_ZXID].copy_from_slice(&header.prev_zxid.0.to_le_bytes());
+    bytes[field::SESSION].copy_from_slice(&header.session.0.to_le_bytes());
+    bytes[field::WALL].copy_from_slice(&header.wall.0.to_le_bytes());
+    bytes[field::CXID].copy_from_slice(&header.cxid.to_le_bytes());
+    bytes[field::TXN_TYPE].copy_from_slice(&header.txn_type.to_le_bytes());
+    bytes[field::TAG].copy_from_slice(&header.tag.0.to_le_bytes());
+    let crc = checksum::crc32c(&bytes[CHECKED_FROM..]);
+    bytes[field::CRC].copy_from_slice(&crc.to_le_bytes());
+    len
+}
+
+/// Returns where `part` lies in the memory of `whole`, if it does.
+#[inline]
+pub fn range_within(whole: &[u8], part: &[u8]) -> Option<Range<usize>> {
+    let start = part.as_ptr().addr().checked_sub(whole.as_ptr().addr())?;
+    Some(start..start + part.len()).filter(|range| range.end <= whole.len())
+}
+
+#[inline]
+fn u16_at(b: &[u8], at: usize) -> u16 {
+    u16::from_le_bytes([b[at], b[at + 1]])
+}
+
+/// Reads a little-endian integer at this offset. Panics if the slice is too short.
+#[inline]
+pub fn u32_at(b: &[u8], at: usize) -> u32 {
+    u32::from_le_bytes(*b[at..].first_chunk().expect("four bytes"))
+}
+
+/// Like [`u32_at`], for eight bytes.
+#[inline]
+pub fn u64_at(b: &[u8], at: usize) -> u64 {
+    u64::from_le_bytes(*b[at..].first_chunk().expect("eight bytes"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn header(zxid: u64) -> FrameHeader {
+        FrameHeader {
+            zxid: Zxid(zxid),
+            prev_zxid: Zxid(zxid - 1),
+            session: SessionId(-5),
+            wall: WallMs(1_700_000_000_123),
+            cxid: -2,
+            txn_type: -11,
+            tag: Tag(0x0203_0405_0607_0809),
+        }
+    }
+
+    fn one(zxid: u64, body: &[u8]) -> FrameBuf {
+        let mut buf = FrameBuf::new();
+        encode(&mut buf, &header(zxid), |out| out.extend_from_slice(body));
+        buf
+    }
+
+    #[test]
+    fn a_frame_reads_back_as_it_was_written() {
+        let buf = one(7, b"some body");
+        let frame = Frame::parse(&buf).unwrap();
+        assert_eq!(frame.zxid(), Zxid(7));
+        assert_eq!(frame.prev_zxid(), Zxid(6));
+        assert_eq!(frame.session(), SessionId(-5));
+        assert_eq!(frame.wall(), WallMs(1_700_000_000_123));
+        assert_eq!((frame.cxid(), frame.txn_type()), (-2, -11));
+        assert_eq!(frame.body(), b"some body");
+        assert_eq!(buf.len() % ALIGN, 0);
+    }
+
+    #[test]
+    fn every_flipped_bit_is_detected() {
+        let buf = one(7, b"some body");
+        for bit in 0..buf.len() * 8 {
+            let mut bad = buf.clone();
+            bad[bit / 8] ^= 1 << (bit % 8);
+            assert!(Frame::parse(&bad).is_err(), "bit {bit}");
+        }
+    }
+
+    /// The flipped bit shows that the checksums are not those of a second scan, and that it is still caught.
+    #[test]
+    fn long_frames_are_not_scanned_again_for_values_and_batches() {
+        let value = ringkeeper_base::rng::SplitMix64::new(56).bytes(20_001);
+        let mut buf = one(7, &[b"path", &value[..], b"fields"].concat());
+        let (first_len, at) = (buf.len(), HEADER_LEN + 4..HEADER_LEN + 4 + value.len());
+        encode(&mut buf, &header(8), |out| out.extend_from_slice(b"short"));
+        let (both, second) = (crc32c::crc32c_append(9, &buf), crc32c::crc32c_append(9, &buf[first_len..]));
+        buf[at.start + 1_000] ^= 4;
+        let (frame, batch) = (Frame::trusted(&buf), FrameBatch::new(buf.clone()));
+        assert_eq!(frame.checksum_of(&buf[at.clone()]), crc32c::crc32c(&value));
+        assert_eq!(batch.append_checksum(9, 0..buf.len()), both);
+        assert_eq!(batch.append_checksum(9, first_len..buf.len()), second);
+        for other in [&value[1..], &buf[at.start..at.start + 2_000], &[]] {
+            assert_eq!(frame.checksum_of(other), crc32c::crc32c(other));
+        }
+    }
+
+    #[test]
+    fn every_truncation_is_detected() {
+        let buf = one(7, b"some body");
+        for len in 0..buf.len() {
+            assert!(matches!(Frame::parse(&buf[..len]), Err(FrameError::Short { .. })), "{len}");
+        }
+    }
+
+    #[test]
+    fn batch_reports_its_zxid_range() {
+        let mut buf = one(7, b"a");
+        encode(&mut buf, &header(8), |out| out.extend_from_slice(b"bb"));
+        let batch = FrameBatch::new(buf);
+        assert_eq!((batch.prev(), batch.first(), batch.last(), batch.count()), (Zxid(6), Zxid(7), Zxid(8), 2));
+        assert_eq!(batch.frames().map(|f| f.body().len()).collect::<Vec<_>>(), [1, 2]);
+    }
+}

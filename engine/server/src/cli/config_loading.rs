@@ -1,0 +1,58 @@
+//! Loads a server's configuration into this process, from its file, the environment and flags.
+
+use super::Failure;
+use super::setting_flags::SettingFlag;
+use clap::Args;
+use ringkeeper_config::exit::Status;
+use ringkeeper_config::{Config, Inputs, Problems, keys};
+use ringkeeper_connect::directories;
+use ringkeeper_daemon::sasl;
+use std::io;
+use std::path::{Path, PathBuf};
+
+#[derive(Args)]
+pub(super) struct ConfigFile {
+    /// Configuration file in ZooKeeper's format (optional)
+    #[arg(id = "file", value_name = "zoo.cfg")]
+    path: Option<PathBuf>,
+}
+
+impl ConfigFile {
+    pub(super) fn read(&self) -> Result<Option<(PathBuf, Vec<u8>)>, Failure> {
+        self.path.as_deref().map(read_config_file).transpose()
+    }
+}
+
+/// Reads and validates the configuration. Returns it with its warnings.
+pub(super) fn load_config(inputs: &Inputs) -> Result<(Config, Problems), Failure> {
+    Ok(Config::load(inputs, available_cores())?)
+}
+
+/// Returns the number of cores that this process may use; 1 if that is unknown.
+pub(super) fn available_cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// Gathers the sources of settings for a command other than `serve`: file, environment and flags.
+pub(super) fn read_inputs(file: &ConfigFile, flags: &[SettingFlag]) -> Result<Inputs, Failure> {
+    directories::command_inputs(file.read()?, flags.to_vec()).map_err(|error| Failure::new(Status::Failed, error))
+}
+
+/// Applies `java.security.krb5.conf`. This sets an environment variable, so call it before any thread starts.
+/// Returns a warning if the setting is ignored.
+pub(super) fn configure_kerberos(config: &Config) -> Option<String> {
+    sasl::use_configuration(Path::new(config.settings.text(&keys::KERBEROS_FILE)?)).err()
+}
+
+fn read_config_file(path: &Path) -> Result<(PathBuf, Vec<u8>), Failure> {
+    std::fs::read(path).map(|bytes| (path.to_owned(), bytes)).map_err(|error| {
+        let hint = match error.kind() {
+            io::ErrorKind::NotFound => "correct the path, or omit it and pass --data-dir DIR",
+            io::ErrorKind::IsADirectory => "pass the path of the file, not of its directory",
+            io::ErrorKind::PermissionDenied => "make it readable by the user that the server runs as",
+            _ => "pass a readable file",
+        };
+        let path = path.display();
+        Failure::new(Status::File, format!("{path}: the configuration file cannot be read: {error}; {hint}"))
+    })
+}

@@ -1,0 +1,74 @@
+//! The state of one server in a survey.
+
+use ringkeeper_core::membership::Member;
+use ringkeeper_core::text::{Cause, PRODUCT};
+use ringkeeper_top::health;
+use ringkeeper_top::model::PollResult;
+use ringkeeper_top::sample::Sample;
+
+/// A server, and the result of polling it.
+#[derive(Default)]
+pub(super) struct Server {
+    pub(super) id: u8,
+    /// `None`: the server follows without being a member.
+    pub(super) member: Option<Member>,
+    /// Address for clients, as far as it is known.
+    pub(super) address: Option<String>,
+    /// `None` if the address is unknown.
+    pub(super) poll_result: Option<PollResult>,
+    /// Set if a different server responded at this server's client address.
+    pub(super) responder_id: Option<u8>,
+}
+
+impl Server {
+    pub(super) fn sample(&self) -> Option<&Sample> {
+        self.poll_result.as_ref()?.sample()
+    }
+
+    /// Returns the number of connections of clients, if the server is serving.
+    pub(super) fn connections(&self) -> Option<u64> {
+        self.sample()?.connections
+    }
+
+    /// Returns the role that the server reports.
+    pub(super) fn role(&self) -> Option<&str> {
+        self.sample()?.role.as_deref()
+    }
+
+    /// Returns true if the server leads; with `leaderServes=no` it does not serve then.
+    pub(super) fn is_leader(&self) -> bool {
+        self.role() == Some("leader")
+            || self.poll_result.as_ref().and_then(PollResult::cause) == Some(Cause::LeaderOnly)
+    }
+
+    /// Returns true if the server is part of a running quorum. A server whose address is unknown is assumed to be.
+    pub(super) fn counts_for_quorum(&self) -> bool {
+        self.poll_result.is_none() || matches!(self.role(), Some("leader" | "follower" | "observer"))
+    }
+
+    pub(super) fn configured_role(&self) -> Option<&'static str> {
+        self.member.as_ref().map(|member| if member.votes { "participant" } else { "observer" })
+    }
+
+    pub(super) fn state(&self) -> String {
+        match &self.poll_result {
+            None => match self.responder_id {
+                Some(other) => format!("unknown: from this machine, its client address reaches server {other}"),
+                None => "unknown: its entry has no client port".to_owned(),
+            },
+            Some(PollResult::Serving(_)) if self.member.is_none() => "follows without being a member".to_owned(),
+            Some(PollResult::Serving(_)) => "serves".to_owned(),
+            Some(poll_result) => health::state(poll_result),
+        }
+    }
+
+    /// Returns the state for the table. JSON keeps the value `serves`, on which scripts depend.
+    pub(super) fn display_state(&self) -> String {
+        if self.sample().is_some() && self.member.is_some() { "serving".to_owned() } else { self.state() }
+    }
+
+    pub(super) fn release(&self) -> Option<&str> {
+        let version: &str = self.sample()?.version.as_deref()?;
+        Some(version.split_once(&format!("-{PRODUCT}-")).map_or(version, |(_, release)| release))
+    }
+}

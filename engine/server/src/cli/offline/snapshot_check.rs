@@ -1,0 +1,77 @@
+//! `ringkeeper snapshot check`: verifies stored state.
+
+use super::output::fail_on_defects;
+use crate::cli::progress::with_progress;
+use ringkeeper_core::tree::Tree;
+use ringkeeper_offline::files::names;
+use ringkeeper_offline::source::{Source, read_snapshot};
+use ringkeeper_offline::zookeeper::ZooKeeperDirs;
+use ringkeeper_txnlog::snapshot::snapshot_zxid;
+use ringkeeper_zookeeper_files as files;
+use ringkeeper_zookeeper_files::{Files as _, Finding};
+use serde_json::json;
+use std::io::{self, Write};
+use std::path::Path;
+use std::process::ExitCode;
+
+/// Checks each snapshot in a directory, and then the state that a server would load from it. `path` names the
+/// source in the output.
+pub(super) fn check(source: &Source, path: &Path, json: bool) -> anyhow::Result<ExitCode> {
+    let mut is_intact = true;
+    if let Source::Directories(directories) = source {
+        directories.must_exist()?;
+        let mut files = names(&directories.data)?;
+        files.retain(|name| snapshot_zxid(name).is_some());
+        files.sort();
+        for file in files.into_iter().map(|name| directories.data.join(name)) {
+            is_intact &=
+                print_check_result(&file, with_progress("checking blocks:", |step| read_snapshot(&file, step)), json)?;
+        }
+    }
+    let read = with_progress("checking:", |step| match source {
+        Source::ZooKeeper(dirs) => read_with_older_snapshots(dirs, step),
+        // A running server normally has uncommitted transactions, so a scheduled check must not warn about them.
+        Source::Directories(dirs) if dirs.in_use() => {
+            dirs.read_committed().map(|stored| (stored.tree, dirs.describe_losses(stored.loss.as_ref(), stored.epochs)))
+        }
+        _ => source.read(step),
+    });
+    is_intact &=
+        print_check_result(path, read.and_then(|(tree, findings)| fail_on_defects(findings).map(|()| tree)), json)?;
+    Ok(if is_intact { ExitCode::SUCCESS } else { ringkeeper_config::exit::Status::Failed.into() })
+}
+
+/// Reads ZooKeeper's directories as `import` does, and also verifies the snapshots that it does not need.
+fn read_with_older_snapshots(dirs: &ZooKeeperDirs, progress: &mut dyn FnMut()) -> anyhow::Result<(Tree, Vec<Finding>)> {
+    let mut converted = dirs.convert(None, progress)?;
+    let used = converted.report.snapshot.as_deref().and_then(files::snapshot_zxid);
+    for name in dirs.names()?.iter().filter(|name| files::snapshot_zxid(name).is_some_and(|zxid| Some(zxid) < used)) {
+        if let Err(error) = files::verify_snapshot(dirs, name, progress) {
+            converted.findings.push(Finding::defect(format!("{error} (an import does not need this older snapshot)")));
+        }
+    }
+    Ok((converted.tree, converted.findings))
+}
+
+/// Prints the result of a check. Returns true if the state is intact.
+fn print_check_result(path: &Path, read: anyhow::Result<Tree>, json: bool) -> io::Result<bool> {
+    let mut out = io::stdout().lock();
+    let path = path.display().to_string();
+    let is_intact = read.is_ok();
+    match (read, json) {
+        (Ok(tree), true) => {
+            let (zxid, digest) = (tree.last_zxid().to_string(), format!("{:016x}", tree.digest()));
+            let nodes = tree.node_count();
+            writeln!(out, "{}", json!({"file": path, "intact": true, "zxid": zxid, "nodes": nodes, "digest": digest}))?;
+        }
+        (Ok(tree), false) => {
+            let (zxid, nodes, digest) = (tree.last_zxid(), tree.node_count(), tree.digest());
+            writeln!(out, "{path}: intact, zxid {zxid}, {nodes} nodes, digest {digest:016x}")?;
+        }
+        (Err(error), true) => {
+            writeln!(out, "{}", json!({"file": path, "intact": false, "error": format!("{error:#}")}))?
+        }
+        (Err(error), false) => writeln!(out, "{path}: NOT INTACT: {error:#}")?,
+    }
+    Ok(is_intact)
+}

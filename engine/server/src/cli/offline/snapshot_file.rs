@@ -1,0 +1,34 @@
+//! Saves a snapshot as a single file, outside a backup directory.
+
+use anyhow::Context as _;
+use ringkeeper_offline::Directories;
+use ringkeeper_offline::backup::sync_directory;
+use ringkeeper_offline::files::create;
+use ringkeeper_offline::files::directory_of;
+use ringkeeper_offline::reserve::{Reserve, is_disk_full};
+use ringkeeper_offline::source::check_snapshot;
+use std::fs;
+use std::io::Write;
+use std::path::Path;
+
+/// Saves a snapshot that `fill` writes. The file gets its name only when it is durable and has passed all checksums. If
+/// it shares a file system with the directories in `server`, it leaves the server a reserve of disk space.
+pub(super) fn save_snapshot<T>(
+    to: &Path,
+    server: Option<&Directories>,
+    fill: impl FnOnce(&mut dyn Write) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let partial = to.with_added_extension("part");
+    let reserve = server.map(|server| Reserve::for_backups(server, directory_of(to))).unwrap_or_default();
+    let mut file = create(&partial).with_context(|| partial.display().to_string())?;
+    let result = fill(&mut reserve.guard(&mut file)).and_then(|result| Ok(file.sync_all().map(|()| result)?));
+    // A partial file must not keep the disk full. If it cannot be removed, the error below names it.
+    if result.as_ref().is_err_and(is_disk_full) && fs::remove_file(&partial).is_ok() {
+        return result.with_context(|| format!("writing {}", to.display()));
+    }
+    let result = result.with_context(|| format!("{} is not complete", partial.display()))?;
+    drop(file);
+    check_snapshot(&partial)?;
+    let renamed = fs::rename(&partial, to).and_then(|()| sync_directory(&to.with_file_name(".")));
+    renamed.with_context(|| to.display().to_string()).map(|()| result)
+}

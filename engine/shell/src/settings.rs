@@ -1,0 +1,29 @@
+//! The settings that a shell is started with.
+
+use crate::screen::Format;
+use ringkeeper_client::{HostList, Login, Tls};
+use std::time::Duration;
+
+/// Settings of a shell.
+#[derive(Clone)]
+pub struct Settings {
+    /// The servers, and an optional chroot.
+    pub servers: HostList,
+    /// Session timeout to request.
+    pub session_timeout: Duration,
+    /// True if a read-only server is acceptable.
+    pub read_only: bool,
+    /// True to wait for a server, for at most the session timeout, before the first command.
+    pub wait_for_connection: bool,
+    /// Format of results and failures.
+    pub format: Format,
+    /// True if commands from a file or a pipe end at the first failure.
+    pub stop_on_failure: bool,
+    pub tls: Option<Tls>,
+    /// SASL credentials.
+    pub login: Option<Login>,
+    /// Scheme and credential to add to each session.
+    pub auth: Option<(String, Vec<u8>)>,
+    /// Text that the command `version` prints.
+    pub version: String,
+}

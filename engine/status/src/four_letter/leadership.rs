@@ -1,0 +1,29 @@
+//! Chooses the next leader for ClickHouse Keeper's commands rqld (request leadership) and ydld (yield leadership).
+
+use crate::model::{Mode, ServerStatus};
+use ringkeeper_config::four_letter::Word;
+use ringkeeper_core::ids::ServerId;
+use ringkeeper_node::Learner;
+
+impl ServerStatus {
+    /// Returns the servers that may take the leadership because of this word, the best one first. rqld: this one. ydld:
+    /// those that follow it, if it leads.
+    pub fn successors(&self, word: Word) -> Vec<ServerId> {
+        match (word, self.mode) {
+            (Word::Rqld, Mode::Follower) => vec![ServerId(self.consensus.server_id)],
+            (Word::Ydld, Mode::Leader) => {
+                let can_lead = |learner: &&Learner| learner.status.votes && learner.status.up_to_date;
+                let mut learners: Vec<_> = self
+                    .consensus
+                    .learners
+                    .iter()
+                    .filter(can_lead)
+                    .map(|learner| (learner.lag_transactions, learner.status.id))
+                    .collect();
+                learners.sort_unstable();
+                learners.into_iter().map(|(_, id)| id).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+}

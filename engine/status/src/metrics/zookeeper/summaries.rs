@@ -1,0 +1,115 @@
+//! ZooKeeper's summaries: distributions with quantiles.
+
+use crate::metrics::{DetailLevel, Family, Unit};
+use crate::model::{Measurements, Mode};
+use ringkeeper_core::histogram::Histogram;
+
+/// Summaries of events that are too rare for a window, in which they would have no quantiles most of the time.
+pub const RARE_EVENTS: [&str; 9] = [
+    "snapshottime",
+    "restore_time",
+    "unavailable_time",
+    "leader_unavailable_time",
+    "election_time",
+    "follower_sync_time",
+    "observer_sync_time",
+    "dbinittime",
+    "startup_txns_loaded",
+];
+
+pub fn summaries(mode: Mode, stats: &Measurements) -> Vec<Family> {
+    let io = &stats.io;
+    let frontend = &stats.frontend;
+    let log = &io.log;
+    let stages = &io.stages;
+    let [created, deleted, changed, children] = &frontend.notified;
+    let leads = mode == Mode::Leader || mode == Mode::Standalone;
+    let observes = mode == Mode::Observer;
+    let empty = Histogram::default();
+    let quorum = if leads { &stages.quorum } else { &empty };
+    let basic =
+        |name, help, histogram: &Histogram| Family::summary(name, help, Unit::Millis, DetailLevel::Basic, histogram);
+    let advanced =
+        |name, help, histogram: &Histogram| Family::summary(name, help, Unit::Millis, DetailLevel::Advanced, histogram);
+    let plain =
+        |name, help, histogram: &Histogram| Family::summary(name, help, Unit::Plain, DetailLevel::Basic, histogram);
+    let mut all = vec![
+        advanced("readlatency", "Read latency, in milliseconds.", &frontend.reads),
+        advanced("updatelatency", "Write latency for this server's clients, in milliseconds.", &frontend.updates),
+        basic(
+            "fsynctime",
+            "Time until a transaction log write is durable (fsync latency), in milliseconds.",
+            &log.synced,
+        ),
+        basic("snapshottime", "Time to take a snapshot, in milliseconds.", &io.snapshots),
+        basic("restore_time", "Duration of restores over HTTP, in milliseconds.", &stats.admin.restores),
+        basic(
+            "unavailable_time",
+            "Duration of periods without a leader, until this server had caught up with the new one, in milliseconds.",
+            &io.role.without_leader,
+        ),
+        basic(
+            "leader_unavailable_time",
+            "Duration of periods without a leader after which this server became leader, in milliseconds.",
+            &io.role.until_leading,
+        ),
+        basic("election_time", "Duration of leader elections, in milliseconds.", &io.role.elections),
+        basic(
+            "follower_sync_time",
+            "Time that this server took to catch up as a follower after an election, in milliseconds.",
+            if observes { &empty } else { &io.role.syncs },
+        ),
+        basic(
+            "observer_sync_time",
+            "Time that this server took to catch up as an observer after an election, in milliseconds.",
+            if observes { &io.role.syncs } else { &empty },
+        ),
+        advanced(
+            "prep_processor_queue_time_ms",
+            "Time from the arrival of a request until it is validated, in milliseconds.",
+            &io.replica.queue,
+        ),
+        basic(
+            "prep_process_time",
+            "Duration of the event loop iterations that validate requests, in milliseconds.",
+            &stages.prepare,
+        ),
+        advanced(
+            "sync_processor_queue_and_flush_time_ms",
+            "Time from queuing a transaction for the transaction log until it is on disk, in milliseconds.",
+            &stages.log,
+        ),
+        advanced(
+            "sync_processor_queue_flush_time_ms",
+            "Latency of durable transaction log writes, in milliseconds.",
+            &log.synced,
+        ),
+        advanced(
+            "quorum_ack_latency",
+            "On the leader: time until a quorum has acknowledged a transaction, in milliseconds.",
+            quorum,
+        ),
+        advanced(
+            "write_final_proc_time_ms",
+            "Duration of the event loop iterations that apply transactions, in milliseconds.",
+            &stages.apply,
+        ),
+        plain("sync_processor_batch_size", "Transactions per transaction log write.", &log.batch_frames),
+        plain("node_created_watch_count", "Watchers notified of a created znode.", created),
+        plain("node_deleted_watch_count", "Watchers notified of a deleted znode.", deleted),
+        plain("node_changed_watch_count", "Watchers notified of changed data.", changed),
+        plain("node_children_watch_count", "Watchers notified of changed children.", children),
+    ];
+    if let Some(loaded) = stats.loaded {
+        // A server loads its state once, but ZooKeeper's metrics are distributions.
+        let mut took = Histogram::default();
+        let mut transactions = Histogram::default();
+        took.record_time(loaded.took);
+        transactions.record(loaded.transactions);
+        let help = "Time to load the data from disk at startup, in milliseconds. Not cleared by a statistics reset.";
+        all.push(basic("dbinittime", help, &took));
+        let help = "Transactions read from the transaction log at startup. Not cleared by a statistics reset.";
+        all.push(plain("startup_txns_loaded", help, &transactions));
+    }
+    all
+}

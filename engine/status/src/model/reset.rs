@@ -1,0 +1,23 @@
+//! Selects the statistics that a status query resets.
+
+use ringkeeper_config::four_letter::Word;
+
+/// Counters that a four-letter word resets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reset {
+    /// Counters and latencies of each connection.
+    Connections,
+    /// Counters and latencies of the server, and all metrics.
+    Server,
+}
+
+impl Reset {
+    /// Returns the counters to reset before the response is sent.
+    pub const fn of(word: Word) -> Option<Reset> {
+        match word {
+            Word::Crst => Some(Reset::Connections),
+            Word::Srst => Some(Reset::Server),
+            _ => None,
+        }
+    }
+}

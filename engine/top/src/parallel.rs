@@ -1,0 +1,12 @@
+//! Queries several servers at the same time.
+
+use std::thread;
+
+/// Runs `query` on each item in its own thread, so that a hung server does not delay the others.
+pub fn in_parallel<T: Send, R: Send>(items: impl IntoIterator<Item = T>, query: impl Fn(T) -> R + Sync) -> Vec<R> {
+    let query = &query;
+    thread::scope(|scope| {
+        let threads: Vec<_> = items.into_iter().map(|item| scope.spawn(move || query(item))).collect();
+        threads.into_iter().map(|thread| thread.join().expect("a query does not panic")).collect()
+    })
+}

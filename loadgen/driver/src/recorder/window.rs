@@ -1,0 +1,35 @@
+//! The phases of a measurement.
+
+use crate::engine::Nanos;
+use serde::{Deserialize, Serialize};
+
+/// Part of a measurement to which an interval belongs.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Phase {
+    /// Before the window: not measured.
+    #[default]
+    Warmup,
+    Measure,
+    /// After the window: replies to operations of the window still arrive.
+    Drain,
+}
+
+/// Times at which the phases of a measurement begin.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Window {
+    /// Start of the warm-up.
+    pub start: Nanos,
+    /// Start of the measured part.
+    pub from: Nanos,
+    /// End of the measured part; `Nanos::MAX` if a number of operations ends it.
+    pub until: Nanos,
+}
+
+impl Window {
+    /// Returns the window on a clock that shows `to` when this one shows `from`.
+    pub fn rebased(self, from: Nanos, to: Nanos) -> Window {
+        let rebased = |time: Nanos| if time == Nanos::MAX { time } else { time.saturating_sub(from) + to };
+        Window { start: rebased(self.start), from: rebased(self.from), until: rebased(self.until) }
+    }
+}

@@ -1,0 +1,101 @@
+//! Inspects the command line of a workload without running it.
+
+use crate::arguments::credentials::Variables;
+use crate::commands::command::Command;
+use crate::commands::failover::args::FailoverArgs;
+use crate::commands::neighbours::args::NeighboursArgs;
+use crate::commands::run::args::RunArgs;
+use crate::commands::sessions::args::SessionsArgs;
+use crate::commands::verify::args::VerifyArgs;
+use crate::commands::watch::args::WatchArgs;
+use anyhow::{Result, bail};
+use clap::Parser;
+use std::time::Duration;
+
+/// Estimated time to prepare a run.
+pub const SETUP_TIME: Duration = Duration::from_millis(100);
+/// Estimated time for the election and the restart in a round of `failover`.
+const ROUND_OVERHEAD: Duration = Duration::from_millis(500);
+
+/// The commands that can be a workload. Their options are parsed in advance, to find mistakes before a server starts.
+#[derive(Parser)]
+#[command(name = "loadgen", max_term_width = 110)]
+pub enum WorkloadCommand {
+    Run(Box<RunArgs>),
+    Failover(Box<FailoverArgs>),
+    Watch(Box<WatchArgs>),
+    Sessions(Box<SessionsArgs>),
+    Verify(Box<VerifyArgs>),
+    Neighbours(Box<NeighboursArgs>),
+}
+
+impl WorkloadCommand {
+    pub fn load(&mut self) -> Result<(), String> {
+        match self {
+            WorkloadCommand::Run(args) => args.load(Variables::Ignore),
+            WorkloadCommand::Failover(args) => args.load(Variables::Ignore),
+            WorkloadCommand::Watch(args) => args.load(Variables::Ignore),
+            WorkloadCommand::Sessions(args) => args.load(Variables::Ignore),
+            WorkloadCommand::Verify(args) => args.load(Variables::Ignore),
+            WorkloadCommand::Neighbours(args) => args.load(Variables::Ignore),
+        }
+    }
+}
+
+pub const COMMANDS: [&str; 6] = ["run", "failover", "watch", "sessions", "verify", "neighbours"];
+pub const EXPECTED_ONE_COMMAND: &str =
+    "either `run`, `failover`, `watch`, `sessions`, `verify` or `neighbours` is needed, with options";
+
+/// What a comparison must know about a command before it runs.
+pub struct Requirements {
+    /// Number of servers on the command line.
+    pub servers: usize,
+    pub estimated_duration: Duration,
+    pub injects_faults: bool,
+}
+
+pub fn requirements(command: &WorkloadCommand) -> Result<Requirements> {
+    Ok(match command {
+        WorkloadCommand::Run(args) => {
+            let plan = args.load_plan().map_err(anyhow::Error::msg)?;
+            Requirements {
+                servers: plan.target.servers.len(),
+                estimated_duration: plan.warmup + plan.duration,
+                injects_faults: false,
+            }
+        }
+        WorkloadCommand::Failover(args) => {
+            args.faults.check(&args.servers).map_err(anyhow::Error::msg)?;
+            // The load before a fault lasts 1.5 times `--lead` on average.
+            let round = args.lead.mul_f64(1.5) + args.faults.downtime + args.settle + ROUND_OVERHEAD;
+            Requirements { servers: args.servers.len(), estimated_duration: round * args.rounds, injects_faults: true }
+        }
+        WorkloadCommand::Watch(args) => {
+            Requirements { servers: args.target.servers.len(), estimated_duration: SETUP_TIME, injects_faults: false }
+        }
+        WorkloadCommand::Sessions(args) => {
+            args.faults.check_if_chosen(&args.servers).map_err(anyhow::Error::msg)?;
+            Requirements {
+                servers: args.servers.len(),
+                estimated_duration: args.duration + args.faults.downtime,
+                injects_faults: args.faults.chosen().is_some(),
+            }
+        }
+        WorkloadCommand::Verify(args) => {
+            args.faults.check_if_chosen(&args.servers).map_err(anyhow::Error::msg)?;
+            Requirements {
+                servers: args.servers.len(),
+                estimated_duration: args.duration,
+                injects_faults: args.faults.chosen().is_some(),
+            }
+        }
+        WorkloadCommand::Neighbours(args) if args.loads().len() == 1 => Requirements {
+            servers: args.servers.len(),
+            estimated_duration: args.estimated_duration(),
+            injects_faults: false,
+        },
+        WorkloadCommand::Neighbours(_) => {
+            bail!("each load of neighbours is a workload of its own: select one with --load")
+        }
+    })
+}

@@ -1,0 +1,67 @@
+//! The lifetime of a pool of `verify`'s clients, which leaves every operation that they sent in the history.
+
+use super::client::Client;
+use super::storage::History;
+use anyhow::{Result, bail};
+use loadgen_driver::engine::pool::{ReconnectingSession, SessionPool};
+use loadgen_driver::engine::{Clock, ConnectOptions, Failure, Nanos, SECOND, Stop};
+
+/// Time to wait for the last responses after the load.
+const DRAIN_TIMEOUT: Nanos = 10 * SECOND;
+const CLOSE_TIMEOUT: Nanos = 2 * SECOND;
+
+/// Runs `work` on a pool of clients, and closes their sessions. Operations without a response by then have an unknown
+/// outcome.
+pub fn run_clients(
+    connect_options: &ConnectOptions,
+    clients: impl IntoIterator<Item = ReconnectingSession<Client>>,
+    clock: Clock,
+    history: &mut History,
+    work: impl FnOnce(&mut SessionPool<Client>) -> Result<()>,
+) -> Result<()> {
+    let mut pool = SessionPool::new(connect_options.clone(), clients, std::mem::take(history), clock)?;
+    let finished = work(&mut pool).and_then(|()| finish(&mut pool).map_err(Into::into));
+    *history = pool.observations;
+    finished
+}
+
+fn finish(pool: &mut SessionPool<Client>) -> Result<(), Failure> {
+    let done = |client: &ReconnectingSession<Client>| client.handler.unfinished() == 0 || client.is_closed();
+    pool.await_all(pool.now() + DRAIN_TIMEOUT, &Stop::default(), done)?;
+    let now = pool.now();
+    pool.clients.iter_mut().for_each(|client| close_session(client, now));
+    pool.close(CLOSE_TIMEOUT)?;
+    let now = pool.now();
+    for client in &mut pool.clients {
+        client.handler.discard_unsent();
+        client.abandon_in_flight(now, &mut pool.observations);
+        client.handler.record_unknown_outcomes(&mut pool.observations);
+    }
+    Ok(())
+}
+
+/// Closes a client's session, if it is connected.
+pub fn close_session(client: &mut ReconnectingSession<Client>, now: Nanos) {
+    client.handler.discard_unsent();
+    if client.close_session() {
+        client.handler.on_close_sent(now);
+    }
+}
+
+/// Waits until all operations of the clients have returned. An error names the server that did not respond in time.
+pub fn await_responses(pool: &mut SessionPool<Client>, timeout: Nanos, stop: &Stop) -> Result<()> {
+    if pool.await_all(pool.now() + timeout, stop, |client| client.handler.unfinished() == 0)? {
+        return Ok(());
+    }
+    match pool.clients.iter().find(|client| client.handler.unfinished() > 0) {
+        Some(client) if !stop.is_set() => {
+            let server = pool.connect_options.servers[client.server()];
+            bail!(
+                "{server} has not responded within {} s: {}",
+                timeout / SECOND,
+                client.last_error().unwrap_or("no reply")
+            )
+        }
+        _ => bail!(Failure::Interrupted),
+    }
+}

@@ -1,0 +1,76 @@
+//! Stores a history, optionally in a file of JSON lines: one entry per line, the entries of each client in order.
+
+use super::history::{Entry, Op, OpRequest};
+use anyhow::{Context, Result};
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{BufRead, BufReader, BufWriter, Write};
+use std::path::{Path, PathBuf};
+
+/// Collects entries in memory, and writes them to a file if there is one.
+#[derive(Default)]
+pub struct History {
+    entries: Vec<Entry>,
+    file: Option<HistoryFile>,
+}
+
+struct HistoryFile {
+    path: PathBuf,
+    writer: BufWriter<File>,
+    /// The first write error, after which nothing more is written.
+    error: Option<std::io::Error>,
+}
+
+impl History {
+    /// Starts an empty history. The file at `path`, if one is given, is created or truncated.
+    pub fn create(path: Option<&Path>) -> Result<History> {
+        let Some(path) = path else { return Ok(History::default()) };
+        let file = File::create(path).with_context(|| format!("cannot write {}", path.display()))?;
+        let file = HistoryFile { path: path.to_owned(), writer: BufWriter::new(file), error: None };
+        Ok(History { entries: Vec::new(), file: Some(file) })
+    }
+
+    /// Returns the nodes that clients tried to create.
+    pub fn created_paths(&self) -> BTreeSet<String> {
+        let created = |entry: &Entry| match entry {
+            Entry::Op(Op { request: OpRequest::Create { path, .. }, .. }) => Some(path.clone()),
+            _ => None,
+        };
+        self.entries.iter().filter_map(created).collect()
+    }
+
+    /// Appends an entry. A write error is deferred until [`History::finish`], so that it does not disturb the load.
+    pub fn record(&mut self, entry: Entry) {
+        if let Some(file) = &mut self.file
+            && file.error.is_none()
+        {
+            let written = serde_json::to_writer(&mut file.writer, &entry).map_err(Into::into);
+            file.error = written.and_then(|()| file.writer.write_all(b"\n")).err();
+        }
+        self.entries.push(entry);
+    }
+
+    pub fn finish(self) -> Result<Vec<Entry>> {
+        if let Some(HistoryFile { path, mut writer, error }) = self.file {
+            let flushed = writer.flush();
+            error.map_or(flushed, Err).with_context(|| format!("cannot write the history to {}", path.display()))?;
+        }
+        Ok(self.entries)
+    }
+}
+
+/// Reads a history from a file.
+pub fn read_history(path: &Path) -> Result<Vec<Entry>> {
+    let name = path.display();
+    let file = File::open(path).with_context(|| format!("cannot read {name}"))?;
+    let mut entries = Vec::new();
+    for (number, line) in BufReader::new(file).lines().enumerate() {
+        let line = line.with_context(|| format!("cannot read {name}"))?;
+        let number = number + 1;
+        let entry = serde_json::from_str(&line)
+            .with_context(|| format!("{name}, line {number}: not a history written by `loadgen verify`"))?;
+        entries.push(entry);
+    }
+    anyhow::ensure!(!entries.is_empty(), "{name} contains no history: it is empty");
+    Ok(entries)
+}

@@ -1,0 +1,207 @@
+//! Coordinates the threads of a load, from their common start to their combined outcome.
+
+use super::outcome::Outcome;
+use super::spec::{LoadSpec, Span};
+use super::thread::ThreadChannels;
+use crate::machine::cpu::{self, CpuTime, Usage};
+use crate::measurement::latency_log::LatencyLog;
+use crate::measurement::progress::{LiveLine, Progress};
+use crate::measurement::totals::Totals;
+use crate::servers::metrics::{Scrape, Scrapes, scrape_all};
+use loadgen_driver::engine::{Failure, Job, Nanos, SECOND, nanos};
+use loadgen_driver::recorder::{LoadEnd, Message, Window};
+use std::ops::Range;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::thread::scope;
+
+/// Time from the readiness of all threads to the first operation: threads need time to wake up.
+const START_DELAY: Nanos = SECOND / 50;
+
+/// Resources used up to one end of the measured window.
+struct ResourceSample {
+    servers: Option<Usage>,
+    loadgen_cpu: CpuTime,
+    scrapes: Result<Vec<Scrape>, String>,
+}
+
+impl LoadSpec {
+    /// Runs the measurement. `job` makes the job of a thread from its number and its connections.
+    pub fn execute<J: Job>(&self, live: &mut LiveLine, job: impl Fn(usize, Range<usize>) -> J + Sync) -> Outcome {
+        let (out, messages) = channel();
+        scope(|scope| {
+            let threads: Vec<ThreadChannels> =
+                (0..self.threads).map(|number| self.spawn(scope, number, out.clone(), &job)).collect();
+            drop(out);
+            self.coordinate(&threads, &messages, live)
+        })
+    }
+
+    /// Runs the measurement with load threads in other processes. `relay` stands in for the thread with the given
+    /// number, and returns the CPU time that it used in the measured window.
+    pub fn execute_remote(
+        &self,
+        live: &mut LiveLine,
+        relay: impl Fn(usize, &Sender<Message>, &Receiver<Window>) -> Result<CpuTime, Failure> + Sync,
+    ) -> Outcome {
+        let (out, messages) = channel();
+        scope(|scope| {
+            let start = |number: usize| {
+                let (start_signal, window) = channel();
+                let out = out.clone();
+                let relay = &relay;
+                let task =
+                    scope.spawn(move || relay(number, &out, &window).map_err(|e| self.send_failure(number, &out, e)));
+                // A relay reuses no intervals, so this channel has no receiver.
+                (ThreadChannels { start_signal, recycle: channel().0 }, task)
+            };
+            let (threads, tasks): (Vec<_>, Vec<_>) = (0..self.threads).map(start).unzip();
+            drop(out);
+            let mut outcome = self.coordinate(&threads, &messages, live);
+            drop(threads);
+            // A relay that failed has sent its failure, and one that panicked has printed its message.
+            for loadgen_cpu in tasks.into_iter().filter_map(|task| task.join().ok()?.ok()) {
+                outcome.loadgen_cpu.add(&loadgen_cpu);
+            }
+            outcome
+        })
+    }
+
+    /// Returns the window of a load that is about to start.
+    fn plan_window(&self) -> Window {
+        let start = self.clock.now() + START_DELAY;
+        let from = start + nanos(self.warmup);
+        let until = match self.span {
+            Span::Time(time) => from + nanos(time),
+            Span::Operations(_) => Nanos::MAX,
+        };
+        Window { start, from, until }
+    }
+
+    /// Returns the outcome of a measurement that was interrupted before it began.
+    pub fn interrupted_outcome(&self) -> Outcome {
+        self.empty_outcome(self.plan_window())
+    }
+
+    fn empty_outcome(&self, window: Window) -> Outcome {
+        let mut totals = Totals::new(&self.kinds, self.threads, window);
+        totals.log = self.keeps_log.then(LatencyLog::default);
+        let ended = LoadEnd { interrupted: true, ..LoadEnd::default() };
+        Outcome { totals, servers: None, scrapes: None, loadgen_cpu: CpuTime::default(), ended, failures: Vec::new() }
+    }
+
+    /// Starts the threads together, and collects their messages.
+    fn coordinate(&self, threads: &[ThreadChannels], messages: &Receiver<Message>, live: &mut LiveLine) -> Outcome {
+        let all_open = self.await_sessions(threads.len(), messages, live.quiet);
+        let ready = matches!(all_open, Ok(true)) && !self.stop.is_set();
+        let window = self.plan_window();
+        let mut outcome = self.empty_outcome(window);
+        outcome.failures.extend(all_open.err());
+        outcome.ended.interrupted = !ready && outcome.failures.is_empty();
+        if ready {
+            for thread in threads {
+                // A thread that has ended has sent the reason.
+                let _ = thread.start_signal.send(window);
+            }
+            self.collect_messages(&mut outcome, window, threads, messages, live);
+        } else {
+            self.stop.set();
+        }
+        live.clear();
+        outcome
+    }
+
+    /// Waits until all sessions are open. Returns false if the threads exited without reporting a failure.
+    fn await_sessions(&self, threads: usize, messages: &Receiver<Message>, quiet: bool) -> Result<bool, Failure> {
+        let mut progress = Progress::new("opening sessions", self.servers.len() as u64, quiet);
+        let mut ready = 0;
+        while ready < threads {
+            let Ok(message) = messages.recv() else { return Ok(false) };
+            match message {
+                Message::Ready => ready += 1,
+                Message::Opened(n) => progress.advance(n as u64),
+                Message::Done { ended: Err(failure), .. } => return Err(failure),
+                Message::Done { .. } | Message::Interval { .. } => {}
+            }
+        }
+        progress.finish();
+        Ok(true)
+    }
+
+    fn collect_messages(
+        &self,
+        outcome: &mut Outcome,
+        window: Window,
+        threads: &[ThreadChannels],
+        messages: &Receiver<Message>,
+        live: &mut LiveLine,
+    ) {
+        // Samples at both ends of the measured window.
+        let mut samples: Vec<ResourceSample> = Vec::new();
+        let mut done = 0;
+        while done < threads.len() {
+            let now = self.clock.now();
+            let sample_times = [window.from, window.until, Nanos::MAX];
+            if now >= sample_times[samples.len()] {
+                samples.push(self.sample());
+            }
+            let timeout = self.clock.until(sample_times[samples.len()].min(now + SECOND));
+            match messages.recv_timeout(timeout) {
+                Ok(Message::Interval { thread, mut interval }) => {
+                    let known_seconds = outcome.totals.timeline.len();
+                    outcome.totals.add(thread, &interval);
+                    outcome.totals.timeline[known_seconds..]
+                        .iter()
+                        .for_each(|second| live.show(second, &outcome.totals));
+                    interval.clear();
+                    // A thread that has ended needs no empty intervals.
+                    let _ = threads[thread].recycle.send(interval);
+                }
+                Ok(Message::Done { thread, ended, last_reply }) => {
+                    done += 1;
+                    outcome.totals.finish_thread(thread, last_reply);
+                    self.record_thread_end(ended, outcome);
+                }
+                Ok(Message::Ready | Message::Opened(_)) | Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => break,
+            }
+        }
+        if samples.len() < 2 {
+            samples.push(self.sample());
+        }
+        // A load that ended during the warm-up has only one sample, and no costs.
+        if let Ok([before, after]) = <[ResourceSample; 2]>::try_from(samples) {
+            outcome.servers = before.servers.zip(after.servers);
+            outcome.loadgen_cpu = after.loadgen_cpu.since(&before.loadgen_cpu);
+            let scrapes = before.scrapes.and_then(|before| Ok(Scrapes { before, after: after.scrapes? }));
+            outcome.scrapes = (!self.metrics.is_empty()).then_some(scrapes);
+        }
+    }
+
+    fn record_thread_end(&self, ended: Result<LoadEnd, Failure>, outcome: &mut Outcome) {
+        match ended {
+            Ok(ended) => {
+                outcome.ended.held_back += ended.held_back;
+                outcome.ended.unsent += ended.unsent;
+                outcome.ended.unanswered += ended.unanswered;
+                outcome.ended.reconnected += ended.reconnected;
+                // A failure of one thread interrupts the others, too.
+                outcome.ended.interrupted |= ended.interrupted && outcome.failures.is_empty();
+            }
+            Err(failure) => {
+                outcome.failures.push(failure);
+                self.stop.set();
+            }
+        }
+    }
+
+    fn sample(&self) -> ResourceSample {
+        // The processes were checked at the start, so an error means that one has exited; see `Outcome::servers`.
+        let servers = if self.pids.is_empty() { None } else { cpu::of_processes(&self.pids).ok() };
+        let security = &self.options.connect_options.security;
+        ResourceSample {
+            servers,
+            loadgen_cpu: cpu::of_self(),
+            scrapes: scrape_all(&self.metrics, security).map_err(|error| format!("{error:#}")),
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! The result of a load: throughput, latencies, errors and CPU cost.
+
+mod cost;
+mod kind;
+
+pub use cost::{Cost, ServerCost};
+pub use kind::KindResult;
+
+use crate::measurement::load::{LoadSpec, Outcome};
+use crate::measurement::totals::Point;
+use crate::results::metric::Metric;
+use crate::results::saturation::Saturation;
+use crate::results::status::Status;
+use crate::results::threshold::Metrics;
+use crate::results::warm_up::WarmUp;
+use crate::servers::metrics::{Fsyncs, Scrapes};
+use crate::units::{count, exact};
+use loadgen_driver::engine::OpKind;
+use loadgen_driver::recorder::Counts;
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// The `result` in the JSON document of `run` and `fill`. "The window" is the measured time, after the warm-up.
+#[derive(Clone, Debug, Serialize)]
+pub struct Measured {
+    pub status: Status,
+    pub failures: Vec<String>,
+    /// Reasons why the results may not mean what they seem to.
+    pub warnings: Vec<String>,
+    /// Length of the window.
+    pub seconds: f64,
+    /// Operations of the window that got a reply, including errors.
+    pub operations: u64,
+    /// Replies that arrived within the window.
+    pub completed: u64,
+    /// Achieved rate: `completed` per second.
+    pub rate: f64,
+    /// Rate of the schedule of an open loop.
+    pub offered_rate: Option<f64>,
+    /// Whether an open loop achieved that rate.
+    pub kept_up: Option<bool>,
+    /// Scheduled operations that were sent late, because all connections had `--depth` operations in flight.
+    pub held_back: u64,
+    /// Scheduled operations that were never sent, because the server did not keep up.
+    pub unsent: u64,
+    /// Operations that were sent and have an unknown outcome: interrupted, or lost with their connection.
+    pub unanswered: u64,
+    /// Sessions that lost their connection and continued over another one.
+    pub reconnections: u64,
+    /// Watch events that arrived within the window.
+    pub events: u64,
+    pub all: KindResult,
+    pub kinds: BTreeMap<&'static str, KindResult>,
+    /// Cost of the server processes within the window.
+    pub server: Option<ServerCost>,
+    /// The servers' fsyncs within the window, with `--server-metrics`.
+    pub fsync: Option<Fsyncs>,
+    /// Cost of loadgen itself within the window.
+    pub loadgen: Cost,
+    /// Set by `run --steady-warmup`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warm_up: Option<WarmUp>,
+    /// Set by `run --until-saturated`; the other fields are then those of the best step.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub saturation: Option<Saturation>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fill: Option<FillResult>,
+    /// Timeline second by second, including the warm-up.
+    #[serde(rename = "course")]
+    pub timeline: Vec<Point>,
+}
+
+impl Measured {
+    pub fn new(outcome: &Outcome, load_spec: &LoadSpec) -> Measured {
+        let totals = &outcome.totals;
+        let all = totals.all();
+        let failures: Vec<String> = outcome.failures.iter().map(ToString::to_string).collect();
+        let lost_in_flight: usize = outcome.failures.iter().map(|failure| failure.in_flight()).sum();
+        let server = outcome.servers.map(|(before, after)| ServerCost {
+            pids: load_spec.pids.clone(),
+            cost: Cost::new(after.cpu.since(&before.cpu), totals),
+            rss_bytes_before: before.rss_bytes,
+            rss_bytes_after: after.rss_bytes,
+            threads: after.threads,
+        });
+        // A failed scrape becomes a warning below.
+        let scrapes = outcome.scrapes.as_ref().and_then(|scrapes| scrapes.as_ref().ok());
+        let kind = |counts: &Counts| KindResult::new(counts, totals.seconds());
+        let mut measured = Measured {
+            status: Status::of(&failures, outcome.ended.interrupted),
+            failures,
+            warnings: outcome.scrapes.iter().filter_map(|scrapes| scrapes.as_ref().err().cloned()).collect(),
+            seconds: totals.seconds(),
+            operations: all.operations(),
+            completed: totals.completed,
+            rate: if totals.seconds() > 0.0 { totals.completed as f64 / totals.seconds() } else { 0.0 },
+            offered_rate: load_spec.rate.map(|(rate, _)| rate),
+            kept_up: None,
+            held_back: outcome.ended.held_back,
+            unsent: outcome.ended.unsent,
+            unanswered: outcome.ended.unanswered + lost_in_flight as u64,
+            reconnections: outcome.ended.reconnected,
+            events: totals.events,
+            all: kind(&all),
+            kinds: totals.kinds.iter().map(|(op, counts)| (op.name(), kind(counts))).collect(),
+            server: server.or_else(|| ServerCost::of_metrics(scrapes?, totals)),
+            fsync: scrapes.and_then(Scrapes::fsyncs),
+            warm_up: None,
+            loadgen: Cost::new(outcome.loadgen_cpu, totals),
+            saturation: None,
+            fill: None,
+            timeline: totals.timeline.clone(),
+        };
+        measured.kept_up = measured.offered_rate.is_some().then(|| measured.keeps_up());
+        let sources = load_spec.metrics.len();
+        let servers = load_spec.options.connect_options.servers.len();
+        if sources > 0 && sources < servers {
+            measured.warnings.push(format!("--server-metrics covers only {sources} of the {servers} servers"));
+        }
+        let schedule_warnings = measured.schedule_warnings(load_spec.servers.len(), load_spec.options.depth);
+        measured.warnings.extend(schedule_warnings);
+        measured
+    }
+
+    /// Returns the number of operations that were due within the window.
+    fn scheduled(&self) -> u64 {
+        self.operations + self.unsent + self.unanswered
+    }
+
+    /// Returns true if the scheduled operations were completed within the window.
+    pub fn keeps_up(&self) -> bool {
+        keeps_up(self.completed, self.scheduled(), self.seconds)
+    }
+
+    fn schedule_warnings(&self, connections: usize, depth: usize) -> Vec<String> {
+        /// Above this share of delayed operations, the in-flight limit can determine the p99.
+        const MAX_DELAYED_SHARE: f64 = 0.01;
+        let Some(offered) = self.offered_rate else { return Vec::new() };
+        if self.status != Status::Complete {
+            return Vec::new();
+        }
+        let mut warnings = Vec::new();
+        if !self.keeps_up() {
+            let achieved = count(self.rate);
+            let offered = exact(offered);
+            warnings
+                .push(format!("the achieved rate, {achieved}/s, did not keep up with the offered rate, {offered}/s"));
+        }
+        let delayed = (self.held_back + self.unsent) as f64;
+        if delayed > MAX_DELAYED_SHARE * self.scheduled() as f64 {
+            warnings.push(format!(
+                "{} operations waited in loadgen for the in-flight limit (--connections {connections} x --depth {depth}): \
+                 raise it; if the achieved rate then stays the same, the servers or loadgen are saturated",
+                count(delayed)
+            ));
+        }
+        warnings
+    }
+
+    pub fn error_replies(&self) -> u64 {
+        self.all.errors.values().sum()
+    }
+}
+
+impl Metrics for Measured {
+    fn metrics() -> Vec<Metric> {
+        let of_kind = |(_, name, _): &(_, &str, _)| Metric::latencies(&[(name, &format!("/kinds/{name}/latency_us"))]);
+        let mut metrics = Metric::latencies(&[("", "/all/latency_us")]);
+        metrics.extend(Metric::numbers(&[
+            ("rate", "/rate"),
+            ("unsent", "/unsent"),
+            ("unanswered", "/unanswered"),
+            ("cpu", "/server/cpu_us_per_op"),
+        ]));
+        metrics.push(Metric::sum("errors", "/all/errors/*"));
+        metrics.extend(OpKind::ALL.iter().flat_map(of_kind));
+        metrics
+    }
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct FillResult {
+    pub created: u64,
+    pub existed: u64,
+    /// Growth of the servers' resident memory for each znode.
+    pub rss_bytes_per_node: Option<f64>,
+}
+
+/// Returns true if nearly all scheduled operations completed within the window. Some slack is needed, because those
+/// that are due at its end complete after it.
+pub fn keeps_up(completed: u64, scheduled: u64, seconds: f64) -> bool {
+    /// Share of the schedule that may be late.
+    const MAX_LATE_SHARE: f64 = 0.03;
+    /// Minimum of that share, in seconds of the schedule: in a short window the share alone would be almost nothing.
+    const MIN_GRACE_SECONDS: f64 = 0.15;
+    let late = MAX_LATE_SHARE.max(MIN_GRACE_SECONDS / seconds).min(1.0);
+    completed as f64 >= scheduled as f64 * (1.0 - late) - 1.0
+}

@@ -1,0 +1,208 @@
+//! The life cycle of a variant's servers, from their start to their shutdown.
+
+mod queries;
+
+use crate::arguments::addresses::resolve;
+use crate::arguments::credentials::{Credentials, remove_variables};
+use crate::servers::launch::{Plan, StartCommand};
+use crate::servers::process::{has_exited, logged_command, signal};
+use crate::servers::role::{Role, check_tls_accepted, role};
+use crate::servers::variant::{Commands, System, Variant};
+use anyhow::{Context, Result, bail, ensure};
+use itertools::Itertools;
+use loadgen_driver::engine::{Failure, Stop};
+use rustix::process::{Pid, Signal, kill_process_group, set_parent_process_death_signal};
+use std::fs;
+use std::net::{SocketAddr, TcpStream};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+const START_TIMEOUT: Duration = Duration::from_secs(90);
+/// Time for servers to exit before they are killed.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time for all servers to be serving in [`Ensemble::check`].
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+/// An address that accepts no connection in this time counts as free.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Lines of a failed server's log that an error message shows.
+const LOG_TAIL_LINES: usize = 12;
+
+/// Running servers and their directory. Dropping this stops the servers.
+#[derive(Debug)]
+pub struct Ensemble<'a> {
+    variant: &'a Variant,
+    plan: Plan,
+    servers: Vec<SocketAddr>,
+    pub credentials: Credentials,
+    children: Vec<Child>,
+}
+
+impl<'a> Ensemble<'a> {
+    /// Starts the servers and waits until they serve. An error has the last lines of their logs.
+    pub fn start(variant: &'a Variant, plan: Plan, credentials: Credentials, stop: &Stop) -> Result<Ensemble<'a>> {
+        let servers = resolve(&plan.addresses)?;
+        let mut ensemble = Ensemble { variant, plan, servers, credentials, children: Vec::new() };
+        for StartCommand { argv, log } in &ensemble.plan.start_commands {
+            let child = spawn(&variant.system, argv, log).with_context(|| format!("cannot start {}", variant.name))?;
+            ensemble.children.push(child);
+        }
+        ensemble.await_serving(stop)?;
+        Ok(ensemble)
+    }
+
+    fn await_serving(&mut self, stop: &Stop) -> Result<()> {
+        let started_at = Instant::now();
+        let name = &self.variant.name;
+        loop {
+            let roles: Vec<Role> =
+                self.servers.iter().map(|server| role(*server, &self.credentials.security)).collect();
+            // A server that does not allow `srvr` cannot be checked further, and counts as serving.
+            if roles.iter().all(|role| role.serves() || *role == Role::Forbidden) {
+                return Ok(());
+            }
+            check_tls_accepted(self.servers.iter().copied(), &roles).with_context(|| name.clone())?;
+            ensure!(!stop.is_set(), Failure::Interrupted);
+            ensure!(!self.poll_for_failure(), "{name} did not start: a server exited\n{}", self.log_tail());
+            if started_at.elapsed() > START_TIMEOUT {
+                let states =
+                    self.servers.iter().zip(&roles).map(|(server, role)| format!("{server} {role}")).join("; ");
+                bail!("{name} did not start within {} s: {states}\n{}", START_TIMEOUT.as_secs(), self.log_tail());
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Returns true if a child exited with an error. A start command may exit successfully after it has started the
+    /// servers. A child whose status cannot be read is left to the start timeout.
+    fn poll_for_failure(&mut self) -> bool {
+        let failed =
+            |child: &mut Child| child.try_wait().is_ok_and(|result| result.is_some_and(|status| !status.success()));
+        self.children.iter_mut().any(failed)
+    }
+
+    /// Returns the last lines of each log, for an error message. Unreadable logs are skipped, so that they do not hide
+    /// that error.
+    fn log_tail(&self) -> String {
+        let mut tails = self.plan.start_commands.iter().filter_map(|StartCommand { log, .. }| {
+            let text = String::from_utf8_lossy(&fs::read(log).ok()?).into_owned();
+            let lines: Vec<&str> = text.lines().collect();
+            let last = &lines[lines.len().saturating_sub(LOG_TAIL_LINES)..];
+            (!last.is_empty()).then(|| format!("--- {}\n{}", log.display(), last.join("\n")))
+        });
+        tails.join("\n")
+    }
+
+    pub fn addresses(&self) -> &[String] {
+        &self.plan.addresses
+    }
+
+    /// Checks that all servers still serve. It allows time for an election or a busy server.
+    pub fn check(&self) -> Result<()> {
+        let started_at = Instant::now();
+        for server in &self.servers {
+            loop {
+                let role = role(*server, &self.credentials.security);
+                if role.serves() || role == Role::Forbidden {
+                    break;
+                }
+                if started_at.elapsed() > CHECK_TIMEOUT {
+                    bail!("{}: {server} {role}\n{}", self.variant.name, self.log_tail());
+                }
+                std::thread::sleep(POLL_INTERVAL);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns all processes that have a file in our directory on their command line, whichever process started them.
+    fn pids_using_directory(&self) -> Vec<u32> {
+        let dir_prefix = [self.plan.dir.as_os_str().as_bytes(), b"/"].concat();
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        pids.filter(|pid: &u32| *pid != std::process::id() && !has_exited(*pid))
+            .filter(|pid| {
+                // A process that has exited meanwhile has no command line, and does not match.
+                let argv = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+                argv.windows(dir_prefix.len()).any(|part| part == dir_prefix)
+            })
+            .collect()
+    }
+
+    fn signal_all(&mut self, kind: Signal) {
+        for pid in self.pids_using_directory() {
+            // A process that ended meanwhile needs no signal.
+            let _ = signal(pid, kind);
+        }
+        for child in &mut self.children {
+            if matches!(child.try_wait(), Ok(None)) {
+                // The child leads a group of its own and was not waited for, so the ID is still that of its group.
+                let _ = kill_process_group(Pid::from_child(child), kind);
+            }
+        }
+    }
+
+    /// Returns true if a child or a server is still running.
+    fn poll_running(&mut self) -> bool {
+        let alive = self.children.iter_mut().any(|child| matches!(child.try_wait(), Ok(None)));
+        alive || !self.pids_using_directory().is_empty()
+    }
+}
+
+impl Drop for Ensemble<'_> {
+    fn drop(&mut self) {
+        for command in &self.plan.stop_commands {
+            let result = Command::new("sh").args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::null()).status();
+            if !result.is_ok_and(|status| status.success()) {
+                eprintln!("loadgen: {}: the stop command failed: {command}", self.variant.name);
+            }
+        }
+        let started_at = Instant::now();
+        // A stopped process handles no other signal before SIGCONT.
+        self.signal_all(Signal::CONT);
+        self.signal_all(Signal::TERM);
+        wait_while(started_at + STOP_TIMEOUT, || self.poll_running());
+        self.signal_all(Signal::KILL);
+        wait_while(started_at + 2 * STOP_TIMEOUT, || self.poll_running());
+        // A stop command may return before its server has exited.
+        wait_while(started_at + STOP_TIMEOUT, || {
+            !self.plan.stop_commands.is_empty() && check_addresses_free(self.variant).is_err()
+        });
+    }
+}
+
+fn wait_while(deadline: Instant, mut condition: impl FnMut() -> bool) {
+    while condition() && Instant::now() < deadline {
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Checks that nothing listens on the addresses of a command variant. For other variants, loadgen picks free ports.
+pub fn check_addresses_free(variant: &Variant) -> Result<()> {
+    let System::Command(Commands { addresses, .. }) = &variant.system else { return Ok(()) };
+    let is_in_use = |server: &SocketAddr| TcpStream::connect_timeout(server, CONNECT_TIMEOUT).is_ok();
+    match resolve(addresses)?.into_iter().find(is_in_use) {
+        Some(server) => bail!("{}: another process is already listening on {server}", variant.name),
+        None => Ok(()),
+    }
+}
+
+fn spawn(system: &System, argv: &[String], log: &Path) -> Result<Child> {
+    let mut command = logged_command(&argv[0], &argv[1..], log)?;
+    // The user's own commands keep the user's environment.
+    if !matches!(system, System::Command(_)) {
+        remove_variables(&mut command);
+    }
+    // SAFETY: The closure makes one system call, and neither allocates nor locks, so it may run between fork and exec.
+    unsafe {
+        command.pre_exec(|| {
+            // The kernel stops the servers if loadgen dies. They are usable without this, so an error is ignored.
+            let _ = set_parent_process_death_signal(Some(Signal::TERM));
+            Ok(())
+        });
+    }
+    command.spawn().with_context(|| argv.join(" "))
+}

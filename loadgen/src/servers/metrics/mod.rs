@@ -1,0 +1,12 @@
+//! Reads CPU time, memory and fsync statistics from the servers' metrics, on any host.
+//!
+//! Ringkeeper and ZooKeeper use the same names. Only Ringkeeper exports a histogram of fsync times, and only over HTTP.
+
+mod fetch;
+mod scrape;
+mod source;
+mod window;
+
+pub use scrape::Scrape;
+pub use source::{Source, scrape_all, url_without_credentials};
+pub use window::{Fsyncs, Scrapes};

@@ -1,0 +1,25 @@
+//! Operations on a process that is known only by its ID.
+
+use anyhow::{Context, Result, anyhow};
+use rustix::process::{Pid, Signal, kill_process};
+use std::fs;
+
+/// Returns true if a process has ended, even if its parent has not waited for it yet.
+pub fn has_exited(pid: u32) -> bool {
+    let Ok(stat) = fs::read_to_string(format!("/proc/{pid}/stat")) else { return true };
+    // The state follows the name, which is in brackets and may contain any character.
+    let is_zombie = stat.rsplit_once(')').is_some_and(|(_, rest)| rest.trim_start().starts_with(['Z', 'X']));
+    // The state is that of the first thread. Other threads may still hold the sockets and the files.
+    is_zombie && fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count) <= 1
+}
+
+pub fn signal(pid: u32, signal: Signal) -> Result<()> {
+    let process = i32::try_from(pid).ok().and_then(Pid::from_raw).context("no such process")?;
+    kill_process(process, signal).map_err(|cause| anyhow!("cannot signal process {pid}: {cause}"))
+}
+
+/// Returns the ID of the parent process; `None` if the process is gone.
+pub fn parent(pid: u32) -> Option<u32> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(1)?.parse().ok()
+}

@@ -1,0 +1,59 @@
+//! A variant that is ready to run, with one value for each setting.
+
+use super::system::System;
+use crate::servers::settings::Settings;
+use anyhow::{Context, Result};
+use serde::Serialize;
+
+/// A system with one combination of settings.
+#[derive(Clone, Debug, Serialize)]
+pub struct Variant {
+    pub name: String,
+    #[serde(flatten)]
+    pub system: System,
+    pub settings: Settings,
+    /// Name of the entry in the file from which this variant was expanded.
+    #[serde(skip)]
+    pub entry_name: String,
+    /// The settings that come from that entry's matrix.
+    #[serde(skip)]
+    pub axes: Settings,
+}
+
+impl Variant {
+    /// Returns true if the servers keep their data below `--dir`.
+    pub fn uses_local_disk(&self) -> bool {
+        let System::Command(commands) = &self.system else { return true };
+        commands.start.iter().chain(&commands.start_each).any(|command| command.contains("{dir}"))
+    }
+
+    /// Returns the number of servers: `default_count`, unless a command's addresses determine it.
+    pub fn servers(&self, default_count: u8) -> usize {
+        match &self.system {
+            System::Command(commands) => commands.addresses.len(),
+            _ => usize::from(default_count),
+        }
+    }
+
+    /// Checks that the programs exist, or that the commands and addresses are complete.
+    pub fn check(&self) -> Result<()> {
+        self.system.check().with_context(|| format!("variant {:?}", self.name))
+    }
+}
+
+/// Converts the name of a variant or a workload to a safe part of a file name.
+pub fn file_name(name: &str) -> String {
+    let plain = |c: char| if c.is_alphanumeric() || c == '.' || c == '=' { c } else { '-' };
+    name.chars().map(plain).collect::<String>().trim_matches(['-', '.']).to_lowercase()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_names_are_sanitized() {
+        assert_eq!(file_name("Writes 64 x 64"), "writes-64-x-64");
+        assert_eq!(file_name("../a log.driver=thread"), "a-log.driver=thread");
+    }
+}

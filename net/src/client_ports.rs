@@ -1,0 +1,86 @@
+//! Manages the listening sockets on which an executor accepts clients.
+
+use crate::accept::{Admitted, EXHAUSTED_PAUSE, Handover, ListenerProtocol, prepare_accepted};
+use crate::sockets::{HANDOVER_TOKEN, LISTENER_TOKEN, Listening, Sockets};
+use std::io;
+use std::net::TcpListener;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::time::Instant;
+
+impl Sockets {
+    /// Starts to accept connections from `listeners`, and distributes them round-robin over this executor and
+    /// `other_executors`. Executors that each accepted for themselves would end up with unequal shares.
+    pub fn accept_from(&self, mut listeners: Vec<Listening>, other_executors: Vec<Arc<Handover>>) -> io::Result<()> {
+        for (token, Listening { socket, .. }) in (LISTENER_TOKEN..HANDOVER_TOKEN).zip(&listeners) {
+            socket.set_nonblocking(true)?;
+            self.readiness.add_listener(socket.as_fd(), token)?;
+        }
+        for Listening { accepted, protocol, .. } in &mut listeners {
+            for stream in accepted.drain(..) {
+                let peer = prepare_accepted(stream.as_fd(), self.config.options).and_then(|()| stream.peer_addr());
+                // An error means that the client has disconnected while it waited.
+                if let Ok(peer) = peer
+                    && self.try_admit(peer)
+                {
+                    self.handover.push(Admitted { peer: Some(peer), fd: stream.into(), protocol: *protocol });
+                }
+            }
+        }
+        *self.listeners.borrow_mut() = listeners;
+        *self.other_executors.borrow_mut() = other_executors;
+        Ok(())
+    }
+
+    /// Returns the port on which connections without TLS are accepted.
+    pub fn plain_port(&self) -> Option<u16> {
+        let listeners = self.listeners.borrow();
+        let plain = listeners.iter().find(|listening| listening.protocol != ListenerProtocol::Tls)?;
+        plain.socket.local_addr().ok().map(|address| address.port())
+    }
+
+    /// Replaces the listening socket for plaintext connections, if there is one.
+    pub fn replace_plain_listener(&self, socket: TcpListener) -> io::Result<()> {
+        self.replace_listener(socket, |protocol| protocol != ListenerProtocol::Tls)
+    }
+
+    /// Replaces the TLS-only listening socket, if there is one.
+    pub fn replace_secure_listener(&self, socket: TcpListener) -> io::Result<()> {
+        self.replace_listener(socket, |protocol| protocol == ListenerProtocol::Tls)
+    }
+
+    fn replace_listener(&self, socket: TcpListener, is_match: fn(ListenerProtocol) -> bool) -> io::Result<()> {
+        socket.set_nonblocking(true)?;
+        let mut listeners = self.listeners.borrow_mut();
+        let mut all = (LISTENER_TOKEN..).zip(&mut *listeners);
+        let found = all.find(|(_, listening)| is_match(listening.protocol));
+        let Some((token, listening)) = found else { return Ok(()) };
+        self.readiness.add_listener(socket.as_fd(), token)?;
+        listening.socket = socket;
+        Ok(())
+    }
+
+    /// Returns true if this executor accepts connections.
+    pub fn is_accepting(&self) -> bool {
+        !self.listeners.borrow().is_empty()
+    }
+
+    /// Closes the listening sockets: new connections are refused by the kernel.
+    pub fn stop_accepting(&self) {
+        self.listeners.borrow_mut().clear();
+    }
+
+    /// Puts listeners whose pause is over back into the readiness set. If that fails, they pause again.
+    pub(crate) fn resume_listeners(&self, now: Instant) {
+        self.paused_listeners.borrow_mut().retain_mut(|(until, token)| {
+            if *until > now {
+                return true;
+            }
+            let listeners = self.listeners.borrow();
+            let index = usize::try_from(*token - LISTENER_TOKEN).unwrap_or(usize::MAX);
+            let Some(listener) = listeners.get(index) else { return false };
+            *until = now + EXHAUSTED_PAUSE;
+            self.readiness.add_listener(listener.socket.as_fd(), *token).is_err()
+        });
+    }
+}

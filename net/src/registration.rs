@@ -1,0 +1,98 @@
+//! Takes a new client connection from its listener to the connection table of the executor that will own it.
+
+use crate::accept::{Accepted, Admitted, EXHAUSTED_PAUSE, ListenerProtocol, accept, log_limit_exceeded};
+use crate::connection::{Connection, Transport};
+use crate::sockets::{LISTENER_TOKEN, Listening, Sockets};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::os::fd::{AsFd, OwnedFd};
+use std::time::Instant;
+
+/// Operators name this target in `logging.level`, so it does not follow the module path.
+const LOG_TARGET: &str = "ringkeeper_net::events";
+/// Maximum number of connections accepted, or taken over, per event.
+const MAX_ACCEPTS_PER_EVENT: usize = 64;
+/// The address that is logged for a connection from within this process, which has none.
+const INTERNAL_PEER: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 0);
+
+impl Sockets {
+    /// Accepts a batch of connections at the listener with this token.
+    pub(crate) fn accept_waiting(&self, token: u64) {
+        let listeners = self.listeners.borrow();
+        let index = usize::try_from(token - LISTENER_TOKEN).unwrap_or(usize::MAX);
+        let Some(Listening { socket: listener, protocol, .. }) = listeners.get(index) else {
+            return;
+        };
+        for _ in 0..MAX_ACCEPTS_PER_EVENT {
+            let accepted = accept(listener, self.config.options, &mut self.accept_warnings.borrow_mut());
+            match accepted {
+                Accepted::Connection(peer, fd) => self.distribute(peer, fd, *protocol),
+                Accepted::Failed => {}
+                Accepted::WouldBlock => return,
+                Accepted::Exhausted => {
+                    // The listener stays ready. To avoid a busy loop, it leaves the set until a tick puts it back.
+                    self.paused_listeners.borrow_mut().push((Instant::now() + EXHAUSTED_PAUSE, token));
+                    if let Err(error) = self.readiness.remove(listener.as_fd()) {
+                        tracing::error!(target: LOG_TARGET, %error, "cannot pause accepting");
+                    }
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Counts an accepted socket towards the connection limits. Returns false if it exceeds them and must be closed.
+    pub(crate) fn try_admit(&self, peer: SocketAddr) -> bool {
+        self.update_stats(|stats| stats.accepted += 1);
+        let Err(limit) = self.config.limiter.try_acquire(peer.ip()) else { return true };
+        self.update_stats(|stats| stats.refused += 1);
+        log_limit_exceeded(&mut self.accept_warnings.borrow_mut(), peer, limit);
+        false
+    }
+
+    /// Assigns an accepted socket to an executor, round-robin, or closes it if it exceeds the limits.
+    fn distribute(&self, peer: SocketAddr, fd: OwnedFd, protocol: ListenerProtocol) {
+        if !self.try_admit(peer) {
+            return;
+        }
+        let other_executors = self.other_executors.borrow();
+        let next = self.next_executor.get();
+        self.next_executor.set(if next == other_executors.len() { 0 } else { next + 1 });
+        let admitted = Admitted { peer: Some(peer), fd, protocol };
+        // The index after the last of the other executors stands for this one.
+        match other_executors.get(next) {
+            Some(other) => other.push(admitted),
+            None => self.register(admitted),
+        }
+    }
+
+    /// Registers a batch of the sockets that were handed over to this executor.
+    pub(crate) fn drain_handover(&self) {
+        self.handover.reset_waker();
+        std::iter::from_fn(|| self.handover.take())
+            .take(MAX_ACCEPTS_PER_EVENT)
+            .for_each(|admitted| self.register(admitted));
+        self.handover.wake_if_any();
+    }
+
+    fn register(&self, Admitted { peer, fd, protocol }: Admitted) {
+        let id = peer.map_or_else(|| self.service.on_opened_internal(), |peer| self.service.on_opened(peer));
+        let is_counted = peer.is_some();
+        let peer = peer.unwrap_or(INTERNAL_PEER);
+        let transport = if protocol == ListenerProtocol::Either { Transport::Undecided } else { Transport::Plain };
+        let conn = self.table.borrow_mut().insert(|token| Connection::new(id, peer, token, fd, transport));
+        conn.is_counted.set(is_counted);
+        if is_counted && let Err(error) = conn.limit_kernel_output() {
+            tracing::debug!(target: LOG_TARGET, %peer, %error, "cannot limit the socket's unsent output");
+        }
+        if let Err(error) = self.readiness.add_connection(conn.fd(), conn.token) {
+            tracing::warn!(target: LOG_TARGET, %peer, %error, "cannot register a connection with epoll: closing it");
+            return self.remove_connection(&conn);
+        }
+        match protocol {
+            // On failure, `begin_tls` logs the reason and closes the connection.
+            ListenerProtocol::Tls => _ = self.begin_tls(&conn),
+            ListenerProtocol::Plain if is_counted => self.count_plain(&conn),
+            ListenerProtocol::Plain | ListenerProtocol::Either => {}
+        }
+    }
+}

@@ -1,0 +1,22 @@
+//! Settings of TLS connections.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Configuration of new TLS connections.
+#[derive(Clone, Debug)]
+pub struct TlsConfig {
+    /// Settings of accepted connections: certificate, key, trust, protocols, cipher suites.
+    pub accept: Arc<rustls::ServerConfig>,
+    /// Settings of connections to other servers; `None` if there are only clients.
+    pub connect: Option<Arc<rustls::ClientConfig>>,
+    /// A handshake that takes longer is ended.
+    pub handshake_timeout: Duration,
+    /// Maximum number of handshakes in progress; further connections are closed. 0 means no limit.
+    pub max_handshakes: u32,
+    /// The certificate of an accepted connection, if it has one, must name the other side: a client by the address that
+    /// it connects from, a server by the host at which it is known.
+    pub verify_accepted: bool,
+    /// The certificate of a server that is connected to must be for the host at which it is known.
+    pub verify_connected: bool,
+}

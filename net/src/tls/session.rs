@@ -1,0 +1,167 @@
+//! The TLS session of one connection. The caller moves the bytes between it and the socket.
+
+use super::config::TlsConfig;
+use super::error::TlsError;
+use super::permit::HandshakePermit;
+use ringkeeper_certificates::verify_server_names;
+use rustls::Connection;
+use rustls::pki_types::{CertificateDer, ServerName};
+use std::fmt;
+use std::io::{self, IoSlice, Read, Write};
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// Extra capacity that a plaintext buffer needs beyond the length of the received bytes, which may complete a record
+/// whose first part is buffered.
+pub(crate) const RECORD_BYTES: usize = 18 << 10;
+/// Bytes that are encrypted at a time, so that a long reply needs no second buffer of its length.
+const ENCRYPT_CHUNK_BYTES: usize = 64 << 10;
+
+/// TLS session of one connection.
+pub(crate) struct Session {
+    conn: Connection,
+    /// `None` once the completion of the handshake has been reported.
+    handshake: Option<HandshakePermit>,
+    config: TlsConfig,
+}
+
+impl fmt::Debug for Session {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Session").field("handshaking", &self.is_handshaking()).finish_non_exhaustive()
+    }
+}
+
+/// Result of decrypting received bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Plaintext {
+    /// Number of plain bytes.
+    pub(crate) bytes: usize,
+    /// The other side will send no more.
+    pub(crate) ended: bool,
+}
+
+/// Outcome of a handshake that rustls has completed.
+pub(crate) enum HandshakeOutcome {
+    /// `certificate` is the peer's, in DER, if it has sent one.
+    Accepted { certificate: Option<Vec<u8>> },
+    /// Host name verification is on, and the peer's certificate is not for its IP address.
+    AddressMismatch,
+}
+
+impl HandshakeOutcome {
+    pub(crate) fn into_certificate(self) -> Option<Vec<u8>> {
+        match self {
+            HandshakeOutcome::Accepted { certificate } => certificate,
+            HandshakeOutcome::AddressMismatch => None,
+        }
+    }
+}
+
+impl Session {
+    pub(super) fn new(mut conn: Connection, permit: HandshakePermit, config: TlsConfig) -> Session {
+        // Unsent output is counted and limited where it waits for the socket.
+        conn.set_buffer_limit(None);
+        Session { conn, handshake: Some(permit), config }
+    }
+
+    /// Decrypts `wire`, the bytes received from the socket, into `plain`, which must be [`RECORD_BYTES`]
+    /// longer. There may be output to send afterwards, also after an error.
+    ///
+    /// # Errors
+    /// [`TlsError`]: the connection must end.
+    pub(crate) fn decrypt(&mut self, mut wire: &[u8], plain: &mut [u8]) -> Result<Plaintext, TlsError> {
+        assert!(plain.len() >= wire.len() + RECORD_BYTES, "the buffer can hold all decrypted bytes");
+        let mut plaintext = Plaintext { bytes: 0, ended: false };
+        while !wire.is_empty() && !plaintext.ended {
+            // This fails only if a buffer of rustls is full. Unless processing then yields plaintext, the input ends.
+            let taken = self.conn.read_tls(&mut wire).unwrap_or(0);
+            let state = self.conn.process_new_packets()?;
+            let readable = state.plaintext_bytes_to_read();
+            plaintext.ended = state.peer_has_closed() || (taken == 0 && readable == 0);
+            let into = &mut plain[plaintext.bytes..plaintext.bytes + readable];
+            self.conn.reader().read_exact(into).expect("rustls has reported these bytes as readable");
+            plaintext.bytes += readable;
+        }
+        Ok(plaintext)
+    }
+
+    /// Encrypts `plain`, and appends it to `wire`.
+    pub(crate) fn encrypt(&mut self, plain: &[u8], wire: &mut Vec<u8>) {
+        for part in plain.chunks(ENCRYPT_CHUNK_BYTES) {
+            self.conn.writer().write_all(part).expect("the session has no buffer limit");
+            self.take_output(wire);
+        }
+    }
+
+    /// Encrypts these bytes, in as few records as possible. [`Session::send`] sends them.
+    pub(crate) fn encrypt_slices(&mut self, plain: &[IoSlice<'_>]) {
+        let len: usize = plain.iter().map(|slice| slice.len()).sum();
+        let taken = self.conn.writer().write_vectored(plain);
+        assert_eq!(taken.ok(), Some(len), "the session has no buffer limit");
+    }
+
+    /// Returns true if there is encrypted output to send.
+    pub(crate) fn has_output(&self) -> bool {
+        self.conn.wants_write()
+    }
+
+    /// Writes encrypted output with one call of the socket. Returns the number of bytes taken; 0 if the socket is full.
+    pub(crate) fn send(&mut self, socket: &mut impl Write) -> io::Result<usize> {
+        self.conn.write_tls(socket)
+    }
+
+    /// Appends the session's pending output to `wire`, including handshake messages and alerts.
+    pub(crate) fn take_output(&mut self, wire: &mut Vec<u8>) {
+        while self.conn.wants_write() {
+            let written: io::Result<usize> = self.conn.write_tls(wire);
+            written.expect("writing to a Vec cannot fail");
+        }
+    }
+
+    /// Appends the notice that no more output follows (`close_notify`) to `wire`.
+    pub(crate) fn send_close_notify(&mut self, wire: &mut Vec<u8>) {
+        self.conn.send_close_notify();
+        self.take_output(wire);
+    }
+
+    /// Returns true until [`Session::take_completion`] has returned the outcome of the handshake.
+    pub(crate) fn is_handshaking(&self) -> bool {
+        self.handshake.is_some()
+    }
+
+    /// Returns the time limit of the handshake.
+    pub(crate) fn handshake_timeout(&self) -> Duration {
+        self.config.handshake_timeout
+    }
+
+    /// Returns the outcome of the handshake at the first call after it has completed, and releases its permit.
+    pub(crate) fn take_completion(&mut self, peer: IpAddr) -> Option<HandshakeOutcome> {
+        if self.conn.is_handshaking() {
+            return None;
+        }
+        self.handshake.take()?;
+        Some(match self.verify_names(&[ServerName::from(peer.to_canonical())]) {
+            Ok(()) => HandshakeOutcome::Accepted { certificate: self.certificate().map(|der| der.to_vec()) },
+            Err(_) => HandshakeOutcome::AddressMismatch,
+        })
+    }
+
+    /// Checks that the other side's certificate is for one of these names, if host name verification is on.
+    ///
+    /// # Errors
+    /// The names in the certificate, as text for the operator.
+    pub(crate) fn verify_names(&self, names: &[ServerName<'_>]) -> Result<(), String> {
+        let must_verify = match self.conn {
+            Connection::Client(_) => self.config.verify_connected,
+            Connection::Server(_) => self.config.verify_accepted,
+        };
+        match self.certificate() {
+            Some(certificate) if must_verify => verify_server_names(certificate, names),
+            _ => Ok(()),
+        }
+    }
+
+    fn certificate(&self) -> Option<&CertificateDer<'static>> {
+        self.conn.peer_certificates().and_then(|chain| chain.first())
+    }
+}

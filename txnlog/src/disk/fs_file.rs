@@ -1,0 +1,179 @@
+//! The [`DiskFile`] implementation for a real file.
+
+use super::DiskFile;
+use crate::format::{BLOCK, zeros};
+use rustix::fs::{Advice, fadvise};
+use std::fs::File;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::FileExt;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+use std::{io, thread};
+
+/// Operators name this target in `logging.level`, so it does not follow the name of the module.
+const LOG_TARGET: &str = "ringkeeper_txnlog::disk::fs";
+
+/// Delays before the retries of failed reads; all reads of an open file share these attempts. An I/O error does not
+/// prove corruption, because the storage may be unreachable for a moment.
+const READ_RETRY_DELAYS: [Duration; 4] =
+    [Duration::from_millis(30), Duration::from_millis(100), Duration::from_millis(400), Duration::from_secs(1)];
+
+/// An open file. Its atomics guard no other data, so `Relaxed` is enough.
+pub(super) struct FsFile {
+    file: File,
+    direct: bool,
+    /// Turned on by the first failed write or sync: from then on everything fails, so that no later success can hide
+    /// it.
+    has_failed: AtomicBool,
+    /// Number of times that failed reads of this file may still be retried.
+    retries_left: AtomicUsize,
+}
+
+impl FsFile {
+    pub(super) fn new(file: File, direct: bool) -> FsFile {
+        FsFile {
+            file,
+            direct,
+            has_failed: AtomicBool::new(false),
+            retries_left: AtomicUsize::new(READ_RETRY_DELAYS.len()),
+        }
+    }
+
+    fn read_fully(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
+        read_fully(offset, buf, |offset, buf| self.file.read_at(buf, offset), || self.wait_for_retry())
+    }
+
+    /// Sleeps before the next attempt at a failed read. Returns false if no retries are left.
+    fn wait_for_retry(&self) -> bool {
+        let decremented =
+            self.retries_left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        let Ok(left) = decremented else { return false };
+        thread::sleep(READ_RETRY_DELAYS[READ_RETRY_DELAYS.len() - left]);
+        true
+    }
+
+    /// Returns true if direct I/O needs an aligned copy of this buffer.
+    fn must_copy(&self, buf: &[u8]) -> bool {
+        self.direct && !((buf.as_ptr() as usize).is_multiple_of(BLOCK) && buf.len().is_multiple_of(BLOCK))
+    }
+
+    /// Remembers a failure, and turns every later result into an error.
+    fn latch_failure(&self, result: io::Result<()>) -> io::Result<()> {
+        if self.has_failed.load(Ordering::Relaxed) {
+            return Err(io::Error::other("an earlier write or fsync of this file failed"));
+        }
+        if result.is_err() {
+            self.has_failed.store(true, Ordering::Relaxed);
+        }
+        result
+    }
+}
+
+impl DiskFile for FsFile {
+    fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
+        if self.must_copy(buf) {
+            let mut aligned = zeros(buf.len().next_multiple_of(BLOCK));
+            let filled = self.read_fully(offset, &mut aligned)?.min(buf.len());
+            buf[..filled].copy_from_slice(&aligned[..filled]);
+            return Ok(filled);
+        }
+        self.read_fully(offset, buf)
+    }
+
+    fn write_at(&self, offset: u64, buf: &[u8]) -> io::Result<()> {
+        assert!(offset.is_multiple_of(BLOCK as u64) && buf.len().is_multiple_of(BLOCK), "writes are whole blocks");
+        if self.must_copy(buf) {
+            let mut aligned = zeros(buf.len());
+            aligned.copy_from_slice(buf);
+            return self.latch_failure(self.file.write_all_at(&aligned, offset));
+        }
+        self.latch_failure(self.file.write_all_at(buf, offset))
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.latch_failure(self.file.sync_data())
+    }
+
+    fn reserve(&self, len: u64) -> io::Result<bool> {
+        // Through libc, where `tests/interposers/crash_point.c` can intercept the call.
+        let len = libc::off_t::try_from(len).map_err(io::Error::other)?;
+        // SAFETY: the descriptor is open for the duration of the call, which takes no pointers.
+        if unsafe { libc::fallocate(self.file.as_raw_fd(), 0, 0, len) } == 0 {
+            return Ok(true);
+        }
+        match io::Error::last_os_error() {
+            e if matches!(e.raw_os_error(), Some(libc::EOPNOTSUPP | libc::ENOSYS)) => Ok(false),
+            e => Err(e),
+        }
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.file.metadata()?.len())
+    }
+}
+
+/// Reads until `buf` is full or the file ends. After `EIO`, it tries again if `wait_for_retry` returns true.
+fn read_fully(
+    offset: u64,
+    buf: &mut [u8],
+    mut read: impl FnMut(u64, &mut [u8]) -> io::Result<usize>,
+    mut wait_for_retry: impl FnMut() -> bool,
+) -> io::Result<usize> {
+    let mut filled = 0;
+    while filled < buf.len() {
+        match read(offset + filled as u64, &mut buf[filled..]) {
+            Ok(0) => break,
+            Ok(n) => filled += n,
+            Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
+            Err(e) if e.raw_os_error() == Some(libc::EIO) && wait_for_retry() => {
+                tracing::warn!(
+                    target: LOG_TARGET, offset = offset + filled as u64, error = %e,
+                    "read failed, retrying"
+                );
+            }
+            Err(e) => return Err(e),
+        }
+        // A direct read that stops inside a block has met the end of the file; going on would be misaligned.
+        if !filled.is_multiple_of(BLOCK) {
+            break;
+        }
+    }
+    Ok(filled)
+}
+
+/// Asks the kernel to forget the clean pages of a file. This is only advice, so a failure is ignored.
+pub(super) fn drop_cache(file: &File) {
+    let _ = fadvise(file, 0, None, Advice::DontNeed);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_read_that_fails_is_tried_again() {
+        let read = |errors: usize, retries_left: usize| {
+            let (mut errors, mut retries_left) = (errors, retries_left);
+            let mut buf = [0; 2 * BLOCK];
+            let filled = read_fully(
+                0,
+                &mut buf,
+                |_, buf| match errors.checked_sub(1) {
+                    None => Ok(buf.len().min(BLOCK)),
+                    Some(left) => {
+                        errors = left;
+                        Err(io::Error::from_raw_os_error(libc::EIO))
+                    }
+                },
+                || {
+                    let left = retries_left > 0;
+                    retries_left = retries_left.saturating_sub(1);
+                    left
+                },
+            );
+            filled.map_err(|e| e.raw_os_error())
+        };
+        assert_eq!(read(2, 2), Ok(2 * BLOCK));
+        assert_eq!(read(3, 2), Err(Some(libc::EIO)));
+    }
+}

@@ -1,0 +1,101 @@
+//! Graceful shutdown of the log, with a timeout for a disk that has stopped responding.
+
+use super::{Log, LogEvent};
+use crate::driver::Completions;
+use crate::error::LogFailed;
+use ringkeeper_protocol::ids::Instant;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Operators name this target in `logging.level`, so it does not follow the name of the module.
+const LOG_TARGET: &str = "ringkeeper_txnlog::log";
+
+/// Time without progress of the disk after which closing the log fails.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Interval at which that timeout is checked.
+const PROGRESS_CHECK_INTERVAL: Duration = Duration::from_millis(400);
+
+impl Log {
+    /// Begins the shutdown: everything is written, synced and sealed without delay; a snapshot that is being made is
+    /// aborted.
+    pub fn finish(&mut self) {
+        self.abort_snapshot();
+        // On a slow disk one check of the directories could follow another, and the log would never be finished.
+        self.log_config.file_check_interval = None;
+        self.saving.cancel_retry();
+        self.writer.finish();
+    }
+
+    /// Returns true if, after [`finish`](Self::finish), everything is done that can be and no request is in flight.
+    /// Transactions for which a full disk has no space were never acknowledged.
+    pub fn is_finished(&self) -> bool {
+        let written = self.writer.is_finished() || self.writer.waits_for_space();
+        let saved = self.saving.is_idle() || self.saving.retry_at.is_some();
+        written
+            && saved
+            && !self.snapshot_under_way()
+            && self.reads == 0
+            && self.segment_record.is_idle()
+            && self.file_check.is_idle()
+            && self.reserve.is_idle()
+    }
+
+    /// Writes, syncs and seals everything, then stops the driver. Events that come up are dropped.
+    ///
+    /// # Errors
+    /// If the log fails meanwhile, or the disk makes no progress for `CLOSE_TIMEOUT`.
+    pub async fn close(mut self, mut now: impl FnMut() -> Instant) -> Result<(), LogFailed> {
+        self.finish();
+        wake_periodically(&self.completions);
+        let mut events = Vec::new();
+        let mut durable_before = self.writer.durable_before();
+        let mut progress_at = now();
+        loop {
+            let time = now();
+            self.poll(time, &mut events);
+            for event in events.drain(..) {
+                if let LogEvent::Failed(failure) = event {
+                    return Err(failure);
+                }
+            }
+            if self.is_finished() {
+                if !self.writer.is_idle() {
+                    tracing::warn!(
+                        target: LOG_TARGET,
+                        "closed the transaction log without the writes that did not fit on the full disk; this server \
+                         had not acknowledged them"
+                    );
+                }
+                return Ok(());
+            }
+            if self.writer.durable_before() != durable_before {
+                durable_before = self.writer.durable_before();
+                progress_at = time;
+            }
+            if time.since(progress_at) >= CLOSE_TIMEOUT {
+                let (what, error) = ("closing the transaction log".into(), "the disk has stopped responding".into());
+                let failure = LogFailed { what, error, durable: self.writer.durable() };
+                // The device's threads wait for the disk, and dropping the device would wait for them.
+                std::mem::forget(self);
+                return Err(failure);
+            }
+            self.ready().await;
+        }
+    }
+}
+
+/// Wakes the executor that closes the log at regular intervals, also if the disk does not respond.
+fn wake_periodically(completions: &Arc<Completions>) {
+    let completions = Arc::downgrade(completions);
+    let wake = move || {
+        while let Some(completions) = completions.upgrade() {
+            completions.notify();
+            drop(completions);
+            std::thread::sleep(PROGRESS_CHECK_INTERVAL);
+        }
+    };
+    if let Err(error) = ringkeeper_runtime::spawn_thread("log-close", wake) {
+        tracing::debug!(target: LOG_TARGET, %error, "the log is closed without a limit of time");
+    }
+}

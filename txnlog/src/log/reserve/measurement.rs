@@ -1,0 +1,43 @@
+//! A measurement of the disk usage of a server's directories.
+
+use crate::disk::Space;
+use crate::recovery::Dirs;
+use crate::snapshot::snapshot_zxid;
+use ringkeeper_protocol::ids::Zxid;
+use std::collections::BTreeMap;
+
+/// The free space and the sizes of the snapshots, as measured by a background job.
+#[derive(Debug, Default)]
+pub struct Measurement {
+    /// The file system of the log directory; `None` if its space is unknown.
+    pub(super) log: Option<Space>,
+    /// The same for the data directory.
+    pub(super) data: Option<Space>,
+    snapshot_lens: BTreeMap<Zxid, u64>,
+    /// Bytes of the snapshot that is being written.
+    pub(super) unfinished_bytes: u64,
+}
+
+impl Measurement {
+    pub(super) fn take(dirs: &Dirs) -> Measurement {
+        let mut measurement = Measurement::default();
+        // The periodic check of the directories reports one that cannot be listed.
+        for entry in dirs.data.list().unwrap_or_default() {
+            if let Some(zxid) = snapshot_zxid(&entry.name) {
+                measurement.snapshot_lens.insert(zxid, entry.len);
+            } else if entry.name.strip_suffix(".tmp").and_then(snapshot_zxid).is_some() {
+                measurement.unfinished_bytes += entry.len;
+            }
+        }
+        Measurement { log: dirs.log.space(), data: dirs.data.space(), ..measurement }
+    }
+
+    pub(super) fn is_one_disk(&self) -> bool {
+        self.log.zip(self.data).is_some_and(|(log, data)| log.device == data.device)
+    }
+
+    /// Returns the bytes that a snapshot occupies: 0 if its file was not listed.
+    pub(super) fn snapshot_len(&self, snapshot: &Zxid) -> u64 {
+        self.snapshot_lens.get(snapshot).copied().unwrap_or(0)
+    }
+}

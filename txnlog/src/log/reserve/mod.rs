@@ -1,0 +1,256 @@
+//! Maintains the [reserve of disk space](crate::space) of a running log. The disks are measured before each new segment
+//! and after each snapshot. If space is short, the next segment waits while `release` frees some.
+
+mod measurement;
+mod release;
+
+pub use measurement::Measurement;
+pub use release::ReleaseError;
+
+use super::{Log, LogEvent};
+use crate::background::Job;
+use crate::disk::Space;
+use crate::driver::Completion;
+use crate::format::BLOCK;
+use crate::space::{DiskUse, RESERVE_SEGMENTS, Shortage};
+use ringkeeper_protocol::ids::{Instant, Zxid};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Interval of the measurements of an idle log, and pause after a failed snapshot, in units of
+/// `LogConfig::retry_after`.
+const LONG_PAUSE_FACTOR: u32 = 10;
+// Indexes into `Reserve::disks`.
+const LOG_DISK: usize = 0;
+const DATA_DISK: usize = 1;
+/// Allowance for the header of a snapshot file, and for its padded end.
+const SNAPSHOT_OVERHEAD_BYTES: u64 = 2 * BLOCK as u64;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Phase {
+    #[default]
+    Idle,
+    /// From `overdue_at` on, segments are made without the result: a stalled data disk must not stop the log.
+    Measuring { overdue_at: Instant },
+    /// Old snapshots are being removed. The segments through this number go next.
+    Releasing { through: u64, allows_segment: bool },
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Reserve {
+    phase: Phase,
+    /// The snapshots that are being removed.
+    dropped: Vec<Zxid>,
+    /// Time at which the next segment was requested.
+    held_since: Instant,
+    /// True if the last measurement is outdated.
+    is_measurement_due: bool,
+    /// Time of the next periodic measurement.
+    measure_at: Option<Instant>,
+    /// The disks of the log and of the snapshots, as last measured.
+    disks: [Option<DiskUse>; 2],
+    /// Value of the last [`LogEvent::SpaceLow`].
+    is_low: bool,
+    /// Upper bound of the state's uncompressed size.
+    state_bytes: u64,
+    /// Size of the leader's snapshot, until this server has caught up.
+    incoming_bytes: Option<u64>,
+    /// True if the last attempt to store that snapshot found the disk full.
+    pub(super) install_hit_full_disk: bool,
+    /// The snapshot that this process has loaded or checked last. Files are released only after it.
+    pub(super) verified: Option<Zxid>,
+    /// A snapshot of this transaction or a later one would free space that is needed.
+    wanted_snapshot: Option<Zxid>,
+    has_requested_snapshot: bool,
+    snapshots_paused_until: Instant,
+    next_warning_at: Instant,
+}
+
+impl Reserve {
+    pub(super) fn new(verified: Option<Zxid>) -> Reserve {
+        Reserve { verified, ..Reserve::default() }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.phase == Phase::Idle
+    }
+
+    /// Returns true while a job removes snapshots. It would remove a new one, too.
+    pub(super) fn is_releasing(&self) -> bool {
+        matches!(self.phase, Phase::Releasing { .. })
+    }
+
+    pub(super) fn is_half_free(&self) -> bool {
+        self.disks.iter().all(|disk| disk.is_some_and(|disk| disk.space.is_half_free()))
+    }
+
+    pub(super) fn on_caught_up(&mut self) {
+        self.incoming_bytes = None;
+        self.install_hit_full_disk = false;
+    }
+
+    pub(super) fn pause_snapshots(&mut self, now: Instant, retry_after: Duration) {
+        self.snapshots_paused_until = now.plus(retry_after * LONG_PAUSE_FACTOR);
+    }
+}
+
+impl Log {
+    /// Sets an upper bound of the state's uncompressed size, for the estimate of the next snapshot.
+    pub fn set_state_bytes(&mut self, bytes: u64) {
+        self.reserve.state_bytes = bytes;
+    }
+
+    /// Returns the disks of the log and of the snapshots, as last measured.
+    pub fn disks(&self) -> [Option<DiskUse>; 2] {
+        self.reserve.disks
+    }
+
+    /// Begins to make space for the leader's snapshot, before [`begin_snapshot`](Self::begin_snapshot). Leaders of
+    /// earlier releases do not announce its size: if it did not fit before, it gets all the space that can be freed.
+    pub fn expect_snapshot(&mut self, bytes: Option<u64>) {
+        self.reserve.incoming_bytes = bytes.or(self.reserve.install_hit_full_disk.then_some(u64::MAX));
+        self.reserve.is_measurement_due = true;
+    }
+
+    /// Returns true if a snapshot should not be written yet, because files may have to be deleted for it.
+    pub(super) fn is_making_space(&self) -> bool {
+        let is_busy = self.reserve.is_measurement_due || !self.reserve.is_idle() || self.writer.segments.is_deleting();
+        is_busy && self.reserve.disks[DATA_DISK].is_some()
+    }
+
+    /// Returns true if this server cannot catch up, because the leader's snapshot did not fit on its disk.
+    pub fn lacks_space_to_install(&self) -> bool {
+        self.reserve.install_hit_full_disk
+    }
+
+    pub(super) fn reserve_deadline(&self) -> Option<Instant> {
+        match self.reserve.phase {
+            Phase::Idle => self.reserve.measure_at,
+            Phase::Measuring { overdue_at } => self.writer.segments.is_held().then_some(overdue_at),
+            Phase::Releasing { .. } => None,
+        }
+    }
+
+    /// Starts a measurement or requests a snapshot, if one is due. Returns true if the writer may now make a segment
+    /// that it had to wait for.
+    pub(super) fn poll_reserve(&mut self, now: Instant, events: &mut Vec<LogEvent>) -> bool {
+        let is_time = self.reserve.measure_at.take_if(|at| *at <= now).is_some();
+        self.reserve.is_measurement_due |= is_time;
+        if self.writer.segments.take_request() {
+            self.reserve.is_measurement_due = true;
+            self.reserve.held_since = now;
+        }
+        let is_closing = self.writer.is_finishing();
+        // Files that are about to go would count as used.
+        let is_settled = self.purging.is_none() && !self.writer.segments.is_deleting();
+        if self.reserve.is_measurement_due && self.reserve.is_idle() && is_settled && !is_closing {
+            self.start_measurement(now);
+        }
+        if !self.reserve.has_requested_snapshot && self.can_begin_wanted_snapshot() {
+            self.reserve.has_requested_snapshot = true;
+            events.push(LogEvent::SnapshotNeeded);
+        }
+        let stops_waiting = self.writer.segments.is_held() && (is_closing || !self.is_worth_waiting(now));
+        if stops_waiting {
+            self.writer.segments.allow_next();
+        } else if self.writer.segments.is_held() && self.reserve.wanted_snapshot.is_some() {
+            self.hurry_snapshot();
+        }
+        stops_waiting
+    }
+
+    /// Returns true if the next segment should still wait for space to be freed.
+    fn is_worth_waiting(&self, now: Instant) -> bool {
+        match self.reserve.phase {
+            Phase::Measuring { overdue_at } => now < overdue_at,
+            Phase::Releasing { .. } => true,
+            // A snapshot may itself wait for the segment, if it has transactions that are not written yet.
+            Phase::Idle => {
+                let is_recent = now.since(self.reserve.held_since) < self.log_config.retry_after;
+                let awaits_commit = self.reserve.wanted_snapshot > Some(self.writer.known_committed())
+                    && !self.writer.is_resetting()
+                    && is_recent;
+                // The measurement may wait for a purge on a stalled data disk.
+                self.reserve.is_measurement_due && (is_recent || self.reserve.is_low)
+                    || awaits_commit
+                    || !self.writer.waits_for_segment()
+                    || self.can_begin_wanted_snapshot()
+                    || self.can_finish_snapshot()
+            }
+        }
+    }
+
+    fn can_begin_wanted_snapshot(&self) -> bool {
+        let writer = &self.writer;
+        let committed = writer.known_committed();
+        self.reserve.wanted_snapshot.is_some_and(|wanted| wanted <= committed)
+            && (committed <= writer.written() || !writer.segments.is_full())
+            && !self.snapshot_under_way()
+            && !writer.is_resetting()
+    }
+
+    /// Requests a new measurement, which decides again whether a snapshot is needed.
+    pub(super) fn schedule_measurement(&mut self) {
+        self.reserve.is_measurement_due = true;
+        self.reserve.wanted_snapshot = None;
+    }
+
+    fn start_measurement(&mut self, now: Instant) {
+        self.reserve.is_measurement_due = false;
+        self.reserve.phase = Phase::Measuring { overdue_at: now.plus(self.log_config.retry_after) };
+        let dirs = self.dirs.clone();
+        let job =
+            Job::once("space", Arc::clone(&self.completions), move || Completion::Space(Measurement::take(&dirs)));
+        // An empty measurement shows no shortage, so the log does not wait for a job that cannot start.
+        if self.background.start(job).is_err() {
+            self.completions.push(Completion::Space(Measurement::default()));
+        }
+    }
+
+    pub(super) fn on_measured(&mut self, now: Instant, measurement: &Measurement, events: &mut Vec<LogEvent>) {
+        self.reserve.phase = Phase::Idle;
+        let shortage = self.update_disks(measurement);
+        let is_low = self.reserve.disks[LOG_DISK]
+            .is_some_and(|disk| disk.space.free.saturating_sub(disk.reserve) < self.log_config.segment_bytes);
+        if std::mem::replace(&mut self.reserve.is_low, is_low) != is_low {
+            events.push(LogEvent::SpaceLow(is_low));
+        }
+        if shortage.total() == 0 {
+            self.reserve.wanted_snapshot = None;
+            self.writer.segments.allow_next();
+        } else if !self.reserve.is_measurement_due && !self.writer.is_finishing() {
+            self.free_space(now, shortage, measurement);
+        }
+        let pause = match self.writer.segments.is_held() {
+            true => Some(self.log_config.retry_after),
+            false => self.log_config.file_check_interval.map(|_| self.log_config.retry_after * LONG_PAUSE_FACTOR),
+        };
+        self.reserve.measure_at = pause.map(|pause| now.plus(pause));
+    }
+
+    /// Returns an upper bound of the next snapshot's size: the last one has grown by no more than the log.
+    fn next_snapshot_bytes(&self, measurement: &Measurement) -> u64 {
+        let newest = self.snapshots.last();
+        let last = newest.map_or(0, |newest| measurement.snapshot_len(newest));
+        let obsolete = newest.map_or(0, |newest| self.writer.segments_before(*newest));
+        let logged: u64 = self.writer.segments.lengths().skip(obsolete).map(|(_, len)| len).sum();
+        let local = self.reserve.state_bytes.clamp(last, last + logged);
+        local.max(self.reserve.incoming_bytes.unwrap_or(0)).saturating_add(SNAPSHOT_OVERHEAD_BYTES)
+    }
+
+    /// Stores the measured space. Returns the bytes that are missing for the reserve and the next segment.
+    fn update_disks(&mut self, measurement: &Measurement) -> Shortage {
+        let (snapshot, segment) = (self.next_snapshot_bytes(measurement), self.log_config.segment_bytes);
+        let both = snapshot.saturating_add(RESERVE_SEGMENTS * segment);
+        let (log, data) = if measurement.is_one_disk() { (both, both) } else { (RESERVE_SEGMENTS * segment, snapshot) };
+        let disk = |space: Option<Space>, reserve| space.map(|space| DiskUse { space, reserve });
+        self.reserve.disks = [disk(measurement.log, log), disk(measurement.data, data)];
+        let missing = |space: Option<Space>, needed: u64| space.map_or(0, |space| needed.saturating_sub(space.free));
+        let log = missing(measurement.log, log.saturating_add(self.writer.segments.bytes_wanted(&self.log_config)));
+        let written = measurement.unfinished_bytes.min(snapshot);
+        match measurement.is_one_disk() {
+            true => Shortage { log: log.saturating_sub(written), data: None },
+            false => Shortage { log, data: Some(missing(measurement.data, data - written)) },
+        }
+    }
+}

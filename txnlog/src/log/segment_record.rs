@@ -1,0 +1,56 @@
+//! Keeps the data directory's record of the newest segments up to date, so that recovery notices if they are missing.
+
+use super::Log;
+use crate::background::Job;
+use crate::driver::Completion;
+use crate::inventory::{self, EnteredSegment};
+use std::sync::Arc;
+
+/// Operators name this target in `logging.level`, so it does not follow the name of the module.
+const LOG_TARGET: &str = "ringkeeper_txnlog::log::files";
+
+#[derive(Debug)]
+pub(super) struct SegmentRecord {
+    /// The newest segments that the log has written to, oldest first.
+    entered: Vec<EnteredSegment>,
+    /// The last segment that this process has added.
+    last_recorded: Option<u64>,
+    /// True while a job writes the record.
+    is_saving: bool,
+}
+
+impl SegmentRecord {
+    pub(super) fn new(entered: Vec<EnteredSegment>) -> SegmentRecord {
+        SegmentRecord { entered, last_recorded: None, is_saving: false }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        !self.is_saving
+    }
+}
+
+impl Log {
+    /// Saves the record in the background if the log has moved to a new segment.
+    pub(super) fn record_newest_segment(&mut self) {
+        let Some(segment) = self.writer.segments.newest() else { return };
+        if self.segment_record.last_recorded == Some(segment.segment) || self.segment_record.is_saving {
+            return;
+        }
+        inventory::add_segment(&mut self.segment_record.entered, segment);
+        self.segment_record.last_recorded = Some(segment.segment);
+        let (disk, entered) = (Arc::clone(&self.dirs.data), self.segment_record.entered.clone());
+        let job = Job::once("segments", Arc::clone(&self.completions), move || {
+            // The record only helps to detect deleted files, so this failure loses no data.
+            if let Err(error) = inventory::save(&*disk, &entered) {
+                tracing::debug!(target: LOG_TARGET, %error, "cannot write the list of transaction log segments");
+            }
+            Completion::Recorded
+        });
+        // If the job cannot start, this segment is recorded together with the next one.
+        self.segment_record.is_saving = self.background.start(job).is_ok();
+    }
+
+    pub(super) fn on_segments_recorded(&mut self) {
+        self.segment_record.is_saving = false;
+    }
+}

@@ -1,0 +1,178 @@
+//! The second phase of recovery: replays the log onto the newest usable snapshot.
+
+use super::pending::Pending;
+use super::run::{Run, SegmentEnd};
+use super::segment_file::Segment;
+use super::{Base, Ignore, LogPosition, Loss, Outcome, Purpose, Rebuild, Recovery, Summary};
+use crate::error::{Corruption, OpenError};
+use crate::format::BLOCK;
+use ringkeeper_base::progress::Stage;
+use ringkeeper_protocol::frame::FrameBatch;
+use ringkeeper_protocol::ids::Zxid;
+use std::sync::Arc;
+
+/// Result of reading the log to its end.
+pub(super) struct ReplayedLog {
+    /// True if the log contains the transaction that the replay started from, or directly follows it.
+    pub(super) contains_base: bool,
+    /// The transactions that are not known to be committed.
+    pub(super) pending: Pending,
+}
+
+impl Recovery {
+    /// Rebuilds the state: the newest usable snapshot, then every transaction after it that is known to be committed.
+    /// The others are left for [`take_tail`](Self::take_tail).
+    pub fn replay(&mut self, state: &mut impl Rebuild) -> Result<Summary, OpenError> {
+        let mut outcome = Outcome::default();
+        if self.record_corruption.is_some() || !self.skipped.is_empty() {
+            let (epochs, skipped) = (self.record_corruption.clone(), self.skipped.clone());
+            outcome.summary.loss = Some(Loss { log: None, epochs, skipped });
+        }
+        let base = self.load_snapshot(state, &mut outcome)?;
+        outcome.summary.committed = base.zxid;
+        let replayed = self.replay_log(base, state, &mut outcome);
+        if let (Err(OpenError::Corrupt(corruption)), Some(at)) = (&replayed, outcome.failed_at) {
+            self.corrupt_range = Some(self.locate_corruption(corruption.clone(), at));
+        }
+        self.tail = replayed?.into_batches();
+        self.check_epochs(outcome.summary.last)?;
+        let summary = outcome.summary.clone();
+        self.outcome = Some(outcome);
+        Ok(summary)
+    }
+
+    /// The transactions after the state, if [`replay`](Self::replay) has succeeded: in the log, but not known to be
+    /// committed. They are chained, the first one directly after the last one that the state was given. A server whose
+    /// own disk is the quorum may apply them; any other must hear from a leader whether they are to be kept.
+    pub fn take_tail(&mut self) -> Vec<Arc<FrameBatch>> {
+        std::mem::take(&mut self.tail)
+    }
+
+    fn check_epochs(&self, last: Zxid) -> Result<(), OpenError> {
+        let accepted = self.epochs().accepted;
+        if last.epoch() <= accepted || self.record_corruption.is_some() || self.purpose == Purpose::Salvage {
+            return Ok(());
+        }
+        Err(OpenError::Incomplete(format!(
+            "the history reaches {last}, in epoch {}, but the epoch record is only at epoch {}",
+            last.epoch().0,
+            accepted.0
+        )))
+    }
+
+    /// Replays the transactions after the base; returns those that are not known to be committed.
+    fn replay_log(&self, base: Base, state: &mut impl Rebuild, outcome: &mut Outcome) -> Result<Pending, OpenError> {
+        outcome.summary.last = base.zxid;
+        if base.installed && !self.restarted_after(base.log_batch) {
+            self.scan_void_log(base, outcome)?;
+            return Ok(Pending::default());
+        }
+        let Some(start) = self.start_for(base.zxid) else {
+            let is_unused = self.segments.iter().all(|s| s.first.is_none());
+            assert!(is_unused || self.purpose == Purpose::Salvage, "a base was chosen that the log does not reach");
+            return Ok(Pending::default());
+        };
+        let ReplayedLog { contains_base, pending } = self.read_log(start, base.zxid, state, outcome)?;
+        if let Some(log) = self.short_log(base, outcome) {
+            outcome.summary.loss.get_or_insert_default().log = Some(log);
+        }
+        if outcome.summary.last < base.zxid {
+            outcome.summary.last = base.zxid;
+            outcome.summary.committed = base.zxid;
+        }
+        self.check_end(base, contains_base, outcome.summary.last)?;
+        Ok(pending)
+    }
+
+    /// Reads a log that an installed snapshot has made void, only to find its end: the next batch goes there. The log
+    /// was frozen during the installation, so any later batch proves that the restart marker was written, and has been
+    /// lost.
+    fn scan_void_log(&self, base: Base, outcome: &mut Outcome) -> Result<(), OpenError> {
+        let sequence = |s: &Segment| s.first.as_ref().map(|b| b.sequence);
+        let before = |s: &Segment| sequence(s).is_some_and(|n| n < base.log_batch);
+        let start = self.segments.iter().rposition(before);
+        if let Some(after_gap) = self.index_after_gap().filter(|after_gap| start.is_none_or(|start| *after_gap > start))
+        {
+            return Err(OpenError::Incomplete(self.describe_gap(after_gap)));
+        }
+        if let Some(start) = start {
+            // A missing mark shows at the end of the batches before it.
+            let read = self.read_log(start, Zxid::ZERO, &mut Ignore, outcome);
+            // The void log is no part of the state: corruption of it does not tell which transactions are missing.
+            outcome.failed_at = None;
+            read?;
+        }
+        let next = outcome.end.as_ref().map(|end| end.expected.sequence);
+        let later = self.segments.iter().position(|s| sequence(s).is_some_and(|n| n >= base.log_batch));
+        if next.is_some_and(|n| n > base.log_batch) || later.is_some() {
+            let index = later.map_or(0, |i| i.saturating_sub(1));
+            let what = "the marker that restarts the log from an installed snapshot is missing";
+            let until = outcome.end.as_ref().map(|end| end.expected.last);
+            let found = Corruption::new(&self.segments[index].name, BLOCK as u64, what);
+            return Err(found.between(Some(base.zxid), until).into());
+        }
+        outcome.restart_at = Some(base.zxid);
+        outcome.summary.last = base.zxid;
+        outcome.summary.committed = base.zxid;
+        (outcome.summary.frames, outcome.summary.bytes, outcome.summary.disk_bytes) = (0, 0, 0);
+        Ok(())
+    }
+
+    /// Reads the log from the segment of this index to its end. Committed transactions after `base` go to `state`.
+    pub(super) fn read_log(
+        &self,
+        start: usize,
+        base: Zxid,
+        state: &mut impl Rebuild,
+        outcome: &mut Outcome,
+    ) -> Result<ReplayedLog, OpenError> {
+        let mut run = Run::new(self, start, base, state);
+        let mut index = start;
+        let started = |segments: &[Segment]| -> u64 {
+            segments.iter().filter(|segment| segment.first.is_some()).map(|segment| segment.header.len).sum()
+        };
+        let total = started(&self.segments[start..]);
+        let torn = loop {
+            let done = started(&self.segments[start..index]);
+            self.snapshot_config.recovery_progress.set(Stage::ReplayingLog, (done, total));
+            match run.replay_segment(index) {
+                Ok(SegmentEnd::Next(next)) => index = next,
+                Ok(SegmentEnd::Log { torn }) => break torn,
+                Err(e) => {
+                    outcome.failed_at = Some(LogPosition { index, expected: run.expected });
+                    return Err(e);
+                }
+            }
+        };
+        if let Some(corruption) = run.ended_by.take() {
+            outcome.summary.loss.get_or_insert_default().skipped.push(corruption.to_string());
+        }
+        outcome.kind = run.kind;
+        outcome.end = Some(LogPosition { index, expected: run.expected });
+        let summary = &mut outcome.summary;
+        (summary.frames, summary.bytes, summary.disk_bytes) = (run.frames, run.bytes, run.disk_bytes);
+        summary.last = run.expected.last;
+        summary.committed = run.committed;
+        summary.torn = torn.then(|| (self.segments[index].name.clone(), run.expected.offset));
+        Ok(ReplayedLog { contains_base: run.contains_base, pending: run.pending })
+    }
+
+    /// Checks that the log, which was read to its end, fits the snapshot.
+    fn check_end(&self, base: Base, contains_base: bool, last: Zxid) -> Result<(), OpenError> {
+        if !contains_base && last != base.zxid {
+            return Err(OpenError::Incomplete(format!(
+                "the snapshot's zxid {} is not in the transaction log",
+                base.zxid
+            )));
+        }
+        if let Some(newest) = self.snapshots.iter().filter(|s| !s.void).map(|s| s.zxid).max()
+            && last < newest
+            && self.purpose != Purpose::Salvage
+        {
+            return Err(OpenError::Incomplete(format!(
+                "the snapshot at {newest} cannot be used, and the log ends at {last}"
+            )));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,75 @@
+//! The last resort after corruption: a member of an ensemble sets all its data aside, to fetch it from the leader.
+
+use super::Dirs;
+use super::damaged_files::{delete_old_damaged_files, move_all_aside, move_aside};
+use crate::bug::InjectedBug;
+use crate::epochs::{self, EPOCHS, Epochs};
+use crate::error::{IoContext, OpenError};
+use crate::format::segment_sequence;
+use crate::inventory;
+use crate::snapshot::snapshot_zxid;
+use ringkeeper_protocol::ids::{Epoch, Standing};
+
+/// Operators name this target in `logging.level`, so it does not follow the name of the module.
+const LOG_TARGET: &str = "ringkeeper_txnlog::recovery::damage";
+
+/// Resets the server to an empty state: segments, snapshots and a corrupt epoch record are moved aside as
+/// `*.damaged`. The server is then marked as having lost data, but an intact record keeps its accepted epoch. This is
+/// for a member of an ensemble whose [`Recovery`](super::Recovery) has failed with an error that [is
+/// corruption](OpenError::is_corruption). Then open the directories again. Interrupted anywhere, it leaves directories
+/// in which the corruption is still reported, or which are not those of a member.
+///
+/// # Errors
+/// [`OpenError::Refused`], with nothing changed, if an intact record says that the server is standalone: no peer could
+/// give it its data back. Also any I/O error.
+pub fn start_over(dirs: &Dirs) -> Result<Epochs, OpenError> {
+    let bug = InjectedBug::default();
+    let Dirs { log, data } = dirs;
+    let before = match epochs::load(&**data) {
+        Ok(epochs) => epochs,
+        Err(OpenError::Corrupt(corruption)) => {
+            tracing::error!(target: LOG_TARGET, %corruption, "the epoch record is corrupt: moving it aside");
+            move_aside(&**data, [EPOCHS], bug)?;
+            epochs::load_copy(&**data)
+        }
+        Err(e) => return Err(e),
+    };
+    if before.is_some_and(|before| before.ensemble == 0 && !before.has_lost_data()) {
+        return Err(OpenError::Refused("a standalone server would lose all its data".into()));
+    }
+    // The current epoch describes the history, so it is reset with it.
+    let before = before.unwrap_or_default();
+    if before.is_member() {
+        delete_old_damaged_files(dirs)?;
+    }
+    let epochs = Epochs { current: Epoch(0), standing: Standing::LostData, ..before };
+    epochs::save(&**data, epochs, bug).context(|| format!("saving {}", data.describe(EPOCHS)))?;
+    inventory::remove(&**data)?;
+    let is_repeated = before.standing == Standing::LostData && before.current == Epoch(0);
+    move_all_aside(&**data, |name| snapshot_zxid(name).is_some(), is_repeated)?;
+    move_all_aside(&**log, |name| segment_sequence(name).is_some(), is_repeated)?;
+    tracing::error!(target: LOG_TARGET,
+        accepted = epochs.accepted.0,
+        "this server starts again without data, and is no longer a member of its ensemble"
+    );
+    Ok(epochs)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::Disk;
+    use crate::disk::sim::SimDisk;
+    use crate::format::{BLOCK, segment_name};
+
+    #[test]
+    fn a_server_that_starts_over_again_and_again_keeps_only_the_first_files() {
+        let (disk, name) = (SimDisk::new(0), segment_name(1));
+        for round in 1..=5 {
+            disk.create(&name).unwrap().write_at(0, &[round; BLOCK]).unwrap();
+            start_over(&Dirs::one(std::sync::Arc::new(disk.clone()))).unwrap();
+        }
+        let kept = disk.names().into_iter().filter(|file| file.starts_with(&name));
+        assert_eq!(kept.map(|file| disk.content(&file).unwrap()[0]).collect::<Vec<_>>(), [2, 1]);
+    }
+}

@@ -1,0 +1,180 @@
+//! Opens segment files for reading, reconstructing a corrupt header where that loses no data.
+
+use crate::disk::{Disk, DiskFile, Window};
+use crate::error::{Corruption, IoContext, OpenError};
+use crate::format::{BLOCK, BatchHeader, NoBatch, SegmentHeader, segment_name, segment_sequence, zeros};
+use std::io;
+use std::sync::Arc;
+
+/// Operators name this target in `logging.level`, so it does not follow the name of the module.
+const LOG_TARGET: &str = "ringkeeper_txnlog::recovery::scan";
+
+/// A segment file under its final name, with a valid header.
+pub(crate) struct Segment {
+    pub(crate) name: String,
+    pub(crate) header: SegmentHeader,
+    handle: Handle,
+    /// The header of its first batch, if there is one.
+    pub(crate) first: Option<BatchHeader>,
+    /// The first block was corrupt: `header` is reconstructed from the name, the length and the first batch.
+    pub(crate) rebuilt: bool,
+}
+
+enum Handle {
+    Open(Arc<dyn DiskFile>),
+    /// A log can have more segments than the process has file descriptors.
+    Closed(Arc<dyn Disk>),
+}
+
+impl Segment {
+    pub(crate) fn file(&self) -> io::Result<Arc<dyn DiskFile>> {
+        match &self.handle {
+            Handle::Open(file) => Ok(Arc::clone(file)),
+            Handle::Closed(disk) => disk.open(&self.name),
+        }
+    }
+
+    /// Opens a segment and reads its first two blocks. A corrupt header is no loss if the first batch is intact, which
+    /// repeats the generation.
+    pub(crate) fn open(disk: &dyn Disk, sequence: u64, len: u64) -> Result<Segment, OpenError> {
+        let name = segment_name(sequence);
+        let file = disk.open(&name).context(|| format!("opening {}", disk.describe(&name)))?;
+        let mut blocks = zeros(2 * BLOCK);
+        let unreadable = |e: io::Error| Corruption::unreadable(&name, 0, &e);
+        let (read_len, parsed) = match file.read_at(0, &mut blocks).map_err(unreadable) {
+            Ok(read_len) => (read_len, SegmentHeader::parse(&blocks[..read_len.min(BLOCK)], &name, len)),
+            // The second block may be readable. If it is not, the first error is the one reported.
+            Err(unreadable) => {
+                let read_len = file.read_at(BLOCK as u64, &mut blocks[BLOCK..]).unwrap_or(0);
+                (BLOCK + read_len, Err(unreadable.into()))
+            }
+        };
+        let first = |parse: &dyn Fn(&[u8]) -> Result<BatchHeader, NoBatch>| {
+            let first = (read_len == 2 * BLOCK).then(|| parse(&blocks[BLOCK..]).ok()).flatten();
+            first.filter(BatchHeader::is_plausible)
+        };
+        match parsed {
+            Ok(header) => {
+                let first = first(&|block| BatchHeader::parse(block, header.generation));
+                Ok(Segment { name, header, handle: Handle::Open(file), first, rebuilt: false })
+            }
+            Err(OpenError::Corrupt(corruption)) => {
+                let Some(first) = first(&BatchHeader::parse_any) else { return Err(corruption.into()) };
+                let header = SegmentHeader { generation: first.generation, sequence, len };
+                Ok(Segment { name, header, handle: Handle::Open(file), first: Some(first), rebuilt: true })
+            }
+            Err(other) => Err(other),
+        }
+    }
+
+    /// Opens a segment with a corrupt header as an unused one, provided that it has no batch newer than the first one
+    /// of `before`. Batches from an earlier use of the file are ignored. Returns `None` also after a read error, which
+    /// could hide a newer batch.
+    fn open_unused(disk: &dyn Disk, sequence: u64, len: u64, before: &Segment) -> Option<Segment> {
+        let newest = before.first.as_ref()?.sequence;
+        let name = segment_name(sequence);
+        let file = disk.open(&name).ok()?;
+        let mut window = Window::new(&*file, len);
+        let mut stale_generation = None;
+        for offset in (BLOCK as u64..).step_by(BLOCK).take_while(|offset| offset + BLOCK as u64 <= len) {
+            match window.slice(offset, BLOCK).map(BatchHeader::parse_any) {
+                Ok(Ok(header)) if header.sequence > newest => return None,
+                Ok(Ok(header)) => stale_generation = Some(header.generation),
+                Ok(Err(_)) => {}
+                Err(_) => return None,
+            }
+        }
+        // The generation must differ from that of the stale batches. If there are none, any value will do.
+        let header = SegmentHeader { generation: !stale_generation.unwrap_or_default(), sequence, len };
+        Some(Segment { name, header, handle: Handle::Open(file), first: None, rebuilt: true })
+    }
+
+    pub(crate) fn sequence(&self) -> u64 {
+        self.header.sequence
+    }
+}
+
+/// Reads the beginning of each segment. With `skipped`, corrupt ones are named there and left out.
+pub(super) fn open_segments(
+    shared: &Arc<dyn Disk>,
+    mut skipped: Option<&mut Vec<String>>,
+) -> Result<Vec<Segment>, OpenError> {
+    let disk = &**shared;
+    let entries = disk.list().context(|| format!("listing {}", disk.describe("")))?;
+    let mut segments: Vec<Segment> = Vec::new();
+    for entry in entries {
+        let Some(sequence) = segment_sequence(&entry.name) else { continue };
+        let is_newer = |segment: &Segment, before: &Segment| match (&segment.first, &before.first) {
+            (Some(first), Some(before)) => first.sequence > before.sequence,
+            _ => true,
+        };
+        let segment = match (Segment::open(disk, sequence, entry.len), segments.last()) {
+            (Ok(segment), Some(before)) if segment.rebuilt && !is_newer(&segment, before) => {
+                Ok(Segment::open_unused(disk, sequence, entry.len, before).unwrap_or(segment))
+            }
+            (Err(OpenError::Corrupt(corruption)), Some(before)) => {
+                Segment::open_unused(disk, sequence, entry.len, before).ok_or(corruption.into())
+            }
+            (opened, _) => opened,
+        };
+        let segment = match (segment, &mut skipped) {
+            (Err(OpenError::Corrupt(corruption)), Some(skipped)) => {
+                skipped.push(corruption.to_string());
+                continue;
+            }
+            (segment, _) => segment?,
+        };
+        if segment.rebuilt {
+            tracing::warn!(
+                target: LOG_TARGET,
+                file = disk.describe(&segment.name),
+                "the header of this transaction log file is corrupt; rewriting it, no data is lost"
+            );
+        }
+        segments.push(Segment { handle: Handle::Closed(Arc::clone(shared)), ..segment });
+    }
+    Ok(segments)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::sim::SimDisk;
+    use crate::format::BatchKind;
+    use ringkeeper_protocol::ids::Zxid;
+
+    const LEN: u64 = 2 * BLOCK as u64;
+
+    /// Writes a segment with one batch, whose number in the log is `batch`.
+    fn write(disk: &SimDisk, sequence: u64, generation: u64, batch: u64) {
+        let (kind, zxid) = (BatchKind::Seal, Zxid::ZERO);
+        let header = BatchHeader {
+            kind,
+            generation,
+            sequence: batch,
+            unsynced: 0,
+            prev: zxid,
+            last: zxid,
+            committed: zxid,
+            frames: 0,
+            payload: 0,
+            payload_crc: 0,
+        };
+        let mut block = zeros(BLOCK);
+        header.encode(&mut block);
+        let file = disk.create(&segment_name(sequence)).unwrap();
+        file.write_at(0, &SegmentHeader { generation, sequence, len: LEN }.encode()).unwrap();
+        file.write_at(BLOCK as u64, &block).unwrap();
+    }
+
+    #[test]
+    fn a_rebuilt_header_does_not_make_the_batches_of_an_earlier_use_valid() {
+        let disk = SimDisk::new(0);
+        write(&disk, 1, 7, 10);
+        write(&disk, 2, 8, 3);
+        write(&disk, 3, 9, 11);
+        let before = Segment::open(&disk, 1, LEN).unwrap();
+        assert_ne!(Segment::open_unused(&disk, 2, LEN, &before).unwrap().header.generation, 8);
+        assert!(Segment::open_unused(&disk, 3, LEN, &before).is_none(), "it has a newer batch");
+    }
+}
