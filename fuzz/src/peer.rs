@@ -99,11 +99,12 @@ async fn play(input: &[u8], [own_port, peer_port]: &[TcpListener; 2]) -> usize {
         tls: None,
         limits: LinkLimits { retry_min: long, retry_max: long, ..LinkLimits::default() },
     };
-    let sasl = has(SASL).then(|| LinkSasl { login: Arc::new(Passwords), dial: true, required: has(SASL_REQUIRED) });
+    let sasl =
+        has(SASL).then(|| LinkSasl { authenticator: Arc::new(Passwords), dial: true, required: has(SASL_REQUIRED) });
     let checker = Rc::new(Checker { options, ..Checker::default() });
     let links = Links::new(config, sasl, Rc::clone(&checker) as Rc<dyn LinkService>).expect("free descriptors");
     if !has(OUTGOING) {
-        links.await_peers(LISTED.map(ServerId).into_iter().collect());
+        links.set_awaited_peers(LISTED.map(ServerId).into_iter().collect());
     }
     let task = spawn_local(Rc::clone(&links).run());
     let connect = || prepare(TcpStream::connect(address(own_port)).expect("the server listens"));

@@ -61,7 +61,7 @@ impl Cli {
 
     fn into_checked_command(self, variables: Variables) -> Result<Box<dyn Command>, String> {
         let mut command = self.command.into_command();
-        command.load(variables)?;
+        command.resolve_connection(variables)?;
         command.check()?;
         Ok(command)
     }

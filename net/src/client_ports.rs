@@ -14,7 +14,7 @@ impl Sockets {
     pub fn accept_from(&self, mut listeners: Vec<Listening>, other_executors: Vec<Arc<Handover>>) -> io::Result<()> {
         for (token, Listening { socket, .. }) in (LISTENER_TOKEN..HANDOVER_TOKEN).zip(&listeners) {
             socket.set_nonblocking(true)?;
-            self.readiness.add_listener(socket.as_fd(), token)?;
+            self.readiness.add_level_triggered(socket.as_fd(), token)?;
         }
         for Listening { accepted, protocol, .. } in &mut listeners {
             for stream in accepted.drain(..) {
@@ -55,7 +55,7 @@ impl Sockets {
         let mut all = (LISTENER_TOKEN..).zip(&mut *listeners);
         let found = all.find(|(_, listening)| is_match(listening.protocol));
         let Some((token, listening)) = found else { return Ok(()) };
-        self.readiness.add_listener(socket.as_fd(), token)?;
+        self.readiness.add_level_triggered(socket.as_fd(), token)?;
         listening.socket = socket;
         Ok(())
     }
@@ -80,7 +80,7 @@ impl Sockets {
             let index = usize::try_from(*token - LISTENER_TOKEN).unwrap_or(usize::MAX);
             let Some(listener) = listeners.get(index) else { return false };
             *until = now + EXHAUSTED_PAUSE;
-            self.readiness.add_listener(listener.socket.as_fd(), *token).is_err()
+            self.readiness.add_level_triggered(listener.socket.as_fd(), *token).is_err()
         });
     }
 }

@@ -172,18 +172,18 @@ impl Connection {
 
     /// Samples the progress of unsent output. Returns the number of consecutive checks at which the peer had received
     /// none of it.
-    pub(crate) fn check_output_progress(&self) -> u32 {
+    pub(crate) fn sample_output_progress(&self) -> u32 {
         self.unsent.borrow_mut().as_mut().map_or(0, |unsent| {
             // The kernel knows of progress long before it reports the socket as writable.
             let mut in_kernel: libc::c_int = 0;
             // If the call fails, the 0 counts as progress, so the client is not disconnected for it.
             // SAFETY: the descriptor is open, and `TIOCOUTQ` writes one `c_int` through a pointer to a live local.
             unsafe { libc::ioctl(self.fd.as_raw_fd(), libc::TIOCOUTQ, &raw mut in_kernel) };
-            unsent.check_progress(usize::try_from(in_kernel).unwrap_or(0))
+            unsent.sample_progress(usize::try_from(in_kernel).unwrap_or(0))
         })
     }
 
-    /// Returns true if the last [`Connection::check_output_progress`] found no progress.
+    /// Returns true if the last [`Connection::sample_output_progress`] found no progress.
     pub(crate) fn is_output_idle(&self) -> bool {
         self.unsent.borrow().as_ref().is_some_and(|unsent| unsent.is_idle())
     }

@@ -40,7 +40,7 @@ impl Sockets {
             }
             self.handshakes.begin_pass();
             self.pass_budget.set(PASS_BUDGET);
-            if let Err(error) = self.readiness.take(|event| self.dispatch(event)) {
+            if let Err(error) = self.readiness.poll_events(|event| self.dispatch(event)) {
                 tracing::error!(%error, "epoll_wait failed");
             }
             self.pass_budget.set(PASS_BUDGET);
@@ -83,8 +83,9 @@ impl Sockets {
         self.rearm(conn);
         // The kernel knows nothing of frames that were already received. It reports no event while the socket is full.
         if conn.has_complete_frame() && conn.queued.get().is_none() {
-            conn.queued.set(Some(Event { token: conn.token, readable: false, writable: false, ended: false }));
+            conn.queued.set(Some(Event { token: conn.token, readable: false, writable: false, peer_closed: false }));
             let bulk = &mut *self.bulk.borrow_mut();
+            // The event loop sleeps only while this queue is empty.
             if bulk.is_empty() {
                 self.handover.wake();
             }
@@ -110,7 +111,8 @@ impl Sockets {
             return self.remove_connection(conn);
         }
         self.charge_pass(work::SEND);
-        if (event.readable || conn.has_complete_frame()) && self.process_input(conn, event.ended).is_err() {
+        if (event.readable || conn.has_complete_frame()) && self.process_input(conn, event.peer_closed).is_err() {
+            // Connections that this server was closing, and internal ones, are not client disconnects.
             if conn.phase() == Phase::Open && conn.is_counted.get() {
                 self.update_stats(|stats| stats.left += 1);
             }
@@ -169,6 +171,7 @@ impl Sockets {
             if is_eof {
                 return Err(ConnectionLost);
             }
+            // A full read may have left input in the socket; a shorter one has drained it.
             if wire_len == wanted {
                 self.read_later(conn);
                 return Ok(());

@@ -1,4 +1,5 @@
-//! Recognises what has connected to the client port by mistake, so that the log can name the right port or setting.
+//! Recognises the protocol of a program that has connected to the client port by mistake, so that the log can name the
+//! right port or setting.
 
 use thiserror::Error;
 

@@ -22,7 +22,7 @@ use thiserror::Error;
 const PREFIX_LEN: usize = 4;
 /// Length from which a read gets a buffer of its own. A shorter one has so few requests that each can be copied.
 const MIN_DIRECT_READ_BYTES: usize = 512;
-/// Spare capacity after a long frame. A read that does not fill it shows that the socket is empty, without another
+/// Spare capacity after a long frame. A read that does not fill it proves that the socket is empty, without another
 /// system call.
 const SLACK_BYTES: usize = 16;
 /// First bytes that a telnet client sends on interrupt: IAC IP IAC DO.
@@ -80,7 +80,7 @@ pub enum Fault {
 pub enum Outcome {
     /// More input may be read.
     More,
-    /// The connection began with this word; [`Framer::held`] has its argument and all bytes behind it.
+    /// The connection began with this word; [`Framer::held`] has its argument and all bytes after it.
     Word([u8; PREFIX_LEN]),
     /// The connection has to be closed.
     Fault(Fault),
@@ -99,7 +99,7 @@ pub struct Framer {
     is_past_handshake: bool,
     /// The client has announced a trace context after each request.
     has_trace_contexts: bool,
-    /// Bytes reserved for the frame that has begun to arrive; 0 again when it is handed out.
+    /// Bytes reserved for the partial frame; 0 again when it is handed out.
     reserved: usize,
 }
 
@@ -136,7 +136,7 @@ impl Framer {
         self.held.bytes()
     }
 
-    /// Returns the number of bytes that are missing from the frame that has begun to arrive; 0 if none has. While the
+    /// Returns the number of bytes that are missing from the partial frame; 0 if there is none. While the
     /// length prefix is incomplete, only its missing bytes count.
     pub fn missing(&self) -> usize {
         let buffered = self.held();
@@ -148,11 +148,12 @@ impl Framer {
         let len = len + self.uncounted_len(len, payload).unwrap_or(0);
         match payload.get(len..) {
             None => len - payload.len(),
+            // A trace context has no length field, so an incomplete one counts as one missing byte.
             Some(trailer) => usize::from(self.trace_len(trailer).is_none()),
         }
     }
 
-    /// Returns the length, with its prefix, of the frame that has begun to arrive; 0 if it has no valid length (yet).
+    /// Returns the length, with its prefix, of the partial frame; 0 if it has no valid length (yet).
     pub(crate) fn partial_frame_len(&self, rules: &Rules) -> usize {
         match self.held().first_chunk() {
             Some(prefix) if self.is_protocol_checked && u32::from_be_bytes(*prefix) <= rules.max_frame => {
@@ -167,7 +168,7 @@ impl Framer {
         if self.has_trace_contexts { MAX_TRACE_BYTES } else { 0 }
     }
 
-    /// Allocates `bytes` for the frame that has begun to arrive, so that it is not copied while it grows.
+    /// Allocates `bytes` for the partial frame, so that it is not copied while it grows.
     pub(crate) fn reserve(&mut self, bytes: usize) {
         self.reserved = bytes;
         self.held.reserve((bytes + SLACK_BYTES).saturating_sub(self.held().len()));
@@ -206,7 +207,7 @@ impl Framer {
         }
         let mut ends = lines.iter().enumerate().filter(|(_, byte)| **byte == b'\n');
         // The 2 counts the flag byte and the last newline.
-        ends.nth(TRACE_LINES - 1).map(|(at, _)| at + 2)
+        ends.nth(TRACE_LINES - 1).map(|(index, _)| index + 2)
     }
 
     fn shrink(&mut self) {
@@ -228,7 +229,7 @@ pub struct Frames<'a> {
 
 impl Frames<'_> {
     /// Returns the payload of the next complete frame. `None`: there is none yet, or the framing has ended;
-    /// [`Frames::finish`] tells which.
+    /// [`Frames::finish`] returns the reason.
     #[allow(clippy::should_implement_trait, reason = "lends from itself, which Iterator cannot")]
     pub fn next(&mut self) -> Option<Shareable<'_>> {
         if self.outcome != Outcome::More {

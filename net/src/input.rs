@@ -95,6 +95,7 @@ impl Sockets {
             throttle(conn, input);
             return ReadDecision::Wait;
         }
+        // Plain input goes directly into the reservation. TLS input passes through the scratch buffer.
         ReadDecision::Bytes(SCRATCH_BYTES.min(if conn.is_tls() {
             framer.missing().max(read_size)
         } else {
@@ -128,6 +129,7 @@ impl Sockets {
         conn.input.set(InputState { reserved, read_ahead, ..before });
         let input = &mut *self.input.borrow_mut();
         input.read_ahead = input.read_ahead - before.read_ahead + read_ahead;
+        // `grant` records new reservations, so a difference means that the old one was released.
         if reserved != before.reserved {
             input.pools[pool_index(before.reserved)].reserved -= before.reserved;
             self.grant_waiting(input);
@@ -181,7 +183,7 @@ impl Sockets {
 
     /// Samples the progress of a partial frame. Returns the number of consecutive checks at which the peer had stalled
     /// while other connections waited for its reservation.
-    pub(crate) fn check_input_progress(&self, conn: &Connection) -> u32 {
+    pub(crate) fn sample_input_progress(&self, conn: &Connection) -> u32 {
         let InputState { reserved, progress, .. } = conn.input.get();
         let is_needed = reserved > 0 && !self.input.borrow().pools[pool_index(reserved)].waiting.is_empty();
         // Unread input means that the delay is this server's, unless reading was paused because the peer does not read

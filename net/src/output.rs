@@ -60,7 +60,8 @@ impl OutputMemory {
     fn find(&self, body: &[u8]) -> Option<Chunk> {
         let bodies = self.bodies.borrow();
         let QueuedBody { buffer, start } = bodies.get(&key_of(body))?;
-        Some(Chunk { buffer: buffer.upgrade()?, range: *start..start + body.len() }).filter(|it| it.bytes() == body)
+        Some(Chunk { buffer: buffer.upgrade()?, range: *start..start + body.len() })
+            .filter(|chunk| chunk.bytes() == body)
     }
 }
 
@@ -113,7 +114,7 @@ impl Chunk {
         &self.buffer.bytes[self.range.clone()]
     }
 
-    /// Appends bytes if the chunk is short and its buffer is its own. Returns false otherwise.
+    /// Appends bytes if the chunk is short and its buffer is not shared. Returns false otherwise.
     fn try_extend(&mut self, bytes: &[u8]) -> bool {
         let fits = |buffer: &&mut Buffer| {
             buffer.bytes.len() == self.range.end && buffer.bytes.len() + bytes.len() <= CHUNK_BYTES
@@ -167,7 +168,7 @@ impl Unsent {
     /// Records a sample, and returns the number of consecutive checks at which the peer had received nothing.
     /// `in_kernel` is the number of bytes that it has not acknowledged. If that is 0, the peer is waiting for this
     /// server, and is not idle.
-    pub(crate) fn check_progress(&mut self, in_kernel: usize) -> u32 {
+    pub(crate) fn sample_progress(&mut self, in_kernel: usize) -> u32 {
         let sample = ProgressSample { sent: self.ready.consumed, in_kernel };
         let is_idle = std::mem::replace(&mut self.last_sample, sample) == sample && in_kernel > 0;
         self.idle_checks = if is_idle { self.idle_checks + 1 } else { 0 };
@@ -344,8 +345,8 @@ mod tests {
     fn any_byte_that_reaches_the_peer_is_progress() {
         let mut unsent = Unsent::new(&Rc::default());
         unsent.ready.append_copy(b"reply");
-        assert_eq!([9, 9, 9, 8, 8].map(|in_kernel| unsent.check_progress(in_kernel)), [0, 1, 2, 0, 1]);
+        assert_eq!([9, 9, 9, 8, 8].map(|in_kernel| unsent.sample_progress(in_kernel)), [0, 1, 2, 0, 1]);
         unsent.ready.consume(1);
-        assert_eq!([8, 8, 0, 0].map(|in_kernel| unsent.check_progress(in_kernel)), [0, 1, 0, 0]);
+        assert_eq!([8, 8, 0, 0].map(|in_kernel| unsent.sample_progress(in_kernel)), [0, 1, 0, 0]);
     }
 }

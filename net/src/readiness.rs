@@ -32,8 +32,8 @@ pub(crate) struct Event {
     pub(crate) readable: bool,
     /// The socket may accept more output.
     pub(crate) writable: bool,
-    /// The peer will send no more, or the connection has failed; reading to the end tells which.
-    pub(crate) ended: bool,
+    /// The peer will send no more, or the connection has failed; only a read distinguishes the two.
+    pub(crate) peer_closed: bool,
 }
 
 /// The epoll set.
@@ -53,9 +53,8 @@ impl Readiness {
         Ok(epoll::add(&self.epoll, fd, EventData::new_u64(token), CONNECTION_FLAGS)?)
     }
 
-    /// Adds a listening socket to the set, level-triggered: events are reported as long as connections wait to be
-    /// accepted. Wakers and timers are added in the same way.
-    pub(crate) fn add_listener(&self, fd: BorrowedFd<'_>, token: u64) -> io::Result<()> {
+    /// Adds a listening socket, a waker or a timer to the set. Events are reported for as long as it is readable.
+    pub(crate) fn add_level_triggered(&self, fd: BorrowedFd<'_>, token: u64) -> io::Result<()> {
         Ok(epoll::add(&self.epoll, fd, EventData::new_u64(token), EventFlags::IN)?)
     }
 
@@ -70,7 +69,7 @@ impl Readiness {
     }
 
     /// Calls `handle` with up to [`MAX_EVENTS`] pending events, without waiting.
-    pub(crate) fn take(&self, mut handle: impl FnMut(Event)) -> io::Result<()> {
+    pub(crate) fn poll_events(&self, mut handle: impl FnMut(Event)) -> io::Result<()> {
         let mut buffer = [MaybeUninit::<epoll::Event>::uninit(); MAX_EVENTS];
         let (events, _) = epoll::wait(&self.epoll, &mut buffer, Some(&Timespec { tv_sec: 0, tv_nsec: 0 }))?;
         self.has_more.set(events.len() == MAX_EVENTS);
@@ -79,14 +78,14 @@ impl Readiness {
             if token >= FIRST_LEVEL_TRIGGERED {
                 self.has_more.set(true);
             }
-            let ended = flags.intersects(EventFlags::RDHUP | EventFlags::HUP | EventFlags::ERR);
-            let readable = ended || flags.contains(EventFlags::IN);
-            handle(Event { token, readable, writable: flags.contains(EventFlags::OUT), ended });
+            let peer_closed = flags.intersects(EventFlags::RDHUP | EventFlags::HUP | EventFlags::ERR);
+            let readable = peer_closed || flags.contains(EventFlags::IN);
+            handle(Event { token, readable, writable: flags.contains(EventFlags::OUT), peer_closed });
         }
         Ok(())
     }
 
-    /// Returns true if the last [`Readiness::take`] may have left events behind.
+    /// Returns true if the last [`Readiness::poll_events`] may not have handled all events.
     pub(crate) fn has_more(&self) -> bool {
         self.has_more.get()
     }

@@ -1,5 +1,5 @@
 //! Input of one connection that has not been handed out. The buffer is filled until it has a whole request. Then it is
-//! shared with the requests that are cut from it, so none of them is copied while it waits to be processed or
+//! shared with the requests that are sliced from it, so none of them is copied while it waits to be processed or
 //! committed.
 
 use ringkeeper_protocol::frame::FrameBuf;
@@ -51,11 +51,12 @@ impl ReceiveBuffer {
         buffer
     }
 
-    /// Appends up to `wanted` bytes from a socket. Returns what [`crate::nonblocking::receive`] does.
+    /// Appends up to `wanted` bytes from a socket. Returns their number: 0 at the end of the stream, `None` if the call
+    /// would block.
     pub(crate) fn receive(&mut self, socket: BorrowedFd<'_>, wanted: usize) -> io::Result<Option<usize>> {
         let buffer = self.reserve(wanted);
         let len = buffer.len();
-        // SAFETY: `wanted` bytes behind `len` belong to the buffer, which is not used while the slice lives.
+        // SAFETY: `wanted` bytes after `len` belong to the buffer, which is not used while the slice lives.
         let spare: &mut [MaybeUninit<u8>] =
             unsafe { std::slice::from_raw_parts_mut(buffer.as_mut_ptr().add(len).cast(), wanted) };
         let received = crate::nonblocking::receive(socket, spare)?;

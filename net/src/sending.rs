@@ -80,7 +80,7 @@ impl Sockets {
         Ok(())
     }
 
-    /// Sends TLS records behind those that are unsent, and queues what the kernel does not take. Empties the buffer.
+    /// Sends TLS records after those that are unsent, and queues what the kernel does not take. Empties the buffer.
     pub(crate) fn send_records(&self, conn: &Connection, records: &mut Vec<u8>) -> io::Result<()> {
         let sent =
             if records.is_empty() || conn.has_unsent_records() { Ok(0) } else { nonblocking::send(conn.fd(), records) };

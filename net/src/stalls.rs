@@ -22,8 +22,8 @@ impl Sockets {
         self.output.sweep();
         for conn in self.table.borrow().iter().filter(|conn| conn.phase() != Phase::Dead) {
             // Both checks record a sample, so neither may be skipped.
-            let is_output_stalled = conn.check_output_progress() >= MAX_IDLE_CHECKS;
-            let is_input_stalled = self.check_input_progress(conn) >= MAX_IDLE_CHECKS;
+            let is_output_stalled = conn.sample_output_progress() >= MAX_IDLE_CHECKS;
+            let is_input_stalled = self.sample_input_progress(conn) >= MAX_IDLE_CHECKS;
             let cause = if is_output_stalled
                 && let Some(reason) = self.reason_to_close_stalled_reader(conn, is_congested, is_closing(conn.id))
             {

@@ -29,8 +29,14 @@ pub(crate) enum Received {
 }
 
 impl Sockets {
-    /// Receives once from the socket, at most `wanted` bytes. `ended`: the peer will send no more.
-    pub(crate) fn receive(&self, conn: &Rc<Connection>, scratch: &mut Scratch, wanted: usize, ended: bool) -> Received {
+    /// Receives once from the socket, at most `wanted` bytes. `peer_closed`: the peer will send no more.
+    pub(crate) fn receive(
+        &self,
+        conn: &Rc<Connection>,
+        scratch: &mut Scratch,
+        wanted: usize,
+        peer_closed: bool,
+    ) -> Received {
         // Decided before anything is read, so that the first step of a handshake is limited like the others.
         if matches!(&*conn.transport.borrow(), Transport::Undecided) && conn.phase() == Phase::Open {
             match nonblocking::peek(conn.fd()) {
@@ -40,7 +46,7 @@ impl Sockets {
                 }
                 Some(_) if self.begin_tls(conn) => {}
                 Some(_) => return Received::Closing,
-                None if ended => return Received::Lost,
+                None if peer_closed => return Received::Lost,
                 None => return Received::WouldBlock,
             }
         }
@@ -165,7 +171,7 @@ impl Sockets {
         self.send_records(conn, wire)
     }
 
-    /// Tells the client that no more output follows (`close_notify`), if the connection speaks TLS.
+    /// Notifies the client that no more output follows (`close_notify`), if the connection speaks TLS.
     pub(crate) fn send_close_notify(&self, conn: &Connection) {
         if let Transport::Tls(session) = &mut *conn.transport.borrow_mut() {
             let wire = &mut *self.wire.borrow_mut();
@@ -184,10 +190,10 @@ impl Sockets {
     }
 
     /// Logs a rejected TLS connection. A misconfigured client keeps retrying, so the warnings are rate-limited.
-    fn log_rejection(&self, conn: &Connection, why: &dyn std::fmt::Display) {
+    fn log_rejection(&self, conn: &Connection, reason: &dyn std::fmt::Display) {
         let peer = conn.peer;
-        tracing::debug!(%peer, %why, "TLS connection rejected");
-        let warn = || tracing::warn!(%peer, %why, "TLS connection rejected (logged at most once every 10 s)");
+        tracing::debug!(%peer, why = %reason, "TLS connection rejected");
+        let warn = || tracing::warn!(%peer, why = %reason, "TLS connection rejected (logged at most once every 10 s)");
         self.tls_warnings.borrow_mut().warn(warn);
     }
 }

@@ -153,7 +153,7 @@ fn impatient(own: u8, run: u64, listen: TcpListener, all: &[(u8, SocketAddr)]) -
 
 /// Waits until a server reports all these contradictions.
 async fn tells(server: &Server, expected: &[&str]) {
-    let told = || server.links.contradictions().join("\n");
+    let told = || server.links.handshake_failures().join("\n");
     wait_until(expected[0], told, |all| expected.iter().all(|expected| all.contains(expected))).await;
 }
 
@@ -221,7 +221,7 @@ fn peer_that_should_dial_but_does_not_is_probed_and_reported() {
         let one = start(config(1, listen1, &[(2, addr2)]));
         tells(&one, &["server 2 at", "should connect to this server, but does not"]).await;
         assert!(one.nothing_seen() && two.nothing_seen());
-        assert_eq!(two.links.contradictions(), [""; 0], "it has been asked, and no more");
+        assert_eq!(two.links.handshake_failures(), [""; 0], "it has been asked, and no more");
     });
 }
 

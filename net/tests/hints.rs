@@ -71,7 +71,7 @@ fn two_servers_with_outdated_addresses_of_each_other_get_a_link() {
         let (two, three) = (start(with_entries(2, listen2, &entries)), start(with_entries(3, listen3, &entries)));
         wait_for_link(&two, 3).await;
         wait_for_link(&three, 2).await;
-        assert_eq!([two.links.contradictions(), three.links.contradictions()].concat(), [""; 0]);
+        assert_eq!([two.links.handshake_failures(), three.links.handshake_failures()].concat(), [""; 0]);
     });
 }
 
@@ -93,7 +93,7 @@ fn only_direct_links_of_members_are_reported_and_only_to_members_that_know_hints
         assert_eq!(hinted_servers(&receiver).await, [1, 3]);
         senders.pop();
         assert_eq!(hinted_servers(&receiver).await, [1], "a hint ends with its link");
-        one.links.await_peers([ServerId(3)].into_iter().collect());
+        one.links.set_awaited_peers([ServerId(3)].into_iter().collect());
         assert_eq!(hinted_servers(&receiver).await, [], "a possible copy attracts no connections");
         one.links.stop();
         let mut guest = senders.remove(0);
@@ -111,7 +111,7 @@ fn hints_from_guests_about_awaited_peers_or_for_other_entries_are_not_followed()
         let from_member = [about(2, &entries[1].1), about(3, "clone3:2888"), about(4, &entries[3].1)].concat();
         entries.push((8, outdated(addr)));
         let server = start(LinksConfig { allows_non_members: true, ..with_entries(7, listen, &entries) });
-        server.links.await_peers([ServerId(2)].into_iter().collect());
+        server.links.set_awaited_peers([ServerId(2)].into_iter().collect());
         let (mut guest, mut member) = (connect(addr, 9, 7, 6).await, connect(addr, 8, 7, 6).await);
         guest.write_all(&hints_message(&from_guest)).unwrap();
         member.write_all(&hints_message(&from_member)).unwrap();
@@ -122,7 +122,7 @@ fn hints_from_guests_about_awaited_peers_or_for_other_entries_are_not_followed()
             listener.set_nonblocking(true).unwrap();
             assert!(listener.accept().is_err());
         }
-        assert_eq!(server.links.contradictions(), [""; 0]);
+        assert_eq!(server.links.handshake_failures(), [""; 0]);
     });
 }
 
@@ -148,7 +148,7 @@ fn another_process_at_a_hinted_address_gets_no_link_and_reports_nothing() {
         };
         let _attempt = blocking(relay).await;
         assert!(other.nothing_seen());
-        assert_eq!([other.links.contradictions(), three.links.contradictions()].concat(), [""; 0]);
+        assert_eq!([other.links.handshake_failures(), three.links.handshake_failures()].concat(), [""; 0]);
     });
 }
 

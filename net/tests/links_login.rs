@@ -39,7 +39,7 @@ impl PeerAuthenticator for Password {
 fn sasl(own: &'static str, dial: bool, required: bool) -> Option<LinkSasl> {
     let users = ["zk", "alice"].map(|user| (user.to_owned(), "secret".to_owned()));
     let login = Arc::new(Password { users: Scram::new(users, [7; 32]), own, servers: &["zk"] });
-    Some(LinkSasl { login, dial, required })
+    Some(LinkSasl { authenticator: login, dial, required })
 }
 
 fn two(one: Option<LinkSasl>, two: Option<LinkSasl>) -> (Server, Server) {

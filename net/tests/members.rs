@@ -240,7 +240,7 @@ fn two_guests_with_one_id_do_not_take_the_link_from_each_other_for_ever() {
             server.expect(Seen::Up(id, 200)).await;
             assert_eq!(refusal(addr, id, 100).await, 3);
             let linked = format!("already connected from {}", second.local_addr().unwrap());
-            let told = || server.links.contradictions().join("\n");
+            let told = || server.links.handshake_failures().join("\n");
             wait_until(&linked, told, |all| all.contains(&linked) && all.contains("connection from 127.0.0.1")).await;
             assert!(server.nothing_seen());
             drop((first, second));
@@ -272,7 +272,7 @@ fn a_joining_server_cannot_take_the_id_of_a_linked_peer() {
         one.expect(Seen::Up(5, incarnation(5))).await;
         assert_eq!(refusal(addr5, 1, 100).await, 3);
         let linked = format!("already connected from {addr1}");
-        let told = || five.links.contradictions().join("\n");
+        let told = || five.links.handshake_failures().join("\n");
         wait_until(&linked, told, |all| all.contains(&linked)).await;
         assert_eq!(refusal(addr5, 1, incarnation(1)).await, 6, "this server connects to that process");
         assert!(one.nothing_seen() && five.nothing_seen());
@@ -285,7 +285,7 @@ fn a_server_that_awaits_its_peer_does_not_dial_it() {
         let ((listen1, addr1), (listen2, addr2), (listen3, addr3)) = (port(), port(), port());
         let one = start(config(1, listen1, &[(2, port().1)]));
         let two = start(config(2, listen2, &[(1, addr1), (3, addr3)]));
-        two.links.await_peers([ONE].into_iter().collect());
+        two.links.set_awaited_peers([ONE].into_iter().collect());
         // Server 2 dials the higher ID later than it would have dialled the lower one.
         let three = start(open(3, listen3, &[]));
         three.expect(Seen::Up(2, incarnation(2))).await;
@@ -301,7 +301,7 @@ fn the_process_at_the_listed_address_takes_the_link_from_a_copy() {
     on_executor(|| async {
         let ((listen1, addr1), (listen2, addr2), (elsewhere, _)) = (port(), port(), port());
         let one = start(config(1, listen1, &[(2, addr2)]));
-        one.links.await_peers([TWO].into_iter().collect());
+        one.links.set_awaited_peers([TWO].into_iter().collect());
         let copy = start(LinksConfig { incarnation: 77, ..config(2, elsewhere, &[(1, addr1)]) });
         one.expect(Seen::Up(2, 77)).await;
         let two = start(config(2, listen2, &[(1, addr1)]));

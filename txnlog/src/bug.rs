@@ -1,4 +1,4 @@
-//! Bugs that tests inject on purpose, to show that they would detect them. Each is a statement `inject_bug!` in the
+//! Bugs that tests inject on purpose, to prove that they would detect them. Each is a statement `inject_bug!` in the
 //! function whose rule it breaks. Only this crate's unit tests can inject one.
 
 /// A mistake that could lose or corrupt stored data.
@@ -8,7 +8,7 @@ pub(crate) enum Bug {
     AckBeforeSync,
     /// Recovery accepts payloads without comparing checksums.
     NoChecksum,
-    /// The torn tail is cut but its remains are left on the disk.
+    /// The torn tail is truncated, but its remains are left on the disk.
     TailNotWiped,
     /// New names are used without a sync of their directory.
     DirectoryNotSynced,
@@ -32,7 +32,7 @@ pub(crate) enum Bug {
     ReleaseTooMuch,
     /// With several writes in flight, one is acknowledged before those ahead of it.
     AckOutOfOrder,
-    /// Batches say that all of their transactions are committed.
+    /// Batches claim that all of their transactions are committed.
     WatermarkTooHigh,
 }
 

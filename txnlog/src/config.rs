@@ -75,10 +75,10 @@ settings! {
         /// An idle log gets a seal (an empty batch) after this long, so that corruption of its last transactions cannot
         /// be mistaken for a torn write. `None` disables it.
         pub seal_after: Option<Duration> = Some(Duration::from_millis(200)),
-        /// If the next segment cannot be created, [`has_room`] turns false when the current one has fewer free bytes
+        /// If the next segment cannot be created, [`has_space`] turns false when the current one has fewer free bytes
         /// than this. It should be three times the bytes that may still be appended after that.
         ///
-        /// [`has_room`]: crate::writer::LogWriter::has_room
+        /// [`has_space`]: crate::writer::LogWriter::has_space
         pub reserve_bytes: u64 = 8 << 20,
         /// Pause between attempts to prepare a segment on a full disk.
         pub retry_after: Duration = Duration::from_secs(1),

@@ -105,7 +105,7 @@ fn decode_standing(block: &[u8]) -> Result<Standing, &'static str> {
 }
 
 fn decode(block: &[u8]) -> Result<Epochs, OpenError> {
-    let bad = |what: &str| OpenError::Corrupt(Corruption::new(EPOCHS, 0, what));
+    let bad = |description: &str| OpenError::Corrupt(Corruption::new(EPOCHS, 0, description));
     if block.len() != BLOCK {
         return Err(bad("the epoch record is not exactly one block long"));
     }
@@ -207,12 +207,12 @@ fn read(disk: &dyn Disk, name: &str) -> Result<Option<Epochs>, OpenError> {
     let file = match disk.open(name) {
         Ok(file) => file,
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(source) => return Err(OpenError::Io { what: format!("opening {}", disk.describe(name)), source }),
+        Err(source) => return Err(OpenError::Io { operation: format!("opening {}", disk.describe(name)), source }),
     };
     // The second block reveals a file that is too long.
     let mut block = zeros(2 * BLOCK);
-    let got = file.read_at(0, &mut block).map_err(|e| Corruption::unreadable(name, 0, &e))?;
-    decode(&block[..got]).map(Some)
+    let read_len = file.read_at(0, &mut block).map_err(|e| Corruption::unreadable(name, 0, &e))?;
+    decode(&block[..read_len]).map(Some)
 }
 
 #[cfg(test)]

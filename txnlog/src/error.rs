@@ -14,14 +14,21 @@ pub struct Corruption {
     /// First transaction (or end of the chain) after the corruption that is known to have existed.
     pub until: Option<Zxid>,
     /// Description of the corruption, for people.
-    pub what: String,
+    pub description: String,
     /// True for a read error, which may be transient and does not prove corruption.
     pub unreadable: bool,
 }
 
 impl Corruption {
-    pub(crate) fn new(file: impl Into<String>, offset: u64, what: impl Into<String>) -> Corruption {
-        Corruption { file: file.into(), offset, after: None, until: None, what: what.into(), unreadable: false }
+    pub(crate) fn new(file: impl Into<String>, offset: u64, description: impl Into<String>) -> Corruption {
+        Corruption {
+            file: file.into(),
+            offset,
+            after: None,
+            until: None,
+            description: description.into(),
+            unreadable: false,
+        }
     }
 
     pub(crate) fn unreadable(file: impl Into<String>, offset: u64, error: &io::Error) -> Corruption {
@@ -37,7 +44,7 @@ impl Corruption {
 
 impl fmt::Display for Corruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at offset {}: {}", self.file, self.offset, self.what)?;
+        write!(f, "{} at offset {}: {}", self.file, self.offset, self.description)?;
         match (self.after, self.until) {
             (Some(after), Some(until)) => write!(f, " (transactions after {after} through {until} are affected)"),
             (Some(after), None) => write!(f, " (transactions after {after} are affected)"),
@@ -65,9 +72,9 @@ pub enum OpenError {
     Config(String),
     /// The state machine has rejected intact data, or the log's state does not allow the operation.
     #[error("stored data was read intact but rejected: {0}")]
-    Refused(String),
-    #[error("{what}: {source}")]
-    Io { what: String, source: io::Error },
+    Rejected(String),
+    #[error("{operation}: {source}")]
+    Io { operation: String, source: io::Error },
 }
 
 impl OpenError {
@@ -85,8 +92,8 @@ impl OpenError {
 }
 
 impl From<Corruption> for OpenError {
-    fn from(c: Corruption) -> OpenError {
-        OpenError::Corrupt(c)
+    fn from(corruption: Corruption) -> OpenError {
+        OpenError::Corrupt(corruption)
     }
 }
 
@@ -100,24 +107,24 @@ pub enum SnapshotError {
     Other(String),
 }
 
-/// Adds what was attempted to an error of the operating system.
+/// Adds the attempted operation to an error of the operating system.
 pub(crate) trait IoContext<T> {
-    fn context(self, what: impl FnOnce() -> String) -> Result<T, OpenError>;
+    fn context(self, operation: impl FnOnce() -> String) -> Result<T, OpenError>;
 }
 
 impl<T> IoContext<T> for io::Result<T> {
-    fn context(self, what: impl FnOnce() -> String) -> Result<T, OpenError> {
-        self.map_err(|source| OpenError::Io { what: what(), source })
+    fn context(self, operation: impl FnOnce() -> String) -> Result<T, OpenError> {
+        self.map_err(|source| OpenError::Io { operation: operation(), source })
     }
 }
 
 /// The log can no longer guarantee durability: a write or a sync failed. The process must end. A failed sync is never
 /// tried again: the kernel may have dropped the data and would report success.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
-#[error("the transaction log failed: {what}: {error}; the last durable transaction is {durable}")]
+#[error("the transaction log failed: {operation}: {error}; the last durable transaction is {durable}")]
 pub struct LogFailed {
     /// The operation that has failed.
-    pub what: String,
+    pub operation: String,
     pub error: String,
     /// Everything up to here is safe.
     pub durable: Zxid,

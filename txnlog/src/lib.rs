@@ -15,7 +15,7 @@
 //! ```
 //!
 //! [`LogWriter`](writer::LogWriter), [`recovery::decide`], [`snapshot::purge::plan`], [`space`] and [`pacer::Pacer`]
-//! are pure. Recovery, snapshots, the epoch record and segment preparation see the disk through [`disk::Disk`] alone,
+//! are pure. Recovery, snapshots, the epoch record and segment preparation see the disk only through [`disk::Disk`],
 //! so that a simulated one (`sim`) can stand in for it; work that runs concurrently with the writes is done in
 //! [`background::Job`]s. Only `driver`, `disk` and [`background::Threads`] know the operating system.
 

@@ -58,7 +58,7 @@ pub enum ReadOutcome {
     /// state must come from a snapshot.
     Gone,
     /// The transactions after the requested one cannot be read any more.
-    Damaged(Corruption),
+    Corrupt(Corruption),
 }
 
 /// Position at which a read ended.
@@ -168,9 +168,9 @@ impl ReadJob {
     /// Returns the index of the first segment to read, and the position in it if the last read has left one.
     fn find_start(&self) -> Option<(usize, Option<ReadPosition>)> {
         let remembered = *self.reader.position.lock().unwrap_or_else(PoisonError::into_inner);
-        let index = self.segments.iter().rposition(|s| s.prev <= self.after)?;
+        let index = self.segments.iter().rposition(|segment| segment.prev <= self.after)?;
         if self.reader.wants_fingerprint && remembered.is_none() {
-            return Some((self.segments.iter().rposition(|s| s.prev < self.after).unwrap_or(index), None));
+            return Some((self.segments.iter().rposition(|segment| segment.prev < self.after).unwrap_or(index), None));
         }
         let can_resume = |position: &ReadPosition| {
             position.segment_sequence == self.segments[index].sequence
@@ -182,7 +182,7 @@ impl ReadJob {
 
     /// Returns the last valid transaction of this segment, which a later one may have truncated.
     fn limit(&self, index: usize) -> Zxid {
-        let truncations = self.segments[index + 1..].iter().map(|s| s.prev);
+        let truncations = self.segments[index + 1..].iter().map(|segment| segment.prev);
         truncations.min().unwrap_or(self.through).min(self.through)
     }
 
@@ -206,7 +206,7 @@ impl ReadJob {
     /// Returns the position of a segment's first batch, after checking that it continues the log.
     fn first_position(&self, index: usize, segment: &Segment) -> Result<Expected, ReadOutcome> {
         let prev = self.segments[index].prev;
-        match &segment.first {
+        match &segment.first_batch {
             Some(first) if first.prev == prev => {
                 Ok(Expected { offset: BLOCK as u64, sequence: first.sequence, last: prev })
             }
@@ -291,8 +291,8 @@ impl ReadJob {
     }
 
     fn read_failure(&self, index: usize, segment: &Segment, expected: Expected, reason: &str) -> ReadOutcome {
-        let what = format!("cannot read transactions that were durable: {reason}");
-        let corruption = Corruption::new(&segment.name, expected.offset, what);
+        let description = format!("cannot read transactions that were durable: {reason}");
+        let corruption = Corruption::new(&segment.name, expected.offset, description);
         self.gone_or_corrupt(index, Some(segment), corruption.between(Some(expected.last), Some(self.through)))
     }
 
@@ -301,8 +301,10 @@ impl ReadJob {
         let ValidSegment { sequence, len, .. } = self.segments[index];
         match Segment::open(&*self.disk, sequence, len) {
             Err(OpenError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => ReadOutcome::Gone,
-            Ok(now) if read.is_some_and(|s| s.header.generation != now.header.generation) => ReadOutcome::Gone,
-            _ => ReadOutcome::Damaged(corruption),
+            Ok(now) if read.is_some_and(|segment| segment.header.generation != now.header.generation) => {
+                ReadOutcome::Gone
+            }
+            _ => ReadOutcome::Corrupt(corruption),
         }
     }
 }

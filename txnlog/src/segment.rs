@@ -67,7 +67,7 @@ pub(crate) fn prepare_now(disk: &dyn Disk, op: &PrepareOp, bug: InjectedBug) -> 
             WriteError::NoSpace => io::Error::from(io::ErrorKind::StorageFull),
             WriteError::Failed(e) => io::Error::other(e),
         };
-        OpenError::Io { what: format!("creating {}", disk.describe(&segment_name(op.segment))), source }
+        OpenError::Io { operation: format!("creating {}", disk.describe(&segment_name(op.segment))), source }
     })
 }
 
@@ -86,7 +86,7 @@ fn create(
         None => false,
     };
     let file = if is_reused {
-        // The new header must not show under the old name.
+        // The new header must not be visible under the old name.
         sync_dir(disk, bug)?;
         disk.open(&tmp)?
     } else {

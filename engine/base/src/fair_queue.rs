@@ -1,8 +1,8 @@
 //! A queue that shares work equally among groups (client addresses), and a group's share equally among its members
 //! (connections or sessions).
 //!
-//! Each level is start-time fair queueing (Goyal, Vin and Cheng, SIGCOMM 1996): whoever has received the least work in
-//! virtual time is next, and time spent idle earns nothing beyond a small credit.
+//! Each level is start-time fair queueing (Goyal, Vin and Cheng, SIGCOMM 1996): the entry that has received the least
+//! work in virtual time is next, and time spent idle earns nothing beyond a small credit.
 //!
 //! In that algorithm only members that stay move the virtual time, so a stream of newcomers would overtake the others
 //! for ever. Here their work moves it too. With `n` members waiting, one that is `lead` ahead of the virtual time is
@@ -50,7 +50,8 @@ impl<G: Copy + Eq + Hash, M: Copy + Eq + Hash> FairQueue<G, M> {
         self.groups.push(group, credit);
     }
 
-    /// As [`FairQueue::push`], for work that many members get at the same moment: it goes behind that of light members.
+    /// As [`FairQueue::push`], for work that many members get at the same moment: it is queued after that of light
+    /// members.
     pub fn push_bulk(&mut self, group: G, member: M) {
         self.members_of(group).push(member, 0);
         self.groups.push(group, 0);
@@ -114,7 +115,7 @@ struct Account {
 /// One level of the queue: all groups, or the members of one group.
 #[derive(Debug)]
 struct Level<K> {
-    /// Virtual time: the latest at which work was begun, plus half a member's share of newcomers' work since.
+    /// Virtual time: the latest at which work was started, plus half a member's share of newcomers' work since.
     virtual_time: Work,
     credit: Work,
     /// Number of pushes so far, which orders entries with the same virtual time.
@@ -125,7 +126,7 @@ struct Level<K> {
 
 impl<K> Level<K> {
     fn new(credit: Work) -> Level<K> {
-        // A new account is further behind than its credit, like one that was idle.
+        // A new account lags the virtual time by more than its credit, like one that was idle.
         Level { virtual_time: credit + 1, credit, arrivals: 0, accounts: HashMap::new(), waiting: BTreeMap::new() }
     }
 }

@@ -1,4 +1,4 @@
-//! Parallel work for code that starts no threads itself: the caller chooses who runs the tasks.
+//! Parallel work for code that starts no threads itself: the caller chooses how the tasks are run.
 
 use std::ops::Range;
 

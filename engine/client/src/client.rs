@@ -100,6 +100,7 @@ impl Client {
             if shared.state.is_connected() {
                 return Ok(shared);
             }
+            // The timeout applies only after the session's thread has finished a pass over the servers.
             if shared.rounds > rounds && started.elapsed() >= timeout {
                 return Err(Error::NoServer { path: path.map(str::to_owned), tried: shared.last_failure.clone() });
             }

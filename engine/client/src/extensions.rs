@@ -23,8 +23,8 @@ pub struct Child {
 }
 
 impl Client {
-    /// Returns the extensions that the server of this connection knows; ZooKeeper knows none.
-    fn features(&self) -> Result<Features, Error> {
+    /// Queries the connected server for its extensions; ZooKeeper has none.
+    fn fetch_features(&self) -> Result<Features, Error> {
         // Without the watch flag the server would take this client for ClickHouse, and send it Keeper's error codes.
         match self.call(&Request::GetData { path: FEATURE_FLAGS.into(), watch: true }, Some(FEATURE_FLAGS), None) {
             Ok(reply) => Ok(Features::read(&operations::decode_data(&reply)?.0.unwrap_or_default())),
@@ -37,7 +37,7 @@ impl Client {
     /// Fails unless the server has a feature: it would close the connection on a request that it does not know.
     fn require(&self, feature: Feature, path: &str) -> Result<(), Error> {
         path::validate(path)?;
-        if self.features()?.has(feature) { Ok(()) } else { Err(Error::refused(code::UNIMPLEMENTED, Some(path))) }
+        if self.fetch_features()?.has(feature) { Ok(()) } else { Err(Error::refused(code::UNIMPLEMENTED, Some(path))) }
     }
 
     /// Returns the children of a node with their stats and data, sorted by name. The result is atomic if the server has
@@ -47,7 +47,7 @@ impl Client {
     /// `NoAuth` if the client may not read one of them, or another [`Error`].
     pub fn children_with_data(&self, path: &str) -> Result<Vec<Child>, Error> {
         path::validate(path)?;
-        let mut children = match self.features()?.has(Feature::ListWithStatsAndData) {
+        let mut children = match self.fetch_features()?.has(Feature::ListWithStatsAndData) {
             true => self.list_atomically(path)?,
             false => self.list_one_by_one(path)?,
         };

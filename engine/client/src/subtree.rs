@@ -46,6 +46,7 @@ impl Client {
             }
             let Some((parent_index, pending_reply)) = in_flight.pop_front() else { continue };
             let reply = match pending_reply.wait() {
+                // A descendant was deleted during the walk. Only a missing root, at index 0, is an error.
                 Err(Error::Refused { code: code::NO_NODE, .. }) if parent_index > 0 => continue,
                 other => other?,
             };

@@ -65,7 +65,7 @@ impl ClientProperties {
     ///
     /// # Errors
     /// The file cannot be read or parsed, or its section is missing or incomplete.
-    pub fn login(&self, file: &Path) -> Result<ClientLogin, String> {
+    pub fn read_login(&self, file: &Path) -> Result<ClientLogin, String> {
         let name = self.get("zookeeper.sasl.clientconfig").unwrap_or("Client");
         let path = file.display();
         let section = JaasSection::from_file(file, name, &self.0)

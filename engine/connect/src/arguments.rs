@@ -47,9 +47,15 @@ pub struct CredentialArgs {
 impl CredentialArgs {
     /// Returns the given flags for another command line, without `--auth`: its value is a secret.
     pub fn file_flags(&self) -> Vec<String> {
-        let files = FLAGS[1..].iter().zip([&self.tls_ca, &self.tls_cert, &self.tls_key, &self.login]);
-        let arguments =
-            files.filter_map(|(flag, file)| Some([format!("--{flag}"), file.as_ref()?.display().to_string()]));
+        let files = [
+            ("tls-ca", &self.tls_ca),
+            ("tls-cert", &self.tls_cert),
+            ("tls-key", &self.tls_key),
+            ("login", &self.login),
+        ];
+        let arguments = files
+            .into_iter()
+            .filter_map(|(flag, file)| Some([format!("--{flag}"), file.as_ref()?.display().to_string()]));
         arguments.flatten().collect()
     }
 }

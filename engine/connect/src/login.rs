@@ -33,7 +33,8 @@ impl SaslLogin {
     #[must_use]
     pub fn with_resolved<'a>(mut self, hosts: impl Iterator<Item = &'a str>) -> SaslLogin {
         if let OwnCredentials::Kerberos { service, .. } = &self.credentials {
-            self.resolved.extend(hosts.map(|host| (host.to_owned(), server_names(service, host, self.preferred_name))));
+            self.resolved
+                .extend(hosts.map(|host| (host.to_owned(), resolve_server_names(service, host, self.preferred_name))));
         }
         self
     }
@@ -49,7 +50,7 @@ impl SaslLogin {
                     .resolved
                     .get(host)
                     .cloned()
-                    .unwrap_or_else(|| server_names(service, host, self.preferred_name));
+                    .unwrap_or_else(|| resolve_server_names(service, host, self.preferred_name));
                 Box::new(TicketLogin::new(client, names))
             }
         }
@@ -63,10 +64,10 @@ impl From<SaslLogin> for Login {
 }
 
 /// Returns the Kerberos names that the server may have, in the order in which to try them.
-fn server_names(service: &str, host: &str, preferred_name: HostName) -> Vec<Name> {
+fn resolve_server_names(service: &str, host: &str, preferred_name: HostName) -> Vec<Name> {
     let principal_for = |host: &str| service.replace("_HOST", &host.to_lowercase());
     let mut names = vec![Name::Principal(principal_for(host))];
-    let canonical_host = if service.contains("_HOST") { canonical_name(host) } else { None };
+    let canonical_host = if service.contains("_HOST") { lookup_canonical_name(host) } else { None };
     let canonical = principal_for(canonical_host.as_deref().unwrap_or(host));
     // Like Java's client, this leaves the realm to `domain_realm` in `krb5.conf`.
     if let Some((user, host)) = canonical.split('@').next().and_then(|name| name.split_once('/')) {
@@ -80,7 +81,7 @@ fn server_names(service: &str, host: &str, preferred_name: HostName) -> Vec<Name
 }
 
 /// Looks up the name of a host's address. If DNS has none or fails, the caller uses the host as it was given.
-fn canonical_name(host: &str) -> Option<String> {
+fn lookup_canonical_name(host: &str) -> Option<String> {
     let address = socket2::SockAddr::from((host, 0).to_socket_addrs().ok()?.next()?);
     let mut name = [0_u8; libc::NI_MAXHOST as usize];
     // SAFETY: both buffers are valid for their lengths, and null omits the name of the port.

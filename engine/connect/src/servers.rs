@@ -22,6 +22,7 @@ impl Servers {
         text.starts_with(['/', '.']) || may_be_path && Path::new(text).is_file()
     }
 
+    /// Parses the value of `--server`. If it is a path, reads that file as [`Servers::read`] does.
     pub fn parse(text: &str) -> Result<Servers, String> {
         if Servers::is_path(text) {
             return Servers::read(Path::new(text));
@@ -29,7 +30,7 @@ impl Servers {
         HostList::parse(text).map(Servers::Hosts).map_err(|error| error.to_string())
     }
 
-    /// Reads a server's configuration file.
+    /// Reads a server's configuration file. Finding its directories may run `systemctl` or the image's script.
     pub fn read(path: &Path) -> Result<Servers, String> {
         let bytes = std::fs::read(path).map_err(|error| format!("cannot read it as a configuration file: {error}"))?;
         // /dev/null stands for a server without a file, which takes the variables of ZooKeeper's images.

@@ -45,7 +45,8 @@ impl ClientTls {
     /// Reads the stores, and builds the configuration.
     pub(crate) fn load(&self) -> Result<Arc<ClientConfig>, Box<dyn std::error::Error>> {
         let provider = Arc::new(crypto_provider());
-        let mut trusted = match self.local_server.as_ref().map(|store| StoreReader(store).certified(&provider)) {
+        let mut trusted = match self.local_server.as_ref().map(|store| StoreReader(store).load_certified_key(&provider))
+        {
             Some(Ok(certified)) => certified.cert,
             Some(Err(error)) if self.trust_stores.is_empty() => return Err(error.into()),
             // Few users may read a server's key, and the CAs are usually enough.
@@ -67,7 +68,7 @@ impl ClientTls {
         Ok(Arc::new(match &self.key_store {
             None => builder.with_no_client_auth(),
             Some(store) => {
-                let certified = SingleCertAndKey::from(StoreReader(store).certified(&provider)?);
+                let certified = SingleCertAndKey::from(StoreReader(store).load_certified_key(&provider)?);
                 builder.with_client_cert_resolver(Arc::new(certified))
             }
         }))

@@ -13,14 +13,14 @@ use x509_parser::extensions::ParsedExtension;
 use x509_parser::parse_x509_certificate;
 
 impl StoreReader<'_> {
-    /// Returns the key in the store with its certificate chain.
-    pub fn certified(&self, provider: &CryptoProvider) -> Result<CertifiedKey, UnusablePath> {
-        let Identity { certificates, key } = self.identity()?;
+    /// Reads the store, and returns its key with its certificate chain.
+    pub fn load_certified_key(&self, provider: &CryptoProvider) -> Result<CertifiedKey, UnusablePath> {
+        let Identity { certificates, key } = self.load_identity()?;
         let key = provider.key_provider.load_private_key(key);
         let key = key.map_err(|error| {
             self.key_error(format!("contains a key that cannot be used: {error}"), SUPPORTED_KEYS_HINT)
         })?;
-        // `identity` returns at least one certificate.
+        // `load_identity` returns at least one certificate.
         let Some(first) = certificate_info(&certificates[0]) else {
             return Err(self.store_error("does not begin with a valid certificate", "recreate the file"));
         };

@@ -41,8 +41,8 @@ impl StoreReader<'_> {
         }
     }
 
-    /// Returns the key in the store, with the certificates.
-    pub(super) fn identity(&self) -> Result<Identity, UnusablePath> {
+    /// Reads the key in the store, with the certificates.
+    pub(super) fn load_identity(&self) -> Result<Identity, UnusablePath> {
         let identity = match self.read()? {
             Contents::Pem(pem) => self.pem_identity(&pem)?,
             Contents::Pkcs12(mut archive) => {
@@ -59,7 +59,7 @@ impl StoreReader<'_> {
         Ok(identity)
     }
 
-    /// Returns the trusted certificates of a trust store.
+    /// Reads the trusted certificates of a trust store.
     pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, UnusablePath> {
         let all = match self.read()? {
             Contents::Pem(pem) => self.pem_certificates(&pem)?,
@@ -101,7 +101,7 @@ impl StoreReader<'_> {
     }
 
     fn parse_jks(&self, bytes: &[u8]) -> Result<Jks, UnusablePath> {
-        let password = self.password()?;
+        let password = self.read_password()?;
         Jks::read(bytes, password.as_deref()).map_err(|error| {
             let hint = match error {
                 JksError::Password => "correct its password",
@@ -115,14 +115,14 @@ impl StoreReader<'_> {
     }
 
     fn parse_pkcs12(&self, bytes: &[u8]) -> Result<Pkcs12Archive, UnusablePath> {
-        let password = self.password()?.unwrap_or_default();
+        let password = self.read_password()?.unwrap_or_default();
         Pkcs12Archive::from_pkcs12(bytes, &password).map_err(|error| {
             let hint = "correct its password; if it is right, convert it: openssl pkcs12 -in FILE -out FILE.pem -nodes";
             self.store_error(format!("cannot be opened as PKCS12: {error}"), hint)
         })
     }
 
-    fn password(&self) -> Result<Option<String>, UnusablePath> {
+    fn read_password(&self) -> Result<Option<String>, UnusablePath> {
         match &self.0.password {
             Password::None => Ok(None),
             Password::Literal(password) => Ok(Some(password.expose().to_owned())),
@@ -199,7 +199,7 @@ impl StoreReader<'_> {
     }
 
     fn decrypt_key(&self, block: &str) -> Result<PrivateKeyDer<'static>, UnusablePath> {
-        let password = self.password()?;
+        let password = self.read_password()?;
         let decryption_error = |error: String| match &password {
             None => self.key_error(
                 "contains an encrypted key, but no password is configured",
@@ -271,7 +271,7 @@ mod tests {
         /// Returns the subject of the certificate that belongs to the key.
         fn owner(&self) -> Result<String, String> {
             let certified = StoreReader(&self.store)
-                .certified(&ringkeeper_certificates::crypto_provider())
+                .load_certified_key(&ringkeeper_certificates::crypto_provider())
                 .map_err(|error| error.to_string())?;
             Ok(certificate_info(&certified.cert[0]).unwrap().subject)
         }
@@ -319,7 +319,7 @@ mod tests {
         for text in ["changeit", "changeit\n", "changeit\r\n", "\u{feff}changeit\r\n"] {
             fs::write(&path, text).unwrap();
             let store = Store { password: Password::File(path.clone()), ..fixture.store.clone() };
-            assert!(StoreReader(&store).identity().is_ok(), "{text:?}");
+            assert!(StoreReader(&store).load_identity().is_ok(), "{text:?}");
         }
     }
 

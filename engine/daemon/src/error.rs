@@ -85,7 +85,7 @@ impl ServerFailed {
             ServerFailed::WouldLeave { .. } => Status::Foreign,
             ServerFailed::Damaged { .. } => Status::Damaged,
             ServerFailed::Storage(error) => match error {
-                OpenError::Corrupt(_) | OpenError::Incomplete(_) | OpenError::Refused(_) => Status::Damaged,
+                OpenError::Corrupt(_) | OpenError::Incomplete(_) | OpenError::Rejected(_) => Status::Damaged,
                 OpenError::Version { .. } => Status::Newer,
                 OpenError::InUse(_) => Status::InUse,
                 OpenError::Config(_) => Status::Configuration,

@@ -26,10 +26,10 @@ const NO_PASSWORD: [u8; 16] = [0; 16];
 #[derive(Debug, Error)]
 pub(crate) enum InternalSessionError {
     /// The server rejected the request.
-    #[error("{what}: {}", .code.map_or_else(|| "request rejected".to_owned(), |code| format!("{code:?}")))]
+    #[error("{operation}: {}", .code.map_or_else(|| "request rejected".to_owned(), |code| format!("{code:?}")))]
     Rejected {
         /// Description of the request.
-        what: String,
+        operation: String,
         /// Error code; `None` if the number is unknown.
         code: Option<ErrorCode>,
     },
@@ -141,13 +141,13 @@ impl InternalSession {
         self.reply(|| "permanently stopping the service".to_owned())
     }
 
-    /// Waits for the reply to the oldest unanswered request. `what` describes it in the error if it was rejected.
-    pub(crate) fn reply(&mut self, what: impl FnOnce() -> String) -> Result<Reply, InternalSessionError> {
+    /// Waits for the reply to the oldest unanswered request. `operation` describes it in the error if it was rejected.
+    pub(crate) fn reply(&mut self, operation: impl FnOnce() -> String) -> Result<Reply, InternalSessionError> {
         let payload = self.read_payload()?;
         let (header, body) = ReplyHeader::decode(&payload).map_err(io::Error::other)?;
         match header.err {
             0 => Ok(Reply { zxid: header.zxid, body: body.to_vec() }),
-            err => Err(InternalSessionError::Rejected { what: what(), code: ErrorCode::from_wire(err) }),
+            err => Err(InternalSessionError::Rejected { operation: operation(), code: ErrorCode::from_wire(err) }),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Communicates with backups through the lock file of the data directory. Heartbeats in the file show a backup whether
+//! Communicates with backups through the lock file of the data directory. From its heartbeats a backup learns whether
 //! the server is current, and a backup locks the file to request a snapshot.
 //!
 //! A dedicated thread does this, because a write to a stalled disk blocks.

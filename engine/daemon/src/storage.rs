@@ -25,9 +25,9 @@ pub(crate) async fn recover(settings: StorageSettings, clock: Clock) -> Result<(
     storage_dirs.claim(&dirs)?;
     record_owner(&settings)?;
     let recover =
-        if storage_dirs.on_corruption == OnCorruption::Alone { recover_or_discard } else { recover_for_ensemble };
+        if storage_dirs.on_corruption == OnCorruption::Standalone { recover_or_discard } else { recover_for_ensemble };
     let (recovery, state) = recover(&dirs, &settings.log, &settings.snapshot, storage_dirs.on_corruption)?;
-    let log = Log::go_live(recovery, &log_disk, settings.driver, clock.now()).await?;
+    let log = Log::repair_and_start(recovery, &log_disk, settings.driver, clock.now()).await?;
     log_summary(&state, started_at);
     if settings.bootstrap && state.epochs.shared {
         warn!(
@@ -43,14 +43,14 @@ fn record_owner(settings: &StorageSettings) -> Result<(), OpenError> {
     let Some(owner) = &settings.owner else { return Ok(()) };
     for dir in [&settings.storage_dirs.data, &settings.storage_dirs.log] {
         let what = || format!("writing the owner file in {}", dir.display());
-        owner.record(dir).map_err(|source| OpenError::Io { what: what(), source })?;
+        owner.record(dir).map_err(|source| OpenError::Io { operation: what(), source })?;
     }
     Ok(())
 }
 
 fn log_summary(state: &Recovered, started_at: Instant) {
     let summary = &state.summary;
-    for corrupt in &summary.damaged_snapshots {
+    for corrupt in &summary.unusable_snapshots {
         error!("snapshot not usable: {corrupt}");
     }
     if let Some((file, offset)) = &summary.torn {

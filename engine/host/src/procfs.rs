@@ -1,7 +1,7 @@
 //! Reads the files of `/proc` and `/sys`. Tests substitute recorded files through [`Files`].
 //!
-//! Kernels and sandboxes differ in which files they show, so a file that cannot be read is not an error: its value is
-//! unknown.
+//! Kernels and sandboxes differ in which files they provide, so a file that cannot be read is not an error: its value
+//! is unknown.
 
 use std::fs;
 

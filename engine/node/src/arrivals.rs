@@ -29,7 +29,7 @@ pub(crate) struct ArrivalTracker {
     last_seen_in_socket: AtomicU64,
     /// The sockets of the links have been read since this arrival.
     read_through: AtomicU64,
-    /// The published tree shows the effects of all arrivals through this one.
+    /// The published tree includes the effects of all arrivals through this one.
     processed_through: AtomicU64,
 }
 

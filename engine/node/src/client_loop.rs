@@ -22,7 +22,7 @@ pub struct ClientLoop {
     index: u8,
     queues: Arc<Queues>,
     published_tree: PublishedTree,
-    /// Batch that was taken from the queue before the tree that shows it was published.
+    /// Batch that was taken from the queue before the tree that includes it was published.
     unpublished_batch: Option<VersionedBatch>,
     /// Batches that are being delivered; empty otherwise.
     batches: Vec<Arc<AppliedBatch>>,
@@ -75,7 +75,7 @@ impl ClientLoop {
         }
     }
 
-    /// Shows the replica that this loop is not hung.
+    /// Advances this loop's deadline, by which the replica detects a stall.
     pub(crate) fn record_progress(&mut self, now: Instant, clock: &dyn Clock) {
         self.stall_detector.begin_iteration(now, clock, &self.queues.deadlines[executor_of(self.index)]);
     }
@@ -84,7 +84,7 @@ impl ClientLoop {
     /// can decide.
     pub(crate) fn iterate(&mut self, now: Instant) {
         self.frontend.begin_iteration(now);
-        // The count is read before the tree, so that the tree shows the effects of all these arrivals.
+        // The count is read before the tree, so that the tree includes the effects of all these arrivals.
         let processed = self.queues.arrivals.processed();
         // If the replica is overdue, all reads are released.
         let released = if self.stall.is_overdue(processed) { u64::MAX } else { processed };
@@ -93,7 +93,7 @@ impl ClientLoop {
         frontend.release_reads(released, &tree);
         frontend.settle(&tree);
         drop(tree);
-        self.queues.set_behind_with_events(self.index, self.frontend.is_behind_with_events());
+        self.queues.report_event_backlog(self.index, self.frontend.is_behind_with_events());
         self.frontend.take_requests(&mut self.requests);
         if !self.requests.is_empty() {
             self.queues.send_to_replica(ToReplica::Requests(self.requests.split_off()));
@@ -101,9 +101,10 @@ impl ClientLoop {
         if self.frontend.has_held_reads() {
             self.queues.wake_when_processed(self.index, processed);
         }
-        let has_batches = self.queues.subscribe_to_all(self.index, self.frontend.is_woken_by_all_transactions());
-        // The replica may have published a batch before it could see the interests of this iteration, and so not have
-        // woken this loop. It will still see them for a batch that is not published yet.
+        self.queues.set_wake_on_any_transaction(self.index, self.frontend.is_woken_by_all_transactions());
+        let has_batches = self.queues.has_queued_batches(self.index);
+        // The replica may have published a batch before it could see the wake-up conditions of this iteration, and so
+        // not have woken this loop. It will still see them for a batch that is not published yet.
         let is_published = || self.published_tree.read().version() > tree_version;
         if self.frontend.follows_all_transactions()
             && (has_batches || self.unpublished_batch.is_some())
@@ -130,7 +131,7 @@ impl ClientLoop {
     }
 
     /// Checks at every tick whether the replica's loop is stalled.
-    pub(crate) fn watch_replica(&mut self, now: Instant) {
+    pub(crate) fn detect_replica_stall(&mut self, now: Instant) {
         let before = &self.stall;
         let iterations = self.queues.iterations.load(Ordering::Relaxed);
         let longer = before.duration + now.since(before.checked_at).min(MAX_STALL_PER_TICK);
@@ -147,7 +148,8 @@ impl ClientLoop {
         }
     }
 
-    /// Delivers the batches that the published tree shows to the frontend, and returns both frontend and tree.
+    /// Delivers the published batches to the frontend, and makes new reads wait for pending commits. Returns the
+    /// frontend and the matching tree.
     pub(crate) fn catch_up(&mut self) -> (&mut Frontend, TreeRef<'_>) {
         let ClientLoop { frontend, index, queues, published_tree, unpublished_batch, batches, stall, .. } = self;
         let arrived = queues.arrivals.latest();
@@ -158,10 +160,10 @@ impl ClientLoop {
         let tree_version = copy.version();
         let tree = TreeRef::Published(copy);
         while let Some(VersionedBatch { version, batch }) =
-            unpublished_batch.take().or_else(|| queues.next_batch(*index))
+            unpublished_batch.take().or_else(|| queues.pop_batch(*index))
         {
             if version > tree_version {
-                // The replica is between handing out and publishing; it wakes this executor after that, if need be.
+                // The replica has queued the batch, and is about to publish its tree. A wake-up follows if needed.
                 *unpublished_batch = Some(VersionedBatch { version, batch });
                 break;
             }
@@ -222,7 +224,7 @@ mod tests {
         let mut now = Instant(0);
         let mut closes_after = |ms: u64| {
             now = now.plus(Duration::from_millis(ms));
-            clients.watch_replica(now);
+            clients.detect_replica_stall(now);
             clients.frontend.next_output().is_some_and(|output| output.close)
         };
         assert!(!closes_after(60_000), "the whole process was paused");

@@ -43,7 +43,7 @@ impl ReplicaIo {
         ReplicaIoStats {
             replica: self.replica.measures().clone(),
             stages: self.timeline.stats().clone(),
-            log: self.log.as_ref().map(|log| log.measures().clone()).unwrap_or_default(),
+            log: self.log.as_ref().map(|log| log.metrics().clone()).unwrap_or_default(),
             role: RoleStats { leader_change: self.leader_change(), ..self.role_log.stats.clone() },
             snapshots: self.snapshot_times.clone(),
             snapshot_failures: self.snapshot_failures,
@@ -68,7 +68,7 @@ impl ReplicaIo {
         self.replica.reset_measures();
         self.timeline.reset_stats();
         if let Some(log) = &mut self.log {
-            log.reset_measures();
+            log.reset_metrics();
         }
         self.role_log.stats = RoleStats { began_at: self.role_log.stats.began_at, ..RoleStats::default() };
         self.learner_syncs = SyncCounts::default();

@@ -12,7 +12,7 @@ use ringkeeper_core::replica::Input;
 pub enum EventLoop {
     /// The replica and its clients (`client.cores=0`). The replica calls the frontend directly, and there is one copy
     /// of the tree.
-    Whole(ReplicaLoop, Frontend),
+    Combined(ReplicaLoop, Frontend),
     /// The replica; clients are on other executors.
     Replica(ReplicaLoop),
     /// Clients; the replica is on another executor.
@@ -28,7 +28,7 @@ impl EventLoop {
     pub fn iterate(&mut self, clock: &dyn Clock) -> Result<(), Halted> {
         let now = clock.now();
         match self {
-            EventLoop::Whole(replica, frontend) => {
+            EventLoop::Combined(replica, frontend) => {
                 frontend.begin_iteration(now);
                 frontend.settle(&replica.tree());
                 replica.iterate(now, clock, Some(frontend))
@@ -48,7 +48,7 @@ impl EventLoop {
     /// The log has failed, or an invariant is broken. The process must exit.
     pub fn end_iteration(&mut self, clock: &dyn Clock) -> Result<bool, Halted> {
         let due = match self {
-            EventLoop::Whole(replica, _) | EventLoop::Replica(replica) => replica.end_iteration(clock)?,
+            EventLoop::Combined(replica, _) | EventLoop::Replica(replica) => replica.end_iteration(clock)?,
             EventLoop::Clients(_) => false,
         };
         if let Some(frontend) = self.frontend() {
@@ -63,15 +63,15 @@ impl EventLoop {
             frontend.tick(now);
         }
         match self {
-            EventLoop::Whole(replica, _) | EventLoop::Replica(replica) => replica.io.inputs.push(Input::Tick),
-            EventLoop::Clients(clients) => clients.watch_replica(now),
+            EventLoop::Combined(replica, _) | EventLoop::Replica(replica) => replica.io.inputs.push(Input::Tick),
+            EventLoop::Clients(clients) => clients.detect_replica_stall(now),
         }
     }
 
     /// Returns the connections of this executor, if it has any.
     pub fn frontend(&mut self) -> Option<&mut Frontend> {
         match self {
-            EventLoop::Whole(_, frontend) => Some(frontend),
+            EventLoop::Combined(_, frontend) => Some(frontend),
             EventLoop::Replica(_) => None,
             EventLoop::Clients(clients) => Some(&mut clients.frontend),
         }
@@ -80,7 +80,7 @@ impl EventLoop {
     /// Returns the replica, if it is on this executor.
     pub fn replica(&mut self) -> Option<&mut ReplicaLoop> {
         match self {
-            EventLoop::Whole(replica, _) | EventLoop::Replica(replica) => Some(replica),
+            EventLoop::Combined(replica, _) | EventLoop::Replica(replica) => Some(replica),
             EventLoop::Clients(_) => None,
         }
     }
@@ -91,7 +91,7 @@ impl EventLoop {
     /// If this executor has no connections.
     pub fn prepare_reads(&mut self) -> (&mut Frontend, TreeRef<'_>) {
         match self {
-            EventLoop::Whole(replica, frontend) => (frontend, replica.tree()),
+            EventLoop::Combined(replica, frontend) => (frontend, replica.tree()),
             EventLoop::Clients(clients) => clients.catch_up(),
             EventLoop::Replica(_) => panic!("the replica's executor has no connections"),
         }
@@ -100,7 +100,7 @@ impl EventLoop {
     /// Takes the slow requests that this executor logs, with the stages of their transactions if those are remembered.
     pub fn take_slow(&mut self) -> Vec<(SlowRequest, Option<Stages>)> {
         match self {
-            EventLoop::Whole(replica, frontend) => replica.with_stages(frontend.take_slow()),
+            EventLoop::Combined(replica, frontend) => replica.with_stages(frontend.take_slow()),
             EventLoop::Replica(replica) => replica.take_slow(),
             EventLoop::Clients(_) => Vec::new(),
         }

@@ -49,7 +49,7 @@ pub struct LinkQueues {
 impl LinkQueues {
     /// Creates the queues. `wake_links` makes the links' executor run [`crate::LinkLoop::iterate`].
     pub fn new(executors: Arc<Queues>, wake_links: impl Fn() + Send + Sync + 'static) -> Arc<LinkQueues> {
-        assert!(executors.wake_links.set(Box::new(wake_links)).is_ok(), "a server has one executor for its links");
+        assert!(executors.links_waker.set(Box::new(wake_links)).is_ok(), "a server has one executor for its links");
         Arc::new(LinkQueues {
             commands: SegQueue::new(),
             inputs: SegQueue::new(),

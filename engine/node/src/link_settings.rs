@@ -11,7 +11,7 @@ use ringkeeper_core::zab::RoleChange;
 enum KnownMembers {
     /// This server has not followed any leader yet.
     None,
-    /// The ensemble goes by the servers' configurations.
+    /// The ensemble uses the static membership in the configuration files.
     Configured,
     /// The ensemble has agreed on them with this transaction.
     Agreed(Zxid),
@@ -69,6 +69,7 @@ impl ReplicaIo {
     /// Passes a changed membership to the links, except while this server catches up: it applies former memberships
     /// then, and would leave the present members for addresses that are out of date.
     pub(crate) fn update_link_members(&mut self) {
+        // The replicated membership was dropped, so the configured one applies again.
         if matches!(self.link_settings.members, Some(KnownMembers::Agreed(_))) && self.replica.membership().is_none() {
             self.link_settings.members = Some(KnownMembers::None);
             self.peers().use_configured_members();
@@ -79,13 +80,15 @@ impl ReplicaIo {
             None if is_looking => KnownMembers::None,
             None => KnownMembers::Configured,
         };
-        if self.link_settings.members == Some(members) || self.link_settings.members.is_some() && is_looking {
+        let may_be_catching_up = self.link_settings.members.is_some() && is_looking;
+        if self.link_settings.members == Some(members) || may_be_catching_up {
             return;
         }
         let is_first = self.link_settings.members.replace(members).is_none();
         let Some(peers) = &self.peers else { return };
-        // Its own data has these members, or it has followed a leader that goes by the configuration.
-        if members == KnownMembers::Configured || is_first && members != KnownMembers::None {
+        // This server is not joining if its stored data had a membership at startup, or if its leader uses the static
+        // one.
+        if members == KnownMembers::Configured || (is_first && members != KnownMembers::None) {
             peers.mark_as_member();
         }
         if let Some(members) = self.replica.members_to_link() {

@@ -1,5 +1,5 @@
 //! Takes a snapshot in slices between iterations: the tree preserves the state of one transaction while later ones
-//! change it, and a thread of the log writes it.
+//! change it, and a thread of the log writes it. [`verify_state`] checks the finished file, as it does received ones.
 
 use crate::{Clock, ReplicaIo};
 use ringkeeper_core::defect::inject_bug;
@@ -35,11 +35,11 @@ pub(crate) struct LocalSnapshot {
 /// Recomputes the digest of a snapshot, before anything is deleted for it.
 ///
 /// # Errors
-/// The file is corrupt, or its state is: then [`OpenError::Refused`].
+/// The file is corrupt, or its state is: then [`OpenError::Rejected`].
 pub fn verify_state(snapshot: &SnapshotReader) -> Result<(), OpenError> {
     let mut verifier = Verifier::default();
     snapshot.read(|bytes| verifier.feed(bytes).map_err(|error| error.to_string()))?;
-    verifier.finish().map_err(|error| OpenError::Refused(error.to_string()))
+    verifier.finish().map_err(|error| OpenError::Rejected(error.to_string()))
 }
 
 impl ReplicaIo {
@@ -102,7 +102,7 @@ impl ReplicaIo {
     pub(crate) fn begin_requested_snapshot(&mut self, tree: &mut Tree, copy: usize, clock: &dyn Clock) {
         if self.newest_snapshot() == Some(tree.last_zxid()) || self.replica.is_suspect() {
             self.is_snapshot_requested = false;
-        } else if !self.log().snapshot_under_way() && tree.snapshot_running().is_none() && self.install.is_none() {
+        } else if !self.log().is_snapshot_in_progress() && tree.snapshot_running().is_none() && self.install.is_none() {
             self.is_snapshot_requested = false;
             self.replica.snapshot_begun();
             self.begin_snapshot(tree, copy, clock);
@@ -114,15 +114,15 @@ impl ReplicaIo {
     pub(crate) fn continue_snapshot(&mut self, tree: &mut Tree, clock: &dyn Clock) {
         let Some(snapshot) = self.snapshot.as_mut().filter(|snapshot| !snapshot.is_tree_walked) else { return };
         let log = self.log.as_mut().expect("iterations end before the log is closed");
-        if !log.snapshot_wants_more() {
+        if !log.poll_snapshot_ready() {
             return;
         }
         let began_at = clock.now();
-        let mut bytes = log.snapshot_buffer();
+        let mut bytes = log.take_snapshot_buffer();
         let is_last = tree.snapshot_slice(snapshot.slice_nodes, &mut bytes);
         snapshot.record_slice(clock.now().since(began_at), bytes.len());
         snapshot.is_tree_walked = is_last;
-        log.snapshot_chunk(Chunk::State(bytes), is_last);
+        log.push_snapshot_chunk(Chunk::State(bytes), is_last);
     }
 
     /// Aborts the walk of a failed or cancelled snapshot, if it is on this copy of the tree.

@@ -65,7 +65,7 @@ impl ReplicaIo {
     /// segments, without the one in which the read would begin.
     pub(crate) fn is_log_too_long(&mut self, after: Zxid, tree: &Tree) -> bool {
         let always_read_bytes = ALWAYS_READ_BLOCKS * self.log().snapshot_config().block_bytes as u64;
-        self.can_take_snapshots() && self.log().bytes_behind(after) > always_read_bytes.max(tree.approximate_memory())
+        self.can_take_snapshots() && self.log().bytes_after(after) > always_read_bytes.max(tree.approximate_memory())
     }
 
     /// Passes the outcome of a read to the replica, and starts the learner's next read.
@@ -82,7 +82,7 @@ impl ReplicaIo {
             ReadOutcome::Diverged(before) => LogOutcome::Diverged(before),
             // Only durable transactions are requested, so if nothing follows, the log was reset.
             ReadOutcome::Gone | ReadOutcome::End => LogOutcome::Gone,
-            ReadOutcome::Damaged(damage) => {
+            ReadOutcome::Corrupt(damage) => {
                 let learner = read.learner.0;
                 tracing::error!(
                     learner, %damage,

@@ -54,7 +54,7 @@ impl ReplicaIo {
             Durability::Os => WRITE_BACK,
             _ => return self.report_unexplained_loss(lost, "log.durability does not allow a loss"),
         };
-        if log.bytes_behind(lost.after) > MAX_SEGMENTS * segment_bytes {
+        if log.bytes_after(lost.after) > MAX_SEGMENTS * segment_bytes {
             return self.report_unexplained_loss(lost, "they fill too many segments of the transaction log");
         }
         let reader = LogReader::with_fingerprint();
@@ -104,7 +104,7 @@ fn validate_loss(
 ) -> Result<Arc<FrameBatch>, String> {
     let batch = match outcome {
         ReadOutcome::Frames(batch) => batch,
-        ReadOutcome::Damaged(corruption) => return Err(format!("they cannot be read: {corruption}")),
+        ReadOutcome::Corrupt(corruption) => return Err(format!("they cannot be read: {corruption}")),
         ReadOutcome::Diverged(_) => return Err("this server lacks the leader's transaction before them".to_owned()),
         ReadOutcome::End | ReadOutcome::Gone => return Err("they are not in this server's transaction log".to_owned()),
     };

@@ -33,5 +33,5 @@ pub(crate) fn reset(disk: &dyn Disk) {
 /// Converts the error into an I/O error, which is not treated as corruption.
 pub(crate) fn to_transient(error: &OpenError) -> OpenError {
     let source = io::Error::other("no data was discarded, because the error may be transient");
-    OpenError::Io { what: format!("cannot read stored data: {error}"), source }
+    OpenError::Io { operation: format!("cannot read stored data: {error}"), source }
 }

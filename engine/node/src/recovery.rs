@@ -16,7 +16,7 @@ pub enum OnCorruption {
     /// The server does not start.
     Refuse,
     /// The server has no other voters: it does not start either, unless everything that its state needs is there.
-    Alone,
+    Standalone,
     /// The server discards corrupt data, and all that depends on it, to get it from the other voters.
     Discard,
 }
@@ -37,7 +37,7 @@ pub fn recover_or_discard(
     on_corruption: OnCorruption,
 ) -> Result<(Recovery, Recovered), OpenError> {
     finish_discard(dirs)?;
-    let open = if on_corruption == OnCorruption::Alone { Recovery::open_alone } else { Recovery::open };
+    let open = if on_corruption == OnCorruption::Standalone { Recovery::open_standalone } else { Recovery::open };
     let mut previous_finding = None;
     let mut attempt = 0;
     loop {
@@ -121,8 +121,9 @@ pub fn recover_for_ensemble(
 /// [`OpenError::Incomplete`] if not.
 fn accept_loss(recovery: Recovery, recovered: &Recovered, on_corruption: OnCorruption) -> Result<(), OpenError> {
     let loss = recovered.summary.loss.as_ref().expect("something is lost");
+    // A standalone server has no peer from which it could fetch a removed part of its log.
     let was_removed = loss.log.as_ref().is_some_and(|log| log.removed.is_some());
-    if on_corruption == OnCorruption::Refuse || on_corruption == OnCorruption::Alone && was_removed {
+    if on_corruption == OnCorruption::Refuse || on_corruption == OnCorruption::Standalone && was_removed {
         return Err(OpenError::Incomplete(loss.to_string()));
     }
     let loss = loss.to_string();
@@ -143,7 +144,7 @@ fn accept_loss(recovery: Recovery, recovered: &Recovered, on_corruption: OnCorru
 fn discard_everything(dirs: &Dirs, corruption: OpenError) -> Result<(), OpenError> {
     match start_over(dirs) {
         Ok(_) => Ok(()),
-        Err(OpenError::Refused(_)) => Err(corruption),
+        Err(OpenError::Rejected(_)) => Err(corruption),
         Err(error) => Err(error),
     }
 }
@@ -153,7 +154,7 @@ fn discard_corrupt_tail(recovery: Recovery) -> Result<bool, OpenError> {
     let Some(good_through) = recovery.corrupt_range().map(|range| range.good_through) else { return Ok(false) };
     match recovery.discard_after(good_through) {
         Ok(_) => Ok(true),
-        Err(OpenError::Refused(reason)) => {
+        Err(OpenError::Rejected(reason)) => {
             tracing::warn!(why = reason, "cannot keep the data that precedes the corruption");
             Ok(false)
         }
@@ -256,7 +257,7 @@ mod tests {
                     failed += 1;
                 }
             }
-            if disk.faults_struck() == 0 {
+            if disk.faults_triggered() == 0 {
                 break;
             }
             disk.heal();

@@ -47,7 +47,7 @@ pub struct ReplicaIo {
     pub(crate) timeline: Timeline,
     pub(crate) snapshot_times: Histogram,
     pub(crate) snapshot_failures: u64,
-    /// A snapshot was requested, and is not begun yet.
+    /// A snapshot was requested, and has not started yet.
     pub(crate) is_snapshot_requested: bool,
     /// Makes another iteration due at once: the log has just requested a snapshot, and writes may be waiting for it.
     needs_iteration: bool,
@@ -116,7 +116,7 @@ impl ReplicaIo {
         self.log.as_mut().expect("iterations end before the log is closed")
     }
 
-    /// Last transaction that this server's own disk has.
+    /// Returns the last transaction that is durable on the local disk.
     pub fn durable(&self) -> Zxid {
         self.log.as_ref().map_or(Zxid::ZERO, Log::durable)
     }
@@ -175,7 +175,7 @@ impl ReplicaIo {
                 self.timeline.record_durable(now, through);
                 self.inputs.push(Input::LogDurable { through, generation });
             }
-            LogEvent::Room(room) => self.inputs.push(Input::LogRoom(room)),
+            LogEvent::SpaceAvailable(room) => self.inputs.push(Input::LogRoom(room)),
             LogEvent::SpaceLow(is_low) => self.inputs.push(Input::LogSpaceLow(is_low)),
             LogEvent::EpochsSaved(epochs) => self.inputs.push(Input::EpochsSaved(epochs)),
             LogEvent::SnapshotNeeded => {
@@ -216,18 +216,19 @@ impl ReplicaIo {
         let has_tick = self.inputs.iter().any(|input| matches!(input, Input::Tick));
         self.replica.step(now, wall, tree.reborrow(), &mut self.inbox, &mut self.inputs, clients, &mut self.effects);
         if has_tick {
-            self.slowness.watch_log(self.replica.log_lag());
+            self.slowness.observe_log_lag(self.replica.log_lag());
             self.update_snapshot_peers();
         }
         if self.peers.is_some() {
             let link_errors = || self.peers.as_ref().map_or_else(Vec::new, |peers| peers.contradictions());
-            self.role_log.watch_role(now, tree.last_zxid(), &self.replica, link_errors);
+            self.role_log.observe_role(now, tree.last_zxid(), &self.replica, link_errors);
             self.update_link_members();
             self.update_relocation();
         }
     }
 
-    /// Carries out the step's effects. `copy` is the index of the copy of the tree that is lent, if that is writable.
+    /// Carries out the step's effects, advances snapshots and installs, and flushes the links. `copy` is the index of
+    /// the copy of the tree that is lent, if that is writable.
     ///
     /// # Errors
     /// The replica has found an invariant broken, or the log cannot be truncated.
@@ -283,8 +284,8 @@ impl ReplicaIo {
         self.continue_install()?;
         self.store_epoch_starts();
         self.log_progress();
-        // Everything that the tree shows is committed, and the log's next writes record that.
-        self.log().committed(tree.last_zxid());
+        // Everything that was applied to the tree is committed, and the log's next writes record that.
+        self.log().set_committed(tree.last_zxid());
         self.log().set_state_bytes(tree.approximate_snapshot_size());
         if let Some(peers) = &self.peers {
             peers.flush();
@@ -346,7 +347,7 @@ impl ReplicaIo {
     fn truncate(&mut self, to: Zxid) -> Result<(), Halted> {
         self.timeline.truncate(to);
         tracing::warn!(%to, "truncating the transaction log: later transactions were never committed");
-        self.log().cut_back(to).map_err(|error| Halted(format!("cannot truncate the transaction log to {to}: {error}")))
+        self.log().truncate(to).map_err(|error| Halted(format!("cannot truncate the transaction log to {to}: {error}")))
     }
 
     /// Returns true if another iteration is due at once.

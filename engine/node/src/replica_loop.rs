@@ -88,7 +88,7 @@ impl ReplicaLoop {
         let tracker = &self.queues.arrivals;
         // Links without an executor of their own are read here.
         if let Some(through) = tracker.pending_link_read()
-            && self.queues.wake_links.get().is_none()
+            && self.queues.links_waker.get().is_none()
         {
             if let Some(peers) = &self.io.peers {
                 peers.receive_now();
@@ -98,7 +98,7 @@ impl ReplicaLoop {
         // The count is read first, so that the input taken below includes all counted arrivals.
         let taken_through = tracker.available();
         self.io.take_messages();
-        self.check_progress(now, clock);
+        self.report_stall_changes(now, clock);
         self.io.poll_log(now)?;
         if let Some(frontend) = clients {
             frontend.take_requests(&mut self.io.inbox);
@@ -125,16 +125,17 @@ impl ReplicaLoop {
             self.continue_snapshot(clock)?;
         }
         let mut outbox = std::mem::take(&mut self.outbox);
-        outbox.is_behind_with_events = self.queues.is_any_behind_with_events();
+        outbox.is_behind_with_events = self.queues.has_any_event_backlog();
         let written = self.step(now, clock, &mut outbox)?;
         self.distribute(&mut outbox, written);
         self.outbox = outbox;
-        // A reader that never leaves can keep the replica from its steps. The other client loops must notice that.
+        // A reader that never releases the tree can keep the replica from its steps. The other client loops must notice
+        // that.
         if !self.awaits_readers || !self.io.needs_writable_tree() {
             self.queues.iterations.fetch_add(1, Ordering::Relaxed);
         }
         if !self.awaits_readers {
-            self.queues.set_processed(taken_through);
+            self.queues.notify_processed(taken_through);
         }
         Ok(())
     }
@@ -142,7 +143,7 @@ impl ReplicaLoop {
     /// Notifies the replica when a loop of this server begins to stall, and when all have recovered. A client loop
     /// counts too: it may hold the copy of the tree that must be written next, and its queue of batches grows
     /// meanwhile.
-    fn check_progress(&mut self, now: Instant, clock: &dyn Clock) {
+    fn report_stall_changes(&mut self, now: Instant, clock: &dyn Clock) {
         self.stall_detector.begin_iteration(now, clock, &self.queues.deadlines[REPLICA]);
         let stalling = self.queues.deadlines.iter().position(|deadline| deadline.has_passed(now));
         if stalling.is_some() == self.is_stalling {
@@ -160,7 +161,7 @@ impl ReplicaLoop {
     }
 
     fn take_requests(&mut self) {
-        while let Some(message) = self.queues.next_for_replica() {
+        while let Some(message) = self.queues.pop_for_replica() {
             match message {
                 ToReplica::Requests(mut requests) => self.io.inbox.append(&mut requests),
                 ToReplica::Slow(mut requests) => self.slow_requests.append(&mut requests),
@@ -172,10 +173,10 @@ impl ReplicaLoop {
     /// one. A step that needs to write is then postponed.
     fn step(&mut self, now: Instant, clock: &dyn Clock, clients: &mut impl ClientSink) -> Result<TreeChanges, Halted> {
         let mut written = None;
-        // As on one thread, a leader applies one transaction for each iteration of a client loop that is behind with
-        // its events.
+        // As on one thread, a leader applies one transaction for each iteration of a client loop that has a backlog of
+        // watch events.
         let awaits_client_loop =
-            self.io.replica.leads() && self.queues.has_batch_for_lagging_loop() && !self.io.needs_writable_tree();
+            self.io.replica.leads() && self.queues.has_batch_for_backlogged_loop() && !self.io.needs_writable_tree();
         if !awaits_client_loop && let Some((mut tree, copy)) = self.trees.write()? {
             let twin = self.io.take_next_tree().and_then(|NewTree { tree: new, twin }| {
                 self.io.discard_tree(std::mem::replace(&mut *tree, new));
@@ -230,6 +231,7 @@ impl ReplicaLoop {
     /// Takes the next slice of the running snapshot.
     fn continue_snapshot(&mut self, clock: &dyn Clock) -> Result<(), Halted> {
         let walked = self.io.walked_copy();
+        // The slice stays overdue unless its copy of the tree is free now.
         self.is_slice_overdue = walked.is_some();
         if self.is_slice_overdue
             && let Some((mut tree, _)) = self.trees.write_copy(walked)?

@@ -74,7 +74,7 @@ impl Default for RoleLog {
 impl RoleLog {
     /// Logs a change of this server's role and, if it stays without a leader, the reason. `link_errors` returns the
     /// recent handshake failures, which may be that reason.
-    pub(crate) fn watch_role(
+    pub(crate) fn observe_role(
         &mut self,
         now: Instant,
         last: Zxid,

@@ -1,4 +1,4 @@
-//! Warns the operator of a slow disk and of unreliable links. Consensus tolerates both, so no change of roles shows
+//! Warns the operator of a slow disk and of unreliable links. Consensus tolerates both, so no change of roles reveals
 //! them.
 
 use crate::ReplicaIo;
@@ -16,8 +16,8 @@ pub(crate) struct Slowness {
 }
 
 impl Slowness {
-    /// Logs the beginning of a stall. The log itself reports a slow write only when that has ended.
-    pub(crate) fn watch_log(&mut self, lag: Duration) {
+    /// Warns when a stall begins. The transaction log reports a slow write only when that has ended.
+    pub(crate) fn observe_log_lag(&mut self, lag: Duration) {
         let was_slow = std::mem::replace(&mut self.is_log_slow, lag >= SLOW_LOG_THRESHOLD);
         if self.is_log_slow && !was_slow {
             tracing::warn!("{}", slow_log_warning(lag));

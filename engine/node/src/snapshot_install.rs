@@ -224,14 +224,14 @@ impl ReplicaIo {
                     *is_writing = log.begin_snapshot(install.head, Origin::Installed).is_ok();
                 }
                 while *is_writing
-                    && log.snapshot_wants_more()
+                    && log.poll_snapshot_ready()
                     && let Some(SnapshotChunk { bytes, last, file_bytes }) = chunks
                         .pop_front_if(|chunk| install.early_load.as_ref().is_none_or(|load| load.offer(&chunk.bytes)))
                 {
                     install.bytes_done += bytes.len() as u64;
                     self.inputs.push(Input::SnapshotChunkStored { bytes: bytes.len() as u64 });
                     let chunk = if file_bytes.is_some() { Chunk::Stored(bytes) } else { Chunk::State(bytes.to_vec()) };
-                    log.snapshot_chunk(chunk, last);
+                    log.push_snapshot_chunk(chunk, last);
                     if last {
                         install.verifies_until =
                             self.now.plus(Duration::from_millis(install.bytes_done / MIN_VERIFIED_BYTES_PER_MS));

@@ -150,7 +150,8 @@ impl ReplicaIo {
         }
     }
 
-    /// Continues all transfers. Returns true if the replica has something to send.
+    /// Continues all transfers, and updates how much of the log is retained for learners. Returns true if the replica
+    /// has something to send.
     pub(crate) fn continue_sending(&mut self, tree: &Tree) -> bool {
         self.begin_transfers(tree);
         let has_sent = self.send_read_chunk();
@@ -158,7 +159,7 @@ impl ReplicaIo {
         let max_kept_bytes = MAX_RETAINED_LOG_BYTES.max(2 * tree.approximate_memory());
         let needed = self.senders.transfers().map(|transfer| transfer.zxid).chain(self.replica.log_needed_after());
         let log = self.log.as_mut().expect("iterations end before the log is closed");
-        log.keep_after(needed.filter(|after| log.has_room() && log.bytes_behind(*after) <= max_kept_bytes).min());
+        log.keep_after(needed.filter(|after| log.has_space() && log.bytes_after(*after) <= max_kept_bytes).min());
         has_sent
     }
 
@@ -234,7 +235,7 @@ impl ReplicaIo {
         };
         let learner = transfer.to.0;
         // A job that could not be started counts as a transient I/O error.
-        let not_run = |what| OpenError::Io { what, source: io::ErrorKind::WouldBlock.into() };
+        let not_run = |operation| OpenError::Io { operation, source: io::ErrorKind::WouldBlock.into() };
         let ChunkRead { head, blocks, chunk } = match result.map_err(not_run).flatten() {
             Ok(read) => read,
             Err(error) => {

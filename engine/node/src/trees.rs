@@ -88,7 +88,11 @@ impl NewTree {
 
 impl Trees {
     pub(crate) fn new(tree: Tree, queues: &Arc<Queues>) -> Trees {
-        if queues.client_loops() > 0 { Trees::Two(Publisher::new(tree, Arc::clone(queues))) } else { Trees::One(tree) }
+        if queues.client_loop_count() > 0 {
+            Trees::Two(Publisher::new(tree, Arc::clone(queues)))
+        } else {
+            Trees::One(tree)
+        }
     }
 
     pub(crate) fn copies(&self) -> usize {

@@ -125,7 +125,7 @@ impl Timeline {
         self.new_batches > 0 || self.batches.get(self.applied_batches).is_some_and(|batch| batch.last <= applied)
     }
 
-    /// Notes that the step that began at `now` has ended at `end`; the tree shows everything through `applied`.
+    /// Notes that the step that began at `now` has ended at `end`; the tree includes everything through `applied`.
     /// `is_leader`: the batches appended in the step were proposed here.
     pub(crate) fn end_step(&mut self, now: Instant, end: Instant, applied: Zxid, is_leader: bool) {
         let at = self.batches.len() - self.new_batches;

@@ -1,4 +1,4 @@
-//! A server's data and log directories.
+//! A server's data and log directories: their paths, and the ID that new ones get.
 
 use std::hash::BuildHasher;
 use std::hash::RandomState;
@@ -29,7 +29,7 @@ impl Directories {
     }
 
     /// Returns true if one of the directories is at or below a path. One may be inside the other.
-    pub fn is_below(&self, path: &Path) -> bool {
+    pub fn has_dir_within(&self, path: &Path) -> bool {
         self.each().any(|dir| dir.starts_with(path))
     }
 

@@ -21,6 +21,6 @@ pub use all_cores::AllCores;
 pub use async_fd::AsyncFd;
 pub use executor::{Executor, ExecutorError, set_busy_poll};
 pub use placement::{allowed_cpus, pin, spawn_thread};
-pub use probe::{MEMLOCK_BYTES, Unavailable, probe, probe_ring};
+pub use probe::{MEMLOCK_BYTES, Unavailable, prepare_glommio, probe_ring};
 pub use runtime::Runtime;
 pub use task::{Task, sleep, spawn_local, yield_now, yield_to_io};

@@ -17,7 +17,7 @@ pub const MEMLOCK_BYTES: u64 = 512 << 10;
 pub enum Unavailable {
     /// The kernel, or the sandbox that the process is in, denies it.
     #[error("the kernel denies access to io_uring ({0})")]
-    Refused(io::Error),
+    Denied(io::Error),
     /// The kernel's io_uring lacks operations that are needed; 5.8 has them.
     #[error("the kernel's io_uring is too old: it lacks {0}")]
     TooOld(&'static str),
@@ -59,25 +59,25 @@ const OPERATIONS: [(u8, &str); 24] = [
 /// Returns an error if no ring can write and sync files. glommio needs more.
 pub fn probe_ring() -> Result<(), Unavailable> {
     check_setup_is_not_fatal()?;
-    let mut ring = IoUring::new(1).map_err(Unavailable::Refused)?;
+    let mut ring = IoUring::new(1).map_err(Unavailable::Denied)?;
     check_operations(&ring, &[(opcode::Fsync::CODE, "IORING_OP_FSYNC"), (opcode::Write::CODE, "IORING_OP_WRITE")])?;
-    complete_nop(&mut ring).map_err(Unavailable::Refused)
+    complete_nop(&mut ring).map_err(Unavailable::Denied)
 }
 
 /// Returns an error if this number of executors cannot run on glommio. Raises the soft limit on locked memory if
 /// glommio needs that.
-pub fn probe(executors: usize) -> Result<(), Unavailable> {
+pub fn prepare_glommio(executors: usize) -> Result<(), Unavailable> {
     check_setup_is_not_fatal()?;
     // This comes first: if io_uring is denied altogether, raising a limit would not help.
-    let mut ring = IoUring::new(RING_DEPTH).map_err(Unavailable::Refused)?;
+    let mut ring = IoUring::new(RING_DEPTH).map_err(Unavailable::Denied)?;
     ensure_memlock_limit()?;
     check_operations(&ring, &OPERATIONS)?;
     // `io_uring_setup` alone proves little: a sandbox may deny the other calls.
-    complete_nop(&mut ring).map_err(Unavailable::Refused)?;
+    complete_nop(&mut ring).map_err(Unavailable::Denied)?;
     // Before Linux 5.12 rings count as locked memory: all of them have to fit.
     let rings = (1..executors * EXECUTOR_RINGS).map(|_| IoUring::new(RING_DEPTH));
     let rings: io::Result<Vec<IoUring>> = rings.collect();
-    rings.map(drop).map_err(Unavailable::Refused)
+    rings.map(drop).map_err(Unavailable::Denied)
 }
 
 fn check_operations(ring: &IoUring, needed: &[(u8, &'static str)]) -> Result<(), Unavailable> {
@@ -85,7 +85,7 @@ fn check_operations(ring: &IoUring, needed: &[(u8, &'static str)]) -> Result<(),
     // Kernels before 5.6 do not have this call.
     ring.submitter().register_probe(&mut probe).map_err(|error| match error.raw_os_error() {
         Some(libc::EINVAL) => Unavailable::TooOld("IORING_REGISTER_PROBE"),
-        _ => Unavailable::Refused(error),
+        _ => Unavailable::Denied(error),
     })?;
     let missing = needed.iter().find(|(code, _)| !probe.is_supported(*code));
     missing.map_or(Ok(()), |(_, name)| Err(Unavailable::TooOld(name)))
@@ -124,7 +124,7 @@ fn check_setup_is_not_fatal() -> Result<(), Unavailable> {
     static SURVIVED: OnceLock<bool> = OnceLock::new();
     match SURVIVED.get_or_init(child_survives) {
         true => Ok(()),
-        false => Err(Unavailable::Refused(io::Error::other("a process that uses it is killed"))),
+        false => Err(Unavailable::Denied(io::Error::other("a process that uses it is killed"))),
     }
 }
 

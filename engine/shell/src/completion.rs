@@ -15,7 +15,7 @@ pub(crate) struct Completion {
 
 impl Completion {
     /// Returns the names of a znode's children. An error, as for a mistyped path, means that there are no completions.
-    fn children(&self, parent: &str) -> Vec<String> {
+    fn fetch_children(&self, parent: &str) -> Vec<String> {
         let session = self.session.borrow();
         // Completion must not wait for a connection.
         let client = session.as_ref().filter(|client| client.state().is_connected());
@@ -27,7 +27,7 @@ impl Completer for Completion {
     type Candidate = Pair;
 
     fn complete(&self, line: &str, at: usize, _: &Context<'_>) -> rustyline::Result<(usize, Vec<Pair>)> {
-        let (start, words) = completions(&line[..at], |parent| self.children(parent));
+        let (start, words) = completions(&line[..at], |parent| self.fetch_children(parent));
         Ok((start, to_candidates(words)))
     }
 }

@@ -22,7 +22,7 @@ pub(crate) fn client_config(config: &str) -> ClientConfig {
         } else if let Some(id) = id_of::<u64>(key)
             && let Some(client) = RawLine::split(value).client
         {
-            // A port alone means every address of that host.
+            // A port without a host means every address of that server.
             let client = if client.contains(':') { client.to_owned() } else { format!("0.0.0.0:{client}") };
             clients.insert(id, client);
         }

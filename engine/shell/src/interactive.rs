@@ -34,7 +34,7 @@ pub(crate) fn run(shell: &mut Shell) -> u8 {
         shell.screen.print_failure(&failure);
         return failure.status;
     }
-    shell.try_connect();
+    shell.await_first_connection_attempt();
     println!("`help` lists the commands, Tab completes commands and paths, Ctrl-D exits.");
     let file = prepare_history_file();
     if let Some(file) = &file {

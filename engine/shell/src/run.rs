@@ -38,7 +38,7 @@ fn run_noninteractive(settings: &Settings, welcome: &str, commands: impl FnOnce(
     let mut shell = Shell::new(settings);
     let zkcli = settings.format == Format::ZkCli;
     if zkcli {
-        // If the output has no reader, the first result will show it.
+        // If the output has no reader, printing the first result detects that.
         let _ = shell.screen.print(format!("Connecting to {}\n{welcome}", settings.servers).as_bytes());
     }
     if let Err(failure) = shell.connect() {
@@ -64,7 +64,7 @@ fn run_script(shell: &mut Shell, lines: Box<dyn BufRead>) -> u8 {
         }
     };
     if zkcli {
-        shell.try_connect();
+        shell.await_first_connection_attempt();
         let _ = shell.screen.print(b"JLine support is enabled\n");
     }
     let mut status = 0;

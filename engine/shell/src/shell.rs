@@ -1,4 +1,4 @@
-//! Dispatches the commands of one shell. Those that need a server go to [`execute`].
+//! A running shell: its session, and the dispatch of its commands. Those that need a server go to [`execute`].
 
 use crate::command::Command;
 use crate::failure::Failure;
@@ -18,7 +18,7 @@ use std::time::Duration;
 /// Longest time that a command waits for a server, unless a longer one is requested.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The present session, shared with the completion of paths.
+/// The current session, shared with the completion of paths.
 pub(crate) type SharedSession = Rc<RefCell<Option<Client>>>;
 
 /// What the shell does after a command.
@@ -97,7 +97,7 @@ impl Shell {
     }
 
     /// Tries all servers once, so that the first prompt shows whether there is a connection.
-    pub(crate) fn try_connect(&self) {
+    pub(crate) fn await_first_connection_attempt(&self) {
         if let Some(client) = &*self.session.borrow() {
             // If there is none, the first command reports it.
             let _ = client.wait_connected(Duration::ZERO).and_then(|()| self.authenticate(client));
@@ -150,6 +150,7 @@ impl Shell {
         status
     }
 
+    /// Parses a command, and prints a notice if it uses deprecated syntax or a flag without effect.
     fn parse_command(&self, words: &[String]) -> Result<Command, Failure> {
         let zkcli = self.settings.format == Format::ZkCli;
         let extra = if zkcli { ExtraArguments::Ignore } else { ExtraArguments::Reject };
@@ -170,7 +171,7 @@ impl Shell {
         let needs_no_server = matches!(command, Command::Quit | Command::Close | Command::RemoveWatches { .. });
         if self.settings.format == Format::ZkCli && needs_no_server {
             // These commands do not wait for a server here, but the event of the connection is part of the output.
-            self.try_connect();
+            self.await_first_connection_attempt();
         }
         match command {
             Command::Quit => {
@@ -228,7 +229,7 @@ impl Shell {
         }
     }
 
-    /// Leaves as zkCli.sh does at the end of a script: ephemeral nodes stay until their session times out, so that the
+    /// Abandons the session as zkCli.sh does after a script: ephemeral znodes stay until it times out, so that the
     /// next script finds them.
     pub(crate) fn detach_session(&self) {
         self.print_watches.store(false, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! Splits a line into words, as `zkCli.sh` does.
+//! Splits a line into words as `zkCli.sh` does, and quotes words for that syntax.
 //!
 //! A word ends at whitespace. Quotes inside it are literal, so JSON needs no escaping. A word that begins with a single
 //! or double quote ends at the next quote of the same kind. There are no escape sequences.

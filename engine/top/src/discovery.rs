@@ -13,7 +13,7 @@ use crate::sample;
 use ringkeeper_client::{HostList, Tls, address_name};
 use ringkeeper_protocol::text::MemberIds;
 use server_entries::{client_addresses_by_id, entries};
-use session::{id_by_session, is_denial, read_config};
+use session::{fetch_id_by_session, is_denial, read_config};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -101,7 +101,7 @@ impl Discovery {
         let is_alias =
             |name: &str| !members.is_empty() && !members.values().any(|address| is_same_address(name, address));
         let aliases = named.iter_mut().filter(|(name, id)| id.is_none() && is_alias(name));
-        in_parallel(aliases, |(name, id)| *id = id_by_session(name, credentials));
+        in_parallel(aliases, |(name, id)| *id = fetch_id_by_session(name, credentials));
     }
 
     /// Sets the members from a configuration, which the server on `port` has reported.
@@ -147,8 +147,8 @@ impl Discovery {
     }
 }
 
-/// Returns the ID of the server at an address, if it allows the four-letter word `conf`.
-pub fn id_in_conf(server: &str, tls: Option<&Tls>, timeout: Duration) -> Option<u64> {
+/// Queries a server for its ID. Returns `None` if it does not respond to the four-letter word `conf`.
+pub fn fetch_server_id(server: &str, tls: Option<&Tls>, timeout: Duration) -> Option<u64> {
     parse_server_id(&sample::send_command(server, tls, "conf", timeout).ok()?)
 }
 

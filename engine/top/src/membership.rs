@@ -1,7 +1,7 @@
 //! Polls every member of an ensemble, whichever servers were named. For a member without a usable address, the state
 //! comes from the leader's report.
 
-use crate::discovery::{Discovery, Target, id_in_conf};
+use crate::discovery::{Discovery, Target, fetch_server_id};
 use crate::model::PollResult;
 use crate::parallel::in_parallel;
 use crate::sample::{self, Sample};
@@ -46,7 +46,10 @@ fn poll(target: &Target, mut tls: Option<&Tls>, timeout: Duration) -> PollResult
         tls = None;
         result = sample::poll(&target.address, tls, timeout);
     }
-    match result.sample().and_then(|sample| reported_id(sample).or_else(|| id_in_conf(&target.address, tls, timeout))) {
+    match result
+        .sample()
+        .and_then(|sample| reported_id(sample).or_else(|| fetch_server_id(&target.address, tls, timeout)))
+    {
         Some(other) if other != id && result.role() != Some("standalone") => {
             PollResult::Unreachable(format!("this address belongs to server {other}, not server {id}"))
         }
@@ -87,6 +90,7 @@ fn complete_from_follower_counts(
     discovery: &Discovery,
 ) -> Vec<(String, PollResult)> {
     let mut counts = polled.iter().filter_map(|(_, result)| result.sample()?.followers);
+    // The counts exclude the leader itself.
     let all_follow = counts
         .any(|count| count.synced + 1 == discovery.voters as u64 && count.learners + 1 == discovery.ids.len() as u64);
     let listed: Option<Vec<u64>> = polled.iter().map(|(target, _)| target.id).collect();

@@ -32,7 +32,7 @@ struct Server {
     /// The latest result, with its time since the view was started.
     last: Option<(Duration, PollResult)>,
     /// The result before `last`, if it was a sample. Rates are computed from the two.
-    before: Option<(Duration, Sample)>,
+    previous: Option<(Duration, Sample)>,
     /// True if it is no longer a member. The entry stays, because the pollers refer to servers by index.
     removed: bool,
 }
@@ -122,7 +122,7 @@ impl Model {
     /// Stores a poll result; `at` is the time since the view was started.
     pub fn record(&mut self, server: usize, at: Duration, result: PollResult) {
         let Some(server) = self.servers.get_mut(server) else { return };
-        server.before = match server.last.take() {
+        server.previous = match server.last.take() {
             Some((at, PollResult::Serving(sample))) => Some((at, *sample)),
             _ => None,
         };
@@ -206,17 +206,17 @@ impl Server {
 
     /// Transactions per second, by zxids of the same epoch.
     fn transactions(&self) -> Option<f64> {
-        let before = self.before.as_ref()?.1.zxid?;
+        let previous = self.previous.as_ref()?.1.zxid?;
         let now = self.zxid()?;
-        if epoch(before) == epoch(now) { self.rate(|sample| sample.zxid.map(counter)) } else { None }
+        if epoch(previous) == epoch(now) { self.rate(|sample| sample.zxid.map(counter)) } else { None }
     }
 
     /// Returns the growth of a counter per second; `None` without two samples, or if the counter has shrunk: it was
     /// reset.
     fn rate(&self, counter: impl Fn(&Sample) -> Option<u64>) -> Option<f64> {
-        let (Some((now, _)), Some((then, before))) = (&self.last, &self.before) else { return None };
-        let increase = counter(self.sample()?)?.checked_sub(counter(before)?)?;
-        let seconds = now.saturating_sub(*then).as_secs_f64();
+        let (Some((now, _)), Some((previous_at, previous))) = (&self.last, &self.previous) else { return None };
+        let increase = counter(self.sample()?)?.checked_sub(counter(previous)?)?;
+        let seconds = now.saturating_sub(*previous_at).as_secs_f64();
         (seconds > 0.0).then(|| increase as f64 / seconds)
     }
 

@@ -39,6 +39,7 @@ pub(crate) fn headlines(summary: &Summary) -> [String; 2] {
 pub(crate) fn text(model: &Model) -> String {
     let rows = model.rows();
     let mut text = headlines(&model.summary()).join("\n") + "\n";
+    // The first line has the titles, and so belongs to no row.
     for (at, cells) in columns::table(&rows, None).iter().enumerate() {
         text += &(columns::line(cells, at.checked_sub(1).and_then(|at| rows.get(at))) + "\n");
     }

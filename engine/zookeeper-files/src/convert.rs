@@ -40,7 +40,7 @@ pub fn into_tree(mut source: DataTree) -> Result<(Tree, Repairs), FileError> {
     source.sessions.keys().try_for_each(|session| check_session_id(*session))?;
     let mut repairs = Repairs { orphans: drop_orphans(&mut source), ..Repairs::default() };
     add_system_nodes(&mut source);
-    count_quotas(&mut source);
+    update_quota_usage(&mut source);
     let tree = build(&source, &mut repairs)?;
     Ok((tree, repairs))
 }
@@ -62,10 +62,10 @@ fn drop_orphans(source: &mut DataTree) -> Vec<String> {
 pub(crate) fn add_system_nodes(source: &mut DataTree) {
     for path in ["/zookeeper", QUOTA, "/zookeeper/config"] {
         if !source.nodes.contains_key(path) {
-            let config = path.ends_with("/config");
+            let is_config = path.ends_with("/config");
             let read_only = [Acl::new(perms::READ, "world", "anyone")];
-            let acl = source.acls.intern(config.then_some(&read_only));
-            let stat = Stat { aversion: if config { -1 } else { 0 }, ..Stat::default() };
+            let acl = source.acls.intern(is_config.then_some(&read_only));
+            let stat = Stat { aversion: if is_config { -1 } else { 0 }, ..Stat::default() };
             let node = Node { path: path.to_owned(), data: Some(Vec::new()), acl, stat };
             source.nodes.insert(path.to_owned(), node);
         }
@@ -73,7 +73,7 @@ pub(crate) fn add_system_nodes(source: &mut DataTree) {
 }
 
 /// Source: `DataTree.setupQuota`.
-fn count_quotas(source: &mut DataTree) {
+fn update_quota_usage(source: &mut DataTree) {
     let child_prefix = |path: &str| format!("{path}/");
     let limits: Vec<String> = (source.nodes.range(child_prefix(QUOTA)..).map(|(path, _)| path))
         .take_while(|path| path.starts_with(&child_prefix(QUOTA)))
@@ -102,7 +102,7 @@ fn build(source: &DataTree, repairs: &mut Repairs) -> Result<Tree, FileError> {
     let mut acl_numbers: HashMap<i64, u32> = HashMap::from([(OPEN_ACL, 0)]);
     let mut node_numbers: HashMap<&str, u32> = HashMap::with_capacity(source.nodes.len());
     for (path, node) in &source.nodes {
-        let node_error = |what: &str| FileError::Node { path: display(path), what: what.to_owned() };
+        let node_error = |reason: &str| FileError::Node { path: display(path), reason: reason.to_owned() };
         let Some(parent_number) = parent(path).map_or(Some(0), |parent| node_numbers.get(parent).copied()) else {
             repairs.unreachable.push(display(path));
             continue;
@@ -116,8 +116,9 @@ fn build(source: &DataTree, repairs: &mut Repairs) -> Result<Tree, FileError> {
         if path.len() + node.data.as_ref().map_or(0, Vec::len) > MAX_LEN - NODE_OVERHEAD {
             return Err(node_error("it is too large"));
         }
-        let number =
-            builder.node(parent_number, &node_state(path, node, acl)).map_err(|error| node_error(reason(&error)))?;
+        let number = builder
+            .node(parent_number, &node_state(path, node, acl))
+            .map_err(|error| node_error(load_error_text(&error)))?;
         node_numbers.insert(path, number);
     }
     for (id, timeout_ms) in &source.sessions {
@@ -129,9 +130,9 @@ fn build(source: &DataTree, repairs: &mut Repairs) -> Result<Tree, FileError> {
 }
 
 /// Returns the text of an error without its record position, which has no meaning for converted data.
-fn reason(error: &LoadError) -> &'static str {
+fn load_error_text(error: &LoadError) -> &'static str {
     match error {
-        LoadError::Record { what, .. } | LoadError::Structure { what, .. } => what,
+        LoadError::Record { what: reason, .. } | LoadError::Structure { what: reason, .. } => reason,
         _ => "it is inconsistent with the rest of the tree",
     }
 }

@@ -45,7 +45,7 @@ impl DataTree {
         self.nodes.values().map(newest_zxid).max().unwrap_or_default()
     }
 
-    /// Returns the time of the newest create or setData that a znode shows, in milliseconds since 1970.
+    /// Returns the time of the newest create or setData in any znode's stat, in milliseconds since 1970.
     pub(crate) fn newest_mtime(&self) -> Option<i64> {
         let changed = self.nodes.values().filter(|node| node.stat.mzxid > 0);
         changed.max_by_key(|node| node.stat.mzxid).map(|node| node.stat.mtime)
@@ -170,7 +170,7 @@ impl DataTree {
     }
 
     fn delete(&mut self, path: &str, zxid: i64) {
-        // The node may be gone while its parent does not show the delete yet.
+        // The node may be gone while its parent's pzxid does not reflect the delete yet.
         let Some(parent_node) = parent(path).and_then(|parent| self.nodes.get_mut(parent)) else { return };
         parent_node.stat.pzxid = parent_node.stat.pzxid.max(zxid);
         if let Some(node) = self.nodes.remove(path) {

@@ -7,11 +7,11 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 pub enum FileError {
     /// Bytes that fail a check. In a compressed file, the offset is that of the decompressed content.
-    #[error("{file} at offset {offset}: {what}")]
-    Damaged { file: String, offset: u64, what: String },
+    #[error("{file} at offset {offset}: {reason}")]
+    Damaged { file: String, offset: u64, reason: String },
     /// Another kind of file.
-    #[error("{file} is {what}")]
-    Foreign { file: String, what: String },
+    #[error("{file} is {reason}")]
+    Foreign { file: String, reason: String },
     /// A format version that this program does not know.
     #[error("{file} has format version {version}, but only version {known} is supported: a newer ZooKeeper wrote it")]
     Version { file: String, version: i32, known: i32 },
@@ -19,8 +19,8 @@ pub enum FileError {
     #[error("{0}")]
     Incomplete(String),
     /// A tree that Ringkeeper cannot hold.
-    #[error("znode {path}: {what}")]
-    Node { path: String, what: String },
+    #[error("znode {path}: {reason}")]
+    Node { path: String, reason: String },
     /// The operating system failed.
     #[error("reading {file}: {source}")]
     Io { file: String, source: io::Error },

@@ -69,8 +69,8 @@ impl Report {
         let fallback = if self.snapshot.is_none() { "no snapshot was used" } else { "an older snapshot was used" };
         let mut defects: Vec<String> =
             self.skipped_snapshots.iter().map(|reason| format!("{fallback}: {reason}")).collect();
-        for what in &self.harmless {
-            defects.push(format!("ignored corruption that lost no data, because the snapshot is newer: {what}"));
+        for problem in &self.skipped_corruption {
+            defects.push(format!("ignored corruption that lost no data, because the snapshot is newer: {problem}"));
         }
         for (zxid, name) in &self.missing {
             defects.push(format!(
@@ -104,10 +104,10 @@ impl Repairs {
     }
 }
 
-fn describe(paths: &[String], what: &str) -> Option<String> {
+fn describe(paths: &[String], problem: &str) -> Option<String> {
     let mut named: Vec<String> = paths.iter().take(MAX_PATHS).map(|path| format!("{path:?}")).collect();
     if paths.len() > MAX_PATHS {
         named.push(format!("and {} more", paths.len() - MAX_PATHS));
     }
-    (!paths.is_empty()).then(|| format!("{what}: {}", named.join(", ")))
+    (!paths.is_empty()).then(|| format!("{problem}: {}", named.join(", ")))
 }

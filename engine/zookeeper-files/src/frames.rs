@@ -1,4 +1,5 @@
-//! Converts ZooKeeper's transactions into Ringkeeper's frames, with the same zxids.
+//! Converts ZooKeeper's transactions into Ringkeeper's frames, with the same zxids. The start of an epoch becomes an
+//! empty transaction.
 
 use crate::error::FileError;
 use crate::server_ids::check_session_id;
@@ -27,7 +28,7 @@ pub fn append_frame(out: &mut FrameBuf, entry: &Entry, prev: Zxid) -> Result<(),
     let bytes = max_encoded_size(&entry.txn);
     if bytes > MAX_LEN - FRAME_OVERHEAD {
         let path = path_of(&entry.txn).to_owned();
-        return Err(FileError::Node { path, what: format!("a transaction of {bytes} bytes is too large") });
+        return Err(FileError::Node { path, reason: format!("a transaction of {bytes} bytes is too large") });
     }
     let header = |txn_type: TxnType| FrameHeader {
         zxid: Zxid(entry.header.zxid as u64),

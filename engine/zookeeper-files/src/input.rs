@@ -56,12 +56,12 @@ impl<R: BufRead> Input<R> {
         self.adler.clone()
     }
 
-    pub fn corrupt(&self, what: impl Into<String>) -> FileError {
-        self.corrupt_at(self.at, what)
+    pub fn corrupt(&self, reason: impl Into<String>) -> FileError {
+        self.corrupt_at(self.at, reason)
     }
 
-    pub fn corrupt_at(&self, offset: u64, what: impl Into<String>) -> FileError {
-        FileError::Damaged { file: self.file.clone(), offset, what: what.into() }
+    pub fn corrupt_at(&self, offset: u64, reason: impl Into<String>) -> FileError {
+        FileError::Damaged { file: self.file.clone(), offset, reason: reason.into() }
     }
 
     fn read_error(&self, source: io::Error) -> FileError {

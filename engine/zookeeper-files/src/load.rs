@@ -52,10 +52,10 @@ pub fn load(files: &impl Files, through: Option<i64>, progress: &mut dyn FnMut()
     }
     if let Some((first, _)) = logs.first() {
         if *first > through {
-            let what = format!(
+            let reason = format!(
                 "the state at zxid 0x{through:x} is no longer available: the transaction logs begin at 0x{first:x}"
             );
-            return Err(FileError::Incomplete(what));
+            return Err(FileError::Incomplete(reason));
         }
         let replay = Replay::new(DataTree::initial(), None, 0, skipped_snapshots, through);
         return replay.expecting(named_zxids(&names)).run(files, &logs, progress, None);
@@ -103,7 +103,7 @@ fn read_snapshot(
     loop {
         let offset = reader.offset();
         let Some(item) = reader.next_item()? else { break };
-        let corrupt = |what| FileError::Damaged { file: name.to_owned(), offset, what };
+        let corrupt = |reason| FileError::Damaged { file: name.to_owned(), offset, reason };
         tree.load_item(item).map_err(corrupt)?;
         progress();
     }

@@ -43,7 +43,7 @@ pub enum LogEnd {
     Torn {
         offset: u64,
         /// Description of the incomplete part.
-        what: String,
+        reason: String,
     },
 }
 
@@ -53,9 +53,9 @@ pub struct LogReader<R> {
     /// Newest transaction that was read.
     last_zxid: i64,
     /// A snapshot has all transactions up to this zxid.
-    covered: i64,
+    snapshot_zxid: i64,
     /// Descriptions of the corruption that was skipped.
-    harmless: Vec<String>,
+    skipped_corruption: Vec<String>,
     end: Option<LogEnd>,
     /// Bytes of the transaction that was returned last.
     payload: Vec<u8>,
@@ -67,27 +67,34 @@ impl<R: BufRead> LogReader<R> {
         let mut input = Input::new(from, file, 0);
         let header = input.read_up_to(FILE_HEADER_LEN as u64)?;
         if !header.starts_with(&MAGIC[..header.len().min(MAGIC.len())]) {
-            let what = "not a ZooKeeper transaction log: it does not begin with ZKLG".to_owned();
-            return Err(FileError::Foreign { file: file.to_owned(), what });
+            let reason = "not a ZooKeeper transaction log: it does not begin with ZKLG".to_owned();
+            return Err(FileError::Foreign { file: file.to_owned(), reason });
         }
         // The header is short if the server crashed just after it had created the file.
         let end = match header.len() {
             0 => Some(LogEnd::Clean),
             FILE_HEADER_LEN => None,
-            len => Some(LogEnd::Torn { offset: 0, what: format!("truncated file header ({len} bytes)") }),
+            len => Some(LogEnd::Torn { offset: 0, reason: format!("truncated file header ({len} bytes)") }),
         };
         if let Some(version) = header[MAGIC.len().min(header.len())..].first_chunk().map(|n| i32::from_be_bytes(*n))
             && version != VERSION
         {
             return Err(FileError::Version { file: file.to_owned(), version, known: VERSION });
         }
-        Ok(LogReader { input, last_zxid: 0, covered: 0, harmless: Vec::new(), end, payload: Vec::new() })
+        Ok(LogReader {
+            input,
+            last_zxid: 0,
+            snapshot_zxid: 0,
+            skipped_corruption: Vec::new(),
+            end,
+            payload: Vec::new(),
+        })
     }
 
-    /// Makes the reader skip corruption that affects only transactions through `covered`, which a snapshot has. `first`
-    /// is the zxid in the file's name.
-    pub fn behind_snapshot(self, first: i64, covered: i64) -> LogReader<R> {
-        LogReader { last_zxid: first - 1, covered, ..self }
+    /// Makes the reader skip corruption that affects only transactions through `snapshot_zxid`, which a snapshot has.
+    /// `first` is the zxid in the file's name.
+    pub fn tolerating_covered_corruption(self, first: i64, snapshot_zxid: i64) -> LogReader<R> {
+        LogReader { last_zxid: first - 1, snapshot_zxid, ..self }
     }
 
     /// The next transaction; `None` at the end, see [`LogReader::end`].
@@ -104,10 +111,10 @@ impl<R: BufRead> LogReader<R> {
                 self.handle_incomplete(offset, [prefix, payload].concat(), Some(len))?;
                 continue;
             }
-            let found = i64::from(simd_adler32::adler32(&&payload[..len]));
-            if adler != found {
-                let what = format!("transaction checksum mismatch: stored {adler:x}, computed {found:x}");
-                self.handle_bad_checksum(offset, [prefix, payload].concat(), what)?;
+            let computed = i64::from(simd_adler32::adler32(&&payload[..len]));
+            if adler != computed {
+                let reason = format!("transaction checksum mismatch: stored {adler:x}, computed {computed:x}");
+                self.handle_bad_checksum(offset, [prefix, payload].concat(), reason)?;
                 continue;
             }
             match read_entry(self.input.file(), offset + PREFIX_LEN as u64, &payload[..len]) {
@@ -117,10 +124,11 @@ impl<R: BufRead> LogReader<R> {
                     self.payload = payload;
                     return Ok(Some(Entry { offset, ..entry }));
                 }
-                Err(error) => match zxid_of(&payload).filter(|zxid| *zxid <= self.covered) {
+                // A transaction that cannot be decoded is skipped if the snapshot includes it.
+                Err(error) => match zxid_of(&payload).filter(|zxid| *zxid <= self.snapshot_zxid) {
                     Some(zxid) => {
                         self.last_zxid = self.last_zxid.max(zxid);
-                        self.harmless.push(error.to_string());
+                        self.skipped_corruption.push(error.to_string());
                     }
                     None => return Err(error),
                 },
@@ -140,14 +148,14 @@ impl<R: BufRead> LogReader<R> {
     }
 
     /// Describes the corruption that was skipped, because a snapshot has the lost transactions.
-    pub fn harmless(&self) -> &[String] {
-        &self.harmless
+    pub fn skipped_corruption(&self) -> &[String] {
+        &self.skipped_corruption
     }
 
     /// Handles an incomplete transaction at `offset`, of which `consumed` was read. It is the end of the log, unless a
     /// complete transaction follows. `len` is the length that it states, if that can be parsed.
     fn handle_incomplete(&mut self, offset: u64, consumed: Vec<u8>, len: Option<usize>) -> Result<(), FileError> {
-        let what = match (consumed.len(), len) {
+        let reason = match (consumed.len(), len) {
             (0, _) => None,
             (_, None) if consumed.iter().all(|byte| *byte == 0) => None,
             (_, None) => Some("incomplete transaction header".to_owned()),
@@ -156,34 +164,34 @@ impl<R: BufRead> LogReader<R> {
             }
         };
         let Some(next) = self.find_next_intact(offset, consumed)? else {
-            self.end = Some(what.map_or(LogEnd::Clean, |what| LogEnd::Torn { offset, what }));
+            self.end = Some(reason.map_or(LogEnd::Clean, |reason| LogEnd::Torn { offset, reason }));
             return Ok(());
         };
-        let what = what.unwrap_or_else(|| "zeros".to_owned());
-        let what = format!("{what}, but transaction 0x{:x} follows at offset {}", next.zxid, next.at);
-        self.resume_at(offset, what, next)
+        let reason = reason.unwrap_or_else(|| "zeros".to_owned());
+        let reason = format!("{reason}, but transaction 0x{:x} follows at offset {}", next.zxid, next.at);
+        self.resume_at(offset, reason, next)
     }
 
     /// Handles a complete transaction at `offset` that fails its checksum; `consumed` is all of it.
-    fn handle_bad_checksum(&mut self, offset: u64, consumed: Vec<u8>, what: String) -> Result<(), FileError> {
+    fn handle_bad_checksum(&mut self, offset: u64, consumed: Vec<u8>, reason: String) -> Result<(), FileError> {
         match self.find_next_intact(offset, consumed)? {
-            Some(next) => self.resume_at(offset, what, next),
+            Some(next) => self.resume_at(offset, reason, next),
             // The corrupt transaction was the last one of the file, and the snapshot has it.
-            None if self.last_zxid < self.covered => {
-                self.harmless.push(format!("{} at offset {offset}: {what}", self.input.file()));
+            None if self.last_zxid < self.snapshot_zxid => {
+                self.skipped_corruption.push(format!("{} at offset {offset}: {reason}", self.input.file()));
                 self.end = Some(LogEnd::Clean);
                 Ok(())
             }
-            None => Err(self.input.corrupt_at(offset, what)),
+            None => Err(self.input.corrupt_at(offset, reason)),
         }
     }
 
     /// Continues with the next complete transaction, if a snapshot has all the lost ones before it.
-    fn resume_at(&mut self, offset: u64, what: String, next: IntactTxn) -> Result<(), FileError> {
-        if next.zxid - 1 > self.covered {
-            return Err(self.input.corrupt_at(offset, what));
+    fn resume_at(&mut self, offset: u64, reason: String, next: IntactTxn) -> Result<(), FileError> {
+        if next.zxid - 1 > self.snapshot_zxid {
+            return Err(self.input.corrupt_at(offset, reason));
         }
-        self.harmless.push(format!("{} at offset {offset}: {what}", self.input.file()));
+        self.skipped_corruption.push(format!("{} at offset {offset}: {reason}", self.input.file()));
         self.input.put_back(next.bytes);
         Ok(())
     }
@@ -207,7 +215,8 @@ impl<R: BufRead> LogReader<R> {
         let mut attempts = 0;
         for at in 0..bytes.len().saturating_sub(PREFIX_LEN + TXN_HEADER_LEN) {
             let Some(zxid) = transaction_at(&bytes[at..], &mut attempts) else { continue };
-            if zxid > self.last_zxid && (at > 0 || start > offset) {
+            let is_after_offset = at > 0 || start > offset;
+            if zxid > self.last_zxid && is_after_offset {
                 return Ok(Some(IntactTxn { at: start + at as u64, zxid, bytes: bytes.split_off(at) }));
             }
         }

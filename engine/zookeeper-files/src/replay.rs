@@ -80,7 +80,7 @@ impl Replay {
         progress: &mut dyn FnMut(),
     ) -> Result<(), FileError> {
         let file = BufReader::with_capacity(BUFFER_BYTES, open(files, name)?);
-        let mut reader = LogReader::open(name, file)?.behind_snapshot(first, self.base);
+        let mut reader = LogReader::open(name, file)?.tolerating_covered_corruption(first, self.base);
         self.report.logs += 1;
         self.log_end = self.log_end.max(Some(first - 1));
         // Stops at `through`: corruption after it does not matter.
@@ -89,6 +89,7 @@ impl Replay {
         {
             let zxid = entry.header.zxid;
             self.log_end = self.log_end.max(Some(zxid));
+            // Skips what precedes the snapshot. Once the replay has started, an old zxid is a repeat, and is applied.
             if self.report.transactions == 0 && zxid <= self.base {
                 continue;
             }
@@ -98,10 +99,10 @@ impl Replay {
             self.apply(name, &entry)?;
             progress();
         }
-        if let Some(LogEnd::Torn { offset, what }) = reader.end() {
-            self.report.torn.push(format!("{name} at offset {offset}: {what}"));
+        if let Some(LogEnd::Torn { offset, reason }) = reader.end() {
+            self.report.torn.push(format!("{name} at offset {offset}: {reason}"));
         }
-        self.report.harmless.extend_from_slice(reader.harmless());
+        self.report.skipped_corruption.extend_from_slice(reader.skipped_corruption());
         Ok(())
     }
 
@@ -112,7 +113,7 @@ impl Replay {
         if zxid <= last {
             self.report.repeated += 1;
         } else if !follows(last, zxid) {
-            let what = match last {
+            let reason = match last {
                 0 => {
                     format!("the logs begin with transaction 0x{zxid:x}, and there is no snapshot of the earlier state")
                 }
@@ -121,18 +122,19 @@ impl Replay {
                      order"
                 ),
             };
-            return Err(FileError::Damaged { file: name.to_owned(), offset: entry.offset, what });
+            return Err(FileError::Damaged { file: name.to_owned(), offset: entry.offset, reason });
         }
         self.tree.apply(&entry.header, &entry.txn);
+        // A missing znode is normal after a fuzzy snapshot, and for a repeated transaction.
         if let Some(path) = self.tree.take_missing()
             && self.report.snapshot.is_none()
             && zxid > last
         {
-            let what = format!(
+            let reason = format!(
                 "transaction 0x{zxid:x} refers to {path}, which does not exist: a snapshot of the earlier \
                  state is missing"
             );
-            return Err(FileError::Damaged { file: name.to_owned(), offset: entry.offset, what });
+            return Err(FileError::Damaged { file: name.to_owned(), offset: entry.offset, reason });
         }
         if !entry.txn.is_rejected() {
             self.digest = entry.digest;
@@ -145,22 +147,24 @@ impl Replay {
 
     /// Adds to an error the last transaction that can be loaded, and the reasons why newer snapshots are of no use.
     fn add_context(&self, error: FileError) -> FileError {
-        let FileError::Damaged { file, offset, mut what } = error else { return error };
+        let FileError::Damaged { file, offset, mut reason } = error else { return error };
         if let last @ 1.. = self.tree.last_zxid() {
-            what += &format!("; the data is complete through 0x{last:x}");
+            reason += &format!("; the data is complete through 0x{last:x}");
         }
         if !self.report.skipped_snapshots.is_empty() {
-            what += &format!("; newer snapshots are unusable: {}", self.report.skipped_snapshots.join("; "));
+            reason += &format!("; newer snapshots are unusable: {}", self.report.skipped_snapshots.join("; "));
         }
-        FileError::Damaged { file, offset, what }
+        FileError::Damaged { file, offset, reason }
     }
 
     fn finish(self, snapshot_digest: Option<(i64, TreeDigest)>) -> Loaded {
         let Replay { tree, mut report, base, fuzzy_end, through, log_end, digest } = self;
         if report.transactions == 0 {
             report.last_change = tree.newest_mtime();
+            // Later transactions were requested, but no log even reaches the snapshot's last change.
             report.snapshot_only = base < through && log_end < Some(tree.newest_stat_zxid().min(base));
         }
+        // The snapshot's digest applies only if nothing has changed while it was written, or since.
         let snapshot_digest = snapshot_digest.filter(|(zxid, _)| *zxid == base && report.transactions == 0);
         let stated = digest.or(snapshot_digest.map(|(_, digest)| digest)).filter(|digest| digest.is_known());
         report.digest = stated.map_or(DigestCheck::Absent, |stated| {

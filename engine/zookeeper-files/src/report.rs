@@ -17,7 +17,7 @@ pub struct Report {
     /// Descriptions of the logs that end in an incomplete transaction.
     pub torn: Vec<String>,
     /// Corruption in logs that lost nothing: the snapshot has those transactions.
-    pub harmless: Vec<String>,
+    pub skipped_corruption: Vec<String>,
     /// Number of repeated transactions in the logs. They are applied again, as in ZooKeeper.
     pub repeated: u64,
     /// Comparison of the state's digest with ZooKeeper's.

@@ -87,8 +87,8 @@ impl<R: BufRead> SnapshotReader<R> {
     pub fn open(file: &str, from: R) -> Result<SnapshotReader<R>, FileError> {
         let mut input = Input::new(from, file, 0);
         if input.array()? != MAGIC {
-            let what = "not a ZooKeeper snapshot: it does not begin with ZKSN".to_owned();
-            return Err(FileError::Foreign { file: file.to_owned(), what });
+            let reason = "not a ZooKeeper snapshot: it does not begin with ZKSN".to_owned();
+            return Err(FileError::Foreign { file: file.to_owned(), reason });
         }
         let version = input.int()?;
         if version != VERSION {
@@ -202,8 +202,8 @@ impl<R: BufRead> SnapshotReader<R> {
         let (computed, stored) =
             (u64::from(checksum.finish()), u64::from_be_bytes(*seal.first_chunk().expect("a seal is longer")));
         if stored != computed {
-            let what = format!("checksum mismatch: stored {stored:x}, computed {computed:x}");
-            return Err(self.input.corrupt_at(at, what));
+            let reason = format!("checksum mismatch: stored {stored:x}, computed {computed:x}");
+            return Err(self.input.corrupt_at(at, reason));
         }
         if seal[8..] != *b"\0\0\0\x01/" {
             return Err(self.input.corrupt_at(at + 8, "missing end marker after the checksum"));

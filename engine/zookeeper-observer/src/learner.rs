@@ -48,7 +48,7 @@ pub enum Error {
 /// What the leader has sent to bring the learner up to date.
 pub enum Start {
     /// A snapshot as of its last transaction.
-    State(Box<DataTree>),
+    Snapshot(Box<DataTree>),
     /// The committed transactions that the learner lacked.
     Transactions(Vec<Entry>),
 }
@@ -104,7 +104,7 @@ impl<S: Read + Write> Learner<S> {
         let (start, last) = match state {
             Some(state) => {
                 let last = state.last_zxid();
-                (Start::State(state), last)
+                (Start::Snapshot(state), last)
             }
             None => {
                 let last = transactions.last().map_or(last, |entry| entry.header.zxid);
@@ -114,8 +114,9 @@ impl<S: Read + Write> Learner<S> {
         Ok(Joined { learner: Learner { packets, last, next: None }, start, epoch, membership })
     }
 
-    /// Waits for the next event. Transactions that have arrived together are returned as one batch.
-    pub fn event(&mut self) -> Result<LeaderEvent, Error> {
+    /// Blocks until the next event, and responds to pings. Transactions that have arrived together are returned as one
+    /// batch.
+    pub fn next_event(&mut self) -> Result<LeaderEvent, Error> {
         if let Some(event) = self.next.take() {
             return Ok(event);
         }

@@ -107,12 +107,14 @@ fn new_learner_gets_a_snapshot_and_concurrent_commits() {
         packet(INFORM, E1 + 8, Some(&create(E1 + 8))),
     ]);
     let Joined { mut learner, start, epoch, membership } = Learner::join(&mut wire, 120, 0).unwrap();
-    let Start::State(tree) = start else { panic!("no state") };
+    let Start::Snapshot(tree) = start else { panic!("no state") };
     assert_eq!((tree.last_zxid(), epoch), (E1 + 4, 1));
     assert!(membership.unwrap().starts_with("server.1=a"));
-    assert_eq!(zxids(&learner.event().unwrap()), [E1 + 5, E1 + 6], "what comes again is left out");
-    assert!(matches!(learner.event().unwrap(), LeaderEvent::Proposed(zxid) if zxid == E1 + 9));
-    assert!(matches!(learner.event().unwrap_err(), Error::Protocol(why) if why.contains("in between are missing")));
+    assert_eq!(zxids(&learner.next_event().unwrap()), [E1 + 5, E1 + 6], "what comes again is left out");
+    assert!(matches!(learner.next_event().unwrap(), LeaderEvent::Proposed(zxid) if zxid == E1 + 9));
+    assert!(
+        matches!(learner.next_event().unwrap_err(), Error::Protocol(why) if why.contains("in between are missing"))
+    );
     drop(learner);
     let expected = [(OBSERVER_INFO, 0), (ACK_EPOCH, 0), (ACK, E1), (ACK, E1), (PING, E1 + 9)];
     assert_eq!(heard(&wire.heard), expected);
@@ -136,8 +138,8 @@ fn returning_learner_gets_a_diff() {
     let Start::Transactions(entries) = start else { panic!("a state") };
     assert_eq!(zxids(&LeaderEvent::Transactions(entries)), [E1 + 5, E1 + 6]);
     assert_eq!(membership, None);
-    assert!(matches!(learner.event().unwrap(), LeaderEvent::Membership(entry) if entry.header.zxid == E1 + 7));
-    assert!(matches!(learner.event().unwrap_err(), Error::Lost(_)));
+    assert!(matches!(learner.next_event().unwrap(), LeaderEvent::Membership(entry) if entry.header.zxid == E1 + 7));
+    assert!(matches!(learner.next_event().unwrap_err(), Error::Lost(_)));
 }
 
 #[test]

@@ -29,7 +29,8 @@ pub enum OpKind {
 impl OpKind {
     pub const COUNT: usize = 13;
 
-    /// Kinds in order, with their names in a mix and in reports, and the opcodes.
+    /// Each kind with its name (in a mix and in reports) and its opcode. The discriminant is the index, so the order
+    /// must be that of the enum.
     pub const ALL: [(OpKind, &str, OpCode); OpKind::COUNT] = [
         (OpKind::Set, "set", OpCode::SetData),
         (OpKind::Get, "get", OpCode::GetData),

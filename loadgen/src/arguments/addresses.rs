@@ -1,6 +1,7 @@
 //! Resolves the server names of a command line, and assigns connections to the servers.
 
 use anyhow::{Context, Result, bail};
+use std::collections::HashMap;
 use std::net::{SocketAddr, ToSocketAddrs};
 
 const DEFAULT_PORT: u16 = 2181;
@@ -20,6 +21,18 @@ pub fn resolve_one(server: &str) -> Result<SocketAddr> {
     let (host, port) = host_and_port(server)?;
     let mut addresses = (host.as_str(), port).to_socket_addrs().with_context(|| format!("server {server:?}"))?;
     addresses.next().with_context(|| format!("server {server:?} does not resolve to an address"))
+}
+
+/// Resolves each `[ID=]HOST[:PORT]`, and maps all of its addresses to the host name. Invalid and unresolvable names are
+/// skipped, because the command reports them when it calls [`resolve_one`].
+pub fn resolve_host_names(servers: &[String]) -> HashMap<SocketAddr, String> {
+    let mut hosts = HashMap::new();
+    let names = servers.iter().map(|server| server.split_once('=').map_or(server.as_str(), |(_, name)| name));
+    for (host, port) in names.filter_map(|name| host_and_port(name.trim()).ok()) {
+        let addresses = (host.as_str(), port).to_socket_addrs().into_iter().flatten();
+        hosts.extend(addresses.map(|address| (address, host.clone())));
+    }
+    hosts
 }
 
 /// Splits `HOST:PORT`. A host name or an IP address without a port gets the default port.

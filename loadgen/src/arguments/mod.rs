@@ -1,6 +1,7 @@
 //! Flags and value parsers that several commands share. A command includes a group of flags with `#[command(flatten)]`.
 
 pub mod addresses;
+pub mod child_credentials;
 pub mod credentials;
 pub mod output;
 pub mod parse_error;

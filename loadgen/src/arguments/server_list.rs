@@ -28,9 +28,10 @@ pub struct ServerList {
 }
 
 impl ServerList {
-    /// See [`Credentials::load`].
+    /// Loads the effective servers and their credentials, and resolves the names; see
+    /// [`Credentials::load_with_servers`].
     pub fn load(&mut self, default: Option<&str>, variables: Variables) -> Result<(), String> {
-        self.credentials.load(&mut self.names, default, variables)?;
+        self.names = self.credentials.load_with_servers(&self.names, default, variables)?;
         let server = |name: &String| Ok(Server { security: self.security().clone(), ..name.parse()? });
         self.servers = self.names.iter().map(server).collect::<Result<_, String>>()?;
         Ok(())
@@ -86,7 +87,8 @@ impl Server {
 impl FromStr for Server {
     type Err = String;
 
-    /// Parses `HOST:PORT` or `ID=HOST:PORT`. A missing ID stays empty until [`with_default_ids`].
+    /// Parses `HOST:PORT` or `ID=HOST:PORT`, and resolves the host, which may block on DNS. A missing ID stays empty
+    /// until [`with_default_ids`].
     fn from_str(text: &str) -> Result<Server, String> {
         let (id, name) = text.trim().split_once('=').unwrap_or(("", text.trim()));
         let address = resolve_one(name).map_err(|error| format!("{error:#}"))?;

@@ -41,9 +41,10 @@ impl TargetArgs {
         TargetArgs { servers, session_timeout, connect_timeout, credentials }
     }
 
-    /// See [`Credentials::load`].
+    /// Replaces the servers and the credentials by the effective ones; see [`Credentials::load_with_servers`].
     pub fn load(&mut self, variables: Variables) -> Result<(), String> {
-        self.credentials.load(&mut self.servers, Some(DEFAULT_SERVER), variables)
+        self.servers = self.credentials.load_with_servers(&self.servers, Some(DEFAULT_SERVER), variables)?;
+        Ok(())
     }
 
     /// Returns the settings for an engine with `depth` operations in flight per connection, which does not reconnect.

@@ -8,8 +8,9 @@ use loadgen_driver::engine::Stop;
 /// A command, implemented by the struct of its flags. The methods are called in this order. An error of the first two
 /// is reported as an invalid command line, with exit status 2.
 pub trait Command {
-    /// Determines the servers and reads the credentials, if the command line names servers to connect to.
-    fn load(&mut self, _variables: Variables) -> Result<(), String> {
+    /// Replaces the servers and credentials in the flags by the effective ones. This may read files and environment
+    /// variables, and block on DNS.
+    fn resolve_connection(&mut self, _variables: Variables) -> Result<(), String> {
         Ok(())
     }
 

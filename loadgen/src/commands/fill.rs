@@ -11,7 +11,7 @@ use crate::measurement::load::{LoadSpec, Span};
 use crate::measurement::prepare::TreeSetup;
 use crate::measurement::progress::LiveLine;
 use crate::measurement::seed::seed_from;
-use crate::measurement::setup::check_resources;
+use crate::measurement::setup::prepare_resources;
 use crate::results::document::Document;
 use crate::results::measured::{FillResult, Measured};
 use crate::results::publish::publish_load;
@@ -30,7 +30,7 @@ use std::borrow::Cow;
 use std::time::{Duration, SystemTime};
 
 impl Command for FillArgs {
-    fn load(&mut self, variables: Variables) -> Result<(), String> {
+    fn resolve_connection(&mut self, variables: Variables) -> Result<(), String> {
         self.target.load(variables)
     }
 
@@ -43,7 +43,7 @@ fn fill(args: &FillArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let keys = KeySpace::new(&args.prefix, args.count, args.keys_per_parent)?;
     let servers = resolve(&args.target.servers)?;
-    check_resources(args.connections, &args.output)?;
+    prepare_resources(args.connections, &args.output)?;
     let clock = Clock::start();
     let quiet = args.output.quiet;
     let setup = TreeSetup { target: &args.target, servers: &servers, keys: &keys, clock, quiet };
@@ -73,6 +73,7 @@ fn fill(args: &FillArgs, stop: &Stop) -> Result<Exit> {
     let outcome = load_spec.execute(&mut live, |_, _| CreateJob::new(keys.clone(), args.value_size, load_spec.seed));
     let mut measured = Measured::new(&outcome, &load_spec);
     let counts = fill_result(&measured);
+    // An interrupted fill can be repeated, so `NodeExists` replies do not change the exit status.
     let only_existed = measured.status == Status::Complete && measured.error_replies() == counts.existed;
     measured.fill = Some(counts);
     let title = format!("{} znodes of {} bytes under {}", count(args.count as f64), args.value_size, args.prefix);
@@ -86,7 +87,7 @@ fn fill(args: &FillArgs, stop: &Stop) -> Result<Exit> {
 fn fill_result(measured: &Measured) -> FillResult {
     let existed = measured.all.errors.get(&error_name(NODE_EXISTS)).copied().unwrap_or(0);
     let created = measured.operations - measured.error_replies();
-    let growth = measured.server.as_ref().map(|s| s.rss_bytes_after as f64 - s.rss_bytes_before as f64);
+    let growth = measured.server.as_ref().map(|server| server.rss_bytes_after as f64 - server.rss_bytes_before as f64);
     let rss_bytes_per_node = if created > 0 { growth.map(|bytes| bytes / created as f64) } else { None };
     FillResult { created, existed, rss_bytes_per_node }
 }

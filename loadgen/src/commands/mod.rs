@@ -45,7 +45,7 @@ commands! {
     Distance(distance::args::DistanceArgs),
     Probe(probe::ProbeArgs),
     Compare(compare::args::CompareArgs),
-    SelfTest(self_test::SelfTestArgs),
+    SelfTest(self_test::args::SelfTestArgs),
     Report(report::ReportArgs),
     Verify(verify::args::VerifyArgs),
     Watch(watch::args::WatchArgs),
@@ -95,7 +95,7 @@ mod tests {
         let probe = "uring-dsync.p99 buffered.p99.9 loopback.p50 wake.max timer.p99 server.p99.99";
         check_names::<probe::ProbeResults>(probe, "", " uring-dsync disk.p99 wake.p98");
         let self_test = "p50 p99 p99.9 max service.p50 service.max";
-        check_names::<self_test::SelfTestResults>(self_test, "rate cpu", " mean p98 service");
+        check_names::<self_test::results::SelfTestResults>(self_test, "rate cpu", " mean p98 service");
         let distance = "round-trips leader-changes lost expired";
         check_names::<distance::results::DistanceResults>(
             "writes.p99 reads.max without-leader without-follower back",

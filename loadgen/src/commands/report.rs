@@ -24,17 +24,17 @@ impl Command for ReportArgs {
 }
 
 fn report(args: &ReportArgs) -> Result<Exit> {
-    report_with_markdown(args).map(|_| Exit::Success)
+    write_report(args).map(|_| Exit::Success)
 }
 
-/// Writes the files of a report. Returns its text and tables as Markdown.
-pub fn report_with_markdown(args: &ReportArgs) -> Result<String> {
+/// Writes the files of a report, and prints their paths. Returns its text and tables as Markdown.
+pub fn write_report(args: &ReportArgs) -> Result<String> {
     let (sources, conclusions) = read_sources(args)?;
     let sections = sections(&sources);
     let charts: Vec<Vec<Chart>> =
         sections.iter().enumerate().map(|(index, section)| charts::of_section(section, index + 1)).collect();
     let mut overview_charts = throughput::charts(&sections);
-    // The page opens with the bars, which show the verdicts, unless all measurements form a single curve.
+    // The bar chart of the verdicts comes first, unless all measurements form a single curve.
     if !conclusions.verdicts.is_empty()
         && let Some(overview) = bars::overview(&sections, conclusions.warnings.is_empty())
     {

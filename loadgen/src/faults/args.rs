@@ -1,4 +1,4 @@
-//! The flags that choose a fault and its target.
+//! The flags that choose a fault and its target, and their form in a result file.
 
 use super::choice::{Kind, Target};
 use crate::arguments::serialize::seconds;

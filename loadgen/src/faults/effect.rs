@@ -37,6 +37,7 @@ impl ServerState {
         ServerState { role: Role::parse(srvr), zxid: fields.zxid(), received: fields.number("Received") }
     }
 
+    /// Returns the epoch, which is the upper half of the zxid.
     fn epoch(&self) -> Option<u64> {
         self.zxid.map(|zxid| zxid >> 32)
     }
@@ -53,29 +54,30 @@ pub struct StateBeforeFault {
 
 impl StateBeforeFault {
     /// Queries all servers. `leader` and `target` are indices into `servers`.
-    pub fn take(servers: &[Server], leader: usize, target: usize) -> StateBeforeFault {
+    pub fn query(servers: &[Server], leader: usize, target: usize) -> StateBeforeFault {
         let servers = servers.to_vec();
         let states = servers.iter().map(ServerState::query).collect();
         StateBeforeFault { servers, leader, target, states }
     }
 
-    /// Fails unless another server leads now, or the epoch has risen. The former leader is not asked: it may be paused.
+    /// Fails unless another server leads now, or the epoch has risen. The former leader is skipped: it may be paused.
     pub fn require_new_leader(&self) -> Result<()> {
         let others = self.servers.iter().enumerate().filter(|(index, _)| *index != self.leader);
         let mut queries = others.cycle().take(QUERY_ATTEMPTS * (self.servers.len() - 1));
-        if queries.any(|(_, server)| self.shows_election(&ServerState::query(server))) {
+        if queries.any(|(_, server)| self.indicates_election(&ServerState::query(server))) {
             return Ok(());
         }
         bail!("no failover happened: {} is still the leader, in the same epoch; {HINT}", self.servers[self.leader])
     }
 
-    fn shows_election(&self, other: &ServerState) -> bool {
+    /// Returns true if a former follower leads now, or is in a newer epoch than any server was before the fault.
+    fn indicates_election(&self, other: &ServerState) -> bool {
         let before = self.states.iter().filter_map(ServerState::epoch).max();
         other.role == Role::Leader || before.is_some() && other.epoch() > before
     }
 
     /// Returns true if the target is down, has restarted, has a new leader, or lacks what the leader had one poll ago.
-    fn shows_effect(&self, target: &ServerState, leader_zxid: Option<u64>) -> bool {
+    fn indicates_effect(&self, target: &ServerState, leader_zxid: Option<u64>) -> bool {
         let before = &self.states[self.target];
         let is_less = |a: Option<u64>, b: Option<u64>| a.zip(b).is_some_and(|(a, b)| a < b);
         let has_new_epoch = is_less(self.states.iter().filter_map(ServerState::epoch).max(), target.epoch());
@@ -99,7 +101,7 @@ impl StateBeforeFault {
                     // The last poll may follow the previous one at once, so lag is no sign of an effect.
                     leader_zxid = None;
                 }
-                let affected = self.shows_effect(&ServerState::query(&self.servers[self.target]), leader_zxid);
+                let affected = self.indicates_effect(&ServerState::query(&self.servers[self.target]), leader_zxid);
                 if affected || is_last_poll {
                     return affected || self.require_new_leader().is_ok();
                 }
@@ -150,15 +152,15 @@ mod tests {
 
     #[test]
     fn an_election_shows_as_a_new_leader_or_a_new_epoch() {
-        assert!(before().shows_election(&state("leader", "200000005", 60)), "ClickHouse Keeper has no epochs");
-        assert!(before().shows_election(&state("follower", "300000001", 60)), "the same server may win again");
-        assert!(!before().shows_election(&state("follower", "200000099", 60)));
-        assert!(!before().shows_election(&ServerState::parse("")));
+        assert!(before().indicates_election(&state("leader", "200000005", 60)), "ClickHouse Keeper has no epochs");
+        assert!(before().indicates_election(&state("follower", "300000001", 60)), "the same server may win again");
+        assert!(!before().indicates_election(&state("follower", "200000099", 60)));
+        assert!(!before().indicates_election(&ServerState::parse("")));
     }
 
     #[test]
     fn a_follower_is_affected_if_it_is_down_restarted_or_stalled() {
-        let affected = |target: ServerState| before().shows_effect(&target, Some(0x2_0000_0020));
+        let affected = |target: ServerState| before().indicates_effect(&target, Some(0x2_0000_0020));
         assert!(!affected(state("follower", "200000030", 60)));
         assert!(affected(ServerState::parse("")));
         assert!(affected(state("follower", "200000030", 3)));

@@ -5,7 +5,7 @@ use super::choice::Kind;
 use super::task::Task;
 use crate::arguments::server_list::Server;
 use crate::servers::process::{self, LaunchCommand};
-use crate::servers::role::role;
+use crate::servers::role::query_role;
 use anyhow::{Context, Result, anyhow, bail};
 use loadgen_driver::engine::Stop;
 use rustix::process::Signal;
@@ -46,7 +46,8 @@ impl Fault {
             let listener = process::listening_on(server.address).map_err(|error| anyhow!("{error:#}; {hint}"))?;
             pid = Some(listener);
             if args.kind() != Kind::Pause && args.start_command.is_none() && !args.restarts_itself {
-                launch = Some(LaunchCommand::of(listener).map_err(|error| anyhow!("{error:#}; use --start-command"))?);
+                launch =
+                    Some(LaunchCommand::read(listener).map_err(|error| anyhow!("{error:#}; use --start-command"))?);
             }
         } else if args.fault_command.iter().chain(&args.start_command).any(|command| command.contains("{pid}")) {
             pid = Some(process::listening_on(server.address).context("{pid} needs a server on this machine")?);
@@ -91,20 +92,22 @@ impl Fault {
         // ended.
         let mut child = command.as_ref().map(|command| spawn_shell(command, Stdio::null())).transpose()?;
         let mut log_offset = 0;
-        while !role(address, &self.server.security).serves() {
+        while !query_role(address, &self.server.security).serves() {
             // A child whose status cannot be read counts as running; the timeout below still applies.
             if let Some(status) = child.as_mut().and_then(|child| child.try_wait().ok().flatten())
                 && !status.success()
             {
                 if self.launch.is_none() || !is_port_in_use() {
-                    let what = command.as_deref().unwrap_or("its original command line");
-                    let last = self.launch.as_ref().and_then(|launch| launch.last_log_line_since(log_offset));
-                    let last = last.map_or_else(String::new, |last| format!("; last output: {last}"));
-                    bail!("{address} was not restarted: {what} exited with {status}{last}");
+                    let start_description = command.as_deref().unwrap_or("its original command line");
+                    let last_output = self.launch.as_ref().and_then(|launch| launch.last_log_line_since(log_offset));
+                    let last_output =
+                        last_output.map_or_else(String::new, |last_output| format!("; last output: {last_output}"));
+                    bail!("{address} was not restarted: {start_description} exited with {status}{last_output}");
                 }
-                // Another process had started the server already, so that ours could not bind the port.
+                // Another process had started the server already, so this child could not bind the port.
                 child = None;
             }
+            // Restart the server, unless its supervisor still has time to do so, or has already done it.
             if child.is_none()
                 && let Some(launch) = &self.launch
                 && !(launch.is_supervised() && started_at.elapsed() < SUPERVISOR_TIMEOUT)

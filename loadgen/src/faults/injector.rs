@@ -60,7 +60,7 @@ impl FaultInjector {
         let target = self.args.target.choose(leader, self.servers.len(), &mut random);
         let mut fault = Fault::prepare(&self.args, &self.servers[target])?;
         let watch =
-            self.args.needs_effect_watch().then(|| StateBeforeFault::take(&self.servers, leader, target).watch());
+            self.args.needs_effect_watch().then(|| StateBeforeFault::query(&self.servers, leader, target).watch());
         let at = self.clock.now();
         let injected = join(fault.inject()?).context("injecting the fault");
         let until = at + nanos(self.args.downtime);
@@ -74,7 +74,7 @@ impl FaultInjector {
             std::thread::spawn(move || process.wait());
         }
         injected?;
-        // An interrupt may have ended the fault before it could show.
+        // An interrupt may have ended the fault before it had an effect.
         if !self.stop.is_set() {
             effect?;
         }

@@ -115,12 +115,12 @@ pub fn of_children() -> CpuTime {
     resource_usage(libc::RUSAGE_CHILDREN)
 }
 
-fn resource_usage(who: i32) -> CpuTime {
+fn resource_usage(scope: i32) -> CpuTime {
     // SAFETY: `rusage` consists of integers, for which zero is a value.
     let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
     // SAFETY: the pointer is to a live local `rusage`. The call cannot fail with these arguments.
-    unsafe { libc::getrusage(who, &raw mut usage) };
-    let us = |t: libc::timeval| t.tv_sec as f64 * 1e6 + t.tv_usec as f64;
+    unsafe { libc::getrusage(scope, &raw mut usage) };
+    let us = |time: libc::timeval| time.tv_sec as f64 * 1e6 + time.tv_usec as f64;
     CpuTime { user_us: us(usage.ru_utime), system_us: us(usage.ru_stime) }
 }
 

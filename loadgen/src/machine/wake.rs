@@ -44,10 +44,10 @@ fn ping_pong((caller_core, responder_core): (usize, usize), trips: u32, stop: &S
     thread::scope(|scope| {
         let caller = scope.spawn(|| {
             pin_to_core(caller_core);
-            let (me, sequence) = (thread::current(), &sequence);
+            let (caller_thread, sequence) = (thread::current(), &sequence);
             let responder = scope.spawn(move || {
                 pin_to_core(responder_core);
-                respond(sequence, &me);
+                respond(sequence, &caller_thread);
             });
             let mut times = Times::default();
             for trip in (0..trips).take_while(|_| !stop.is_set()) {

@@ -39,7 +39,7 @@ pub fn error_name(code: i32) -> String {
 }
 
 /// Formats the number of errors of each kind.
-pub fn errors(errors: &BTreeMap<String, u64>) -> String {
+pub fn format_errors(errors: &BTreeMap<String, u64>) -> String {
     if errors.is_empty() {
         return "no errors".into();
     }

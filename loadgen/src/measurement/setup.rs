@@ -1,4 +1,4 @@
-//! Checks that a measurement can start or continue.
+//! The preconditions of a measurement: enough file descriptors, running server processes, and no interrupt.
 
 use crate::arguments::output::OutputArgs;
 use crate::machine::cpu;
@@ -9,8 +9,8 @@ use loadgen_driver::engine::{Failure, Stop};
 const RESERVED_FDS: usize = 32;
 
 /// Raises the limit of open files, and checks that it is enough and that the server processes exist.
-pub fn check_resources(connections: usize, output: &OutputArgs) -> Result<()> {
-    allow_open_files(connections)?;
+pub fn prepare_resources(connections: usize, output: &OutputArgs) -> Result<()> {
+    raise_open_file_limit(connections)?;
     cpu::of_processes(&output.server_pid)?;
     Ok(())
 }
@@ -21,7 +21,7 @@ pub fn check_interrupt(stop: &Stop) -> Result<(), Failure> {
 }
 
 /// Raises the limit of open files to the user's maximum, and checks that it is enough.
-pub fn allow_open_files(needed: usize) -> Result<()> {
+pub fn raise_open_file_limit(needed: usize) -> Result<()> {
     // If the limit cannot be raised, the old one stays, and connecting reports whether it is too low.
     if let Ok(limit) = ringkeeper_net::raise_fd_limit()
         && (limit as usize) < needed + RESERVED_FDS

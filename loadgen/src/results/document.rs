@@ -1,4 +1,4 @@
-//! The JSON document of a measurement.
+//! The JSON document of a measurement, which is published together with its summary and its latency log.
 //!
 //! ```text
 //! schema        see `SCHEMA_VERSION`
@@ -35,6 +35,7 @@ pub struct Document<Settings, Results> {
 }
 
 impl<Settings: Serialize, Results: Serialize> Document<Settings, Results> {
+    /// Makes a document, and probes this machine for its `environment`.
     pub fn new(command: &'static str, started: SystemTime, settings: Settings, result: Results) -> Self {
         let started_ms = started.duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64);
         Document {

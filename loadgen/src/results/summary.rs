@@ -2,7 +2,7 @@
 
 use super::measured::{Cost, FillResult, KindResult, Measured, ServerCost};
 use super::status::Status;
-use crate::measurement::error_codes::errors;
+use crate::measurement::error_codes::format_errors;
 use crate::servers::metrics::Fsyncs;
 use crate::units::{bytes, count, duration, exact};
 use std::fmt::Write as _;
@@ -26,7 +26,7 @@ pub fn summary(title: &str, measured: &Measured) -> String {
     if let Some(offered) = measured.offered_rate {
         let _ = writeln!(text, "offered {}/s, achieved {}/s", exact(offered), count(measured.rate));
     }
-    let _ = writeln!(text, "{}", errors(&measured.all.errors));
+    let _ = writeln!(text, "{}", format_errors(&measured.all.errors));
     text.extend(measured.failures.iter().map(|failure| format!("FAILED: {failure}\n")));
     text += &footer(measured.status, &[]);
     text.extend(measured.warnings.iter().map(|warning| format!("WARNING: {warning}\n")));

@@ -59,14 +59,20 @@ pub struct StartCommand {
 
 impl Plan {
     /// Writes the configuration of a variant's servers into `dir`. Their logs will be `{log_prefix}-N.log`.
-    pub fn new(variant: &Variant, servers: usize, dir: &Path, log_prefix: &Path) -> Result<Plan> {
-        Plan::with_routes(variant, servers, dir, log_prefix, |_, _, port| Ok((Ipv4Addr::LOCALHOST, port).into()))
+    pub fn prepare(variant: &Variant, servers: usize, dir: &Path, log_prefix: &Path) -> Result<Plan> {
+        Plan::prepare_with_routes(
+            variant,
+            servers,
+            dir,
+            log_prefix,
+            |_, _, port| Ok((Ipv4Addr::LOCALHOST, port).into()),
+        )
     }
 
-    /// As [`Plan::new`], for servers that reach each other through a simulated network: `route` returns the address at
-    /// which the first server reaches the given port of the second. For the same server twice, it is the one on which
-    /// that server listens.
-    pub fn with_routes(
+    /// As [`Plan::prepare`], for servers that reach each other through a simulated network. `route(from, to, port)`
+    /// returns the address at which server `from` reaches that port of server `to`; if they are the same server, the
+    /// address on which it listens.
+    pub fn prepare_with_routes(
         variant: &Variant,
         servers: usize,
         dir: &Path,
@@ -83,8 +89,8 @@ impl Plan {
         let ports = free_ports(4 * servers)?;
         let (clients, others) = ports.split_at(servers);
         let (metrics, peers) = others.split_at(servers);
-        for (index, (client, metrics)) in clients.iter().zip(metrics).enumerate() {
-            let mut settings = plan.add_server(variant, index + 1, *client, *metrics)?;
+        for (index, (client_port, metrics)) in clients.iter().zip(metrics).enumerate() {
+            let mut settings = plan.add_server(variant, index + 1, *client_port, *metrics)?;
             // A standalone server has no `server.N` entries.
             let peers = if servers > 1 { peers } else { &[] };
             for (peer, pair) in peers.chunks(2).enumerate() {
@@ -100,7 +106,7 @@ impl Plan {
     }
 
     /// Creates the directories of a server on this machine. Returns its settings, without the `server.N` entries.
-    fn add_server(&mut self, variant: &Variant, id: usize, client: u16, metrics: u16) -> Result<Settings> {
+    fn add_server(&mut self, variant: &Variant, id: usize, client_port: u16, metrics: u16) -> Result<Settings> {
         let mut settings = settings_with_defaults(variant);
         let mut set = |key: &str, value: String| settings.0.insert(key.into(), value);
         let data = self.dir.join(format!("data{id}"));
@@ -114,9 +120,9 @@ impl Plan {
             set("dataLogDir", log_dir.display().to_string());
             self.log_dirs.push(log_dir);
         }
-        set("clientPort", client.to_string());
+        set("clientPort", client_port.to_string());
         set("clientPortAddress", "127.0.0.1".into());
-        self.addresses.push(format!("127.0.0.1:{client}"));
+        self.addresses.push(format!("127.0.0.1:{client_port}"));
         let has_custom_provider = variant.settings.0.contains_key("metricsProvider.className");
         if matches!(variant.system, System::Ringkeeper { .. }) && !has_custom_provider {
             set("metricsProvider.className", PROMETHEUS.into());
@@ -138,7 +144,7 @@ impl Plan {
         let pairs: Vec<String> = variant.settings.0.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let flags = shlex::try_join(pairs.iter().flat_map(|pair| ["--set", pair]))?;
         let per_server = |template: &Option<String>| {
-            template.as_ref().map_or(Ok(Vec::new()), |t| commands.expand_for_each_server(t))
+            template.as_ref().map_or(Ok(Vec::new()), |template| commands.expand_for_each_server(template))
         };
         let (start_each, stop_each) = (per_server(&commands.start_each)?, per_server(&commands.stop_each)?);
         // The settings come last, so that nothing in their values is taken for a placeholder.

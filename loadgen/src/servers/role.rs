@@ -13,9 +13,9 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-/// Time for an ensemble to show that it is healthy, before a command begins.
+/// Time for an ensemble to become healthy, before a command begins.
 pub const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time before all servers are asked again.
+/// Time before all servers are queried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Length of the excerpt in [`Role::Unrecognized`].
 const MAX_EXCERPT_CHARS: usize = 60;
@@ -70,13 +70,13 @@ impl fmt::Display for Role {
             Role::Forbidden => f.write_str("does not allow srvr (add it to 4lw.commands.whitelist)"),
             Role::Rejected(reason) => write!(f, "cannot be queried: {reason}"),
             Role::Unresponsive(reason) => write!(f, "does not respond: {reason}"),
-            Role::Unrecognized(what) => write!(f, "responds to srvr with {what}"),
+            Role::Unrecognized(excerpt) => write!(f, "responds to srvr with {excerpt}"),
         }
     }
 }
 
 /// Queries the role of a server. A failed query is returned as a role, with its cause.
-pub fn role(server: SocketAddr, security: &Security) -> Role {
+pub fn query_role(server: SocketAddr, security: &Security) -> Role {
     let is_closed =
         |kind| matches!(kind, ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof);
     match send_command(server, security, "srvr") {
@@ -94,7 +94,7 @@ pub fn role(server: SocketAddr, security: &Security) -> Role {
 pub fn await_leader(servers: &[Server], timeout: Duration, stop: &Stop) -> Result<usize> {
     let started_at = Instant::now();
     loop {
-        let roles: Vec<Role> = servers.iter().map(|server| role(server.address, &server.security)).collect();
+        let roles: Vec<Role> = servers.iter().map(|server| query_role(server.address, &server.security)).collect();
         check_tls_accepted(servers.iter().map(|server| server.address), &roles)?;
         match leader_of(servers, &roles) {
             Ok(leader) => return Ok(leader),

@@ -33,7 +33,7 @@ impl Settings {
     }
 
     /// Returns the settings as text, without passwords.
-    pub fn line(&self) -> String {
+    pub fn to_redacted_line(&self) -> String {
         self.redacted().map(|(key, value)| format!("{key}={value}")).join(" ")
     }
 

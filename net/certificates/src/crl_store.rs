@@ -148,6 +148,7 @@ impl CrlStore {
         let state = self.state();
         let mut lists = Vec::new();
         for ((issuer, _), DownloadedCrl { crl, last_used_at }) in &state.downloaded {
+            // A list that was looked up after its expiry belongs to a CA that peers still present.
             let is_needed = state.configured_issuers.contains(issuer) || crl.is_expired(*last_used_at);
             lists.push(Candidate { signer_key: Some(issuer.key.clone()), crl: Arc::clone(crl), is_needed });
         }
@@ -160,6 +161,7 @@ impl CrlStore {
                 Some((key, _)) => lists.push(Candidate { signer_key: Some(key.clone()), crl, is_needed: true }),
                 // It may belong to an intermediate CA that no peer has presented since the last reload.
                 None if signers.is_empty() => lists.push(Candidate { signer_key: None, crl, is_needed: false }),
+                // It has failed verification with every key that was tried.
                 None => {}
             }
         }
@@ -181,7 +183,8 @@ impl CrlStore {
         signed.map(|list| Arc::clone(&list.crl)).collect()
     }
 
-    /// Returns, of each scope that covers the certificate, the newest lists that its issuer has signed.
+    /// Returns, of each scope that covers the certificate, the newest lists that its issuer has signed. Marks that
+    /// issuer's downloaded lists as recently used.
     pub(super) fn covering(
         &self,
         certificate: &X509<'_>,

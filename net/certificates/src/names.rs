@@ -1,4 +1,4 @@
-//! Matches the names in certificates with hosts.
+//! Matches the names in certificates with hosts, and lists the implicit matches to which name constraints must apply.
 //!
 //! Between servers there are two checks. The handshake checks that a trusted CA has issued the certificate. The
 //! names are checked when the peer has sent its server ID: the certificate must be for one of that server's
@@ -23,7 +23,7 @@ pub fn verify_hosts(certificate: &CertificateDer<'_>, hosts: &[String]) -> Resul
 
 /// Returns true if an IP address is among the alternative names of a certificate.
 pub fn certificate_has_address(certificate: &CertificateDer<'_>) -> bool {
-    X509::read(certificate).is_some_and(|x509| !PresentedNames::of(&x509).addresses.is_empty())
+    X509::read(certificate).is_some_and(|x509| !PresentedNames::read(&x509).addresses.is_empty())
 }
 
 /// Checks that a certificate is for one of these names.
@@ -31,7 +31,7 @@ pub fn certificate_has_address(certificate: &CertificateDer<'_>) -> bool {
 /// # Errors
 /// The names in the certificate, as text for the operator.
 pub fn verify_server_names(certificate: &CertificateDer<'_>, names: &[ServerName<'_>]) -> Result<(), String> {
-    let Some(presented) = X509::read(certificate).map(|x509| PresentedNames::of(&x509)) else {
+    let Some(presented) = X509::read(certificate).map(|x509| PresentedNames::read(&x509)) else {
         return Err("no readable name".to_owned());
     };
     match names.iter().any(|name| presented.includes(name)) {
@@ -52,7 +52,7 @@ struct PresentedNames {
 }
 
 impl PresentedNames {
-    fn of(x509: &X509<'_>) -> PresentedNames {
+    fn read(x509: &X509<'_>) -> PresentedNames {
         let (mut hosts, mut addresses) = (Vec::new(), Vec::new());
         for name in x509.alternative_names() {
             match name {
@@ -68,7 +68,7 @@ impl PresentedNames {
         let common_name = self.common_name.as_deref();
         match name {
             ServerName::DnsName(host) if self.hosts.is_empty() => {
-                common_name.is_some_and(|c| matches_host(c, host.as_ref()))
+                common_name.is_some_and(|presented| matches_host(presented, host.as_ref()))
             }
             ServerName::DnsName(host) => self.hosts.iter().any(|presented| matches_host(presented, host.as_ref())),
             ServerName::IpAddress(address) => {
@@ -112,7 +112,7 @@ fn matches_host(name: &str, host: &str) -> bool {
     let (name, host) = (normalize(name), normalize(host));
     match name.split_once('*') {
         None => name == host,
-        // An asterisk alone would match every host.
+        // A bare asterisk would match every host.
         Some((prefix, suffix)) if prefix.is_empty() && suffix.is_empty() => false,
         Some((prefix, suffix)) => {
             let wildcard = host.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix));
@@ -129,7 +129,7 @@ fn matches_host(name: &str, host: &str) -> bool {
 pub(super) fn implied_names(x509: &X509<'_>, may_be_host: bool) -> Vec<u8> {
     const DNS_NAME: u8 = 0x82;
     const IP_ADDRESS: u8 = 0x87;
-    let PresentedNames { hosts, addresses, common_name } = PresentedNames::of(x509);
+    let PresentedNames { hosts, addresses, common_name } = PresentedNames::read(x509);
     let common_name = if hosts.is_empty() { common_name.as_deref() } else { None };
     let common_address = common_name.and_then(|name| name.parse::<IpAddr>().ok());
 

@@ -50,7 +50,7 @@ impl<'a> Normalized<'a> {
             Some(names) => Element::first(names.value)?.content,
             None => &[],
         };
-        // The implied names come first: behind a truncated name they would be read as its content.
+        // The implied names come first: after a truncated name they would be read as its content.
         let names = encode_extension(&OID_X509_EXT_SUBJECT_ALT_NAME, &encode(SEQUENCE, &[implied_names, stated]));
         let copy = encode_copy(&original, 0, &[&names, &copy_extension(&original, &OID_X509_EXT_EXTENDED_KEY_USAGE)])?;
         Some(Normalized { original, copy, constraints: NameConstraints::default() })

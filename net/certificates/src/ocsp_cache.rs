@@ -52,15 +52,16 @@ impl OcspCache {
     /// Records that a peer has presented the certificate, and returns its current status, if that is known.
     pub(super) fn track(&self, ocsp_request: OcspRequest, now: u64) -> Option<OcspStatus> {
         let cache_key = ocsp_request.cache_key();
-        let mut all = self.tracked();
-        if all.len() >= MAX_TRACKED_CERTIFICATES && !all.contains_key(&cache_key) {
-            let oldest = all.iter().min_by_key(|(_, entry)| entry.last_seen_at).map(|(cache_key, _)| cache_key.clone());
+        let mut tracked = self.tracked();
+        if tracked.len() >= MAX_TRACKED_CERTIFICATES && !tracked.contains_key(&cache_key) {
+            let oldest =
+                tracked.iter().min_by_key(|(_, entry)| entry.last_seen_at).map(|(cache_key, _)| cache_key.clone());
             if let Some(oldest) = oldest {
-                all.remove(&oldest);
+                tracked.remove(&oldest);
             }
         }
         let entry =
-            all.entry(cache_key).or_insert(TrackedCertificate { ocsp_request, status: None, last_seen_at: now });
+            tracked.entry(cache_key).or_insert(TrackedCertificate { ocsp_request, status: None, last_seen_at: now });
         entry.last_seen_at = now;
         // A revocation holds until a newer response lifts it.
         entry.status.filter(|status| status.is_revoked || status.valid_until > now)

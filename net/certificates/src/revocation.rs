@@ -110,6 +110,7 @@ impl Revocations {
         let mut issuer = path.anchor.clone();
         let mut on_path = Vec::new();
         for x509 in path.certificates.iter().rev().filter_map(|der| X509::read(der)) {
+            // A certificate that OCSP covers does not depend on a CRL.
             let has_responder = self.ocsp_enabled && x509.ocsp_url().is_some();
             if let Some(issuer) = issuer.replace(x509.to_issuer())
                 && !has_responder
@@ -181,7 +182,7 @@ impl Revocations {
         let mut issuer = anchor.clone();
         let mut result = Ok(());
         for certificate in path {
-            match self.check(certificate, &issuer, now.as_secs(), algorithms) {
+            match self.check_or_request(certificate, &issuer, now.as_secs(), algorithms) {
                 // The URLs in the certificates below a revoked CA cannot be trusted.
                 Err(CertificateError::Revoked) => return Err(CertificateError::Revoked),
                 // Continuing requests everything that is missing at once, so the peer has to retry only once.
@@ -192,7 +193,8 @@ impl Revocations {
         result
     }
 
-    fn check(
+    /// Checks one certificate. If its status is unknown, records the CRL and the OCSP response that must be fetched.
+    fn check_or_request(
         &self,
         x509: &X509<'_>,
         issuer: &Issuer,

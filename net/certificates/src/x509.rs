@@ -1,4 +1,4 @@
-//! A parsed certificate, and the checks that concern it alone.
+//! A parsed certificate, and the checks that need no other certificate.
 
 use super::rejection::Rejection;
 use super::signature::Signed;

@@ -1,8 +1,9 @@
-//! Recognises what has connected to the peer port by mistake, so that the log can name the fix.
+//! Recognises the protocol of a program that has connected to the peer port by mistake, so that the log can name the
+//! fix.
 
 use thiserror::Error;
 
-/// What has connected instead of a Ringkeeper server.
+/// The kind of program that has connected instead of a Ringkeeper server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub(crate) enum ForeignProtocol {
     #[error(
@@ -20,12 +21,13 @@ pub(crate) enum ForeignProtocol {
 impl ForeignProtocol {
     /// Identifies the protocol by the first bytes of a connection.
     pub(crate) fn detect(prefix: &[u8]) -> ForeignProtocol {
-        // Type and version numbers as ZooKeeper's servers send them first, to follow and to vote.
+        // ZooKeeper's learners begin with the packet type FOLLOWERINFO (11) or OBSERVERINFO (16). Its election
+        // connections begin with the protocol version, -65536 or -65535.
         const LEARNERS: [&[u8]; 2] = [&[0, 0, 0, 11], &[0, 0, 0, 16]];
         const VOTERS: [&[u8]; 2] =
             [&[0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0, 0], &[0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0, 1]];
         const HTTP: [&[u8]; 5] = [b"GET ", b"HEAD", b"POST", b"PUT ", b"HTTP"];
-        // Lengths of the first request of a session.
+        // Lengths of a connect request, without and with the read-only flag.
         const CLIENTS: [&[u8]; 2] = [&[0, 0, 0, 44], &[0, 0, 0, 45]];
         let starts_with_any = |known: &[&[u8]]| known.iter().any(|known| prefix.starts_with(known));
         if starts_with_any(&LEARNERS) || starts_with_any(&VOTERS) {

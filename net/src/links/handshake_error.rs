@@ -157,8 +157,9 @@ impl HandshakeError {
         }
     }
 
-    /// Returns true if the other side is a server, and not a client or scanner that uses the wrong port.
+    /// Returns true if the other side is probably a server, and not a client or scanner that uses the wrong port.
     pub(crate) fn is_from_server(&self) -> bool {
+        // A rejection code implies a valid hello. TLS errors precede the hello, so they may come from a server too.
         let is_zookeeper = matches!(self, HandshakeError::ForeignProtocol(ForeignProtocol::ZooKeeper));
         let is_sasl_error =
             matches!(self, HandshakeError::SaslUnsupported | HandshakeError::Sasl(_) | HandshakeError::SaslRejected);

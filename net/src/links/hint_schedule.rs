@@ -42,10 +42,10 @@ impl HintSchedule {
         self.hints.iter().any(is_useful).then_some(self.next_attempt_at)
     }
 
-    /// Returns the hint for an attempt that starts now.
-    pub(crate) fn take(&mut self, is_useful: impl Fn(&Hint) -> bool) -> Option<Hint> {
-        let at = self.hints.iter().position(is_useful)?;
-        self.hints[at..].rotate_left(1);
+    /// Counts an attempt, and returns its hint, which moves to the end of the queue.
+    pub(crate) fn begin_attempt(&mut self, is_useful: impl Fn(&Hint) -> bool) -> Option<Hint> {
+        let index = self.hints.iter().position(is_useful)?;
+        self.hints[index..].rotate_left(1);
         self.attempts = self.attempts.saturating_add(1);
         self.hints.last().copied()
     }
@@ -74,13 +74,13 @@ mod tests {
         assert_eq!(schedule.due(|_| false), None);
         for (expected, delay) in [(b, 125), (a, 250), (b, 500), (a, 1000), (b, 2000), (a, 4000), (b, 4000)] {
             assert_eq!(schedule.due(|_| true), Some(now + Duration::from_millis(delay)));
-            assert_eq!(schedule.take(|_| true), Some(expected));
+            assert_eq!(schedule.begin_attempt(|_| true), Some(expected));
             schedule.postpone(now);
             schedule.replace(&[a, b], now);
         }
         schedule.replace(&[a, c], now);
         assert_eq!(schedule.due(|_| true), Some(now + Duration::from_millis(125)));
-        assert_eq!(schedule.take(|_| true), Some(c));
+        assert_eq!(schedule.begin_attempt(|_| true), Some(c));
         schedule.replace(&[], now);
         assert_eq!(schedule.due(|_| true), None);
     }

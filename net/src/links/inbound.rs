@@ -1,6 +1,6 @@
 //! Parses messages from the bytes that a link has received. `envelope.rs` describes their head and tail.
 //!
-//! A complete message is handed out from the shared receive buffer; its tail is copied once, into memory of its own
+//! A complete message is handed out from the shared receive buffer; its tail is copied once, into a separate buffer
 //! that is aligned for frames. Of an incomplete message, envelope and head are kept, and the tail's memory grows as its
 //! bytes arrive: a length alone allocates nothing. Most of a long tail is received straight into that memory.
 
@@ -86,10 +86,11 @@ impl Inbound {
         }
     }
 
-    /// Returns memory for the rest of the tail that is arriving, if that is worth a system call of its own.
-    pub(crate) fn spare(&mut self) -> Option<&mut [MaybeUninit<u8>]> {
+    /// Reserves and returns memory for the next bytes of the incomplete tail; `None` if they are not worth a separate
+    /// system call.
+    pub(crate) fn reserve_spare(&mut self) -> Option<&mut [MaybeUninit<u8>]> {
         let missing = self.tail_len - self.tail.len();
-        // The rest of a long tail follows its beginning into the memory that is reserved for it.
+        // A short remainder is received directly only if memory is reserved for it already.
         if missing == 0 || missing < MIN_DIRECT_BYTES && self.tail.capacity() == self.tail.len() {
             return None;
         }
@@ -102,7 +103,7 @@ impl Inbound {
         Some(unsafe { std::slice::from_raw_parts_mut(self.tail.as_mut_ptr().add(len).cast(), spare_len) })
     }
 
-    /// Notes that the first `bytes` of the last [`Inbound::spare`] are filled.
+    /// Notes that the first `bytes` of the last [`Inbound::reserve_spare`] are filled.
     ///
     /// # Safety
     /// The caller must have initialised those bytes.
@@ -221,7 +222,7 @@ mod tests {
         let (mut inbound, mut got) = (Inbound::default(), Vec::new());
         let (mut rest, mut direct) = (&bytes[..], 0);
         while !rest.is_empty() {
-            if let Some(spare_len) = inbound.spare() {
+            if let Some(spare_len) = inbound.reserve_spare() {
                 let n = spare_len.len().min(40_000);
                 spare_len[..n].write_copy_of_slice(&rest[..n]);
                 // SAFETY: just written.
@@ -245,9 +246,9 @@ mod tests {
         envelope[4..8].copy_from_slice(&(MAX_TAIL as u32).to_le_bytes());
         let mut inbound = Inbound::default();
         feed(&mut inbound, &envelope, &mut Vec::new()).unwrap();
-        assert!(inbound.front.capacity() < 100 && inbound.spare().is_none());
+        assert!(inbound.front.capacity() < 100 && inbound.reserve_spare().is_none());
         feed(&mut inbound, &vec![0; MAX_HEAD], &mut Vec::new()).unwrap();
-        assert!(inbound.spare().is_some_and(|spare_len| spare_len.len() == MIN_GROWTH_BYTES));
+        assert!(inbound.reserve_spare().is_some_and(|spare_len| spare_len.len() == MIN_GROWTH_BYTES));
     }
 
     #[test]

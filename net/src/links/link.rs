@@ -23,13 +23,13 @@ use std::time::{Duration, Instant};
 pub(crate) enum Stage {
     /// The TCP handshake is under way.
     Connecting,
-    /// The TLS handshake is under way, or the first byte has yet to show whether there is one.
+    /// The TLS handshake is under way, or the first byte has yet to arrive and decide whether there is one.
     TlsHandshake,
     /// The other side's hello has not arrived, or only a part of it.
     Hello,
     /// The SASL exchange is in progress.
     Authenticating,
-    /// The host names of an unlisted server are being resolved. It waits for this server's response.
+    /// The host names of an unlisted server are being resolved. The peer waits for this server's response.
     Resolving,
     /// Messages pass.
     Up,
@@ -39,7 +39,7 @@ pub(crate) enum Stage {
 
 /// One connection. It is its peer's link while it is in [`Stage::Up`].
 pub(crate) struct Link {
-    /// Token in the readiness set; never used again.
+    /// Token in the readiness set. No other connection ever gets the same one.
     pub(crate) token: u64,
     pub(crate) remote: SocketAddr,
     pub(crate) origin: Origin,
@@ -60,7 +60,7 @@ pub(crate) struct Link {
     pub(crate) unresolved: Cell<Option<AcceptedPeer>>,
     pub(crate) inbound: RefCell<Inbound>,
     pub(crate) stream: Arc<Stream>,
-    /// The send buffer is full, and the link waits for a writable event.
+    /// The link waits for a writable event: the send buffer is full, or a flush has reached its limit.
     pub(crate) blocked: Cell<bool>,
     /// [`crate::links::Links::flush`] will send its messages.
     pub(crate) unflushed: Cell<bool>,

@@ -27,7 +27,7 @@ impl Listeners {
         let mut listeners = self.0.borrow_mut();
         let token = listeners.last().map_or(LISTENER_TOKEN, |last| last.token + 1);
         socket.set_nonblocking(true)?;
-        readiness.add_listener(socket.as_fd(), token)?;
+        readiness.add_level_triggered(socket.as_fd(), token)?;
         listeners.push(Listener { socket, token, paused_until: None });
         Ok(())
     }
@@ -66,7 +66,7 @@ impl Listeners {
     pub(crate) fn resume(&self, readiness: &Readiness, now: Instant) {
         for listener in self.0.borrow_mut().iter_mut() {
             if listener.paused_until.is_some_and(|until| until <= now) {
-                let added = readiness.add_listener(listener.socket.as_fd(), listener.token);
+                let added = readiness.add_level_triggered(listener.socket.as_fd(), listener.token);
                 // Registering fails while resources are still exhausted, so it is retried after another pause.
                 listener.paused_until = added.is_err().then(|| now + EXHAUSTED_PAUSE);
             }

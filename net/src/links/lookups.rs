@@ -67,7 +67,7 @@ impl Lookups {
         }
     }
 
-    /// Takes the results of the threads. Returns true if there were any.
+    /// Moves the results of finished threads into the cache. Returns true if there were any.
     pub(crate) fn collect(&mut self) -> bool {
         let before = self.running.len();
         while let Some((query, result)) = self.done.pop() {

@@ -16,7 +16,7 @@ const MAX_SLICES: usize = 64;
 const SYSCALL_BYTES: usize = 1 << 20;
 /// Bytes after which no further chunk is encrypted before these are sent.
 const ENCRYPT_BYTES: usize = 128 << 10;
-/// Longest tail that is copied behind its head: a chunk of its own costs more.
+/// Longest tail that is copied into the buffer after its head, because a separate chunk would cost more.
 const MAX_COPIED_TAIL: usize = 1 << 10;
 /// Length from which a buffer chunk takes no further message.
 const BUFFER_BYTES: usize = 64 << 10;
@@ -140,6 +140,7 @@ impl Outbound {
             && self.sent >= first.bytes().len()
         {
             self.sent -= first.bytes().len();
+            // A buffer is kept for reuse, unless a long message has made it grow.
             if let Some(Chunk::Buffer(mut memory)) = self.chunks.pop_front()
                 && memory.capacity() <= 2 * BUFFER_BYTES
             {

@@ -54,8 +54,9 @@ impl PeerCertificate {
         PeerCertificate { der: der.into(), subject, hosts, uris, has_server_auth }
     }
 
-    /// Returns true if one of its names matches the pattern. Names that escape a CA's constraints on DNS names must not
-    /// pass as hosts: a URI, or a common name with other characters than those of a host.
+    /// Returns true if one of its names matches the pattern. A CA's constraints on DNS names cover neither URIs nor
+    /// free-text common names. So a URI counts only if the pattern is written for URIs, and a common name only if it
+    /// has the form of a host.
     pub(super) fn matches(&self, pattern: &Regex) -> bool {
         let is_host = |name: &&String| {
             name.parse::<IpAddr>().is_ok()

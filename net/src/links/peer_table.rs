@@ -35,7 +35,7 @@ impl PeerTable {
     }
 
     /// Returns the peer of a connection, if it is known yet.
-    pub(crate) fn of(&self, link: &Link) -> Option<Rc<Peer>> {
+    pub(crate) fn for_link(&self, link: &Link) -> Option<Rc<Peer>> {
         self.get(link.peer.get()?)
     }
 
@@ -101,7 +101,7 @@ impl PeerTable {
     pub(crate) fn assert_invariants(&self, connections: &Connections) {
         assert!(self.get(self.local_id).is_none(), "a server is not its own peer");
         for link in connections.matching(|link| link.stage() == Stage::Up) {
-            let current = self.of(&link).and_then(|peer| peer.link());
+            let current = self.for_link(&link).and_then(|peer| peer.link());
             assert!(current.is_some_and(|current| Rc::ptr_eq(&current, &link)), "an ID has only one link that is up");
         }
         for peer in self.all() {

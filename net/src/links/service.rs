@@ -1,4 +1,4 @@
-//! What the links report to their owner: events and statistics.
+//! The interface between the links and their owner: callbacks, the handle that invokes them, and statistics.
 
 use crate::links::close_reason::LinkDown;
 use ringkeeper_protocol::frame::FrameBuf;

@@ -1,4 +1,4 @@
-//! The part of a connection that another thread may write to.
+//! A connection's socket, TLS session and output queue, which the executor shares with the heartbeat thread.
 
 use crate::links::outbound::Outbound;
 use crate::tls::Session;

@@ -1,4 +1,5 @@
-//! The tail of an outgoing message: its bulk data, which several links can send without copying it.
+//! The tail of an outgoing message: its bulk data, which several links can send without copying it, and a cache of its
+//! checksum.
 
 use crate::links::envelope::tail_checksum;
 use ringkeeper_protocol::frame::FrameBatch;
@@ -7,7 +8,7 @@ use std::sync::{Arc, Weak};
 /// Bulk data of a message, if it has any. Only very short tails are copied.
 #[derive(Clone, Debug, Default)]
 pub enum Tail {
-    /// No bulk.
+    /// The message has only a head.
     #[default]
     None,
     /// The frames of a batch, which may be on their way to other peers and to the log at the same time. The link does

@@ -40,7 +40,8 @@ const REUSED_BUFFER_DIVISOR: usize = 256;
 pub(crate) const HANDOVER_TOKEN: u64 = u64::MAX;
 /// Token of the first listening socket; those of the others follow.
 pub(crate) const LISTENER_TOKEN: u64 = HANDOVER_TOKEN - MAX_LISTENERS;
-/// Number of tokens that are reserved for listening sockets.
+/// Number of tokens that are reserved for listening sockets. They must be in the range that `readiness.rs` treats as
+/// level-triggered.
 const MAX_LISTENERS: u64 = 16;
 
 /// A socket to accept connections from.
@@ -100,7 +101,7 @@ impl Sockets {
     pub fn new(config: SocketsConfig, service: Rc<dyn Service>) -> io::Result<Rc<Sockets>> {
         let readiness = Readiness::new()?;
         let handover = Handover::new()?;
-        readiness.add_listener(handover.fd(), HANDOVER_TOKEN)?;
+        readiness.add_level_triggered(handover.fd(), HANDOVER_TOKEN)?;
         Ok(Rc::new(Sockets {
             config,
             service,

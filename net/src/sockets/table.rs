@@ -33,7 +33,7 @@ impl ConnectionTable {
 
     /// Removes the connection, if it is in the table.
     pub(crate) fn remove(&mut self, conn: &Rc<Connection>) {
-        let holds_conn = |entry: &Option<Rc<Connection>>| entry.as_ref().is_some_and(|c| Rc::ptr_eq(c, conn));
+        let holds_conn = |entry: &Option<Rc<Connection>>| entry.as_ref().is_some_and(|stored| Rc::ptr_eq(stored, conn));
         let index = conn.token as usize;
         if holds_conn(&self.by_token[index]) {
             self.by_token[index] = None;

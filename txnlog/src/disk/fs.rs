@@ -12,7 +12,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// A file of one block, written and synced when the directory is first opened. It shows whether the file system
+/// A file of one block, written and synced when the directory is first opened. It tests whether the file system
 /// accepts direct I/O.
 pub const PROBE: &str = "probe";
 

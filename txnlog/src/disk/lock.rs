@@ -37,7 +37,9 @@ fn lock_file(dir: &Path) -> Result<File, OpenError> {
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(OpenError::InUse(dir.display().to_string())),
-        Err(TryLockError::Error(source)) => Err(OpenError::Io { what: format!("locking {}", path.display()), source }),
+        Err(TryLockError::Error(source)) => {
+            Err(OpenError::Io { operation: format!("locking {}", path.display()), source })
+        }
     }
 }
 

@@ -77,8 +77,8 @@ pub trait DiskFile: Send + Sync {
     fn write_at(&self, offset: u64, buf: &[u8]) -> io::Result<()>;
     /// Makes everything written so far durable. After an error the contents are unknown, and a retry cannot help.
     fn sync_data(&self) -> io::Result<()>;
-    /// Reserves space for `len` bytes, so that a full disk shows before the writing starts. Returns true if the file
-    /// now has this length, and reads as zeros where nothing was written; if false, nothing has changed.
+    /// Reserves space for `len` bytes, so that a full disk is detected before the writing starts. Returns true if the
+    /// file now has this length, and reads as zeros where nothing was written; if false, nothing has changed.
     fn reserve(&self, len: u64) -> io::Result<bool>;
     fn len(&self) -> io::Result<u64>;
     fn is_empty(&self) -> io::Result<bool> {
@@ -94,11 +94,11 @@ pub fn is_full(error: &io::Error) -> bool {
 }
 
 pub(crate) fn read_exact_at(file: &dyn DiskFile, offset: u64, buf: &mut [u8]) -> io::Result<()> {
-    let got = file.read_at(offset, buf)?;
-    if got == buf.len() {
+    let read_len = file.read_at(offset, buf)?;
+    if read_len == buf.len() {
         return Ok(());
     }
-    Err(io::Error::new(io::ErrorKind::UnexpectedEof, format!("{got} of {} bytes at offset {offset}", buf.len())))
+    Err(io::Error::new(io::ErrorKind::UnexpectedEof, format!("{read_len} of {} bytes at offset {offset}", buf.len())))
 }
 
 /// Writes whole blocks under a temporary name, and then gives them the final one, durably.

@@ -86,7 +86,7 @@ struct Content {
     /// The bytes that reads return.
     current: Arc<Vec<u8>>,
     pending: Vec<Pending>,
-    /// A failed sync has dropped writes that `current` still shows.
+    /// A failed sync has dropped writes that `current` still contains.
     stale: bool,
     /// Numbers of the bad sectors.
     unreadable: BTreeSet<usize>,
@@ -192,7 +192,7 @@ impl SimDisk {
     }
 
     /// Returns the number of faults that were triggered since the last [`SimDisk::heal`].
-    pub fn faults_struck(&self) -> u64 {
+    pub fn faults_triggered(&self) -> u64 {
         self.state().faults_triggered
     }
 
@@ -208,7 +208,7 @@ impl SimDisk {
     }
 
     /// From now on nothing can be written, and removing files does not help: others take the space at once.
-    pub fn fill_for_good(&self) {
+    pub fn fill_permanently(&self) {
         let mut state = self.state();
         state.is_copy_on_write = true;
         state.is_permanently_full = true;
@@ -372,10 +372,10 @@ impl Content {
     }
 
     fn sync(&mut self) {
-        for p in self.pending.drain(..) {
-            overlay(&mut self.durable, p.offset, &p.data);
+        for pending in self.pending.drain(..) {
+            overlay(&mut self.durable, pending.offset, &pending.data);
             // A device moves a bad sector elsewhere when it is written.
-            self.unreadable.retain(|sector| !p.sectors().contains(sector));
+            self.unreadable.retain(|sector| !pending.sectors().contains(sector));
         }
         if self.durable.len() < self.current.len() {
             Arc::make_mut(&mut self.durable).resize(self.current.len(), 0);
@@ -384,36 +384,36 @@ impl Content {
 
     /// Returns true if one of these bytes is in a sector that cannot be read and was not written since.
     fn cannot_read(&self, from: usize, to: usize) -> bool {
-        let written = |sector: usize| self.pending.iter().any(|p| p.sectors().contains(&sector));
+        let written = |sector: usize| self.pending.iter().any(|pending| pending.sectors().contains(&sector));
         self.unreadable.range(from / SECTOR..).take_while(|&&s| s * SECTOR < to).any(|&s| !written(s))
     }
 
-    /// Drops the page cache: writes that a failed sync gave up are no longer seen.
+    /// Drops the page cache: writes that a failed sync has dropped are no longer seen.
     fn forget_dropped(&mut self) {
         if std::mem::take(&mut self.stale) {
             self.current = Arc::clone(&self.durable);
-            for p in &self.pending {
-                overlay(&mut self.current, p.offset, &p.data);
+            for pending in &self.pending {
+                overlay(&mut self.current, pending.offset, &pending.data);
             }
         }
     }
 
     fn lose_power(&mut self, style: CrashStyle, rng: &mut Rng) {
         let write_seed = rng.next_u64();
-        for p in std::mem::take(&mut self.pending) {
-            for (i, mut data) in p.data.chunks(SECTOR).enumerate() {
+        for pending in std::mem::take(&mut self.pending) {
+            for (i, mut data) in pending.data.chunks(SECTOR).enumerate() {
                 let kept = match style {
                     CrashStyle::None => false,
                     CrashStyle::All => true,
                     CrashStyle::Half | CrashStyle::Torn => rng.percent(50),
                     CrashStyle::Most => rng.below(8) != 0,
-                    CrashStyle::Writes => Rng::new(write_seed ^ p.write).percent(50),
+                    CrashStyle::Writes => Rng::new(write_seed ^ pending.write).percent(50),
                 };
                 if style == CrashStyle::Torn && rng.below(4) == 0 {
                     data = &data[..rng.below(data.len() as u64) as usize];
                 }
                 if kept {
-                    let offset = p.offset + i * SECTOR;
+                    let offset = pending.offset + i * SECTOR;
                     overlay(&mut self.durable, offset, data);
                     self.unreadable.remove(&(offset / SECTOR));
                 }
@@ -508,12 +508,12 @@ impl DiskFile for SimFile {
         }
         let file = state.files.get(&self.id).ok_or_else(power_loss_error)?;
         let start = (offset as usize).min(file.current.len());
-        let got = buf.len().min(file.current.len() - start);
-        if file.cannot_read(start, start + got) {
+        let read_len = buf.len().min(file.current.len() - start);
+        if file.cannot_read(start, start + read_len) {
             return Err(io::Error::other("simulated unreadable sector"));
         }
-        buf[..got].copy_from_slice(&file.current[start..start + got]);
-        Ok(got)
+        buf[..read_len].copy_from_slice(&file.current[start..start + read_len]);
+        Ok(read_len)
     }
 
     fn write_at(&self, offset: u64, buf: &[u8]) -> io::Result<()> {

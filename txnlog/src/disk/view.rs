@@ -18,17 +18,17 @@ const FILE_NUMBER_DIGITS: usize = 16;
 pub struct ViewDisk {
     dir: PathBuf,
     /// If true, `*.damaged` files appear under their original names, and hide the current files of those names.
-    shows_damaged: bool,
+    includes_damaged: bool,
 }
 
 impl ViewDisk {
     pub fn new(dir: impl Into<PathBuf>) -> Arc<ViewDisk> {
-        Arc::new(ViewDisk { dir: dir.into(), shows_damaged: false })
+        Arc::new(ViewDisk { dir: dir.into(), includes_damaged: false })
     }
 
     /// Like [`new`](Self::new), but shows the directory as it was before its server moved corrupt files aside.
     pub fn before_repair(dir: impl Into<PathBuf>) -> Arc<ViewDisk> {
-        Arc::new(ViewDisk { dir: dir.into(), shows_damaged: true })
+        Arc::new(ViewDisk { dir: dir.into(), includes_damaged: true })
     }
 
     /// Files by the names under which they are seen.
@@ -36,7 +36,7 @@ impl ViewDisk {
         let entries = fs::list(&self.dir)?;
         let mut files: BTreeMap<String, Entry> =
             entries.iter().map(|entry| (entry.name.clone(), entry.clone())).collect();
-        if self.shows_damaged {
+        if self.includes_damaged {
             let mut aside: Vec<MovedFile> = entries.into_iter().filter_map(MovedFile::parse).collect();
             // The file that was moved aside first is the one wanted, so it is inserted last.
             aside.sort_by_key(|file| Reverse(file.ordinal));
@@ -87,7 +87,7 @@ impl Disk for ViewDisk {
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let file = if self.shows_damaged { self.files()?.remove(name).map(|entry| entry.name) } else { None };
+        let file = if self.includes_damaged { self.files()?.remove(name).map(|entry| entry.name) } else { None };
         let path = self.dir.join(file.as_deref().unwrap_or(name));
         // The server's writes bypass the page cache, so reads do too if the file system supports that.
         let direct = OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(&path);

@@ -96,8 +96,8 @@ impl SimDevice {
             && !inner.jobs.iter().any(Running::is_awake)
     }
 
-    /// Returns true if the log's executor would have been woken since the last call.
-    pub fn has_rung(&self) -> bool {
+    /// Consumes the pending wake-up of the log's executor. Returns false if there was none.
+    pub fn take_wakeup(&self) -> bool {
         self.inner().completions.poll_ready(&mut Context::from_waker(Waker::noop())).is_ready()
     }
 
@@ -144,7 +144,7 @@ impl Inner {
             LogOp::Delete { segment } => Some(Waiting::Delete { segment: *segment }),
             LogOp::Write(_) => None,
         };
-        let jobs = self.jobs.iter().filter(|r| r.is_awake()).map(|r| Waiting::Job(r.job.name));
+        let jobs = self.jobs.iter().filter(|running| running.is_awake()).map(|running| Waiting::Job(running.job.name));
         self.writes.iter().map(write).chain(self.queues.iter().filter_map(front)).chain(jobs).collect()
     }
 
@@ -161,7 +161,7 @@ impl Inner {
     }
 
     fn step_job(&mut self, index: usize) {
-        let awake = self.jobs.iter().enumerate().filter(|(_, r)| r.is_awake()).map(|(i, _)| i).nth(index);
+        let awake = self.jobs.iter().enumerate().filter(|(_, running)| running.is_awake()).map(|(i, _)| i).nth(index);
         let index = awake.expect("there is such a job");
         let running = &mut self.jobs[index];
         match running.job.step() {

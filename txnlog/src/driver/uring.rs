@@ -38,7 +38,7 @@ pub struct UringDevice {
     uses_dsync: bool,
     segments: Arc<OpenSegments>,
     switch: SegmentSwitch,
-    /// Requests that are queued behind the first write of a segment. `None` unless such a write waits for `switch`.
+    /// Requests that are queued after the first write of a segment. `None` unless such a write waits for `switch`.
     deferred: Option<Vec<LogOp>>,
     last_write: LastWrite,
     completions: Arc<Completions>,

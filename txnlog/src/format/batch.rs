@@ -35,9 +35,9 @@ pub enum BatchKind {
     /// An empty batch, which proves that everything before it was durable.
     #[default]
     Seal = 2,
-    /// First in its segment: of the segments before it only transactions through `prev` are valid.
+    /// A truncation marker, first in its segment: in the earlier segments, only transactions through `prev` are valid.
     Cut = 3,
-    /// First in its segment: everything before it is void, the state continues from a snapshot of `prev`.
+    /// First in its segment: everything before it is discarded, and the state continues from a snapshot of `prev`.
     Restart = 4,
 }
 

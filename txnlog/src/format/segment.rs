@@ -57,7 +57,7 @@ impl SegmentHeader {
     /// # Errors
     /// A segment gets its name only after its header is on the disk, so any fault here is corruption.
     pub fn parse(block: &[u8], name: &str, file_len: u64) -> Result<SegmentHeader, OpenError> {
-        let bad = |what: String| OpenError::Corrupt(Corruption::new(name, 0, what));
+        let bad = |description: String| OpenError::Corrupt(Corruption::new(name, 0, description));
         if block.len() < BLOCK {
             return Err(bad(format!("segment file of {} bytes is shorter than its header", block.len())));
         }

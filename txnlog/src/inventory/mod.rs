@@ -19,22 +19,22 @@ const MAX_RECORDED_SEGMENTS: usize = 64;
 
 /// A segment that the log has started to write, and the last transaction before it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct EnteredSegment {
+pub struct RecordedSegment {
     pub segment: u64,
     pub after: Zxid,
 }
 
 /// Adds a segment to those that the record names. The oldest one drops out if there are too many.
-pub(crate) fn add_segment(entered: &mut Vec<EnteredSegment>, next: EnteredSegment) {
-    entered.retain(|earlier| earlier.segment < next.segment);
-    entered.push(next);
-    entered.drain(..entered.len().saturating_sub(MAX_RECORDED_SEGMENTS));
+pub(crate) fn add_segment(segments: &mut Vec<RecordedSegment>, next: RecordedSegment) {
+    segments.retain(|earlier| earlier.segment < next.segment);
+    segments.push(next);
+    segments.drain(..segments.len().saturating_sub(MAX_RECORDED_SEGMENTS));
 }
 
 /// Replaces the record, without a sync: a stale or missing record only lets some deletions go undetected.
-pub(crate) fn save(disk: &dyn Disk, entered: &[EnteredSegment]) -> io::Result<()> {
+pub(crate) fn save(disk: &dyn Disk, segments: &[RecordedSegment]) -> io::Result<()> {
     let mut text = String::with_capacity(BLOCK);
-    for EnteredSegment { segment, after } in entered {
+    for RecordedSegment { segment, after } in segments {
         writeln!(text, "{} after {after}", segment_name(*segment)).map_err(io::Error::other)?;
     }
     let mut block = zeros(BLOCK);
@@ -53,7 +53,7 @@ pub(crate) fn remove(disk: &dyn Disk) -> Result<(), OpenError> {
 }
 
 /// Reads the record, as far as it can be read. It is never synced, so a missing or torn one is not an error.
-pub(crate) fn load(disk: &dyn Disk) -> Vec<EnteredSegment> {
+pub(crate) fn load(disk: &dyn Disk) -> Vec<RecordedSegment> {
     let mut block = zeros(BLOCK);
     let len = match disk.open(SEGMENTS).and_then(|file| file.read_at(0, &mut block)) {
         Ok(len) => len,
@@ -71,7 +71,7 @@ pub(crate) fn load(disk: &dyn Disk) -> Vec<EnteredSegment> {
     let text = String::from_utf8_lossy(&block[..len]);
     let parse_line = |line: &str| {
         let (name, after) = line.split_once(" after 0x")?;
-        Some(EnteredSegment { segment: segment_sequence(name)?, after: Zxid(u64::from_str_radix(after, 16).ok()?) })
+        Some(RecordedSegment { segment: segment_sequence(name)?, after: Zxid(u64::from_str_radix(after, 16).ok()?) })
     };
     text.trim_end().lines().filter_map(parse_line).collect()
 }
@@ -85,15 +85,15 @@ mod tests {
     fn inventory_keeps_the_newest_segments() {
         let disk = SimDisk::new(0);
         assert_eq!(load(&disk), []);
-        let mut entered = Vec::new();
+        let mut segments = Vec::new();
         for segment in 1..=100 {
-            add_segment(&mut entered, EnteredSegment { segment, after: Zxid(u64::MAX - segment) });
+            add_segment(&mut segments, RecordedSegment { segment, after: Zxid(u64::MAX - segment) });
         }
-        save(&disk, &entered).unwrap();
-        assert_eq!((load(&disk), entered.len(), entered[0].segment), (entered.clone(), MAX_RECORDED_SEGMENTS, 37));
-        // The log was begun again.
-        add_segment(&mut entered, EnteredSegment { segment: 2, after: Zxid(5) });
-        assert_eq!(entered, [EnteredSegment { segment: 2, after: Zxid(5) }]);
+        save(&disk, &segments).unwrap();
+        assert_eq!((load(&disk), segments.len(), segments[0].segment), (segments.clone(), MAX_RECORDED_SEGMENTS, 37));
+        // The log was recreated.
+        add_segment(&mut segments, RecordedSegment { segment: 2, after: Zxid(5) });
+        assert_eq!(segments, [RecordedSegment { segment: 2, after: Zxid(5) }]);
     }
 
     #[test]
@@ -104,6 +104,6 @@ mod tests {
             b"segment.0000000000000007 after 0x10000002a\nsegment.8 after 0x1\nsegment.0000000000000009 aft\xff\0";
         block[..text.len()].copy_from_slice(text);
         disk.create(SEGMENTS).unwrap().write_at(0, &block).unwrap();
-        assert_eq!(load(&disk), [EnteredSegment { segment: 7, after: Zxid(0x1_0000_002a) }]);
+        assert_eq!(load(&disk), [RecordedSegment { segment: 7, after: Zxid(0x1_0000_002a) }]);
     }
 }

@@ -34,7 +34,7 @@ impl Log {
         let saved = self.saving.is_idle() || self.saving.retry_at.is_some();
         written
             && saved
-            && !self.snapshot_under_way()
+            && !self.is_snapshot_in_progress()
             && self.reads == 0
             && self.segment_record.is_idle()
             && self.file_check.is_idle()
@@ -74,8 +74,9 @@ impl Log {
                 progress_at = time;
             }
             if time.since(progress_at) >= CLOSE_TIMEOUT {
-                let (what, error) = ("closing the transaction log".into(), "the disk has stopped responding".into());
-                let failure = LogFailed { what, error, durable: self.writer.durable() };
+                let (operation, error) =
+                    ("closing the transaction log".into(), "the disk has stopped responding".into());
+                let failure = LogFailed { operation, error, durable: self.writer.durable() };
                 // The device's threads wait for the disk, and dropping the device would wait for them.
                 std::mem::forget(self);
                 return Err(failure);

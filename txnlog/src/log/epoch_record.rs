@@ -97,7 +97,7 @@ impl Log {
             }
             Err(SaveError::Failed(error)) => {
                 self.fail(
-                    LogFailed { what: "saving the epoch record".into(), error, durable: self.writer.durable() },
+                    LogFailed { operation: "saving the epoch record".into(), error, durable: self.writer.durable() },
                     events,
                 );
             }

@@ -100,7 +100,7 @@ impl Log {
         events.push(LogEvent::SnapshotNeeded);
     }
 
-    /// Requests another snapshot if this one was begun too early to hold all that the removed files held.
+    /// Requests another snapshot if this one was started too early to hold all that the removed files held.
     pub(super) fn request_snapshot_if_uncovered(&mut self, snapshot: Zxid, events: &mut Vec<LogEvent>) {
         if let Some(through) = self.file_check.uncovered {
             if snapshot < through {

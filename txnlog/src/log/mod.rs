@@ -10,10 +10,10 @@
 //! let dirs = Dirs { log: disk.clone(), data: disk.clone() };
 //! let mut recovery = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default())?;
 //! let summary = recovery.replay(state)?;
-//! let mut log = Log::go_live(recovery, &disk, DriverKind::Thread, now()).await?;
+//! let mut log = Log::repair_and_start(recovery, &disk, DriverKind::Thread, now()).await?;
 //! let mut events = Vec::new();
 //! loop {
-//!     // ... log.append(frames) as the replica asks for it, log.committed(zxid) as it hears of it,
+//!     // ... log.append(frames) for new proposals, log.set_committed(zxid) for commits,
 //!     // then once per iteration:
 //!     log.poll(now(), &mut events);
 //!     for event in events.drain(..) { /* to the replica */ }
@@ -65,10 +65,10 @@ use std::time::Duration;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LogEvent {
     /// Everything through this transaction is durable, as the durability policy defines it. `generation` counts how
-    /// often the log had been cut back or restarted by then; those truncations and restarts are durable, too.
+    /// often the log had been truncated or restarted by then; those truncations and restarts are durable, too.
     Durable { through: Zxid, generation: u32 },
     /// The disk is full and no new transactions can be taken (`false`), or there is space again (`true`).
-    Room(bool),
+    SpaceAvailable(bool),
     /// Another segment would take a part of the [reserve](crate::space) (`true`), or no longer would.
     SpaceLow(bool),
     /// This epoch record is now durable.
@@ -116,15 +116,16 @@ pub struct Log {
     generation: u32,
     /// Last [`LogEvent::Durable`]. Invariant: while the generation is the same, the log stays durable through it.
     reported_durable: (Zxid, u32),
-    /// Value of the last [`LogEvent::Room`].
+    /// Value of the last [`LogEvent::SpaceAvailable`].
     reported_has_space: bool,
     /// [`LogEvent::Failed`] was reported.
     failed: bool,
 }
 
 impl Log {
-    /// Repairs what a crash left behind and starts the driver. Call on the executor that will use the log.
-    pub async fn go_live(
+    /// Repairs the directories after a crash, which blocks on the disk, and starts the driver. Call on the executor
+    /// that will use the log.
+    pub async fn repair_and_start(
         mut recovery: Recovery,
         log_disk: &Arc<FsDisk>,
         kind: DriverKind,
@@ -147,9 +148,9 @@ impl Log {
         Ok(Log::new(recovery, repaired, device, Box::new(Threads), completions, salt, now))
     }
 
-    /// Like [`Log::go_live`], for a simulation, which steps the log's requests and jobs through the returned device.
-    /// The log itself then uses neither threads nor clocks nor random numbers; `salt` must be one that it has not had
-    /// before.
+    /// Like [`Log::repair_and_start`], for a simulation, which steps the log's requests and jobs through the returned
+    /// device. The log itself then uses neither threads nor clocks nor random numbers; `salt` must be one that it has
+    /// not had before.
     #[doc(hidden)]
     pub fn simulated(mut recovery: Recovery, salt: u64, now: Instant) -> Result<(Log, SimDevice), OpenError> {
         let repaired = recovery.repair(salt)?;
@@ -168,7 +169,7 @@ impl Log {
         salt: u64,
         now: Instant,
     ) -> Log {
-        let RecoveryParts { dirs, log_config, snapshot_config, epochs, entered } = recovery.into_parts();
+        let RecoveryParts { dirs, log_config, snapshot_config, epochs, recorded_segments } = recovery.into_parts();
         let mut writer = LogWriter::new(log_config.clone(), repaired.tail, salt, now);
         if let Some(at) = repaired.restart_at {
             writer.restart_at(at);
@@ -185,7 +186,7 @@ impl Log {
             snapshot_config,
             epochs,
             saving: Saving::default(),
-            segment_record: SegmentRecord::new(entered),
+            segment_record: SegmentRecord::new(recorded_segments),
             file_check: FileCheck::new(now),
             snapshots: repaired.snapshots,
             snapshot: None,
@@ -232,10 +233,10 @@ impl Log {
     }
 
     /// Notes that everything through `zxid` is committed, see
-    /// [`LogWriter::committed`](crate::writer::LogWriter::committed). The next start applies it without asking a
-    /// leader. Call this before each [`poll`](Self::poll).
-    pub fn committed(&mut self, zxid: Zxid) {
-        self.writer.committed(zxid);
+    /// [`LogWriter::set_committed`](crate::writer::LogWriter::set_committed). The next start applies it without asking
+    /// a leader. Call this before each [`poll`](Self::poll).
+    pub fn set_committed(&mut self, zxid: Zxid) {
+        self.writer.set_committed(zxid);
     }
 
     /// Returns the transaction after which the log begins; `None` if it has no segment.
@@ -266,12 +267,12 @@ impl Log {
         self.writer.durable()
     }
 
-    /// Returns true if new transactions can be taken, see [`LogWriter::has_room`].
-    pub fn has_room(&self) -> bool {
-        self.writer.has_room()
+    /// Returns true if new transactions can be taken, see [`LogWriter::has_space`].
+    pub fn has_space(&self) -> bool {
+        self.writer.has_space()
     }
 
-    /// Returns the number of times that the log was cut back or restarted since the start.
+    /// Returns the number of times that the log was truncated or restarted since the start.
     pub fn generation(&self) -> u32 {
         self.generation
     }
@@ -310,7 +311,7 @@ impl Log {
             Completion::Log(done) => {
                 self.report_failed_segment(&done);
                 let slow = self.writer.metrics().slow;
-                self.writer.done(done);
+                self.writer.on_completion(done);
                 if self.writer.metrics().slow > slow {
                     self.report_slow();
                 }
@@ -350,7 +351,7 @@ impl Log {
         );
     }
 
-    pub fn measures(&self) -> &LogMetrics {
+    pub fn metrics(&self) -> &LogMetrics {
         self.writer.metrics()
     }
 
@@ -360,7 +361,7 @@ impl Log {
         self.writer.discount_stall(stall);
     }
 
-    pub fn reset_measures(&mut self) {
+    pub fn reset_metrics(&mut self) {
         self.writer.reset_metrics();
     }
 
@@ -378,7 +379,7 @@ impl Log {
             self.reported_durable = durable;
             events.push(LogEvent::Durable { through: durable.0, generation: durable.1 });
         }
-        let has_space = self.writer.has_room();
+        let has_space = self.writer.has_space();
         if has_space != self.reported_has_space {
             self.reported_has_space = has_space;
             let log = self.dirs.log.describe("");
@@ -392,7 +393,7 @@ impl Log {
                     "the disk is full: transaction log writes are paused until space is available"
                 );
             }
-            events.push(LogEvent::Room(has_space));
+            events.push(LogEvent::SpaceAvailable(has_space));
         }
         if let Some(failure) = self.writer.failure().cloned() {
             self.fail(failure, events);

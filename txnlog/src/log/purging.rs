@@ -15,7 +15,7 @@ impl Log {
     pub(super) fn start_purge(&mut self, now: Instant, zxid: Zxid) {
         self.retention.on_snapshot_taken(now, &self.snapshot_config, self.reserve.is_half_free());
         let plan = purge::plan(&self.snapshots, self.retention.retain_count(&self.snapshot_config));
-        self.snapshots.retain(|z| !plan.snapshots.contains(z));
+        self.snapshots.retain(|snapshot| !plan.snapshots.contains(snapshot));
         self.purging = Some(zxid);
         let (disk, bug) = (Arc::clone(&self.dirs.data), self.log_config.bug);
         let kept = self.snapshots.clone();

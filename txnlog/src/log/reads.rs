@@ -34,8 +34,8 @@ impl Log {
 
     /// Returns about how many bytes [`read_after`](Self::read_after) would have to read to get from `after` to the end:
     /// those of the segments that hold nothing else.
-    pub fn bytes_behind(&self, after: Zxid) -> u64 {
-        self.writer.segments.bytes_behind(after)
+    pub fn bytes_after(&self, after: Zxid) -> u64 {
+        self.writer.segments.bytes_after(after)
     }
 
     fn start_reading(&self, ticket: ReadTicket, reader: &LogReader, after: Zxid, max_bytes: usize) -> ReadTicket {
@@ -71,7 +71,7 @@ impl Log {
         self.reads -= 1;
         // The transactions that were read may have been truncated meanwhile.
         let outcome = if generation == self.generation { outcome } else { ReadOutcome::Gone };
-        if let ReadOutcome::Damaged(corruption) = &outcome {
+        if let ReadOutcome::Corrupt(corruption) = &outcome {
             tracing::error!(
                 target: LOG_TARGET, log = self.dirs.log.describe(""), %corruption,
                 "cannot read back the transaction log"

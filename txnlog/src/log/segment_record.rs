@@ -3,7 +3,7 @@
 use super::Log;
 use crate::background::Job;
 use crate::driver::Completion;
-use crate::inventory::{self, EnteredSegment};
+use crate::inventory::{self, RecordedSegment};
 use std::sync::Arc;
 
 /// Operators name this target in `logging.level`, so it does not follow the name of the module.
@@ -12,7 +12,7 @@ const LOG_TARGET: &str = "ringkeeper_txnlog::log::files";
 #[derive(Debug)]
 pub(super) struct SegmentRecord {
     /// The newest segments that the log has written to, oldest first.
-    entered: Vec<EnteredSegment>,
+    segments: Vec<RecordedSegment>,
     /// The last segment that this process has added.
     last_recorded: Option<u64>,
     /// True while a job writes the record.
@@ -20,8 +20,8 @@ pub(super) struct SegmentRecord {
 }
 
 impl SegmentRecord {
-    pub(super) fn new(entered: Vec<EnteredSegment>) -> SegmentRecord {
-        SegmentRecord { entered, last_recorded: None, is_saving: false }
+    pub(super) fn new(segments: Vec<RecordedSegment>) -> SegmentRecord {
+        SegmentRecord { segments, last_recorded: None, is_saving: false }
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -36,12 +36,12 @@ impl Log {
         if self.segment_record.last_recorded == Some(segment.segment) || self.segment_record.is_saving {
             return;
         }
-        inventory::add_segment(&mut self.segment_record.entered, segment);
+        inventory::add_segment(&mut self.segment_record.segments, segment);
         self.segment_record.last_recorded = Some(segment.segment);
-        let (disk, entered) = (Arc::clone(&self.dirs.data), self.segment_record.entered.clone());
+        let (disk, segments) = (Arc::clone(&self.dirs.data), self.segment_record.segments.clone());
         let job = Job::once("segments", Arc::clone(&self.completions), move || {
             // The record only helps to detect deleted files, so this failure loses no data.
-            if let Err(error) = inventory::save(&*disk, &entered) {
+            if let Err(error) = inventory::save(&*disk, &segments) {
                 tracing::debug!(target: LOG_TARGET, %error, "cannot write the list of transaction log segments");
             }
             Completion::Recorded

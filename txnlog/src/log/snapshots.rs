@@ -34,18 +34,18 @@ impl Log {
         self.snapshots.last().copied()
     }
 
-    /// Starts a snapshot. Hand its bytes over while [`snapshot_wants_more`](Self::snapshot_wants_more);
+    /// Starts a snapshot. Hand its bytes over while [`poll_snapshot_ready`](Self::poll_snapshot_ready);
     /// [`LogEvent::SnapshotDone`] or `SnapshotFailed` follows. An [`Origin::Installed`] one takes the place of the
     /// whole history: the log is frozen meanwhile and then restarts at it; nothing may be appended in between.
     ///
     /// # Errors
     /// If one is being made already, or the log is just being reset.
     pub fn begin_snapshot(&mut self, head: SnapshotHead, origin: Origin) -> Result<(), OpenError> {
-        if self.snapshot_under_way() {
-            return Err(OpenError::Refused("a snapshot is already in progress".into()));
+        if self.is_snapshot_in_progress() {
+            return Err(OpenError::Rejected("a snapshot is already in progress".into()));
         }
         if self.writer.is_resetting() {
-            return Err(OpenError::Refused("the transaction log is still being truncated or restarted".into()));
+            return Err(OpenError::Rejected("the transaction log is still being truncated or restarted".into()));
         }
         match origin {
             Origin::Local => assert!(head.zxid <= self.writer.appended(), "the snapshot is ahead of the log"),
@@ -57,7 +57,7 @@ impl Log {
     }
 
     /// Starts the snapshot's job; for an installed one only when every batch of the log is on stable storage, so
-    /// that the number of the next one tells whether the log was restarted.
+    /// that recovery can infer from the next batch number whether the log was restarted.
     fn start_task(&mut self) -> Result<(), OpenError> {
         if self.is_making_space() {
             return Ok(());
@@ -80,7 +80,7 @@ impl Log {
             Err(source) => {
                 self.snapshot = None;
                 self.writer.thaw();
-                return Err(OpenError::Io { what: "starting a thread".into(), source });
+                return Err(OpenError::Io { operation: "starting a thread".into(), source });
             }
         }
         Ok(())
@@ -104,11 +104,13 @@ impl Log {
 
     /// Returns true if a snapshot of this server's state is in progress, and needs no further write to the log.
     pub(super) fn can_finish_snapshot(&self) -> bool {
-        self.snapshot.as_ref().is_some_and(|s| s.origin == Origin::Local && s.head.zxid <= self.writer.written())
+        self.snapshot
+            .as_ref()
+            .is_some_and(|snapshot| snapshot.origin == Origin::Local && snapshot.head.zxid <= self.writer.written())
     }
 
     /// Returns true from the start of a snapshot until the purge after it is complete.
-    pub fn snapshot_under_way(&self) -> bool {
+    pub fn is_snapshot_in_progress(&self) -> bool {
         self.snapshot.is_some() || self.purging.is_some()
     }
 
@@ -117,22 +119,22 @@ impl Log {
         &self.snapshots
     }
 
-    /// Returns true if the snapshot that is being made takes more bytes now.
-    pub fn snapshot_wants_more(&mut self) -> bool {
+    /// Retries any unsent chunk, and returns true if the snapshot in progress can take another one.
+    pub fn poll_snapshot_ready(&mut self) -> bool {
         let Some(snapshot) = &mut self.snapshot else { return false };
-        !snapshot.has_all_bytes && !snapshot.is_ending && snapshot.task.as_mut().is_some_and(SnapshotTask::wants_more)
+        !snapshot.has_all_bytes && !snapshot.is_ending && snapshot.task.as_mut().is_some_and(SnapshotTask::poll_ready)
     }
 
     /// Returns an empty buffer for the next bytes.
-    pub fn snapshot_buffer(&mut self) -> Vec<u8> {
-        let task = self.snapshot.as_mut().and_then(|s| s.task.as_mut());
+    pub fn take_snapshot_buffer(&mut self) -> Vec<u8> {
+        let task = self.snapshot.as_mut().and_then(|snapshot| snapshot.task.as_mut());
         task.map_or_else(Vec::new, SnapshotTask::buffer)
     }
 
     /// Hands over the next bytes of the snapshot; `last` is true for the final chunk.
-    pub fn snapshot_chunk(&mut self, chunk: Chunk, last: bool) {
+    pub fn push_snapshot_chunk(&mut self, chunk: Chunk, last: bool) {
         let snapshot = self.snapshot.as_mut().expect("a snapshot is being made");
-        snapshot.task.as_mut().expect("the snapshot job has started").chunk(chunk);
+        snapshot.task.as_mut().expect("the snapshot job has started").push_chunk(chunk);
         snapshot.has_all_bytes = last;
     }
 
@@ -161,13 +163,15 @@ impl Log {
     }
 
     pub(super) fn is_publishing_installed_snapshot(&self) -> bool {
-        self.snapshot.as_ref().is_some_and(|s| s.origin == Origin::Installed && s.is_being_published())
+        self.snapshot
+            .as_ref()
+            .is_some_and(|snapshot| snapshot.origin == Origin::Installed && snapshot.is_being_published())
     }
 
     /// Starts or finishes the snapshot's job as soon as that is possible. A local snapshot is published only when the
     /// log is on stable storage through its transaction: otherwise a crash could leave a log that ends before it.
     pub(super) fn advance_snapshot(&mut self, events: &mut Vec<LogEvent>) {
-        let Some(zxid) = self.snapshot.as_ref().map(|s| s.head.zxid) else { return };
+        let Some(zxid) = self.snapshot.as_ref().map(|snapshot| snapshot.head.zxid) else { return };
         if let Err(e) = self.start_task() {
             events.push(LogEvent::SnapshotFailed { zxid, reason: SnapshotError::Other(e.to_string()) });
         }
@@ -181,7 +185,7 @@ impl Log {
         }
         let Some(task) = &mut snapshot.task else { return };
         // This also retries a message that did not fit into the channel.
-        let can_send = task.wants_more();
+        let can_send = task.poll_ready();
         if snapshot.has_all_bytes && !snapshot.is_ending && can_send && covered && !self.reserve.is_releasing() {
             task.finish();
             snapshot.is_ending = true;
@@ -202,8 +206,8 @@ impl Log {
             Ok(()) => self.adopt_snapshot(now, zxid, installed),
             Err(error) if installed && may_be_published => {
                 // The next start may or may not find it; to continue in the old history would contradict it.
-                let what = format!("installing the snapshot of {zxid}");
-                self.fail(LogFailed { what, error: error.to_string(), durable: self.writer.durable() }, events);
+                let operation = format!("installing the snapshot of {zxid}");
+                self.fail(LogFailed { operation, error: error.to_string(), durable: self.writer.durable() }, events);
             }
             Err(Failure::WrongState(reason)) if installed => {
                 self.snapshot_failed(zxid, SnapshotError::Unloadable(reason), events);
@@ -211,8 +215,8 @@ impl Log {
             // Every later snapshot would be as wrong. A restart rebuilds the state from the files, which are all still
             // there.
             Err(error @ Failure::WrongState(_)) => {
-                let what = format!("verifying the snapshot of {zxid}");
-                self.fail(LogFailed { what, error: error.to_string(), durable: self.writer.durable() }, events);
+                let operation = format!("verifying the snapshot of {zxid}");
+                self.fail(LogFailed { operation, error: error.to_string(), durable: self.writer.durable() }, events);
             }
             Err(error) => {
                 match error {
@@ -245,7 +249,7 @@ impl Log {
             self.writer.segments.set_segments_per_snapshot(interval);
         }
         self.reserve.verified = Some(zxid);
-        self.snapshots.retain(|&z| z != zxid);
+        self.snapshots.retain(|&snapshot| snapshot != zxid);
         self.snapshots.push(zxid);
         self.start_purge(now, zxid);
     }

@@ -7,7 +7,7 @@ use crate::snapshot::snapshot_name;
 use ringkeeper_protocol::ids::Zxid;
 
 impl Log {
-    /// Truncates the log after `to`, see [`LogWriter::cut_back`](crate::writer::LogWriter::cut_back). Later
+    /// Truncates the log after `to`, see [`LogWriter::truncate`](crate::writer::LogWriter::truncate). Later
     /// [`Durable`](super::LogEvent::Durable) events carry a new generation. A snapshot that is being made is aborted.
     /// Snapshots of later transactions are removed first, and durably: this call waits for the disk, which is rare and
     /// short.
@@ -17,21 +17,23 @@ impl Log {
     /// if an installed snapshot is being published (wait for its result), or if the disk fails.
     ///
     /// # Panics
-    /// If that would remove a [committed](Self::committed) transaction.
-    pub fn cut_back(&mut self, to: Zxid) -> Result<(), OpenError> {
+    /// If that would remove a [committed](Self::set_committed) transaction.
+    pub fn truncate(&mut self, to: Zxid) -> Result<(), OpenError> {
         let committed = self.writer.known_committed();
         assert!(to >= committed, "cannot truncate to {to}: {committed} is committed");
-        let has_base =
-            self.snapshots.iter().any(|&z| z <= to) || self.writer.segments.reaches_back_to() == Some(Zxid::ZERO);
+        let has_base = self.snapshots.iter().any(|&snapshot| snapshot <= to)
+            || self.writer.segments.reaches_back_to() == Some(Zxid::ZERO);
         if !has_base {
-            return Err(OpenError::Refused(format!("no snapshot or log segment reaches back to {to}")));
+            return Err(OpenError::Rejected(format!("no snapshot or log segment reaches back to {to}")));
         }
         if self.is_publishing_installed_snapshot() {
-            return Err(OpenError::Refused("the transaction log is being restarted from an installed snapshot".into()));
+            return Err(OpenError::Rejected(
+                "the transaction log is being restarted from an installed snapshot".into(),
+            ));
         }
         self.abort_snapshot_for_truncation(to);
         let data = &*self.dirs.data;
-        let newer: Vec<Zxid> = self.snapshots.iter().copied().filter(|&z| z > to).collect();
+        let newer: Vec<Zxid> = self.snapshots.iter().copied().filter(|&snapshot| snapshot > to).collect();
         for zxid in &newer {
             let name = snapshot_name(*zxid);
             data.remove(&name).context(|| format!("removing {}", data.describe(&name)))?;
@@ -39,9 +41,9 @@ impl Log {
         if !newer.is_empty() {
             sync_dir(data, self.log_config.bug).context(|| format!("syncing {}", data.describe("")))?;
         }
-        self.snapshots.retain(|&z| z <= to);
+        self.snapshots.retain(|&snapshot| snapshot <= to);
         self.generation += 1;
-        self.writer.cut_back(to);
+        self.writer.truncate(to);
         self.release_unneeded();
         self.invariants();
         Ok(())

@@ -22,12 +22,14 @@ impl Recovery {
         after: Option<Zxid>,
         mut sink: impl FnMut(&Frame<'_>, bool) -> Result<(), String>,
     ) -> Result<Option<Summary>, OpenError> {
-        let started = |i: &usize| self.segments[*i].first.is_some();
+        let has_batch = |i: &usize| self.segments[*i].first_batch.is_some();
         let start = match after {
-            None => (self.restart_index().max(self.index_after_gap().unwrap_or(0))..self.segments.len()).find(started),
-            Some(after) => self.start_for(after),
+            None => {
+                (self.restart_index().max(self.index_after_gap().unwrap_or(0))..self.segments.len()).find(has_batch)
+            }
+            Some(after) => self.replay_start_index(after),
         };
-        let Some((start, first)) = start.and_then(|i| Some((i, self.segments[i].first.as_ref()?))) else {
+        let Some((start, first)) = start.and_then(|i| Some((i, self.segments[i].first_batch.as_ref()?))) else {
             return Ok(None);
         };
         if self.is_log_superseded() {
@@ -42,19 +44,26 @@ impl Recovery {
             return Err(OpenError::Incomplete(format!("{base} {} {last}", ErrorPhrase::LogBehind)));
         }
         for batch in pending.into_batches() {
-            batch.frames().try_for_each(|frame| sink(&frame, false)).map_err(OpenError::Refused)?;
+            batch.frames().try_for_each(|frame| sink(&frame, false)).map_err(OpenError::Rejected)?;
         }
         Ok(Some(outcome.summary))
     }
 
     /// Returns the file name and zxid of each snapshot that belongs to the log's history, oldest first.
     pub fn snapshots(&self) -> impl Iterator<Item = (&str, Zxid)> {
-        self.snapshots.iter().filter(|candidate| !candidate.void).map(|candidate| (&*candidate.name, candidate.zxid))
+        self.snapshots
+            .iter()
+            .filter(|candidate| !candidate.is_invalidated)
+            .map(|candidate| (&*candidate.name, candidate.zxid))
     }
 
-    /// Returns true if an installed snapshot has made the log void, and the log has not been restarted yet.
+    /// Returns true if an installed snapshot has invalidated the log, and the log has not been restarted yet.
     fn is_log_superseded(&self) -> bool {
-        let heads = self.snapshots.iter().filter(|c| !c.void).filter_map(|c| c.head.as_ref().ok());
+        let heads = self
+            .snapshots
+            .iter()
+            .filter(|candidate| !candidate.is_invalidated)
+            .filter_map(|candidate| candidate.head.as_ref().ok());
         let mut installed = heads.filter(|head| head.origin == Origin::Installed);
         installed.any(|head| !self.restarted_after(head.log_batch))
     }

@@ -73,16 +73,18 @@ impl Recovery {
     /// this has succeeded, or the corruption is still reported, or at least the server is not a member.
     ///
     /// # Errors
-    /// [`OpenError::Refused`], with nothing changed, if there is no such corruption, if the server belongs to no
+    /// [`OpenError::Rejected`], with nothing changed, if there is no such corruption, if the server belongs to no
     /// ensemble, or if the part before the corruption is not enough to start from: then only
     /// [`start_over`](super::start_over) remains. Also any I/O error.
     pub fn discard_after(self, good_through: Zxid) -> Result<Epochs, OpenError> {
-        let Some(range) = self.corrupt_range.clone().filter(|d| d.good_through == good_through) else {
-            return Err(OpenError::Refused(format!("no known corruption begins after {good_through}")));
+        let Some(range) = self.corrupt_range.clone().filter(|range| range.good_through == good_through) else {
+            return Err(OpenError::Rejected(format!("no known corruption begins after {good_through}")));
         };
         let epochs = self.epochs();
         if epochs.ensemble == 0 && !epochs.has_lost_data() {
-            return Err(OpenError::Refused("a standalone server has no peer from which to fetch the lost data".into()));
+            return Err(OpenError::Rejected(
+                "a standalone server has no peer from which to fetch the lost data".into(),
+            ));
         }
         self.check_base_remains(&range)?;
         let intact_range =
@@ -107,7 +109,7 @@ impl Recovery {
     fn check_base_remains(&self, range: &CorruptRange) -> Result<(), OpenError> {
         let LogPosition { index, expected } = range.at;
         let no_base =
-            |reason: String| Err(OpenError::Refused(format!("{reason}: this server must discard all its data")));
+            |reason: String| Err(OpenError::Rejected(format!("{reason}: this server must discard all its data")));
         if expected.last > self.valid_through(index) {
             return no_base("the truncation marker that ends the history before the corruption would be lost".into());
         }
@@ -115,12 +117,15 @@ impl Recovery {
         let kept = if expected.offset == BLOCK as u64 { index } else { index + 1 };
         let log_reaches = |base: Zxid| {
             let usable = self.segments.iter().take(kept).skip(self.restart_index());
-            usable.filter_map(|s| s.first.as_ref()).any(|first| first.prev <= base)
+            usable.filter_map(|segment| segment.first_batch.as_ref()).any(|first| first.prev <= base)
         };
         let data = &*self.dirs.data;
-        let intact = self.snapshots.iter().rev().any(|c| {
-            let fits = !c.void && c.head.is_ok() && c.zxid <= range.good_through && log_reaches(c.zxid);
-            fits && snapshot::verify(data, &c.name).is_ok()
+        let intact = self.snapshots.iter().rev().any(|candidate| {
+            let fits = !candidate.is_invalidated
+                && candidate.head.is_ok()
+                && candidate.zxid <= range.good_through
+                && log_reaches(candidate.zxid);
+            fits && snapshot::verify(data, &candidate.name).is_ok()
         });
         if intact || log_reaches(Zxid::ZERO) {
             return Ok(());
@@ -129,14 +134,15 @@ impl Recovery {
     }
 
     /// Removes the snapshots that build on the corrupt part, then that part, then the segments after it: as long as any
-    /// of those is left, it shows that something is missing.
+    /// of those is left, recovery still detects the corruption.
     fn truncate_at(&self, range: &CorruptRange) -> Result<(), OpenError> {
         let LogPosition { index, expected } = range.at;
         let Dirs { log, data } = &self.dirs;
         let bug = self.log_config.bug;
         inventory::remove(&**data)?;
-        let after = self.snapshots.iter().filter(|c| c.void || c.zxid > range.good_through);
-        move_aside(&**data, after.map(|c| &*c.name), bug)?;
+        let discarded =
+            self.snapshots.iter().filter(|candidate| candidate.is_invalidated || candidate.zxid > range.good_through);
+        move_aside(&**data, discarded.map(|candidate| &*candidate.name), bug)?;
         let segment = &self.segments[index];
         let wiped = segment.file().and_then(|file| {
             write_zeros(&*file, expected.offset, segment.header.len, &mut |_| {})?;
@@ -144,7 +150,7 @@ impl Recovery {
         });
         wiped.context(|| format!("wiping {} from offset {}", log.describe(&segment.name), expected.offset))?;
         for segment in self.segments[index + 1..].iter().rev() {
-            // Each durably before the next, so that no gap can be left.
+            // Each rename is durable before the next, so that a crash leaves no gap.
             move_aside(&**log, [&*segment.name], bug)?;
         }
         Ok(())

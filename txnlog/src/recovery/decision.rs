@@ -20,11 +20,11 @@ pub enum Slot {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LaterEvidence {
     Nothing,
-    /// The next segment starts with the very batch that is sought: this segment was left here.
+    /// The next segment starts with the expected batch: the log was rotated here.
     Continues,
-    /// Later batches, none of which says that the batch sought was durable when it was written.
+    /// Later batches, none of which records that the expected batch was durable when it was written.
     Unproven,
-    /// A later batch that says that the batch sought was durable.
+    /// A later batch that records that the expected batch was durable.
     Proven,
     /// A batch where no crash could have put it.
     Stray,
@@ -39,7 +39,7 @@ pub enum RecoveryDecision {
     /// The log ends here cleanly.
     End,
     /// The log ends here; remains of writes that were never acknowledged must be overwritten.
-    CutAndWipe,
+    TruncateAndWipe,
     /// The log is corrupt, for this reason.
     Corrupt(&'static str),
 }
@@ -51,7 +51,7 @@ pub fn decide(slot: Slot, later: LaterEvidence) -> RecoveryDecision {
         (Slot::Blank | Slot::Foreign | Slot::Unreadable | Slot::End, LaterEvidence::Continues) => {
             RecoveryDecision::NextSegment
         }
-        // A torn tail is wiped before anything else is written: the log never continues behind one.
+        // A torn tail is wiped before anything else is written: the log never continues after one.
         (Slot::Torn, LaterEvidence::Continues) => {
             RecoveryDecision::Corrupt("a torn batch before a segment that continues the log")
         }
@@ -74,9 +74,11 @@ pub fn decide(slot: Slot, later: LaterEvidence) -> RecoveryDecision {
             RecoveryDecision::Corrupt("the batches at the end of the segment are missing")
         }
         (Slot::Blank | Slot::Foreign | Slot::End, LaterEvidence::Nothing) => RecoveryDecision::End,
-        (Slot::Torn, LaterEvidence::Nothing) => RecoveryDecision::CutAndWipe,
+        (Slot::Torn, LaterEvidence::Nothing) => RecoveryDecision::TruncateAndWipe,
         // With `Slot::End`, the later batches are in the next segment, whose first batch did not reach the disk.
-        (Slot::Torn | Slot::Blank | Slot::Foreign | Slot::End, LaterEvidence::Unproven) => RecoveryDecision::CutAndWipe,
+        (Slot::Torn | Slot::Blank | Slot::Foreign | Slot::End, LaterEvidence::Unproven) => {
+            RecoveryDecision::TruncateAndWipe
+        }
     }
 }
 
@@ -85,7 +87,7 @@ mod tests {
     use super::*;
 
     const SLOTS: [Slot; 6] = [Slot::Torn, Slot::Stray, Slot::Blank, Slot::Foreign, Slot::Unreadable, Slot::End];
-    const BEHIND: [LaterEvidence; 6] = [
+    const EVIDENCE: [LaterEvidence; 6] = [
         LaterEvidence::Nothing,
         LaterEvidence::Continues,
         LaterEvidence::Unproven,
@@ -110,12 +112,12 @@ mod tests {
     fn every_slot_state_has_the_expected_recovery_decision() {
         for (slot, (name, row)) in SLOTS.into_iter().zip(EXPECTED) {
             assert_eq!(format!("{slot:?}"), name);
-            let verdicts: String = BEHIND
+            let verdicts: String = EVIDENCE
                 .into_iter()
                 .map(|kind| match decide(slot, kind) {
                     RecoveryDecision::NextSegment => 'N',
                     RecoveryDecision::End => 'E',
-                    RecoveryDecision::CutAndWipe => 'W',
+                    RecoveryDecision::TruncateAndWipe => 'W',
                     RecoveryDecision::Corrupt(_) => 'C',
                 })
                 .collect();

@@ -1,7 +1,7 @@
 //! Empties a server's directories in a crash-safe way.
 //!
-//! Saving an empty epoch record is the commit point. A marker file shows the next start that any snapshots and segments
-//! found with such a record are leftovers.
+//! Saving an empty epoch record is the commit point. From a marker file, the next start knows that any snapshots and
+//! segments found with such a record are leftovers.
 
 use super::Dirs;
 use crate::bug::InjectedBug;

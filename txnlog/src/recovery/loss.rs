@@ -7,12 +7,12 @@ use super::{Base, Candidate, Outcome, Recovery};
 use crate::epochs::{self, EPOCHS, Epochs};
 use crate::error::{Corruption, IoContext, OpenError};
 use crate::format::{segment_name, segment_tmp_name};
-use crate::inventory::{self, EnteredSegment};
+use crate::inventory::{self, RecordedSegment};
 use crate::snapshot::{mark_as_installed, snapshot_name};
 use ringkeeper_protocol::ids::{Epoch, Standing, Zxid};
 use std::fmt;
 
-/// What is missing, although the recovered state is consistent.
+/// Data that is missing, although the recovered state is consistent.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Loss {
     pub log: Option<ShortLog>,
@@ -70,9 +70,9 @@ impl Recovery {
         let newest = self.segments.last().map_or(0, |segment| segment.sequence());
         // Earlier releases left a blank segment in the record while they recreated it under its temporary name. After a
         // crash at that point, it is not lost.
-        let is_being_made = |segment| self.dirs.log.open(&segment_tmp_name(segment)).is_ok();
-        let is_missing = |entered: &&EnteredSegment| entered.segment > newest && !is_being_made(entered.segment);
-        let missing = || self.entered.iter().filter(is_missing);
+        let has_tmp_file = |segment| self.dirs.log.open(&segment_tmp_name(segment)).is_ok();
+        let is_missing = |recorded: &&RecordedSegment| recorded.segment > newest && !has_tmp_file(recorded.segment);
+        let missing = || self.recorded_segments.iter().filter(is_missing);
         let snapshot = Some(base.zxid).filter(|snapshot| *snapshot > ends_with);
         let (Some(first), Some(last)) = (missing().next(), missing().next_back()) else {
             return snapshot.map(|_| ShortLog { ends_with, snapshot, removed: None });
@@ -102,10 +102,12 @@ impl Recovery {
             let next_batch = outcome.end.map_or(0, |end| end.expected.sequence);
             // A snapshot with a lower zxid but a later batch number could invalidate the one that is marked below, so
             // it is deleted. Invalidated snapshots are deleted first: without it, they would look valid again.
-            let outranks =
-                |c: &&Candidate| c.zxid < zxid && c.head.as_ref().is_ok_and(|head| head.log_batch > next_batch);
-            let (void, valid): (Vec<_>, Vec<_>) = self.snapshots.iter().partition(|c| c.void);
-            for Candidate { name, .. } in void.into_iter().chain(valid.into_iter().filter(outranks)) {
+            let outranks = |candidate: &&Candidate| {
+                candidate.zxid < zxid && candidate.head.as_ref().is_ok_and(|head| head.log_batch > next_batch)
+            };
+            let (invalidated, valid): (Vec<_>, Vec<_>) =
+                self.snapshots.iter().partition(|candidate| candidate.is_invalidated);
+            for Candidate { name, .. } in invalidated.into_iter().chain(valid.into_iter().filter(outranks)) {
                 data.remove(name)
                     .and_then(|()| data.sync_dir())
                     .context(|| format!("removing {}", data.describe(name)))?;
@@ -125,7 +127,7 @@ impl Recovery {
             epochs.accepted = known.accepted.max(newest);
             epochs.current = known.current.max(newest);
         }
-        // A copy from before the server joined an ensemble says nothing of the history that has come since.
+        // A copy from before the server joined an ensemble does not describe the history that it has received since.
         let is_copy_outdated = loss.epochs.is_some() && !known.is_member() && known.current < newest;
         if is_copy_outdated || !known.is_standalone() {
             // In an election, the server must not claim a newer epoch than its remaining history has.

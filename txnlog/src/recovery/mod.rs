@@ -5,7 +5,8 @@
 //! ever dropped silently. A member of an ensemble can decide to discard the corrupt part, and get it again from its
 //! peers: see [`Recovery::discard_after`] and [`start_over`].
 //!
-//! A snapshot or a part of the log is *void* if a later truncation or installed snapshot has discarded its history.
+//! A snapshot or a part of the log is *invalidated* if a later truncation or installed snapshot has discarded its
+//! history.
 
 mod batch_frames;
 mod contents;
@@ -41,7 +42,7 @@ use crate::disk::Disk;
 use crate::epochs::Epochs;
 use crate::error::Corruption;
 use crate::format::BatchKind;
-use crate::inventory::EnteredSegment;
+use crate::inventory::RecordedSegment;
 use ringkeeper_protocol::frame::FrameBatch;
 use ringkeeper_protocol::ids::Zxid;
 use scan::Expected;
@@ -69,7 +70,7 @@ impl Dirs {
 pub struct Summary {
     pub snapshot: Option<Zxid>,
     /// Snapshots that were not usable, and why.
-    pub damaged_snapshots: Vec<String>,
+    pub unusable_snapshots: Vec<String>,
     /// Last transaction, also if it is not known to be committed.
     pub last: Zxid,
     /// Newest transaction known to be committed, and the last one in the state. Later ones are the tail.
@@ -107,8 +108,8 @@ pub struct Recovery {
     epochs: Option<Epochs>,
     /// Corruption of the epoch record. If it is set, `epochs` does not come from the record.
     record_corruption: Option<Corruption>,
-    /// Segments that the data directory knows of, oldest first.
-    entered: Vec<EnteredSegment>,
+    /// Segments listed in the [inventory](crate::inventory), oldest first.
+    recorded_segments: Vec<RecordedSegment>,
     segments: Vec<Segment>,
     snapshots: Vec<Candidate>,
     /// `None` until the replay has succeeded.
@@ -124,7 +125,7 @@ pub(crate) struct RecoveryParts {
     pub(crate) log_config: LogConfig,
     pub(crate) snapshot_config: SnapshotConfig,
     pub(crate) epochs: Epochs,
-    pub(crate) entered: Vec<EnteredSegment>,
+    pub(crate) recorded_segments: Vec<RecordedSegment>,
 }
 
 /// A position between two batches of the log.
@@ -147,7 +148,7 @@ struct Outcome {
     /// An installed snapshot waits for the log to be restarted at it.
     restart_at: Option<Zxid>,
     /// Files of snapshots that were found corrupt.
-    damaged: Vec<String>,
+    corrupt: Vec<String>,
     /// Files of snapshots that could not be read.
     unreadable: Vec<String>,
     /// Position at which reading the valid part of the log has failed.
@@ -178,8 +179,8 @@ impl Recovery {
 
     pub(crate) fn into_parts(self) -> RecoveryParts {
         let epochs = self.epochs();
-        let Recovery { dirs, log_config, snapshot_config, entered, .. } = self;
-        RecoveryParts { dirs, log_config, snapshot_config, epochs, entered }
+        let Recovery { dirs, log_config, snapshot_config, recorded_segments, .. } = self;
+        RecoveryParts { dirs, log_config, snapshot_config, epochs, recorded_segments }
     }
 }
 
@@ -189,6 +190,6 @@ struct Base {
     zxid: Zxid,
     /// True for a snapshot that was received from the leader.
     installed: bool,
-    /// Every batch before this number was durable when the snapshot was begun.
+    /// Every batch before this number was durable when the snapshot was started.
     log_batch: u64,
 }

@@ -21,7 +21,7 @@ impl Recovery {
     pub(super) fn create_log(&mut self, salt: u64) -> Result<Tail, OpenError> {
         let disk = &*self.dirs.log;
         inventory::remove(&*self.dirs.data)?;
-        self.entered.clear();
+        self.recorded_segments.clear();
         for segment in self.segments.iter().rev() {
             segment::delete(disk, segment.sequence(), self.log_config.bug)
                 .context(|| format!("removing {}", disk.describe(&segment.name)))?;
@@ -50,8 +50,8 @@ impl Recovery {
         };
         let mut block = zeros(BLOCK);
         header.encode(&mut block[..BATCH_HEADER]);
-        let started = file.write_at(BLOCK as u64, &block).and_then(|()| sync_file(&*file, bug));
-        started.context(|| format!("writing {}", disk.describe(&segment_name(sequence))))?;
+        let written = file.write_at(BLOCK as u64, &block).and_then(|()| sync_file(&*file, bug));
+        written.context(|| format!("writing {}", disk.describe(&segment_name(sequence))))?;
         let segments = [SegmentStart { sequence, len, first: Some(FirstBatch::default()) }].into();
         let header = SegmentHeader { generation, sequence, len };
         // The segment header and the empty batch take one block each.

@@ -11,27 +11,30 @@ use crate::inventory;
 use ringkeeper_protocol::ids::Zxid;
 
 impl Recovery {
-    /// Reads names, headers and the epoch record, or its copy.
+    /// Lists the segments and snapshots, and reads their headers and the epoch record. A missing or corrupt record is
+    /// read from its copy. Nothing is written.
     pub fn open(dirs: Dirs, log: LogConfig, snapshot: SnapshotConfig) -> Result<Recovery, OpenError> {
         Recovery::open_for(Purpose::Start, dirs, log, snapshot)
     }
 
-    /// Like [`open`](Self::open). If neither the epoch record nor its copy can be read, a standalone server
-    /// needs none: no other server relies on its accepted epoch.
-    pub fn open_alone(dirs: Dirs, log: LogConfig, snapshot: SnapshotConfig) -> Result<Recovery, OpenError> {
+    /// Like [`open`](Self::open), but tolerates the loss of both the epoch record and its copy. That is safe for a
+    /// standalone server, because no peer relies on its accepted epoch.
+    pub fn open_standalone(dirs: Dirs, log: LogConfig, snapshot: SnapshotConfig) -> Result<Recovery, OpenError> {
         Recovery::open_for(Purpose::StartStandalone, dirs, log, snapshot)
     }
 
-    /// Opens corrupt directories to take out what can be saved: the newest good snapshot, and the log after it up to
-    /// the first corruption. [The loss](super::Summary::loss) names the corruption that was skipped. The directories
-    /// can then be read, and nothing else.
+    /// Opens corrupt directories to salvage their intact data: the newest valid snapshot, and the log after it up to
+    /// the first corruption. [The loss](super::Summary::loss) names the corruption that was skipped. The result is only
+    /// for reading: a log must not be started from it.
     pub fn open_for_salvage(dirs: Dirs) -> Result<Recovery, OpenError> {
         let mut recovery = Recovery::open_for(Purpose::Salvage, dirs, LogConfig::default(), SnapshotConfig::default())?;
-        // Segments behind a gap are of use only with a snapshot that covers it.
+        // Segments after a gap can be replayed only onto a snapshot that covers the gap.
         while let Some(after_gap) = recovery.index_after_gap() {
-            let first = recovery.segments[after_gap..].iter().find_map(|segment| segment.first.as_ref());
+            let first = recovery.segments[after_gap..].iter().find_map(|segment| segment.first_batch.as_ref());
             let is_covered = |first: &BatchHeader| {
-                recovery.snapshots.iter().any(|c| !c.void && c.head.is_ok() && c.zxid >= first.prev)
+                recovery.snapshots.iter().any(|candidate| {
+                    !candidate.is_invalidated && candidate.head.is_ok() && candidate.zxid >= first.prev
+                })
             };
             if first.is_some_and(is_covered) {
                 break;
@@ -46,17 +49,18 @@ impl Recovery {
     fn open_for(purpose: Purpose, dirs: Dirs, log: LogConfig, snapshot: SnapshotConfig) -> Result<Recovery, OpenError> {
         log.check().and_then(|()| snapshot.check()).map_err(OpenError::Config)?;
         let (epochs, record_corruption) = match epochs::load(&*dirs.data) {
+            // A read error may be transient, so only proven corruption justifies using the possibly stale copy.
             Err(OpenError::Corrupt(corruption)) if !corruption.unreadable => {
                 (epochs::load_copy(&*dirs.data), Some(corruption))
             }
             // A new server has no record either, so it counts as lost only if its copy exists.
             Ok(None) => {
                 let copy = epochs::load_copy(&*dirs.data);
-                (copy, copy.map(|_| Corruption::new(EPOCHS, 0, "the epoch record is missing")))
+                (copy, copy.map(|_| missing_record_error()))
             }
             loaded => (loaded?, None),
         };
-        let entered = inventory::load(&*dirs.data);
+        let recorded_segments = inventory::load(&*dirs.data);
         let mut skipped = Vec::new();
         let segments = open_segments(&dirs.log, (purpose == Purpose::Salvage).then_some(&mut skipped))?;
         let snapshots = snapshots::list(&*dirs.data)?;
@@ -68,14 +72,14 @@ impl Recovery {
             snapshot_config: snapshot,
             epochs,
             record_corruption,
-            entered,
+            recorded_segments,
             segments,
             snapshots,
             outcome: None,
             tail: Vec::new(),
             corrupt_range: None,
         };
-        recovery.void_snapshots();
+        recovery.mark_invalidated_snapshots();
         recovery.handle_missing_record()?;
         if purpose != Purpose::Salvage {
             recovery.check_completeness()?;
@@ -86,17 +90,18 @@ impl Recovery {
     /// Handles the loss of both the epoch record and its copy. A standalone server can derive its epochs from its
     /// history.
     fn handle_missing_record(&mut self) -> Result<(), OpenError> {
-        let has_history = self.segments.iter().any(|segment| segment.first.is_some()) || !self.snapshots.is_empty();
-        if self.epochs.is_some() || !has_history && self.record_corruption.is_none() {
+        let has_history = self.has_batches() || !self.snapshots.is_empty();
+        let is_new_server = !has_history && self.record_corruption.is_none();
+        if self.epochs.is_some() || is_new_server {
             return Ok(());
         }
-        let missing = || Corruption::new(EPOCHS, 0, "the epoch record is missing");
         match self.purpose {
             Purpose::StartStandalone | Purpose::Salvage if has_history => {
-                self.record_corruption.get_or_insert_with(missing);
+                self.record_corruption.get_or_insert_with(missing_record_error);
                 self.epochs = Some(Epochs::default());
                 Ok(())
             }
+            // A record that is missing rather than corrupt is reported by `check_completeness`.
             _ => self.record_corruption.clone().map_or(Ok(()), |corruption| Err(corruption.into())),
         }
     }
@@ -104,8 +109,7 @@ impl Recovery {
     /// Checks that neither the log nor the epoch record is missing. A log without batches is valid only on a new
     /// server.
     fn check_completeness(&self) -> Result<(), OpenError> {
-        let started = self.segments.iter().any(|s| s.first.is_some());
-        if started {
+        if self.has_batches() {
             return match self.epochs {
                 Some(_) => Ok(()),
                 None => {
@@ -113,24 +117,25 @@ impl Recovery {
                 }
             };
         }
-        // The record is made before the log is begun, with zeros; a server that starts over has an accepted epoch, but
-        // no current one.
-        let used_epochs = self.epochs.filter(|e| e.current.0 > 0);
-        if used_epochs.is_none() && self.snapshots.is_empty() {
+        // Only a nonzero current epoch proves that a log existed. A new server saves a zeroed record before it creates
+        // the log, and `start_over` resets the current epoch.
+        let nonzero_epochs = self.epochs.filter(|epochs| epochs.current.0 > 0);
+        if nonzero_epochs.is_none() && self.snapshots.is_empty() {
             return Ok(());
         }
-        let Some(first) = self.segments.first() else {
-            return self.check_no_history(used_epochs);
+        let Some(oldest) = self.segments.first() else {
+            return self.check_no_history(nonzero_epochs);
         };
-        let what = "this segment does not begin with a batch, although the epoch record or a snapshot shows that the \
-                    log was started";
-        let any = Expected { offset: BLOCK as u64, sequence: 0, last: Zxid::ZERO };
-        let (_, until) = Scanner::new(first, self.log_config.bug).search(any, BLOCK as u64);
-        Err(Corruption::new(&first.name, BLOCK as u64, what).between(None, until).into())
+        let description = "this segment does not begin with a batch, although the epoch record or a snapshot shows \
+                           that the log was started";
+        // Batches are numbered from 1, so all of them count as later ones. They bound the range of lost zxids.
+        let before_first_batch = Expected { offset: BLOCK as u64, sequence: 0, last: Zxid::ZERO };
+        let (_, until) = Scanner::new(oldest, self.log_config.bug).search(before_first_batch, BLOCK as u64);
+        Err(Corruption::new(&oldest.name, BLOCK as u64, description).between(None, until).into())
     }
 
-    /// Checks that neither a snapshot nor the epoch record shows that there once was a log.
-    fn check_no_history(&self, used_epochs: Option<Epochs>) -> Result<(), OpenError> {
+    /// For a server without segments: fails if a snapshot or a current epoch proves that a log existed.
+    fn check_no_history(&self, nonzero_epochs: Option<Epochs>) -> Result<(), OpenError> {
         if let Some(snapshot) = self.snapshots.last() {
             return Err(OpenError::Incomplete(format!(
                 "there is a snapshot at {} but no transaction log in {}",
@@ -138,7 +143,7 @@ impl Recovery {
                 self.dirs.log.describe("")
             )));
         }
-        if let Some(epochs) = used_epochs {
+        if let Some(epochs) = nonzero_epochs {
             return Err(OpenError::Incomplete(format!(
                 "the epoch record shows that this server participated up to epoch {}, but there is neither a snapshot \
                  nor a transaction log",
@@ -147,4 +152,8 @@ impl Recovery {
         }
         Ok(())
     }
+}
+
+fn missing_record_error() -> Corruption {
+    Corruption::new(EPOCHS, 0, "the epoch record is missing")
 }

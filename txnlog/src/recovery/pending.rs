@@ -1,4 +1,4 @@
-//! Buffers replayed transactions until a later batch shows that they are committed.
+//! Buffers replayed transactions until a later batch records that they are committed.
 
 use ringkeeper_protocol::frame::{Frame, FrameBatch, FrameBuf};
 use ringkeeper_protocol::ids::Zxid;
@@ -97,7 +97,7 @@ mod tests {
         assert!(release(&mut pending, 0).is_empty());
         assert_eq!(release(&mut pending, 1), [1]);
         let buffers = pending.into_batches();
-        let ranges: Vec<_> = buffers.iter().map(|b| (b.prev().0, b.last().0)).collect();
+        let ranges: Vec<_> = buffers.iter().map(|batch| (batch.prev().0, batch.last().0)).collect();
         assert_eq!(ranges, [(1, 2), (2, 3), (3, 4), (4, 6)]);
     }
 

@@ -1,4 +1,4 @@
-//! The interface through which recovery delivers the stored state.
+//! The interface through which recovery delivers the stored state, and two implementations that keep no state.
 
 use crate::snapshot::SnapshotHead;
 use ringkeeper_protocol::frame::Frame;
@@ -38,7 +38,7 @@ impl Rebuild for Ignore {
     }
 }
 
-/// Receiver of the transactions alone, which builds no state.
+/// Passes each transaction to a closure, and ignores snapshots.
 pub(super) struct FrameSink<F>(pub(super) F);
 
 impl<F: FnMut(&Frame<'_>) -> Result<(), String>> Rebuild for FrameSink<F> {

@@ -15,7 +15,7 @@ use crate::writer::{Chain, CurrentSegment, FirstBatch, SegmentStart, Tail};
 use ringkeeper_protocol::ids::Zxid;
 use std::collections::VecDeque;
 
-/// Prefixes of the `*.tmp` files that a server writes. Other files in its directories are left alone.
+/// Prefixes of the `*.tmp` files that a server writes. Other files in its directories are not deleted.
 const TEMP_FILE_PREFIXES: [&str; 5] = ["segment.", "snap.", "epochs.", "epoch-starts.", "lost."];
 /// Corrupt snapshots are kept only if this multiple of the disk space reserve is free.
 const AMPLE_SPACE_FACTOR: u64 = 2;
@@ -36,8 +36,9 @@ pub struct Repaired {
 
 impl From<&Segment> for SegmentStart {
     fn from(segment: &Segment) -> SegmentStart {
-        let first = segment.first.as_ref();
-        let first = first.map(|b| FirstBatch { batch: 0, prev: b.prev, restart: b.kind == BatchKind::Restart });
+        let first = segment.first_batch.as_ref();
+        let first =
+            first.map(|batch| FirstBatch { batch: 0, prev: batch.prev, restart: batch.kind == BatchKind::Restart });
         SegmentStart { sequence: segment.sequence(), len: segment.header.len, first }
     }
 }
@@ -60,10 +61,12 @@ impl Recovery {
             Some(_) => self.tail(&outcome, blank),
             None => self.create_log(salt)?,
         };
-        let usable = |c: &&super::Candidate| {
-            !c.void && !outcome.damaged.contains(&c.name) && !outcome.unreadable.contains(&c.name)
+        let usable = |candidate: &&super::Candidate| {
+            !candidate.is_invalidated
+                && !outcome.corrupt.contains(&candidate.name)
+                && !outcome.unreadable.contains(&candidate.name)
         };
-        let mut snapshots: Vec<Zxid> = self.snapshots.iter().filter(usable).map(|c| c.zxid).collect();
+        let mut snapshots: Vec<Zxid> = self.snapshots.iter().filter(usable).map(|candidate| candidate.zxid).collect();
         let purge = purge::plan(&snapshots, self.snapshot_config.keep);
         snapshots.retain(|zxid| !purge.snapshots.contains(zxid));
         if !purge.snapshots.is_empty() && outcome.summary.snapshot == snapshots.last().copied() {
@@ -84,14 +87,14 @@ impl Recovery {
     /// are reused or deleted, or the next start would report them as lost.
     fn forget_unwritten(&mut self, outcome: &Outcome) -> Result<(), OpenError> {
         let end = outcome.end.as_ref().map_or(0, |end| self.segments[end.index].sequence());
-        if self.entered.iter().any(|entered| entered.segment > end) {
+        if self.recorded_segments.iter().any(|recorded| recorded.segment > end) {
             inventory::remove(&*self.dirs.data)?;
-            self.entered.retain(|entered| entered.segment <= end);
+            self.recorded_segments.retain(|recorded| recorded.segment <= end);
         }
         Ok(())
     }
 
-    /// Removes unfinished files and void snapshots; corrupt snapshots are moved aside if there is ample space.
+    /// Removes unfinished files and invalidated snapshots; corrupt snapshots are moved aside if there is ample space.
     fn remove_leftovers(&self, outcome: &Outcome) -> Result<(), OpenError> {
         for disk in [&self.dirs.log, &self.dirs.data] {
             let entries = disk.list().context(|| format!("listing {}", disk.describe("")))?;
@@ -101,17 +104,17 @@ impl Recovery {
             }
         }
         let data = &self.dirs.data;
-        for candidate in self.snapshots.iter().filter(|c| c.void) {
+        for candidate in self.snapshots.iter().filter(|candidate| candidate.is_invalidated) {
             data.remove(&candidate.name).context(|| format!("removing {}", data.describe(&candidate.name)))?;
         }
         // The lengths only estimate the next snapshot, so files that cannot be opened are skipped.
-        let lengths = outcome.damaged.iter().filter_map(|name| data.open(name).and_then(|file| file.len()).ok());
+        let lengths = outcome.corrupt.iter().filter_map(|name| data.open(name).and_then(|file| file.len()).ok());
         let reserve = lengths.max().unwrap_or(0) + RESERVE_SEGMENTS * self.log_config.segment_bytes;
         if data.space().is_none_or(|space| space.free >= AMPLE_SPACE_FACTOR * reserve) {
-            return move_aside(&**data, outcome.damaged.iter().map(|n| &**n), self.log_config.bug);
+            return move_aside(&**data, outcome.corrupt.iter().map(|n| &**n), self.log_config.bug);
         }
         // The state was recovered without them, so deleting them loses nothing.
-        outcome.damaged.iter().try_for_each(|name| delete_redundant(&**data, name))
+        outcome.corrupt.iter().try_for_each(|name| delete_redundant(&**data, name))
     }
 
     /// Deletes the segments after the end of the log, which hold no valid batch. One is kept as the next segment, if it
@@ -120,12 +123,14 @@ impl Recovery {
         let end = outcome.end.as_ref().map_or(0, |end| end.index + 1);
         // With a torn tail there may be remains of unacknowledged batches in these, too.
         let clean = outcome.summary.torn.is_none();
-        let keep =
-            self.segments.get(end).filter(|s| clean && !s.rebuilt && s.header.len == self.log_config.segment_bytes);
-        let keep = keep.map(|s| s.header.len);
+        let keep = self
+            .segments
+            .get(end)
+            .filter(|segment| clean && !segment.rebuilt && segment.header.len == self.log_config.segment_bytes);
+        let keep = keep.map(|segment| segment.header.len);
         let first_deleted = end + usize::from(keep.is_some());
         let disk = &*self.dirs.log;
-        // From the last one on, so that a crash leaves no gap.
+        // The newest is deleted first, so that a crash leaves no gap.
         for segment in self.segments.drain(first_deleted..).rev() {
             segment::delete(disk, segment.sequence(), self.log_config.bug)
                 .context(|| format!("removing {}", disk.describe(&segment.name)))?;
@@ -149,7 +154,7 @@ impl Recovery {
     fn clean_tail(&self, outcome: &Outcome) -> Result<(), OpenError> {
         let Some(LogPosition { index, expected }) = &outcome.end else { return Ok(()) };
         let segment = &self.segments[*index];
-        let describe = |what: &str| format!("{what} {}", self.dirs.log.describe(&segment.name));
+        let describe = |operation: &str| format!("{operation} {}", self.dirs.log.describe(&segment.name));
         let file = segment.file().context(|| describe("opening"))?;
         let mut must_wipe = outcome.summary.torn.is_some();
         inject_bug!(self.log_config.bug, TailNotWiped => must_wipe = false);

@@ -43,11 +43,13 @@ impl Recovery {
 
     /// The transactions after the state, if [`replay`](Self::replay) has succeeded: in the log, but not known to be
     /// committed. They are chained, the first one directly after the last one that the state was given. A server whose
-    /// own disk is the quorum may apply them; any other must hear from a leader whether they are to be kept.
+    /// own disk is the quorum may apply them; on any other, the leader decides whether they are kept.
     pub fn take_tail(&mut self) -> Vec<Arc<FrameBatch>> {
         std::mem::take(&mut self.tail)
     }
 
+    /// Checks that the epoch of the last transaction was accepted. The copy of a lost record may be stale, so it is
+    /// exempt.
     fn check_epochs(&self, last: Zxid) -> Result<(), OpenError> {
         let accepted = self.epochs().accepted;
         if last.epoch() <= accepted || self.record_corruption.is_some() || self.purpose == Purpose::Salvage {
@@ -64,11 +66,11 @@ impl Recovery {
     fn replay_log(&self, base: Base, state: &mut impl Rebuild, outcome: &mut Outcome) -> Result<Pending, OpenError> {
         outcome.summary.last = base.zxid;
         if base.installed && !self.restarted_after(base.log_batch) {
-            self.scan_void_log(base, outcome)?;
+            self.scan_invalidated_log(base, outcome)?;
             return Ok(Pending::default());
         }
-        let Some(start) = self.start_for(base.zxid) else {
-            let is_unused = self.segments.iter().all(|s| s.first.is_none());
+        let Some(start) = self.replay_start_index(base.zxid) else {
+            let is_unused = !self.has_batches();
             assert!(is_unused || self.purpose == Purpose::Salvage, "a base was chosen that the log does not reach");
             return Ok(Pending::default());
         };
@@ -76,6 +78,7 @@ impl Recovery {
         if let Some(log) = self.short_log(base, outcome) {
             outcome.summary.loss.get_or_insert_default().log = Some(log);
         }
+        // The log ends before the snapshot, which was just recorded as a loss.
         if outcome.summary.last < base.zxid {
             outcome.summary.last = base.zxid;
             outcome.summary.committed = base.zxid;
@@ -84,32 +87,32 @@ impl Recovery {
         Ok(pending)
     }
 
-    /// Reads a log that an installed snapshot has made void, only to find its end: the next batch goes there. The log
+    /// Reads a log that an installed snapshot has invalidated, only to find its end: the next batch goes there. The log
     /// was frozen during the installation, so any later batch proves that the restart marker was written, and has been
     /// lost.
-    fn scan_void_log(&self, base: Base, outcome: &mut Outcome) -> Result<(), OpenError> {
-        let sequence = |s: &Segment| s.first.as_ref().map(|b| b.sequence);
-        let before = |s: &Segment| sequence(s).is_some_and(|n| n < base.log_batch);
+    fn scan_invalidated_log(&self, base: Base, outcome: &mut Outcome) -> Result<(), OpenError> {
+        let sequence = |segment: &Segment| segment.first_batch.as_ref().map(|batch| batch.sequence);
+        let before = |segment: &Segment| sequence(segment).is_some_and(|n| n < base.log_batch);
         let start = self.segments.iter().rposition(before);
         if let Some(after_gap) = self.index_after_gap().filter(|after_gap| start.is_none_or(|start| *after_gap > start))
         {
             return Err(OpenError::Incomplete(self.describe_gap(after_gap)));
         }
         if let Some(start) = start {
-            // A missing mark shows at the end of the batches before it.
+            // A lost restart marker is detected at the end of the batches before it.
             let read = self.read_log(start, Zxid::ZERO, &mut Ignore, outcome);
-            // The void log is no part of the state: corruption of it does not tell which transactions are missing.
+            // This log is not part of the state, so truncating it at the corruption would repair nothing.
             outcome.failed_at = None;
             read?;
         }
         let next = outcome.end.as_ref().map(|end| end.expected.sequence);
-        let later = self.segments.iter().position(|s| sequence(s).is_some_and(|n| n >= base.log_batch));
+        let later = self.segments.iter().position(|segment| sequence(segment).is_some_and(|n| n >= base.log_batch));
         if next.is_some_and(|n| n > base.log_batch) || later.is_some() {
             let index = later.map_or(0, |i| i.saturating_sub(1));
-            let what = "the marker that restarts the log from an installed snapshot is missing";
+            let description = "the marker that restarts the log from an installed snapshot is missing";
             let until = outcome.end.as_ref().map(|end| end.expected.last);
-            let found = Corruption::new(&self.segments[index].name, BLOCK as u64, what);
-            return Err(found.between(Some(base.zxid), until).into());
+            let corruption = Corruption::new(&self.segments[index].name, BLOCK as u64, description);
+            return Err(corruption.between(Some(base.zxid), until).into());
         }
         outcome.restart_at = Some(base.zxid);
         outcome.summary.last = base.zxid;
@@ -128,12 +131,12 @@ impl Recovery {
     ) -> Result<ReplayedLog, OpenError> {
         let mut run = Run::new(self, start, base, state);
         let mut index = start;
-        let started = |segments: &[Segment]| -> u64 {
-            segments.iter().filter(|segment| segment.first.is_some()).map(|segment| segment.header.len).sum()
+        let used_bytes = |segments: &[Segment]| -> u64 {
+            segments.iter().filter(|segment| segment.first_batch.is_some()).map(|segment| segment.header.len).sum()
         };
-        let total = started(&self.segments[start..]);
+        let total = used_bytes(&self.segments[start..]);
         let torn = loop {
-            let done = started(&self.segments[start..index]);
+            let done = used_bytes(&self.segments[start..index]);
             self.snapshot_config.recovery_progress.set(Stage::ReplayingLog, (done, total));
             match run.replay_segment(index) {
                 Ok(SegmentEnd::Next(next)) => index = next,
@@ -165,7 +168,8 @@ impl Recovery {
                 base.zxid
             )));
         }
-        if let Some(newest) = self.snapshots.iter().filter(|s| !s.void).map(|s| s.zxid).max()
+        if let Some(newest) =
+            self.snapshots.iter().filter(|candidate| !candidate.is_invalidated).map(|candidate| candidate.zxid).max()
             && last < newest
             && self.purpose != Purpose::Salvage
         {

@@ -20,7 +20,7 @@ const LOG_TARGET: &str = "ringkeeper_txnlog::recovery::damage";
 /// in which the corruption is still reported, or which are not those of a member.
 ///
 /// # Errors
-/// [`OpenError::Refused`], with nothing changed, if an intact record says that the server is standalone: no peer could
+/// [`OpenError::Rejected`], with nothing changed, if an intact record marks the server as standalone: no peer could
 /// give it its data back. Also any I/O error.
 pub fn start_over(dirs: &Dirs) -> Result<Epochs, OpenError> {
     let bug = InjectedBug::default();
@@ -35,7 +35,7 @@ pub fn start_over(dirs: &Dirs) -> Result<Epochs, OpenError> {
         Err(e) => return Err(e),
     };
     if before.is_some_and(|before| before.ensemble == 0 && !before.has_lost_data()) {
-        return Err(OpenError::Refused("a standalone server would lose all its data".into()));
+        return Err(OpenError::Rejected("a standalone server would lose all its data".into()));
     }
     // The current epoch describes the history, so it is reset with it.
     let before = before.unwrap_or_default();

@@ -23,7 +23,7 @@ pub(super) enum SegmentEnd {
 /// Evidence found after the position of the next batch.
 struct Evidence {
     kind: LaterEvidence,
-    /// The last transaction that the evidence shows to have existed.
+    /// The last transaction that the evidence proves to have existed.
     until: Option<Zxid>,
     /// Index of the segment it was found in, or that the log continues in.
     index: usize,
@@ -56,7 +56,7 @@ pub(super) struct Run<'a, S> {
 impl<'a, S: Rebuild> Run<'a, S> {
     /// Starts a pass at the segment with this index, which must have a first batch.
     pub(super) fn new(recovery: &'a Recovery, start: usize, base: Zxid, state: &'a mut S) -> Run<'a, S> {
-        let first = recovery.segments[start].first.as_ref().expect("a segment to start in has a first batch");
+        let first = recovery.segments[start].first_batch.as_ref().expect("a segment to start in has a first batch");
         Run {
             recovery,
             base,
@@ -99,7 +99,7 @@ impl<'a, S: Rebuild> Run<'a, S> {
                     return Ok(SegmentEnd::Next(evidence.index));
                 }
                 RecoveryDecision::End => return Ok(SegmentEnd::Log { torn: false }),
-                RecoveryDecision::CutAndWipe => return Ok(SegmentEnd::Log { torn: true }),
+                RecoveryDecision::TruncateAndWipe => return Ok(SegmentEnd::Log { torn: true }),
                 RecoveryDecision::Corrupt(reason) => {
                     let corruption = self.corruption(index, slot, &evidence, reason, &detail);
                     match self.find_batch_after_covered_corruption(index, &mut scanner) {
@@ -155,7 +155,11 @@ impl<'a, S: Rebuild> Run<'a, S> {
     fn find_evidence(&self, index: usize, scanner: &mut Scanner<'_>) -> Evidence {
         let segments = &self.recovery.segments;
         let evidence_at = |i: usize, kind, until| Evidence { kind, until, index: i };
-        let later = segments.iter().enumerate().skip(index + 1).find_map(|(i, s)| s.first.as_ref().map(|b| (i, b)));
+        let later = segments
+            .iter()
+            .enumerate()
+            .skip(index + 1)
+            .find_map(|(i, segment)| segment.first_batch.as_ref().map(|batch| (i, batch)));
         let mut evidence = match later {
             Some((i, first)) => match scan::classify_later_segment(first, self.expected) {
                 LaterEvidence::Continues => evidence_at(i, LaterEvidence::Continues, None),
@@ -192,7 +196,7 @@ impl<'a, S: Rebuild> Run<'a, S> {
         payload: &[u8],
         valid_through: Zxid,
     ) -> Result<(), OpenError> {
-        // Transactions that a later truncation has removed were never committed, even if a batch says so.
+        // Transactions that a later truncation has removed were never committed, whatever a batch's commit point is.
         self.committed = self.committed.max(header.committed.min(valid_through));
         if header.last > self.base {
             self.disk_bytes += header.padded_len();
@@ -215,15 +219,15 @@ impl<'a, S: Rebuild> Run<'a, S> {
     }
 
     fn corruption(&self, index: usize, slot: Slot, evidence: &Evidence, reason: &str, detail: &str) -> Corruption {
-        // The missing batch stood here, or at the start of a later segment.
+        // The missing batch was here, or at the start of a later segment.
         let missing = matches!(slot, Slot::Blank | Slot::Foreign | Slot::End);
         let (file, offset) = match evidence.index {
             later if later > index && missing => (&self.recovery.segments[later].name, BLOCK as u64),
             _ => (&self.recovery.segments[index].name, self.expected.offset),
         };
-        let what = if detail.is_empty() { reason.into() } else { format!("{reason}: {detail}") };
+        let description = if detail.is_empty() { reason.into() } else { format!("{reason}: {detail}") };
         let unreadable = slot == Slot::Unreadable || evidence.kind == LaterEvidence::Unreadable;
-        let found = Corruption::new(file, offset, what).between(Some(self.expected.last), evidence.until);
+        let found = Corruption::new(file, offset, description).between(Some(self.expected.last), evidence.until);
         Corruption { unreadable, ..found }
     }
 
@@ -252,12 +256,12 @@ impl<'a, S: Rebuild> Run<'a, S> {
             let frame = Frame::trusted(frames);
             self.frames += 1;
             self.bytes += frame.as_bytes().len() as u64;
-            self.state.first_of(frames).map_err(|e| OpenError::Refused(format!("transaction {}: {e}", frame.zxid())))
+            self.state.first_of(frames).map_err(|e| OpenError::Rejected(format!("transaction {}: {e}", frame.zxid())))
         })
     }
 
     fn bad_frame(&self, segment: &Segment, header: &BatchHeader, last: Zxid, reason: &str) -> OpenError {
-        let what = format!("a batch with a valid checksum contains invalid frames: {reason}");
-        Corruption::new(&segment.name, self.expected.offset, what).between(Some(last), Some(header.last)).into()
+        let description = format!("a batch with a valid checksum contains invalid frames: {reason}");
+        Corruption::new(&segment.name, self.expected.offset, description).between(Some(last), Some(header.last)).into()
     }
 }

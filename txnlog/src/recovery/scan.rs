@@ -18,9 +18,9 @@ pub(crate) struct Expected {
 }
 
 /// What is at the position of the expected batch.
-pub(crate) enum Found<'b> {
+pub(crate) enum Found<'batch> {
     /// The batch, with its frames' bytes.
-    Batch(BatchHeader, &'b [u8]),
+    Batch(BatchHeader, &'batch [u8]),
     /// Something else. The text has details for the error message, if there are any.
     NoBatch(Slot, String),
 }
@@ -119,7 +119,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Looks for evidence about the expected batch in this segment, from `offset` on. Also returns the last transaction
-    /// that the evidence shows to have existed.
+    /// that the evidence proves to have existed.
     pub(crate) fn search(&mut self, expected: Expected, mut offset: u64) -> (LaterEvidence, Option<Zxid>) {
         let mut result = (LaterEvidence::Nothing, None);
         while offset + BLOCK as u64 <= self.segment.header.len {

@@ -15,7 +15,7 @@ pub(crate) struct Segment {
     pub(crate) header: SegmentHeader,
     handle: Handle,
     /// The header of its first batch, if there is one.
-    pub(crate) first: Option<BatchHeader>,
+    pub(crate) first_batch: Option<BatchHeader>,
     /// The first block was corrupt: `header` is reconstructed from the name, the length and the first batch.
     pub(crate) rebuilt: bool,
 }
@@ -49,19 +49,19 @@ impl Segment {
                 (BLOCK + read_len, Err(unreadable.into()))
             }
         };
-        let first = |parse: &dyn Fn(&[u8]) -> Result<BatchHeader, NoBatch>| {
+        let parse_first = |parse: &dyn Fn(&[u8]) -> Result<BatchHeader, NoBatch>| {
             let first = (read_len == 2 * BLOCK).then(|| parse(&blocks[BLOCK..]).ok()).flatten();
             first.filter(BatchHeader::is_plausible)
         };
         match parsed {
             Ok(header) => {
-                let first = first(&|block| BatchHeader::parse(block, header.generation));
-                Ok(Segment { name, header, handle: Handle::Open(file), first, rebuilt: false })
+                let first = parse_first(&|block| BatchHeader::parse(block, header.generation));
+                Ok(Segment { name, header, handle: Handle::Open(file), first_batch: first, rebuilt: false })
             }
             Err(OpenError::Corrupt(corruption)) => {
-                let Some(first) = first(&BatchHeader::parse_any) else { return Err(corruption.into()) };
+                let Some(first) = parse_first(&BatchHeader::parse_any) else { return Err(corruption.into()) };
                 let header = SegmentHeader { generation: first.generation, sequence, len };
-                Ok(Segment { name, header, handle: Handle::Open(file), first: Some(first), rebuilt: true })
+                Ok(Segment { name, header, handle: Handle::Open(file), first_batch: Some(first), rebuilt: true })
             }
             Err(other) => Err(other),
         }
@@ -71,7 +71,7 @@ impl Segment {
     /// of `before`. Batches from an earlier use of the file are ignored. Returns `None` also after a read error, which
     /// could hide a newer batch.
     fn open_unused(disk: &dyn Disk, sequence: u64, len: u64, before: &Segment) -> Option<Segment> {
-        let newest = before.first.as_ref()?.sequence;
+        let newest = before.first_batch.as_ref()?.sequence;
         let name = segment_name(sequence);
         let file = disk.open(&name).ok()?;
         let mut window = Window::new(&*file, len);
@@ -86,7 +86,7 @@ impl Segment {
         }
         // The generation must differ from that of the stale batches. If there are none, any value will do.
         let header = SegmentHeader { generation: !stale_generation.unwrap_or_default(), sequence, len };
-        Some(Segment { name, header, handle: Handle::Open(file), first: None, rebuilt: true })
+        Some(Segment { name, header, handle: Handle::Open(file), first_batch: None, rebuilt: true })
     }
 
     pub(crate) fn sequence(&self) -> u64 {
@@ -104,11 +104,12 @@ pub(super) fn open_segments(
     let mut segments: Vec<Segment> = Vec::new();
     for entry in entries {
         let Some(sequence) = segment_sequence(&entry.name) else { continue };
-        let is_newer = |segment: &Segment, before: &Segment| match (&segment.first, &before.first) {
+        let is_newer = |segment: &Segment, before: &Segment| match (&segment.first_batch, &before.first_batch) {
             (Some(first), Some(before)) => first.sequence > before.sequence,
             _ => true,
         };
         let segment = match (Segment::open(disk, sequence, entry.len), segments.last()) {
+            // The header was rebuilt from a stale batch of a recycled file, which must not become valid.
             (Ok(segment), Some(before)) if segment.rebuilt && !is_newer(&segment, before) => {
                 Ok(Segment::open_unused(disk, sequence, entry.len, before).unwrap_or(segment))
             }

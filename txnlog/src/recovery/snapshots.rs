@@ -1,4 +1,4 @@
-//! Chooses and loads the snapshot that recovery starts from.
+//! Lists the snapshots, invalidates those of a discarded history, and loads the one that recovery starts from.
 
 use super::{Base, Outcome, Purpose, Rebuild, Recovery};
 use crate::disk::Disk;
@@ -17,8 +17,8 @@ pub(crate) struct Candidate {
     pub(crate) zxid: Zxid,
     /// The file's header, or the error from reading it.
     pub(crate) head: Result<FileHead, OpenError>,
-    /// The log was cut back or restarted below it after it was made: it belongs to a discarded history.
-    pub(crate) void: bool,
+    /// True if a later truncation or restart of the log has discarded the snapshot's history.
+    pub(crate) is_invalidated: bool,
 }
 
 /// The snapshots of a directory, oldest first.
@@ -27,18 +27,19 @@ pub(crate) fn list(disk: &dyn Disk) -> Result<Vec<Candidate>, OpenError> {
     let candidate = |name: String| {
         let zxid = snapshot_zxid(&name)?;
         let head = SnapshotReader::open(disk, &name).map(|reader| *reader.file_head());
-        Some(Candidate { name, zxid, head, void: false })
+        Some(Candidate { name, zxid, head, is_invalidated: false })
     };
     Ok(entries.into_iter().filter_map(|e| candidate(e.name)).collect())
 }
 
 impl Recovery {
     /// Marks the snapshots whose history a later truncation or restart of the log has discarded.
-    pub(super) fn void_snapshots(&mut self) {
+    pub(super) fn mark_invalidated_snapshots(&mut self) {
         for segment in &self.segments {
-            let Some(first) = segment.first.as_ref() else { continue };
+            let Some(first) = segment.first_batch.as_ref() else { continue };
             for candidate in &mut self.snapshots {
                 let Ok(head) = &candidate.head else { continue };
+                // A marker does not affect snapshots that were started after it was durable.
                 if head.log_batch > first.sequence {
                     continue;
                 }
@@ -47,27 +48,28 @@ impl Recovery {
                     BatchKind::Cut => candidate.zxid <= first.prev,
                     BatchKind::Restart => candidate.zxid == first.prev && head.origin == Origin::Installed,
                 };
-                candidate.void |= !survives;
+                candidate.is_invalidated |= !survives;
             }
         }
-        self.void_before_installed();
+        self.invalidate_before_installed();
     }
 
     /// Marks the snapshots that precede the newest installed one, even if the log has no restart marker for it yet.
-    fn void_before_installed(&mut self) {
-        let head = |c: &Candidate| c.head.as_ref().ok().copied();
-        let installed = self.snapshots.iter().filter(|c| !c.void).filter_map(head);
-        let newest = installed.filter(|h| h.origin == Origin::Installed).map(|h| h.log_batch).max();
+    fn invalidate_before_installed(&mut self) {
+        let head = |candidate: &Candidate| candidate.head.as_ref().ok().copied();
+        let installed = self.snapshots.iter().filter(|candidate| !candidate.is_invalidated).filter_map(head);
+        let newest = installed.filter(|head| head.origin == Origin::Installed).map(|head| head.log_batch).max();
         let Some(newest) = newest else { return };
         for candidate in &mut self.snapshots {
             let Some(head) = head(candidate) else { continue };
-            candidate.void |= head.log_batch < newest || head.log_batch == newest && head.origin == Origin::Local;
+            candidate.is_invalidated |=
+                head.log_batch < newest || head.log_batch == newest && head.origin == Origin::Local;
         }
     }
 
     /// Loads the newest snapshot that is intact and that the log reaches back to.
     pub(super) fn load_snapshot(&self, state: &mut impl Rebuild, outcome: &mut Outcome) -> Result<Base, OpenError> {
-        for candidate in self.snapshots.iter().rev().filter(|c| !c.void) {
+        for candidate in self.snapshots.iter().rev().filter(|candidate| !candidate.is_invalidated) {
             match self.try_load(candidate, state) {
                 Ok(base) => {
                     outcome.summary.snapshot = Some(base.zxid);
@@ -78,30 +80,29 @@ impl Recovery {
                         target: LOG_TARGET, snapshot = %candidate.name, error = %e,
                         "snapshot cannot be used, trying an older one"
                     );
-                    outcome.summary.damaged_snapshots.push(format!("{}: {e}", candidate.name));
-                    outcome.damaged.push(candidate.name.clone());
+                    outcome.summary.unusable_snapshots.push(format!("{}: {e}", candidate.name));
+                    outcome.corrupt.push(candidate.name.clone());
                 }
                 Err(UnusableSnapshot::Unreadable(e)) => {
                     tracing::warn!(
                         target: LOG_TARGET, snapshot = %candidate.name, error = %e,
                         "snapshot cannot be read, trying an older one"
                     );
-                    outcome.summary.damaged_snapshots.push(format!("{}: {e}", candidate.name));
+                    outcome.summary.unusable_snapshots.push(format!("{}: {e}", candidate.name));
                     outcome.unreadable.push(candidate.name.clone());
                 }
                 Err(UnusableSnapshot::OlderThanLog) => outcome
                     .summary
-                    .damaged_snapshots
+                    .unusable_snapshots
                     .push(format!("{}: the log does not reach back to it", candidate.name)),
                 Err(UnusableSnapshot::Fatal(e)) => return Err(e),
             }
         }
-        let started = self.segments.iter().any(|s| s.first.is_some());
-        if !started || self.start_for(Zxid::ZERO).is_some() {
+        if !self.has_batches() || self.replay_start_index(Zxid::ZERO).is_some() {
             state.empty();
             return Ok(Base::default());
         }
-        let reasons = match &outcome.summary.damaged_snapshots[..] {
+        let reasons = match &outcome.summary.unusable_snapshots[..] {
             [] => "there is no snapshot".to_string(),
             reasons => reasons.join("; "),
         };
@@ -123,8 +124,9 @@ impl Recovery {
         };
         let installed = head.origin == Origin::Installed;
         let base = Base { zxid: candidate.zxid, installed, log_batch: head.log_batch };
+        // An installed snapshot needs no log until the log has been restarted at it.
         let begins_log = installed && !self.restarted_after(head.log_batch);
-        if !begins_log && self.start_for(base.zxid).is_none() && self.purpose != Purpose::Salvage {
+        if !begins_log && self.replay_start_index(base.zxid).is_none() && self.purpose != Purpose::Salvage {
             return Err(UnusableSnapshot::OlderThanLog);
         }
         let reader = SnapshotReader::open(&*self.dirs.data, &candidate.name).map_err(|e| match e {

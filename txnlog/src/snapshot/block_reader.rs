@@ -133,19 +133,20 @@ impl Blocks {
             workers.map(blocks.chunks_mut(per_worker).zip(&mut self.decompressors), |(blocks, decompressor)| {
                 blocks.iter_mut().try_for_each(|(at, header, raw)| {
                     let bytes = &stored[*at + BLOCK_HEADER..][..header.stored as usize];
-                    decompress(decompressor, header, bytes, raw).map_err(|what| (start + *at as u64, what))
+                    decompress(decompressor, header, bytes, raw)
+                        .map_err(|description| (start + *at as u64, description))
                 })
             });
         self.stored = stored;
-        results.into_iter().collect::<Result<(), _>>().map_err(|(at, what)| self.corruption_at(at, what))
+        results.into_iter().collect::<Result<(), _>>().map_err(|(at, description)| self.corruption_at(at, description))
     }
 
-    fn corruption(&self, what: impl Into<String>) -> OpenError {
-        self.corruption_at(self.offset, what)
+    fn corruption(&self, description: impl Into<String>) -> OpenError {
+        self.corruption_at(self.offset, description)
     }
 
-    fn corruption_at(&self, at: u64, what: impl Into<String>) -> OpenError {
-        Corruption::new(&self.name, at, what).between(None, Some(self.zxid)).into()
+    fn corruption_at(&self, at: u64, description: impl Into<String>) -> OpenError {
+        Corruption::new(&self.name, at, description).between(None, Some(self.zxid)).into()
     }
 
     /// Returns `len` bytes from the current offset.

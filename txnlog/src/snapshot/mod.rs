@@ -52,7 +52,7 @@ pub struct SnapshotHead {
 pub enum Origin {
     /// Made from this server's own state: its log holds the snapshot's transaction.
     Local,
-    /// Received as a whole from the leader: the log before it is void.
+    /// Received as a whole from the leader: the log before it is discarded.
     Installed,
 }
 
@@ -61,7 +61,7 @@ pub enum Origin {
 pub(crate) struct FileHead {
     pub(crate) head: SnapshotHead,
     pub(crate) origin: Origin,
-    /// Every batch of the log before this number was durable when the snapshot was begun. This tells whether the
+    /// Every batch of the log before this number was durable when the snapshot was started. This determines whether the
     /// snapshot is older than a truncation or restart of the log.
     pub(crate) log_batch: u64,
 }
@@ -103,8 +103,8 @@ impl FileHead {
             wall: WallMs(u64_at(block, WALL_FIELD.start) as i64),
         };
         if snapshot_zxid(name.trim_end_matches(".tmp")) != Some(head.zxid) {
-            let what = "the snapshot's zxid does not match its file name";
-            return Err(Corruption::new(name, 0, what).into());
+            let description = "the snapshot's zxid does not match its file name";
+            return Err(Corruption::new(name, 0, description).into());
         }
         let origin = if block[ORIGIN_OFFSET] == 0 { Origin::Local } else { Origin::Installed };
         Ok(FileHead { head, origin, log_batch: u64_at(block, LOG_BATCH_FIELD.start) })

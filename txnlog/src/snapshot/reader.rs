@@ -22,8 +22,8 @@ impl SnapshotReader {
         let file = disk.open(name).context(|| format!("opening {}", disk.describe(name)))?;
         let len = file.len().context(|| format!("reading {}", disk.describe(name)))?;
         let mut block = zeros(BLOCK);
-        let got = file.read_at(0, &mut block).map_err(|e| Corruption::unreadable(name, 0, &e))?;
-        let head = FileHead::parse(&block[..got], name)?;
+        let read_len = file.read_at(0, &mut block).map_err(|e| Corruption::unreadable(name, 0, &e))?;
+        let head = FileHead::parse(&block[..read_len], name)?;
         Ok(SnapshotReader { name: name.into(), file, len, head })
     }
 
@@ -52,12 +52,12 @@ impl SnapshotReader {
     /// Reads everything into `sink`, in the calling thread.
     ///
     /// # Errors
-    /// Corruption, or an error of `sink` as [`OpenError::Refused`].
+    /// Corruption, or an error of `sink` as [`OpenError::Rejected`].
     pub fn read(&self, mut sink: impl FnMut(&[u8]) -> Result<(), String>) -> Result<(), OpenError> {
         let (mut blocks, mut state) = (self.blocks(), Vec::new());
         while !blocks.has_ended() {
             blocks.read_state(1, &Serial, &mut state)?;
-            sink(&state).map_err(OpenError::Refused)?;
+            sink(&state).map_err(OpenError::Rejected)?;
         }
         Ok(())
     }
@@ -77,10 +77,10 @@ impl SnapshotReader {
             workers.run_both(&mut || consumed = sink(&chunk, position), &mut || {
                 read = blocks.read_state(min_bytes, workers, &mut next);
             });
-            consumed.map_err(OpenError::Refused).and(read)?;
+            consumed.map_err(OpenError::Rejected).and(read)?;
             std::mem::swap(&mut chunk, &mut next);
         }
-        sink(&chunk, blocks.position()).map(|()| blocks.state_crc()).map_err(OpenError::Refused)
+        sink(&chunk, blocks.position()).map(|()| blocks.state_crc()).map_err(OpenError::Rejected)
     }
 
     /// Returns a cursor at the first block. It keeps the file open, so it still works after the file is deleted.
@@ -152,7 +152,7 @@ mod tests {
                 (bytes.len(), result)
             };
             assert!(matches!(read(usize::MAX), (len, Ok(crc)) if len == state.len() && crc == crc32c::crc32c(&state)));
-            assert!(matches!(read(0), (len, Err(OpenError::Refused(_))) if len == config.chunk_bytes()));
+            assert!(matches!(read(0), (len, Err(OpenError::Rejected(_))) if len == config.chunk_bytes()));
             disk.flip(&name, 3 << 20, 0);
             assert!(matches!(read(usize::MAX), (len, Err(error)) if len < 3 << 20 && error.is_corruption()));
         }

@@ -46,11 +46,11 @@ impl Failure {
 
 impl From<OpenError> for Failure {
     fn from(error: OpenError) -> Failure {
-        if let OpenError::Refused(reason) = error { Failure::WrongState(reason) } else { Failure::Disk(error) }
+        if let OpenError::Rejected(reason) = error { Failure::WrongState(reason) } else { Failure::Disk(error) }
     }
 }
 
-/// Reads a whole snapshot, and returns [`OpenError::Refused`] if its state is inconsistent.
+/// Reads a whole snapshot, and returns [`OpenError::Rejected`] if its state is inconsistent.
 pub type StateCheck = fn(&reader::SnapshotReader) -> Result<(), OpenError>;
 
 /// The next bytes of a snapshot. All of its chunks are of one kind.
@@ -115,17 +115,17 @@ impl SnapshotTask {
     }
 
     /// Sends the unsent message if it fits now, and returns true if another one can be taken.
-    pub fn wants_more(&mut self) -> bool {
+    pub fn poll_ready(&mut self) -> bool {
         self.flush();
         self.unsent.is_none()
     }
 
-    /// Hands over the next bytes. Call only if [`wants_more`](Self::wants_more).
-    pub fn chunk(&mut self, chunk: Chunk) {
+    /// Hands over the next bytes. Call only if [`poll_ready`](Self::poll_ready).
+    pub fn push_chunk(&mut self, chunk: Chunk) {
         self.send(Message::Chunk(chunk));
     }
 
-    /// Has the job verify and publish the file. Call only if [`wants_more`](Self::wants_more).
+    /// Has the job verify and publish the file. Call only if [`poll_ready`](Self::poll_ready).
     pub fn finish(&mut self) {
         self.send(Message::Finish);
     }
@@ -153,7 +153,7 @@ impl SnapshotTask {
         if let Some(message) = self.unsent.take() {
             match to_job.try_send(message) {
                 Err(TrySendError::Full(message)) => self.unsent = Some(message),
-                // If the job has failed, its completion tells why.
+                // If the job has failed, its completion carries the error.
                 Ok(()) | Err(TrySendError::Disconnected(_)) => self.waker.wake_by_ref(),
             }
         }

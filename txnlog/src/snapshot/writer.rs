@@ -199,10 +199,10 @@ pub(crate) fn mark_as_installed(
         to.write_at(0, &head.encode())?;
         let (mut at, mut buf) = (BLOCK as u64, zeros(WRITE_BYTES));
         loop {
-            let got = from.read_at(at, &mut buf)?;
-            to.write_at(at, &buf[..got])?;
-            at += got as u64;
-            if got < buf.len() {
+            let read_len = from.read_at(at, &mut buf)?;
+            to.write_at(at, &buf[..read_len])?;
+            at += read_len as u64;
+            if read_len < buf.len() {
                 return sync_file(&*to, bug);
             }
         }

@@ -21,7 +21,7 @@ impl World {
         if self.model.epochs.accepted == Epoch(0) || life.restarting || self.model.installing.is_some() {
             return;
         }
-        if !life.log.has_room() {
+        if !life.log.has_space() {
             self.note("no room");
             return;
         }
@@ -56,12 +56,12 @@ impl World {
         }
         self.chores(life)?;
         self.disk.set_capacity(self.disk.used() + self.rng.below(40_000));
-        let busy = life.log.snapshot_under_way() || !life.log.writer().is_idle();
+        let busy = life.log.is_snapshot_in_progress() || !life.log.writer().is_idle();
         if life.restarting || self.model.epochs.accepted == Epoch(0) || self.faults || busy {
             return self.poll(life);
         }
         for _ in 0..200 {
-            if !life.log.has_room() {
+            if !life.log.has_space() {
                 self.note("no room");
                 break;
             }
@@ -120,7 +120,7 @@ impl World {
     }
 
     pub(super) fn take_snapshot(&mut self, life: &mut Incarnation) {
-        if life.is_resetting() || self.model.before.is_some() || life.log.snapshot_under_way() {
+        if life.is_resetting() || self.model.before.is_some() || life.log.is_snapshot_in_progress() {
             return;
         }
         // A snapshot holds only committed transactions; this disk may not have them all yet.
@@ -137,15 +137,15 @@ impl World {
 
     /// Gives the log more of a snapshot's bytes.
     pub(super) fn hand_over(&mut self, life: &mut Incarnation) {
-        if !life.log.snapshot_wants_more() {
+        if !life.log.poll_snapshot_ready() {
             return;
         }
         let Some(handing) = &mut life.making else { return };
         let end = (handing.handed + CHUNK).min(handing.bytes.len());
-        let mut buffer = life.log.snapshot_buffer();
+        let mut buffer = life.log.take_snapshot_buffer();
         buffer.extend_from_slice(&handing.bytes[handing.handed..end]);
         handing.handed = end;
-        life.log.snapshot_chunk(crate::snapshot::Chunk::State(buffer), end == handing.bytes.len());
+        life.log.push_snapshot_chunk(crate::snapshot::Chunk::State(buffer), end == handing.bytes.len());
     }
 
     pub(super) fn save_epochs(&mut self, life: &mut Incarnation) {
@@ -167,7 +167,7 @@ impl World {
         life.log.save_epochs(epochs);
     }
 
-    pub(super) fn cut_back(&mut self, life: &mut Incarnation) -> Result<(), End> {
+    pub(super) fn truncate(&mut self, life: &mut Incarnation) -> Result<(), End> {
         let unsettled = self.model.before.is_some() || self.model.installing.is_some();
         if life.is_resetting() || unsettled || self.model.now.entries.is_empty() {
             return Ok(());
@@ -178,9 +178,9 @@ impl World {
         let keep = entries.len() - self.rng.below(5.min(most as u64 + 1)) as usize;
         let to = self.model.now.entries[keep - 1].zxid;
         let writes_mark = to < life.log.writer().written();
-        match life.log.cut_back(to) {
+        match life.log.truncate(to) {
             Ok(()) => {}
-            Err(OpenError::Refused(_)) => return Ok(()),
+            Err(OpenError::Rejected(_)) => return Ok(()),
             Err(_) => return Err(if self.disk.has_crashed() { End::Crashed } else { End::Failed }),
         }
         trace!(self, "cut to {to}, written: {writes_mark}");
@@ -197,7 +197,7 @@ impl World {
 
     /// A snapshot of another history arrives from a leader.
     pub(super) fn install(&mut self, life: &mut Incarnation) {
-        if life.is_resetting() || self.model.before.is_some() || life.log.snapshot_under_way() {
+        if life.is_resetting() || self.model.before.is_some() || life.log.is_snapshot_in_progress() {
             return;
         }
         let epoch = self.model.epochs.current;
@@ -337,7 +337,7 @@ impl World {
             let damage = inflict(&mut self.rng, &disk);
             match self.read(&disk) {
                 Ok((recovery, state, summary)) => {
-                    let fell_back = !summary.damaged_snapshots.is_empty();
+                    let fell_back = !summary.unusable_snapshots.is_empty();
                     self.note(if fell_back { "older snapshot used" } else { "damage did not matter" });
                     assert!(state.given <= self.model.now.told, "{damage:?}: {} called committed", state.given);
                     let complete = state.entries == self.model.now.entries && recovery.epochs() == self.model.epochs;

@@ -208,7 +208,7 @@ impl World {
                 self.note(what);
                 life.read = life.log.reaches_back_to().unwrap_or(Zxid::ZERO);
             }
-            ReadOutcome::Damaged(corruption) => panic!("{asked:?}: nothing is damaged, but {corruption}"),
+            ReadOutcome::Corrupt(corruption) => panic!("{asked:?}: nothing is damaged, but {corruption}"),
         }
     }
 
@@ -327,7 +327,7 @@ impl World {
             let names = trial.names();
             trial.crash_after(step);
             let result = recovery.discard_after(damage.good_through);
-            if matches!(result, Err(OpenError::Refused(_))) && !trial.has_crashed() {
+            if matches!(result, Err(OpenError::Rejected(_))) && !trial.has_crashed() {
                 trial.heal();
                 self.note("too little left");
                 assert_eq!(trial.names(), names);
@@ -534,9 +534,9 @@ fn standalone_server_never_discards_corrupt_data() {
         let mut recovery = world.open(&disk).unwrap();
         recovery.replay(&mut world::State::default()).unwrap_err();
         let result = recovery.discard_after(damage.good_through);
-        assert!(matches!(result, Err(OpenError::Refused(_))), "{result:?}");
+        assert!(matches!(result, Err(OpenError::Rejected(_))), "{result:?}");
         let result = start_over(&Dirs::one(Arc::new(disk.clone())));
-        assert!(matches!(result, Err(OpenError::Refused(_))), "{result:?}");
+        assert!(matches!(result, Err(OpenError::Rejected(_))), "{result:?}");
         assert_eq!(disk.names(), names);
         refused += 1;
     }
@@ -605,7 +605,7 @@ impl World {
 
     /// Tells the log the newest committed transaction, as its server does in each iteration.
     fn tell(&self, life: &mut Incarnation) {
-        life.log.committed(self.told());
+        life.log.set_committed(self.told());
     }
 
     /// Notes the batches that were given to the device in the last iteration.

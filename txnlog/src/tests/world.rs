@@ -160,7 +160,7 @@ impl World {
                 }
                 Err(e) if self.faults => {
                     self.note("recovery met a device error");
-                    assert!(self.disk.faults_struck() > 0, "no fault, but {e}");
+                    assert!(self.disk.faults_triggered() > 0, "no fault, but {e}");
                     self.die();
                     continue;
                 }
@@ -179,7 +179,7 @@ impl World {
 
     /// The process ends, perhaps with the power.
     pub(crate) fn die(&mut self) {
-        if self.disk.faults_struck() > 0 {
+        if self.disk.faults_triggered() > 0 {
             // A failed sync loses data that was not stable, as power loss does.
             self.death = CrashKind::Power;
         }
@@ -204,7 +204,7 @@ impl World {
         if summary.torn.is_some() {
             self.note("torn tail");
         }
-        if !summary.damaged_snapshots.is_empty() {
+        if !summary.unusable_snapshots.is_empty() {
             self.note("snapshot not usable");
         }
         if restarting {
@@ -265,7 +265,7 @@ impl World {
             89..93 => self.take_snapshot(life),
             93 => self.save_epochs(life),
             98..100 => self.ask(life),
-            94 if self.cuts => self.cut_back(life)?,
+            94 if self.cuts => self.truncate(life)?,
             95 if self.cuts => self.install(life),
             96 if self.faults => {
                 let fault = self.rng.pick(&[Fault::Sync, Fault::Write, Fault::Sync, Fault::SyncDir]);
@@ -306,7 +306,10 @@ impl World {
                     (life.making, self.model.installing) = (None, None);
                 }
                 LogEvent::Read { ticket, outcome } => self.answered(life, ticket, outcome),
-                LogEvent::Durable { .. } | LogEvent::Room(_) | LogEvent::SpaceLow(_) | LogEvent::SnapshotNeeded => {}
+                LogEvent::Durable { .. }
+                | LogEvent::SpaceAvailable(_)
+                | LogEvent::SpaceLow(_)
+                | LogEvent::SnapshotNeeded => {}
             }
         }
         self.hand_over(life);

@@ -14,6 +14,7 @@ impl LogWriter {
             return self.poll_retry();
         }
         let full = self.in_flight.len() >= self.config.writes_in_flight;
+        // Nothing may follow a truncation or restart marker until that is on stable storage.
         if full || self.frozen || self.last_mark >= self.synced_before {
             return None;
         }
@@ -50,7 +51,7 @@ impl LogWriter {
         if self.retry_writes_at.is_some_and(|until| self.now < until) {
             return None;
         }
-        let write = self.in_flight.iter_mut().find(|w| w.hit_full_disk)?;
+        let write = self.in_flight.iter_mut().find(|write| write.hit_full_disk)?;
         write.hit_full_disk = false;
         write.started_at = self.now;
         Some(LogOp::Write(write.op.clone()))
@@ -136,7 +137,7 @@ impl LogWriter {
         if self.synced_before == sequence {
             self.unsynced_since = self.now;
         }
-        self.segments.note_first(sequence, prev);
+        self.segments.record_first_batch(sequence, prev);
         self.next_batch += 1;
         self.written = last;
         self.kind = kind;
@@ -144,7 +145,7 @@ impl LogWriter {
         self.segments.advance(batch.padded_len() as u64);
         self.growth += batch.padded_len() as u64;
         self.metrics.record_batch(batch.header.frames, batch.padded_len());
-        // Cuts and restarts are made durable under every policy, before anything follows them.
+        // Truncations and restarts are made durable under every policy, before anything follows them.
         let synced =
             self.config.durability == Durability::Always || matches!(kind, BatchKind::Cut | BatchKind::Restart);
         let mut sync = synced;

@@ -12,7 +12,7 @@ impl LogWriter {
     ///
     /// `zxid` must belong to the history of this log. Calls are ignored while the log [is frozen](Self::freeze),
     /// because a snapshot may be about to replace that history.
-    pub fn committed(&mut self, zxid: Zxid) {
+    pub fn set_committed(&mut self, zxid: Zxid) {
         if !self.frozen {
             self.committed = self.committed.max(zxid);
         }

@@ -6,13 +6,13 @@ use crate::error::LogFailed;
 
 impl LogWriter {
     /// Processes a completion. A failed write or sync is fatal: see [`failure`](Self::failure).
-    pub fn done(&mut self, done: Done) {
-        self.on_completion(done);
+    pub fn on_completion(&mut self, done: Done) {
+        self.apply_completion(done);
         self.invariants();
     }
 
-    fn on_completion(&mut self, done: Done) {
-        let (what, error) = match done {
+    fn apply_completion(&mut self, done: Done) {
+        let (operation, error) = match done {
             Done::Write { id, result: Ok(()) } => return self.on_write_done(id),
             Done::Write { id, result: Err(WriteError::NoSpace) } => return self.on_disk_full(id),
             Done::Write { result: Err(WriteError::Failed(e)), .. } => ("writing a batch".into(), e),
@@ -24,12 +24,12 @@ impl LogWriter {
             Done::Deleted { result: Ok(()), .. } => return self.segments.on_deleted(),
             Done::Deleted { segment, result: Err(e) } => (format!("removing segment {segment:016x}"), e),
         };
-        self.failed.get_or_insert(LogFailed { what, error, durable: self.durable });
+        self.failed.get_or_insert(LogFailed { operation, error, durable: self.durable });
     }
 
     /// Returns the write that a completion belongs to.
     fn in_flight_mut(&mut self, id: u64) -> &mut InFlight {
-        self.in_flight.iter_mut().find(|w| w.id == id).expect("a completed write was in flight")
+        self.in_flight.iter_mut().find(|write| write.id == id).expect("a completed write was in flight")
     }
 
     fn on_write_done(&mut self, id: u64) {
@@ -39,7 +39,7 @@ impl LogWriter {
         let InFlight { started_at, synced, last, .. } = *write;
         self.metrics.record_latency(self.now, started_at, synced, self.config.slow_write);
         inject_bug!(self.config.bug, AckOutOfOrder => self.durable = self.durable.max(last));
-        while self.in_flight.front().is_some_and(|w| w.done) {
+        while self.in_flight.front().is_some_and(|write| write.done) {
             let write = self.in_flight.pop_front().expect("the front was just seen");
             assert!(self.synced_before <= write.sequence, "a batch is not durable before it is written");
             self.durable = self.durable.max(write.last);
@@ -48,7 +48,7 @@ impl LogWriter {
                 self.stable = self.durable;
             }
         }
-        if !self.in_flight.iter().any(|w| w.hit_full_disk) {
+        if !self.in_flight.iter().any(|write| write.hit_full_disk) {
             self.retry_writes_at = None;
         }
         if self.in_flight.is_empty() {

@@ -4,7 +4,7 @@
 //! Group commit needs no timer: transactions that are appended while a write is in flight form the next write.
 //!
 //! Two kinds of batches hold no transactions. A *seal* proves to recovery that the batches before it were durable. A
-//! *mark* records that the log was truncated (cut), or restarted at an installed snapshot.
+//! *mark* records that the log was truncated ([`BatchKind::Cut`]), or restarted at an installed snapshot.
 
 mod batches;
 mod commits;
@@ -77,15 +77,16 @@ struct Syncing {
     stalled: Duration,
 }
 
-/// Cut or restart that must be written before anything else.
+/// Truncation or restart that must be written before anything else.
 #[derive(Clone, Copy)]
 struct Mark {
     kind: BatchKind,
     at: Zxid,
 }
 
-/// The state machine. Feed it with [`append`](Self::append), [`done`](Self::done) and [`tick`](Self::tick); after that,
-/// take requests with [`poll_op`](Self::poll_op) until there is none, and read [`durable`](Self::durable).
+/// The state machine. Feed it with [`append`](Self::append), [`on_completion`](Self::on_completion) and
+/// [`tick`](Self::tick); after that, take requests with [`poll_op`](Self::poll_op) until there is none, and read
+/// [`durable`](Self::durable).
 #[derive(Default)]
 pub struct LogWriter {
     config: LogConfig,
@@ -113,7 +114,7 @@ pub struct LogWriter {
     unsynced_since: Instant,
     /// Last transaction appended.
     ///
-    /// Invariant: `stable <= durable <= written <= appended`. They fall only when the log is cut back or restarted.
+    /// Invariant: `stable <= durable <= written <= appended`. They fall only when the log is truncated or restarted.
     appended: Zxid,
     /// Last transaction given to the device. Invariant: `written <= appended`, and `queue` holds what is between them.
     written: Zxid,
@@ -124,7 +125,7 @@ pub struct LogWriter {
     stable: Zxid,
     /// Newest transaction known to be committed. It can be ahead of all four above: a quorum of other servers can
     /// commit transactions that this log does not have yet. It falls only where another history takes the place of the
-    /// log's, and the log is never cut back to before it.
+    /// log's, and the log is never truncated to before it.
     committed: Zxid,
     /// Newest committed transaction that the last batch states. Invariant: `logged_commit <= committed` and
     /// `logged_commit <= written`.
@@ -275,7 +276,7 @@ impl LogWriter {
 
     /// Returns false if the disk is so full that new transactions should be rejected. It turns false while everything
     /// accepted still has space, and true again when a next segment could be made.
-    pub fn has_room(&self) -> bool {
+    pub fn has_space(&self) -> bool {
         if self.retry_writes_at.is_some() {
             return false;
         }
@@ -312,7 +313,7 @@ impl LogWriter {
     /// Returns true if appended transactions wait for space on a full disk, and no other request is in flight.
     pub fn waits_for_space(&self) -> bool {
         let no_segment = self.segments.is_full() && self.waits_for_segment();
-        let hit_full_disk = !self.in_flight.is_empty() && self.in_flight.iter().all(|w| w.hit_full_disk);
+        let hit_full_disk = !self.in_flight.is_empty() && self.in_flight.iter().all(|write| write.hit_full_disk);
         self.syncing.is_none() && (hit_full_disk || no_segment && self.in_flight.is_empty())
     }
 
@@ -343,8 +344,8 @@ impl LogWriter {
         if let Some(error) = self.segments.failure()
             && self.waits_for_segment()
         {
-            let what = "creation of the next log segment, which appended transactions are waiting for".to_owned();
-            self.failed.get_or_insert(LogFailed { what, error: error.to_owned(), durable: self.durable });
+            let operation = "creation of the next log segment, which appended transactions are waiting for".to_owned();
+            self.failed.get_or_insert(LogFailed { operation, error: error.to_owned(), durable: self.durable });
         }
         if self.failed.is_some() {
             return None;

@@ -5,7 +5,7 @@ use super::ops::{LogOp, PrepareOp, WriteError};
 use crate::bug::{InjectedBug, inject_bug};
 use crate::config::LogConfig;
 use crate::format::{BLOCK, SegmentHeader};
-use crate::inventory::EnteredSegment;
+use crate::inventory::RecordedSegment;
 use ringkeeper_base::rng::SplitMix64;
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::collections::VecDeque;
@@ -31,7 +31,7 @@ pub struct FirstBatch {
     pub batch: u64,
     /// Last transaction before it.
     pub prev: Zxid,
-    /// The batch makes everything before it void.
+    /// The batch invalidates everything before it.
     pub restart: bool,
 }
 
@@ -149,7 +149,11 @@ impl Segments {
         let all = retired.chain(segments.iter().map(|segment| segment.sequence));
         assert!(all.is_sorted_by(|one, next| one < next), "{:?}, then {segments:?}: oldest first", self.retired);
         let last: Option<u64> = segments.back().map(|segment| segment.sequence);
-        assert_eq!(current.map(|c| c.header.sequence), last, "the current segment is the last with batches");
+        assert_eq!(
+            current.map(|current| current.header.sequence),
+            last,
+            "the current segment is the last with batches"
+        );
         assert!(last.is_none_or(|last| *next_sequence == last + 1), "segment {next_sequence} follows {last:?}");
     }
 
@@ -159,7 +163,7 @@ impl Segments {
 
     /// Bytes left in the current segment.
     pub(crate) fn free_bytes(&self) -> u64 {
-        self.chain.current.map_or(0, |c| c.header.len - c.offset)
+        self.chain.current.map_or(0, |current| current.header.len - current.offset)
     }
 
     pub(crate) fn next_is_ready(&self) -> bool {
@@ -267,7 +271,7 @@ impl Segments {
     /// Takes the oldest retired segment, if it has this length.
     fn take_reusable(&mut self, len: u64) -> Option<u64> {
         let &(_, oldest_len) = self.retired.front()?;
-        if oldest_len == len { self.retired.pop_front().map(|(s, _)| s) } else { None }
+        if oldest_len == len { self.retired.pop_front().map(|(segment, _)| segment) } else { None }
     }
 
     pub(crate) fn on_prepared(
@@ -296,10 +300,10 @@ impl Segments {
         }
     }
 
-    /// Returns the segment that the log entered last.
-    pub(crate) fn newest(&self) -> Option<EnteredSegment> {
+    /// Returns the segment that the log rotated to last.
+    pub(crate) fn newest(&self) -> Option<RecordedSegment> {
         let newest = self.chain.segments.back()?;
-        Some(EnteredSegment { segment: newest.sequence, after: newest.first?.prev })
+        Some(RecordedSegment { segment: newest.sequence, after: newest.first?.prev })
     }
 
     /// Returns the numbers of the log's files, with the next segment if that is ready.
@@ -340,7 +344,12 @@ impl Segments {
     /// Retires the segments that recovery from a snapshot of `zxid` or later would not read.
     pub(crate) fn retire(&mut self, zxid: Zxid, synced_before: u64, bug: InjectedBug) {
         // This runs for every write, and a long retention keeps thousands of segments.
-        let is_start_synced = self.chain.segments.back().and_then(|s| s.first).is_some_and(|f| f.batch < synced_before);
+        let is_start_synced = self
+            .chain
+            .segments
+            .back()
+            .and_then(|segment| segment.first)
+            .is_some_and(|first| first.batch < synced_before);
         let inputs = RetireInputs { released: zxid, next_sequence: self.chain.next_sequence, is_start_synced };
         if self.retired_for.replace(inputs) != Some(inputs) {
             self.retire_oldest(self.first_needed(zxid, synced_before, bug));
@@ -350,14 +359,15 @@ impl Segments {
     /// Returns the index of the segment that recovery from a snapshot of `zxid` starts with. Its first batch must be on
     /// stable storage: the log must never lack its beginning.
     fn first_needed(&self, zxid: Zxid, synced_before: u64, bug: InjectedBug) -> usize {
-        let may_begin = |f: FirstBatch| (f.restart || f.prev <= zxid) && f.batch < synced_before;
-        let begins = |s: &SegmentStart| s.first.is_some_and(may_begin);
+        let may_begin = |first: FirstBatch| (first.restart || first.prev <= zxid) && first.batch < synced_before;
+        let begins = |segment: &SegmentStart| segment.first.is_some_and(may_begin);
         let mut begin = self.chain.segments.iter().rposition(begins).unwrap_or(0);
         inject_bug!(bug, ReleaseTooMuch => if zxid > Zxid::ZERO {
             begin = self.chain.segments.len().saturating_sub(1);
         });
         // The mark of a restart is kept as long as the snapshot that the log restarted at.
-        let is_needed_mark = |s: &SegmentStart| s.first.is_some_and(|f| f.restart && f.prev >= zxid);
+        let is_needed_mark =
+            |segment: &SegmentStart| segment.first.is_some_and(|first| first.restart && first.prev >= zxid);
         if let Some(mark) = self.chain.segments.iter().rposition(is_needed_mark) {
             begin = begin.min(mark);
         }
@@ -374,7 +384,7 @@ impl Segments {
     }
 
     /// Notes the first batch of the current segment, if that was wiped at start.
-    pub(crate) fn note_first(&mut self, batch: u64, prev: Zxid) {
+    pub(crate) fn record_first_batch(&mut self, batch: u64, prev: Zxid) {
         let current = self.chain.segments.back_mut().expect("the current segment is in the chain");
         current.first.get_or_insert(FirstBatch { batch, prev, restart: false });
     }
@@ -436,32 +446,32 @@ impl Segments {
     /// Returns the segments of the valid log, oldest first. While a reset [is in progress](LogWriter::is_resetting)
     /// they are still the former ones.
     pub(crate) fn valid_segments(&self) -> Vec<ValidSegment> {
-        let restarts = |s: &SegmentStart| s.first.is_some_and(|f| f.restart);
+        let restarts = |segment: &SegmentStart| segment.first.is_some_and(|first| first.restart);
         let from = self.chain.segments.iter().rposition(restarts).unwrap_or(0);
-        let valid = |s: &SegmentStart| {
-            let prev = s.first?.prev;
-            Some(ValidSegment { sequence: s.sequence, len: s.len, prev })
+        let valid = |segment: &SegmentStart| {
+            let prev = segment.first?.prev;
+            Some(ValidSegment { sequence: segment.sequence, len: segment.len, prev })
         };
         self.chain.segments.iter().skip(from).filter_map(valid).collect()
     }
 
     /// Returns the bytes of segments that hold only transactions after this one. To read from there to the end takes at
     /// least these.
-    pub(crate) fn bytes_behind(&self, after: Zxid) -> u64 {
-        let holds = |s: &SegmentStart| s.first.is_some_and(|f| f.prev <= after);
-        let behind = self.chain.segments.iter().rposition(holds).map_or(0, |at| at + 1);
-        let used = |s: &SegmentStart| match &self.chain.current {
-            Some(current) if current.header.sequence == s.sequence => current.offset,
-            _ => s.len,
+    pub(crate) fn bytes_after(&self, after: Zxid) -> u64 {
+        let holds = |segment: &SegmentStart| segment.first.is_some_and(|first| first.prev <= after);
+        let first_after = self.chain.segments.iter().rposition(holds).map_or(0, |at| at + 1);
+        let used = |segment: &SegmentStart| match &self.chain.current {
+            Some(current) if current.header.sequence == segment.sequence => current.offset,
+            _ => segment.len,
         };
-        self.chain.segments.iter().skip(behind).map(used).sum()
+        self.chain.segments.iter().skip(first_after).map(used).sum()
     }
 
     /// Returns the transaction after which the segments hold everything; `None` while there is no segment.
     pub(crate) fn reaches_back_to(&self) -> Option<Zxid> {
-        let mut firsts = self.chain.segments.iter().filter_map(|s| s.first);
+        let mut firsts = self.chain.segments.iter().filter_map(|segment| segment.first);
         let oldest = firsts.next()?;
-        firsts.rfind(|f| f.restart).or(Some(oldest)).map(|f| f.prev)
+        firsts.rfind(|first| first.restart).or(Some(oldest)).map(|first| first.prev)
     }
 }
 

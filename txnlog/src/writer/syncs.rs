@@ -22,11 +22,12 @@ impl LogWriter {
 
     pub(super) fn poll_sync(&mut self) -> Option<LogOp> {
         if self.syncing.is_some() || self.synced_before == self.next_batch {
+            // A request stays pending only while unsynced batches remain.
             self.sync_wanted &= self.synced_before != self.next_batch;
             return None;
         }
         // A sync covers the writes that have ended; the ones in progress belong to the next.
-        let covers = self.in_flight.front().map_or(self.next_batch, |w| w.sequence);
+        let covers = self.in_flight.front().map_or(self.next_batch, |write| write.sequence);
         let due = self.sync_due_at().is_some_and(|at| self.now >= at);
         let wanted = (self.sync_wanted || self.finishing) && self.in_flight.is_empty();
         if !(due || wanted || self.must_sync_to_rotate()) || covers <= self.synced_before {

@@ -10,7 +10,7 @@ impl LogWriter {
     /// Truncates the log: transactions after `to` are discarded, whether written or not. Appends continue
     /// from `to` at once; nothing after `to` counts as durable until it is written again. If written transactions are
     /// discarded, [`release_through`](Self::release_through) is undone, because it may have relied on a later snapshot.
-    pub fn cut_back(&mut self, to: Zxid) {
+    pub fn truncate(&mut self, to: Zxid) {
         assert!(to <= self.appended, "a log is cut back, not forward");
         assert!(to >= self.committed, "{} is committed, and never cut off", self.committed);
         if to >= self.written {
@@ -41,7 +41,7 @@ impl LogWriter {
         self.frozen = false;
     }
 
-    /// Returns true if a cut or a restart is not on stable storage yet.
+    /// Returns true if a truncation or a restart is not on stable storage yet.
     pub fn is_resetting(&self) -> bool {
         self.mark.is_some() || self.last_mark >= self.synced_before
     }

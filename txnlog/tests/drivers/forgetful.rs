@@ -260,7 +260,7 @@ fn a_synchronous_write_is_synced_on_every_file_system() {
         let (dir, disk_of) = (tmp.path().to_path_buf(), files.clone());
         on_executor(Runtime::Epoll, move || async move {
             let (recovery, disk, ..) = recover(&dir, config());
-            let mut log = Log::go_live(recovery, &disk, kind, now()).await.unwrap();
+            let mut log = Log::repair_and_start(recovery, &disk, kind, now()).await.unwrap();
             drop(disk);
             let epochs = Epochs {
                 accepted: EPOCH,

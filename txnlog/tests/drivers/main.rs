@@ -137,11 +137,11 @@ async fn snapshot(log: &mut Log, counter: u32, bytes: &[u8]) {
     let mut chunks = bytes.chunks(1000).peekable();
     let mut events = Vec::new();
     while chunks.peek().is_some() {
-        if log.snapshot_wants_more() {
+        if log.poll_snapshot_ready() {
             let chunk = chunks.next().unwrap();
-            let mut buffer = log.snapshot_buffer();
+            let mut buffer = log.take_snapshot_buffer();
             buffer.extend_from_slice(chunk);
-            log.snapshot_chunk(ringkeeper_txnlog::snapshot::Chunk::State(buffer), chunks.peek().is_none());
+            log.push_snapshot_chunk(ringkeeper_txnlog::snapshot::Chunk::State(buffer), chunks.peek().is_none());
         } else {
             log.ready().await;
         }
@@ -172,7 +172,7 @@ fn write_restart_read(runtime: Runtime, kind: DriverKind, log_config: LogConfig)
     on_executor(runtime, move || async move {
         let (recovery, disk, record, _) = recover(&dir, log_config.clone());
         assert_eq!(record, Record::default());
-        let mut log = Log::go_live(recovery, &disk, kind, now()).await.unwrap();
+        let mut log = Log::repair_and_start(recovery, &disk, kind, now()).await.unwrap();
         drop(disk);
         let epochs =
             Epochs { accepted: EPOCH, current: EPOCH, ensemble: 99, standing: Standing::Member, ..Epochs::default() };
@@ -185,7 +185,7 @@ fn write_restart_read(runtime: Runtime, kind: DriverKind, log_config: LogConfig)
             last = next;
             if round % 3 == 0 {
                 durable(&mut log, last).await;
-                log.committed(zxid(last));
+                log.set_committed(zxid(last));
             }
             if round % 40 == 39 {
                 durable(&mut log, last).await;
@@ -193,7 +193,7 @@ fn write_restart_read(runtime: Runtime, kind: DriverKind, log_config: LogConfig)
             }
         }
         durable(&mut log, last).await;
-        log.committed(zxid(last - 1));
+        log.set_committed(zxid(last - 1));
         log.close(now).await.unwrap();
 
         let (recovery, _disk, record, summary) = recover(&dir, log_config);
@@ -251,17 +251,17 @@ fn every_driver_adds_the_sync_delay() {
             let dir = tmp.path().to_path_buf();
             on_executor(Runtime::Epoll, move || async move {
                 let (recovery, disk, _, _) = recover(&dir, LogConfig { durability, sync_delay, ..config() });
-                let mut log = Log::go_live(recovery, &disk, kind, now()).await.unwrap();
+                let mut log = Log::repair_and_start(recovery, &disk, kind, now()).await.unwrap();
                 let epochs = Epochs { accepted: EPOCH, current: EPOCH, ..Epochs::default() };
                 log.save_epochs(epochs);
                 wait(&mut log, |e| *e == LogEvent::EpochsSaved(epochs)).await;
                 log.append(frames(1, 3));
                 durable(&mut log, 3).await;
-                while log.measures().synced.count() == 0 {
+                while log.metrics().synced.count() == 0 {
                     ringkeeper_runtime::sleep(Duration::from_millis(2)).await;
                     log.poll(now(), &mut Vec::new());
                 }
-                let shortest = Duration::from_nanos(log.measures().synced.min());
+                let shortest = Duration::from_nanos(log.metrics().synced.min());
                 assert!(shortest >= sync_delay, "{kind:?} {durability:?}: {shortest:?}");
                 log.close(now).await.unwrap();
             });
@@ -285,7 +285,7 @@ fn no_completion_is_missed_with_several_operations_in_flight() {
             let (segment_bytes, batch_bytes, sync_delay) = (4 << 20, 4096, Duration::from_micros(20));
             let log_config = LogConfig { writes_in_flight: 4, segment_bytes, batch_bytes, sync_delay, ..config() };
             let (recovery, disk, _, _) = recover(&dir, log_config);
-            let mut log = Log::go_live(recovery, &disk, DriverKind::UringFdatasync, now()).await.unwrap();
+            let mut log = Log::repair_and_start(recovery, &disk, DriverKind::UringFdatasync, now()).await.unwrap();
             let epochs = Epochs { accepted: EPOCH, current: EPOCH, ..Epochs::default() };
             log.save_epochs(epochs);
             wait(&mut log, |e| *e == LogEvent::EpochsSaved(epochs)).await;
@@ -306,7 +306,7 @@ fn a_directory_that_is_removed_under_a_running_log_is_made_again() {
     on_executor(Runtime::Epoll, move || async move {
         let log_config = LogConfig { file_check_interval: Some(Duration::from_millis(100)), ..config() };
         let (recovery, disk, ..) = recover(&dir, log_config.clone());
-        let mut log = Log::go_live(recovery, &disk, DriverKind::Thread, now()).await.unwrap();
+        let mut log = Log::repair_and_start(recovery, &disk, DriverKind::Thread, now()).await.unwrap();
         drop(disk);
         let epochs =
             Epochs { accepted: EPOCH, current: EPOCH, ensemble: 99, standing: Standing::Member, ..Epochs::default() };
@@ -314,7 +314,7 @@ fn a_directory_that_is_removed_under_a_running_log_is_made_again() {
         wait(&mut log, |e| *e == LogEvent::EpochsSaved(epochs)).await;
         log.append(frames(1, 9));
         durable(&mut log, 9).await;
-        log.committed(zxid(9));
+        log.set_committed(zxid(9));
 
         // The log's background jobs may still be creating files.
         while let Err(error) = std::fs::remove_dir_all(&dir) {
@@ -324,7 +324,7 @@ fn a_directory_that_is_removed_under_a_running_log_is_made_again() {
         snapshot(&mut log, 9, &[7; 5000]).await;
         log.append(frames(10, 12));
         durable(&mut log, 12).await;
-        log.committed(zxid(12));
+        log.set_committed(zxid(12));
         log.close(now).await.unwrap();
 
         let (recovery, _disk, record, summary) = recover(&dir, log_config);

@@ -14,6 +14,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// so in its response to `srvr`.
 pub(super) fn diagnose_failure(options: &Options, address: SocketAddr, error: &io::Error) -> String {
     let is_reachable = !matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::HostUnreachable);
+    // The probes use plaintext, so they reveal nothing about a TLS port.
     if options.tls.is_some() || !is_reachable {
         return io_error_message(error);
     }

@@ -51,8 +51,9 @@ pub(super) fn take_suites(server: &Node<'_>, versions: &[&str], output: &mut Out
     let version = |suite: &str| if TLS13_SUITES.contains(&suite) { "TLSv1.3" } else { "TLSv1.2" };
     let is_usable = suites.iter().any(|suite| versions.contains(&version(suite)));
     if !is_usable || !list.iter().all(is_understood) {
-        let how = "cannot be translated: list ECDHE suites with AES-GCM or ChaCha20 by name, or set ssl.ciphersuites";
-        output.record_loss(Loss::Ciphers, "openSSL.server.cipherList", how);
+        let message =
+            "cannot be translated: list ECDHE suites with AES-GCM or ChaCha20 by name, or set ssl.ciphersuites";
+        output.record_loss(Loss::Ciphers, "openSSL.server.cipherList", message);
         return None;
     }
     if versions.contains(&"TLSv1.2") && !suites.iter().any(|suite| version(suite) == "TLSv1.2") {

@@ -92,8 +92,8 @@ fn translate_admin_server(
     output.set(&keys::ADMIN_ADDRESS, host.http);
     // The console would show znodes to anyone who can reach a port that was opened for readiness probes.
     output.set(&keys::ADMIN_CONSOLE, false);
-    let how = "becomes the admin server, whose commands are not restricted by the list of four-letter words";
-    output.warn_difference("keeper_server.http_control", how);
+    let message = "becomes the admin server, whose commands are not restricted by the list of four-letter words";
+    output.warn_difference("keeper_server.http_control", message);
     source.keeper_server.take_if("http_control.readiness.endpoint", |endpoint| endpoint == "/ready");
     match (plain, secure) {
         (_, None) => {}

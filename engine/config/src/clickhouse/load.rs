@@ -16,7 +16,10 @@ const DEFAULT_INCLUDES: &str = "/etc/metrika.xml";
 const FRAGMENTS: [&str; 4] = ["keeper_server", "listen_host", "max_connections", "prometheus"];
 
 /// Returns the document that Keeper would read. Each given file is followed by those in its override directories.
-pub(super) fn merged(machine: &dyn Machine, files: &[(String, Vec<u8>)]) -> Result<Element, ClickHouseConfigError> {
+pub(super) fn read_and_merge(
+    machine: &dyn Machine,
+    files: &[(String, Vec<u8>)],
+) -> Result<Element, ClickHouseConfigError> {
     let Some((main, _)) = files.first() else { return Ok(Element::default()) };
     let mut budget = Budget::new();
     let mut document = None;
@@ -79,13 +82,13 @@ fn parse(path: &Path, bytes: &[u8], budget: &mut Budget) -> Result<Element, Clic
     let file = path.display().to_string();
     let text = match properties::decode(bytes) {
         Ok(decoded) => decoded.text,
-        Err(error) => return Err(ClickHouseConfigError::Text { file, why: error.to_string() }),
+        Err(error) => return Err(ClickHouseConfigError::Text { file, reason: error.to_string() }),
     };
     // No YAML configuration begins with `<`, and earlier releases read XML from files of any name.
     if extension(path) == "xml" || text.trim_start().starts_with('<') {
-        xml::parse(&text, budget).map_err(|why| ClickHouseConfigError::Xml { file, why })
+        xml::parse(&text, budget).map_err(|reason| ClickHouseConfigError::Xml { file, reason })
     } else {
-        yaml::parse(&text, budget).map_err(|why| ClickHouseConfigError::Yaml { file, why })
+        yaml::parse(&text, budget).map_err(|reason| ClickHouseConfigError::Yaml { file, reason })
     }
 }
 
@@ -122,9 +125,9 @@ fn extension(path: &Path) -> String {
 }
 
 fn unreadable(path: &Path, error: &std::io::Error) -> ClickHouseConfigError {
-    ClickHouseConfigError::Unreadable { file: path.display().to_string(), why: error.to_string() }
+    ClickHouseConfigError::Unreadable { file: path.display().to_string(), reason: error.to_string() }
 }
 
 fn unmergeable(path: &Path, reason: String) -> ClickHouseConfigError {
-    ClickHouseConfigError::Merge { file: path.display().to_string(), why: reason }
+    ClickHouseConfigError::Merge { file: path.display().to_string(), reason }
 }

@@ -59,13 +59,13 @@ pub(super) fn translate(source: &Source<'_>, output: &mut Output) -> bool {
     if is_reconfigurable {
         output.set(&keys::RECONFIG, true);
         output.set(&keys::STANDALONE, false);
-        let how = "lets any client change the members in Keeper, but only the super user in Ringkeeper: set \
+        let message = "lets any client change the members in Keeper, but only the super user in Ringkeeper: set \
                    superdigest, and authenticate before reconfig";
-        output.warn_difference("keeper_server.enable_reconfiguration", how);
+        output.warn_difference("keeper_server.enable_reconfiguration", message);
         // Keeper stores the members with its data. Each file lists only those that existed when it was written.
-        let how = "may be outdated, because reconfig does not update it: check that the server.N entries of every \
+        let message = "may be outdated, because reconfig does not update it: check that the server.N entries of every \
                    server list all members in Keeper's /keeper/config";
-        output.warn_difference("keeper_server.raft_configuration", how);
+        output.warn_difference("keeper_server.raft_configuration", message);
     }
     translate_peer_listener(source, this_server, output);
     output.take_boolean(keeper_server, "raft_configuration.secure") == Some(true)
@@ -127,8 +127,8 @@ fn write_entries(members: &[Member<'_>], this_server: Option<&Member<'_>>, outpu
     // An ensemble cannot have both 0 and 255, because their session IDs would collide.
     let fits = ids.last().is_none_or(|last| *last < MAX_ID || *last == MAX_ID && !ids.contains(&0));
     if !fits {
-        let how = "has server IDs that do not fit into 0 to 254, so the servers are renumbered from 1 in ID order";
-        output.warn_difference("keeper_server.raft_configuration", how);
+        let message = "has server IDs that do not fit into 0 to 254, so the servers are renumbered from 1 in ID order";
+        output.warn_difference("keeper_server.raft_configuration", message);
     }
     let new_id = |member: &Member<'_>| if fits { member.id } else { ids.range(..=member.id).count() as u64 };
     if let Some(this_server) = this_server {
@@ -159,11 +159,11 @@ fn translate_peer_listener(source: &Source<'_>, this_server: Option<&Member<'_>>
                 .warn_difference("interserver_listen_host", "is 0.0.0.0, and quorumListenOnAllIPs also includes IPv6");
         }
     } else if !hosts.iter().any(is_local) {
-        let how = "is not this server's hostname in raft_configuration, and Ringkeeper listens for other servers on \
-                   that hostname: use the same address in both";
-        output.record_loss(Loss::PeerAddress, "interserver_listen_host", how);
+        let message = "is not this server's hostname in raft_configuration, and Ringkeeper listens for other servers \
+                   on that hostname: use the same address in both";
+        output.record_loss(Loss::PeerAddress, "interserver_listen_host", message);
     } else if !hosts.iter().all(is_local) {
-        let how = "has several addresses, and only this server's hostname in raft_configuration is used";
-        output.warn_difference("interserver_listen_host", how);
+        let message = "has several addresses, and only this server's hostname in raft_configuration is used";
+        output.warn_difference("interserver_listen_host", message);
     }
 }

@@ -40,16 +40,16 @@ use tracked::Node;
 /// Reason why no configuration was produced. It never contains the value of a secret.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum ClickHouseConfigError {
-    #[error("{file}: cannot be read: {why}")]
-    Unreadable { file: String, why: String },
-    #[error("{file}: not a text file: {why}")]
-    Text { file: String, why: String },
-    #[error("{file}: not valid XML: {why}")]
-    Xml { file: String, why: String },
-    #[error("{file}: not valid YAML: {why}")]
-    Yaml { file: String, why: String },
-    #[error("{file}: cannot be merged: {why}")]
-    Merge { file: String, why: String },
+    #[error("{file}: cannot be read: {reason}")]
+    Unreadable { file: String, reason: String },
+    #[error("{file}: not a text file: {reason}")]
+    Text { file: String, reason: String },
+    #[error("{file}: not valid XML: {reason}")]
+    Xml { file: String, reason: String },
+    #[error("{file}: not valid YAML: {reason}")]
+    Yaml { file: String, reason: String },
+    #[error("{file}: cannot be merged: {reason}")]
+    Merge { file: String, reason: String },
     #[error("{0}: no <keeper_server> element found")]
     NoKeeperServer(String),
     /// Invalid values, and lost protections that were not accepted. Each is one line.
@@ -71,8 +71,8 @@ pub struct Translated {
 impl Translated {
     /// Returns one line for each difference and for each setting that was not converted.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
-        let differences = self.differences.iter().map(|(path, how)| format!("{path} {how}"));
-        differences.chain(self.left_out.iter().map(|(path, instead)| format!("{path} is not converted: {instead}")))
+        let differences = self.differences.iter().map(|(path, message)| format!("{path} {message}"));
+        differences.chain(self.left_out.iter().map(|(path, advice)| format!("{path} is not converted: {advice}")))
     }
 }
 
@@ -87,7 +87,7 @@ fn translate_on(
     files: &[(String, Vec<u8>)],
     accepted: &[Loss],
 ) -> Result<Translated, ClickHouseConfigError> {
-    let document = load::merged(machine, files)?;
+    let document = load::read_and_merge(machine, files)?;
     let root = Node::root(&document);
     let Some(keeper_server) = root.find("keeper_server") else {
         return Err(ClickHouseConfigError::NoKeeperServer(

@@ -1,4 +1,5 @@
-//! Collects the result of a translation: settings, warnings, lost protections and invalid values.
+//! Collects the result of a translation: settings, warnings, lost protections and invalid values. Typed values are
+//! read through it, so that each invalid one is recorded.
 
 use super::tracked::Node;
 use super::{ClickHouseConfigError, Loss, Translated, scalar};
@@ -37,9 +38,9 @@ impl Output {
         text.push('\n');
     }
 
-    /// Warns that a setting behaves differently. `how` continues a sentence that begins with the path.
-    pub fn warn_difference(&mut self, path: &str, how: &'static str) {
-        self.result.differences.push((path.to_owned(), how));
+    /// Warns that a setting behaves differently. `message` continues a sentence that begins with the path.
+    pub fn warn_difference(&mut self, path: &str, message: &'static str) {
+        self.result.differences.push((path.to_owned(), message));
     }
 
     pub fn warn_omitted(&mut self, path: &str, advice: &'static str) {
@@ -47,8 +48,8 @@ impl Output {
     }
 
     /// Records a lost protection, which fails the conversion unless the operator accepts it.
-    pub fn record_loss(&mut self, loss: Loss, path: &str, how: &'static str) {
-        self.losses.push((loss, path.to_owned(), how));
+    pub fn record_loss(&mut self, loss: Loss, path: &str, message: &'static str) {
+        self.losses.push((loss, path.to_owned(), message));
     }
 
     pub fn reject(&mut self, path: &str, reason: &str) {
@@ -81,11 +82,11 @@ impl Output {
 
     /// Returns the result, or all errors. An accepted loss becomes a warning, and any other loss an error.
     pub fn finish(mut self, accepted: &[Loss]) -> Result<Translated, ClickHouseConfigError> {
-        for (loss, path, how) in std::mem::take(&mut self.losses) {
+        for (loss, path, message) in std::mem::take(&mut self.losses) {
             if accepted.contains(&loss) {
-                self.warn_difference(&path, how);
+                self.warn_difference(&path, message);
             } else {
-                self.reject(&path, &format!("{how}; to convert anyway, pass --accept-loss {}", loss.name()));
+                self.reject(&path, &format!("{message}; to convert anyway, pass --accept-loss {}", loss.name()));
             }
         }
         if !self.errors.is_empty() {

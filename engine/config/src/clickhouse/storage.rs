@@ -23,25 +23,26 @@ pub(super) fn translate(source: &Source<'_>, output: &mut Output) {
         } else if source.machine.is_directory(Path::new(legacy_dir)) {
             // A script that converts before each start must not move a server away from its data.
             output.set(key, legacy_dir);
-            let how = "is not set, and the directory that an earlier release chose for it exists, so that one is kept";
-            output.warn_difference(&format!("keeper_server.{setting}"), how);
+            let message =
+                "is not set, and the directory that an earlier release chose for it exists, so that one is kept";
+            output.warn_difference(&format!("keeper_server.{setting}"), message);
         } else {
-            output.set(key, join_path(&implied_directory(source, kind), "ringkeeper"));
+            output.set(key, join_path(&take_implied_directory(source, kind), "ringkeeper"));
         }
     }
     for setting in source.keeper_server.all(|name| name.contains("_storage_disk")) {
         if is_encrypted(source, setting.peek().text.trim()) {
             setting.take();
-            let how = "is an encrypted disk, but Ringkeeper does not encrypt its files: use an encrypted volume";
-            output.record_loss(Loss::EncryptedDisk, &setting.path, how);
+            let message = "is an encrypted disk, but Ringkeeper does not encrypt its files: use an encrypted volume";
+            output.record_loss(Loss::EncryptedDisk, &setting.path, message);
         }
     }
 }
 
 /// Returns Keeper's directory for logs or snapshots if no setting names it directly.
-fn implied_directory(source: &Source<'_>, kind: &str) -> String {
+fn take_implied_directory(source: &Source<'_>, kind: &str) -> String {
     let disks = [format!("{kind}_storage_disk"), format!("latest_{kind}_storage_disk")];
-    if let Some(directory) = disks.iter().find_map(|setting| local_disk(source, setting)) {
+    if let Some(directory) = disks.iter().find_map(|setting| take_local_disk(source, setting)) {
         return directory.to_owned();
     }
     let base = match source.keeper_server.take_at("storage_path") {
@@ -55,7 +56,7 @@ fn implied_directory(source: &Source<'_>, kind: &str) -> String {
 }
 
 /// Returns the directory of the disk that a setting names, if it is a local disk.
-fn local_disk<'a>(source: &Source<'a>, setting: &str) -> Option<&'a str> {
+fn take_local_disk<'a>(source: &Source<'a>, setting: &str) -> Option<&'a str> {
     let setting = source.keeper_server.find(setting)?;
     let disk = find_disk(source, setting.peek().text.trim())?;
     if disk.child("type").is_some() {

@@ -31,10 +31,9 @@ pub(super) fn translate_for_clients(source: &Source<'_>, output: &mut Output) ->
     let mode = take_verification_mode(server, output).unwrap_or(ClientAuth::Want);
     let trust_store = match mode {
         ClientAuth::None => None,
-        ClientAuth::Want => ca_file(source, server),
-        ClientAuth::Need => {
-            ca_file(source, server).or_else(|| system_cas(source, server, CLIENT_PORT_LOADS_SYSTEM_CAS, output))
-        }
+        ClientAuth::Want => take_ca_file(source, server),
+        ClientAuth::Need => take_ca_file(source, server)
+            .or_else(|| take_system_cas(source, server, CLIENT_PORT_LOADS_SYSTEM_CAS, output)),
     };
     if let Some(file) = trust_store {
         output.set(&keys::SSL_TRUST_STORE, file);
@@ -66,26 +65,27 @@ pub(super) fn translate_for_servers(source: &Source<'_>, used_for: QuorumTlsUse,
     // The lookup marks the section as visited, even if only HTTPS uses TLS.
     let client = source.root.find("openSSL.client");
     let client = if peers { client } else { None };
-    let incoming = ca_file(source, server).or_else(|| match mode {
-        ClientAuth::Need if peers => system_cas(source, server, PEER_PORT_LOADS_SYSTEM_CAS, output),
-        ClientAuth::Need => system_cas(source, server, CLIENT_PORT_LOADS_SYSTEM_CAS, output),
+    let incoming = take_ca_file(source, server).or_else(|| match mode {
+        ClientAuth::Need if peers => take_system_cas(source, server, PEER_PORT_LOADS_SYSTEM_CAS, output),
+        ClientAuth::Need => take_system_cas(source, server, CLIENT_PORT_LOADS_SYSTEM_CAS, output),
         ClientAuth::Want | ClientAuth::None => None,
     });
     // Ringkeeper presents its server certificate in both directions, so the CA of the server certificates comes first.
-    let trust_store = client.and_then(|client| ca_file(source, client)).or(incoming);
-    let trust_store = trust_store.or_else(|| system_cas(source, client?, PEER_PORT_LOADS_SYSTEM_CAS, output));
+    let trust_store = client.and_then(|client| take_ca_file(source, client)).or(incoming);
+    let trust_store = trust_store.or_else(|| take_system_cas(source, client?, PEER_PORT_LOADS_SYSTEM_CAS, output));
     if incoming.is_some() && incoming != trust_store {
-        let how = "differs from the CAs of openSSL.client, which Ringkeeper trusts in both directions: use one file";
+        let message =
+            "differs from the CAs of openSSL.client, which Ringkeeper trusts in both directions: use one file";
         match mode {
-            ClientAuth::Need => output.record_loss(Loss::Verification, "openSSL.server.caConfig", how),
-            ClientAuth::Want | ClientAuth::None => output.warn_difference("openSSL.server.caConfig", how),
+            ClientAuth::Need => output.record_loss(Loss::Verification, "openSSL.server.caConfig", message),
+            ClientAuth::Want | ClientAuth::None => output.warn_difference("openSSL.server.caConfig", message),
         }
     }
     if peers && trust_store.is_some_and(|file| SYSTEM_CAS.contains(&file)) {
         // Older versions of Keeper skip the verification unless `openSSL.server` asks for it.
-        let how = "trusts only the system's CAs, and Ringkeeper always verifies the servers that it connects to: \
+        let message = "trusts only the system's CAs, and Ringkeeper always verifies the servers that it connects to: \
                    unless those CAs issued the certificates, set ssl.quorum.trustStore.location";
-        output.warn_difference("keeper_server.raft_configuration.secure", how);
+        output.warn_difference("keeper_server.raft_configuration.secure", message);
     }
     let mode = enforceable_mode(mode, incoming.is_some(), output);
     if https && mode == ClientAuth::Need {
@@ -112,13 +112,13 @@ fn translate_peer_links(
     output.set(&keys::QUORUM_CLIENT_AUTH, mode_name(mode));
     // Keeper's certificates often do not name the hosts, since it does not require that.
     output.set(&keys::QUORUM_VERIFY_NAME, false);
-    if let Some(certificate) = certificate(server)
+    if let Some(certificate) = take_certificate(server)
         && !has_trust_store
     {
         output.set(&keys::QUORUM_TRUST_STORE, certificate);
-        let how = "has no caConfig file, but Ringkeeper always verifies the servers that it connects to: unless all \
-                   have the same certificate, set ssl.quorum.trustStore.location to a file with their CAs";
-        output.warn_difference("keeper_server.raft_configuration.secure", how);
+        let message = "has no caConfig file, but Ringkeeper always verifies the servers that it connects to: unless \
+                   all have the same certificate, set ssl.quorum.trustStore.location to a file with their CAs";
+        output.warn_difference("keeper_server.raft_configuration.secure", message);
     }
     // Client files that equal the server's need no warning, so they are marked as translated.
     for file in ["certificateFile", "privateKeyFile"] {
@@ -129,9 +129,9 @@ fn translate_peer_links(
     }
     let presented = client.and_then(|client| client.find("certificateFile"));
     if mode != ClientAuth::None && !presented.is_some_and(Node::is_taken) {
-        let how = "is also presented in connections to other servers: if it has extended key usages, they must \
+        let message = "is also presented in connections to other servers: if it has extended key usages, they must \
                    include clientAuth";
-        output.warn_difference("openSSL.server.certificateFile", how);
+        output.warn_difference("openSSL.server.certificateFile", message);
     }
 }
 
@@ -145,14 +145,14 @@ fn translate_common<'a>(
 ) -> Option<&'a Node<'a>> {
     let prefix = peer_kind.prefix();
     let server = source.root.find("openSSL.server");
-    let Some((server, certificate)) = server.zip(server.and_then(certificate)) else {
+    let Some((server, certificate)) = server.zip(server.and_then(take_certificate)) else {
         dependent_paths.iter().for_each(|path| output.record_loss(Loss::Tls, path, NO_KEY));
         return None;
     };
     let versions = ciphers::take_versions(server, output);
     if versions.is_empty() {
-        let how = "needs TLS, but openSSL.server disables TLS 1.2 and 1.3, the only versions that Ringkeeper has";
-        dependent_paths.iter().for_each(|path| output.record_loss(Loss::Tls, path, how));
+        let message = "needs TLS, but openSSL.server disables TLS 1.2 and 1.3, the only versions that Ringkeeper has";
+        dependent_paths.iter().for_each(|path| output.record_loss(Loss::Tls, path, message));
         return None;
     }
     output.set_named(&format!("{prefix}keyStore.location"), certificate);
@@ -173,14 +173,14 @@ fn translate_common<'a>(
         output.record_loss(Loss::Ciphers, "openSSL.server.fips", "has no equivalent: Ringkeeper has no FIPS mode");
     }
     if output.take_boolean(server, "extendedVerification") == Some(true) {
-        let how = "has no exact equivalent: ssl.clientHostnameVerification checks the IP address of a client";
-        output.record_loss(Loss::Verification, "openSSL.server.extendedVerification", how);
+        let message = "has no exact equivalent: ssl.clientHostnameVerification checks the IP address of a client";
+        output.record_loss(Loss::Verification, "openSSL.server.extendedVerification", message);
     }
     Some(server)
 }
 
 /// Returns the file with the certificate, which may be the one with the key.
-fn certificate<'a>(server: &Node<'a>) -> Option<&'a str> {
+fn take_certificate<'a>(server: &Node<'a>) -> Option<&'a str> {
     server.take_at("certificateFile").or_else(|| server.take_at("privateKeyFile"))
 }
 
@@ -197,7 +197,8 @@ fn take_verification_mode(section: &Node<'_>, output: &mut Output) -> Option<Cli
     }
 }
 
-/// Returns the check of incoming certificates that is possible with or without a trust store.
+/// Returns the check of incoming certificates that is possible. Without a trust store there is none, which is
+/// reported if Keeper had one.
 fn enforceable_mode(mode: ClientAuth, has_trust_store: bool, output: &mut Output) -> ClientAuth {
     const PATH: &str = "openSSL.server.verificationMode";
     match mode {
@@ -213,12 +214,17 @@ fn enforceable_mode(mode: ClientAuth, has_trust_store: bool, output: &mut Output
 }
 
 /// Returns `caConfig`, unless it is a directory, which Ringkeeper cannot use as a trust store.
-fn ca_file<'a>(source: &Source<'_>, section: &Node<'a>) -> Option<&'a str> {
+fn take_ca_file<'a>(source: &Source<'_>, section: &Node<'a>) -> Option<&'a str> {
     section.take_if("caConfig", |path| !path.ends_with('/') && !source.machine.is_directory(Path::new(path)))
 }
 
 /// Returns the file with the system's CAs if they are the only ones that Keeper trusts.
-fn system_cas(source: &Source<'_>, section: &Node<'_>, by_default: bool, output: &mut Output) -> Option<&'static str> {
+fn take_system_cas(
+    source: &Source<'_>,
+    section: &Node<'_>,
+    by_default: bool,
+    output: &mut Output,
+) -> Option<&'static str> {
     if section.find("caConfig").is_some() {
         return None;
     }

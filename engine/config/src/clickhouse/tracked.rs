@@ -35,18 +35,18 @@ impl<'a> Node<'a> {
         self.element
     }
 
-    /// Returns the children whose names match.
+    /// Returns the children whose names match, and marks them as visited.
     pub fn all(&self, matches: impl Fn(&str) -> bool) -> Vec<&Node<'a>> {
         let children = self.children.iter().filter(|child| matches(child.name()));
         children.inspect(|child| child.is_visited.set(true)).collect()
     }
 
-    /// Returns the first child with this name. Keeper ignores further ones.
+    /// Returns the first child with this name, and marks it as visited. Keeper ignores further ones.
     pub fn child(&self, name: &str) -> Option<&Node<'a>> {
         self.children.iter().find(|child| child.name() == name).inspect(|child| child.is_visited.set(true))
     }
 
-    /// Returns the descendant at a path with dots.
+    /// Returns the descendant at a path with dots, and marks the elements on that path as visited.
     pub fn find(&self, path: &str) -> Option<&Node<'a>> {
         path.split('.').try_fold(self, |parent, name| parent.child(name))
     }

@@ -43,8 +43,8 @@ fn translate_session_timeouts(keeper_server: &Node<'_>, output: &mut Output) {
     let max = output.take_integer(keeper_server, "coordination_settings.session_timeout_ms", 1..=I32_MAX);
     let max = max.unwrap_or(DEFAULT_MAX_SESSION_MS);
     if min.is_some_and(|min| min > max) {
-        let how = "is above session_timeout_ms, and is lowered to it";
-        output.warn_difference("keeper_server.coordination_settings.min_session_timeout_ms", how);
+        let message = "is above session_timeout_ms, and is lowered to it";
+        output.warn_difference("keeper_server.coordination_settings.min_session_timeout_ms", message);
     }
     output.set(&keys::MIN_SESSION_TIMEOUT, min.unwrap_or(DEFAULT_MIN_SESSION_MS).clamp(1, max));
     output.set(&keys::MAX_SESSION_TIMEOUT, max);
@@ -74,8 +74,8 @@ fn translate_limits(source: &Source<'_>, output: &mut Output) {
     let bytes = output.take_integer(source.keeper_server, "max_memory_usage_soft_limit", 0..=i64::MAX as u64);
     if let Some(bytes) = bytes.filter(|bytes| *bytes != 0) {
         output.set(&keys::MEMORY_LIMIT, bytes);
-        let how = "becomes memory.limit.bytes; writes are rejected from 90% of it (memory.refuse.percent)";
-        output.warn_difference("keeper_server.max_memory_usage_soft_limit", how);
+        let message = "becomes memory.limit.bytes; writes are rejected from 90% of it (memory.refuse.percent)";
+        output.warn_difference("keeper_server.max_memory_usage_soft_limit", message);
     } else if let Some(node) = source.keeper_server.find("max_memory_usage_soft_limit_ratio")
         && let Some(ratio) = node.take()
     {
@@ -159,9 +159,9 @@ fn report_client_passwords(parent: &Node<'_>, output: &mut Output) {
         // In YAML, a missing space after the colon makes the password a part of the name.
         if node.name().starts_with("client_password") && (!is_empty || node.name().contains(':')) {
             node.take();
-            let how = "has no equivalent, so clients could connect without a password: restrict them with TLS client \
-                       certificates (ssl.clientAuth=need), ACLs or a firewall";
-            output.record_loss(Loss::ClientPassword, &node.path, how);
+            let message = "has no equivalent, so clients could connect without a password: restrict them with TLS \
+                       client certificates (ssl.clientAuth=need), ACLs or a firewall";
+            output.record_loss(Loss::ClientPassword, &node.path, message);
         }
         report_client_passwords(node, output);
     }

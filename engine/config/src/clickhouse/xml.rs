@@ -23,7 +23,8 @@ pub(super) fn parse(text: &str, budget: &mut Budget) -> Result<Element, String> 
 fn convert(node: Node<'_, '_>, depth: usize, budget: &mut Budget) -> Result<Element, String> {
     let mut element = Element::named(node.tag_name().name());
     element.text = node.children().filter(Node::is_text).filter_map(|child| child.text()).collect();
-    element.attributes = node.attributes().map(|one| (one.name().to_owned(), one.value().to_owned())).collect();
+    element.attributes =
+        node.attributes().map(|attribute| (attribute.name().to_owned(), attribute.value().to_owned())).collect();
     budget.charge_tree(depth, &element)?;
     for child in node.children().filter(Node::is_element) {
         element.children.push(convert(child, depth + 1, budget)?);
@@ -34,7 +35,7 @@ fn convert(node: Node<'_, '_>, depth: usize, budget: &mut Budget) -> Result<Elem
 /// Describes an error without quoting the file. The parser's own messages quote it, and the usual cause is an unescaped
 /// `&` or `<` in a password.
 fn describe(error: &Error) -> String {
-    let what = match error {
+    let message = match error {
         Error::NoRootNode | Error::UnclosedRootNode | Error::UnexpectedEndOfStream => return error.to_string(),
         Error::UnexpectedCloseTag(..) => "a closing tag does not match the open element",
         Error::UnknownEntityReference(..) | Error::MalformedEntityReference(_) => "unknown entity (write & as &amp;)",
@@ -43,5 +44,5 @@ fn describe(error: &Error) -> String {
         Error::UnexpectedDeclaration(_) => "the XML declaration is not at the start of the file",
         _ => "syntax error",
     };
-    format!("{what} at line {}, column {}", error.pos().row, error.pos().col)
+    format!("{message} at line {}, column {}", error.pos().row, error.pos().col)
 }

@@ -91,8 +91,8 @@ impl<'a> Reader<'a> {
             Some(Ok((event, _))) => Ok(event),
             Some(Err(error)) => {
                 // After this mark the parser quotes a character, which may belong to a password.
-                let what = error.info().split(": `").next().unwrap_or_default();
-                Err(format!("{what} at line {}, column {}", error.marker().line(), error.marker().col() + 1))
+                let message = error.info().split(": `").next().unwrap_or_default();
+                Err(format!("{message} at line {}, column {}", error.marker().line(), error.marker().col() + 1))
             }
         }
     }

@@ -34,7 +34,7 @@ const SCRIPTS: [&str; 3] = ["environment", "zookeeper-env.sh", "java.env"];
 /// Returns ZooKeeper's properties among the JVM options. The other flags tune the virtual machine, which this server
 /// does not have.
 pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
-    let (variables, scripts) = server_variables(inputs, problems);
+    let (variables, scripts) = read_server_variables(inputs, problems);
     let location = |word: &Word, variable| match word.origin {
         Origin::Environment => format!("environment {variable}"),
         Origin::Script { index, line } => format!("{}:{line}", scripts[index].display()),
@@ -52,8 +52,8 @@ pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
 }
 
 /// Returns the system properties of a server. Problems with the scripts are reported by [`settings`], not here.
-pub(super) fn server_properties(inputs: &Inputs) -> JavaProperties {
-    let (variables, _) = server_variables(inputs, &mut Problems::default());
+pub(super) fn read_server_properties(inputs: &Inputs) -> JavaProperties {
+    let (variables, _) = read_server_variables(inputs, &mut Problems::default());
     let mut properties = JavaProperties::predefined(&inputs.env);
     server_flags(&variables).for_each(|(_, word)| properties.add_flag(&word.text, word.certain));
     properties
@@ -67,7 +67,7 @@ pub(crate) fn client_properties(env: &[(String, String)]) -> JavaProperties {
 }
 
 /// Returns the variables after the scripts next to the configuration file, and the paths of those scripts.
-fn server_variables(inputs: &Inputs, problems: &mut Problems) -> (Variables, Vec<PathBuf>) {
+fn read_server_variables(inputs: &Inputs, problems: &mut Problems) -> (Variables, Vec<PathBuf>) {
     let Some(dir) = inputs.file.as_ref().and_then(|(path, _)| path.parent()) else {
         return (Variables::from_env(&inputs.env), Vec::new());
     };

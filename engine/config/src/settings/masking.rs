@@ -33,6 +33,7 @@ impl Setting {
         let is_name = self.name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
         // Base64 ends with up to two `=`.
         let has_value = !self.value.trim_start_matches('=').is_empty();
+        // The name of a variable or flag is printed as the source anyway.
         let is_in_source = self.source.to_string().ends_with(&self.name) && !self.name.is_empty();
         (is_known || is_in_source || is_name && has_value).then_some(&self.name)
     }

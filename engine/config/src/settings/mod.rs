@@ -66,8 +66,8 @@ impl Settings {
     }
 
     /// Returns the system properties that a ZooKeeper server would have.
-    pub(crate) fn java_properties(&self) -> java::JavaProperties {
-        jvm_options::server_properties(&self.inputs)
+    pub(crate) fn read_java_properties(&self) -> java::JavaProperties {
+        jvm_options::read_server_properties(&self.inputs)
     }
 
     /// Returns the setting if it was given or derived.

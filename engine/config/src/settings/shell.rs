@@ -29,7 +29,7 @@ pub struct Word {
 /// A character of a value.
 #[derive(Debug, Clone, Copy)]
 struct TracedChar {
-    c: char,
+    character: char,
     origin: Origin,
     certain: bool,
 }
@@ -47,7 +47,7 @@ pub(crate) struct Variables {
 impl Variables {
     /// Reads the environment variables.
     pub fn from_env(env: &[(String, String)]) -> Variables {
-        let traced = |c| TracedChar { c, origin: Origin::Environment, certain: true };
+        let traced = |c| TracedChar { character: c, origin: Origin::Environment, certain: true };
         let values = env.iter().map(|(name, text)| (name.clone(), text.chars().map(traced).collect()));
         Variables { values: values.collect(), script_count: 0 }
     }
@@ -90,7 +90,7 @@ impl Variables {
             }
         }
         let tokens: Vec<Token> = tokens.collect();
-        // Variables before a command are set for it alone.
+        // Variables before a command are set only for that command.
         if !exports && tokens.iter().any(|token| token.assigned_variable.is_none()) {
             return;
         }
@@ -115,17 +115,17 @@ impl Variables {
 fn append_uncertain(value: &mut Vec<TracedChar>, new: &[TracedChar]) {
     let known: Vec<String> = words(value).map(text).collect();
     for word in words(new).filter(|word| !known.contains(&text(word))) {
-        let blank = TracedChar { c: ' ', ..word[0] };
+        let blank = TracedChar { character: ' ', ..word[0] };
         value.extend([blank].iter().chain(word).map(|traced| TracedChar { certain: false, ..*traced }));
     }
 }
 
 fn words(value: &[TracedChar]) -> impl Iterator<Item = &[TracedChar]> {
-    value.split(|traced| traced.c.is_whitespace()).filter(|word| !word.is_empty())
+    value.split(|traced| traced.character.is_whitespace()).filter(|word| !word.is_empty())
 }
 
 fn text(chars: &[TracedChar]) -> String {
-    chars.iter().map(|traced| traced.c).collect()
+    chars.iter().map(|traced| traced.character).collect()
 }
 
 /// State that decides if the next statement runs for certain.
@@ -186,7 +186,11 @@ impl Reader<'_> {
     }
 
     fn traced(&self, c: char) -> TracedChar {
-        TracedChar { c, origin: Origin::Script { index: self.script, line: self.line }, certain: c != UNKNOWN }
+        TracedChar {
+            character: c,
+            origin: Origin::Script { index: self.script, line: self.line },
+            certain: c != UNKNOWN,
+        }
     }
 
     /// Reads the next statement, which may be empty; `None` at the end of the script.

@@ -1,5 +1,6 @@
 //! The table of ZooKeeper's settings that Ringkeeper does not implement. Most are ignored with a warning. Some are
-//! rejected, because ignoring them would mislead or weaken security.
+//! rejected, because ignoring them would mislead or weaken security. Two rows affect other settings, and have
+//! accessors here.
 
 use super::Settings;
 use super::key_type::{Group, Key};

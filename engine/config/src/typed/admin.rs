@@ -47,6 +47,7 @@ pub struct Admin {
     pub interval: Duration,
 }
 
+/// Reads the settings of the HTTP ports. If only `admin.serverPort` is given, derives `admin.enableServer=true`.
 pub fn build(settings: &mut Settings, problems: &mut Problems) -> Admin {
     if settings.given(&keys::ADMIN_ENABLE).is_none() && settings.given(&keys::ADMIN_PORT).is_some() {
         settings.derive(&keys::ADMIN_ENABLE, "true".to_owned(), "admin.serverPort");
@@ -56,6 +57,7 @@ pub fn build(settings: &mut Settings, problems: &mut Problems) -> Admin {
     let with_tls = settings.given(&keys::METRICS_HTTPS_PORT).is_some();
     let plain = !with_tls || settings.given(&keys::METRICS_PORT).is_some();
     let secure = if prometheus { tls::build(settings, PeerKind::Metrics, problems) } else { None };
+    // Equal numbers mean one port for HTTP and HTTPS, except for 0, which picks a free port for each.
     let is_unified = with_tls && plain && {
         let port = settings.int(&keys::METRICS_HTTPS_PORT);
         port != 0 && port == settings.int(&keys::METRICS_PORT)

@@ -70,6 +70,7 @@ fn build_whitelist(settings: &Settings) -> Whitelist {
 fn build_data(settings: &mut Settings, problems: &mut Problems) -> Option<Data> {
     let Some(dir) = settings.text(&keys::DATA_DIR).map(PathBuf::from) else {
         let name = keys::DATA_DIR.name;
+        // An invalid value has been reported already.
         if !problems.errors.iter().any(|problem| problem.subject.starts_with(name)) {
             let hint = "pass --data-dir DIR, or set dataDir=DIR in the configuration file";
             problems.reject(Problem::at(Source::Default, name, "is not set", hint));
@@ -99,6 +100,7 @@ fn build_executors(settings: &mut Settings, cores: usize) -> Executors {
 }
 
 fn build_runtime(settings: &Settings) -> RuntimeChoice {
+    // `io_uring` is an alias of `glommio`. All other values select epoll.
     let is_glommio = settings.is(&keys::RUNTIME, "glommio") || settings.is(&keys::RUNTIME, "io_uring");
     if is_glommio { RuntimeChoice::Glommio } else { RuntimeChoice::Epoll }
 }

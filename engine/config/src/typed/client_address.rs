@@ -99,6 +99,7 @@ fn derive_address(
         // An address for all interfaces includes the one in the line, which is more exact.
         if !other.eq_ignore_ascii_case(host) && !is_wildcard(other) {
             let hint = "set the client address in only one place";
+            // A host name may resolve to the other address, so a difference in names causes only a warning.
             if is_wildcard(host) || (is_ip(host) && is_ip(other)) {
                 return problems.reject(Problem::new(line, format!("contradicts {}", host_key.name), hint));
             }

@@ -148,6 +148,8 @@ impl Entries {
         self.addresses_or_local(&local, |entry| match (tls_address(&entry.line), &entry.client) {
             _ if entry.is_local && exact_host(&local).is_some() => Some(entry.connect_address(&local)),
             (Some(tls), _) => Some(entry.connect_address(&tls)),
+            // The entries list TLS ports if one of them has the local TLS port. Servers that share a host cannot
+            // share that port, so their entries are the only source.
             (None, Some(client)) if settings.is_tls_only() => {
                 (is_listed || self.shares_host(entry)).then(|| entry.connect_address(client))
             }

@@ -18,7 +18,7 @@ pub(crate) fn read_section(
     problems: &mut Problems,
 ) -> Result<Option<JaasSection>, JaasError> {
     let Some((key, _)) = jaas_source(settings) else { return Ok(None) };
-    let java = settings.java_properties();
+    let java = settings.read_java_properties();
     let mut section = match (settings.text(&keys::JAAS_FILE), settings.secret(&keys::JAAS_TEXT)) {
         (Some(path), _) => JaasSection::from_file(&parse_jaas_path(path, &java)?, name, &java)?,
         (None, Some(text)) => JaasSection::from_text(text.expose(), name, &java)?,
@@ -32,7 +32,7 @@ pub(crate) fn read_section(
 
 /// Looks for a JAAS file that ZooKeeper would use although no setting here names it.
 pub(super) fn check_implicit_jaas_file(settings: &Settings, problems: &mut Problems) -> Result<(), UnusablePath> {
-    let (java, name) = (settings.java_properties(), keys::JAAS_FILE.name);
+    let (java, name) = (settings.read_java_properties(), keys::JAAS_FILE.name);
     let hint = "set it in the configuration file";
     if java.is_uncertain(name) {
         return Err(UnusablePath::file(name, "has a value that depends on running a script", hint));

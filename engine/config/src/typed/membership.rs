@@ -33,7 +33,7 @@ impl Member {
         Ok(Member { id, votes: line.votes, peer, elections, client })
     }
 
-    /// Formats the line as ZooKeeper shows it: with the role, and with the client address if there is one.
+    /// Formats the line as ZooKeeper does: with the role, and with the client address if there is one.
     pub fn zookeeper_line(&self) -> String {
         let ports = self.peer.iter().zip(&self.elections);
         let peers = ports.map(|((host, quorum_port), election_port)| QuorumAddress {

@@ -34,8 +34,10 @@ pub fn build(settings: &Settings, problems: &mut Problems) -> Option<PeerSasl> {
     check_requires(&keys::QUORUM_SERVER_REQUIRE_SASL, &keys::QUORUM_LEARNER_REQUIRE_SASL, problems);
     let sasl = settings.is_on(&keys::QUORUM_SASL).then(|| read_credentials(settings, problems)).flatten();
     let has_host = |local: &OwnCredentials| local.principal().is_some_and(|principal| principal.contains('/'));
-    let has_names = settings.is_on(&keys::SSL_QUORUM) || dial && sasl.as_ref().is_some_and(|sasl| has_host(&sasl.own));
-    if settings.text(&keys::QUORUM_SERVER_NAMES).is_some() && !has_names {
+    // The pattern for server names is matched against a certificate, or against the host in a Kerberos principal.
+    let peers_have_names =
+        settings.is_on(&keys::SSL_QUORUM) || dial && sasl.as_ref().is_some_and(|sasl| has_host(&sasl.own));
+    if settings.text(&keys::QUORUM_SERVER_NAMES).is_some() && !peers_have_names {
         let reason = "requires certificates or per-host Kerberos principals between servers";
         let hint = "set sslQuorum=true, or quorum.auth.learnerRequireSasl=true with Kerberos";
         let problem = settings.problem(&keys::QUORUM_SERVER_NAMES, reason, hint);

@@ -1,7 +1,7 @@
 //! Settings and checks for dynamic reconfiguration (`reconfigEnabled`).
 
 use super::membership::Member;
-use super::server_id::{id_in_myid, parse_server_id};
+use super::server_id::{parse_server_id, try_read_myid};
 use crate::address_record;
 use crate::settings::problem::{Problem, Problems};
 use crate::settings::{Setting, Settings, Source, keys};
@@ -39,12 +39,12 @@ impl Reconfig {
 
 /// Returns the entry that this server last ran with, if its dynamic file lists only other servers. It was then removed
 /// from the ensemble, and can follow as a non-member at its former address.
-pub(crate) fn entry_of_removed_server(settings: &Settings, data: &Path, given: &[Setting]) -> Option<Setting> {
+pub(crate) fn read_entry_of_removed_server(settings: &Settings, data: &Path, given: &[Setting]) -> Option<Setting> {
     if given.is_empty() || settings.given(&keys::DYNAMIC_CONFIG_FILE).is_none() {
         return None;
     }
     let configured = settings.given(&keys::SERVER_ID).and_then(|id| parse_server_id(&id.value));
-    let id: u8 = configured.or_else(|| id_in_myid(data))?;
+    let id: u8 = configured.or_else(|| try_read_myid(data))?;
     if given.iter().any(|line| Member::parse(&line.name, &line.value).is_ok_and(|member| member.id == id)) {
         return None;
     }

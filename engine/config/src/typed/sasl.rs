@@ -47,10 +47,10 @@ pub fn build(settings: &Settings, problems: &mut Problems) -> Result<Option<Sasl
             problems.warn(settings.problem(key, reason, "add options such as user_app=\"password\""));
         }
     }
-    let numbered = settings.members(&keys::SUPER_USERS).map(|setting| setting.value.clone());
+    let additional = settings.members(&keys::SUPER_USERS).map(|setting| setting.value.clone());
     Ok(Some(Sasl {
         logins,
-        super_users: settings.text(&keys::SUPER_USER).map(str::to_owned).into_iter().chain(numbered).collect(),
+        super_users: settings.text(&keys::SUPER_USER).map(str::to_owned).into_iter().chain(additional).collect(),
         any_user: settings.text(&keys::ANY_SASL_USER).map(str::to_owned),
         allow_failed: settings.is_on(&keys::ALLOW_SASL_FAILED),
     }))

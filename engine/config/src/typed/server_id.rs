@@ -55,7 +55,7 @@ pub fn resolve_server_id(settings: &mut Settings, data: Option<&Path>, problems:
 
 /// Returns the ID in `myid`, if it can be read. For a server that needs the file, [`resolve_server_id`] reports
 /// the error.
-pub(crate) fn id_in_myid(data: &Path) -> Option<u8> {
+pub(crate) fn try_read_myid(data: &Path) -> Option<u8> {
     read_myid(&data.join("myid")).ok().flatten()
 }
 

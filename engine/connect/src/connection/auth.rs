@@ -24,14 +24,14 @@ pub enum AdminAuth {
 impl Connection {
     /// Loads the SASL credentials of `--login` or its variable. It may set `KRB5_CONFIG`, so call it before the process
     /// has a second thread.
-    pub fn login(&self) -> Result<Option<SaslLogin>, String> {
+    pub fn load_login(&self) -> Result<Option<SaslLogin>, String> {
         self.flags.login.clone().or_else(|| self.variable_path(LOGIN)).map(|file| self.set_up_sasl(&file)).transpose()
     }
 
-    /// As [`Connection::login`], or else the JAAS file in `CLIENT_JVMFLAGS`. Like ZooKeeper's shell, `zkCli.sh` warns
-    /// and continues if the latter is unusable: its flags often name the server's file, or an empty ticket cache.
-    pub fn login_or_java_flags(&self) -> Result<Option<SaslLogin>, String> {
-        if let Some(login) = self.login()? {
+    /// As [`Connection::load_login`], or else the JAAS file in `CLIENT_JVMFLAGS`. If the latter is unusable, `zkCli.sh`
+    /// only warns, as ZooKeeper's does: its flags often name the server's file, or an empty ticket cache.
+    pub fn load_login_or_java_flags(&self) -> Result<Option<SaslLogin>, String> {
+        if let Some(login) = self.load_login()? {
             return Ok(Some(login));
         }
         let login = self.properties.jaas_file().and_then(|file| file.map(|file| self.set_up_sasl(&file)).transpose());
@@ -47,7 +47,7 @@ impl Connection {
 
     /// Reads a JAAS file, points Kerberos to the configured `krb5.conf`, and prints any warnings.
     fn set_up_sasl(&self, file: &Path) -> Result<SaslLogin, String> {
-        let ClientLogin { credentials, mut warnings } = self.properties.login(file)?;
+        let ClientLogin { credentials, mut warnings } = self.properties.read_login(file)?;
         warnings.extend(self.properties.kerberos_file().and_then(|file| kerberos::use_configuration(file).err()));
         warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
         let is_canonical = self.is_zkcli && self.properties.canonicalizes_host();
@@ -69,19 +69,20 @@ impl Connection {
     }
 
     /// As [`Connection::session_auth`], but `RINGKEEPER_AUTH` counts only if another option variable is set. Scripts
-    /// for earlier releases export it alone, for other commands. If the shell used it, it would gain that user's
+    /// for earlier releases export only this one, for other commands. If the shell used it, it would gain that user's
     /// permissions, and the user would be written into ACLs with the scheme `auth`.
     pub fn shell_auth(&self) -> Result<Option<(String, Secret)>, String> {
         if self.flags.auth.is_some() || self.variables.len() > 1 { self.session_auth() } else { Ok(None) }
     }
 
     /// Returns the one identity that an HTTP request can have. Kerberos is not among the choices.
-    pub fn admin_auth(&self) -> Result<Option<AdminAuth>, String> {
+    pub fn load_admin_auth(&self) -> Result<Option<AdminAuth>, String> {
         let auth = self.auth().map(AdminAuth::Scheme);
+        // A flag has precedence over a variable. Between two of a kind, `auth` has precedence over `login`.
         if self.flags.auth.is_some() || auth.is_some() && self.flags.login.is_none() {
             return Ok(auth);
         }
-        Ok(match self.login()?.map(|login| login.credentials) {
+        Ok(match self.load_login()?.map(|login| login.credentials) {
             Some(OwnCredentials::Password { user, password }) => Some(AdminAuth::Sasl { user, password }),
             Some(OwnCredentials::Kerberos { .. }) | None => auth,
         })

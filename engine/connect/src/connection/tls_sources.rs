@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 impl Connection {
     /// Loads the TLS configuration for client ports; `None` for plaintext.
-    pub fn tls(&self) -> Result<Option<Arc<ClientConfig>>, String> {
-        load_tls(self.client_port_files()?)
+    pub fn load_tls(&self) -> Result<Option<Arc<ClientConfig>>, String> {
+        load_stores(self.client_port_files()?)
     }
 
     /// Loads the TLS configuration for admin servers; `None` for HTTP.
-    pub fn admin_tls(&self) -> Result<Option<Arc<ClientConfig>>, String> {
-        load_tls(self.tls_files(|view| view.admin_stores.as_ref())?)
+    pub fn load_admin_tls(&self) -> Result<Option<Arc<ClientConfig>>, String> {
+        load_stores(self.tls_files(|view| view.admin_stores.as_ref())?)
     }
 
     /// Returns true if TLS is asked for on the command line, and not only by a variable.
@@ -48,6 +48,7 @@ impl Connection {
             _ if has_identity_flag => return Err(format!("a client certificate requires --tls-ca FILE ({TLS_CA})")),
             _ => return Ok(None),
         };
+        // Without a certificate of its own, the command presents the server's if the port requires one.
         let server_key_store =
             stores.filter(|stores| stores.needs_client_certificate).map(|stores| stores.key_store.clone());
         let local_server = stores.map(|stores| stores.key_store.clone());
@@ -80,6 +81,6 @@ impl Connection {
     }
 }
 
-fn load_tls(files: Option<ClientTls>) -> Result<Option<Arc<ClientConfig>>, String> {
+fn load_stores(files: Option<ClientTls>) -> Result<Option<Arc<ClientConfig>>, String> {
     files.map(|files| files.load()).transpose().map_err(|error| error.to_string())
 }

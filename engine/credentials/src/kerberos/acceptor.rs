@@ -69,7 +69,7 @@ impl Exchange for ServerExchange {
             State::AwaitingTicket => {
                 let AcceptOutput { reply, client } = self.context.accept(&self.key, token)?;
                 if client.is_some() {
-                    replay_cache::check(token)?;
+                    replay_cache::check_and_record(token)?;
                 }
                 match client {
                     None => self.state = State::AwaitingTicket,

@@ -163,7 +163,7 @@ impl Credential {
             // `replay_cache` replaces the library's replay cache.
             Store::ServerKey(path) => (ACCEPT, vec![(c"keytab", file(path)?), (c"rcache", "none:".into())]),
             Store::ClientKey(path) => {
-                // Tickets belong to this process alone, and stay in its memory.
+                // Tickets are private to this process, and stay in its memory.
                 let cache = format!("MEMORY:ringkeeper-{}", principal.unwrap_or_default());
                 (INITIATE, vec![(c"client_keytab", file(path)?), (c"ccache", cache.into())])
             }

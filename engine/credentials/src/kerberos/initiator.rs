@@ -33,6 +33,7 @@ fn acquire_credential<'a>(
     keytab_store: fn(&'a Path) -> Store<'a>,
 ) -> Result<Credential, String> {
     let principal = client.principal.as_deref();
+    // A keytab can hold many keys, so it is used only if a principal selects one.
     let key = if principal.is_some() { client.keytab.as_deref() } else { None };
     let key = key.map(|path| (format!("keytab {}", path.display()), keytab_store(path)));
     let tickets = client.ticket_cache.as_ref().map(|cache| match cache {
@@ -80,7 +81,7 @@ impl TicketLogin {
     }
 
     /// Gets a ticket, and returns the first token.
-    fn begin(&mut self) -> Result<InitiateOutput, String> {
+    fn start_negotiation(&mut self) -> Result<InitiateOutput, String> {
         let credential = acquire_credential(&self.client, Store::ClientKey)?;
         let mut errors = Vec::new();
         let as_client = self.client.principal.as_ref().map(|name| format!(" as {name}")).unwrap_or_default();
@@ -102,7 +103,7 @@ impl TicketLogin {
 impl Initiator for TicketLogin {
     fn answer(&mut self, token: &[u8]) -> Result<Vec<u8>, String> {
         let InitiateOutput { reply, is_complete } = match (self.next, &mut self.negotiation) {
-            (Step::Ticket, None) => self.begin()?,
+            (Step::Ticket, None) => self.start_negotiation()?,
             (Step::Ticket, Some(Negotiation { credential, context, server })) => context
                 .initiate(credential, server, token)
                 .map_err(|error| format!("the server did not prove that it is {server}: {error}"))?,

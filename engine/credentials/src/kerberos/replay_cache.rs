@@ -35,7 +35,7 @@ impl ReplayCache {
 ///
 /// # Errors
 /// The token is a replay, or is malformed and so cannot be checked.
-pub(super) fn check(token: &[u8]) -> Result<(), String> {
+pub(super) fn check_and_record(token: &[u8]) -> Result<(), String> {
     let authenticator = authenticator(token).ok_or("the token is not a Kerberos AP-REQ message")?;
     let is_new = ACCEPTED.lock().insert(authenticator);
     if is_new { Ok(()) } else { Err("the token was used before: it is a replay".to_owned()) }
@@ -106,11 +106,11 @@ mod tests {
 
     #[test]
     fn a_replay_is_rejected_even_if_unprotected_fields_differ() {
-        assert_eq!(check(&token(0, b"first")), Ok(()));
-        assert_eq!(check(&token(0, b"second")), Ok(()));
-        assert!(check(&token(0x20, b"first")).unwrap_err().contains("replay"));
+        assert_eq!(check_and_record(&token(0, b"first")), Ok(()));
+        assert_eq!(check_and_record(&token(0, b"second")), Ok(()));
+        assert!(check_and_record(&token(0x20, b"first")).unwrap_err().contains("replay"));
         let whole = token(0, b"third");
-        assert!((0..whole.len()).all(|length| check(&whole[..length]).is_err()));
+        assert!((0..whole.len()).all(|length| check_and_record(&whole[..length]).is_err()));
     }
 
     #[test]

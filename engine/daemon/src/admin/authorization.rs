@@ -43,7 +43,7 @@ pub(super) fn check_full_access(
     let authorization = authorization.ok_or(Denied::Unauthenticated)?;
     let (scheme, credential) = authorization.split_once(' ').unwrap_or((authorization, ""));
     let credential = credential.trim();
-    let who = match &*scheme.to_ascii_lowercase() {
+    let identities = match &*scheme.to_ascii_lowercase() {
         "digest" if !credential.is_empty() => {
             digest.ok_or(Denied::Unauthenticated)?.identities(credential.as_bytes(), super_digest)
         }
@@ -51,7 +51,7 @@ pub(super) fn check_full_access(
         "x509" if !caller.identities.is_empty() => caller.identities.clone(),
         _ => return Err(Denied::Unauthenticated),
     };
-    if has_full_access(root, &who) { Ok(()) } else { Err(Denied::NotGranted) }
+    if has_full_access(root, &identities) { Ok(()) } else { Err(Denied::NotGranted) }
 }
 
 #[cfg(test)]

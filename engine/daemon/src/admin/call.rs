@@ -1,4 +1,4 @@
-//! A request together with its caller, which decides what a handler may do and show.
+//! Authenticates the caller of an admin request, to decide which commands it may run and which paths it may see.
 
 use super::authorization::{Caller, Denied, check_full_access};
 use super::context::{AdminContext, StatusError};
@@ -30,8 +30,8 @@ impl Call<'_> {
 
     /// Checks that the caller may access all data. `server` must include the ACL of the root.
     pub(super) fn authorize(self, server: &ServerStatus) -> Result<(), Denied> {
-        if let Some(who) = self.sasl_identities() {
-            return if has_full_access(&server.tree.root_acl, &who) { Ok(()) } else { Err(Denied::NotGranted) };
+        if let Some(identities) = self.sasl_identities() {
+            return if has_full_access(&server.tree.root_acl, &identities) { Ok(()) } else { Err(Denied::NotGranted) };
         }
         let super_digest = self.context.super_digest.as_ref().map(Secret::expose);
         let digest = self.context.digest;
@@ -57,20 +57,20 @@ impl Call<'_> {
     }
 
     /// Returns what the caller may see by its address, its certificate and the password in `Authorization`.
-    pub(super) fn viewer(self) -> Result<Viewer, StatusError> {
-        self.viewer_with(&self.caller.identities)
+    pub(super) fn query_viewer(self) -> Result<Viewer, StatusError> {
+        self.query_viewer_with(&self.caller.identities)
     }
 
-    /// As [`Call::viewer`], with these identities instead of those of the caller's certificate.
-    pub(super) fn viewer_with(self, certificate: &[Id]) -> Result<Viewer, StatusError> {
-        let mut who = vec![Id::new("ip", &host_address(self.caller.addr))];
-        who.extend_from_slice(certificate);
-        who.extend(self.sasl_identities().unwrap_or_default());
+    /// As [`Call::query_viewer`], with these identities instead of those of the caller's certificate.
+    pub(super) fn query_viewer_with(self, certificate: &[Id]) -> Result<Viewer, StatusError> {
+        let mut identities = vec![Id::new("ip", &host_address(self.caller.addr))];
+        identities.extend_from_slice(certificate);
+        identities.extend(self.sasl_identities().unwrap_or_default());
         if let Some((scheme, credential)) = self.request.authorization.as_deref().and_then(|text| text.split_once(' '))
             && scheme.eq_ignore_ascii_case("digest")
         {
-            who.extend(self.context.digest_identities(credential.trim()).unwrap_or_default());
+            identities.extend(self.context.digest_identities(credential.trim()).unwrap_or_default());
         }
-        Ok(Viewer::new(&self.context.server, who, &self.context.query_root_acl()?.tree.root_acl))
+        Ok(Viewer::new(&self.context.server, identities, &self.context.query_root_acl()?.tree.root_acl))
     }
 }

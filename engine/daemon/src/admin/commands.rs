@@ -140,6 +140,7 @@ fn handle_table_command(name: &str, call: Call<'_>) -> Response {
     let Some(command) = COMMANDS.iter().find(|command| command.names.contains(&name)) else {
         return response(name, Status::OK, Some(format!("{}: {name}", ErrorPhrase::UnknownCommand)), Value::Null);
     };
+    // Only the resets run a command on the executors.
     if command.before.is_some() && call.request.provenance.is_cross_site() {
         let error = "a link on another site cannot reset statistics: enter the address yourself".to_owned();
         return response(command.names[0], Status::FORBIDDEN, Some(error), Value::Null);
@@ -155,7 +156,8 @@ fn handle_table_command(name: &str, call: Call<'_>) -> Response {
 fn run(command: &Command, name: &str, call: Call<'_>) -> Response {
     let primary_name = command.names[0];
     let Needs { watches, sessions, metrics, paths, .. } = command.needs;
-    let viewer = if watches || sessions || metrics || paths { call.viewer() } else { Ok(Viewer::Nothing) };
+    // Only these parts of the status contain paths. Other commands save the query for the ACL of the root.
+    let viewer = if watches || sessions || metrics || paths { call.query_viewer() } else { Ok(Viewer::Nothing) };
     let server = match viewer.and_then(|viewer| call.context.query_for(&viewer, command.needs, command.before)) {
         Ok(server) => server,
         Err(reason) => {

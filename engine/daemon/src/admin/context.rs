@@ -107,7 +107,7 @@ impl AdminContext {
 
     /// Waits until earlier listings of the same kind have finished.
     pub(super) fn acquire_lane(&self, lane: Lane) -> Result<OwnedSemaphorePermit, StatusError> {
-        self.executors.enter_within(lane, LANE_TIMEOUT).ok_or(StatusError::Busy)
+        self.executors.acquire_lane_blocking(lane, LANE_TIMEOUT).ok_or(StatusError::Busy)
     }
 
     /// Returns the identities that `user:password` proves; `None` if the scheme `digest` is disabled.

@@ -1,4 +1,4 @@
-//! The error with which a handler rejects a request.
+//! The error with which a handler rejects a request, and its common causes: no status, no permission, a busy lock.
 
 use super::authorization::{Caller, Denied};
 use super::command_io;

@@ -20,8 +20,8 @@ pub(super) fn stop_service(Call { caller, context, .. }: Call<'_>) -> Result<(),
         );
         let ended = InternalSession::open(&context.server.progress).and_then(|mut session| session.end_service());
         // Stopping the service may close the session before the reply arrives, so only a rejection is an error.
-        if let Err(InternalSessionError::Rejected { what, code }) = ended {
-            return Err(Rejection::new(Status::SERVICE_UNAVAILABLE, format!("{what}: {code:?}")));
+        if let Err(InternalSessionError::Rejected { operation, code }) = ended {
+            return Err(Rejection::new(Status::SERVICE_UNAVAILABLE, format!("{operation}: {code:?}")));
         }
     }
     Ok(())

@@ -50,11 +50,12 @@ pub(super) fn handle(name: &str, call: Call<'_>, upload: &mut Upload<'_>) -> Res
 fn visible_status(call: Call<'_>) -> Result<Value, Rejection> {
     let mut status = status(call.context)?;
     // A failure to store the record names only a file.
+    // `trouble` is the released name of the replication error; `contradiction` is the reason why the takeover is stuck.
     let fields: &[&str] =
         if status["cannot_store"] == true { &["contradiction"] } else { &["contradiction", "trouble"] };
     for field in fields {
         if let Some(Value::String(text)) = status.get_mut(field) {
-            *text = call.viewer()?.redact(text);
+            *text = call.query_viewer()?.redact(text);
         }
     }
     Ok(status)
@@ -115,7 +116,7 @@ fn require_takeover(context: &AdminContext) -> Result<&Takeover, Rejection> {
     context.takeover.as_deref().ok_or_else(not_configured)
 }
 
-/// Returns the status, with the ZooKeeper servers that are running.
+/// Connects to each ZooKeeper server, and returns the status with those that are running.
 fn probe(context: &AdminContext) -> Result<Value, Rejection> {
     let running = context.takeover.as_ref().map(|takeover| takeover.probe_voters());
     let mut status = status(context)?;

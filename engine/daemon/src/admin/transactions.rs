@@ -63,7 +63,7 @@ pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Re
 
 /// Copies the transactions after `after` to a file in `temp_dir`, and returns the header of that file.
 fn extract(server_dirs: &Directories, temp_dir: &Path, after: Zxid) -> Result<FramesHeader, Rejection> {
-    let LogExport { ensemble, header } = backup::take_after(server_dirs, temp_dir, after);
+    let LogExport { ensemble, header } = backup::export_log_after(server_dirs, temp_dir, after);
     let rejection = match header {
         Ok(Some(header)) => return Ok(header),
         Ok(None) => {

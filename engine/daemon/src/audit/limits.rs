@@ -53,12 +53,12 @@ impl FailureLimit {
 /// A client can make up `digest` users of any length. If the list is too long they come last, so that they cannot
 /// displace a verified identity.
 pub(super) fn users(record: &AuditRecord) -> Option<String> {
-    let (who, _) = record.client.as_ref()?;
-    if who.iter().map(|id| id.id.len()).sum::<usize>() <= MAX_FIELD_BYTES {
+    let (identities, _) = record.client.as_ref()?;
+    if identities.iter().map(|id| id.id.len()).sum::<usize>() <= MAX_FIELD_BYTES {
         return record.users();
     }
     let is_digest = |id: &&Id| &*id.scheme == "digest";
-    let ids = who.iter().filter(|id| !is_digest(id)).chain(who.iter().filter(is_digest));
+    let ids = identities.iter().filter(|id| !is_digest(id)).chain(identities.iter().filter(is_digest));
     let mut users = String::new();
     for name in ids.map(user_name).filter(|name| !name.is_empty()) {
         users.push_str(if users.is_empty() { "" } else { "," });
@@ -91,8 +91,8 @@ mod tests {
 
     #[test]
     fn made_up_users_do_not_displace_a_verified_one() {
-        let who = [Id::new("digest", &format!("{}:hash", "u".repeat(100_000))), Id::new("sasl", "app")];
-        let client = Some((who.into(), ([10, 0, 0, 7], 1).into()));
+        let identities = [Id::new("digest", &format!("{}:hash", "u".repeat(100_000))), Id::new("sasl", "app")];
+        let client = Some((identities.into(), ([10, 0, 0, 7], 1).into()));
         let users = users(&AuditRecord { client, ..server_record("create", AuditOutcome::Success) }).unwrap();
         assert!(users.starts_with("app,uuu") && users.len() == MAX_FIELD_BYTES + TRUNCATED.len(), "{users}");
     }

@@ -68,10 +68,10 @@ mod tests {
 
     #[test]
     fn record_is_one_line_despite_control_characters() {
-        let who = [Id::new("ip", "10.0.0.7"), Id::new("digest", "app:aGFzaA=="), Id::new("super", "")];
+        let identities = [Id::new("ip", "10.0.0.7"), Id::new("digest", "app:aGFzaA=="), Id::new("super", "")];
         let record = AuditRecord {
             session: SessionId(0x10_2030),
-            client: Some((who.into(), ([10, 0, 0, 7], 4711).into())),
+            client: Some((identities.into(), ([10, 0, 0, 7], 4711).into())),
             operation: "create",
             path: Some("/b\u{fc}cher\tx".into()),
             node_type: Some("persistent"),

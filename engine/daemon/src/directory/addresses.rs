@@ -1,4 +1,4 @@
-//! The record of the server entries with which a data directory last ran. It shows that the directory was copied or
+//! The record of the server entries with which a data directory last ran. It reveals that the directory was copied or
 //! moved, and keeps the entry of a server that was removed from its ensemble.
 
 use super::record::{self, FORMAT};
@@ -27,8 +27,8 @@ impl Addresses {
         Some(Addresses { dir: dir.to_owned(), local_id: ServerId(ensemble.id), configured })
     }
 
-    /// Reports to the replica which addresses have changed since its data last ran. May resolve host names.
-    pub(crate) fn check(&self, replica: &mut Replica) {
+    /// Reports to the replica which addresses have changed since its data last ran. May block on DNS lookups.
+    pub(crate) fn resolve_and_report(&self, replica: &mut Replica) {
         replica.check_addresses(&self.configured, read_record(&self.dir).as_ref(), |entries| {
             let addresses = self
                 .configured

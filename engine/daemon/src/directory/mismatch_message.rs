@@ -10,7 +10,7 @@ use ringkeeper_node::OnCorruption;
 /// Returns the message for the operator.
 pub(super) fn describe(mismatch: &PairMismatch, config: &Config, dirs: &StorageDirs) -> UnusablePath {
     let (data, log) = (dirs.data.display(), dirs.log.display());
-    let loss_hint = match dirs.on_corruption != OnCorruption::Alone {
+    let loss_hint = match dirs.on_corruption != OnCorruption::Standalone {
         true => format!(
             "run `touch {data}/initialize` to start this server empty and have it replicate everything from the others"
         ),
@@ -68,5 +68,5 @@ pub(super) fn describe(mismatch: &PairMismatch, config: &Config, dirs: &StorageD
     use PairMismatch::{DifferentServers, Inconsistent, LogMissing, LogWithData, OlderLog};
     let concerns_log = matches!(mismatch, LogMissing | DifferentServers | OlderLog | Inconsistent(_) | LogWithData);
     let setting = config.settings.named(if concerns_log { &keys::DATA_LOG_DIR } else { &keys::DATA_DIR });
-    UnusablePath { setting, reason, remedy: hint, status: Status::Mismatch }
+    UnusablePath { setting, reason, hint, status: Status::Mismatch }
 }

@@ -40,7 +40,7 @@ struct RequiredDirectory<'a> {
 
 impl RequiredDirectory<'_> {
     fn unusable(&self, Diagnosis { status, reason, hint }: Diagnosis) -> UnusablePath {
-        UnusablePath { setting: self.setting.clone(), reason, remedy: hint, status }
+        UnusablePath { setting: self.setting.clone(), reason, hint, status }
     }
 
     fn io_error(&self, error: &io::Error) -> UnusablePath {
@@ -175,7 +175,7 @@ mod tests {
             let error = examine(&load(&path, "")).and_then(|()| examine_access(&load(&path, ""))).unwrap_err();
             assert_eq!(error.status, Status::Directory);
             assert!(error.to_string().starts_with(&format!("zoo.cfg:1: dataDir={} cannot be used", path.display())));
-            assert!(error.remedy.starts_with("a file is in the way"), "{error}");
+            assert!(error.hint.starts_with("a file is in the way"), "{error}");
         }
     }
 

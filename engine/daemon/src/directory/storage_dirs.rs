@@ -40,7 +40,7 @@ impl StorageDirs {
     pub(crate) fn of(config: &Config) -> StorageDirs {
         let on_corruption =
             match config.ensemble.as_ref().filter(|ensemble| ensemble.voter_ids().any(|id| id != ensemble.id)) {
-                None => OnCorruption::Alone,
+                None => OnCorruption::Standalone,
                 Some(ensemble) if ensemble.repair => OnCorruption::Discard,
                 Some(_) => OnCorruption::Refuse,
             };
@@ -85,7 +85,7 @@ impl StorageDirs {
     /// start, or for a volume that loses its content by design.
     fn may_start_from_scratch(&self, mismatch: &PairMismatch, initialize: bool) -> bool {
         match (self.on_corruption, mismatch) {
-            (OnCorruption::Alone, _) => false,
+            (OnCorruption::Standalone, _) => false,
             (OnCorruption::Discard, PairMismatch::LogMissing) => initialize || is_on_volatile_volume(&self.log),
             (OnCorruption::Discard, PairMismatch::DataMissing) => initialize || is_on_volatile_volume(&self.data),
             _ => initialize,
@@ -113,7 +113,7 @@ impl StorageDirs {
     /// # Errors
     /// The directories have changed since they were examined, or an I/O operation fails.
     pub(crate) fn claim(&self, dirs: &Dirs) -> Result<(), OpenError> {
-        let open_error = |dir: &Path, source| OpenError::Io { what: format!("opening {}", dir.display()), source };
+        let open_error = |dir: &Path, source| OpenError::Io { operation: format!("opening {}", dir.display()), source };
         let contents =
             |dir: &Path| Contents::read(dir).map_err(|diagnosis| open_error(dir, io::Error::other(diagnosis.reason)));
         let data = contents(&self.data)?;

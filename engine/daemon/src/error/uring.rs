@@ -17,7 +17,7 @@ pub struct UringUnavailable {
 
 fn uring_hint(cause: &Unavailable, is_runtime: bool) -> String {
     let hint = match cause {
-        Unavailable::Refused(_) => {
+        Unavailable::Denied(_) => {
             "In a container, the usual cause is the seccomp profile: allow io_uring_setup, io_uring_enter and \
              io_uring_register (docker run --security-opt seccomp=PROFILE, or =unconfined for a test). Otherwise, \
              check sysctl kernel.io_uring_disabled (0 allows io_uring) and the kernel version (5.8 or later)"

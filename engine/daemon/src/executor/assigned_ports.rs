@@ -54,6 +54,7 @@ impl AssignedPorts {
         let previous = self.entry.replace(entry.cloned());
         let Some(entry) = entry else { return self.is_member.set(false) };
         let is_open = |entry: &Member| entry.peers.iter().any(|peer| open.contains(&peer.quorum_port));
+        // The entry is for this server if it or its predecessor has an open port, or if a member keeps its host.
         let describes_this_server = is_open(entry)
             || previous.as_ref().is_some_and(is_open)
             || (self.is_member.get() && self.has_configured_host(entry));

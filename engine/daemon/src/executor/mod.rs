@@ -34,7 +34,7 @@ pub use placement::DEDICATED_CORES;
 pub(crate) use placement::Placement;
 pub(crate) use queries::{AdminCommand, Executors, Lane, Reader, View};
 pub(crate) use runtime::choose;
-pub use runtime::uring_refusal;
+pub use runtime::probe_uring_error;
 pub(crate) use start_progress::Progress;
 
 use crate::error::ServerFailed;
@@ -105,10 +105,10 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     let copies_zookeeper = plan.replica.copies;
     let RecoveredServer { replica, queues, listeners, addresses, awaited_peers } =
         recover_server(plan.storage, plan.replica, plan.listeners, &plan.context, &plan.executors, clock).await?;
-    let limits = plan.frontend.limits.share(plan.executors.client_count().into());
+    let limits = plan.frontend.limits.share(plan.executors.client_executor_count().into());
     let config = FrontendConfig { limits, ..plan.frontend };
     let client_loop = |index| ClientLoop::new(&replica, index, config.clone());
-    let loops: Vec<ClientLoop> = (0..plan.executors.client_count()).map(client_loop).collect();
+    let loops: Vec<ClientLoop> = (0..plan.executors.client_executor_count()).map(client_loop).collect();
     let frontend = loops.is_empty().then(|| Frontend::new(config));
 
     // The links start before the worker, which takes the replica's end of them.
@@ -121,7 +121,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
         let placement = plan.placement.has_link_executor.then(|| LinkPlacement {
             runtime: plan.runtime,
             placement: plan.placement.clone(),
-            index: 1 + usize::from(plan.executors.client_count()),
+            index: 1 + usize::from(plan.executors.client_executor_count()),
             queues,
         });
         RunningLinks::start(peers, placement, &due, heartbeat, clock)
@@ -210,7 +210,7 @@ fn spawn<T: Send + 'static, F: Future<Output = T> + 'static>(
 ///
 /// # Errors
 /// If no executor can be started.
-pub fn run_alone<T: Send + 'static, F: Future<Output = T> + 'static>(
+pub fn run_to_completion<T: Send + 'static, F: Future<Output = T> + 'static>(
     name: &str,
     main: impl FnOnce() -> F + Send + 'static,
 ) -> Result<T, ServerFailed> {

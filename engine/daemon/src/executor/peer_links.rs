@@ -78,7 +78,7 @@ impl Peers {
         let ports = Rc::new(AssignedPorts::new(Arc::clone(&context)));
         let live = Arc::clone(&context.live);
         let last_report_sent = Rc::default();
-        links.await_peers(awaited_peers);
+        links.set_awaited_peers(awaited_peers);
         if let Some(admission) = admission {
             links.set_admission(admission);
         }
@@ -196,6 +196,7 @@ impl PeerLinks for Peers {
         self.links.disconnect(peer);
     }
 
+    /// Also runs the periodic work of the links, whose messages are sent with the same flush.
     fn flush(&self) {
         self.ports.register_new_listeners(&self.links);
         self.poll_peers();
@@ -228,7 +229,7 @@ impl PeerLinks for Peers {
     }
 
     fn stop_dialling(&self, peers: ServerSet) {
-        self.links.await_peers(peers);
+        self.links.set_awaited_peers(peers);
     }
 
     fn record_addresses(&self) {
@@ -238,7 +239,7 @@ impl PeerLinks for Peers {
     }
 
     fn reject(&self, peer: ServerId) {
-        self.links.reject(peer);
+        self.links.reject_superseded(peer);
     }
 
     fn mark_as_member(&self) {
@@ -246,7 +247,7 @@ impl PeerLinks for Peers {
     }
 
     fn contradictions(&self) -> Vec<String> {
-        self.links.contradictions()
+        self.links.handshake_failures()
     }
 
     fn clock_correction(&self) -> i64 {

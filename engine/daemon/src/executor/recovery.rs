@@ -59,7 +59,7 @@ pub(super) async fn recover_server(
         addresses.as_ref().map(|addresses| reconcile_addresses(addresses, &mut replica, recovered.epochs));
     let queues = {
         let executors = executors.clone();
-        Queues::new(executors.client_count(), move |executor| executors.wake(executor))
+        Queues::new(executors.client_executor_count(), move |executor| executors.wake(executor))
     };
     let replica = ReplicaLoop::new(replica, recovered.tree, log, Arc::clone(&queues));
     let listeners = report.end();
@@ -69,7 +69,7 @@ pub(super) async fn recover_server(
 /// Compares the configured addresses with the recorded ones, and records them unless the ensemble must accept them
 /// first. Returns the peers that this server must not dial.
 fn reconcile_addresses(addresses: &Addresses, replica: &mut Replica, epochs: Epochs) -> ServerSet {
-    addresses.check(replica);
+    addresses.resolve_and_report(replica);
     if (epochs.shared && addresses.have_changed()) || !replica.is_at_home() {
         tracing::warn!(
             target: LOG_TARGET,

@@ -16,7 +16,7 @@ pub(crate) fn choose(config: &Config) -> Result<Runtime, UringUnavailable> {
     match config.runtime {
         RuntimeChoice::Epoll => Ok(Runtime::Epoll),
         RuntimeChoice::Glommio => {
-            ringkeeper_runtime::probe(config.executor_count()).map(|()| Runtime::Glommio).map_err(|cause| {
+            ringkeeper_runtime::prepare_glommio(config.executor_count()).map(|()| Runtime::Glommio).map_err(|cause| {
                 UringUnavailable { cause, setting: config.settings.named(&keys::RUNTIME), is_runtime: true }
             })
         }
@@ -24,9 +24,9 @@ pub(crate) fn choose(config: &Config) -> Result<Runtime, UringUnavailable> {
 }
 
 /// Returns the error number with which io_uring is denied to the log; `None` if the log can use it.
-pub fn uring_refusal() -> Option<i32> {
+pub fn probe_uring_error() -> Option<i32> {
     ringkeeper_runtime::probe_ring().err().map(|cause| match cause {
-        Unavailable::Refused(error) => error.raw_os_error().unwrap_or(libc::EPERM),
+        Unavailable::Denied(error) => error.raw_os_error().unwrap_or(libc::EPERM),
         Unavailable::TooOld(_) => libc::ENOSYS,
         Unavailable::Memlock(_) => libc::ENOMEM,
     })
@@ -41,7 +41,7 @@ mod tests {
     fn io_uring_errors_name_the_setting_and_the_fix() {
         let unavailable =
             |cause| UringUnavailable { cause, setting: "runtime=io_uring".to_owned(), is_runtime: true }.to_string();
-        let blocked = unavailable(Unavailable::Refused(io::Error::from_raw_os_error(libc::EPERM)));
+        let blocked = unavailable(Unavailable::Denied(io::Error::from_raw_os_error(libc::EPERM)));
         let words = ["runtime=io_uring", "seccomp", "kernel.io_uring_disabled", "docker run", "runtime=auto"];
         assert!(words.iter().all(|word| blocked.contains(word)), "{blocked}");
         assert!(unavailable(Unavailable::Memlock(64)).contains("64 KiB, but 512 KiB are needed"));

@@ -1,6 +1,6 @@
 //! Reports the progress of a slow start: in the log, to the admin server, and to `ringkeeper status`.
 //!
-//! No executor runs yet, so a thread answers `srvr`. Other connections wait for the start, as they would in the
+//! No executor runs yet, so a thread responds to `srvr`. Other connections wait for the start, as they would in the
 //! listening socket.
 
 use super::ServerContext;
@@ -69,7 +69,7 @@ impl StartReport {
         Ok(StartReport { stop_sender, thread: ringkeeper_runtime::spawn_thread("start-report", report)? })
     }
 
-    /// Returns the listeners, with the connections that wait.
+    /// Stops the thread and waits for it. Returns the listeners, with the connections that wait.
     pub(super) fn end(self) -> Vec<Listening> {
         drop(self.stop_sender);
         self.thread.join().expect("a panic ends the process")

@@ -21,7 +21,7 @@ pub(super) fn start(executors: Executors) -> io::Result<()> {
     thread::Builder::new().name("state-report".to_owned()).spawn(move || {
         for _ in signals.forever() {
             // The threads come first, since they need no executor.
-            threads(Path::new("/proc/self/task")).iter().for_each(Thread::log);
+            read_threads(Path::new("/proc/self/task")).iter().for_each(Thread::log);
             match executors.query(Needs::default(), None).wait(QUERY_TIMEOUT) {
                 Some(server) => log_server_state(&server),
                 None => {
@@ -95,7 +95,7 @@ impl Thread {
 }
 
 /// Returns the threads of a process, sorted by ID; none if `/proc` is unreadable.
-fn threads(tasks: &Path) -> Vec<Thread> {
+fn read_threads(tasks: &Path) -> Vec<Thread> {
     let entries = fs::read_dir(tasks).into_iter().flatten().flatten();
     let mut threads: Vec<Thread> = entries.filter_map(|entry| Thread::read(&entry.path())).collect();
     threads.sort_by_key(|thread| thread.id);
@@ -126,7 +126,7 @@ mod tests {
         let waiting = thread::Builder::new().name("waits".to_owned()).spawn(wait).unwrap();
         // A thread gives itself its name.
         started.recv().unwrap();
-        assert!(threads(Path::new("/proc/self/task")).iter().any(|thread| thread.name == "waits"));
+        assert!(read_threads(Path::new("/proc/self/task")).iter().any(|thread| thread.name == "waits"));
         drop(stop);
         assert!(waiting.join().unwrap().is_err());
     }

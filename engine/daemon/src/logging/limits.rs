@@ -151,11 +151,15 @@ struct BoundedLine {
 
 impl fmt::Write for BoundedLine {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        for c in text.chars() {
+        for character in text.chars() {
             if self.text.len() >= self.limit {
                 return Err(fmt::Error);
             }
-            if c.is_control() { self.text.extend(c.escape_default()) } else { self.text.push(c) }
+            if character.is_control() {
+                self.text.extend(character.escape_default())
+            } else {
+                self.text.push(character)
+            }
         }
         Ok(())
     }

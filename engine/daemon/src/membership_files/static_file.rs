@@ -16,10 +16,10 @@ pub(super) fn with_dynamic_file(bytes: &[u8], path: &str, has_client_address: bo
     let has_key = |entry: &Entry, names: &[&str]| keys::find(&entry.key).is_some_and(|key| names.contains(&key.name));
     let member_keys = [keys::SERVER.name, keys::GROUP.name, keys::WEIGHT.name, keys::DYNAMIC_CONFIG_FILE.name];
     let client_keys = [keys::CLIENT_PORT.name, keys::CLIENT_PORT_ADDRESS.name];
-    let is_pointer = |entry: &&Entry| has_key(entry, &[keys::DYNAMIC_CONFIG_FILE.name]) && entry.value == path;
+    let points_to_path = |entry: &&Entry| has_key(entry, &[keys::DYNAMIC_CONFIG_FILE.name]) && entry.value == path;
     // The new line takes the place of the first one that it replaces, below the comments about it.
     let anchor: &Entry =
-        entries.iter().find(is_pointer).or(entries.iter().find(|entry| has_key(entry, &member_keys)))?;
+        entries.iter().find(points_to_path).or(entries.iter().find(|entry| has_key(entry, &member_keys)))?;
 
     let mut new = String::with_capacity(text.len());
     let mut copied = 0;
@@ -32,7 +32,7 @@ pub(super) fn with_dynamic_file(bytes: &[u8], path: &str, has_client_address: bo
         new.push_str(&text[copied..entry.range.start]);
         copied = entry.range.end;
         let lines: &str = &text[entry.range.clone()];
-        if is_anchor && is_pointer(&entry) {
+        if is_anchor && points_to_path(&entry) {
             new.push_str(lines);
         } else if is_anchor {
             let line_end: &str = &lines[lines.trim_end_matches(['\r', '\n']).len()..];
@@ -58,11 +58,13 @@ pub(super) fn with_defaults(mut bytes: Vec<u8>, settings: &[(&str, String)]) -> 
 /// Escapes a value for a Java properties file, which ZooKeeper reads as Latin-1.
 pub(super) fn escaped(value: &str) -> String {
     let mut escaped = String::with_capacity(value.len());
-    for c in value.chars() {
-        match c {
+    for character in value.chars() {
+        match character {
             '\\' => escaped.push_str("\\\\"),
-            ' '..='~' => escaped.push(c),
-            _ => c.encode_utf16(&mut [0; 2]).iter().for_each(|unit| escaped.push_str(&format!("\\u{unit:04x}"))),
+            ' '..='~' => escaped.push(character),
+            _ => {
+                character.encode_utf16(&mut [0; 2]).iter().for_each(|unit| escaped.push_str(&format!("\\u{unit:04x}")))
+            }
         }
     }
     escaped

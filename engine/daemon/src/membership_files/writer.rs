@@ -120,7 +120,7 @@ impl Writer {
     /// write the port back into the usual file.
     fn dynamic_file(&self, config: &Path, members: &Membership, version: Zxid) -> (PathBuf, Membership) {
         let omits_port = |entry: &&Member| {
-            entry.client.as_ref().is_some_and(|at| self.is_tls_only || Some(at.port) == self.tls_port)
+            entry.client.as_ref().is_some_and(|client| self.is_tls_only || Some(client.port) == self.tls_port)
         };
         let Some(entry) = members.get(self.local_id).filter(omits_port) else {
             return (dynamic_file_path(config, &version_text(version)), members.clone());
@@ -148,6 +148,7 @@ impl Writer {
         let temporary: PathBuf = self.temporary(config);
         let mut backup: OsString = config.as_os_str().to_owned();
         backup.push(".bak");
+        // Only the first rewrite makes a backup, so that the operator's original file is kept.
         if fs::symlink_metadata(&backup).is_err() {
             steps.extend(Step::replace(Path::new(&backup), before, Some(config), &temporary));
         }

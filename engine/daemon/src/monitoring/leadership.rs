@@ -45,8 +45,8 @@ fn try_each(servers: &[ServerId], progress: &Progress) -> Result<Option<ServerId
                 ) if Instant::now() < deadline => {
                     thread::sleep(RETRY_DELAY);
                 }
-                Err(InternalSessionError::Rejected { what, code }) => {
-                    tracing::info!(target: LOG_TARGET, ?code, "{what} was rejected");
+                Err(InternalSessionError::Rejected { operation, code }) => {
+                    tracing::info!(target: LOG_TARGET, ?code, "{operation} was rejected");
                     break;
                 }
                 Err(lost) => return Err(lost),

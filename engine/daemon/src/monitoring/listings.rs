@@ -1,4 +1,5 @@
 //! Collects the parts of a server's status whose size depends on its clients: connections, watches, sessions, quotas.
+//! The console uses the same reads to look up a single session.
 
 use crate::executor::{AdminCommand, Executors, Reader, ServerContext, View};
 use crate::monitoring::Viewer;
@@ -26,7 +27,7 @@ impl ServerContext {
         command: Option<AdminCommand>,
         timeout: Duration,
     ) -> Option<ServerStatus> {
-        let reader = |what| executors.reader(what, timeout);
+        let reader = |label| executors.reader(label, timeout);
         if command == Some(AdminCommand::Reset(Reset::Connections)) {
             reader("reset of connection statistics").reset_connections()?;
         }

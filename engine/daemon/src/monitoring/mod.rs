@@ -1,5 +1,5 @@
 //! Collects a server's status with its listings, limited to what the caller may see. Four-letter words, the admin
-//! server and the console all use it.
+//! server and the console all use it. It also transfers the leadership for the four-letter words rqld and ydld.
 
 mod leadership;
 mod listings;
@@ -14,7 +14,7 @@ use ringkeeper_core::ids::ServerId;
 use ringkeeper_status::ServerStatus;
 use std::sync::Arc;
 
-/// Serves the four-letter words that an executor cannot answer alone.
+/// Serves the four-letter words that would block an executor.
 #[derive(Debug)]
 pub(crate) struct Monitor;
 

@@ -29,16 +29,18 @@ const QUOTA_ROOT: &str = "/zookeeper/quota";
 
 /// Returns true if all clients need a certificate, and the caller has neither one nor another verified identity. An
 /// address is not verified, and anyone can make up a `digest` user.
-pub(crate) fn lacks_certificate(context: &ServerContext, who: &[Id]) -> bool {
+pub(crate) fn lacks_certificate(context: &ServerContext, identities: &[Id]) -> bool {
     let settings = &context.live.current().settings;
     let is_needed = settings.text(&keys::SSL_CLIENT_AUTH).is_some_and(|mode| mode.eq_ignore_ascii_case("need"));
-    context.read_policy.tls_only && is_needed && !who.iter().any(|id| matches!(&*id.scheme, "x509" | "sasl" | "super"))
+    context.read_policy.tls_only
+        && is_needed
+        && !identities.iter().any(|id| matches!(&*id.scheme, "x509" | "sasl" | "super"))
 }
 
 /// Returns true if clients must authenticate, and the caller has no identity of a required scheme.
-pub(crate) fn lacks_authentication(context: &ServerContext, who: &[Id]) -> bool {
+pub(crate) fn lacks_authentication(context: &ServerContext, identities: &[Id]) -> bool {
     let required = &context.read_policy.required_schemes;
-    !required.is_empty() && !required.iter().any(|scheme| who.iter().any(|id| *id.scheme == **scheme))
+    !required.is_empty() && !required.iter().any(|scheme| identities.iter().any(|id| *id.scheme == **scheme))
 }
 
 /// What one caller may see. The methods that take a [`Reader`] block on an executor, and return `None` if it does not
@@ -62,13 +64,13 @@ enum MissingAncestor {
 
 impl Viewer {
     /// Returns the viewer with these identities. `root` is the ACL of `/`.
-    pub(crate) fn new(context: &ServerContext, who: Vec<Id>, root: &AclRef) -> Viewer {
+    pub(crate) fn new(context: &ServerContext, identities: Vec<Id>, root: &AclRef) -> Viewer {
         let ReadPolicy { skip_acl, .. } = &context.read_policy;
-        let is_admitted = !lacks_authentication(context, &who) && !lacks_certificate(context, &who);
+        let is_admitted = !lacks_authentication(context, &identities) && !lacks_certificate(context, &identities);
         // Every caller has an address, so it does not replace required authentication.
         let is_admin =
             |id: &Id| (is_admitted || &*id.scheme != "ip") && has_full_access(root, std::slice::from_ref(id));
-        if who.iter().any(is_admin) {
+        if identities.iter().any(is_admin) {
             Viewer::Everything
         } else if !is_admitted {
             Viewer::Nothing
@@ -76,7 +78,7 @@ impl Viewer {
             // This passes every ACL, as all clients do, but does not open the audit records.
             Viewer::Client([Id::new("super", "")].into())
         } else {
-            Viewer::Client(who.into())
+            Viewer::Client(identities.into())
         }
     }
 
@@ -91,12 +93,12 @@ impl Viewer {
 
     /// Returns whether the viewer may read a znode and list its children; `None` if it does not exist.
     fn may_read(&self, tree: &Tree, path: &str, budget: &mut Budget) -> Option<bool> {
-        let Viewer::Client(who) = self else { return Some(self.sees_everything()) };
+        let Viewer::Client(identities) = self else { return Some(self.sees_everything()) };
         budget.charge(path_work(path));
         let node = tree.get(path)?;
         budget
             .charge(node.acl().as_ref().map_or(0, |acl| acl.len().min(MAX_CHARGED_ACL_ENTRIES)) as Work * work::EVENT);
-        Some(allows(node.acl(), perms::READ, who))
+        Some(allows(node.acl(), perms::READ, identities))
     }
 
     /// Returns the path if the viewer may list all of its ancestors. Otherwise returns the first ancestor that it may
@@ -109,17 +111,17 @@ impl Viewer {
         if !path.starts_with('/') {
             return "/";
         }
-        let mut known = "/";
+        let mut prefix = "/";
         let slashes = path.bytes().enumerate().take(MAX_PATH_BYTES).filter(|(_, byte)| *byte == b'/');
         for (level, (at, _)) in slashes.enumerate() {
-            known = &path[..=at];
+            prefix = &path[..=at];
             if level == MAX_LEVELS
                 || !self.may_read(tree, &path[..at.max(1)], budget).unwrap_or(missing == MissingAncestor::Visible)
             {
-                return known;
+                return prefix;
             }
         }
-        if path.len() > MAX_PATH_BYTES { known } else { path }
+        if path.len() > MAX_PATH_BYTES { prefix } else { path }
     }
 
     /// Returns true if the viewer may find a znode and read its stat.
@@ -146,8 +148,8 @@ impl Viewer {
     pub(crate) fn visible_prefixes(&self, reader: Reader<'_>, paths: Vec<String>) -> Option<BTreeMap<String, String>> {
         let viewer = self.clone();
         let parts = reader.filter_map(paths, move |_, tree, path, budget| {
-            let known = viewer.visible_prefix(tree, &path, MissingAncestor::Hidden, budget).to_owned();
-            Some((path, known))
+            let prefix = viewer.visible_prefix(tree, &path, MissingAncestor::Hidden, budget).to_owned();
+            Some((path, prefix))
         })?;
         Some(parts.into_iter().collect())
     }
@@ -171,10 +173,10 @@ impl Viewer {
     pub(crate) fn restrict_requests(&self, reader: Reader<'_>, status: &mut ServerStatus) -> Option<()> {
         let paths =
             status.clients.hot.paths().chain(status.clients.slow.iter().filter_map(|slow| slow.path.as_deref()));
-        let known = self.visible_prefixes(reader, paths.map(str::to_owned).collect())?;
-        status.clients.hot = std::mem::take(&mut status.clients.hot).renamed(|path| known[path].clone());
+        let prefixes = self.visible_prefixes(reader, paths.map(str::to_owned).collect())?;
+        status.clients.hot = std::mem::take(&mut status.clients.hot).renamed(|path| prefixes[path].clone());
         for path in status.clients.slow.iter_mut().filter_map(|slow| slow.path.as_mut()) {
-            *path = known[&**path].as_str().into();
+            *path = prefixes[&**path].as_str().into();
         }
         Some(())
     }
@@ -223,12 +225,12 @@ impl Viewer {
 type Subtrees = Vec<(String, ChildCursor)>;
 
 /// Returns true for the super user, and if entries for the caller (not `world`) grant all five permissions.
-pub(crate) fn has_full_access(root: &AclRef, who: &[Id]) -> bool {
-    let is_super = who.iter().any(|id| &*id.scheme == "super");
+pub(crate) fn has_full_access(root: &AclRef, identities: &[Id]) -> bool {
+    let is_super = identities.iter().any(|id| &*id.scheme == "super");
     let named: Vec<Acl> =
         root.iter().flat_map(|acl| acl.iter()).filter(|entry| &*entry.scheme != "world").cloned().collect();
     let all = [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
-    is_super || !named.is_empty() && all.iter().all(|perm| allows(&Some(named.clone().into()), *perm, who))
+    is_super || !named.is_empty() && all.iter().all(|perm| allows(&Some(named.clone().into()), *perm, identities))
 }
 
 #[cfg(test)]
@@ -273,9 +275,9 @@ mod tests {
             (&deep, &levels, &levels),
             (&long, "/open/", "/open/"),
         ] {
-            let known = viewers()
+            let prefix = viewers()
                 .map(|viewer| viewer.visible_prefix(&tree, path, MissingAncestor::Hidden, &mut Budget::default()));
-            assert_eq!(known, ["/", anonymous, owner, path]);
+            assert_eq!(prefix, ["/", anonymous, owner, path]);
         }
     }
 

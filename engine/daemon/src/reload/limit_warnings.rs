@@ -38,50 +38,53 @@ impl LimitWarnings {
 
 /// Returns a line for each counter that has risen between two counts.
 pub(crate) fn limit_lines(before: &LimitCounts, now: &LimitCounts) -> Vec<String> {
-    let line = |count: fn(&LimitCounts) -> u64, what: &str| match count(now) - count(before) {
+    let line = |count: fn(&LimitCounts) -> u64, message: &str| match count(now) - count(before) {
         0 => None,
-        times => Some(format!("{times} {what}")),
+        times => Some(format!("{times} {message}")),
     };
     [
         line(
-            |c| c.connects_throttled,
+            |counts| counts.connects_throttled,
             "connections closed: session handshakes exceeded the rate limit (connection_throttle_tokens)",
         ),
-        line(|c| c.sessions_refused, "connections closed: the ensemble has reached its session limit (sessions.max)"),
         line(
-            |c| c.sessions_refused_for_memory,
+            |counts| counts.sessions_refused,
+            "connections closed: the ensemble has reached its session limit (sessions.max)",
+        ),
+        line(
+            |counts| counts.sessions_refused_for_memory,
             "connections closed: new sessions are rejected under memory pressure (memory.refuse.percent)",
         ),
         line(
-            |c| c.sessionless_expired,
+            |counts| counts.sessionless_expired,
             "connections closed: they did not request a session within nio.sessionlessCnxnTimeout",
         ),
         line(
-            |c| c.large_requests_rejected,
+            |counts| counts.large_requests_rejected,
             "connections closed: their large requests would have exceeded largeRequestMaxBytes",
         ),
         line(
-            |c| c.watches_refused,
+            |counts| counts.watches_refused,
             "requests rejected: they would have set more watches than watches.max, connection.watches.max or \
              memory.limit.bytes allows",
         ),
         line(
-            |c| c.writes_refused_for_memory,
+            |counts| counts.writes_refused_for_memory,
             "writes rejected: they would have added data while this server or the leader is under memory pressure \
              (memory.refuse.percent), or were multis with too many operations for the remaining memory",
         ),
         line(
-            |c| c.replies_refused,
+            |counts| counts.replies_refused,
             "reads rejected with error -1: their responses would have exceeded 32 times connection.unsent.bytes, or \
              were too large for the remaining memory (memory.limit.bytes)",
         ),
         line(
-            |c| c.slow_readers_closed,
+            |counts| counts.slow_readers_closed,
             "connections closed: their undelivered watch events or responses exceeded connection.unsent.bytes, or used too \
              much memory (memory.limit.bytes)",
         ),
         line(
-            |c| c.writes_too_long,
+            |counts| counts.writes_too_long,
             "writes rejected with error -5: they are within jute.maxbuffer, but exceed the maximum transaction size of \
              32 MiB",
         ),

@@ -55,11 +55,11 @@ impl MemoryMeter {
 
     /// Measures the memory in use. Without `/proc`, that counts as 0, so the limit is not enforced.
     pub(super) fn measure(&self) -> Measurement {
-        self.record(self.used().unwrap_or(0))
+        self.record(self.read_used_bytes().unwrap_or(0))
     }
 
     /// Returns the anonymous memory of this process in bytes, which the kernel cannot take back.
-    fn used(&self) -> Option<u64> {
+    fn read_used_bytes(&self) -> Option<u64> {
         // The file has seven numbers of up to 20 digits, in pages: total size, resident, file-backed, and others.
         let mut text = [0; 160];
         let length = self.statm.as_ref()?.read_at(&mut text, 0).ok()?;

@@ -75,10 +75,11 @@ impl Operator {
     }
 
     fn publish_certificate_state(&mut self) {
-        self.live.set_expiries(self.tls.check_expiries(wall()));
+        self.live.set_expiries(self.tls.collect_and_log_expiries(wall()));
         self.live.is_rejected_by_peers.store(self.tls.is_rejected_by_peers(wall()), Ordering::Relaxed);
     }
 
+    /// Reloads and applies the configuration, the TLS files and the SASL credentials.
     /// Returns false if anything was unusable. A setting that needs a restart is no failure.
     fn reload_config(&mut self) -> bool {
         info!("SIGHUP: reloading the configuration");
@@ -99,28 +100,28 @@ impl Operator {
         problems.warnings.iter().for_each(|warning| warn!("{warning}"));
         let mut succeeded = self.reload_sasl(&config);
         let running = self.live.current();
-        let waiting = self.tls.waiting_for_restart(&config);
-        waiting.iter().for_each(|group| {
+        let awaiting_restart = self.tls.waiting_for_restart(&config);
+        awaiting_restart.iter().for_each(|group| {
             let title = group.title();
             warn!(
                 "{title} cannot be enabled or disabled without a restart; until then, the ports and certificates are \
                  unchanged"
             );
         });
-        let changes = changes(&running.settings, &config.settings, &waiting);
+        let changes = changes(&running.settings, &config.settings, &awaiting_restart);
         if changes.iter().any(|change| change.live) {
             if let Err(error) = self.logging.set_filter(&config.logging.filter) {
                 error!("cannot apply logging.level, keeping the previous value: {error}");
                 succeeded = false;
             }
-            self.apply(&running, config, &waiting);
+            self.apply(&running, config, &awaiting_restart);
             self.live.wait_until_applied(APPLY_TIMEOUT);
         }
         log_changes(&changes);
         succeeded
     }
 
-    /// Returns false if any credentials are unusable.
+    /// Reloads and applies the SASL credentials. Returns false if any are unusable.
     fn reload_sasl(&mut self, config: &Config) -> bool {
         let servers = self.sasl.reload_servers(config).inspect_err(|reason| {
             error!("cannot reload the server-to-server SASL credentials; keeping the previous ones: {reason}");
@@ -137,14 +138,14 @@ impl Operator {
         succeeded
     }
 
-    fn apply(&self, running: &Current, config: Config, waiting: &[Group]) {
+    fn apply(&self, running: &Current, config: Config, awaiting_restart: &[Group]) {
         self.limiter.set_limits(connection_limits(&config.limits, self.max_connections));
-        if !waiting.contains(&Group::PeerTls)
+        if !awaiting_restart.contains(&Group::PeerTls)
             && let Some((admission, rules)) = self.admission.as_ref().zip(crate::admission::rules(&config))
         {
             admission.replace(rules);
         }
-        let settings = Arc::new(running.settings.with_live_changes(&config.settings, waiting));
+        let settings = Arc::new(running.settings.with_live_changes(&config.settings, awaiting_restart));
         self.live.publish(Current { settings, limits: config.limits, words: config.words, ..running.clone() });
     }
 }

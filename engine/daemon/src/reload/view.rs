@@ -1,4 +1,4 @@
-//! Lets an executor detect what has changed in the shared state since its last tick.
+//! Lets an executor detect what has changed in the shared state since its last tick, and publish its readings there.
 
 use super::{Current, Live, Measurement, ORACLE_ABSENT, ORACLE_PERMITS};
 use std::cell::Cell;
@@ -45,7 +45,7 @@ impl LiveView {
         self.applied_version.store(version, Ordering::Release);
     }
 
-    /// Returns whether the oracle permits this server to continue alone, if that has changed since the last call.
+    /// Returns whether the oracle permits this server to run without the other voter; `None` if unchanged.
     pub(crate) fn take_oracle_change(&self) -> Option<bool> {
         let oracle = self.live.oracle.load(Ordering::Relaxed);
         (self.oracle.replace(oracle) != oracle).then_some(oracle == ORACLE_PERMITS)

@@ -45,9 +45,9 @@ impl History {
         self.points.push_back(point);
     }
 
-    /// Returns the points from number `seen` on that are still there, and the number of the first of them.
-    pub(super) fn since(&self, seen: u64) -> (u64, Vec<Point>) {
-        let skipped = usize::try_from(seen.saturating_sub(self.first)).unwrap_or(usize::MAX).min(self.points.len());
+    /// Returns the points from number `from` on that are still there, and the number of the first of them.
+    pub(super) fn since(&self, from: u64) -> (u64, Vec<Point>) {
+        let skipped = usize::try_from(from.saturating_sub(self.first)).unwrap_or(usize::MAX).min(self.points.len());
         (self.first + skipped as u64, self.points.iter().skip(skipped).cloned().collect())
     }
 }

@@ -61,7 +61,7 @@ pub(crate) struct Reports {
     outgoing: SegQueue<(ServerId, Vec<u8>)>,
     /// Queries of other servers.
     incoming: SegQueue<(ServerId, PeerQuery)>,
-    /// The thread that answers them.
+    /// The thread that responds to them.
     responder: OnceLock<Thread>,
     /// Number of the next query that this server sends.
     next_query: AtomicU64,
@@ -82,7 +82,7 @@ struct ReportCache {
 }
 
 impl ReportCache {
-    /// Returns the servers that can be expected to answer a query. Waiting for a frozen one would delay every page.
+    /// Returns the servers that can be expected to respond to a query. Waiting for a frozen one would delay every page.
     fn responsive(&self) -> Vec<u8> {
         let linked = self
             .links
@@ -105,7 +105,8 @@ impl Reports {
         self.published.fetch_add(1, Ordering::Release);
     }
 
-    /// Queries all other servers. Returns the responses that arrive in time, by server ID, and true if none is missing.
+    /// Queries all other servers, and blocks for up to [`PEER_TIMEOUT`].
+    /// Returns the responses that arrive in time, by server ID, and true if none is missing.
     pub(crate) fn query_peers(&self, kind: QueryKind, executors: &Executors) -> (Vec<(u8, PeerResponse)>, bool) {
         let number = self.next_query.fetch_add(1, Ordering::Relaxed);
         let (links, others) = {
@@ -140,7 +141,7 @@ impl Reports {
     }
 
     /// Returns the last report of each server, with its age.
-    pub(crate) fn last(&self) -> BTreeMap<u8, (Duration, Report)> {
+    pub(crate) fn latest(&self) -> BTreeMap<u8, (Duration, Report)> {
         let cache = self.cache.lock();
         cache.reports.iter().map(|(server, (at, report))| (*server, (at.elapsed(), report.clone()))).collect()
     }
@@ -238,7 +239,7 @@ mod tests {
             one.publish(Report { role: role.to_owned(), ..report(1) }, Instant::now());
             let (_, message) = one.to_send(0).unwrap();
             assert!(message.len() % 2 == 1 && deliver(&other, ServerId(1), &message));
-            assert_eq!(other.last()[&1].1.role, role);
+            assert_eq!(other.latest()[&1].1.role, role);
         }
         let (published, _) = one.to_send(0).unwrap();
         assert_eq!(one.to_send(published), None);
@@ -251,7 +252,7 @@ mod tests {
         assert_eq!(later.len() % 2, 1);
         assert!(deliver(&cache, ServerId(2), later));
         assert_eq!(
-            cache.last().into_values().map(|(_, report)| (report.server, report.role)).collect::<Vec<_>>(),
+            cache.latest().into_values().map(|(_, report)| (report.server, report.role)).collect::<Vec<_>>(),
             [(2, "observer".to_owned())]
         );
     }
@@ -294,6 +295,6 @@ mod tests {
         let cache = Reports::default();
         assert!(!deliver(&cache, ServerId(2), b"report:1{}") && !deliver(&cache, ServerId(2), &[0; 17]));
         assert!(deliver(&cache, ServerId(2), b"report:1}"), "a report, but it says nothing");
-        assert!(cache.last().is_empty());
+        assert!(cache.latest().is_empty());
     }
 }

@@ -119,7 +119,8 @@ impl Reporter {
     ) -> Report {
         let (memory, metrics) = (context.live.memory(), &server.measures);
         let (expiries, wall) = (context.live.expiries(), clock::wall());
-        let certificate = expiries.first_certificate_expiry().map(|ends| (ends.0 - wall.0).div_euclid(DAY_MS));
+        let certificate =
+            expiries.first_certificate_expiry().map(|expires_at| (expires_at.0 - wall.0).div_euclid(DAY_MS));
         let host_key = if server.clients.client_port.is_some() {
             &keys::CLIENT_PORT_ADDRESS
         } else {
@@ -195,7 +196,7 @@ impl Load {
         let reads = now.reads.since(&earlier.reads);
         let writes = now.writes.since(&earlier.writes);
         let per_second = |histogram: &Histogram| ((histogram.count() as f64 / seconds) * 10.0).round() as f32 / 10.0;
-        let quantile = |histogram: &Histogram, part| millis(histogram.quantile(part) as f64);
+        let quantile = |histogram: &Histogram, fraction| millis(histogram.quantile(fraction) as f64);
         Load {
             reads_per_second: per_second(&reads),
             writes_per_second: per_second(&writes),

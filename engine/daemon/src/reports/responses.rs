@@ -96,11 +96,11 @@ fn list_sessions(executors: &Executors, query: &SessionQuery) -> Option<PeerResp
         move |view, info| {
             let frontend = view.event_loop.frontend()?;
             let watches = frontend.watched_count(info.id);
-            let who = if with_users { frontend.identities(info.id) } else { None };
-            Some((crate::monitoring::listed_connection(view, info)?, info.work, watches, who))
+            let identities = if with_users { frontend.identities(info.id) } else { None };
+            Some((crate::monitoring::listed_connection(view, info)?, info.work, watches, identities))
         },
         |batch| {
-            for (connection, work, watches, who) in batch {
+            for (connection, work, watches, identities) in batch {
                 let Some(session) = &connection.session else { continue };
                 let row = Connected {
                     id: session.id.to_string(),
@@ -113,7 +113,7 @@ fn list_sessions(executors: &Executors, query: &SessionQuery) -> Option<PeerResp
                     // A unit of work is about one nanosecond.
                     server_time_us: Some(work / 1_000),
                     watches: Some(watches),
-                    user: who.and_then(|who| user_names(&who)),
+                    user: identities.and_then(|identities| user_names(&identities)),
                 };
                 connected += 1;
                 if query.matches(&row) {

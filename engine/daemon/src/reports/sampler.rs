@@ -24,26 +24,26 @@ const REPORTS_PER_POINT: u32 = 5;
 /// Timeout for the responses of the executors.
 const EXECUTOR_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Starts the thread that makes the reports of this server, and answers the others' queries.
+/// Starts the thread that makes the reports of this server, and responds to the others' queries.
 pub(crate) fn start(reports: Arc<Reports>, context: Arc<ServerContext>, executors: Executors) -> io::Result<()> {
     let needs = Needs { metrics: true, ..Needs::default() };
     thread::Builder::new().name("reports".to_owned()).spawn(move || {
         reports.responder.get_or_init(thread::current);
         let mut reporter = Reporter::default();
         let mut published = 0u32;
-        let mut next = Instant::now() + REPORT_INTERVAL;
+        let mut next_report_at = Instant::now() + REPORT_INTERVAL;
         let mut ranking = Ranking::new(Instant::now());
         let mut sequences = SequenceWarnings::default();
         loop {
             // Waiting for an executor also parks this thread, and may have consumed the wake-up of a query.
             if reports.incoming.is_empty() {
-                thread::park_timeout(next.saturating_duration_since(Instant::now()));
+                thread::park_timeout(next_report_at.saturating_duration_since(Instant::now()));
             }
             respond_to_peers(&reports, &context, &executors);
-            if Instant::now() < next {
+            if Instant::now() < next_report_at {
                 continue;
             }
-            next = Instant::now() + REPORT_INTERVAL;
+            next_report_at = Instant::now() + REPORT_INTERVAL;
             if !context.progress.is_started() {
                 continue;
             }

@@ -119,8 +119,8 @@ impl SessionQuery {
 }
 
 /// Returns the names of the identities other than the address, without password hashes, cut to [`MAX_USER_BYTES`].
-pub(crate) fn user_names(who: &[Id]) -> Option<String> {
-    let names = who.iter().filter(|id| &*id.scheme != "ip").map(user_name).filter(|name| !name.is_empty());
+pub(crate) fn user_names(identities: &[Id]) -> Option<String> {
+    let names = identities.iter().filter(|id| &*id.scheme != "ip").map(user_name).filter(|name| !name.is_empty());
     let mut text = String::new();
     for name in names.take(MAX_USER_BYTES) {
         text.push_str(if text.is_empty() { "" } else { ", " });

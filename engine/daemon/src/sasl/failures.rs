@@ -9,13 +9,13 @@ const MAX_LINES_PER_INTERVAL: u64 = 10;
 
 /// Failures that one executor has logged.
 #[derive(Debug, Default)]
-pub(crate) struct LoginFailures {
+pub(crate) struct AuthFailureLog {
     interval_start: Option<Instant>,
     /// Failures in the current interval, logged or not.
     failed: u64,
 }
 
-impl LoginFailures {
+impl AuthFailureLog {
     /// Logs authentication failures. Called at every tick, with the failures since the last one.
     pub(crate) fn log(&mut self, now: Instant, failures: Vec<AuthFailure>) {
         let (suppressed, to_log) = self.admit(now, failures);
@@ -58,7 +58,7 @@ mod tests {
     fn auth_failures_beyond_the_log_limit_are_only_counted() {
         let failures =
             |n| vec![AuthFailure { client: ([10, 0, 0, 1], 7).into(), scheme: "SASL", why: "wrong".to_owned() }; n];
-        let (mut log, start) = (LoginFailures::default(), Instant::now());
+        let (mut log, start) = (AuthFailureLog::default(), Instant::now());
         let mut to_log = |after, n| {
             let (suppressed, to_log) = log.admit(start + after, failures(n));
             (suppressed, to_log.len())

@@ -5,8 +5,8 @@ mod peers;
 mod reloader;
 
 use crate::error::ServerFailed;
-pub(crate) use failures::LoginFailures;
-pub(crate) use peers::PeerLogin;
+pub(crate) use failures::AuthFailureLog;
+pub(crate) use peers::SaslPeerAuthenticator;
 pub(crate) use reloader::SaslReloader;
 use ringkeeper_config::{Config, KerberosClient, Logins, OwnCredentials, keys};
 use ringkeeper_core::sasl::digest_md5::{DigestMd5, DigestMd5Login};
@@ -46,7 +46,7 @@ pub(crate) fn for_clients(config: &Config) -> Result<Option<Arc<Sasl>>, ServerFa
 /// The error with which the startup would fail.
 pub fn check(config: &Config) -> Result<Option<String>, ServerFailed> {
     let clients = for_clients(config)?;
-    config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref()).map(PeerLogin::new).transpose()?;
+    config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref()).map(SaslPeerAuthenticator::new).transpose()?;
     Ok(clients.and_then(|sasl| realm_warning(config, &sasl.names)))
 }
 

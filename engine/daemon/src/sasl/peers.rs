@@ -1,4 +1,4 @@
-//! SASL between servers.
+//! Authenticates links between servers with SASL, and checks that a peer's Kerberos principal is that of a server.
 
 use super::kerberos_initiator;
 use crate::error::ServerFailed;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// Authentication between servers, for both incoming and outgoing links.
 #[derive(Debug)]
-pub(crate) struct PeerLogin(Mutex<Arc<Credentials>>);
+pub(crate) struct SaslPeerAuthenticator(Mutex<Arc<Credentials>>);
 
 #[derive(Debug)]
 struct Credentials {
@@ -48,16 +48,16 @@ impl Credentials {
     }
 }
 
-impl PeerLogin {
+impl SaslPeerAuthenticator {
     /// # Errors
     /// The key of this server is not available.
-    pub(crate) fn new(config: &PeerSasl) -> Result<Arc<PeerLogin>, ServerFailed> {
+    pub(crate) fn new(config: &PeerSasl) -> Result<Arc<SaslPeerAuthenticator>, ServerFailed> {
         let failed = |error| ServerFailed::Start { what: "server-to-server SASL", source: io::Error::other(error) };
-        Ok(Arc::new(PeerLogin(Mutex::new(Credentials::open(config).map_err(failed)?))))
+        Ok(Arc::new(SaslPeerAuthenticator(Mutex::new(Credentials::open(config).map_err(failed)?))))
     }
 
     /// Replaces the credentials. Existing links stay open.
-    pub(crate) fn renew(&self, config: &PeerSasl) -> Result<(), String> {
+    pub(crate) fn reload(&self, config: &PeerSasl) -> Result<(), String> {
         *self.0.lock() = Credentials::open(config)?;
         Ok(())
     }
@@ -67,7 +67,7 @@ impl PeerLogin {
     }
 }
 
-impl PeerAuthenticator for PeerLogin {
+impl PeerAuthenticator for SaslPeerAuthenticator {
     fn accept(&self) -> Box<dyn Exchange> {
         self.current().mechanism.begin(nonce())
     }

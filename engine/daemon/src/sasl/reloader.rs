@@ -1,6 +1,6 @@
 //! Reloads the SASL credentials of a running server.
 
-use super::{PeerLogin, open_mechanism};
+use super::{SaslPeerAuthenticator, open_mechanism};
 use ringkeeper_config::{Config, Logins, PeerSasl};
 use ringkeeper_core::sasl::Sasl;
 use std::sync::Arc;
@@ -13,11 +13,15 @@ const LOG_TARGET: &str = "ringkeeper::sasl";
 pub(crate) struct SaslReloader {
     /// The configured credentials, to detect a change, and what was built from them.
     clients: Option<(Logins, Arc<Sasl>)>,
-    servers: Option<(PeerSasl, Arc<PeerLogin>)>,
+    servers: Option<(PeerSasl, Arc<SaslPeerAuthenticator>)>,
 }
 
 impl SaslReloader {
-    pub(crate) fn new(config: &Config, clients: Option<Arc<Sasl>>, servers: Option<Arc<PeerLogin>>) -> SaslReloader {
+    pub(crate) fn new(
+        config: &Config,
+        clients: Option<Arc<Sasl>>,
+        servers: Option<Arc<SaslPeerAuthenticator>>,
+    ) -> SaslReloader {
         let peer_sasl = config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.clone());
         SaslReloader {
             clients: config.access.sasl.as_ref().map(|sasl| sasl.logins.clone()).zip(clients),
@@ -30,7 +34,7 @@ impl SaslReloader {
             && let Some(sasl) = config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref())
             && (&sasl.servers, &sasl.own) != (&running.servers, &running.own)
         {
-            authenticator.renew(sasl)?;
+            authenticator.reload(sasl)?;
             *running = sasl.clone();
             tracing::info!(target: LOG_TARGET, "reloaded the server-to-server SASL credentials from the JAAS file");
         }

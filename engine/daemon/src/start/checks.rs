@@ -1,6 +1,6 @@
 //! Checks whether a server could start on this machine, without starting it.
 
-use super::listeners::map_quorum_ports;
+use super::listeners::resolve_and_bind_quorum_ports;
 use crate::error::ServerFailed;
 use crate::executor;
 use ringkeeper_config::Config;
@@ -27,7 +27,10 @@ pub fn check_addresses(config: &Config) -> Result<(), ServerFailed> {
             |source| ServerFailed::Listen { setting: setting(), audience, address: address.to_string(), source };
         check_any_local(all).map_err(failed)?;
     }
-    config.ensemble.iter().try_for_each(|ensemble| map_quorum_ports(config, ensemble, check_any_local).map(drop))
+    config
+        .ensemble
+        .iter()
+        .try_for_each(|ensemble| resolve_and_bind_quorum_ports(config, ensemble, check_any_local).map(drop))
 }
 
 /// Checks that this machine has the configured runtime and log driver.

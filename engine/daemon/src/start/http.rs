@@ -61,11 +61,16 @@ pub(super) fn serve_http(
         admin::serve(listener, site, Arc::clone(&context), tls).map_err(failed)?;
         match site {
             Site::Admin => {
-                tracing::info!(target: LOG_TARGET, port, commands = settings.command_url, speaks = protocols, "admin server listening")
+                let commands = &settings.command_url;
+                tracing::info!(target: LOG_TARGET, port, commands, speaks = protocols, "admin server listening")
             }
             Site::Metrics => tracing::info!(target: LOG_TARGET, port, speaks = protocols, "metrics listening"),
             Site::Ruok => {
-                tracing::info!(target: LOG_TARGET, port, "the admin server offers only ruok, because admin.enableServer is not set")
+                tracing::info!(
+                    target: LOG_TARGET,
+                    port,
+                    "the admin server offers only ruok, because admin.enableServer is not set"
+                )
             }
         }
         if site != Site::Metrics {

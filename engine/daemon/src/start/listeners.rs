@@ -46,7 +46,8 @@ impl Ports {
     }
 }
 
-/// Opens the sockets for clients. During a takeover, a port that ZooKeeper uses on this machine stays closed for now.
+/// Opens the sockets for clients. During a takeover, a port that ZooKeeper uses on this machine stays closed for now,
+/// and is added to `shared`.
 pub(super) fn bind_client_ports(config: &Config, shared: &SharedPorts) -> Result<Vec<(Listening, Port)>, ServerFailed> {
     let clients = &config.clients;
     let takes_over = !config.takeover.is_empty();
@@ -65,7 +66,11 @@ pub(super) fn bind_client_ports(config: &Config, shared: &SharedPorts) -> Result
         let port =
             Port { address: address.clone(), is_secure: protocol == ListenerProtocol::Tls, is_open: bound.is_some() };
         if !port.is_open {
-            tracing::info!(target: LOG_TARGET, wanted = address.port, "ZooKeeper uses the client port: it will be opened at the takeover");
+            tracing::info!(
+                target: LOG_TARGET,
+                wanted = address.port,
+                "ZooKeeper uses the client port: it will be opened at the takeover"
+            );
             shared.share([address.port]);
         }
         let socket = match bound {
@@ -114,11 +119,11 @@ pub(super) fn client_port_options(config: &Config) -> ListenOptions {
 
 /// Opens the sockets for the other servers.
 pub(super) fn bind_quorum_ports(config: &Config, ensemble: &Ensemble) -> Result<Vec<TcpListener>, ServerFailed> {
-    map_quorum_ports(config, ensemble, |addresses| listen_on_first(addresses, ListenOptions::default()))
+    resolve_and_bind_quorum_ports(config, ensemble, |addresses| listen_on_first(addresses, ListenOptions::default()))
 }
 
 /// Calls `bind` with the addresses of each quorum port in this server's `server.N` entry, which an error names.
-pub(super) fn map_quorum_ports<T>(
+pub(super) fn resolve_and_bind_quorum_ports<T>(
     config: &Config,
     ensemble: &Ensemble,
     bind: impl Fn(Vec<SocketAddr>) -> io::Result<T>,

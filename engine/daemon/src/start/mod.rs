@@ -19,7 +19,7 @@ use crate::monitoring::Monitor;
 use crate::read_policy::ReadPolicy;
 use crate::reload::{Current, Live, Operator, Reload, connection_limits};
 use crate::reports::Reports;
-use crate::sasl::{self, PeerLogin, SaslReloader};
+use crate::sasl::{self, SaslPeerAuthenticator, SaslReloader};
 use crate::storage::StorageSettings;
 use crate::takeover::Takeover;
 use crate::takeover::ports::SharedPorts;
@@ -166,9 +166,9 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     result.inspect(|()| lock_file.finish())
 }
 
-/// Returns a function that wraps the error of the startup step `what`.
-fn failed(what: &'static str) -> impl Fn(io::Error) -> ServerFailed {
-    move |source| ServerFailed::Start { what, source }
+/// Returns a function that wraps the error of the startup step with this name.
+fn failed(step: &'static str) -> impl Fn(io::Error) -> ServerFailed {
+    move |source| ServerFailed::Start { what: step, source }
 }
 
 struct SaslSetup {
@@ -183,9 +183,9 @@ fn open_sasl(config: &Config) -> Result<SaslSetup, ServerFailed> {
         warn!("{warning}");
     }
     let peer_sasl = config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref());
-    let peer_authenticator = peer_sasl.map(PeerLogin::new).transpose()?;
-    let link_sasl = |(sasl, login): (&PeerSasl, &Arc<PeerLogin>)| LinkSasl {
-        login: Arc::clone(login) as Arc<dyn PeerAuthenticator>,
+    let peer_authenticator = peer_sasl.map(SaslPeerAuthenticator::new).transpose()?;
+    let link_sasl = |(sasl, login): (&PeerSasl, &Arc<SaslPeerAuthenticator>)| LinkSasl {
+        authenticator: Arc::clone(login) as Arc<dyn PeerAuthenticator>,
         dial: sasl.dial,
         required: sasl.required,
     };

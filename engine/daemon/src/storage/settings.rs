@@ -62,7 +62,7 @@ impl StorageSettings {
     /// Returns advice for an operator whose data is corrupt.
     pub(crate) fn advice(&self) -> &'static str {
         match self.storage_dirs.on_corruption {
-            OnCorruption::Alone => {
+            OnCorruption::Standalone => {
                 "this server is standalone, so no other server has the lost data: keep its directories, and restore \
                  a backup into new ones; `ringkeeper restore DATA_DIR NEW_DIR` recovers their last intact state. If \
                  they were copied from a running server, use `ringkeeper backup` instead: a slow copy can miss every \

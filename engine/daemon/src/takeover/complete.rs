@@ -3,7 +3,7 @@
 
 use super::continuation::Continuation;
 use super::encoding::encode_batch;
-use super::members::{OldMembers, is_same};
+use super::members::{OldMembers, resolve_and_compare};
 use super::{Shared, Takeover, receipt_files};
 use crate::executor::Executors;
 use ringkeeper_config::Origin;
@@ -40,7 +40,8 @@ impl Takeover {
         let members =
             self.shared.lock().record.as_ref().map(|record| OldMembers::parse(&record.membership)).unwrap_or_default();
         let observers = || members.servers.values().filter(|member| !member.votes).flat_map(|member| &member.addresses);
-        let may_vote = |origin: &&Origin| !observers().any(|observer| is_same(observer, origin) == Some(true));
+        let may_vote =
+            |origin: &&Origin| !observers().any(|observer| resolve_and_compare(observer, origin) == Some(true));
         self.old.probe_running().into_iter().filter(may_vote).map(ToString::to_string).collect()
     }
 
@@ -49,6 +50,7 @@ impl Takeover {
     fn confirm_stopped_or_discard_receipts(&self) -> bool {
         let mut shared = self.shared.lock();
         let is_decided = shared.votes().decided.is_some();
+        // A decided takeover cannot be undone, so one successful probe is then enough.
         if shared.probed_at.is_some_and(|probed_at| is_decided || probed_at.elapsed() < PROBE_INTERVAL) {
             return true;
         }
@@ -73,12 +75,13 @@ impl Takeover {
     }
 }
 
-/// Does the first that is still due: submits the missing transactions, reports readiness, or takes over.
+/// Takes the first outstanding step: submits the missing transactions, reports readiness, or takes over.
 fn advance_fenced(shared: &mut Shared, executors: &Executors) {
+    // Each step depends on the result of the last, so the replica must have applied all inputs.
     if shared.is_completing || !shared.inputs.is_empty() || !shared.unapplied.is_empty() {
         return;
     }
-    let last = shared.last();
+    let last = shared.last_zxid();
     let votes = shared.votes();
     let Ok(Continuation { missing, digest, fences, completion }) = shared.receipts.continuation(last, &votes) else {
         // `Takeover::status` reports the reason to the operator.

@@ -95,6 +95,7 @@ impl Receipts {
     fn complete_set(&self, votes: &Acceptor) -> Result<Vec<&Receipt>, Incomplete> {
         let voters = self.voters(votes);
         let mut lost: BTreeSet<i64> = self.active(votes).flat_map(|receipt| receipt.without.clone()).collect();
+        // A voter can be skipped only if the rest intersects every quorum. With weights, counting does not prove that.
         if lost.len() * 2 >= voters.len() || self.members.is_weighted {
             lost.clear();
         }

@@ -1,5 +1,6 @@
 //! Fences a ZooKeeper server: changes its epoch files so that it can neither start nor, if it is still running, follow
-//! or lead. Its data is not modified.
+//! or lead. Its data is not modified. [`OldServer`] also checks that the server has stopped, and reads the state that
+//! goes into its receipt.
 //!
 //! ```text
 //! version-2/currentEpoch.before-takeover   copy of currentEpoch

@@ -126,26 +126,27 @@ impl Takeover {
         let (leader, stream, socket) = self.old.connect_to_leader()?;
         info!(%leader, after = %last, "replicating from the ZooKeeper ensemble");
         self.shared.lock().source.leader = Some((leader.to_string(), socket));
-        let started = Instant::now();
+        let started_at = Instant::now();
         // Claiming zxid 0 makes the leader send a snapshot.
-        let known = if retry.has_diverged { 0 } else { last.wire() };
-        let joined = Learner::join(stream, self.old.observer_id, known).inspect_err(|error| {
+        let claimed_zxid = if retry.has_diverged { 0 } else { last.wire() };
+        let joined = Learner::join(stream, self.old.observer_id, claimed_zxid).inspect_err(|error| {
             // After an undo, the copy may have transactions of the fenced logs that were never committed.
             retry.has_diverged |= matches!(error, Error::Diverged { .. });
             retry.wasted_snapshot =
-                matches!(error, Error::Data(_) | Error::Protocol(_)) || started.elapsed() > COSTLY_JOIN_TIME;
+                matches!(error, Error::Data(_) | Error::Protocol(_)) || started_at.elapsed() > COSTLY_JOIN_TIME;
         });
         let Joined { mut learner, start, epoch, membership } = joined.with_context(|| format!("following {leader}"))?;
+        // This stays set if one of the next steps fails.
         retry.wasted_snapshot = true;
         OldMembers::parse(membership.as_deref().unwrap_or_default()).check_ids()?;
         let mut last = match start {
-            Start::State(state) => self.submit_snapshot(executors, *state, last)?,
+            Start::Snapshot(state) => self.submit_snapshot(executors, *state, last)?,
             Start::Transactions(entries) => self.submit_transactions(executors, &entries, last)?,
         };
         retry.wasted_snapshot = false;
         retry.has_diverged = false;
         info!(%leader, epoch, at = %last, "caught up with the ZooKeeper leader; following it");
-        self.store_members(membership.unwrap_or_default())?;
+        self.store_members_and_share_ports(membership.unwrap_or_default())?;
         {
             let mut shared = self.shared.lock();
             shared.ready = None;
@@ -160,7 +161,7 @@ impl Takeover {
             }
         }
         loop {
-            match learner.event().with_context(|| format!("following {leader}"))? {
+            match learner.next_event().with_context(|| format!("following {leader}"))? {
                 LeaderEvent::Transactions(entries) => last = self.submit_transactions(executors, &entries, last)?,
                 LeaderEvent::Membership(entry) => {
                     self.submit_transactions(executors, &[entry], last)?;
@@ -172,9 +173,9 @@ impl Takeover {
     }
 
     /// Stores the members that the leader has sent, and leaves the client ports of those on this machine to them.
-    fn store_members(&self, membership: String) -> anyhow::Result<()> {
+    fn store_members_and_share_ports(&self, membership: String) -> anyhow::Result<()> {
         let members = OldMembers::parse(&membership);
-        self.ports.share(members.local_client_ports());
+        self.ports.share(members.resolve_local_client_ports());
         let mut shared = self.shared.lock();
         shared.receipts.set_members(members);
         let record = shared.record.clone().expect("a copy has a record");
@@ -187,7 +188,7 @@ impl Takeover {
         marks.drain(..marks.len().saturating_sub(MAX_MARKS));
     }
 
-    /// Gives transactions to the replica. Returns the last one.
+    /// Submits transactions to the replica. Returns the last one.
     fn submit_transactions(&self, executors: &Executors, entries: &[Entry], last: Zxid) -> anyhow::Result<Zxid> {
         let Some((step, digests)) = encode_batch(entries, last, &self.shared.lock().initial_sessions)? else {
             return Ok(last);
@@ -201,9 +202,9 @@ impl Takeover {
         Ok(last)
     }
 
-    /// Gives a snapshot to the replica. Returns its last transaction.
+    /// Verifies a snapshot, stores the hash of its lost ACLs, and submits it to the replica. Returns its last zxid.
     fn submit_snapshot(&self, executors: &Executors, mut state: DataTree, copied: Zxid) -> anyhow::Result<Zxid> {
-        let sent = state.digest().value;
+        let leader_digest = state.digest().value;
         anyhow::ensure!(
             state.last_zxid() >= copied.wire(),
             "the ZooKeeper leader is at 0x{:x}, but this copy is at {copied}, so ZooKeeper may have lost writes: move \
@@ -218,7 +219,7 @@ impl Takeover {
         let last = tree.last_zxid();
         let nodes = tree.node_count();
         let digest = tree.zookeeper_digest();
-        anyhow::ensure!(digest == sent, "the copy differs from what the leader has sent: please report this");
+        anyhow::ensure!(digest == leader_digest, "the copy differs from what the leader has sent: please report this");
         info!(%last, nodes, "received a snapshot from the ZooKeeper ensemble");
         let mut shared = self.shared.lock();
         let record = shared.record.clone().expect("a copy has a record");

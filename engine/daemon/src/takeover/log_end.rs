@@ -49,7 +49,7 @@ impl LogEnd {
         let marks: BTreeMap<i64, Mark> = marks.iter().map(|mark| (mark.zxid(), *mark)).collect();
         for (zxid, name) in &logs[first..] {
             let file = BufReader::with_capacity(READ_BUFFER_BYTES, dirs.open(name)?);
-            let mut reader = LogReader::open(name, file)?.behind_snapshot(*zxid, from);
+            let mut reader = LogReader::open(name, file)?.tolerating_covered_corruption(*zxid, from);
             while let Some(entry) = reader.next_entry()? {
                 let zxid = entry.header.zxid;
                 if let Some(mark) = marks.get(&zxid) {

@@ -1,5 +1,6 @@
 //! Members of a ZooKeeper ensemble, from a configuration file or as its servers send them. The entries are not
-//! validated by Ringkeeper's rules, because ZooKeeper has already accepted them.
+//! validated by Ringkeeper's rules, because ZooKeeper has already accepted them. Their addresses are compared by
+//! resolving the host names.
 
 use ringkeeper_config::Origin;
 use ringkeeper_config::origin::origin;
@@ -58,26 +59,27 @@ impl OldMembers {
         self.servers.iter().filter(|(_, member)| member.votes).map(|(id, _)| *id).collect()
     }
 
-    /// Returns the client ports of the servers on this machine.
-    pub(crate) fn local_client_ports(&self) -> BTreeSet<u16> {
+    /// Returns the client ports of the servers on this machine. Blocks on DNS lookups.
+    pub(crate) fn resolve_local_client_ports(&self) -> BTreeSet<u16> {
         // Binding succeeds only for an address of this machine.
         let is_local = |address: &Origin| resolve(&address.host).into_iter().any(|ip| UdpSocket::bind((ip, 0)).is_ok());
         let with_port = self.servers.values().filter_map(|member| Some((member.client_port?, member)));
         with_port.filter(|(_, member)| member.addresses.iter().any(is_local)).map(|(port, _)| port).collect()
     }
 
-    /// Returns a server that both lists have, at addresses that are known to differ.
-    pub fn conflict_with(&self, other: &OldMembers) -> Option<i64> {
+    /// Returns a server that both lists have, at addresses that are known to differ. May block on DNS lookups.
+    pub fn resolve_and_find_conflict(&self, other: &OldMembers) -> Option<i64> {
         let differs = |id: &i64| {
             let (ours, theirs) = (&self.servers[id].addresses, &other.servers[id].addresses);
-            !ours.iter().any(|ours| theirs.iter().any(|theirs| is_same(ours, theirs) != Some(false)))
+            !ours.iter().any(|ours| theirs.iter().any(|theirs| resolve_and_compare(ours, theirs) != Some(false)))
         };
         self.servers.keys().copied().filter(|id| other.servers.contains_key(id)).find(differs)
     }
 }
 
 /// Returns whether two addresses are those of one server; `None` if a wildcard or an unknown name leaves that open.
-pub fn is_same(one: &Origin, other: &Origin) -> Option<bool> {
+/// May block on DNS lookups.
+pub fn resolve_and_compare(one: &Origin, other: &Origin) -> Option<bool> {
     if one.election != other.election {
         return Some(false);
     }
@@ -120,7 +122,7 @@ mod tests {
     #[test]
     fn only_addresses_that_are_known_to_differ_conflict() {
         let copied = OldMembers::parse("server.1=192.0.2.1:2888:3888\nserver.2=0.0.0.0:2888:3888");
-        let conflict = |text| OldMembers::parse(text).conflict_with(&copied);
+        let conflict = |text| OldMembers::parse(text).resolve_and_find_conflict(&copied);
         assert_eq!(conflict("server.1=0.0.0.0:2888:3888\nserver.2=192.0.2.2:2888:3888"), None);
         assert_eq!(conflict("server.1=192.0.2.9:2888:3888"), Some(1));
         assert_eq!(conflict("server.2=192.0.2.2:2889:3889"), Some(2));

@@ -77,7 +77,7 @@ pub(crate) struct Takeover {
     ports: Arc<SharedPorts>,
     /// True once this server takes part in consensus. It is set while `shared` is locked, so `Relaxed` suffices.
     is_finished: AtomicBool,
-    /// True if it had data of its own at its start, and was never a copy.
+    /// True if the server started with data that does not come from ZooKeeper.
     is_unused: AtomicBool,
     shared: Mutex<Shared>,
     changed: Condvar,
@@ -92,12 +92,12 @@ struct Shared {
     /// The replica's last report, and ZooKeeper's digest of its tree.
     report: Option<CopyReport>,
     digest: Option<u64>,
-    /// Sessions that the copy began with. Servers through 3.5 show a session before its transaction, which may still
-    /// come.
+    /// Sessions in the copy's initial state. Up to ZooKeeper 3.5, a snapshot can contain a session whose
+    /// `createSession` transaction is sent later.
     initial_sessions: BTreeSet<i64>,
     /// The newest points of the copied history.
     marks: VecDeque<Mark>,
-    /// As on the disk; `None` unless this server is or was a copy.
+    /// As on the disk; `None` if this server has never replicated ZooKeeper.
     record: Option<Record>,
     receipts: Receipts,
     /// Time of the last check that has found no ZooKeeper server running, if no receipt has come since.
@@ -203,8 +203,8 @@ fn ensemble_fingerprint(config: &Config) -> String {
 }
 
 impl Shared {
-    /// Last transaction that the copy has.
-    fn last(&self) -> i64 {
+    /// Returns the last zxid of the copy; 0 before the replica's first report.
+    fn last_zxid(&self) -> i64 {
         self.report.map_or(0, |report| report.status.last.wire())
     }
 
@@ -249,6 +249,7 @@ impl ExternalSource for Takeover {
                 self.is_finished.store(true, Ordering::Relaxed);
                 shared.disconnect();
             }
+            // The replica could not store an input. Reconnecting resumes from the last one that it has.
             (Some(before), Some(now)) if before.status.rejected != now.status.rejected => {
                 shared.unapplied.clear();
                 shared.store_failure =

@@ -24,8 +24,9 @@ pub struct Receipt {
     pub accepted: i64,
     /// Last transaction in its log.
     pub last: i64,
-    /// Voters in its configuration, and the version of that.
+    /// Voters in its configuration.
     pub voters: BTreeSet<i64>,
+    /// Zxid of that configuration.
     pub version: i64,
     /// Voters that are permanently lost, and cannot be fenced.
     pub without: BTreeSet<i64>,

@@ -40,7 +40,7 @@ impl Takeover {
         TakeoverMetrics {
             stage: self.stage(&shared, ensemble),
             is_following: shared.source.following_since.is_some() && shared.store_failure.is_none(),
-            lag: if shared.report.is_some() { lag(shared.last(), shared.source.proposed) } else { 0 },
+            lag: if shared.report.is_some() { lag(shared.last_zxid(), shared.source.proposed) } else { 0 },
             differs: shared.report.is_some_and(|report| report.differs_since.is_some()),
             fenced: shared.receipts.active(&shared.votes()).count(),
         }
@@ -60,7 +60,7 @@ impl Takeover {
         }
         let zxid = |zxid: i64| format!("0x{zxid:x}");
         let source = &shared.source;
-        let last = shared.last();
+        let last = shared.last_zxid();
         let report = shared.report;
         let is_recent = shared.found_running_at.is_some_and(|found| found.elapsed() < DISCARD_NOTICE_PERIOD);
         let blocker = if is_recent || shared.is_fenced() { shared.blocker.clone() } else { None };

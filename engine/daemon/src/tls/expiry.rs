@@ -42,8 +42,8 @@ impl Expiry {
     pub(super) fn all(tls: &Tls, path: &OwnPath, revocations: Option<&Revocations>, now: WallMs) -> Vec<Expiry> {
         let (peer_kind, is_for_servers) = (tls.peer_kind, tls.peer_kind == PeerKind::Servers);
         let certificates =
-            path.certificates.iter().filter_map(|der| certificate_info(der)).enumerate().map(|(at, info)| Expiry {
-                kind: if at == 0 { Kind::Leaf } else { Kind::Intermediate },
+            path.certificates.iter().filter_map(|der| certificate_info(der)).enumerate().map(|(index, info)| Expiry {
+                kind: if index == 0 { Kind::Leaf } else { Kind::Intermediate },
                 name: info.subject,
                 peer_kind,
                 setting: tls.key_store.setting.clone(),
@@ -85,7 +85,7 @@ impl Expiry {
     /// Describes it in one line. It has no file names, because `srvr` needs no authentication.
     fn describe(&self, now: WallMs) -> String {
         let (name, peers) = (self.name.replace(char::is_control, " "), self.peer_kind.name());
-        let what = match self.kind {
+        let kind_name = match self.kind {
             Kind::Leaf => "certificate",
             Kind::Intermediate => "intermediate CA certificate",
             Kind::Crl => "CRL",
@@ -97,7 +97,7 @@ impl Expiry {
             (_, false) => ": renew it".to_owned(),
         };
         let verb = if self.has_expired(now) { "expired" } else { "expires" };
-        format!("the {what} ({name}) for TLS with {peers} {verb} on {} UTC{advice}", date::minute(self.expires_at))
+        format!("the {kind_name} ({name}) for TLS with {peers} {verb} on {} UTC{advice}", date::minute(self.expires_at))
     }
 
     /// Describes it for the log and for checks of the configuration.

@@ -69,7 +69,7 @@ impl fmt::Display for ServedCertificate {
 pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
     let mut warnings = Vec::new();
     let provider = Arc::new(provider(tls, &mut warnings)?);
-    let certified = StoreReader(&tls.key_store).certified(&provider)?;
+    let certified = StoreReader(&tls.key_store).load_certified_key(&provider)?;
     let info =
         certificate_info(&certified.cert[0]).expect("the certificate was parsed when it was matched with its key");
     let mut rejected_until = info.not_before;

@@ -44,7 +44,8 @@ impl TlsReloader {
         let (clients, peers) = (load_port(config.tls.as_ref())?, load_port(config.peer_tls())?);
         let metrics = load_port(config.admin.secure_metrics.as_ref().map(|(_, tls)| tls))?;
         let admin = load_port(config.admin.tls.as_ref())?;
-        let dials_with_tls = config.ensemble.as_ref().and_then(|it| it.tls.as_ref()).is_some_and(|tls| tls.dial);
+        let dials_with_tls =
+            config.ensemble.as_ref().and_then(|ensemble| ensemble.tls.as_ref()).is_some_and(|tls| tls.dial);
         Ok(TlsReloader { clients, peers, admin, metrics, dials_with_tls, reminders: Reminders::default() })
     }
 
@@ -65,7 +66,7 @@ impl TlsReloader {
     }
 
     /// Returns the expiries of the active certificates and CRLs, and logs the warnings that are due.
-    pub(crate) fn check_expiries(&mut self, now: WallMs) -> Expiries {
+    pub(crate) fn collect_and_log_expiries(&mut self, now: WallMs) -> Expiries {
         let active = [&self.clients, &self.peers, &self.admin, &self.metrics].into_iter().flatten();
         let mut all: Vec<Expiry> = active.flat_map(|active| active.expiries(now)).collect();
         all.iter_mut().for_each(|expiry| expiry.blocks_rejoin &= self.dials_with_tls);
@@ -112,8 +113,8 @@ impl TlsReloader {
     }
 
     /// Reloads files that have changed, and fetches revocation data that is due. Must be called regularly.
-    pub(crate) fn poll(&mut self, at: Instant) {
+    pub(crate) fn poll(&mut self, now: Instant) {
         let all = [&mut self.clients, &mut self.peers, &mut self.admin, &mut self.metrics].into_iter().flatten();
-        all.for_each(|active| active.poll(at));
+        all.for_each(|active| active.poll(now));
     }
 }

@@ -102,14 +102,14 @@ impl ReloadableTls {
 
     /// Fetches revocation data that is due, and reloads changed files if the configuration allows it. They must have
     /// been stable since the last check, because a renewal may write several files one after the other.
-    pub(super) fn poll(&mut self, at: Instant) {
+    pub(super) fn poll(&mut self, now: Instant) {
         if let Some(revocations) = &self.revocations {
-            self.fetcher.poll(revocations, at);
+            self.fetcher.poll(revocations, now);
         }
-        if !self.config.follow_files || self.polled_at.is_some_and(|polled_at| at - polled_at < POLL_INTERVAL) {
+        if !self.config.follow_files || self.polled_at.is_some_and(|polled_at| now - polled_at < POLL_INTERVAL) {
             return;
         }
-        self.polled_at = Some(at);
+        self.polled_at = Some(now);
         let stamps = read_stamps(&self.config);
         let is_stable = stamps == self.polled_stamps;
         self.polled_stamps.clone_from(&stamps);

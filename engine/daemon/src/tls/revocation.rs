@@ -43,7 +43,7 @@ impl RevocationFetcher {
         let work = move || {
             send_requests(ocsp_requests, &revocations, &schedule, now);
             for url in urls {
-                let result = download(&url, &revocations);
+                let result = download_and_store(&url, &revocations);
                 match &result {
                     Ok(_) => info!(place = url, "loaded a certificate revocation list (CRL)"),
                     Err(reason) => error!(
@@ -103,7 +103,7 @@ fn post(ocsp_request: &OcspRequest) -> Result<Vec<u8>, ureq::Error> {
 
 /// Downloads the lists at this URL, and stores those that can be verified. Succeeds if one of them is current, and
 /// returns its remaining validity.
-fn download(url: &str, revocations: &Revocations) -> Result<Duration, String> {
+fn download_and_store(url: &str, revocations: &Revocations) -> Result<Duration, String> {
     let mut response = agent().get(url).call().map_err(|error| error.to_string())?;
     let bytes =
         response.body_mut().with_config().limit(MAX_CRL_BYTES).read_to_vec().map_err(|error| error.to_string())?;

@@ -417,10 +417,10 @@ fn certificate_reload_is_all_or_nothing() {
     bench.file("quorum.pem", "nonsense");
     let wrong = reloader.reload(&config).unwrap_err().to_string();
     assert!(wrong.contains("ssl.quorum.keyStore.location") && wrong.contains("neither PEM nor"), "{wrong}");
-    assert_eq!(year(reloader.check_expiries(NOW).first_certificate_expiry()), 2040);
+    assert_eq!(year(reloader.collect_and_log_expiries(NOW).first_certificate_expiry()), 2040);
     certify(&bench, 2050);
     reloader.reload(&config).unwrap();
-    assert_eq!(year(reloader.check_expiries(NOW).first_certificate_expiry()), 2050);
+    assert_eq!(year(reloader.collect_and_log_expiries(NOW).first_certificate_expiry()), 2050);
 }
 
 #[test]

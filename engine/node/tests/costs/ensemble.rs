@@ -130,7 +130,7 @@ impl Server {
         let clients = |index| EventLoop::Clients(ClientLoop::new(&replica, index, FrontendConfig::default()));
         let mut executors: Vec<EventLoop> = (0..client_loops).map(clients).collect();
         let first = match client_loops {
-            0 => EventLoop::Whole(replica, Frontend::new(FrontendConfig::default())),
+            0 => EventLoop::Combined(replica, Frontend::new(FrontendConfig::default())),
             _ => EventLoop::Replica(replica),
         };
         executors.insert(REPLICA, first);
@@ -220,7 +220,7 @@ impl Server {
             self.counts.log_writes += u64::from(matches!(next, Waiting::Write { written: false, .. }));
             assert!(self.device.step(0), "the disk works");
         }
-        if self.device.has_rung() {
+        if self.device.take_wakeup() {
             self.wake(REPLICA);
         }
     }

@@ -51,8 +51,8 @@ impl Contents {
             let name = file.name();
             if !file_info.is_complete || self.inventory.corrupt.contains(&name) {
                 self.inventory.exclude(*file);
-                let what = if file_info.is_complete { "has failed a verification" } else { "is truncated" };
-                self.damaged.push(format!("{name} {what}"));
+                let problem = if file_info.is_complete { "has failed a verification" } else { "is truncated" };
+                self.damaged.push(format!("{name} {problem}"));
             }
         }
         self

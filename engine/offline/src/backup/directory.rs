@@ -73,8 +73,8 @@ impl BackupDir {
         Ok(BackupDir { path: path.to_owned(), ensemble, identity, is_new: false, reserve: Reserve::default() })
     }
 
-    /// Opens or begins a backup, and locks it against other writers.
-    pub(super) fn lock(path: &Path) -> anyhow::Result<BackupDir> {
+    /// Opens or creates a backup, and locks it against other writers.
+    pub(super) fn open_for_writing(path: &Path) -> anyhow::Result<BackupDir> {
         let file = path.join(IDENTITY_FILE);
         let is_new = !path.exists();
         if !file.exists() {
@@ -192,7 +192,7 @@ impl BackupDir {
     }
 
     /// Verifies every checksum of a file and a snapshot's digest, and records the result for later runs.
-    pub(super) fn check_content(&self, file: DataFile, progress: &mut dyn FnMut()) -> anyhow::Result<()> {
+    pub(super) fn verify_and_mark(&self, file: DataFile, progress: &mut dyn FnMut()) -> anyhow::Result<()> {
         let name = file.name();
         let checked = self.check_length(file).and_then(|_| match file {
             DataFile::Snapshot(_) => verify_snapshot(&*ViewDisk::new(&self.path), &name),
@@ -274,7 +274,7 @@ mod tests {
     use crate::backup::fixtures::{begin, frames_file};
 
     fn lock_error(dir: &Path) -> Option<String> {
-        BackupDir::lock(dir).err().map(|error| format!("{error:#}"))
+        BackupDir::open_for_writing(dir).err().map(|error| format!("{error:#}"))
     }
 
     #[test]

@@ -7,7 +7,7 @@ use ringkeeper_core::ids::{SessionId, Tag, WallMs, Zxid};
 use std::path::Path;
 
 pub(super) fn begin(dir: &Path, ensemble: u64) -> BackupDir {
-    let mut backup = BackupDir::lock(dir).unwrap();
+    let mut backup = BackupDir::open_for_writing(dir).unwrap();
     backup.set_ensemble(ensemble).unwrap();
     backup
 }

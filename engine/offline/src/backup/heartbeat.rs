@@ -1,5 +1,6 @@
 //! The status that a running server writes into its lock file, so that a backup of its directory can tell whether the
-//! server is current. The file is not part of the stored state: it is never synced, and no start reads it.
+//! server is current, or how it has stopped. The file is not part of the stored state: it is never synced, and no start
+//! reads it.
 
 use super::Checkpoint;
 use ringkeeper_core::ids::Zxid;
@@ -59,7 +60,7 @@ impl Heartbeat {
     /// As [`Heartbeat::read`], for a running server. It is an error if that has stopped writing heartbeats.
     ///
     /// A heartbeat may look old only because of clock skew, as on a shared volume, so this waits for the next one.
-    pub(crate) fn read_current(data_dir: &Path) -> io::Result<Option<Heartbeat>> {
+    pub(crate) fn wait_for_current(data_dir: &Path) -> io::Result<Option<Heartbeat>> {
         let first = Heartbeat::read(data_dir)?;
         let started_at = Instant::now();
         let mut newest = first;

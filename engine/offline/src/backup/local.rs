@@ -1,5 +1,5 @@
-//! Reads a server's directories for a backup. Snapshots never change and the log only grows, so the server may be
-//! running.
+//! Reads a server's directories, for a local backup or to export its log for a remote one. Snapshots never change and
+//! the log only grows, so the server may be running.
 
 use super::frames_file::{FramesHeader, FramesWriter};
 use super::heartbeat::{Heartbeat, Shutdown};
@@ -70,7 +70,7 @@ impl LocalSource<'_> {
         }
     }
 
-    /// Checks that a stopped server still has the end of its log. Other corruption shows when the log is read.
+    /// Checks that a stopped server still has the end of its log. Other corruption is detected when the log is read.
     fn stopped_state(&self) -> ServerState {
         // Errors are ignored here, because the backup reads the files next, and reports those that affect it.
         let open = |dirs| Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default()).ok();
@@ -82,6 +82,7 @@ impl LocalSource<'_> {
 }
 
 impl Source for LocalSource<'_> {
+    /// Blocks while a running server is not serving, until [`SERVING_TIMEOUT`] has passed.
     fn state(&mut self) -> anyhow::Result<ServerState> {
         let is_member = with_log(self.from, |recovery| Ok(recovery.epochs().shared))?;
         let started_at = Instant::now();
@@ -89,7 +90,7 @@ impl Source for LocalSource<'_> {
             if !self.from.in_use() {
                 return Ok(if is_member { self.stopped_member_state() } else { self.stopped_state() });
             }
-            let reason = match Heartbeat::read_current(&self.from.data) {
+            let reason = match Heartbeat::wait_for_current(&self.from.data) {
                 Ok(None) => return Ok(ServerState::Serving(None)),
                 Ok(Some(heartbeat)) if heartbeat.serving => {
                     return Ok(ServerState::Serving(Some(heartbeat.applied)));
@@ -157,7 +158,7 @@ impl Source for LocalSource<'_> {
     }
 }
 
-/// Result of [`take_after`].
+/// Result of [`export_log_after`].
 pub struct LogExport {
     /// The server's ensemble ID, which may be known even if the export has failed.
     pub ensemble: Option<u64>,
@@ -167,7 +168,7 @@ pub struct LogExport {
 }
 
 /// Writes a file with the transactions after `after` into a directory, as many as half of its free space holds.
-pub fn take_after(from: &Directories, to: &Path, after: Zxid) -> LogExport {
+pub fn export_log_after(from: &Directories, to: &Path, after: Zxid) -> LogExport {
     let reserve = Reserve::minimum(from, to);
     let max_bytes = reserve.available() / 2;
     let (mut bytes, mut count) = (0, 0);
@@ -215,7 +216,8 @@ fn read_log(
     let mut ensemble = None;
     // What a serving server has applied is committed. An idle log records that only after an fsync, which may never
     // come. Without a readable heartbeat, only the commits that the files record count.
-    let heartbeat = if from.in_use() { Heartbeat::read_current(&from.data).ok().flatten() } else { None };
+    let heartbeat = if from.in_use() { Heartbeat::wait_for_current(&from.data).ok().flatten() } else { None };
+    // `Zxid::ZERO` means that no server is known to be serving.
     let applied = heartbeat.filter(|beat| beat.serving).map_or(Zxid::ZERO, |beat| beat.applied.zxid);
     // A repeated attempt continues after the transactions that `each` already has.
     let read = with_log(from, |recovery| {
@@ -225,7 +227,7 @@ fn read_log(
             // A killed server may have left transactions unsynced. They must not get lost once the backup has them.
             from.sync_log()?;
         }
-        // The log records a commit a little later than a snapshot can show it.
+        // A snapshot may include transactions whose commit the log has not recorded yet.
         let newest_snapshot = recovery.snapshots().last().map_or(Zxid::ZERO, |(_, zxid)| zxid);
         let mut is_stopped = false;
         *omitted = None;

@@ -25,7 +25,7 @@ pub use contents::Contents;
 pub use directory::{BackupDir, sync_directory};
 pub use frames_file::{FramesHeader, file_name, read_frames, read_head};
 pub use inventory::Chain;
-pub use local::{LocalSource, LogExport, take_after};
+pub use local::{LocalSource, LogExport, export_log_after};
 pub use restore::{BackupTooShort, Restored, Target, count_after, rebuild};
 pub use run::{BackupResult, StaleBackup, take};
 pub use snapshot_request::is_snapshot_requested;

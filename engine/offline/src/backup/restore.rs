@@ -1,4 +1,4 @@
-//! Rebuilds a state from a backup.
+//! Rebuilds a state from a backup, and counts the later transactions that restoring it would drop.
 
 use super::frames_file::read;
 use super::inventory::DataFile;

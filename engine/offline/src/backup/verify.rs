@@ -54,7 +54,7 @@ pub(super) fn is_io_error(error: &anyhow::Error) -> bool {
 }
 
 fn check_files(dir: &BackupDir, inventory: &Inventory, progress: &mut dyn FnMut()) -> anyhow::Result<()> {
-    let errors = inventory.files().filter_map(|file| dir.check_content(file, progress).err());
+    let errors = inventory.files().filter_map(|file| dir.verify_and_mark(file, progress).err());
     let mut problems: Vec<String> = errors.map(|error| format!("{error:#}")).collect();
     if let [first, .., last] | [first @ last] = &inventory.unreachable_spans()[..] {
         let (first, last, missing) = (first.name(), last.name(), first.prev);

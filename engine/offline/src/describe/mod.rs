@@ -38,7 +38,9 @@ pub fn moment(at: WallMs) -> String {
 fn data(bytes: Option<&[u8]>) -> Value {
     let Some(bytes) = bytes else { return Value::Null };
     match std::str::from_utf8(bytes) {
-        Ok(text) if !text.chars().any(|c| c.is_control() && c != '\n' && c != '\t') => text.into(),
+        Ok(text) if !text.chars().any(|character| character.is_control() && character != '\n' && character != '\t') => {
+            text.into()
+        }
         _ => format!("base64:{}", BASE64.encode(bytes)).into(),
     }
 }
@@ -55,7 +57,9 @@ fn acl<'a>(entries: impl Iterator<Item = (i32, &'a str, &'a str)>) -> Value {
 
 /// Formats a node's ACL; `None` is the open one.
 pub fn acl_of(entries: Option<&[Acl]>) -> Value {
-    entries.map_or("world:anyone:cdrwa".into(), |entries| acl(entries.iter().map(|e| (e.perms, &*e.scheme, &*e.id))))
+    entries.map_or("world:anyone:cdrwa".into(), |entries| {
+        acl(entries.iter().map(|entry| (entry.perms, &*entry.scheme, &*entry.id)))
+    })
 }
 
 /// Returns a node's kind in one word, with its session or time to live.

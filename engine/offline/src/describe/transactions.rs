@@ -42,7 +42,7 @@ fn body(frame: &Frame<'_>) -> Option<Value> {
         TxnType::SetData => archived_set_data(txn::read_set_data(body).ok()?),
         TxnType::SetAcl => {
             let txn = txn::read_set_acl(body).ok()?;
-            let entries = txn.acl.iter().map(|e| (e.perms.to_native(), &*e.scheme, &*e.id));
+            let entries = txn.acl.iter().map(|entry| (entry.perms.to_native(), &*entry.scheme, &*entry.id));
             set_acl(&txn.path, acl(entries), txn.aversion.to_native())
         }
         TxnType::Multi => {
@@ -79,7 +79,7 @@ fn body(frame: &Frame<'_>) -> Option<Value> {
 fn archived_create(txn: &v1::ArchivedCreate<'_>) -> Value {
     let list = match txn.acl.is_empty() {
         true => acl_of(None),
-        false => acl(txn.acl.iter().map(|e| (e.perms.to_native(), &*e.scheme, &*e.id))),
+        false => acl(txn.acl.iter().map(|entry| (entry.perms.to_native(), &*entry.scheme, &*entry.id))),
     };
     let value = txn.data.as_ref().map(|data| &**data);
     create(&txn.path, txn.owner.to_native(), txn.parent_cversion.to_native(), list, value)

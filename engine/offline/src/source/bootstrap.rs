@@ -58,7 +58,7 @@ fn write(directories: &Directories, tree: &mut Tree, epoch: Epoch, wall: WallMs)
     let unthrottled = SnapshotConfig { rate: 0, ..SnapshotConfig::default() };
     let mut recovery = Recovery::open(dirs, log_config, unthrottled)?;
     recovery.replay(&mut Ignore)?;
-    let mut log = pollster::block_on(Log::go_live(recovery, &log_disk, DriverKind::Thread, clock.now()))?;
+    let mut log = pollster::block_on(Log::repair_and_start(recovery, &log_disk, DriverKind::Thread, clock.now()))?;
     // Epoch 0 would tell a server that it has no history.
     let epoch = epoch.max(Epoch(1));
     let ensemble = new_identity();
@@ -71,7 +71,7 @@ fn write(directories: &Directories, tree: &mut Tree, epoch: Epoch, wall: WallMs)
     });
     poll_until(&mut log, clock, |_| false, |event| matches!(event, LogEvent::EpochsSaved(_)))?;
     install_snapshot(&mut log, tree, wall, clock)?;
-    let failed = |failure: ringkeeper_txnlog::error::LogFailed| OpenError::Refused(failure.to_string());
+    let failed = |failure: ringkeeper_txnlog::error::LogFailed| OpenError::Rejected(failure.to_string());
     pollster::block_on(log.close(|| clock.now())).map_err(failed)
 }
 
@@ -82,11 +82,11 @@ fn install_snapshot(log: &mut Log, tree: &mut Tree, wall: WallMs, clock: Clock) 
     log.begin_snapshot(head, Origin::Installed)?;
     let mut complete = false;
     let submit_work = |log: &mut Log| {
-        let more = !complete && log.snapshot_wants_more();
+        let more = !complete && log.poll_snapshot_ready();
         if more {
-            let mut bytes = log.snapshot_buffer();
+            let mut bytes = log.take_snapshot_buffer();
             complete = tree.snapshot_slice(NODES_PER_POLL, &mut bytes);
-            log.snapshot_chunk(Chunk::State(bytes), complete);
+            log.push_snapshot_chunk(Chunk::State(bytes), complete);
         }
         more
     };
@@ -106,9 +106,9 @@ fn poll_until(
         log.poll(clock.now(), &mut events);
         for event in events.drain(..) {
             match event {
-                LogEvent::SnapshotFailed { reason, .. } => return Err(OpenError::Refused(reason.to_string())),
-                LogEvent::Failed(failure) => return Err(OpenError::Refused(failure.to_string())),
-                LogEvent::Room(false) => return Err(OpenError::Refused("the disk is full".into())),
+                LogEvent::SnapshotFailed { reason, .. } => return Err(OpenError::Rejected(reason.to_string())),
+                LogEvent::Failed(failure) => return Err(OpenError::Rejected(failure.to_string())),
+                LogEvent::SpaceAvailable(false) => return Err(OpenError::Rejected("the disk is full".into())),
                 event if is_done(&event) => return Ok(()),
                 _ => {}
             }

@@ -1,4 +1,5 @@
 //! Recognizes and reads stored state: a server's directories or a single snapshot, of Ringkeeper or of ZooKeeper.
+//! [`bootstrap()`] does the reverse: it writes a state into new directories.
 
 mod access;
 mod bootstrap;

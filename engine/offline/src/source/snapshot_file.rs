@@ -43,7 +43,7 @@ pub fn check_snapshot(path: &Path) -> anyhow::Result<()> {
 /// As [`check_snapshot`]. A server with corrupt memory can write a file whose checksums are right.
 pub(crate) fn verify_snapshot(disk: &dyn Disk, name: &str) -> anyhow::Result<()> {
     match ringkeeper_node::verify_state(&SnapshotReader::open(disk, name)?) {
-        Err(OpenError::Refused(reason)) => anyhow::bail!("{name} cannot be loaded: {reason}"),
+        Err(OpenError::Rejected(reason)) => anyhow::bail!("{name} cannot be loaded: {reason}"),
         verified => Ok(verified?),
     }
 }
@@ -70,10 +70,10 @@ fn load(disk: &dyn Disk, name: &str, progress: &mut dyn FnMut()) -> Result<Tree,
         progress();
         loader.scan(chunk).and_then(|()| loader.fill(chunk)).map_err(|error| error.to_string())
     })?;
-    let tree = loader.finish_with_crc(crc).map_err(|error| OpenError::Refused(error.to_string()))?;
+    let tree = loader.finish_with_crc(crc).map_err(|error| OpenError::Rejected(error.to_string()))?;
     if (tree.last_zxid(), tree.digest()) != (reader.head().zxid, reader.head().digest) {
         let reason = "the zxid or digest in the snapshot header does not match its contents";
-        return Err(OpenError::Refused(reason.to_owned()));
+        return Err(OpenError::Rejected(reason.to_owned()));
     }
     Ok(tree)
 }

@@ -106,7 +106,7 @@ fn recover_state(mut recovery: Recovery, tail: UncommittedTail) -> Result<Stored
     if tail == UncommittedTail::Apply || uncommitted.is_none() {
         let mut applied = Applied::default();
         for frame in recovered.tail.iter().flat_map(|batch| batch.frames()) {
-            let apply_error = |e| OpenError::Refused(format!("transaction {}: {e}", frame.zxid()));
+            let apply_error = |e| OpenError::Rejected(format!("transaction {}: {e}", frame.zxid()));
             recovered.tree.apply(&frame, &mut applied).map_err(apply_error)?;
         }
     }

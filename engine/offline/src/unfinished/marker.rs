@@ -58,8 +58,9 @@ pub(super) fn read_marker(data: &Path) -> io::Result<Option<Marker>> {
     }
     // If there are other files, a blank record is a server's corrupt epoch record, not a marker.
     let is_blank = record.iter().all(|byte| *byte == 0);
-    let is_alone = is_blank && names(data)?.iter().all(|name| name == EPOCHS || IGNORED_NAMES.contains(&name.as_str()));
-    Ok(is_alone.then_some(Marker::Blank))
+    let is_blank_marker =
+        is_blank && names(data)?.iter().all(|name| name == EPOCHS || IGNORED_NAMES.contains(&name.as_str()));
+    Ok(is_blank_marker.then_some(Marker::Blank))
 }
 
 /// Writes the marker in place. No rename is needed, since even an empty record stops a server from starting.

@@ -54,7 +54,7 @@ fn leftovers(to: &Directories, dir: &Path, marker: Option<Marker>) -> anyhow::Re
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         names => names.with_context(|| format!("reading {}", dir.display()))?,
     };
-    names.retain(|name| !IGNORED_NAMES.contains(&name.as_str()) && !to.is_below(&dir.join(name)));
+    names.retain(|name| !IGNORED_NAMES.contains(&name.as_str()) && !to.has_dir_within(&dir.join(name)));
     let is_ours = match marker {
         Some(Marker::Written { id }) => dir == to.data || names.contains(&staging_name(id)),
         Some(Marker::Blank) => dir == to.data,

@@ -18,7 +18,7 @@ pub fn must_be_empty(target: &Directories) -> anyhow::Result<()> {
             names => names.with_context(|| format!("reading {}", dir.display()))?,
         };
         if let Some(name) =
-            names.iter().find(|name| !IGNORED_NAMES.contains(&name.as_str()) && !target.is_below(&dir.join(name)))
+            names.iter().find(|name| !IGNORED_NAMES.contains(&name.as_str()) && !target.has_dir_within(&dir.join(name)))
         {
             anyhow::bail!(
                 "{} is not empty (it contains {name}): existing files are never overwritten, move everything but myid \

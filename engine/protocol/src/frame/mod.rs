@@ -23,6 +23,9 @@
 //! ```
 //!
 //! Nothing in a frame depends on the server that stores it (no offsets, no segment generation).
+//!
+//! The module also defines the [`Fingerprint`] by which servers compare frames, and the [`FORMAT_LEVEL`] of stored
+//! data.
 
 mod batch;
 
@@ -271,20 +274,20 @@ pub fn range_within(whole: &[u8], part: &[u8]) -> Option<Range<usize>> {
 }
 
 #[inline]
-fn u16_at(b: &[u8], at: usize) -> u16 {
-    u16::from_le_bytes([b[at], b[at + 1]])
+fn u16_at(bytes: &[u8], offset: usize) -> u16 {
+    u16::from_le_bytes([bytes[offset], bytes[offset + 1]])
 }
 
 /// Reads a little-endian integer at this offset. Panics if the slice is too short.
 #[inline]
-pub fn u32_at(b: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes(*b[at..].first_chunk().expect("four bytes"))
+pub fn u32_at(bytes: &[u8], offset: usize) -> u32 {
+    u32::from_le_bytes(*bytes[offset..].first_chunk().expect("four bytes"))
 }
 
 /// Like [`u32_at`], for eight bytes.
 #[inline]
-pub fn u64_at(b: &[u8], at: usize) -> u64 {
-    u64::from_le_bytes(*b[at..].first_chunk().expect("eight bytes"))
+pub fn u64_at(bytes: &[u8], offset: usize) -> u64 {
+    u64::from_le_bytes(*bytes[offset..].first_chunk().expect("eight bytes"))
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ pub struct Epochs {
     pub ensemble: u64,
     /// Whether the server may vote, or must first be synchronised by a leader.
     pub standing: Standing,
-    /// Other servers vote in the ensemble: committed transactions may be on their disks alone.
+    /// Other servers vote in the ensemble: committed transactions may exist only on their disks.
     pub shared: bool,
     /// Voter sets that were active when the server took over the history of `current`. The next leader needs a
     /// majority of each, whatever its own configuration says.

@@ -17,8 +17,8 @@ pub fn append_payload(out: &mut Vec<u8>, write: impl FnOnce(&mut Writer<'_>)) {
     w.patch_i32(start, len);
 }
 
-/// Returns the first payload of received bytes, or `None` if it is not complete yet; it takes [`PREFIX_LEN`] bytes more
-/// than its own. The length is checked as soon as it has arrived.
+/// Returns the first payload of received bytes, or `None` if it is not complete yet; the caller must consume its length
+/// plus [`PREFIX_LEN`] bytes. The length is checked as soon as it has arrived.
 ///
 /// # Errors
 /// [`ReadError::BadLength`] if the payload's length is negative or above `max`: the connection is to be closed.

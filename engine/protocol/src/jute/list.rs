@@ -210,11 +210,11 @@ impl<'a> Item<'a> for AclItem<'a> {
     }
 }
 
-/// One identity of a connection, as `whoAmI` shows it.
+/// One identity of a connection, as `whoAmI` returns it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClientInfo<'a> {
     pub scheme: Cow<'a, str>,
-    /// User, or another text that the scheme shows, such as an address.
+    /// User, or another identifier of the scheme, such as an address.
     pub user: Cow<'a, str>,
 }
 

@@ -28,11 +28,11 @@ impl Reconfig<'_> {
         self.parse_argument(FINALIZE_PREFIX) == Some(FORMAT_LEVEL)
     }
 
-    /// Creates the request to transfer the leadership to `server`. It applies only in the epoch of `seen`, because it
-    /// is resubmitted to the next leader, which must not transfer again.
-    pub fn transfer_leadership(server: ServerId, seen: Zxid) -> Reconfig<'static> {
+    /// Creates the request to transfer the leadership to `server`. It applies only in the epoch of `last_seen_zxid`,
+    /// because it is resubmitted to the next leader, which must not transfer again.
+    pub fn transfer_leadership(server: ServerId, last_seen_zxid: Zxid) -> Reconfig<'static> {
         let leaving = Some(format!("{LEADER_PREFIX}{}", server.0).into());
-        Reconfig { joining: None, leaving, new_members: None, config_id: seen.wire() }
+        Reconfig { joining: None, leaving, new_members: None, config_id: last_seen_zxid.wire() }
     }
 
     /// Creates the request to move this number of clients away from the server that receives it.

@@ -39,14 +39,14 @@ pub struct ReplyFrame<'o> {
 #[derive(Debug)]
 pub struct Part {
     /// Offset of the result's body in the reply.
-    body: usize,
+    body_offset: usize,
 }
 
 /// A vector of a reply whose elements are still being appended.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Vector {
     /// Offset of its count in the reply.
-    at: usize,
+    count_offset: usize,
     /// Number of elements so far.
     pub len: usize,
 }
@@ -93,9 +93,9 @@ impl<'o> ReplyFrame<'o> {
 
     #[inline]
     pub fn begin_vector(&mut self) -> Vector {
-        let at = self.len();
+        let count_offset = self.len();
         self.writer.i32(0);
-        Vector { at, len: 0 }
+        Vector { count_offset, len: 0 }
     }
 
     pub fn push<'s, T: Item<'s>>(&mut self, vector: &mut Vector, item: &T) {
@@ -106,7 +106,7 @@ impl<'o> ReplyFrame<'o> {
     /// Writes the vector's count.
     #[inline]
     pub fn end_vector(&mut self, vector: Vector) {
-        self.writer.patch_i32(self.start + vector.at, vector.len as i32);
+        self.writer.patch_i32(self.start + vector.count_offset, vector.len as i32);
     }
 
     /// Returns the length of the reply so far, including its length prefix.
@@ -168,20 +168,20 @@ impl<'o> ReplyFrame<'o> {
     #[inline]
     pub fn begin_part(&mut self, op: OpCode) -> Part {
         multi::write_header(&mut self.writer, op, 0);
-        Part { body: self.len() }
+        Part { body_offset: self.len() }
     }
 
     /// Replaces the body of the last part by an error.
     pub fn fail_part(&mut self, part: Part, error: impl Into<i32>) {
-        self.truncate(part.body);
+        self.truncate(part.body_offset);
         // The error code is the last field of the part's header.
-        self.writer.patch_i32(self.start + part.body - size_of::<i32>(), error.into());
+        self.writer.patch_i32(self.start + part.body_offset - size_of::<i32>(), error.into());
     }
 
     /// Removes the last part, with its header.
     #[inline]
     pub fn remove_part(&mut self, part: Part) {
-        self.truncate(part.body - multi::HEADER_LEN);
+        self.truncate(part.body_offset - multi::HEADER_LEN);
     }
 
     #[inline]

@@ -126,7 +126,7 @@ pub enum Request<'a> {
 }
 
 impl Request<'_> {
-    /// Returns true if the request would create an ephemeral node, alone or among others.
+    /// Returns true if the request would create an ephemeral node, directly or in a multi.
     #[inline]
     pub fn creates_ephemeral(&self) -> bool {
         match self {

@@ -1,4 +1,4 @@
-//! Decides by the member list who dials whom, and who may connect.
+//! Decides by the member list which of two servers dials, and which inbound connections are accepted.
 //!
 //! | This server lists the peer | Link |
 //! |---|---|

@@ -10,7 +10,8 @@
 //! 5. An idle link is replaced, but not by a process that has lost it to another one before. Two running processes
 //!    would otherwise take it from each other for ever.
 //!
-//! `net/src/links/steps/duplicate_ids.rs` supplies the facts, and acts on the decision.
+//! `net/src/links/steps/duplicate_ids.rs` supplies the facts, and acts on the decision. The simulator can break rule 3
+//! or 4 with a [`ClaimDefect`].
 
 use core::time::Duration;
 
@@ -57,7 +58,7 @@ pub enum ClaimDecision {
     RejectSuperseded,
 }
 
-/// A bug that the simulator injects, to show that it finds it. It has no effect without debug assertions.
+/// A bug that the simulator injects, to verify that its checks detect it. It has no effect without debug assertions.
 #[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClaimDefect {

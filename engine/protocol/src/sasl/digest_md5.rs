@@ -1,7 +1,7 @@
 //! DIGEST-MD5: both sides know a password, and neither sends it. Against eavesdroppers a weak password is protected no
 //! better than by MD5, and the traffic that follows is neither encrypted nor authenticated. Use TLS for that.
 //!
-//! Source: RFC 2831, as Java's server implements it: one realm, `auth` alone, one authentication for each exchange.
+//! Source: RFC 2831, as Java's server implements it: one realm, only `qop=auth`, one authentication for each exchange.
 
 use super::{Answer, Exchange, Initiator, Mechanism, constant_time_eq};
 use md5::{Digest as _, Md5};
@@ -262,7 +262,7 @@ impl Directives {
 
 /// Text is hashed as ISO 8859-1 if that has all of its characters, and as UTF-8 otherwise.
 fn encode_for_hash(text: &str) -> Vec<u8> {
-    text.chars().map(|c| u8::try_from(c).ok()).collect::<Option<_>>().unwrap_or_else(|| text.into())
+    text.chars().map(|character| u8::try_from(character).ok()).collect::<Option<_>>().unwrap_or_else(|| text.into())
 }
 
 /// Returns the MD5 hash in hexadecimal digits.

@@ -53,7 +53,7 @@ pub trait Initiator: Debug + Send {
 
 /// Returns true if both are the same, in a time that does not reveal where they differ.
 pub fn constant_time_eq(expected: &[u8], given: &[u8]) -> bool {
-    expected.len() == given.len() && expected.iter().zip(given).fold(0, |all, (a, b)| all | (a ^ b)) == 0
+    expected.len() == given.len() && expected.iter().zip(given).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
 }
 
 /// The result of one step of an [`Exchange`].

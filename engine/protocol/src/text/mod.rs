@@ -1,5 +1,5 @@
-//! Texts that one program prints and another one acts on. Each is printed and recognised here, so that neither side can
-//! change alone.
+//! Texts that one program prints and another one acts on. Each is printed and recognised here, so that the two sides
+//! stay consistent.
 //!
 //! Tools and servers of different releases work together, so the words by which a text is recognised must not change.
 

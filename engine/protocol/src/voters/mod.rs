@@ -87,11 +87,11 @@ impl VoterSets {
     pub fn from_bytes(voter_sets: &[u8; VoterSets::BYTES], rules: &[u8; VoterSets::RULE_BYTES]) -> Option<VoterSets> {
         let sets = voter_sets.as_chunks::<{ ServerSet::BYTES }>().0.iter().map(|bytes| ServerSet::from_bytes(*bytes));
         let rules = rules.as_chunks::<{ VoterSet::RULE_BYTES }>().0;
-        let mut read = VoterSets::default();
-        for (voter_set, (set, rule)) in read.0.iter_mut().zip(sets.zip(rules)) {
+        let mut decoded = VoterSets::default();
+        for (voter_set, (set, rule)) in decoded.0.iter_mut().zip(sets.zip(rules)) {
             *voter_set = VoterSet::with_rule(set, *rule)?;
         }
-        Some(read)
+        Some(decoded)
     }
 }
 

@@ -3,7 +3,7 @@
 #![allow(dead_code, reason = "each test program uses a part of it")]
 
 use crate::skip::skipped;
-use ringkeeper_runtime::{Runtime, Unavailable, probe, probe_ring};
+use ringkeeper_runtime::{Runtime, Unavailable, prepare_glommio, probe_ring};
 
 /// Returns true if the log's io_uring drivers work here; otherwise reports `test` as skipped.
 pub fn has_io_uring(test: &str) -> bool {
@@ -12,7 +12,7 @@ pub fn has_io_uring(test: &str) -> bool {
 
 /// Returns true if glommio works here; otherwise reports `test` as skipped.
 pub fn has_glommio(test: &str) -> bool {
-    is_available(&format!("{test} on glommio"), probe(1))
+    is_available(&format!("{test} on glommio"), prepare_glommio(1))
 }
 
 /// Returns the runtimes that work here, and reports `test` as skipped on the others.

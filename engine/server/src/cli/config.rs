@@ -121,7 +121,7 @@ fn check(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCode, Failu
 fn convert_keeper_config(files: &[PathBuf], accepted: &[Loss]) -> Result<ExitCode, Failure> {
     let read = |path: &PathBuf| match (path.display().to_string(), fs::read(path)) {
         (file, Ok(bytes)) => Ok((file, bytes)),
-        (file, Err(error)) => Err(ClickHouseConfigError::Unreadable { file, why: error.to_string() }),
+        (file, Err(error)) => Err(ClickHouseConfigError::Unreadable { file, reason: error.to_string() }),
     };
     let files: Result<Vec<_>, ClickHouseConfigError> = files.iter().map(read).collect();
     let translated = files.and_then(|files| clickhouse::translate(&files, accepted)).map_err(|error| Failure {
@@ -135,6 +135,7 @@ fn convert_keeper_config(files: &[PathBuf], accepted: &[Loss]) -> Result<ExitCod
 /// Formats the name, value and source of each setting in aligned columns.
 fn format_settings(config: &Config) -> String {
     let mut settings = config.settings.effective();
+    // A server that accepts only TLS does not listen on the default client port.
     if !config.clients.plain
         && let Some(port) = settings.iter_mut().find(|setting| setting.name == keys::CLIENT_PORT.name)
     {

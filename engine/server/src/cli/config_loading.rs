@@ -23,7 +23,7 @@ impl ConfigFile {
     }
 }
 
-/// Reads and validates the configuration. Returns it with its warnings.
+/// Parses and validates the configuration. Returns it with its warnings.
 pub(super) fn load_config(inputs: &Inputs) -> Result<(Config, Problems), Failure> {
     Ok(Config::load(inputs, available_cores())?)
 }

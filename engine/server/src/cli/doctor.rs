@@ -103,6 +103,7 @@ fn run_config_checks(arguments: &Arguments, mut inputs: Inputs, stop: &Arc<Atomi
     let settings = Settings::resolve(&inputs, &mut Problems::default());
     let path_setting = |key| settings.text(key).map(PathBuf::from);
     let data_dir = path_setting(&keys::DATA_DIR).unwrap_or_else(|| {
+        // Without a file, the default directory completes the configuration. A file that lacks one stays invalid.
         if inputs.file.is_none() {
             inputs.flags.push((
                 keys::DATA_DIR.name.to_owned(),

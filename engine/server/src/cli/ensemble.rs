@@ -32,7 +32,7 @@ pub(super) struct Targets {
 }
 
 impl Targets {
-    /// Fails if a file with credentials cannot be used.
+    /// Reads the files with credentials. Fails if one is unusable, or if the arguments conflict.
     pub(super) fn resolve(ensemble: &Ensemble, properties_file: Option<&Path>) -> Result<Targets, Failure> {
         if let (Some(Servers::Hosts(_)), Some(_)) = (&ensemble.servers, &ensemble.connection.server) {
             return Err(Failure::usage("--server cannot be used with a second list of servers"));
@@ -42,8 +42,8 @@ impl Targets {
         // These commands do not need authentication, so an invalid RINGKEEPER_AUTH is ignored.
         let auth = connection.session_auth().unwrap_or_default();
         let credentials = Credentials {
-            tls: connection.tls().map_err(Failure::usage)?.map(Tls::new),
-            login: connection.login().map_err(Failure::usage)?.map(Login::from),
+            tls: connection.load_tls().map_err(Failure::usage)?.map(Tls::new),
+            login: connection.load_login().map_err(Failure::usage)?.map(Login::from),
             auth: auth.map(|(scheme, credential)| (scheme, credential.expose().into())),
         };
         let servers = connection.servers().map_err(Failure::usage)?;

@@ -28,13 +28,13 @@ pub(super) fn check(config: &Config) -> Findings {
     let mut findings = Findings { warnings: configure_kerberos(config).into_iter().collect(), ..Findings::default() };
     let directories = directory::examine(config).and_then(|()| directory::examine_access(config));
     findings.errors.extend(directories.err().map(|error| (error.status, error.to_string())));
-    findings.errors.extend(audit_file_error(config).map(|error| (Status::Failed, error)));
+    findings.errors.extend(check_audit_file(config).map(|error| (Status::Failed, error)));
     check_tls(config, &mut findings);
     match sasl::check(config) {
         Ok(warning) => findings.warnings.extend(warning),
         Err(error) => findings.errors.push((error.status(), error.to_string())),
     }
-    findings.warnings.extend(world_readable_secrets(config));
+    findings.warnings.extend(check_secret_permissions(config));
     let names = host_names(config);
     for (name, result) in names.iter().zip(resolve_all(&names.iter().map(|name| &*name.host).collect::<Vec<_>>())) {
         let Err(reason) = result else { continue };
@@ -76,7 +76,7 @@ fn check_tls(config: &Config, Findings { errors, warnings, certificates }: &mut 
 }
 
 /// Returns an error message if the audit log can be neither opened nor created.
-fn audit_file_error(config: &Config) -> Option<String> {
+fn check_audit_file(config: &Config) -> Option<String> {
     let file = config.audit.as_ref()?.file.as_ref()?;
     let error = match fs::File::options().append(true).open(file).err()? {
         error if error.kind() == ErrorKind::NotFound => {
@@ -88,7 +88,7 @@ fn audit_file_error(config: &Config) -> Option<String> {
 }
 
 /// Returns a warning for each world-readable file with passwords or keys.
-fn world_readable_secrets(config: &Config) -> Vec<String> {
+fn check_secret_permissions(config: &Config) -> Vec<String> {
     let settings = config.settings.effective();
     // A key store whose key is in a separate file has only certificates.
     let has_key_file = |store: &str| {

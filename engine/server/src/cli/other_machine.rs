@@ -1,4 +1,4 @@
-//! `config --check` on a machine that is none of the configuration's servers, as in CI. It validates the file alone.
+//! `config --check` on a machine that is none of the configuration's servers, as in CI. It validates only the file.
 
 use super::config_loading::available_cores;
 use super::dns::resolve_all;
@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::net::UdpSocket;
 use std::path::Path;
 
-/// Validates the file alone, and prints a note about the skipped checks. Returns `None` if this machine may be one of
+/// Validates only the file, and prints a note about the skipped checks. Returns `None` if this machine may be one of
 /// the servers, or if the `server.N` entries or `dataDir` are unusable, which the local check reports.
 pub(super) fn check(inputs: &Inputs) -> Option<(Problems, Findings)> {
     let settings = Settings::resolve(inputs, &mut Problems::default());
@@ -17,7 +17,7 @@ pub(super) fn check(inputs: &Inputs) -> Option<(Problems, Findings)> {
     let myid = Path::new(settings.text(&keys::DATA_DIR)?).join("myid");
     let lacks_myid = myid.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound);
     // A server that gets its ID from a setting may lack `myid`, but has written the `owner` file.
-    if !lacks_myid || myid.with_file_name("owner").exists() || is_any_local(&members) {
+    if !lacks_myid || myid.with_file_name("owner").exists() || can_bind_any_address(&members) {
         return None;
     }
     // Without an ID, the file must be right for one of its servers.
@@ -33,6 +33,7 @@ pub(super) fn check(inputs: &Inputs) -> Option<(Problems, Findings)> {
         }
         results.push((problems, findings));
     }
+    // If the file is valid for only some servers, the result below hides the errors of the others.
     if (1..results.len()).contains(&failing_ids.len()) {
         eprintln!("note: the file is not valid for the servers {}; pass --id to see why", failing_ids.join(" "));
     }
@@ -45,8 +46,8 @@ pub(super) fn check(inputs: &Inputs) -> Option<(Problems, Findings)> {
     Some(best)
 }
 
-/// Returns true if a member's address can be bound here. A name that does not resolve counts as remote.
-fn is_any_local(members: &[Member]) -> bool {
+/// Resolves the members' host names, and tries to bind each address. A name that does not resolve counts as remote.
+fn can_bind_any_address(members: &[Member]) -> bool {
     let hosts: Vec<&str> = members.iter().flat_map(|member| &member.peer).map(|(host, _)| &**host).collect();
     resolve_all(&hosts).into_iter().flatten().flatten().any(|address| UdpSocket::bind(address).is_ok())
 }

@@ -127,8 +127,8 @@ fn try_run(arguments: &Arguments) -> Result<u8, String> {
         read_only: arguments.read_only,
         wait_for_connection: arguments.wait,
         format,
-        tls: connection.tls()?.map(Tls::new),
-        login: connection.login_or_java_flags()?.map(Login::from),
+        tls: connection.load_tls()?.map(Tls::new),
+        login: connection.load_login_or_java_flags()?.map(Login::from),
         auth: connection.shell_auth()?.map(|(scheme, credential)| (scheme, credential.expose().into())),
         stop_on_failure: arguments.stop,
         version: match format {

@@ -78,7 +78,10 @@ pub(super) fn measure(
     let (path, stop) = (scratch.path().to_path_buf(), Arc::clone(stop));
     let (sender, receiver) = channel();
     let thread = std::thread::spawn(move || {
-        executor::run_alone("doctor", move || async move { measure_drivers(&path, writes, &stop, &sender).await })
+        executor::run_to_completion(
+            "doctor",
+            move || async move { measure_drivers(&path, writes, &stop, &sender).await },
+        )
     });
     let total = writes * DRIVERS.len() as u32;
     loop {
@@ -157,7 +160,7 @@ impl TimedLog {
         let config = LogConfig { segment_bytes: SEGMENT_BYTES, seal_after: None, ..LogConfig::default() };
         let mut recovery = Recovery::open(dirs, config, SnapshotConfig::default())?;
         recovery.replay(&mut Ignore)?;
-        let mut log = Log::go_live(recovery, &disk, kind, now()).await?;
+        let mut log = Log::repair_and_start(recovery, &disk, kind, now()).await?;
         log.save_epochs(Epochs { accepted: EPOCH, current: EPOCH, ..Epochs::default() });
         poll_until(&mut log, |_, event| matches!(event, Some(LogEvent::EpochsSaved(_)))).await?;
         let mut timed = TimedLog { log, last_counter: 0, latencies_us: Vec::new() };
@@ -175,7 +178,7 @@ impl TimedLog {
         self.log.append(frame);
         poll_until(&mut self.log, |log, _| log.durable() >= last).await?;
         self.latencies_us.push(started_at.elapsed().as_nanos() as f64 / 1e3);
-        self.log.committed(last);
+        self.log.set_committed(last);
         Ok(())
     }
 }
@@ -188,7 +191,7 @@ async fn poll_until(log: &mut Log, mut is_done: impl FnMut(&Log, Option<&LogEven
         for event in events.drain(..) {
             match &event {
                 LogEvent::Failed(failure) => bail!("{failure}"),
-                LogEvent::Room(false) => bail!("the disk is full"),
+                LogEvent::SpaceAvailable(false) => bail!("the disk is full"),
                 event if is_done(log, Some(event)) => return Ok(()),
                 _ => {}
             }

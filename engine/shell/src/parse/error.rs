@@ -37,6 +37,7 @@ impl ParseError {
             // `rmr` and `ls2` are commands of older ZooKeeper releases.
             ParseError::Unknown(word) if word == "rmr" => "use `deleteall` instead".to_owned(),
             ParseError::Unknown(word) if word == "ls2" => "use `ls -s` instead".to_owned(),
+            // The word looks like a host name or an address.
             ParseError::Unknown(word)
                 if word.contains(|c: char| c.is_ascii_digit() || ".:".contains(c)) || word == "localhost" =>
             {

@@ -257,7 +257,8 @@ impl Datacenter {
         Some(())
     }
 
-    /// All servers but one start with empty directories, as their disks are not mounted. They must not begin a new ensemble.
+    /// All servers but one start with empty directories, as their disks are not mounted. They must not begin a new
+    /// ensemble.
     fn lose_mounts(&mut self) -> Option<()> {
         let voters = Some(self.current().voters()).filter(|voters| voters.len() > 2)?;
         let machines = self.current().machines();
@@ -441,7 +442,7 @@ impl Datacenter {
         self.current_mut().entries.remove(&id);
         self.wait_until("the new server follows", |all| all.is_serving(at));
         self.switch_off(down);
-        self.machines[at].disk.fill_for_good();
+        self.machines[at].disk.fill_permanently();
         self.wait_for_writes(20);
         self.request(Operation::Reconfig(lines));
         self.wait_for_writes(10);
@@ -462,7 +463,8 @@ impl Datacenter {
 
     // Disasters.
 
-    /// All machines but one are lost. The operator edits the survivor's file, and follows its advice. Then the others come back.
+    /// All machines but one are lost. The operator edits the survivor's file, and follows its advice. Then the others
+    /// come back.
     fn lose_quorum(&mut self) -> Option<()> {
         let voters = Some(self.current().voters()).filter(|voters| voters.len() > 1)?;
         let id = self.rng.pick(&voters);

@@ -241,7 +241,7 @@ impl Process {
             }
             if let waiting @ 1.. = self.device.waiting().len() {
                 self.device.step(rng.below(waiting as u64) as usize);
-                self.state.is_due |= self.device.has_rung();
+                self.state.is_due |= self.device.take_wakeup();
             }
         }
     }
@@ -269,10 +269,10 @@ pub(super) fn restored_disk(mut tree: Tree, rng: &mut Rng) -> SimDisk {
         if events.iter().any(|event| matches!(event, LogEvent::EpochsSaved(_) | LogEvent::SnapshotDone { .. })) {
             return;
         }
-        if let Some(tree) = feed.take_if(|_| log.snapshot_wants_more()) {
-            let mut bytes = log.snapshot_buffer();
+        if let Some(tree) = feed.take_if(|_| log.poll_snapshot_ready()) {
+            let mut bytes = log.take_snapshot_buffer();
             while !tree.snapshot_slice(usize::MAX, &mut bytes) {}
-            log.snapshot_chunk(ringkeeper_txnlog::snapshot::Chunk::State(bytes), true);
+            log.push_snapshot_chunk(ringkeeper_txnlog::snapshot::Chunk::State(bytes), true);
         }
         if !device.waiting().is_empty() {
             device.step(0);

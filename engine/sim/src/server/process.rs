@@ -66,7 +66,7 @@ impl<State> Process<State> {
             .map(|index| EventLoop::Clients(ClientLoop::new(&replica, index, frontend.clone())))
             .collect();
         let first = match clients.is_empty() {
-            true => EventLoop::Whole(replica, Frontend::new(frontend)),
+            true => EventLoop::Combined(replica, Frontend::new(frontend)),
             false => EventLoop::Replica(replica),
         };
         let executor = |event_loop| Executor { event_loop, iteration_scheduled: false, held: None, hung_until: 0 };
@@ -76,7 +76,7 @@ impl<State> Process<State> {
 
     pub fn replica_loop(&self) -> &ReplicaLoop {
         match &self.executors[REPLICA].event_loop {
-            EventLoop::Whole(replica, _) | EventLoop::Replica(replica) => replica,
+            EventLoop::Combined(replica, _) | EventLoop::Replica(replica) => replica,
             EventLoop::Clients(_) => unreachable!("the replica has the first executor"),
         }
     }

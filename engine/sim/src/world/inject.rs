@@ -213,8 +213,9 @@ impl World {
         self.servers[at].sound = false;
     }
 
-    /// Returns true for a new voter, and for the others when all of them have everything: then those that have the new list need
-    /// none of the new voters' data. If one of them was lost meanwhile, a majority of the new list must have everything.
+    /// Returns true for a new voter, and for the others when all of them have everything: then those that have the new
+    /// list need none of the new voters' data. If one of them was lost meanwhile, a majority of the new list must have
+    /// everything.
     fn is_ready_to_grow(&self, at: usize) -> bool {
         let old = self.plan.grows_from.unwrap_or(0);
         // One that lost power while the ensemble was founded has lost nothing, and has no vote yet.
@@ -424,7 +425,7 @@ impl World {
                 Permanent::HungDisk(at) => self.servers[at].hung_until = Time::MAX,
                 Permanent::FullDisk(at) => {
                     self.seen.note("full disk");
-                    self.servers[at].disk.fill_for_good();
+                    self.servers[at].disk.fill_permanently();
                 }
             }
         }

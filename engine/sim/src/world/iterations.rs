@@ -159,7 +159,7 @@ impl World {
                 return self.queue.at(self.now + (takes << u8::from(is_double)), Event::Disk(at, life));
             }
             process.device.step(index);
-            let has_rung = process.device.has_rung();
+            let has_rung = process.device.take_wakeup();
             self.trace.note(self.now, &[1, at as u64, waiting.len() as u64, index as u64]);
             if self.servers[at].disk.has_crashed() {
                 self.seen.note("crash during a disk operation");
@@ -468,7 +468,8 @@ impl World {
             self.went_wrong = true;
             self.go_wrong_for_good();
             self.settle("although a quorum was healthy");
-            // By now the leader has written: one whose disk is full or whose followers' disks hang is replaced in this time.
+            // By now the leader has written: one whose disk is full or whose followers' disks hang is replaced in this
+            // time.
             let timing = self.plan.limits.timing();
             let found_out = timing.disk_stall.max(timing.silence_max).as_nanos() as Time + 10 * LOOK;
             self.run_until(self.now + found_out);

@@ -4,7 +4,7 @@ use crate::model::{Members, ServerStatus};
 use ringkeeper_config::key_type::Key;
 use ringkeeper_config::keys;
 
-/// This server's own settings, which conf shows after ZooKeeper's.
+/// Ringkeeper's settings, which conf lists after ZooKeeper's.
 const RINGKEEPER_KEYS: [&Key; 10] = [
     &keys::PROFILE,
     &keys::CLIENT_CORES,
@@ -18,7 +18,7 @@ const RINGKEEPER_KEYS: [&Key; 10] = [
     &keys::ADMIN_PORT,
 ];
 
-/// conf: ZooKeeper's lines in their order, then those of this server alone.
+/// conf: ZooKeeper's lines in their order, then Ringkeeper's.
 pub(super) fn conf(server: &ServerStatus, out: &mut String) {
     let directories = &server.storage.directories;
     let value = |key: &Key| server.settings.text(key).unwrap_or_default().to_owned();

@@ -5,6 +5,7 @@ use crate::model::{ExecutorLoad, Measurements, Mode, ServerStatus};
 use crate::version;
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::jute::OpCode;
+use ringkeeper_core::watch::EventType;
 use ringkeeper_core::zab::RoleChange;
 use ringkeeper_node::{DiskUse, Learner};
 use ringkeeper_runtime::Runtime;
@@ -104,7 +105,7 @@ fn state(server: &ServerStatus) -> Vec<Family> {
 
 fn disks(server: &ServerStatus) -> [Family; 3] {
     let per_disk = |name, help, bytes: fn(DiskUse) -> u64| {
-        let disks = ["log", "data"].into_iter().zip(server.storage.disks);
+        let disks = [("log", server.storage.log_disk()), ("data", server.storage.data_disk())].into_iter();
         Family::gauges(
             name,
             help,
@@ -193,7 +194,12 @@ fn clients(stats: &Measurements) -> Vec<Family> {
     let replica = &stats.io.replica;
     let limits = &stats.limits;
     let requests = OpCode::ALL.into_iter().filter(|op| is_client_request(*op));
-    let events = ["created", "deleted", "changed", "children"].into_iter().zip(&frontend.notified);
+    let events = [
+        ("created", EventType::NodeCreated),
+        ("deleted", EventType::NodeDeleted),
+        ("changed", EventType::NodeDataChanged),
+        ("children", EventType::NodeChildrenChanged),
+    ];
     vec![
         Family::counters(
             "ringkeeper_requests_total",
@@ -235,7 +241,7 @@ fn clients(stats: &Measurements) -> Vec<Family> {
             "ringkeeper_watch_events_total",
             "Watch events sent, by type of znode change.",
             "event",
-            events.map(|(event, watchers)| (event, watchers.sum() as u64)),
+            events.map(|(label, event)| (label, frontend.notified_of(event).sum() as u64)),
         ),
         Family::counter(
             "ringkeeper_connections_accepted_total",

@@ -124,9 +124,23 @@ pub struct StorageStatus {
     /// Zxid of the newest snapshot on disk.
     pub newest_snapshot: Option<Zxid>,
     pub snapshot_failures: u64,
-    /// File systems of the log and of the snapshots.
+    /// File systems of the log and of the snapshots, in this order.
     pub disks: [Option<DiskUse>; 2],
     pub directories: Directories,
+}
+
+impl StorageStatus {
+    /// Returns the file system of `dataLogDir`; `None` if it was not measured.
+    pub fn log_disk(&self) -> Option<DiskUse> {
+        let [log, _] = self.disks;
+        log
+    }
+
+    /// Returns the file system of `dataDir`; `None` if it was not measured.
+    pub fn data_disk(&self) -> Option<DiskUse> {
+        let [_, data] = self.disks;
+        data
+    }
 }
 
 /// The data tree.

@@ -39,7 +39,7 @@ fn connected_server_id(client: &Client) -> u64 {
 }
 
 /// Opens a session to learn the ID of the server at an address; `None` if it accepts no session in time.
-pub(super) fn id_by_session(server: &str, credentials: &Credentials) -> Option<u64> {
+pub(super) fn fetch_id_by_session(server: &str, credentials: &Credentials) -> Option<u64> {
     let client = open(HostList::parse(server).ok()?, credentials);
     client.wait_connected(RESPONSE_TIMEOUT).ok()?;
     Some(connected_server_id(&client))

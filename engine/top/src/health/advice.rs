@@ -64,6 +64,7 @@ fn quorum_recovery_steps(servers: &[(String, PollResult)]) -> Vec<String> {
             _ => steps.extend(next_step(name, result)),
         }
     }
+    // If all servers run and one reaches all voters, advice about the network would mislead.
     if stopped.is_empty() && servers.iter().any(|(_, result)| reaches_all_voters(result)) && !steps.is_empty() {
         return steps;
     }
@@ -75,7 +76,7 @@ fn quorum_recovery_steps(servers: &[(String, PollResult)]) -> Vec<String> {
     }
     let needed = (servers.len() / 2 + 1).saturating_sub(count_running(servers)).clamp(1, stopped.len());
     let needed = if needs_all { stopped.len() } else { needed };
-    let which = match needed {
+    let servers_to_start = match needed {
         _ if needs_all => stopped.join(" and "),
         1 => stopped.join(" or "),
         _ => format!("{needed} of {}", stopped.join(", ")),
@@ -83,7 +84,7 @@ fn quorum_recovery_steps(servers: &[(String, PollResult)]) -> Vec<String> {
     // A list of more than three servers may well include observers.
     let caveat = if servers.len() > 3 { " (observers do not count toward the quorum)" } else { "" };
     let subject = if needed == 1 { "it" } else { "one" };
-    steps.push(format!("start {which}{caveat}; if {subject} exits, check its log"));
+    steps.push(format!("start {servers_to_start}{caveat}; if {subject} exits, check its log"));
     steps.push(format!("if {} running, {CHECK_NETWORK}", if stopped.len() == 1 { "it is" } else { "they are" }));
     steps
 }

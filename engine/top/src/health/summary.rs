@@ -94,7 +94,7 @@ pub(super) fn count_running(servers: &[(String, PollResult)]) -> usize {
     servers.iter().filter(|(_, result)| is_running(result)).count()
 }
 
-/// Returns true if a server without a leader shows that the network is not the cause.
+/// Returns true if a server without a leader reaches all voters, which rules out the network as the cause.
 pub(super) fn reaches_all_voters(result: &PollResult) -> bool {
     matches!(result.cause(), Some(Cause::Election { unreachable: None, .. }))
 }

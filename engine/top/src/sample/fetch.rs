@@ -23,6 +23,7 @@ pub fn poll(server: &str, tls: Option<&Tls>, timeout: Duration) -> PollResult {
     match resolve(server).and_then(|address| fetch_responses(tls, (host_of(server), address), timeout)) {
         Ok(responses) => match Sample::parse(&responses) {
             Ok(sample) => PollResult::Serving(Box::new(sample)),
+            // The server closed the connection without a response. Another connection may reveal why.
             Err(ProbeError::Foreign) if responses.srvr.is_empty() && tls.is_none() => PollResult::Unavailable(
                 resolve(server)
                     .map_or(ProbeError::Foreign, |address| ProbeError::from_empty_response(address, timeout)),
@@ -75,8 +76,8 @@ fn fetch_responses(tls: Option<&Tls>, server: (&str, SocketAddr), timeout: Durat
         true => (String::new(), send("hotp").unwrap_or_default()),
         false => (send("envi").unwrap_or_default(), String::new()),
     };
-    // A server counts an unknown word as a protocol error. This metric was added together with `hotc`, so it shows
-    // support.
+    // A server counts an unknown word as a protocol error. This metric was added together with `hotc`, so only
+    // servers that have the word report it.
     let hotc = if mntr.contains("\nzk_long_iterations\t") { send("hotc").unwrap_or_default() } else { String::new() };
     Ok(Responses { srvr, mntr, envi, hotp, hotc })
 }

@@ -331,7 +331,7 @@ fn oversized_znode_is_reported_with_its_path() {
         into_tree(files.load().unwrap().tree).map(drop)
     };
     let refusal = |result| match result {
-        Err(FileError::Node { path, what }) => format!("{path}: {what}"),
+        Err(FileError::Node { path, reason }) => format!("{path}: {reason}"),
         other => panic!("{other:?}"),
     };
     assert!(refusal(load(-1, &vec![0; MAX_LEN - 500])).contains("/a: it is too large"));

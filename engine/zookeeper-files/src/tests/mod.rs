@@ -392,7 +392,7 @@ fn log_corruption_before_the_snapshot_is_ignored() {
     for bytes in [&hole, &flipped, &log(&unknown)] {
         for snapshot_of in [4, 6, 9] {
             let loaded = load(snapshot_of, bytes).unwrap();
-            assert_eq!(loaded.report.harmless.len(), 1, "{:?}", loaded.report);
+            assert_eq!(loaded.report.skipped_corruption.len(), 1, "{:?}", loaded.report);
             assert_eq!((loaded.tree.last_zxid(), imported(loaded.tree).digest()), (9, expected));
         }
         let said = refused(load(3, bytes));

@@ -74,7 +74,9 @@ impl Authentication {
             }
             (Awaited::AuthReply, ReplyHeader::AUTH) if header.err == 0 => self.send_next(out),
             (Awaited::AuthReply, ReplyHeader::AUTH) => Err(Failure::AuthRejected { server }),
-            (_, xid) => Err(Failure::Protocol { server, what: format!("reply to xid {xid} during authentication") }),
+            (_, xid) => {
+                Err(Failure::Protocol { server, violation: format!("reply to xid {xid} during authentication") })
+            }
         }
     }
 

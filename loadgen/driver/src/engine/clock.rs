@@ -30,8 +30,8 @@ impl Clock {
 }
 
 /// A duration in nanoseconds; saturates after 584 years.
-pub fn nanos(d: Duration) -> Nanos {
-    u64::try_from(d.as_nanos()).unwrap_or(u64::MAX)
+pub fn nanos(duration: Duration) -> Nanos {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Converts nanoseconds to milliseconds.

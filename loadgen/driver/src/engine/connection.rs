@@ -130,7 +130,7 @@ impl Connection {
         let tls = connect_options.security.begin_tls(server).map_err(connect_failure)?;
         let mut socket = TcpStream::connect(server).map_err(connect_failure)?;
         let registered = registry.register(&mut socket, token, Interest::READABLE | Interest::WRITABLE);
-        registered.map_err(|cause| Failure::Local { what: "epoll", cause })?;
+        registered.map_err(|cause| Failure::Local { resource: "epoll", cause })?;
         Ok(Connection {
             stream: Stream::new(socket, tls),
             state: State::Connecting,
@@ -334,6 +334,7 @@ impl Connection {
     fn decode_frame<'a>(&mut self, payload: &'a [u8]) -> Result<ConnectionEvent<'a>> {
         let (header, body) = ReplyHeader::decode(payload)
             .map_err(|_| self.protocol_violation(format!("reply of {} bytes", payload.len())))?;
+        // A ping that was rejected for lack of authentication is reported by `check_session` below.
         if header.xid == ReplyHeader::PING && header.err != AUTHENTICATION_REQUIRED {
             let sent = self
                 .ping_sent_at
@@ -474,9 +475,11 @@ impl Connection {
             // A connection that is accepted and then reset before the first request was ended by the server, not by the
             // network.
             (State::Connecting, Some(cause)) if !is_reset(&cause) => Failure::Connect { server, cause },
+            // `Stream::read` reports a TLS error as `InvalidData`.
             (State::Handshaking, Some(cause)) if cause.kind() == io::ErrorKind::InvalidData => {
                 Failure::Connect { server, cause }
             }
+            // The pool fills in the number of established sessions.
             (State::Connecting | State::Handshaking, _) => Failure::Rejected { server, established: 0 },
             (_, cause) => Failure::Lost {
                 server,
@@ -492,8 +495,8 @@ impl Connection {
             .then(|| Failure::ConnectTimeout { server: self.server.to_string(), seconds: limit.div_ceil(SECOND) })
     }
 
-    pub fn protocol_violation(&self, what: String) -> Failure {
-        Failure::Protocol { server: self.server.to_string(), what }
+    pub fn protocol_violation(&self, violation: String) -> Failure {
+        Failure::Protocol { server: self.server.to_string(), violation }
     }
 }
 

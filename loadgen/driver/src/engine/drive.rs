@@ -277,10 +277,12 @@ impl RunningLoad {
             EndCondition::Deadline(end) => now >= end,
             EndCondition::Operations { count, .. } => self.issuer.measured >= count,
         };
+        // The load continues until it has a reason to end, and then until its replies have arrived.
         if !(interrupted || is_end_reached || self.issuer.is_stopped) || (in_flight > 0 && !drain_timed_out) {
             return None;
         }
         let unsent = self.count_unsent(now);
+        // An open loop that is late gets extra time to send its overdue operations.
         if unsent > 0 && !interrupted && !self.is_catch_up_over(now) {
             return None;
         }

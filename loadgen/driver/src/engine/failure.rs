@@ -43,8 +43,8 @@ pub enum Failure {
          unreachable"
     )]
     Unresponsive { server: String, in_flight: usize, millis: u64 },
-    #[error("{server} violated the protocol: {what}")]
-    Protocol { server: String, what: String },
+    #[error("{server} violated the protocol: {violation}")]
+    Protocol { server: String, violation: String },
     /// The server skipped a reply. Fault-tolerant sessions then reconnect, as client libraries do.
     #[error("{server} violated the protocol: received a reply to xid {received}, expected xid {expected}")]
     SkippedReply { server: String, received: i32, expected: i32 },
@@ -60,8 +60,8 @@ pub enum Failure {
     #[error("interrupted")]
     Interrupted,
     /// The machine that loadgen runs on lacks a resource.
-    #[error("{what}: {cause}")]
-    Local { what: &'static str, cause: io::Error },
+    #[error("{resource}: {cause}")]
+    Local { resource: &'static str, cause: io::Error },
 }
 
 impl Failure {

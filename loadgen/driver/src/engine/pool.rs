@@ -22,7 +22,7 @@ const TIMER: Token = Token(usize::MAX);
 const MAX_EVENTS: usize = 1024;
 const READ_BUFFER_BYTES: usize = 256 << 10;
 
-/// What arrived on a connection; `None` follows the replies of each read, before the output is written.
+/// A frame from the server; `None` follows the replies of each read, before the output is written.
 pub(super) type Incoming<'a> = Option<ConnectionEvent<'a>>;
 
 /// Sessions in the event loop of one thread.
@@ -52,7 +52,7 @@ impl<T: SessionHandler> SessionPool<T> {
         observations: T::Observations,
         clock: Clock,
     ) -> Result<SessionPool<T>> {
-        let local = |what| move |cause| Failure::Local { what, cause };
+        let local = |resource| move |cause| Failure::Local { resource, cause };
         let poll = Poll::new().map_err(local("epoll"))?;
         let timer = Timer::new(poll.registry(), TIMER).map_err(local("timer"))?;
         let events = Events::with_capacity(MAX_EVENTS);
@@ -103,7 +103,7 @@ impl<T: SessionHandler> SessionPool<T> {
     /// Connects the sessions whose attempt is due. Returns the time of the next attempt.
     pub(super) fn connect_due(&mut self, now: Nanos) -> Result<Nanos> {
         let mut connecting =
-            self.clients.iter().filter(|c| c.is_in_state(&[State::Connecting, State::Handshaking])).count();
+            self.clients.iter().filter(|client| client.is_in_state(&[State::Connecting, State::Handshaking])).count();
         let mut next = Nanos::MAX;
         for index in 0..self.clients.len() {
             let client = &self.clients[index];
@@ -149,15 +149,15 @@ impl<T: SessionHandler> SessionPool<T> {
         let remaining = Duration::from_nanos(deadline.saturating_sub(now));
         // Far deadlines are left to a later pass: setting the timer costs a system call.
         if !remaining.is_zero() && remaining < MAX_SLEEP {
-            self.timer.set(now, deadline).map_err(|cause| Failure::Local { what: "timer", cause })?;
+            self.timer.set(now, deadline).map_err(|cause| Failure::Local { resource: "timer", cause })?;
         }
         match self.poll.poll(&mut self.events, Some(if remaining.is_zero() { remaining } else { MAX_SLEEP })) {
             Err(e) if e.kind() == io::ErrorKind::Interrupted => Ok(()),
-            other => other.map_err(|cause| Failure::Local { what: "epoll", cause }),
+            other => other.map_err(|cause| Failure::Local { resource: "epoll", cause }),
         }
     }
 
-    /// Returns false if the last wait may have left events behind.
+    /// Returns false if the last wait filled the event buffer, so that more events may be pending.
     pub(super) fn has_all_events(&self) -> bool {
         self.events.iter().count() < MAX_EVENTS
     }
@@ -187,7 +187,7 @@ impl<T: SessionHandler> SessionPool<T> {
                         _ => {}
                     }
                     let received = receive(index, handler, connection, incoming, now, &mut self.observations);
-                    received.map_err(|what| connection.protocol_violation(what))
+                    received.map_err(|violation| connection.protocol_violation(violation))
                 });
             handled.or_else(|failure| self.drop_connection(index, failure))
         });
@@ -263,7 +263,9 @@ impl<T: SessionHandler> SessionPool<T> {
         let deadline = self.now() + timeout;
         let all = self.clients.len();
         let mut reported = 0;
-        while let Some(most_failed) = self.clients.iter().filter(|c| !c.is_connected()).max_by_key(|c| c.attempts()) {
+        while let Some(most_failed) =
+            self.clients.iter().filter(|client| !client.is_connected()).max_by_key(|client| client.attempts())
+        {
             let open = self.clients.iter().filter(|client| client.is_connected()).count();
             if stop.is_set() {
                 return Err(Failure::Interrupted);

@@ -307,7 +307,7 @@ mod tests {
     fn a_protocol_violation_is_fatal_and_a_skipped_reply_only_for_a_benchmark() {
         for (policy, survives_skipped_reply) in [(BENCHMARK, false), (FAULT_TOLERANT, true)] {
             let retries = |failure| fail(&mut connected(policy), failure, 0).is_ok();
-            assert!(!retries(Failure::Protocol { server: String::new(), what: String::new() }), "{policy:?}");
+            assert!(!retries(Failure::Protocol { server: String::new(), violation: String::new() }), "{policy:?}");
             assert_eq!(
                 retries(Failure::SkippedReply { server: String::new(), received: 2, expected: 1 }),
                 survives_skipped_reply

@@ -33,7 +33,7 @@ impl Interval {
         self.phase
     }
 
-    /// Converts the times to a clock that shows `to` when the present one shows `from`.
+    /// Converts the times to another clock, on which the instant `from` is `to`.
     pub fn move_origin(&mut self, from: Nanos, to: Nanos) {
         self.from = self.from.saturating_sub(from) + to;
         self.to = self.to.saturating_sub(from) + to;

@@ -27,7 +27,7 @@ pub struct Window {
 }
 
 impl Window {
-    /// Returns the window on a clock that shows `to` when this one shows `from`.
+    /// Returns the window on another clock, on which the instant `from` is `to`.
     pub fn rebased(self, from: Nanos, to: Nanos) -> Window {
         let rebased = |time: Nanos| if time == Nanos::MAX { time } else { time.saturating_sub(from) + to };
         Window { start: rebased(self.start), from: rebased(self.from), until: rebased(self.until) }

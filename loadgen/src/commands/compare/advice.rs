@@ -66,12 +66,12 @@ pub fn advise(cells: &[Cell], definition: &Definition, is_reliable: bool) -> Opt
     let variants = &definition.variants;
     let baseline = definition.baseline?;
     let other_settings =
-        |at: usize| variants[at].settings.0.iter().filter(|(key, _)| *key != DURABILITY && *key != FORCE_SYNC);
+        |index: usize| variants[index].settings.0.iter().filter(|(key, _)| *key != DURABILITY && *key != FORCE_SYNC);
     let alternatives =
-        (0..variants.len()).filter(|at| *at != baseline && variants[*at].system == variants[baseline].system);
+        (0..variants.len()).filter(|index| *index != baseline && variants[*index].system == variants[baseline].system);
     let (durable, mut not_durable): (Vec<usize>, Vec<usize>) =
-        alternatives.partition(|at| data_at_risk(&variants[*at]).is_none());
-    not_durable.retain(|at| other_settings(*at).eq(other_settings(baseline)));
+        alternatives.partition(|index| data_at_risk(&variants[*index]).is_none());
+    not_durable.retain(|index| other_settings(*index).eq(other_settings(baseline)));
     if not_durable.is_empty() || data_at_risk(&variants[baseline]).is_some() {
         return None;
     }
@@ -154,6 +154,7 @@ impl<'c> Adviser<'c> {
         }
     }
 
+    /// Returns the paragraphs of the advice for one disk.
     fn items(&self, disk: Disk) -> Vec<Item> {
         let subject = (self.baseline, disk);
         let reference = self.not_durable[0];
@@ -172,12 +173,13 @@ impl<'c> Adviser<'c> {
         }
         // Nothing was measured, or nothing differs.
         items.retain(|item| !item.text.is_empty());
-        items.extend([self.risk(), self.configuration(disk)]);
+        items.extend([self.risk_item(), self.config_item(disk)]);
         items
     }
 
-    fn risk(&self) -> Item {
-        let losses = self.not_durable.iter().filter_map(|at| data_at_risk(&self.definition.variants[*at])).join("; ");
+    fn risk_item(&self) -> Item {
+        let losses =
+            self.not_durable.iter().filter_map(|index| data_at_risk(&self.definition.variants[*index])).join("; ");
         let advice = "Use that only for data that you can rebuild.";
         Item::new(
             "Without durability",
@@ -185,7 +187,7 @@ impl<'c> Adviser<'c> {
         )
     }
 
-    fn configuration(&self, disk: Disk) -> Item {
+    fn config_item(&self, disk: Disk) -> Item {
         let (text, variant) = match self.winner(disk) {
             Some(winner) => (format!("Use {}:", self.name(winner)), winner),
             None => (self.keep_baseline_text() + ":", self.baseline),

@@ -1,8 +1,8 @@
 //! The command line of `compare`.
 
-use crate::arguments::credentials::{Credentials, without_variable};
+use crate::arguments::credentials::Credentials;
 use crate::units::parse_duration;
-use clap::Args;
+use clap::{Arg, Args};
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -107,7 +107,7 @@ of every run, logs/ with the server logs.";
 /// idle.
 #[derive(Clone, Debug, Args, Serialize)]
 #[command(after_long_help = EXAMPLES, after_help = "See `loadgen compare --help` for examples and the file format.")]
-#[command(mut_args(without_variable))]
+#[command(mut_args(adapt_connection_help))]
 pub struct CompareArgs {
     /// TOML file with the variants to compare and their workloads.
     #[arg(value_name = "FILE")]
@@ -163,4 +163,13 @@ pub struct CompareArgs {
     #[command(flatten)]
     #[serde(skip)]
     pub credentials: Credentials,
+}
+
+/// Adapts the help of a connection option: `compare` ignores its variable, and applies it only to some variants.
+fn adapt_connection_help(option: Arg) -> Arg {
+    let help = option.get_help().map(ToString::to_string).unwrap_or_default();
+    match help.split_once(" [env: ") {
+        Some((text, _)) => option.help(text.to_owned()).help_heading("Connection to variants of kind command"),
+        None => option,
+    }
 }

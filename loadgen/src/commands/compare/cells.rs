@@ -78,9 +78,9 @@ impl Cell {
     }
 
     /// Returns true if half of the repetitions of an open loop, or more, did not reach the offered rate.
-    pub fn fell_behind(&self) -> bool {
-        let behind = self.repetitions.iter().filter(|result| result["kept_up"] == false).count();
-        behind > 0 && 2 * behind >= self.repetitions.len()
+    pub fn missed_offered_rate(&self) -> bool {
+        let overloaded = self.repetitions.iter().filter(|result| result["kept_up"] == false).count();
+        overloaded > 0 && 2 * overloaded >= self.repetitions.len()
     }
 
     pub fn overall(&self, metric: &Metric) -> Option<f64> {

@@ -59,27 +59,29 @@ impl Conclusions {
     }
 }
 
-/// Draws the conclusions, and notes the primary metric in the cells.
+/// Draws the conclusions, and stores the primary metric and its ratio to the baseline in each cell.
 pub fn conclude(cells: &mut [Cell], definition: &Definition) -> Conclusions {
     let mut conclusions = Conclusions::default();
     let pairs = pairs(definition);
     for workload in &definition.workloads {
         let mut cells: Vec<&mut Cell> = cells.iter_mut().filter(|cell| cell.workload == workload.name).collect();
-        let behind = cells.iter().filter(|cell| cell.fell_behind()).map(|cell| cell.label.clone()).collect_vec();
-        set_primary_metric(&mut cells, workload.primary_metric(behind.is_empty()), definition.baseline);
+        let overloaded =
+            cells.iter().filter(|cell| cell.missed_offered_rate()).map(|cell| cell.label.clone()).collect_vec();
+        set_primary_metric(&mut cells, workload.primary_metric(overloaded.is_empty()), definition.baseline);
         let cells: Vec<&Cell> = cells.into_iter().map(|cell| &*cell).collect();
-        let named = |text: String| format!("{}: {text}", workload.name);
-        let baseline = definition.baseline.map(|at| cells[at]).filter(|cell| cell.overall(cell.primary()).is_some());
-        let main = baseline.or_else(|| best(&cells)).and_then(|reference| short_verdict(&cells, reference));
-        let overload = (!behind.is_empty()).then(|| format!("Below the offered rate: {}.", listed(&behind)));
-        let verdict = main.into_iter().chain(overload).join(" ");
+        let with_workload = |text: String| format!("{}: {text}", workload.name);
+        let baseline =
+            definition.baseline.map(|index| cells[index]).filter(|cell| cell.overall(cell.primary()).is_some());
+        let primary_verdict = baseline.or_else(|| best(&cells)).and_then(|reference| short_verdict(&cells, reference));
+        let overload = (!overloaded.is_empty()).then(|| format!("Below the offered rate: {}.", listed(&overloaded)));
+        let verdict = primary_verdict.into_iter().chain(overload).join(" ");
         if !verdict.is_empty() {
-            conclusions.verdicts.push(named(verdict));
+            conclusions.verdicts.push(with_workload(verdict));
         }
         if cells.len() > 2
             && let Some(text) = best(&cells).and_then(|best| short_verdict(&cells, best))
         {
-            conclusions.best.push(named(format!("best {text}")));
+            conclusions.best.push(with_workload(format!("best {text}")));
         }
         for (first, second) in pairs.iter().map(|&(first, second)| (cells[first], cells[second])) {
             conclusions.add_pair(first, second);
@@ -90,11 +92,11 @@ pub fn conclude(cells: &mut [Cell], definition: &Definition) -> Conclusions {
 
 /// Stores the primary metric, and its ratio to the baseline's, in the cells of one workload.
 fn set_primary_metric(cells: &mut [&mut Cell], metric: &'static str, baseline: Option<usize>) {
-    for at in 0..cells.len() {
-        cells[at].primary_metric = metric;
-        let baseline = baseline.filter(|baseline| *baseline != at);
-        cells[at].baseline_ratio =
-            baseline.and_then(|baseline| cells[at].compare_with(cells[baseline], cells[at].primary())?.ratio);
+    for index in 0..cells.len() {
+        cells[index].primary_metric = metric;
+        let baseline = baseline.filter(|baseline| *baseline != index);
+        cells[index].baseline_ratio =
+            baseline.and_then(|baseline| cells[index].compare_with(cells[baseline], cells[index].primary())?.ratio);
     }
 }
 
@@ -161,15 +163,15 @@ pub mod tests {
     pub fn variant(origin: &str, axes: &[(&str, &str)]) -> Variant {
         let axes = Settings(axes.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect());
         let system = System::Ringkeeper { binary: "/bin/sh".into() };
-        let name = format!("{origin} {}", axes.line()).trim().to_owned();
+        let name = format!("{origin} {}", axes.to_redacted_line()).trim().to_owned();
         Variant { name, system, settings: axes.clone(), entry_name: origin.into(), axes }
     }
 
     /// Concludes from three repetitions; `result` gets the indices of the variant and the workload, and the repetition.
     pub fn measured(definition: &Definition, result: impl Fn(usize, usize, u32) -> Value) -> (Vec<Cell>, Conclusions) {
         let (mut cells, loads) = (cells(definition), definition.workloads.len());
-        for (at, cell) in cells.iter_mut().enumerate() {
-            (1..=3).for_each(|repetition| cell.add(repetition, result(at / loads, at % loads, repetition)));
+        for (index, cell) in cells.iter_mut().enumerate() {
+            (1..=3).for_each(|repetition| cell.add(repetition, result(index / loads, index % loads, repetition)));
         }
         let conclusions = conclude(&mut cells, definition);
         (cells, conclusions)

@@ -44,6 +44,7 @@ impl CpuUse {
         CpuUse::parse(&std::fs::read_to_string("/proc/stat").unwrap_or_default(), &allowed_cores(), benchmark_us)
     }
 
+    /// Sums the `cpuN` lines of `/proc/stat` for `cores`. `benchmark_us` is the CPU time of the servers and loadgen.
     fn parse(stat: &str, cores: &[usize], benchmark_us: Option<f64>) -> CpuUse {
         let tick = 1e6 / rustix::param::clock_ticks_per_second() as f64;
         let mut times = [0.0; 8];
@@ -90,10 +91,10 @@ impl CpuUse {
     }
 }
 
-/// Returns the reasons why the results may not show what the variants would do in production. `dir` has the servers'
-/// data.
-pub fn warnings(used: &CpuUse, cells: &[Cell], definition: &Definition, dir: &Path) -> Vec<String> {
-    let mut warnings = used.warnings();
+/// Returns the reasons why the results may be unreliable. Probes the file system of `dir`, which has the servers' data,
+/// and of each `dataLogDir`.
+pub fn find_warnings(cpu_use: &CpuUse, cells: &[Cell], definition: &Definition, dir: &Path) -> Vec<String> {
+    let mut warnings = cpu_use.warnings();
     warnings.extend(saturated_generator(cells, definition));
     let local = definition.variants.iter().filter(|variant| variant.uses_local_disk());
     let log_dirs = local.map(|variant| match (&variant.system, variant.settings.0.get("dataLogDir")) {
@@ -113,6 +114,7 @@ pub fn warnings(used: &CpuUse, cells: &[Cell], definition: &Definition, dir: &Pa
 }
 
 fn saturated_generator(cells: &[Cell], definition: &Definition) -> Option<String> {
+    // Only `run` workloads have load threads.
     let loads = cells.iter().zip(definition.workloads.iter().cycle()).filter(|(_, workload)| workload.threads > 0);
     let mut saturated = loads.filter(|(cell, workload)| {
         let cores = Spread::of(cell.repetitions.iter().flat_map(|result| select(result, "/loadgen/cores")));

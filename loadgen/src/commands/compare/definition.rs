@@ -91,7 +91,10 @@ impl Definition {
         let delays = if args.sync_delay.is_empty() { &file.sync_delays } else { &args.sync_delay };
         let delays: Vec<Duration> = delays.iter().map(|text| parse_sync_delay(text)).collect::<Result<_>>()?;
         if !delays.is_empty() {
-            workloads = delays.iter().flat_map(|delay| workloads.iter().map(|w| w.with_sync_delay(*delay))).collect();
+            workloads = delays
+                .iter()
+                .flat_map(|delay| workloads.iter().map(|workload| workload.with_sync_delay(*delay)))
+                .collect();
         }
         let baseline = args.baseline.as_ref().or(file.baseline.as_ref());
         let baseline = baseline.map(|name| baseline_index(&variants, name)).transpose()?;
@@ -124,7 +127,8 @@ impl Definition {
             }
         }
         ensure!(!servers.is_empty(), "the TLS and authentication options apply only to variants of kind command");
-        self.credentials.load(&mut servers, None, Variables::Ignore).map_err(anyhow::Error::msg)
+        self.credentials.load_with_servers(&servers, None, Variables::Ignore).map_err(anyhow::Error::msg)?;
+        Ok(())
     }
 
     /// Returns no credentials for the servers that loadgen configures itself: it uses their plaintext ports.
@@ -183,7 +187,7 @@ fn shorten_names(variants: &mut [Variant]) {
     let Some(first) = variants.first().map(|variant| variant.entry_name.clone()) else { return };
     if variants.iter().all(|variant| variant.entry_name == first && !variant.axes.0.is_empty()) {
         for variant in variants {
-            variant.name = variant.axes.line();
+            variant.name = variant.axes.to_redacted_line();
         }
     }
 }
@@ -195,9 +199,9 @@ fn baseline_index(variants: &[Variant], name: &str) -> Result<usize> {
 }
 
 /// Checks that names stay distinct as parts of file names.
-fn check_distinct<'a>(what: &str, names: impl Iterator<Item = &'a str>) -> Result<()> {
+fn check_distinct<'a>(plural_noun: &str, names: impl Iterator<Item = &'a str>) -> Result<()> {
     let Some(name) = names.duplicates_by(|name| file_name(name)).next() else { return Ok(()) };
-    bail!("two {what} are named {name:?}, or nearly so: their file names would collide")
+    bail!("two {plural_noun} are named {name:?}, or nearly so: their file names would collide")
 }
 
 #[cfg(test)]
@@ -261,7 +265,10 @@ mod tests {
     fn a_variant_of_settings_alone_is_a_ringkeeper_named_after_them() {
         let flag = VariantFile::from_flag("log.durability=interval:10 tickTime=500").unwrap();
         let variant = expand(flag, &Settings::default()).unwrap().remove(0);
-        assert_eq!((variant.system.software(), variant.settings.line()), (Software::Ringkeeper, variant.name));
+        assert_eq!(
+            (variant.system.software(), variant.settings.to_redacted_line()),
+            (Software::Ringkeeper, variant.name)
+        );
         assert!(VariantFile::from_flag("forceSync=no").is_ok());
         assert!(VariantFile::from_flag("zk=zookeper").unwrap_err().to_string().contains("the kind must be"));
     }

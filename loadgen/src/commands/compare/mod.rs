@@ -23,7 +23,7 @@ mod workload_command;
 
 use crate::commands::command::Command;
 use crate::commands::probe;
-use crate::commands::report::{ReportArgs, report_with_markdown};
+use crate::commands::report::{ReportArgs, write_report};
 use crate::results::document::Document;
 use crate::results::output::{print_unless_closed, write_output};
 use crate::results::status::Exit;
@@ -86,7 +86,7 @@ fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
 fn omit_ignored_settings(definition: &mut Definition) -> Result<()> {
     let longest_delay = definition.disks().into_iter().max().flatten();
     let effective_variants: Vec<Variant> =
-        (0..definition.variants.len()).map(|at| definition.on_disk(at, longest_delay)).collect();
+        (0..definition.variants.len()).map(|index| definition.on_disk(index, longest_delay)).collect();
     for IgnoredSetting { variant, key, reason } in
         check_settings(&effective_variants, &definition.common, definition.servers.into())?
     {
@@ -102,6 +102,7 @@ fn omit_ignored_settings(definition: &mut Definition) -> Result<()> {
     Ok(())
 }
 
+/// Writes the JSON document and the reports, and prints the tables.
 fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, results: CompareResults) -> Result<Exit> {
     let mut document = Document::new("compare", started, definition, results);
     if definition.variants.iter().any(Variant::uses_local_disk) {
@@ -112,7 +113,7 @@ fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, res
         eprintln!("loadgen: {failure}");
     }
     // The baseline is the second variant of each pair, so `Worse` means worse than the baseline.
-    let worse =
+    let is_any_worse =
         results.conclusions.comparisons.iter().any(|comparison| comparison.likely == Some(verdict::Outcome::Worse));
     let (json, html) = (args.output.join(DOCUMENT_NAME), args.output.join("report.html"));
     document.write(&json)?;
@@ -124,7 +125,7 @@ fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, res
         title: definition.title.clone(),
     };
     // The results are complete without a report.
-    let tables = report_with_markdown(&report).inspect_err(|error| eprintln!("loadgen: no report: {error:#}"));
+    let tables = write_report(&report).inspect_err(|error| eprintln!("loadgen: no report: {error:#}"));
     let page = tables.unwrap_or_default() + &setup::describe(definition, results, &document.environment);
     write_output(&args.output.join("compare.md"), &page)?;
     print_unless_closed(&page);
@@ -134,5 +135,5 @@ fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, res
         results.advice.iter().for_each(|advice| eprintln!("loadgen: {}", advice.recommendation));
         eprintln!("loadgen: results are in {}; open {}", args.output.display(), html.display());
     }
-    Ok(Exit::of(results.status, args.fail_if_worse && worse))
+    Ok(Exit::of(results.status, args.fail_if_worse && is_any_worse))
 }

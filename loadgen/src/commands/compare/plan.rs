@@ -15,7 +15,7 @@ pub fn describe(definition: &Definition) -> String {
         "\nIn each repetition, each variant is started, runs all workloads, and is stopped, in rotating order:\n",
     );
     for variant in &definition.variants {
-        let _ = writeln!(text, "  {}  {}", variant.name, variant.settings.line());
+        let _ = writeln!(text, "  {}  {}", variant.name, variant.settings.to_redacted_line());
     }
     text.push_str("\nWorkloads:\n");
     for workload in &definition.workloads {

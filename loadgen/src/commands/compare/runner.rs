@@ -1,4 +1,5 @@
-//! Runs the repetitions of a comparison: starts each variant, warms it up, and measures its workloads.
+//! Runs the repetitions of a comparison: starts each variant, warms it up, measures its workloads, and collects the
+//! results.
 
 use super::args::CompareArgs;
 use super::child::{self, Outcome};
@@ -62,14 +63,15 @@ impl ComparisonRun<'_> {
     fn try_add_repetition(&mut self, elapsed: Duration) -> bool {
         let Some(limit) = self.args.until_decided else { return false };
         let conclusions = conclusions::conclude(&mut self.results.cells, self.definition);
-        let done = self.results.repetitions;
+        let completed = self.results.repetitions;
         let undecided = conclusions.undecided;
-        if conclusions.comparisons.is_empty() || undecided == 0 && done >= verdict::MIN_REPETITIONS_TO_STOP {
+        // Stop if nothing can be compared, or if all is decided on enough repetitions to rule out a lucky streak.
+        if conclusions.comparisons.is_empty() || undecided == 0 && completed >= verdict::MIN_REPETITIONS_TO_STOP {
             return false;
         }
-        let has_time = elapsed + elapsed / done <= limit;
+        let has_time = elapsed + elapsed / completed <= limit;
         let next = if has_time { "adding one" } else { "the time limit is reached" };
-        self.print_progress(&format!("undecided comparisons after repetition {done}: {undecided}; {next}"));
+        self.print_progress(&format!("undecided comparisons after repetition {completed}: {undecided}; {next}"));
         if has_time {
             self.progress.add_repetition(self.definition.disks().len());
         }
@@ -86,24 +88,25 @@ impl ComparisonRun<'_> {
         ensemble::check_addresses_free(variant)?;
         let dir = create_empty_dir(&self.args.dir, &name)?;
         let log = self.args.output.join("logs").join(&name);
-        let plan = Plan::new(variant, variant.servers(definition.servers), &dir, &log)?;
+        let plan = Plan::prepare(variant, variant.servers(definition.servers), &dir, &log)?;
         let ensemble = Ensemble::start(variant, plan, definition.credentials_for(variant), self.stop)?;
-        let times = self.record_server_info(variant, &ensemble);
+        let warm_up_times = self.record_server_info(variant, &ensemble);
         let mut is_cold = true;
         let workloads = definition.workloads.iter().enumerate().filter(|(_, workload)| workload.sync_delay_us == disk);
         for (number, (workload_index, workload)) in workloads.enumerate() {
             let cell = variant_index * definition.workloads.len() + workload_index;
             // A fault restarts servers in every round, so only the first round can find them all warm. Ringkeeper needs
             // no more than the warm-up that `run` does itself.
-            let needs_warm_up =
-                (number == 0 || !workload.injects_faults) && (times == WarmUpTimes::OTHER || workload.command != "run");
+            let needs_warm_up = (number == 0 || !workload.injects_faults)
+                && (warm_up_times == WarmUpTimes::OTHER || workload.command != "run");
             if definition.steady_warmup && is_cold && needs_warm_up {
-                is_cold = !self.warm_up(&ensemble, cell, repetition, times.initial)?;
+                is_cold = !self.warm_up(&ensemble, cell, repetition, warm_up_times.initial)?;
             }
             if number == 0 {
                 self.progress.finish_part(Part::Startup { variant: variant_index });
             }
-            let minimum = definition.steady_warmup.then_some(if is_cold { times.initial } else { times.each });
+            let minimum =
+                definition.steady_warmup.then_some(if is_cold { warm_up_times.initial } else { warm_up_times.each });
             self.print_progress(&format!(
                 "{} repetition {repetition}: {}: {}",
                 self.progress.prefix(),
@@ -112,7 +115,7 @@ impl ComparisonRun<'_> {
             ));
             self.progress.start_part();
             let name = format!("{}-{}-{repetition}", file_name(&variant.name), file_name(&workload.name));
-            let outcome = self.run(&ensemble, workload, "runs", &name, repetition, minimum)?;
+            let outcome = self.run_workload(&ensemble, workload, "runs", &name, repetition, minimum)?;
             self.progress.finish_part(Part::Workload { variant: variant_index, workload: workload_index });
             self.record_outcome(cell, repetition, outcome)?;
             // A fault leaves a restarted, cold server. `run` warms the servers up; other commands change nothing.
@@ -121,12 +124,12 @@ impl ComparisonRun<'_> {
         Ok(())
     }
 
-    /// Notes the servers' version and hosts. Returns the warm-up that they need.
+    /// Queries the servers' version and hosts, and stores them in the results. Returns the warm-up that they need.
     fn record_server_info(&mut self, variant: &Variant, ensemble: &Ensemble<'_>) -> WarmUpTimes {
-        let version = ensemble.version();
+        let version = ensemble.query_version();
         let mut is_ringkeeper = matches!(variant.system, System::Ringkeeper { .. });
         if let System::Command(_) = variant.system {
-            self.results.hosts.insert(variant.name.clone(), ensemble.hosts());
+            self.results.hosts.insert(variant.name.clone(), ensemble.query_hosts());
             is_ringkeeper = version.as_ref().is_some_and(|version| version.contains(PRODUCT));
         }
         self.results.versions.extend(version.map(|version| (variant.name.clone(), version)));
@@ -142,7 +145,7 @@ impl ComparisonRun<'_> {
         self.print_progress(&format!("{} warming up {variant}, for at least {at_least}", self.progress.prefix()));
         let name = format!("{}-warm-up-for-{}-{repetition}", file_name(&variant), file_name(next_workload));
         let workload = WorkloadFile::from_flag("run", WARM_UP_OPTIONS).expand(&[])?.remove(0);
-        match self.run(ensemble, &workload, "logs", &name, repetition, Some(minimum))? {
+        match self.run_workload(ensemble, &workload, "logs", &name, repetition, Some(minimum))? {
             Outcome::Measured(mut result) => {
                 let warnings = result["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
                 self.results.cells[cell].warnings.extend(warnings.map(str::to_owned));
@@ -158,7 +161,7 @@ impl ComparisonRun<'_> {
     }
 
     /// Runs a workload, whose files get `name` in `subdirectory` of the output.
-    fn run(
+    fn run_workload(
         &mut self,
         ensemble: &Ensemble<'_>,
         workload: &Workload,
@@ -170,7 +173,7 @@ impl ComparisonRun<'_> {
         if self.stop.is_set() {
             return Ok(Outcome::Interrupted);
         }
-        if let Err(error) = ensemble.check() {
+        if let Err(error) = ensemble.await_healthy() {
             return Ok(Outcome::Failed(format!("{error:#}")));
         }
         // `with_extension` would take a dot in the name for the beginning of an extension.
@@ -178,8 +181,8 @@ impl ComparisonRun<'_> {
         let (json, hdr_log) = (path.with_extension("json"), path.with_extension("hlog"));
         let context = RunContext {
             addresses: ensemble.addresses(),
-            pids: &ensemble.pids(),
-            metrics: &ensemble.metrics(),
+            pids: &ensemble.find_pids(),
+            metrics: &ensemble.probe_metrics_sources(),
             steady_warmup,
             json: path_as_str(&json)?,
             hdr_log: path_as_str(&hdr_log)?,
@@ -228,11 +231,11 @@ impl ComparisonRun<'_> {
     ) -> Result<CompareResults> {
         let interrupted = self.stop.is_set();
         let mut results = self.results;
-        results.warnings = contention::warnings(&self.cpu_use, &results.cells, self.definition, &self.args.dir);
+        results.warnings = contention::find_warnings(&self.cpu_use, &results.cells, self.definition, &self.args.dir);
         results.conclusions = conclusions::conclude(&mut results.cells, self.definition);
-        let measured = results.cells.iter().any(|cell| !cell.repetitions.is_empty());
+        let has_measurements = results.cells.iter().any(|cell| !cell.repetitions.is_empty());
         match outcome {
-            Err(error) if !measured => return Err(error),
+            Err(error) if !has_measurements => return Err(error),
             // The interrupt is the cause of this error.
             Err(_) if interrupted => {}
             Err(error) => results.failures.push(format!("{error:#}")),

@@ -1,4 +1,4 @@
-//! Estimates the remaining time of a comparison.
+//! Tracks the progress of a comparison, and estimates its remaining time.
 
 use super::definition::Definition;
 use super::warm_up::WarmUpTimes;
@@ -6,7 +6,7 @@ use crate::servers::variant::System;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// Estimated time to start and end an ensemble.
+/// Estimated time to start and stop an ensemble.
 const START_STOP_TIME: Duration = Duration::from_millis(300);
 
 /// A part of the work that is timed separately. Variants and workloads are given by their index.

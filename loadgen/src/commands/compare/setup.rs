@@ -42,7 +42,7 @@ pub fn describe(definition: &Definition, results: &CompareResults, environment: 
             None => "on loadgen's machine".into(),
         };
         let version = results.versions.get(&variant.name).cloned().unwrap_or_default();
-        let settings = format!("{} {jvm}", variant.settings.line()).trim().to_owned();
+        let settings = format!("{} {jvm}", variant.settings.to_redacted_line()).trim().to_owned();
         vec![variant.name.clone(), version, settings, format!("{} {location}", variant.servers(definition.servers))]
     };
     let header = ["variant", "version", "settings", "servers"].map(String::from);

@@ -1,4 +1,5 @@
-//! A workload: a command of loadgen itself, which every variant gets.
+//! A workload is a loadgen command that runs against every variant. This module expands the definition's entries into
+//! workloads, and builds their command lines.
 
 use super::disk::format_sync_delay;
 use super::workload_command::{
@@ -87,24 +88,25 @@ impl WorkloadFile {
             options.all(|option| option.split('=').next() != Some("--auth")),
             "the options of a workload are recorded in the results: pass --auth to `loadgen compare` itself"
         );
-        let named = || format!("workload {:?}", self.name);
+        let error_context = || format!("workload {:?}", self.name);
         let generators: Vec<String> = generators.iter().map(|command| format!("--generator={command}")).collect();
         let Some(rates) = &self.rates else {
-            return Ok(vec![Workload::new(self.clone(), &generators).with_context(named)?]);
+            return Ok(vec![Workload::new(self.clone(), &generators).with_context(error_context)?]);
         };
         if rates.is_empty() || !self.commands.contains_key("run") {
-            bail!("{}: rates needs `run`, and at least one rate", named());
+            bail!("{}: rates needs `run`, and at least one rate", error_context());
         }
         let at_rate = |rate: &f64| {
             let file = WorkloadFile { name: format!("{}, {}/s offered", self.name, exact(*rate)), ..self.clone() };
-            Workload::new(file, &[&generators[..], &[format!("--rate={rate}")]].concat()).with_context(named)
+            Workload::new(file, &[&generators[..], &[format!("--rate={rate}")]].concat()).with_context(error_context)
         };
         rates.iter().map(at_rate).collect()
     }
 }
 
 impl Workload {
-    /// `run_options` are further options if the command is `run`.
+    /// Validates an entry by parsing its command line, which reads any files that it names. `run_options` are added if
+    /// the command is `run`.
     fn new(file: WorkloadFile, run_options: &[String]) -> Result<Workload> {
         let known = |command: &String| COMMANDS.into_iter().find(|known| known == command);
         let given = file.commands.iter().map(|(command, options)| Some((known(command)?, options)));
@@ -124,7 +126,7 @@ impl Workload {
         let line = std::iter::once("loadgen".to_owned()).chain(workload.arguments(&context));
         let mut parsed =
             WorkloadCommand::try_parse_from(line).map_err(|error| anyhow::anyhow!("{}", error_message(&error)))?;
-        parsed.load().map_err(anyhow::Error::msg)?;
+        parsed.resolve_connection().map_err(anyhow::Error::msg)?;
         let Requirements { servers, estimated_duration, injects_faults } = requirements(&parsed)?;
         ensure!(servers == addresses.len(), "remove -s: the variants determine the servers");
         workload.estimated_duration = estimated_duration + SETUP_TIME;

@@ -30,14 +30,14 @@ pub enum WorkloadCommand {
 }
 
 impl WorkloadCommand {
-    pub fn load(&mut self) -> Result<(), String> {
+    pub fn resolve_connection(&mut self) -> Result<(), String> {
         match self {
-            WorkloadCommand::Run(args) => args.load(Variables::Ignore),
-            WorkloadCommand::Failover(args) => args.load(Variables::Ignore),
-            WorkloadCommand::Watch(args) => args.load(Variables::Ignore),
-            WorkloadCommand::Sessions(args) => args.load(Variables::Ignore),
-            WorkloadCommand::Verify(args) => args.load(Variables::Ignore),
-            WorkloadCommand::Neighbours(args) => args.load(Variables::Ignore),
+            WorkloadCommand::Run(args) => args.resolve_connection(Variables::Ignore),
+            WorkloadCommand::Failover(args) => args.resolve_connection(Variables::Ignore),
+            WorkloadCommand::Watch(args) => args.resolve_connection(Variables::Ignore),
+            WorkloadCommand::Sessions(args) => args.resolve_connection(Variables::Ignore),
+            WorkloadCommand::Verify(args) => args.resolve_connection(Variables::Ignore),
+            WorkloadCommand::Neighbours(args) => args.resolve_connection(Variables::Ignore),
         }
     }
 }
@@ -54,6 +54,7 @@ pub struct Requirements {
     pub injects_faults: bool,
 }
 
+/// Validates the options of a command, and returns its requirements. Reads the workload file of `run`.
 pub fn requirements(command: &WorkloadCommand) -> Result<Requirements> {
     Ok(match command {
         WorkloadCommand::Run(args) => {

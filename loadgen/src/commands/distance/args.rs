@@ -145,7 +145,8 @@ impl DistanceArgs {
         Topology::new(&self.rtt, self.regions.as_ref())
     }
 
-    pub fn variants(&self) -> Result<Vec<Variant>> {
+    /// Parses `--variant`, and checks that the programs exist and that the names are distinct.
+    pub fn checked_variants(&self) -> Result<Vec<Variant>> {
         let default = ["ringkeeper".to_owned()];
         let named = if self.variant.is_empty() { &default } else { self.variant.as_slice() };
         let mut variants: Vec<Variant> = Vec::new();

@@ -30,6 +30,7 @@ pub struct Clients {
 impl Clients {
     pub fn new(servers: Vec<SocketAddr>, session_timeout: Duration, clock: Clock) -> Result<Clients> {
         let regions = servers.len();
+        // Each region has two consecutive clients: the writer, then the reader.
         let client = |number: usize| {
             let region = number / 2;
             let kind = [OpKind::Set, OpKind::Get][number % 2];
@@ -55,7 +56,7 @@ impl Clients {
         self.pacers = (0..clients).map(pacer).collect();
     }
 
-    /// Lets the clients work until the condition holds, `deadline` has passed or an interrupt came. Returns true if the
+    /// Runs the clients until the condition holds, `deadline` has passed or `stop` is set. Returns true if the
     /// condition holds.
     pub fn run_until(
         &mut self,

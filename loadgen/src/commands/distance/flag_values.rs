@@ -58,7 +58,7 @@ enum Amount {
     Time(Nanos),
 }
 
-/// Reads a time that must have a unit: elsewhere a bare number is seconds, and here most people mean milliseconds.
+/// Parses a time that must have a unit: elsewhere a bare number is seconds, and here most people mean milliseconds.
 fn parse_time(text: &str) -> Result<Nanos, String> {
     let text = text.trim();
     if text.parse::<f64>().is_ok_and(|number| number > 0.0) {
@@ -76,7 +76,7 @@ fn parse_time(text: &str) -> Result<Nanos, String> {
 }
 
 impl RoundTrips {
-    /// Reads `80ms`, or `eu-us=80ms,eu-asia=200ms,us-asia=150ms`.
+    /// Parses `80ms`, or `eu-us=80ms,eu-asia=200ms,us-asia=150ms`.
     pub fn parse(text: &str) -> Result<RoundTrips, String> {
         let table = if text.contains('=') {
             let pairs = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
@@ -124,8 +124,8 @@ fn parse_pair(entry: &str) -> Result<Pair, String> {
 
 fn parse_name(text: &str) -> Result<String, String> {
     let text = text.trim();
-    let matches = |c: char| c.is_alphanumeric() || ['-', '_', '.'].contains(&c);
-    match text.is_empty() || !text.chars().all(matches) {
+    let is_allowed = |character: char| character.is_alphanumeric() || ['-', '_', '.'].contains(&character);
+    match text.is_empty() || !text.chars().all(is_allowed) {
         true => Err(format!("{text:?} is not a valid region name: use letters, digits, dashes, dots and underscores")),
         false => Ok(text.to_owned()),
     }
@@ -139,8 +139,8 @@ impl Regions {
         }
         let names: Vec<String> = text.split(',').map(parse_name).collect::<Result<_, String>>()?;
         check_count(names.len())?;
-        match names.iter().enumerate().find(|(at, name)| names[..*at].contains(name)) {
-            Some((_, twice)) => Err(format!("{twice:?} is named twice")),
+        match names.iter().enumerate().find(|(index, name)| names[..*index].contains(name)) {
+            Some((_, duplicate)) => Err(format!("{duplicate:?} is named twice")),
             None => Ok(Regions::Names(names)),
         }
     }
@@ -166,7 +166,7 @@ fn parse_percentage(text: &str, max_percent: f64) -> Result<f64, String> {
     }
 }
 
-/// Reads the share of lost data: `0.1%`.
+/// Parses the share of lost data: `0.1%`.
 pub fn parse_loss(text: &str) -> Result<f64, String> {
     const MAX_PERCENT: f64 = 50.0;
     match text.trim() {
@@ -177,7 +177,7 @@ pub fn parse_loss(text: &str) -> Result<f64, String> {
 }
 
 impl Jitter {
-    /// Reads `25%` or `20ms`.
+    /// Parses `25%` or `20ms`.
     pub fn parse(text: &str) -> Result<Jitter, String> {
         let amount = match text.trim() {
             value if value.ends_with('%') => Amount::Share(parse_percentage(text, MAX_JITTER_PERCENT)?),

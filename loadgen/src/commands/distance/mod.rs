@@ -52,7 +52,7 @@ impl Command for DistanceArgs {
 fn distance(args: &DistanceArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let topology = args.topology().map_err(anyhow::Error::msg)?;
-    let variants = args.variants()?;
+    let variants = args.checked_variants()?;
     check_settings(&variants, &Settings::default(), topology.regions.len())?;
     for dir in [Some(&args.dir), args.logs.as_ref()].into_iter().flatten() {
         fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
@@ -60,9 +60,9 @@ fn distance(args: &DistanceArgs, stop: &Stop) -> Result<Exit> {
     let mut systems: Vec<System> = variants.iter().map(|variant| System::new(&variant.name)).collect();
     let mut failures = Vec::new();
     'all: for repetition in 1..=args.repetitions {
-        for at in rotation(variants.len(), repetition, args.repetitions) {
-            let variant = &variants[at];
-            let system = &mut systems[at];
+        for index in rotation(variants.len(), repetition, args.repetitions) {
+            let variant = &variants[index];
+            let system = &mut systems[index];
             if !args.output.quiet {
                 eprintln!("run {repetition}/{} of {}", args.repetitions, variant.name);
             }

@@ -29,8 +29,8 @@ fn region_octet(region: usize) -> u8 {
     u8::try_from(region + 1).expect("at most nine regions are supported")
 }
 
-/// Addresses a packet to the server that it is meant for, and gives it a sender's address that leads back. Returns the
-/// two regions; `None` if the packet is not TCP between servers.
+/// Rewrites a packet in place: its destination becomes [`SERVER_ADDRESS`], and its source an address that routes
+/// replies through the TUN device. Returns the sender's and receiver's regions; `None` for other traffic.
 pub fn redirect(packet: &mut [u8]) -> Option<(usize, usize)> {
     // The first byte has the IP version, and the length of the header in units of four bytes.
     let ip_header_len = usize::from(packet.first()? & 15) * 4;

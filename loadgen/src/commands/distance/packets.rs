@@ -1,5 +1,4 @@
-//! Simulated network that delays IP packets. The kernel's TCP works as over a real distance: it has a congestion
-//! window, and sends again what was lost.
+//! Emulates a WAN by delaying IP packets, so that the kernel's congestion control and retransmission take effect.
 //!
 //! All servers are in a network namespace of this process and share one address there. Each of them reaches each other
 //! one at an address that leads to a TUN device. The network's thread reads the packets from this device, and returns

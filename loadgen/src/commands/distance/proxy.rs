@@ -26,8 +26,8 @@ const HANDSHAKE_LEGS: u64 = 3;
 pub fn start(mut routes: Routes, properties: LinkProperties, clock: Clock, seed: u64) -> Result<Network> {
     let event_loop = EventLoop::new(properties, clock, seed)?;
     // The listening sockets have the first tokens.
-    for (at, route) in routes.0.iter_mut().enumerate() {
-        event_loop.poll.registry().register(&mut route.listener, Token(at), Interest::READABLE).context("epoll")?;
+    for (index, route) in routes.0.iter_mut().enumerate() {
+        event_loop.poll.registry().register(&mut route.listener, Token(index), Interest::READABLE).context("epoll")?;
     }
     let connections = BTreeMap::new();
     let scratch = vec![0; READ_BUFFER_BYTES];
@@ -69,10 +69,10 @@ impl Routes {
             let [announced, replacement] =
                 [reverse.port, reverse.proxy_port].map(|port| format!("{}:{port}", Ipv4Addr::LOCALHOST));
             let offset = handshake.windows(announced.len()).position(|part| part == announced.as_bytes());
-            if let Some(at) = offset
+            if let Some(index) = offset
                 && announced.len() == replacement.len()
             {
-                handshake[at..at + replacement.len()].copy_from_slice(replacement.as_bytes());
+                handshake[index..index + replacement.len()].copy_from_slice(replacement.as_bytes());
             }
         }
     }
@@ -195,10 +195,11 @@ impl Forwarder {
                 if token < self.routes.0.len() {
                     self.accept(token, &mut next_token)?;
                 } else if let Some(connection) = self.connections.get_mut(&(token & !1)) {
-                    let end = if token & 1 == 0 { Some(&mut connection.client) } else { connection.server.as_mut() };
-                    if let Some(end) = end {
-                        end.readable |= event.is_readable() || event.is_read_closed() || event.is_error();
-                        end.writable |= event.is_writable() || event.is_write_closed() || event.is_error();
+                    let endpoint =
+                        if token & 1 == 0 { Some(&mut connection.client) } else { connection.server.as_mut() };
+                    if let Some(endpoint) = endpoint {
+                        endpoint.readable |= event.is_readable() || event.is_read_closed() || event.is_error();
+                        endpoint.writable |= event.is_writable() || event.is_write_closed() || event.is_error();
                     }
                 }
             }
@@ -283,9 +284,9 @@ impl Forwarder {
             read_into_queue(server, to_client, &mut self.scratch, self.event_loop.clock, &mut arrival, |_| {});
             write_arrived(to_server, server, self.event_loop.clock.now());
             write_arrived(to_client, client, self.event_loop.clock.now());
-            for (queue, end) in [(&*to_server, &*server), (&*to_client, &*client)] {
+            for (queue, endpoint) in [(&*to_server, &*server), (&*to_client, &*client)] {
                 // A full socket needs no timer: epoll reports when it is writable again.
-                if end.writable {
+                if endpoint.writable {
                     wake_at = wake_at.min(queue.next_arrival());
                 }
             }
@@ -307,20 +308,20 @@ impl Forwarder {
 
 /// Reads the data that a server has sent, and queues it with its arrival time.
 fn read_into_queue(
-    end: &mut Endpoint,
+    endpoint: &mut Endpoint,
     queue: &mut DelayQueue,
     scratch: &mut [u8],
     clock: Clock,
     arrival: &mut impl FnMut(Nanos) -> Nanos,
     mut rewrite: impl FnMut(&mut [u8]),
 ) {
-    while end.readable && queue.has_capacity() {
-        match end.socket.read(scratch) {
+    while endpoint.readable && queue.has_capacity() {
+        match endpoint.socket.read(scratch) {
             Ok(read) if read > 0 => {
                 rewrite(&mut scratch[..read]);
                 queue.send(arrival(clock.now()), &scratch[..read]);
             }
-            Err(error) if error.kind() == ErrorKind::WouldBlock => end.readable = false,
+            Err(error) if error.kind() == ErrorKind::WouldBlock => endpoint.readable = false,
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             // The server is gone. The other one learns of it with the same delay as of any data.
             Ok(_) | Err(_) => queue.send(arrival(clock.now()), &[]),
@@ -328,18 +329,18 @@ fn read_into_queue(
     }
 }
 
-fn write_arrived(queue: &mut DelayQueue, end: &mut Endpoint, now: Nanos) {
-    if !end.writable || queue.finished {
+fn write_arrived(queue: &mut DelayQueue, endpoint: &mut Endpoint, now: Nanos) {
+    if !endpoint.writable || queue.finished {
         return;
     }
-    match queue.deliver(now, &mut end.socket) {
-        Ok(all) => end.writable = all,
+    match queue.deliver(now, &mut endpoint.socket) {
+        Ok(all) => endpoint.writable = all,
         // The receiver is gone.
         Err(_) => queue.finished = true,
     }
     if queue.finished {
         // The socket may be closed already.
-        let _ = end.socket.shutdown(Shutdown::Write);
+        let _ = endpoint.socket.shutdown(Shutdown::Write);
     }
 }
 
@@ -393,8 +394,9 @@ mod tests {
         let topology = Topology::new(&RoundTrips::parse(rtt).unwrap(), Some(&Regions::parse("3").unwrap())).unwrap();
         let listeners = [1, 2].map(|to| (to, std::net::TcpListener::bind("127.0.0.1:0").unwrap()));
         let mut routes = Routes::default();
-        let entrances =
-            listeners.each_ref().map(|(to, end)| routes.add(0, *to, end.local_addr().unwrap().port()).unwrap());
+        let entrances = listeners
+            .each_ref()
+            .map(|(to, endpoint)| routes.add(0, *to, endpoint.local_addr().unwrap().port()).unwrap());
         let properties = LinkProperties { topology, jitter: Jitter::parse(jitter).unwrap(), loss: 0.0 };
         let network = start(routes, properties, Clock::start(), 1).unwrap();
         let client = entrances.map(|port| std::net::TcpStream::connect(("127.0.0.1", port)).unwrap());

@@ -43,21 +43,21 @@ impl System {
         self.version = version;
         self.runs.push(result);
         let regions = self.runs[0].regions.iter().enumerate();
-        self.regions = regions.map(|(at, first)| self.region(at, &first.region)).collect();
+        self.regions = regions.map(|(index, first)| self.region_spread(index, &first.region)).collect();
     }
 
-    fn region(&self, at: usize, name: &str) -> RegionSpread {
-        let regions = || self.runs.iter().map(|run| &run.regions[at]);
-        let of = |metric: fn(&RegionResult) -> Option<f64>| Spread::of(regions().filter_map(metric));
+    fn region_spread(&self, index: usize, name: &str) -> RegionSpread {
+        let regions = || self.runs.iter().map(|run| &run.regions[index]);
+        let spread_of = |metric: fn(&RegionResult) -> Option<f64>| Spread::of(regions().filter_map(metric));
         RegionSpread {
             region: name.to_owned(),
             led: self.runs.iter().filter(|run| run.leader == name).count(),
-            round_trip_ms: of(|region| Some(region.round_trip_ms)),
-            writes_p50_ms: of(|region| Some(region.writes_us.percentiles()?.p50 / 1e3)),
-            writes_p99_ms: of(|region| Some(region.writes_us.percentiles()?.p99 / 1e3)),
-            write_round_trips: of(|region| region.write_round_trips),
-            reads_p50_ms: of(|region| Some(region.reads_us.percentiles()?.p50 / 1e3)),
-            reads_p99_ms: of(|region| Some(region.reads_us.percentiles()?.p99 / 1e3)),
+            round_trip_ms: spread_of(|region| Some(region.round_trip_ms)),
+            writes_p50_ms: spread_of(|region| Some(region.writes_us.percentiles()?.p50 / 1e3)),
+            writes_p99_ms: spread_of(|region| Some(region.writes_us.percentiles()?.p99 / 1e3)),
+            write_round_trips: spread_of(|region| region.write_round_trips),
+            reads_p50_ms: spread_of(|region| Some(region.reads_us.percentiles()?.p50 / 1e3)),
+            reads_p99_ms: spread_of(|region| Some(region.reads_us.percentiles()?.p99 / 1e3)),
         }
     }
 
@@ -102,10 +102,10 @@ impl DistanceResults {
     pub fn latencies(&self) -> Vec<(String, Times)> {
         let mut series = Vec::new();
         for system in &self.systems {
-            for (at, region) in system.regions.iter().enumerate() {
-                for (kind, of) in [("writes", writes as fn(&RegionResult) -> &Times), ("reads", reads)] {
+            for (index, region) in system.regions.iter().enumerate() {
+                for (kind, times_of) in [("writes", writes as fn(&RegionResult) -> &Times), ("reads", reads)] {
                     let mut times = Times::default();
-                    system.runs.iter().for_each(|run| times.add(of(&run.regions[at])));
+                    system.runs.iter().for_each(|run| times.add(times_of(&run.regions[index])));
                     // A tag of the log must contain neither spaces nor commas.
                     series.push((format!("{}.{}.{kind}", system.name, region.region).replace([' ', ','], "-"), times));
                 }
@@ -126,7 +126,7 @@ fn reads(region: &RegionResult) -> &Times {
 fn ratios(first: &System, other: &System) -> Vec<Ratio> {
     let pairs = first.regions.iter().zip(&other.regions);
     let ratio = |one: Option<Spread>, to: Option<Spread>| Some(one?.median / to?.median);
-    let of = |(one, to): (&RegionSpread, &RegionSpread)| {
+    let region_ratio = |(one, to): (&RegionSpread, &RegionSpread)| {
         Some(Ratio {
             system: first.name.clone(),
             to: other.name.clone(),
@@ -136,7 +136,7 @@ fn ratios(first: &System, other: &System) -> Vec<Ratio> {
             reads_p50: ratio(one.reads_p50_ms, to.reads_p50_ms)?,
         })
     };
-    pairs.filter_map(of).collect()
+    pairs.filter_map(region_ratio).collect()
 }
 
 impl Metrics for DistanceResults {

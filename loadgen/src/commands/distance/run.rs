@@ -49,12 +49,13 @@ pub fn run(
     let (plan, network) = if args.packets {
         let device = tun::create_in_new_namespace()?;
         let address = |from, to| if from == to { nat::SERVER_ADDRESS } else { nat::address(from, to) };
-        let plan =
-            Plan::with_routes(variant, regions, &dir, &log, |from, to, port| Ok((address(from, to), port).into()))?;
+        let plan = Plan::prepare_with_routes(variant, regions, &dir, &log, |from, to, port| {
+            Ok((address(from, to), port).into())
+        })?;
         (plan, packets::start(device, properties, clock, u64::from(repetition))?)
     } else {
         let mut routes = Routes::default();
-        let plan = Plan::with_routes(variant, regions, &dir, &log, |from, to, port| {
+        let plan = Plan::prepare_with_routes(variant, regions, &dir, &log, |from, to, port| {
             let proxy_port = if from == to { port } else { routes.add(from, to, port)? };
             Ok((Ipv4Addr::LOCALHOST, proxy_port).into())
         })?;
@@ -63,7 +64,8 @@ pub fn run(
     let ensemble = Ensemble::start(variant, plan, Credentials::default(), stop)?;
     let servers: Result<Vec<Server>, String> = ensemble.addresses().iter().map(|address| address.parse()).collect();
     let servers = with_default_ids(&servers.map_err(anyhow::Error::msg)?);
-    let version = ensemble.version().unwrap_or_default();
+    // Result files have an empty version for servers that report none.
+    let version = ensemble.query_version().unwrap_or_default();
     let leader = await_leader(&servers, args.timeout, stop)?;
     create_znodes(args, &servers, clock, stop)?;
     let clients = Clients::new(server_list::addresses(&servers), args.session_timeout, clock)?;
@@ -88,6 +90,7 @@ fn create_znodes(args: &DistanceArgs, servers: &[Server], clock: Clock, stop: &S
     Ok(())
 }
 
+/// The running servers, network and clients of one run.
 struct Experiment<'a> {
     args: &'a DistanceArgs,
     topology: &'a Topology,
@@ -149,7 +152,7 @@ impl Experiment<'_> {
         Ok(check_interrupt(self.stop)?)
     }
 
-    /// Continues the load until all operations that are due by now are answered, and a little longer.
+    /// Continues the load until all operations that are due by now have a reply, and then for [`SETTLE_TIME`].
     fn settle(&mut self) -> Result<()> {
         let now = self.clock.now();
         let regions = 0..self.topology.regions.len();
@@ -199,8 +202,8 @@ impl Experiment<'_> {
         let (servers, timeout, stop) = (self.servers.clone(), self.args.timeout, self.stop.clone());
         let query = std::thread::spawn(move || await_leader(&servers, timeout, &stop));
         while !query.is_finished() {
-            let soon = self.clock.now() + POLL_INTERVAL;
-            self.clients.run_until(soon, &Stop::default(), |_, _| false)?;
+            let poll_until = self.clock.now() + POLL_INTERVAL;
+            self.clients.run_until(poll_until, &Stop::default(), |_, _| false)?;
         }
         check_interrupt(self.stop)?;
         join(query)
@@ -216,21 +219,23 @@ impl Experiment<'_> {
         self.network.partition(region)?;
         let others: Vec<usize> = (0..self.topology.regions.len()).filter(|other| *other != region).collect();
         let earliest_heal_at = partitioned_at + nanos(self.args.cut);
-        let others_write = self.clients.run_until(partitioned_at + timeout, self.stop, |observations, now| {
-            now >= earliest_heal_at
-                && others.iter().all(|other| observations.has_reply_since(*other, OpKind::Set, partitioned_at))
-        })?;
+        let have_others_written =
+            self.clients.run_until(partitioned_at + timeout, self.stop, |observations, now| {
+                now >= earliest_heal_at
+                    && others.iter().all(|other| observations.has_reply_since(*other, OpKind::Set, partitioned_at))
+            })?;
         let healed_at = self.clock.now();
         self.network.heal()?;
         check_interrupt(self.stop)?;
         let (name, seconds) = (self.name(region), self.args.timeout.as_secs());
-        if !others_write {
+        if !have_others_written {
             bail!("{name} was partitioned, and not all other regions could write within {seconds} s");
         }
-        let has_recovered = |observations: &Observations, _| observations.written_at(region, healed_at).is_some();
+        let has_recovered =
+            |observations: &Observations, _| observations.first_write_after(region, healed_at).is_some();
         self.clients.run_until(healed_at + timeout, self.stop, has_recovered)?;
         check_interrupt(self.stop)?;
-        let Some(recovered_at) = self.clients.pool.observations.written_at(region, healed_at) else {
+        let Some(recovered_at) = self.clients.pool.observations.first_write_after(region, healed_at) else {
             bail!("{name} could not write within {seconds} s after its network partition was healed");
         };
         self.settle()?;

@@ -1,24 +1,24 @@
-//! Queries on the clients' samples that show when each region was available.
+//! Derives the availability of each region from the clients' samples.
 
 use crate::measurement::scheduled::{Observations, Sample};
 use loadgen_driver::engine::{Nanos, OpKind};
 
 impl Observations {
-    /// Returns true if an operation at this region that was scheduled after `since` was answered.
+    /// Returns true if an operation at this region that was scheduled after `since` has a reply.
     pub(super) fn has_reply_since(&self, region: usize, kind: OpKind, since: Nanos) -> bool {
         let newest = self.samples.iter().rev().find(|sample| (sample.group, sample.kind) == (region, kind));
         newest.is_some_and(|sample| sample.intended > since)
     }
 
-    /// Returns the time of the first write at this region that was answered after `since`.
-    pub(super) fn written_at(&self, region: usize, since: Nanos) -> Option<Nanos> {
+    /// Returns the time of the first write at this region that was acknowledged after `since`.
+    pub(super) fn first_write_after(&self, region: usize, since: Nanos) -> Option<Nanos> {
         let later = self.samples.iter().rev().take_while(|sample| sample.answered > since);
         let writes = later.filter(|sample| (sample.group, sample.kind) == (region, OpKind::Set));
         writes.last().map(|sample| sample.answered)
     }
 }
 
-/// Returns the longest time between two answered writes of the other regions, where the second came during the
+/// Returns the longest time between two acknowledged writes of the other regions, where the second came during the
 /// partition.
 pub fn longest_gap(samples: &[Sample], partitioned: usize, partitioned_at: Nanos, healed_at: Nanos) -> Nanos {
     let writes = samples.iter().filter(|sample| sample.group != partitioned && sample.kind == OpKind::Set);
@@ -58,7 +58,7 @@ mod tests {
         assert!(has_written(0, 24) && !has_written(0, 25) && !has_written(2, 0));
         assert!(!observations.has_reply_since(0, OpKind::Get, 0));
         assert_eq!(
-            [0, 10, 29, 30].map(|since| observations.written_at(0, since)),
+            [0, 10, 29, 30].map(|since| observations.first_write_after(0, since)),
             [Some(10), Some(30), Some(30), None]
         );
     }

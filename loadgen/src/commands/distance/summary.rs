@@ -2,7 +2,7 @@
 
 use super::args::DistanceArgs;
 use super::results::{DistanceResults, Partition, Ratio, Role, System};
-use crate::measurement::error_codes::errors;
+use crate::measurement::error_codes::format_errors;
 use crate::results::spread::Spread;
 use crate::results::summary::footer;
 use crate::units::{count, duration_ms, exact};
@@ -10,11 +10,13 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 /// Formats the median, and the range if the runs differ.
-fn format_median(spread: Option<Spread>, show: impl Fn(f64) -> String) -> String {
+fn format_median(spread: Option<Spread>, format_value: impl Fn(f64) -> String) -> String {
     match spread {
         None => "-".into(),
-        Some(Spread { median, min, max, .. }) if min == max => show(median),
-        Some(Spread { median, min, max, .. }) => format!("{} ({} to {})", show(median), show(min), show(max)),
+        Some(Spread { median, min, max, .. }) if min == max => format_value(median),
+        Some(Spread { median, min, max, .. }) => {
+            format!("{} ({} to {})", format_value(median), format_value(min), format_value(max))
+        }
     }
 }
 
@@ -43,7 +45,7 @@ pub fn summary(args: &DistanceArgs, results: &DistanceResults) -> String {
         for (code, n) in system.runs.iter().flat_map(|run| &run.errors) {
             *codes.entry(code.clone()).or_default() += n;
         }
-        let _ = writeln!(text, "  {}", errors(&codes));
+        let _ = writeln!(text, "  {}", format_errors(&codes));
     }
     push_ratios(&mut text, results);
     text.push('\n');
@@ -54,14 +56,14 @@ fn push_table(text: &mut String, system: &System) {
     let heading = ["", "RTT to leader", "writes p50", "p99", "round trips", "reads p50", "p99"].map(str::to_owned);
     let mut rows = vec![heading];
     for region in &system.regions {
-        let leads = match region.led {
+        let leader_suffix = match region.led {
             0 => String::new(),
             led if led == system.runs.len() => ", leader".into(),
             led => format!(", leader in {led} of {} runs", system.runs.len()),
         };
         let quorum = if region.led > 0 { " (quorum)" } else { "" };
         rows.push([
-            format!("{}{leads}", region.region),
+            format!("{}{leader_suffix}", region.region),
             format_median(region.round_trip_ms, duration_ms) + quorum,
             format_median(region.writes_p50_ms, duration_ms),
             format_median(region.writes_p99_ms, duration_ms),
@@ -88,7 +90,7 @@ fn push_partitions(text: &mut String, system: &System, role: Role) {
     if partitions.is_empty() {
         return;
     }
-    let of = |metric: fn(&Partition) -> f64| Spread::of(partitions.iter().map(|partition| metric(partition)));
+    let spread_of = |metric: fn(&Partition) -> f64| Spread::of(partitions.iter().map(|partition| metric(partition)));
     let sum = |metric: fn(&Partition) -> usize| {
         count(partitions.iter().map(|partition| metric(partition)).sum::<usize>() as f64)
     };
@@ -97,12 +99,12 @@ fn push_partitions(text: &mut String, system: &System, role: Role) {
         "  {} partitioned for {}: write downtime in other regions {}; its own clients could read for {}, lost {} \
          connections, {} sessions expired; recovery time {}",
         if role == Role::Leader { "the leader's region" } else { "a follower's region" },
-        format_median(of(|partition| partition.lasted_ms), duration_ms),
-        format_median(of(|partition| partition.others_without_write_ms), duration_ms),
-        format_median(of(|partition| partition.reads_for_ms), duration_ms),
+        format_median(spread_of(|partition| partition.lasted_ms), duration_ms),
+        format_median(spread_of(|partition| partition.others_without_write_ms), duration_ms),
+        format_median(spread_of(|partition| partition.reads_for_ms), duration_ms),
         sum(|partition| partition.connections_lost),
         sum(|partition| partition.sessions_expired),
-        format_median(of(|partition| partition.back_ms), duration_ms),
+        format_median(spread_of(|partition| partition.back_ms), duration_ms),
     );
 }
 
@@ -110,8 +112,8 @@ fn push_ratios(text: &mut String, results: &DistanceResults) {
     for other in results.systems.iter().skip(1) {
         let ratios: Vec<&Ratio> = results.ratios.iter().filter(|ratio| ratio.to == other.name).collect();
         let Some(first) = ratios.first() else { continue };
-        let each: Vec<String> =
+        let by_region: Vec<String> =
             ratios.iter().map(|ratio| format!("{} {:.2}", ratio.region, ratio.writes_p50)).collect();
-        let _ = writeln!(text, "\n{} / {}, writes p50: {}", first.system, first.to, each.join(", "));
+        let _ = writeln!(text, "\n{} / {}, writes p50: {}", first.system, first.to, by_region.join(", "));
     }
 }

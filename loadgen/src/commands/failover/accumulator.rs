@@ -41,7 +41,7 @@ impl Accumulator {
         &self.rounds[self.rounds.len() - 1]
     }
 
-    /// Records the replies of one second. The log's total includes those while the server returned, which have no
+    /// Records the replies of one second. The log's total includes those while the server rejoined, which have no
     /// series.
     fn add_second(&mut self, record: &Record, samples: &[Sample]) {
         let mut total = Times::default();
@@ -75,22 +75,24 @@ impl Accumulator {
             format!("{} reads did not return what the same client had written before: {first}", self.stale_reads.len())
         }));
         let rounds = &self.rounds;
-        let each = |metric: fn(&RoundResults) -> f64| Quantiles::of(rounds.iter().map(metric));
-        let optional = |metric: fn(&RoundResults) -> Option<f64>| Quantiles::of(rounds.iter().filter_map(metric));
-        let all = |metrics: fn(&RoundResults) -> &Vec<f64>| Quantiles::of(rounds.iter().flat_map(metrics).copied());
+        let quantiles = |metric: fn(&RoundResults) -> f64| Quantiles::of(rounds.iter().map(metric));
+        let quantiles_of_known =
+            |metric: fn(&RoundResults) -> Option<f64>| Quantiles::of(rounds.iter().filter_map(metric));
+        let quantiles_of_clients =
+            |metrics: fn(&RoundResults) -> &Vec<f64>| Quantiles::of(rounds.iter().flat_map(metrics).copied());
         let sum = |group: fn(&RoundResults) -> &ClientErrors| {
             rounds.iter().map(group).fold(ClientErrors::default(), |sum, client_errors| sum.plus(client_errors))
         };
         FailoverResults {
             status: Status::of(&failures, interrupted),
             failures,
-            write_gap_ms: each(|round| round.write_gap_ms),
+            write_gap_ms: quantiles(|round| round.write_gap_ms),
             phases_ms: Phases::of_rounds(&rounds.iter().filter_map(|round| round.phases_ms).collect::<Vec<_>>()),
-            steady_gap_ms: each(|round| round.steady_gap_ms),
-            return_gap_ms: optional(|round| round.return_gap_ms),
-            survivor_gap_ms: all(|round| &round.survivor_gap_ms),
-            displaced_gap_ms: all(|round| &round.displaced_gap_ms),
-            back_ms: optional(|round| round.back_ms),
+            steady_gap_ms: quantiles(|round| round.steady_gap_ms),
+            return_gap_ms: quantiles_of_known(|round| round.return_gap_ms),
+            survivor_gap_ms: quantiles_of_clients(|round| &round.survivor_gap_ms),
+            displaced_gap_ms: quantiles_of_clients(|round| &round.displaced_gap_ms),
+            back_ms: quantiles_of_known(|round| round.back_ms),
             survivors: sum(|round| &round.survivors),
             displaced: sum(|round| &round.displaced),
             lost_between: rounds.iter().map(|round| round.lost_between).sum(),

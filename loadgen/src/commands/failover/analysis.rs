@@ -19,7 +19,7 @@ enum ClientGroup {
     Survivors,
 }
 
-/// Names of the latency series: before the fault, or around it for each group of clients; writes and reads apart.
+/// Names of the series of write and read latencies: before the fault, and during it for each group of clients.
 pub const SERIES: [&str; 6] =
     ["steady_writes", "steady_reads", "survivor_writes", "survivor_reads", "displaced_writes", "displaced_reads"];
 
@@ -65,6 +65,7 @@ impl Record {
     /// without it, the longest gap is taken.
     fn phases(&self) -> Option<Phases<f64>> {
         let change = self.leader_change.as_ref()?;
+        // The window must not be empty, even if clock skew puts the change at the time of the fault.
         let end = change
             .established_at(self.fault_at)
             .map_or(self.undo_started_at, |established| established.max(self.fault_at + 1));
@@ -96,7 +97,7 @@ impl Record {
         }
     }
 
-    /// Returns the series of a reply: before the fault, or around it, until the server was started.
+    /// Returns the entry of [`SERIES`] for a sample; `None` if it was scheduled after loadgen began to undo the fault.
     pub fn series(&self, sample: &Sample) -> Option<&'static str> {
         let [writes, reads] = if sample.replied_at <= self.fault_at {
             ["steady_writes", "steady_reads"]

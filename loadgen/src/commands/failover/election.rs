@@ -112,7 +112,7 @@ impl ElectionMetrics {
     }
 }
 
-/// Returns the time by which another clock is ahead of ours, if it showed `remote_us` between our readings `sent_us`
+/// Returns the time by which another clock is ahead of ours, if it read `remote_us` between our readings `sent_us`
 /// and `received_us`. A time between these two counts as no clock offset.
 fn clock_offset_us(remote_us: f64, sent_us: f64, received_us: f64) -> f64 {
     if (sent_us..=received_us).contains(&remote_us) { 0.0 } else { remote_us - sent_us.midpoint(received_us) }

@@ -14,7 +14,7 @@ pub enum WriteOutcome {
     Acknowledged,
     /// The server rejected the write with this error code.
     Rejected(i32),
-    /// The connection was lost before a reply: the write may be done or not, now or later.
+    /// The connection was lost before a reply: the write may have been applied, or may still be.
     Unknown,
 }
 
@@ -35,7 +35,7 @@ pub struct WriteHistory {
 }
 
 impl WriteHistory {
-    /// Creates the history of `clients` clients, which make znodes under `prefix`; `run_id` distinguishes runs.
+    /// Creates the history of `clients` clients, which create znodes under `prefix`; `run_id` distinguishes runs.
     pub fn new(prefix: &str, run_id: u32, clients: usize, value_size: usize) -> WriteHistory {
         let root = format!("{prefix}/failover-{run_id:08x}");
         WriteHistory { root, run_id, value_size, outcomes: vec![Vec::new(); clients] }

@@ -34,7 +34,7 @@ use runner::FailoverRun;
 use std::time::{Duration, SystemTime};
 
 impl Command for FailoverArgs {
-    fn load(&mut self, variables: Variables) -> Result<(), String> {
+    fn resolve_connection(&mut self, variables: Variables) -> Result<(), String> {
         self.servers.load(None, variables)
     }
 

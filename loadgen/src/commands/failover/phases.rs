@@ -1,4 +1,4 @@
-//! Phases of a failover: the write downtime around the leader change, divided by the times that the new leader
+//! Phases of a failover: the write downtime around the leader change, split at the times that the new leader
 //! reports. (On a busy machine, another gap may be longer, long after the new leader was elected.)
 //!
 //! ```text
@@ -12,7 +12,7 @@
 
 use super::election::LeaderChange;
 use super::gap::Gap;
-use crate::results::phases::Phases;
+use crate::results::phases::{PHASE_NAMES, Phases};
 use loadgen_driver::engine::Nanos;
 
 impl Phases<f64> {
@@ -29,29 +29,29 @@ impl Phases<f64> {
             synchronise_ms = Some(times.synchronise_ms);
             let established = times.detect_ms + change.elect_ms + times.synchronise_ms;
             let end = to.max(established);
-            let committed = times.first_commit_ms.map(|took| (established + took).min(end));
+            let committed = times.first_commit_ms.map(|duration_ms| (established + duration_ms).min(end));
             first_commit_ms = committed.map(|committed| committed - established);
             reply_ms = committed.map(|committed| end - committed);
         }
         // The length of the gap itself: the difference of its rounded ends can exceed the gap that is reported
         // elsewhere.
         let total_ms = gap.length() as f64 / 1e6;
-        let parts =
-            [Some((-from).max(0.0)), detect_ms, Some(change.elect_ms), synchronise_ms, first_commit_ms, reply_ms];
+        let before_ms = (-from).max(0.0);
+        let parts = [Some(before_ms), detect_ms, Some(change.elect_ms), synchronise_ms, first_commit_ms, reply_ms];
         let explained: f64 = parts.iter().flatten().sum();
         // Rounded to whole nanoseconds; adding 0 turns -0 into 0.
         let unexplained = ((total_ms - explained) * 1e6).round() / 1e6 + 0.0;
-        let [before, detect_ms, elect_ms, synchronise_ms, first_commit_ms, reply_ms] = parts;
-        Phases([
-            Some(total_ms),
-            before,
-            detect_ms,
-            elect_ms,
-            synchronise_ms,
-            first_commit_ms,
-            reply_ms,
-            Some(unexplained),
-        ])
+        Phases(PHASE_NAMES.map(|(key, _)| match key {
+            "whole" => Some(total_ms),
+            "before" => Some(before_ms),
+            "detect" => detect_ms,
+            "elect" => Some(change.elect_ms),
+            "synchronise" => synchronise_ms,
+            "first_commit" => first_commit_ms,
+            "answer" => reply_ms,
+            "unexplained" => Some(unexplained),
+            _ => unreachable!("the phase {key} is not computed"),
+        }))
     }
 }
 

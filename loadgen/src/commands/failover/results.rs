@@ -1,4 +1,4 @@
-//! The results of `failover`, as its JSON document stores them.
+//! The results of `failover`, as its JSON document stores them, and their metrics for `--fail-if`.
 //!
 //! Clients of the failed server are called *displaced*, and all others *survivors*.
 
@@ -27,7 +27,7 @@ pub struct FailoverResults {
     pub phases_ms: Phases<Quantiles>,
     /// Time without any acknowledged write before the fault: the effect of the schedule and of an undisturbed ensemble.
     pub steady_gap_ms: Quantiles,
-    /// Time without any acknowledged write while the server returned.
+    /// Time without any acknowledged write while the server rejoined.
     pub return_gap_ms: Quantiles,
     /// Time without an acknowledged write around the fault, for each client of a surviving server in each round.
     pub survivor_gap_ms: Quantiles,
@@ -78,11 +78,11 @@ pub struct RoundResults {
     pub first_write_after_ms: f64,
     /// Time without any acknowledged write before the fault.
     pub steady_gap_ms: f64,
-    /// Time without any acknowledged write while the server returned.
+    /// Time without any acknowledged write while the server rejoined.
     pub return_gap_ms: Option<f64>,
     /// Time from the start of the server until it served.
     pub back_ms: Option<f64>,
-    /// Time without an acknowledged write, for each survivors' client.
+    /// Time without an acknowledged write, for each client of a surviving server.
     pub survivor_gap_ms: Vec<f64>,
     pub displaced_gap_ms: Vec<f64>,
     pub survivors: ClientErrors,
@@ -140,7 +140,7 @@ impl Metrics for FailoverResults {
         let phases = ["detect", "elect", "synchronise", "first-commit", "answer"]
             .map(|phase| (phase, format!("/phases_ms/{phase}")));
         for (name, path) in gaps.into_iter().chain(phases) {
-            // Quantiles of no values are zero.
+            // Quantiles of an empty sample are stored as zero, which a threshold must not take for a measurement.
             let path = path.replace('-', "_") + "/count!=0";
             metrics.extend(Metric::percentiles(name, &path, Unit::MILLIS, &["p50", "p90", "p99", "max"]));
         }

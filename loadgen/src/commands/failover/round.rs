@@ -1,4 +1,4 @@
-//! One round: load, a fault at a random moment, recovery, the server's return.
+//! One round: load, a fault at a random moment, the clients' recovery, and the server's rejoining.
 
 use super::client::FailoverClient;
 use super::election::{self, ElectionMetrics, now_unix_us};
@@ -33,11 +33,12 @@ impl FailoverRun<'_> {
         // Reap the servers that loadgen restarted and then killed again, or they stay as zombies.
         self.processes.retain_mut(|process| matches!(process.try_wait(), Ok(None)));
         let leader = self.await_leader()?;
-        let metrics_before = self.election_metrics()?;
+        let metrics_before = self.query_election_metrics()?;
         let target = self.args.faults.target.choose(leader, self.servers.len(), &mut self.random);
         let mut fault = Fault::prepare(&self.args.faults, &self.servers[target])?;
         let servers = self.servers.clone();
-        let state_before = self.poll_until_done(spawn(move || Ok(StateBeforeFault::take(&servers, leader, target))))?;
+        let state_before =
+            self.poll_until_done(spawn(move || Ok(StateBeforeFault::query(&servers, leader, target))))?;
         self.connect_to_home_servers()?;
         let losses_before_round = self.fleet.take_recording().losses.len() as u64;
         let started_at = self.clock.now() + START_DELAY;
@@ -53,6 +54,7 @@ impl FailoverRun<'_> {
         record.client_servers = self.fleet.pool.clients.iter().map(ReconnectingSession::server).collect();
         record.fault_at = self.clock.now();
         record.fault_unix_us = now_unix_us();
+        // A leader's fault is confirmed by the election. A follower's can only be observed while it lasts.
         let watch = (target != leader && self.args.faults.needs_effect_watch()).then(|| state_before.clone().watch());
         let injection = fault.inject()?;
         let mut failure = self.await_recovery(injection, &mut record).err();
@@ -66,7 +68,7 @@ impl FailoverRun<'_> {
             _ => Ok(()),
         };
         record.undo_started_at = self.clock.now();
-        let rejoined = fault.undo(self.stop.clone()).and_then(|undoing| self.await_rejoin(undoing, &mut record));
+        let rejoined = fault.undo(self.stop.clone()).and_then(|undo_task| self.await_rejoin(undo_task, &mut record));
         failure = failure.or(rejoined.err());
         if failure.is_none() {
             self.poll_until(self.clock.now() + nanos(self.args.settle))?;
@@ -80,13 +82,13 @@ impl FailoverRun<'_> {
         // A fault without an effect would look like a fast failover, so its round is not recorded.
         effect?;
         record.leader_change =
-            election::leader_change(&metrics_before, &self.election_metrics()?, record.fault_unix_us);
+            election::leader_change(&metrics_before, &self.query_election_metrics()?, record.fault_unix_us);
         Ok(Some(FinishedRound { record, failure }))
     }
 
     /// Waits until the fault is undone and the ensemble is healthy, and records that time.
-    fn await_rejoin(&mut self, undoing: Task<Option<Child>>, record: &mut Record) -> Result<()> {
-        let restarted = self.poll_until_done(undoing)?;
+    fn await_rejoin(&mut self, undo_task: Task<Option<Child>>, record: &mut Record) -> Result<()> {
+        let restarted = self.poll_until_done(undo_task)?;
         self.processes.extend(restarted);
         // A leader that was paused or partitioned claims to serve until it learns of its successor.
         match self.await_leader() {
@@ -104,6 +106,7 @@ impl FailoverRun<'_> {
         self.poll_until_done(spawn(move || await_leader(&servers, timeout, &stop)))
     }
 
+    /// Moves every client back to its assigned server, and waits until all are connected.
     fn connect_to_home_servers(&mut self) -> Result<()> {
         self.fleet.pool.clients.iter_mut().for_each(ReconnectingSession::pin_to_home);
         let connected = self.fleet.pool.connect_all(nanos(self.args.faults.timeout), usize::MAX, self.stop, |_| {});
@@ -114,9 +117,9 @@ impl FailoverRun<'_> {
         Ok(())
     }
 
-    fn poll_until(&mut self, when: Nanos) -> Result<()> {
-        while self.clock.now() < when && !self.stop.is_set() {
-            self.fleet.run_once(when)?;
+    fn poll_until(&mut self, deadline: Nanos) -> Result<()> {
+        while self.clock.now() < deadline && !self.stop.is_set() {
+            self.fleet.run_once(deadline)?;
         }
         Ok(())
     }
@@ -129,7 +132,7 @@ impl FailoverRun<'_> {
         task::join(task)
     }
 
-    fn election_metrics(&mut self) -> Result<Vec<ElectionMetrics>> {
+    fn query_election_metrics(&mut self) -> Result<Vec<ElectionMetrics>> {
         let servers = self.servers.clone();
         self.poll_until_done(spawn(move || Ok(election::query_all(&servers))))
     }
@@ -157,12 +160,12 @@ impl FailoverRun<'_> {
                 let disconnected = stalled.first().filter(|client| !client.is_connected());
                 let reason = disconnected
                     .map_or("connected, but no response", |client| client.last_error().unwrap_or("not connected"));
-                let n = stalled.len();
-                let all = clients.len();
+                let stalled_count = stalled.len();
+                let total = clients.len();
                 let seconds = self.args.faults.timeout.as_secs();
                 bail!(
-                    "{n} of {all} clients had no write acknowledged within {seconds} s of the fault; first client: \
-                     {reason}"
+                    "{stalled_count} of {total} clients had no write acknowledged within {seconds} s of the fault; \
+                     first client: {reason}"
                 );
             }
             self.fleet.run_once(self.clock.now() + POLL_INTERVAL)?;

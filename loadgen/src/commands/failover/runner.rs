@@ -47,7 +47,7 @@ pub struct FailoverRun<'a> {
 }
 
 impl<'a> FailoverRun<'a> {
-    /// Checks the ensemble and makes the znodes.
+    /// Checks the ensemble and creates the znodes.
     pub fn set_up(args: &'a FailoverArgs, run_id: u32, seed: u64, stop: &'a Stop) -> Result<FailoverRun<'a>> {
         let servers = server_list::with_default_ids(&args.servers);
         let keys = KeySpace::new(&args.prefix, 1, 1)?;
@@ -106,7 +106,7 @@ impl<'a> FailoverRun<'a> {
             let round = match self.run_round() {
                 Ok(Some(finished)) => finished,
                 Ok(None) => break,
-                // An interrupted round is no failure of the servers.
+                // An interrupted round is not a failure of the servers.
                 Err(_) if self.stop.is_set() => break,
                 Err(error) => return Err(error.context(format!("round {number}"))),
             };

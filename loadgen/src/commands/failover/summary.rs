@@ -14,12 +14,12 @@ pub fn round_line(number: u32, rounds: u32, round: &RoundResults) -> String {
     let worst = |gaps: &[f64]| duration_ms(gaps.iter().copied().fold(0.0, f64::max));
     let until = if round.write_gap_open { ", until the round ended" } else { "" };
     let gap = format!("write downtime {}{until}", duration_ms(round.write_gap_ms));
-    let back = round
+    let recovery = round
         .back_ms
-        .map_or("server not recovered".into(), |back| format!("server recovered after {}", duration_ms(back)));
+        .map_or("server not recovered".into(), |recovery| format!("server recovered after {}", duration_ms(recovery)));
     format!(
         "round {number:>3}/{rounds}  {} ({role}): {gap}; clients of surviving servers: max {}, {}; clients of the \
-         failed server: max {}; {back}",
+         failed server: max {}; {recovery}",
         round.server,
         worst(&round.survivor_gap_ms),
         losses(&round.survivors),
@@ -73,15 +73,15 @@ fn push_gaps(text: &mut String, results: &FailoverResults) {
         push_row(text, "write downtime, around the fault", quantiles(&results.write_gap_ms));
         push_phases(text, results);
     }
-    for (name, q) in [
+    for (name, gaps) in [
         ("  before the fault", &results.steady_gap_ms),
         ("  while the server rejoined", &results.return_gap_ms),
         ("a client of a surviving server", &results.survivor_gap_ms),
         ("a client of the failed server", &results.displaced_gap_ms),
         ("server recovery time", &results.back_ms),
     ] {
-        if q.count > 0 {
-            push_row(text, name, quantiles(q));
+        if gaps.count > 0 {
+            push_row(text, name, quantiles(gaps));
         }
     }
 }
@@ -101,8 +101,14 @@ fn push_phases(text: &mut String, results: &FailoverResults) {
     }
 }
 
-fn quantiles(q: &Quantiles) -> [String; 5] {
-    [count(q.count as f64), duration_ms(q.p50), duration_ms(q.p90), duration_ms(q.p99), duration_ms(q.max)]
+fn quantiles(gaps: &Quantiles) -> [String; 5] {
+    [
+        count(gaps.count as f64),
+        duration_ms(gaps.p50),
+        duration_ms(gaps.p90),
+        duration_ms(gaps.p99),
+        duration_ms(gaps.max),
+    ]
 }
 
 fn push_latencies(text: &mut String, results: &FailoverResults) {
@@ -151,12 +157,12 @@ fn push_verification(text: &mut String, results: &FailoverResults) {
     } else {
         format!("{} ARE MISSING", count(verification.lost as f64))
     };
-    let [writes, unknown, done] =
+    let [writes, unknown, applied] =
         [verification.acknowledged, verification.unknown, verification.unknown_done].map(|n| count(n as f64));
     let _ =
         write!(text, "{writes} acknowledged writes, read back from each of {} servers: {lost}", verification.servers);
     if verification.unknown > 0 {
-        let _ = write!(text, "; {done} of {unknown} writes with unknown outcome were applied");
+        let _ = write!(text, "; {applied} of {unknown} writes with unknown outcome were applied");
     }
     text.push('\n');
 }

@@ -4,7 +4,7 @@ use super::record::Record;
 use loadgen_driver::engine::Nanos;
 use serde::Serialize;
 
-/// Minimum length of a step. With few writes in a step, their number says little.
+/// Minimum length of a step. Shorter steps would contain too few writes for a stable count.
 const MIN_STEP: Nanos = 20_000_000;
 /// Approximate maximum of steps in a round.
 const MAX_STEPS: Nanos = 200;

@@ -1,4 +1,4 @@
-//! Reads every write back from every server, after a `sync` brought the server up to date.
+//! Reads every write back from every server, after a `sync()`, and reports lost writes and diverging servers.
 
 use super::history::{WriteHistory, WriteId, WriteOutcome};
 use crate::measurement::error_codes::{NO_NODE, error_name};
@@ -67,25 +67,25 @@ impl Verification {
         }
         if let Some((first, stored)) = servers.first() {
             verification.unknown = stored.unknown.len() as u64;
-            verification.unknown_done = stored.unknown.iter().filter(|done| **done).count() as u64;
+            verification.unknown_done = stored.unknown.iter().filter(|is_applied| **is_applied).count() as u64;
             for (server, others) in &servers[1..] {
-                let differ = stored.unknown.iter().zip(&others.unknown).filter(|(a, b)| a != b).count();
-                if differ > 0 {
-                    let breach = format!("{server} and {first} differ in {differ} writes with unknown outcome");
-                    verification.breaches.push(breach);
+                let differences = stored.unknown.iter().zip(&others.unknown).filter(|(a, b)| a != b).count();
+                if differences > 0 {
+                    let violation = format!("{server} and {first} differ in {differences} writes with unknown outcome");
+                    verification.breaches.push(violation);
                 }
             }
         }
         verification
     }
 
-    fn add_violation(&mut self, history: &WriteHistory, server: &str, what: &str, writes: &[WriteId]) {
+    fn add_violation(&mut self, history: &WriteHistory, server: &str, description: &str, writes: &[WriteId]) {
         if writes.is_empty() {
             return;
         }
         let examples: Vec<String> = writes.iter().take(MAX_EXAMPLES).map(|id| history.path(*id)).collect();
         let more = if writes.len() > MAX_EXAMPLES { ", ..." } else { "" };
-        self.breaches.push(format!("{server}: {} {what}: {}{more}", writes.len(), examples.join(", ")));
+        self.breaches.push(format!("{server}: {} {description}: {}{more}", writes.len(), examples.join(", ")));
     }
 }
 
@@ -110,15 +110,15 @@ struct ReadBack<'l> {
 
 impl Job for ReadBack<'_> {
     fn next(&mut self, _: usize, out: &mut Vec<u8>, xid: i32) -> Next {
-        let Some(at) = self.next else {
+        let Some(index) = self.next else {
             self.next = Some(0);
             append_request(out, xid, &Request::Sync { path: Some(Cow::Borrowed(self.history.root())) });
             return Next::Request(OpKind::Sync, SYNC_TAG);
         };
-        let Some((id, _)) = self.writes.get(at) else { return Next::NoMore };
+        let Some((id, _)) = self.writes.get(index) else { return Next::NoMore };
         append_request(out, xid, &Request::GetData { path: Cow::Owned(self.history.path(*id)), watch: false });
-        self.next = Some(at + 1);
-        Next::Request(OpKind::Get, at as u32)
+        self.next = Some(index + 1);
+        Next::Request(OpKind::Get, index as u32)
     }
 
     fn check_reply(&mut self, kind: OpKind, tag: u32, err: i32, body: &[u8]) -> CheckResult {
@@ -169,10 +169,10 @@ mod tests {
     #[test]
     fn verification_passes_with_all_acknowledged_writes_and_any_unknown_ones() {
         let (history, _) = history();
-        for (numbers, done) in [(vec![0, 3], 0), (vec![0, 2, 3], 1)] {
+        for (numbers, is_applied) in [(vec![0, 3], 0), (vec![0, 2, 3], 1)] {
             let found = Verification::of(&history, &[holding(&history, &numbers), holding(&history, &numbers)]);
             assert_eq!((found.acknowledged, found.servers, found.lost), (2, 2, 0));
-            assert_eq!((found.unknown, found.unknown_done), (1, done));
+            assert_eq!((found.unknown, found.unknown_done), (1, is_applied));
             assert!(found.breaches.is_empty(), "{found:?}");
         }
     }
@@ -211,7 +211,7 @@ mod tests {
         };
         assert_eq!(asked(), Some((OpKind::Sync, SYNC_TAG)));
         let gets: Vec<_> = core::iter::from_fn(asked).collect();
-        assert_eq!(gets, [0, 1, 2, 3].map(|at| (OpKind::Get, at)), "every write, whatever became of it");
+        assert_eq!(gets, [0, 1, 2, 3].map(|index| (OpKind::Get, index)), "every write, whatever became of it");
     }
 
     #[test]

@@ -93,7 +93,7 @@ impl SessionHandler for Client {
                 Ok(Response::Stat(stat)) => replies.children = stat.num_children as u32,
                 _ => return Err("malformed reply to exists".into()),
             },
-            // Both replies begin with the number.
+            // Both replies begin with the number of znodes, as a 32-bit integer.
             Step::Count { path, expected } | Step::List { path, expected } => {
                 let found = body
                     .first_chunk()
@@ -163,6 +163,7 @@ impl<'a> Clients<'a> {
         Ok(self.pool.clients.iter().map(|client| client.handler.completed).collect())
     }
 
+    /// Waits for all replies. Fails if a request that is not repeated is rejected, or on a timeout.
     fn drain(&mut self) -> Result<()> {
         let (started_at, timeout) = (self.pool.now(), self.target.args.timeout);
         while !self.pool.all(|client| client.handler.queue.is_empty() && client.handler.in_flight.is_empty()) {

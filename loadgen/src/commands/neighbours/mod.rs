@@ -16,10 +16,10 @@ use crate::arguments::credentials::Variables;
 use crate::arguments::server_list;
 use crate::commands::command::Command;
 use crate::measurement::seed::seed_from;
-use crate::measurement::setup::allow_open_files;
+use crate::measurement::setup::raise_open_file_limit;
 use crate::results::document::Document;
 use crate::results::status::{Exit, Status};
-use crate::servers::role::{HEALTH_CHECK_TIMEOUT, Role, await_leader, role};
+use crate::servers::role::{HEALTH_CHECK_TIMEOUT, Role, await_leader, query_role};
 use anyhow::{Context, Result, bail};
 use args::NeighboursArgs;
 use clients::Clients;
@@ -33,7 +33,7 @@ use target::Target;
 const OTHER_CONNECTIONS: usize = 3;
 
 impl Command for NeighboursArgs {
-    fn load(&mut self, variables: Variables) -> Result<(), String> {
+    fn resolve_connection(&mut self, variables: Variables) -> Result<(), String> {
         self.servers.load(None, variables)
     }
 
@@ -81,6 +81,7 @@ fn neighbours(args: &NeighboursArgs, stop: &Stop) -> Result<Exit> {
         &results.latencies(),
     )?;
     Ok(match args.limits.check(results.status, results) {
+        // A threshold for `errors` replaces the rule that any error reply changes the exit status.
         Exit::Success if results.error_replies() > 0 && !args.limits.has("errors") => Exit::ErrorReplies,
         exit => exit,
     })
@@ -90,7 +91,7 @@ fn neighbours(args: &NeighboursArgs, stop: &Stop) -> Result<Exit> {
 fn check_ensemble(target: &Target<'_>) -> Result<()> {
     let args = target.args;
     for server in args.servers.iter() {
-        match role(server.address, &server.security) {
+        match query_role(server.address, &server.security) {
             Role::Standalone => bail!("{server} is a standalone server: counting elections needs an ensemble"),
             role @ (Role::Forbidden | Role::Rejected(_)) => bail!("cannot find the leader: {server} {role}"),
             _ => {}
@@ -99,6 +100,6 @@ fn check_ensemble(target: &Target<'_>) -> Result<()> {
     let leader = await_leader(&args.servers, HEALTH_CHECK_TIMEOUT.min(args.timeout), target.stop)
         .context("cannot find the leader (--servers must list the whole ensemble)")?;
     let connections = args.loads().iter().map(|load| load.clients()).max().unwrap_or(0) + OTHER_CONNECTIONS;
-    allow_open_files(connections)?;
+    raise_open_file_limit(connections)?;
     Clients::open(*target, leader, connections, args.session_timeout).map(drop)
 }

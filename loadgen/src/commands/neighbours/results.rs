@@ -1,7 +1,7 @@
 //! Results of `neighbours`: one row per load, the metrics for thresholds, and the summary.
 
 use super::load::Load;
-use crate::measurement::error_codes::errors;
+use crate::measurement::error_codes::format_errors;
 use crate::results::metric::{Metric, Unit};
 use crate::results::status::Status;
 use crate::results::summary::footer;
@@ -53,7 +53,7 @@ pub struct HeavyResults {
     pub operations: u64,
     pub per_second: f64,
     pub slowest_client_per_second: f64,
-    /// Latency from sending, including the wait behind the client's own requests.
+    /// Latency from sending, including the wait for the client's earlier requests.
     pub latency_us: Times,
 }
 
@@ -115,7 +115,7 @@ impl Row {
             note(format!("znodes deleted {} after {start}", duration(ms * 1e6)));
         }
         if !self.errors.is_empty() {
-            note(errors(&self.errors));
+            note(format_errors(&self.errors));
         }
         let (elections, lost) = (self.setup_elections, self.setup_connections_lost);
         if elections > 0 || lost > 0 {

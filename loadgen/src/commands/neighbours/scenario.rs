@@ -18,8 +18,8 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Operations per multi, and multis in flight, when znodes are created and deleted: small, so that this is no heavy
-/// load.
+/// Operations per multi, and multis in flight, when znodes are created and deleted: small, so that setup does not
+/// stress the server.
 const BATCH_SIZE: u32 = 100;
 const BATCH_DEPTH: usize = 8;
 /// Time by which sessions may expire early: servers read their clock only periodically.
@@ -41,7 +41,7 @@ pub struct Scenario<'a> {
     connections_lost: Cell<u64>,
 }
 
-/// What the heavy clients did, and when.
+/// The period and the results of a heavy load.
 struct Outcome {
     period: Range<Nanos>,
     heavy: Option<HeavyResults>,
@@ -59,11 +59,11 @@ impl<'a> Scenario<'a> {
     pub fn run(&self) -> Result<Row> {
         let first_epoch = self.set_up()?;
         self.warm_up().context("warm-up")?;
-        let epoch = self.probe_epoch()?;
+        let epoch = self.write_and_read_epoch()?;
         let lost_before = self.connections_lost.get();
         let row = self.measure(self.load, self.target.args.duration)?;
         Ok(Row {
-            elections: self.probe_epoch()? - epoch,
+            elections: self.write_and_read_epoch()? - epoch,
             setup_elections: epoch - first_epoch,
             setup_connections_lost: lost_before,
             ..row
@@ -76,7 +76,7 @@ impl<'a> Scenario<'a> {
         let ancestors = self.parent.match_indices('/').skip(1).map(|(end, _)| self.parent[..end].into());
         let paths: Vec<Rc<str>> = ancestors.chain([self.parent.clone(), self.light.clone()]).collect();
         client.run(1, |_| paths.iter().cloned().map(Step::Create).collect())?;
-        let epoch = self.probe_epoch()?;
+        let epoch = self.write_and_read_epoch()?;
         if !self.load.has_ephemerals() {
             client.run(BATCH_DEPTH, |_| self.create_steps(0))?;
         }
@@ -123,7 +123,7 @@ impl<'a> Scenario<'a> {
             Load::None | Load::Write => self.repeat(&mut heavy, &Step::Write(parent, WRITE_VALUE), length),
             Load::Close | Load::Expire => self.end_sessions(&mut heavy, load, leader),
         };
-        let Outcome { period, heavy: achieved, gone_ms, failure } = outcome?;
+        let Outcome { period, heavy: heavy_results, gone_ms, failure } = outcome?;
         let loadgen_cores = cpu::of_self().since(&cpu_before).total_us() * 1e3 / (clock.now() - started_at) as f64;
         let samples = light.finish()?;
         check_interrupt(stop)?;
@@ -156,7 +156,7 @@ impl<'a> Scenario<'a> {
             errors,
             read_us,
             write_us,
-            heavy: achieved,
+            heavy: heavy_results,
             gone_ms,
             loadgen_cores,
         })
@@ -181,7 +181,7 @@ impl<'a> Scenario<'a> {
 
     fn create_ephemerals(&self, heavy: &mut Clients<'_>) -> Result<()> {
         heavy.run(1, |session| self.create_steps(session as u32))?;
-        // Every session reads the number, so all session timeouts start together.
+        // Every session sends this request, which renews it, so that all of them expire at the same time.
         let (found, created) = (self.count_children(heavy)?, self.load.znodes(self.target.args.scale));
         if found != created {
             bail!("only {found} of {created} ephemeral znodes exist: sessions expired while they were created");
@@ -228,7 +228,7 @@ impl<'a> Scenario<'a> {
         let target = Target { stop: &Stop::default(), ..self.target };
         let mut client = self.connect(target)?;
         let deletes = || {
-            let batches = (0..self.owners()).flat_map(|owner| self.batches(owner));
+            let batches = (0..self.creator_count()).flat_map(|creator| self.batches(creator));
             batches.map(|numbers| Step::DeleteChildren { parent: self.parent.clone(), numbers }).collect()
         };
         // One round is not enough if the server is removing ephemerals of a batch at the same time.
@@ -251,7 +251,7 @@ impl<'a> Scenario<'a> {
     }
 
     /// Returns the current epoch, from the zxid of a write: a leader that was just deposed could still answer `srvr`.
-    fn probe_epoch(&self) -> Result<i64> {
+    fn write_and_read_epoch(&self) -> Result<i64> {
         let mut client = self.connect(self.target)?;
         client.run(1, |_| vec![Step::Write(self.light.clone(), &[])])?;
         Ok(client.replies().zxid >> 32)
@@ -267,20 +267,20 @@ impl<'a> Scenario<'a> {
     }
 
     /// Returns the number of sessions that create the children.
-    fn owners(&self) -> u32 {
+    fn creator_count(&self) -> u32 {
         if self.load.has_ephemerals() { self.load.clients() as u32 } else { 1 }
     }
 
     /// Returns the numbers of the children that a session creates, one range per multi.
-    fn batches(&self, owner: u32) -> impl Iterator<Item = Range<u32>> + use<> {
-        let each = self.load.znodes(self.target.args.scale) / self.owners();
-        let end = (owner + 1) * each;
-        (owner * each..end).step_by(BATCH_SIZE as usize).map(move |first| first..end.min(first + BATCH_SIZE))
+    fn batches(&self, creator: u32) -> impl Iterator<Item = Range<u32>> + use<> {
+        let per_creator = self.load.znodes(self.target.args.scale) / self.creator_count();
+        let end = (creator + 1) * per_creator;
+        (creator * per_creator..end).step_by(BATCH_SIZE as usize).map(move |first| first..end.min(first + BATCH_SIZE))
     }
 
-    fn create_steps(&self, owner: u32) -> Vec<Step> {
+    fn create_steps(&self, creator: u32) -> Vec<Step> {
         let ephemeral = self.load.has_ephemerals();
         let create = |numbers| Step::CreateChildren { parent: self.parent.clone(), numbers, ephemeral };
-        self.batches(owner).map(create).collect()
+        self.batches(creator).map(create).collect()
     }
 }

@@ -25,12 +25,13 @@ use std::time::SystemTime;
 const SAMPLES: u32 = 5_000;
 
 impl Command for ProbeArgs {
-    fn load(&mut self, variables: Variables) -> Result<(), String> {
+    fn resolve_connection(&mut self, variables: Variables) -> Result<(), String> {
         // RINGKEEPER_SERVERS alone must not make the probe connect.
         if self.servers.is_empty() {
             return Ok(());
         }
-        self.credentials.load(&mut self.servers, None, variables)
+        self.servers = self.credentials.load_with_servers(&self.servers, None, variables)?;
+        Ok(())
     }
 
     fn run(&self, stop: &Stop) -> Result<Exit> {

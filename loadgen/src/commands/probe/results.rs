@@ -1,4 +1,4 @@
-//! The results of `probe`.
+//! The results of `probe`, and their metrics for `--fail-if`.
 
 use crate::machine::description::Machine;
 use crate::machine::disk::{DiskResults, WRITE_METHODS};

@@ -99,6 +99,7 @@ impl Worker {
         }
     }
 
+    /// Waits for the next report. After an interrupt it closes the worker's input, which stops the load.
     fn receive(&mut self, stop: &Stop) -> Result<Report> {
         let started_at = Instant::now();
         loop {
@@ -119,7 +120,7 @@ impl Worker {
                 }
                 Ok(_) | Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => {
-                    let status = self.finish().map_or_else(|| "killed".into(), |status| status.to_string());
+                    let status = self.wait_or_kill().map_or_else(|| "killed".into(), |status| status.to_string());
                     let hint =
                         if self.has_reported { "" } else { "; the command must start the same version of loadgen" };
                     bail!("it exited early ({status}){hint}");
@@ -128,8 +129,8 @@ impl Worker {
         }
     }
 
-    /// Waits for the exit. Returns `None` if that took too long, and the process was killed.
-    fn finish(&mut self) -> Option<std::process::ExitStatus> {
+    /// Closes the worker's input, and waits for its exit. Returns `None` if it had to be killed.
+    fn wait_or_kill(&mut self) -> Option<std::process::ExitStatus> {
         drop(self.process.stdin.take());
         let started_at = Instant::now();
         while started_at.elapsed() < EXIT_TIMEOUT {
@@ -147,6 +148,6 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        self.finish();
+        self.wait_or_kill();
     }
 }

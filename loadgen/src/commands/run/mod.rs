@@ -19,7 +19,7 @@ use crate::commands::command::Command;
 use crate::measurement::prepare::{Preparation, TreeSetup};
 use crate::measurement::progress::LiveLine;
 use crate::measurement::seed::seed_from;
-use crate::measurement::setup::check_resources;
+use crate::measurement::setup::prepare_resources;
 use crate::results::document::Document;
 use crate::results::publish::publish_load;
 use crate::results::status::Exit;
@@ -36,6 +36,7 @@ use runner::Run;
 use serde::Serialize;
 use std::time::SystemTime;
 
+/// The settings that the result document records.
 #[derive(Serialize)]
 struct Settings<'a> {
     #[serde(flatten)]
@@ -44,8 +45,8 @@ struct Settings<'a> {
 }
 
 impl Command for RunArgs {
-    fn load(&mut self, variables: Variables) -> Result<(), String> {
-        self.load_credentials(variables)
+    fn resolve_connection(&mut self, variables: Variables) -> Result<(), String> {
+        self.resolve_servers_and_credentials(variables)
     }
 
     fn check(&self) -> Result<(), String> {
@@ -64,7 +65,8 @@ fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     let seed = plan.seed.unwrap_or_else(|| seed_from(started));
     let keys = KeySpace::new(&plan.prefix, plan.keys, plan.keys_per_parent)?;
     let servers = resolve(&plan.target.servers)?;
-    check_resources(if plan.run_options.generator.is_empty() { plan.connections } else { 0 }, &plan.output)?;
+    // With generators, the workers open the connections.
+    prepare_resources(if plan.run_options.generator.is_empty() { plan.connections } else { 0 }, &plan.output)?;
     let security = &plan.target.credentials.security;
     // A wrong `--server-metrics` is reported before any znode is created.
     scrape_all(&plan.run_options.server_metrics, security)?;
@@ -73,7 +75,7 @@ fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
         if plan.mix.uses_keys() { tree.create_keys(&plan.value_size, Random::new(seed)) } else { tree.create_prefix() }
     };
     setup.prepare(stop, create_znodes)?;
-    let live = LiveLine::new(quiet, plan.output.report_every).with_leader_of(&servers, security);
+    let live = LiveLine::new(quiet, plan.output.report_every).start_tracking_leader(&servers, security);
     let id = (seed_from(started) >> 8) as u32;
     let mut run = Run { plan: &plan, setup: &setup, seed, id, stop, live };
     // A search starts at a rate that is too low to warm anything up.
@@ -99,6 +101,7 @@ fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     if plan.run_options.cleanup {
         clean_up(&setup, exit);
     } else if !quiet {
+        // Quoting fails only for a NUL byte, which a valid prefix does not contain.
         let prefix = shlex::try_quote(keys.prefix()).unwrap_or_default();
         let keys = if plan.mix.uses_keys() { format!(" ({} keys)", count(plan.keys as f64)) } else { String::new() };
         eprintln!(

@@ -1,4 +1,5 @@
-//! The plan of a run: the effective settings, from the flags, the workload file and the defaults.
+//! The plan of a run: the effective settings, from the flags, the workload file and the defaults. A plan can be
+//! formatted as a title, and as the command line of a worker.
 
 use super::args::{RunArgs, RunOptions};
 use super::workload_settings::WorkloadSettings;
@@ -61,10 +62,11 @@ pub struct Plan {
 }
 
 impl RunArgs {
-    /// See [`Credentials::load`]. The servers of a workload file override `RINGKEEPER_SERVERS`.
-    pub fn load_credentials(&mut self, variables: Variables) -> Result<(), String> {
+    /// See [`Credentials::load_with_servers`]. The servers of a workload file override `RINGKEEPER_SERVERS`.
+    pub fn resolve_servers_and_credentials(&mut self, variables: Variables) -> Result<(), String> {
         let servers = self.read_settings()?.servers.unwrap_or_default();
-        self.credentials.load(self.settings.servers.insert(servers), Some(DEFAULT_SERVER), variables)
+        self.settings.servers = Some(self.credentials.load_with_servers(&servers, Some(DEFAULT_SERVER), variables)?);
+        Ok(())
     }
 
     /// Reads the workload file, if there is one, and overrides its settings with the flags.
@@ -76,7 +78,7 @@ impl RunArgs {
         Ok(self.settings.clone().or(file))
     }
 
-    /// Combines flags, file and defaults.
+    /// Reads the workload file, combines it with the flags and defaults, and validates the result.
     pub fn load_plan(&self) -> Result<Plan, String> {
         let mut plan = Plan::new(self.read_settings()?, self.run_options.clone(), self.output.clone())?;
         plan.target.credentials = self.credentials.clone();

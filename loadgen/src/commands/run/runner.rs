@@ -27,10 +27,11 @@ pub struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Runs one measurement, in an open loop if there is a rate. Each step of a search makes znodes of its own.
+    /// Runs one measurement, in an open loop if there is a rate. Each step of a search creates separate znodes.
     pub fn measure(&mut self, rate: Option<f64>, step: u32) -> RunOutput {
         let mut load_spec = self.load_spec(rate, self.plan.warmup, self.plan.span());
         load_spec.keeps_log = self.plan.output.files.hdr_log.is_some();
+        // `execute` borrows all of `self`, so a quiet placeholder stands in for the progress line.
         let mut live = std::mem::replace(&mut self.live, LiveLine::new(true, None));
         let outcome = self.execute(&load_spec, step, &mut live);
         self.live = live;
@@ -72,7 +73,7 @@ impl Run<'_> {
         })
     }
 
-    /// Returns the function that makes the workload of a thread from its number and its connections.
+    /// Returns the function that creates the workload of a thread from its number and its connections.
     pub fn workload_factory(&self, step: u32) -> impl Fn(usize, Range<usize>) -> Workload + Sync {
         let Plan { mix, prefix, key_distribution, value_size, .. } = self.plan;
         let (keys, seed, id) = (self.setup.keys, self.seed, self.id.wrapping_add(step));

@@ -9,7 +9,7 @@ use crate::commands::command::Command;
 use crate::machine::cpu;
 use crate::measurement::prepare::TreeSetup;
 use crate::measurement::progress::LiveLine;
-use crate::measurement::setup::allow_open_files;
+use crate::measurement::setup::raise_open_file_limit;
 use crate::results::status::Exit;
 use anyhow::{Context, Result, anyhow};
 use clap::{Args, Parser};
@@ -55,12 +55,12 @@ fn run_assignment(stop: &Stop) -> Result<()> {
     let mut options = Options::try_parse_from(options)
         .map_err(|error| anyhow!("{}", crate::arguments::parse_error::error_message(&error)))?;
     // Kerberos is configured while there is only one thread.
-    options.run.load_credentials(Variables::Ignore).map_err(anyhow::Error::msg)?;
+    options.run.resolve_servers_and_credentials(Variables::Ignore).map_err(anyhow::Error::msg)?;
     let closed = stop.clone();
     let input = &spawn_line_reader(std::io::stdin(), move || closed.set());
     let mut plan = options.run.load_plan().map_err(anyhow::Error::msg)?;
     plan.threads = workers;
-    allow_open_files(plan.connections.div_ceil(workers))?;
+    raise_open_file_limit(plan.connections.div_ceil(workers))?;
     let keys = KeySpace::new(&plan.prefix, plan.keys, plan.keys_per_parent)?;
     let servers = resolve(&plan.target.servers)?;
     let setup = TreeSetup { target: &plan.target, servers: &servers, keys: &keys, clock: Clock::start(), quiet: true };

@@ -1,4 +1,4 @@
-//! The lines of JSON that `run --generator` and its workers exchange.
+//! The lines of JSON that `run --generator` and its workers exchange, and how they are written and read.
 
 use crate::machine::cpu::CpuTime;
 use anyhow::Result;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::sync::mpsc::{Receiver, channel};
 
-/// Rises when the messages change.
+/// Must be incremented when the messages change.
 pub const PROTOCOL_VERSION: u32 = 1;
 
 /// The first line to a worker.

@@ -13,7 +13,7 @@ use crate::faults::restarted::report_restarted_servers;
 use crate::faults::task;
 use crate::machine::cpu::{self, Usage};
 use crate::measurement::progress::Progress;
-use crate::measurement::setup::check_resources;
+use crate::measurement::setup::prepare_resources;
 use crate::results::document::Document;
 use crate::results::status::{Exit, Status};
 use crate::units::count;
@@ -32,7 +32,7 @@ const CLOSE_TIMEOUT: Nanos = SECOND;
 const POLL_INTERVAL: Nanos = SECOND / 100;
 
 impl Command for SessionsArgs {
-    fn load(&mut self, variables: Variables) -> Result<(), String> {
+    fn resolve_connection(&mut self, variables: Variables) -> Result<(), String> {
         self.servers.load(Some(DEFAULT_SERVER), variables)
     }
 
@@ -48,7 +48,7 @@ impl Command for SessionsArgs {
 fn sessions(args: &SessionsArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let sessions = usize::try_from(args.sessions)?;
-    check_resources(sessions, &args.output)?;
+    prepare_resources(sessions, &args.output)?;
     let servers = server_list::with_default_ids(&args.servers);
     let clock = Clock::start();
     let injector = FaultInjector::prepare(&servers, &args.faults, clock, stop)?;
@@ -94,12 +94,12 @@ fn finish_results(args: &SessionsArgs, results: &mut SessionsResults, pool: &Ses
     results.ping_us = pings.clone();
     results.back_us = reconnect_times.clone();
     let unexpected_loss = "connections were lost although no fault was injected";
-    for (metric, n, what) in
+    for (metric, occurrences, description) in
         [("expired", *expired, "sessions expired"), ("lost", results.lost_while_held, unexpected_loss)]
     {
         // A threshold for the metric permits the values below it.
-        if n > 0 && !args.limits.has(metric) {
-            results.failures.push(format!("{} {what}", count(n as f64)));
+        if occurrences > 0 && !args.limits.has(metric) {
+            results.failures.push(format!("{} {description}", count(occurrences as f64)));
         }
     }
     results.status = Status::of(&results.failures, stop.is_set());
@@ -108,8 +108,8 @@ fn finish_results(args: &SessionsArgs, results: &mut SessionsResults, pool: &Ses
 fn open_and_hold(args: &SessionsArgs, pool: &mut SessionPool<IdleSession>, stop: &Stop) -> Result<SessionsResults> {
     let pids = &args.output.server_pid;
     // The process IDs were valid at the start. If a server has exited since, CPU and memory are left out.
-    let usage = || if pids.is_empty() { None } else { cpu::of_processes(pids).ok() };
-    let without_sessions = usage();
+    let read_usage = || if pids.is_empty() { None } else { cpu::of_processes(pids).ok() };
+    let without_sessions = read_usage();
     let started_at = pool.now();
     let mut progress = Progress::new("opening sessions", args.sessions, args.output.quiet);
     pool.max_handshakes = MAX_HANDSHAKES;
@@ -117,10 +117,10 @@ fn open_and_hold(args: &SessionsArgs, pool: &mut SessionPool<IdleSession>, stop:
     pool.max_handshakes = usize::MAX;
     progress.finish();
     let opening_ns = (pool.now() - started_at).max(1);
-    let before = usage();
+    let before = read_usage();
     let opened_at = pool.now();
     let failure = hold(pool, nanos(args.duration), stop).err();
-    let after = usage();
+    let after = read_usage();
     let held_ns = (pool.now() - opened_at).max(1);
     // Only the attempts after a fault are reported.
     pool.clients.iter_mut().for_each(|client| client.failed_attempts = 0);
@@ -132,7 +132,9 @@ fn open_and_hold(args: &SessionsArgs, pool: &mut SessionPool<IdleSession>, stop:
         opened: args.sessions,
         opened_per_second: args.sessions as f64 * 1e9 / opening_ns as f64,
         rss_bytes_before: without_sessions.map(|usage| usage.rss_bytes),
-        rss_bytes_per_session: without_sessions.zip(after).map(|(b, a)| growth(b, a) / args.sessions as f64),
+        rss_bytes_per_session: without_sessions
+            .zip(after)
+            .map(|(before, after)| growth(before, after) / args.sessions as f64),
         server_core_percent: before.zip(after).map(|(before, after)| core_percent(before, after)),
         lost_while_held: pool.observations.lost,
         ..SessionsResults::default()

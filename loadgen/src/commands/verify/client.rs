@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, VecDeque};
 #[derive(Default)]
 pub struct Client {
     number: u32,
-    /// Id of the present or last session; 0 before the first one.
+    /// ID of the current or last session; 0 before the first one.
     session: i64,
     /// Operations in flight, with the time of sending.
     in_flight: VecDeque<(Nanos, OpRequest)>,
@@ -32,7 +32,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Makes a client that follows a script, one dispatched step at a time. It starts at `server`.
+    /// Creates a client that follows a script, one dispatched step at a time. It starts at `server`.
     pub fn with_script(number: u32, server: usize, script: Script, random: Random) -> ReconnectingSession<Client> {
         let mut client =
             ReconnectingSession::new(Client { number, script: Some(script), ..Client::default() }, server, random);
@@ -40,7 +40,7 @@ impl Client {
         client
     }
 
-    /// Makes a client that sends these operations to `server`.
+    /// Creates a client that sends these operations to `server`.
     pub fn with_requests(number: u32, server: usize, requests: Vec<OpRequest>) -> ReconnectingSession<Client> {
         let client = Client { number, waiting: requests.into(), ..Client::default() };
         ReconnectingSession::new(client, server, Random::new(0))
@@ -183,7 +183,7 @@ impl SessionHandler for Client {
                 let response = wire::decode_response(&request, err, body)
                     .map_err(|error| format!("reply to {request} of {} bytes: {error}", body.len()))?;
                 let err = wire::error_code(err, &response);
-                // Under memory pressure a request is rejected unexecuted: it shows no state, and leaves no watch.
+                // Under memory pressure a request is rejected unexecuted: it reads no state, and sets no watch.
                 if err == ErrorCode::ThrottledOp.wire() {
                     return Ok(());
                 }

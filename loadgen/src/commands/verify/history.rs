@@ -47,7 +47,7 @@ impl Op {
         self.returned.is_some() && self.err == 0
     }
 
-    /// Returns true if the response shows the state at its zxid.
+    /// Returns true if the response reflects the state at its zxid.
     pub fn reveals_state(&self) -> bool {
         if self.request.is_write() {
             self.is_ok()
@@ -87,7 +87,7 @@ pub enum OpRequest {
 }
 
 impl OpRequest {
-    /// Makes the create of a persistent node.
+    /// Returns a request that creates a persistent node.
     pub fn create(path: String, data: String) -> OpRequest {
         OpRequest::Create { path, data, ephemeral: false, sequential: false }
     }

@@ -34,7 +34,7 @@ use storage::read_history;
 use summary::summary;
 
 impl Command for VerifyArgs {
-    fn load(&mut self, variables: Variables) -> Result<(), String> {
+    fn resolve_connection(&mut self, variables: Variables) -> Result<(), String> {
         // Checking a recorded history needs no servers.
         if self.check.is_some() {
             return Ok(());

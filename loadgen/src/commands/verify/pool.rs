@@ -1,4 +1,4 @@
-//! The lifetime of a pool of `verify`'s clients, which leaves every operation that they sent in the history.
+//! Runs and shuts down a pool of `verify`'s clients, so that the history records every operation that they sent.
 
 use super::client::Client;
 use super::storage::History;
@@ -20,12 +20,12 @@ pub fn run_clients(
     work: impl FnOnce(&mut SessionPool<Client>) -> Result<()>,
 ) -> Result<()> {
     let mut pool = SessionPool::new(connect_options.clone(), clients, std::mem::take(history), clock)?;
-    let finished = work(&mut pool).and_then(|()| finish(&mut pool).map_err(Into::into));
+    let finished = work(&mut pool).and_then(|()| drain_and_close(&mut pool).map_err(Into::into));
     *history = pool.observations;
     finished
 }
 
-fn finish(pool: &mut SessionPool<Client>) -> Result<(), Failure> {
+fn drain_and_close(pool: &mut SessionPool<Client>) -> Result<(), Failure> {
     let done = |client: &ReconnectingSession<Client>| client.handler.unfinished() == 0 || client.is_closed();
     pool.await_all(pool.now() + DRAIN_TIMEOUT, &Stop::default(), done)?;
     let now = pool.now();

@@ -38,7 +38,7 @@ pub struct FaultRecord {
     pub back_s: f64,
 }
 
-/// Checks a history. The results have only what the history shows: nothing about faults or interrupts.
+/// Checks a history. A history records neither faults nor interrupts, so the caller adds those.
 pub fn evaluate(args: &VerifyArgs, entries: &[Entry]) -> VerifyResults {
     let start = std::time::Instant::now();
     let report = check_history(entries, !args.weak_sync);

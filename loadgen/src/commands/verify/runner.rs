@@ -42,7 +42,7 @@ pub struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    /// Checks the servers and makes the nodes.
+    /// Checks the servers, and creates the history file and the root znodes.
     pub fn prepare(args: &'a VerifyArgs, started: SystemTime, seed: u64, stop: &'a Stop) -> Result<Run<'a>> {
         let servers = server_list::with_default_ids(&args.servers);
         let clock = Clock::start();
@@ -68,7 +68,7 @@ impl<'a> Run<'a> {
         Ok(Run { args, servers, injector, connect_options, root, seed, clock, stop, history })
     }
 
-    /// Runs the load, reads all nodes, and checks the history.
+    /// Runs the load, reads all znodes back, checks the history, and cleans up.
     pub fn execute(mut self) -> Result<VerifyResults> {
         let Run { args, seed, .. } = self;
         let servers = self.connect_options.servers.len();
@@ -136,17 +136,16 @@ impl<'a> Run<'a> {
     /// Reads all nodes from every server.
     fn read_back(&mut self) -> Result<()> {
         let path = || self.root.clone();
-        let first = self.args.clients as u32 + 1;
+        let first_reader = self.args.clients as u32 + 1;
         let get = |path: String| OpRequest::Get { path, watch: false };
-        // Registers are read by name, even if no list has them: a checker that looks at each node alone must see a lost
-        // one.
+        // Registers are read by path, not found by listing: a per-key checker detects a lost znode only from a read.
         let is_recursive = self.args.load != Load::Registers;
-        let named = if is_recursive { BTreeSet::new() } else { self.history.created_paths() };
+        let register_paths = if is_recursive { BTreeSet::new() } else { self.history.created_paths() };
         let reader = |server: usize| {
             let mut requests =
                 vec![OpRequest::Sync { path: path() }, get(path()), OpRequest::Children { path: path(), watch: false }];
-            requests.extend(named.iter().cloned().map(get));
-            let mut reader = Client::with_requests(first + server as u32, server, requests);
+            requests.extend(register_paths.iter().cloned().map(get));
+            let mut reader = Client::with_requests(first_reader + server as u32, server, requests);
             if is_recursive {
                 reader.handler.enable_recursive_reads();
             }

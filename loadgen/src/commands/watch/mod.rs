@@ -13,7 +13,7 @@ use crate::machine::cpu;
 use crate::measurement::prepare::TreeSetup;
 use crate::measurement::progress::Progress;
 use crate::measurement::seed::seed_from;
-use crate::measurement::setup::check_resources;
+use crate::measurement::setup::prepare_resources;
 use crate::results::document::Document;
 use crate::results::status::{Exit, Status};
 use anyhow::Result;
@@ -29,7 +29,7 @@ use std::time::SystemTime;
 use summary::summary;
 
 impl Command for WatchArgs {
-    fn load(&mut self, variables: Variables) -> Result<(), String> {
+    fn resolve_connection(&mut self, variables: Variables) -> Result<(), String> {
         self.target.load(variables)
     }
 
@@ -42,7 +42,7 @@ fn watch(args: &WatchArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let servers = resolve(&args.target.servers)?;
     let watchers = usize::try_from(args.watchers)?;
-    check_resources(watchers + 1, &args.output)?;
+    prepare_resources(watchers + 1, &args.output)?;
     let clock = Clock::start();
     let keys = KeySpace::new(&args.prefix, 1, 1)?;
     let node = format!("{}/watched-{:08x}", args.prefix, (seed_from(started) >> 8) as u32);
@@ -86,13 +86,13 @@ fn watch(args: &WatchArgs, stop: &Stop) -> Result<Exit> {
 fn measure(args: &WatchArgs, pool: &mut SessionPool<Client>, stop: &Stop) -> WatchResults {
     let mut results = WatchResults::default();
     // The process IDs were valid at the start. If a server has exited since, the CPU time is left out.
-    let server_usage = || cpu::of_processes(&args.output.server_pid).ok();
+    let read_server_usage = || cpu::of_processes(&args.output.server_pid).ok();
     let mut before = None;
     let mut delivery_time = 0;
     let mut progress = Progress::new("changes", args.warmup + args.rounds, args.output.quiet);
     for number in 0..args.warmup + args.rounds {
         if number == args.warmup {
-            before = server_usage();
+            before = read_server_usage();
         }
         match run_round(pool, stop) {
             Ok(round) if number >= args.warmup => {
@@ -115,7 +115,7 @@ fn measure(args: &WatchArgs, pool: &mut SessionPool<Client>, stop: &Stop) -> Wat
     results.events_per_second = if delivery_time > 0 { events * 1e9 / delivery_time as f64 } else { 0.0 };
     if !args.output.server_pid.is_empty()
         && results.events > 0
-        && let Some((before, after)) = before.zip(server_usage())
+        && let Some((before, after)) = before.zip(read_server_usage())
     {
         results.server_cpu_us_per_event = Some(after.cpu.since(&before.cpu).total_us() / events);
     }

@@ -46,15 +46,19 @@ pub fn run_round(pool: &mut SessionPool<Client>, stop: &Stop) -> Result<Round> {
 /// Waits until the condition holds for all sessions.
 fn await_all(
     pool: &mut SessionPool<Client>,
-    what: &str,
+    phase: &str,
     stop: &Stop,
     condition: impl Fn(&ReconnectingSession<Client>) -> bool,
 ) -> Result<()> {
     if !pool.await_all(pool.now() + PHASE_TIMEOUT, stop, &condition)? {
         check_interrupt(stop)?;
-        let n = pool.clients.iter().filter(|client| !condition(client)).count();
+        let waiting = pool.clients.iter().filter(|client| !condition(client)).count();
         let reason = pool.clients.iter().find_map(ReconnectingSession::last_error);
-        bail!("{what}: {n} sessions are still waiting after {} s {}", PHASE_TIMEOUT / SECOND, reason.unwrap_or(""));
+        bail!(
+            "{phase}: {waiting} sessions are still waiting after {} s {}",
+            PHASE_TIMEOUT / SECOND,
+            reason.unwrap_or("")
+        );
     }
     Ok(())
 }

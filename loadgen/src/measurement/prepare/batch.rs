@@ -52,8 +52,8 @@ where
 
     fn check_reply(&mut self, kind: OpKind, tag: u32, err: i32, body: &[u8]) -> CheckResult {
         check_body(kind, err, body)?;
-        if let Some(what) = (self.check)(u64::from(tag), err, body) {
-            self.rejected.get_or_insert((what, err));
+        if let Some(request) = (self.check)(u64::from(tag), err, body) {
+            self.rejected.get_or_insert((request, err));
         }
         if let Some(progress) = &mut self.progress {
             progress.advance(1);

@@ -44,7 +44,7 @@ impl TreeSetup<'_> {
 }
 
 /// Creates and deletes znodes through a few dedicated sessions. An operation fails on an interrupt or an error reply,
-/// except for errors which show that there was nothing to do.
+/// except for errors which mean that there was nothing to do.
 pub struct Preparation<'e> {
     engine: &'e mut Engine,
     sessions: usize,
@@ -171,7 +171,7 @@ impl Preparation<'_> {
         let title = if kind == OpKind::Create { "creating keys" } else { "resizing keys" };
         let keys = self.setup.keys;
         let path = |number: u64, path: &mut String| keys.key(u64::from(key_numbers[number as usize]), path);
-        // `NodeExists` is accepted: the server that was asked for missing keys may have been behind.
+        // `NodeExists` is accepted: the server that reported the key as missing may have been lagging.
         let check = |_, err, _: &[u8]| describe_unexpected(&[NODE_EXISTS], err, || format!("{} a key", kind.name()));
         self.run_batch(kind, key_numbers.len() as u64, Some(title), path, Some((values, random)), check)
     }
@@ -226,6 +226,6 @@ fn paths_from(paths: &[String]) -> impl Fn(u64, &mut String) {
 }
 
 /// Returns a description of the rejected request, unless the error code is accepted.
-fn describe_unexpected(accepted: &[i32], err: i32, what: impl FnOnce() -> String) -> Option<String> {
-    (err != 0 && !accepted.contains(&err)).then(what)
+fn describe_unexpected(accepted: &[i32], err: i32, describe_request: impl FnOnce() -> String) -> Option<String> {
+    (err != 0 && !accepted.contains(&err)).then(describe_request)
 }

@@ -1,6 +1,6 @@
 //! Tracks which server is the leader.
 
-use crate::servers::role::{Role, role};
+use crate::servers::role::{Role, query_role};
 use loadgen_driver::security::Security;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ pub(super) fn track_leader(servers: &[SocketAddr], security: &Security, leader: 
     let leader = Arc::downgrade(leader);
     let security = security.clone();
     let _ = std::thread::Builder::new().name("lookout".into()).spawn(move || {
-        while let Some(roles) = roles_if_discoverable(&servers, &security) {
+        while let Some(roles) = query_roles(&servers, &security) {
             let Some(leader) = leader.upgrade() else { return };
             let current = servers.iter().zip(roles).find(|(_, role)| *role == Role::Leader);
             *leader.lock().unwrap_or_else(PoisonError::into_inner) = current.map(|(server, _)| *server);
@@ -29,8 +29,8 @@ pub(super) fn track_leader(servers: &[SocketAddr], security: &Security, leader: 
 
 /// Returns the roles of the servers; `None` if no leader can be found, because each server is standalone or does not
 /// allow `srvr`.
-fn roles_if_discoverable(servers: &BTreeSet<SocketAddr>, security: &Security) -> Option<Vec<Role>> {
-    let roles: Vec<Role> = servers.iter().map(|server| role(*server, security)).collect();
+fn query_roles(servers: &BTreeSet<SocketAddr>, security: &Security) -> Option<Vec<Role>> {
+    let roles: Vec<Role> = servers.iter().map(|server| query_role(*server, security)).collect();
     (!roles.iter().all(|role| matches!(role, Role::Forbidden | Role::Standalone))).then_some(roles)
 }
 
@@ -66,9 +66,9 @@ mod tests {
         }
         assert_eq!(*found.lock().unwrap(), Some(leader));
         let forbidden = server_replying("srvr is not executed because it is not in the whitelist.\n");
-        while roles_if_discoverable(&[forbidden].into(), &Security::default()).is_some() {
+        while query_roles(&[forbidden].into(), &Security::default()).is_some() {
             assert!(started_at.elapsed() < Duration::from_secs(60), "in vain");
         }
-        assert!(roles_if_discoverable(&[forbidden, follower].into(), &Security::default()).is_some());
+        assert!(query_roles(&[forbidden, follower].into(), &Security::default()).is_some());
     }
 }

@@ -2,7 +2,7 @@
 
 use super::leader::{Leader, track_leader};
 use super::stderr::{show_line, write_all};
-use crate::measurement::error_codes::errors;
+use crate::measurement::error_codes::format_errors;
 use crate::measurement::totals::{Point, Totals};
 use crate::units::{count, duration};
 use loadgen_driver::recorder::Phase;
@@ -33,7 +33,7 @@ impl LiveLine {
     }
 
     /// Adds the leader among these servers to the line, if they report it.
-    pub fn with_leader_of(self, servers: &[SocketAddr], security: &Security) -> LiveLine {
+    pub fn start_tracking_leader(self, servers: &[SocketAddr], security: &Security) -> LiveLine {
         if !self.quiet {
             track_leader(servers, security, &self.leader);
         }
@@ -79,6 +79,6 @@ fn describe(second: &Point, totals: &Totals) -> String {
         "{:4.0}{planned_suffix} s  {}/s{latency}  {}{phase}",
         second.at_s,
         count(second.rate),
-        errors(&totals.errors)
+        format_errors(&totals.errors)
     )
 }

@@ -21,7 +21,8 @@ pub fn draw_gaps(section: &Section, name: &dyn Fn(&str) -> String) -> Vec<Chart>
 
 /// Returns the lengths of the gaps in all rounds of all repetitions, ascending.
 fn sorted_gaps(system: &System, clients: &str) -> Vec<f64> {
-    let gaps = system.measurements.iter().flat_map(|m| &m.gaps).filter(|(group, _)| *group == clients);
+    let gaps =
+        system.measurements.iter().flat_map(|measurement| &measurement.gaps).filter(|(group, _)| *group == clients);
     gaps.flat_map(|(_, lengths)| lengths).copied().filter(|ns| ns.is_finite()).sorted_by(f64::total_cmp).collect()
 }
 

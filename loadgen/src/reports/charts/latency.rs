@@ -48,7 +48,7 @@ pub fn draw_curves(section: &Section, name: &dyn Fn(&str) -> String) -> Vec<Char
 
 /// Returns the curves of one system, one for each kind.
 fn lines_by_kind(system: &System) -> Vec<Line<'_>> {
-    let curves = system.median_repetition().into_iter().flat_map(|m| &m.curves).enumerate();
+    let curves = system.median_repetition().into_iter().flat_map(|measurement| &measurement.curves).enumerate();
     curves.map(|(series, curve)| Line { series, label: curve.name.clone(), is_highlighted: true, curve }).collect()
 }
 
@@ -85,14 +85,19 @@ fn curves_chart(lines: &[Line<'_>], title: &str, section: &Section, name: String
     for line in lines {
         // The last point is the maximum. Its position on the axis follows from the number of values.
         let max_quantile = 1.0 - 1.0 / sample_count(line.curve).max(2) as f64;
-        let points = panel.path(line.curve.points.iter().map(|(q, ns)| (q.min(max_quantile), *ns)));
+        let points = panel.path(line.curve.points.iter().map(|(quantile, ns)| (quantile.min(max_quantile), *ns)));
         let kind = if line.is_highlighted { "main" } else { "faint" };
         svg.canvas.polyline(line.series, kind, &points);
-        for (&(q, ns), pixel) in line.curve.points.iter().zip(points) {
+        for (&(quantile, ns), pixel) in line.curve.points.iter().zip(points) {
             if line.is_highlighted
-                && (q >= 1.0 || MARKED_QUANTILES.iter().any(|marked| (q - marked).abs() < QUANTILE_TOLERANCE))
+                && (quantile >= 1.0
+                    || MARKED_QUANTILES.iter().any(|marked| (quantile - marked).abs() < QUANTILE_TOLERANCE))
             {
-                let percentile = if q >= 1.0 { "maximum".to_owned() } else { format!("{} %", (q * 1e7).round() / 1e5) };
+                let percentile = if quantile >= 1.0 {
+                    "maximum".to_owned()
+                } else {
+                    format!("{} %", (quantile * 1e7).round() / 1e5)
+                };
                 let tip = format!("{}: {percentile} {}", line.label, Unit::NANOS.show(ns));
                 svg.canvas.marker(line.series, pixel, &tip);
             }
@@ -104,14 +109,18 @@ fn curves_chart(lines: &[Line<'_>], title: &str, section: &Section, name: String
 /// Returns the number of values of a curve. If it is not known, ten values are assumed above the highest quantile below
 /// 1, which places the maximum one step further on the axis.
 fn sample_count(curve: &Curve) -> u64 {
-    let tail = curve.points.iter().rev().map(|(q, _)| 1.0 - q).find(|tail| *tail > 0.0).unwrap_or(0.1);
+    let tail = curve.points.iter().rev().map(|(quantile, _)| 1.0 - quantile).find(|tail| *tail > 0.0).unwrap_or(0.1);
     curve.count.unwrap_or((1.0 / tail).round() as u64 * 10)
 }
 
 fn describe_curve(line: &Line<'_>) -> String {
     let latency_at = |wanted: f64| {
-        line.curve.points.iter().find(|(q, _)| *q >= wanted - QUANTILE_TOLERANCE).map_or(0.0, |point| point.1)
+        line.curve
+            .points
+            .iter()
+            .find(|(quantile, _)| *quantile >= wanted - QUANTILE_TOLERANCE)
+            .map_or(0.0, |point| point.1)
     };
-    let [p50, p99, max] = [0.5, 0.99, 1.0].map(|q| Unit::NANOS.show(latency_at(q)));
+    let [p50, p99, max] = [0.5, 0.99, 1.0].map(|quantile| Unit::NANOS.show(latency_at(quantile)));
     format!("{}: p50 {p50}, p99 {p99}, max {max}.", line.label)
 }

@@ -40,6 +40,7 @@ pub fn draw_timeline(section: &Section, name: String) -> Option<Chart> {
             svg.panel(LATENCY_PANEL_HEIGHT, time, Axis::log("latency: p50 thick, p99 thin", Unit::NANOS, latencies));
         latency.shade(&mut svg.canvas, 0.0, warmup_end, "warm-up");
         for (system, timeline) in &timelines {
+            // `Point::latencies` returns p50, which gets the thick line, and then p99.
             for (percentile, kind) in ["main", "light"].into_iter().enumerate() {
                 let points =
                     timeline.iter().filter_map(|interval| Some((interval.end_ns(), interval.latencies()[percentile]?)));

@@ -15,9 +15,9 @@ pub fn caveats(results: &[Value]) -> Vec<String> {
         ("/rows/*/setup_connections_lost", "connections lost during setup and warm-up"),
         ("/verification/lost", "ACKNOWLEDGED WRITES LOST"),
     ];
-    let counter_remarks = counters.into_iter().filter_map(|(paths, what)| {
+    let counter_remarks = counters.into_iter().filter_map(|(paths, description)| {
         let sum: f64 = results.iter().filter_map(|result| Metric::sum("", paths).of(result)).sum();
-        (sum > 0.0).then(|| format!("{} {what}", Unit::Count.show(sum)))
+        (sum > 0.0).then(|| format!("{} {description}", Unit::Count.show(sum)))
     });
     let warning_lists = results.iter().filter_map(|result| result["warnings"].as_array()).filter(|all| !all.is_empty());
     let with_warnings = warning_lists.clone().count();

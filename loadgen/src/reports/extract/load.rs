@@ -58,7 +58,7 @@ pub fn from_load(result: &Value) -> Result<Measurement, serde_json::Error> {
     };
     Ok(Measurement {
         metrics: series(of_command("run"), result),
-        // In an open loop the rate is given; a server that falls behind shows in the latencies.
+        // In an open loop the rate is given; a server that cannot keep up has higher latencies.
         primary_metric: (load.offered_rate.is_some() && load.saturation.is_none()).then(|| "p99_us".into()),
         kinds,
         curves,
@@ -79,7 +79,7 @@ impl LoadResult {
 }
 
 impl KindResult {
-    /// Returns the metrics of `run` for this kind alone. Without a recorded rate, it gets its share of the total
+    /// Returns the metrics of `run` for only this kind. Without a recorded rate, it gets its share of the total
     /// `rate`.
     fn metrics(&self, rate: f64, total_operations: u64) -> Vec<Series> {
         let share = if total_operations > 0 { self.operations as f64 / total_operations as f64 } else { 0.0 };

@@ -16,7 +16,8 @@ fn apply_path_step<'v>(value: &'v Value, step: &str) -> Vec<&'v Value> {
     match (value, step.split_once('=')) {
         (_, Some((field, wanted))) => {
             let is_equal = value[field.trim_end_matches('!')].to_string().trim_matches('"') == wanted;
-            if is_equal == field.ends_with('!') { Vec::new() } else { vec![value] }
+            let is_negated = field.ends_with('!');
+            if is_equal == is_negated { Vec::new() } else { vec![value] }
         }
         (Value::Array(items), _) if step == "*" => items.iter().collect(),
         (Value::Object(fields), _) if step == "*" => fields.values().collect(),

@@ -35,6 +35,7 @@ impl Unit {
     /// Formats a value for an axis, with no more digits than needed.
     pub fn short(self, value: f64) -> String {
         let scaled = |value: f64, scales: &[(f64, &str)]| {
+            // The tolerance keeps a rounding error from selecting the smaller unit.
             let fits = scales.iter().rev().find(|(scale, _)| value.abs() >= scale * 0.9999);
             let (scale, unit) = fits.or(scales.first()).copied().unwrap_or((1.0, ""));
             format!("{} {unit}", three_digits(value / scale)).trim_end().to_owned()

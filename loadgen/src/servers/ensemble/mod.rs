@@ -3,10 +3,11 @@
 mod queries;
 
 use crate::arguments::addresses::resolve;
-use crate::arguments::credentials::{Credentials, remove_variables};
+use crate::arguments::child_credentials::remove_variables;
+use crate::arguments::credentials::Credentials;
 use crate::servers::launch::{Plan, StartCommand};
 use crate::servers::process::{has_exited, logged_command, signal};
-use crate::servers::role::{Role, check_tls_accepted, role};
+use crate::servers::role::{Role, check_tls_accepted, query_role};
 use crate::servers::variant::{Commands, System, Variant};
 use anyhow::{Context, Result, bail, ensure};
 use itertools::Itertools;
@@ -23,7 +24,7 @@ use std::time::{Duration, Instant};
 const START_TIMEOUT: Duration = Duration::from_secs(90);
 /// Time for servers to exit before they are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for all servers to be serving in [`Ensemble::check`].
+/// Time for all servers to be serving in [`Ensemble::await_healthy`].
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// An address that accepts no connection in this time counts as free.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -59,7 +60,7 @@ impl<'a> Ensemble<'a> {
         let name = &self.variant.name;
         loop {
             let roles: Vec<Role> =
-                self.servers.iter().map(|server| role(*server, &self.credentials.security)).collect();
+                self.servers.iter().map(|server| query_role(*server, &self.credentials.security)).collect();
             // A server that does not allow `srvr` cannot be checked further, and counts as serving.
             if roles.iter().all(|role| role.serves() || *role == Role::Forbidden) {
                 return Ok(());
@@ -100,12 +101,12 @@ impl<'a> Ensemble<'a> {
         &self.plan.addresses
     }
 
-    /// Checks that all servers still serve. It allows time for an election or a busy server.
-    pub fn check(&self) -> Result<()> {
+    /// Fails unless all servers still serve. It waits up to [`CHECK_TIMEOUT`] for an election or a busy server.
+    pub fn await_healthy(&self) -> Result<()> {
         let started_at = Instant::now();
         for server in &self.servers {
             loop {
-                let role = role(*server, &self.credentials.security);
+                let role = query_role(*server, &self.credentials.security);
                 if role.serves() || role == Role::Forbidden {
                     break;
                 }
@@ -118,7 +119,7 @@ impl<'a> Ensemble<'a> {
         Ok(())
     }
 
-    /// Returns all processes that have a file in our directory on their command line, whichever process started them.
+    /// Returns all processes that have a file in the plan's directory on their command line, whoever started them.
     fn pids_using_directory(&self) -> Vec<u32> {
         let dir_prefix = [self.plan.dir.as_os_str().as_bytes(), b"/"].concat();
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();

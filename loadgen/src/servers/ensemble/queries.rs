@@ -14,7 +14,7 @@ use std::process::{Command, Stdio};
 impl Ensemble<'_> {
     /// Returns the current process IDs of the servers, which `failover` restarts. They are only needed for CPU and
     /// memory statistics, so the list is empty if they cannot be determined.
-    pub fn pids(&self) -> Vec<u32> {
+    pub fn find_pids(&self) -> Vec<u32> {
         if let System::Command(Commands { pids: Some(command), .. }) = &self.variant.system {
             let command = self.plan.expand_placeholders(command);
             let printed = Command::new("sh").args(["-c", &command]).stdin(Stdio::null()).stderr(Stdio::null()).output();
@@ -31,7 +31,7 @@ impl Ensemble<'_> {
     }
 
     /// Returns the sources of the servers' metrics: the configured ones, or else `mntr` if all servers allow it.
-    pub fn metrics(&self) -> Vec<Source> {
+    pub fn probe_metrics_sources(&self) -> Vec<Source> {
         if !self.plan.metrics.is_empty() {
             return self.plan.metrics.clone();
         }
@@ -40,13 +40,13 @@ impl Ensemble<'_> {
     }
 
     /// Returns the version that the first server reports; `None` if it does not respond to `srvr` with one.
-    pub fn version(&self) -> Option<String> {
+    pub fn query_version(&self) -> Option<String> {
         let srvr = send_command(*self.servers.first()?, &self.credentials.security, "srvr").ok()?;
         Fields::from_srvr(&srvr).version().map(str::to_owned)
     }
 
     /// Describes the servers' machines. Servers that do not respond to `envi` are left out.
-    pub fn hosts(&self) -> Vec<String> {
+    pub fn query_hosts(&self) -> Vec<String> {
         let describe = |server: &SocketAddr| {
             let envi = send_command(*server, &self.credentials.security, "envi").ok()?;
             let fields = Fields::from_envi(&envi);

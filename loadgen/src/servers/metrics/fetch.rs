@@ -1,7 +1,6 @@
 //! Fetches the text of a server's metrics, over HTTP or with `mntr`.
 
-use crate::arguments::addresses::resolve_one;
-use crate::arguments::credentials::hosts;
+use crate::arguments::addresses::{resolve_host_names, resolve_one};
 use crate::servers::four_letter::send_command;
 use crate::servers::https::TlsConnector;
 use anyhow::{Result, ensure};
@@ -22,6 +21,7 @@ const MAX_RESPONSE_BYTES: u64 = 8 << 20;
 /// there. That is safe, because the request contains no secret.
 pub(super) fn mntr(server: &str, security: &Security) -> Result<String> {
     let address = resolve_one(server)?;
+    // `hosts` has the addresses of the load, which are known to use TLS.
     if security.tls.is_some() && security.hosts.contains_key(&address) {
         return Ok(send_command(address, security, "mntr")?);
     }
@@ -29,7 +29,7 @@ pub(super) fn mntr(server: &str, security: &Security) -> Result<String> {
     let is_alert = plaintext.as_ref().is_ok_and(|text| ProbeError::from_srvr(text) == Some(ProbeError::Tls));
     // A TLS port responds to plaintext with an alert, or closes the connection.
     if security.tls.is_some() && (is_alert || plaintext.as_ref().map_or(true, String::is_empty)) {
-        let security = Security { hosts: hosts(&[server.to_owned()]).into(), ..security.clone() };
+        let security = Security { hosts: resolve_host_names(&[server.to_owned()]).into(), ..security.clone() };
         return Ok(send_command(address, &security, "mntr")?);
     }
     ensure!(!is_alert, "the port requires TLS; pass --tls-ca FILE (RINGKEEPER_TLS_CA)");

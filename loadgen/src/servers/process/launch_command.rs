@@ -30,8 +30,8 @@ pub struct LaunchCommand {
 
 impl LaunchCommand {
     /// Reads from `/proc` how a running process was started.
-    pub fn of(pid: u32) -> Result<LaunchCommand> {
-        let proc_path = |what: &str| format!("/proc/{pid}/{what}");
+    pub fn read(pid: u32) -> Result<LaunchCommand> {
+        let proc_path = |entry: &str| format!("/proc/{pid}/{entry}");
         let unreadable = || format!("cannot read how process {pid} was started");
         let program = fs::read_link(proc_path("exe")).with_context(unreadable)?;
         if program.to_string_lossy().ends_with(" (deleted)") {
@@ -78,8 +78,9 @@ impl LaunchCommand {
             command.arg0(name).args(arguments);
         }
         // Restarting the server matters more than its log, so the output is discarded if the file cannot be shared.
-        let output =
-            |file: &Option<File>| file.as_ref().and_then(|f| f.try_clone().ok()).map_or(Stdio::null(), Stdio::from);
+        let output = |file: &Option<File>| {
+            file.as_ref().and_then(|file| file.try_clone().ok()).map_or(Stdio::null(), Stdio::from)
+        };
         command.env_clear().envs(self.environment.iter().map(|(name, value)| (name, value)));
         command.current_dir(&self.directory).process_group(0);
         command.stdin(Stdio::null()).stdout(output(&self.stdout)).stderr(output(&self.stderr));
@@ -137,11 +138,11 @@ mod tests {
         };
         wait_for(1);
         // While the shell becomes `sleep`, the environment is empty, for a moment even after the name has changed.
-        let read = |what: &str| fs::read(format!("/proc/{}/{what}", first.id())).unwrap_or_default();
+        let read = |entry: &str| fs::read(format!("/proc/{}/{entry}", first.id())).unwrap_or_default();
         while read("comm") != b"sleep\n" || read("environ").is_empty() {
             std::thread::yield_now();
         }
-        let start = LaunchCommand::of(first.id()).unwrap();
+        let start = LaunchCommand::read(first.id()).unwrap();
         signal(first.id(), Signal::KILL).unwrap();
         while !has_exited(first.id()) {
             std::thread::yield_now();

@@ -76,6 +76,7 @@ fn problems(variant: &Variant, servers: usize) -> Result<Vec<(String, Problem)>>
             Problem::NoEffect(format!("{BUSY_POLL_KEY} has no effect with this runtime")),
         ));
     }
+    // Port 0 is not a fixed port, so it cannot collide.
     let shares_machine = servers > 1 && !matches!(variant.system, System::Command(_));
     for key in
         PORT_KEYS.iter().filter(|key| shares_machine && variant.settings.0.get(**key).is_some_and(|port| port != "0"))

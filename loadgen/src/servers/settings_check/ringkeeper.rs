@@ -1,7 +1,7 @@
 //! Finds the settings that Ringkeeper would reject or ignore.
 
 use super::problem::Problem;
-use crate::arguments::credentials::remove_variables;
+use crate::arguments::child_credentials::remove_variables;
 use crate::servers::variant::{System, Variant, check_program_exists, default_binary};
 use anyhow::{Context, Result, bail};
 use ringkeeper_protocol::text::Risk;
@@ -20,6 +20,7 @@ pub(super) fn query_ringkeeper(variant: &Variant, servers: usize) -> Result<Vec<
         .context("it is needed to check the settings, unless the variant has software = \"other\"")?;
     let settings = &variant.settings.0;
     let mut text = variant.settings.to_zoo_cfg();
+    // Placeholders for `dataDir` and `server.N` complete the configuration. They come last, to keep the line numbers.
     if !settings.contains_key("dataDir") {
         text += "dataDir=data\n";
     }
@@ -48,11 +49,13 @@ pub(super) fn query_ringkeeper(variant: &Variant, servers: usize) -> Result<Vec<
         let is_remote_file = matches!(variant.system, System::Command(_)) && settings[key].starts_with('/');
         match level {
             "error" if !is_remote_file => Some((key.clone(), Problem::Invalid(reason.into()))),
+            // A warning about a risk concerns a setting that does take effect.
             "warning" if !Risk::is_any_in(reason) => Some((key.clone(), Problem::NoEffect(reason.into()))),
             _ => None,
         }
     };
     let problems: Vec<_> = messages.lines().filter_map(problem).collect();
+    // The settings of a command variant are meant for other hosts, so a failure here proves nothing about them.
     if problems.is_empty() && !output.status.success() && !matches!(variant.system, System::Command(_)) {
         bail!("{} rejects the settings ({}): {}", binary.display(), output.status, messages.trim());
     }

@@ -41,9 +41,11 @@ fn expand_named(file: VariantFile, common: &Settings) -> Result<Vec<Variant>> {
         }
         let values: Result<Vec<String>> = values.iter().map(scalar_to_string).collect();
         let values = values.with_context(|| format!("matrix: {key}"))?;
-        let one = |value: &String| Settings(BTreeMap::from([(key.clone(), value.clone())]));
-        combinations =
-            combinations.iter().flat_map(|so_far| values.iter().map(|value| so_far.with(&one(value)))).collect();
+        let single_setting = |value: &String| Settings(BTreeMap::from([(key.clone(), value.clone())]));
+        combinations = combinations
+            .iter()
+            .flat_map(|so_far| values.iter().map(|value| so_far.with(&single_setting(value))))
+            .collect();
     }
     let VariantFile { name, matrix, mut system, .. } = file;
     system.entry("kind").or_insert_with(|| "ringkeeper".into());
@@ -56,14 +58,14 @@ fn expand_named(file: VariantFile, common: &Settings) -> Result<Vec<Variant>> {
         );
     }
     let is_command = matches!(system, System::Command(_));
-    let axes = combinations.first().map(|one| one.0.keys()).into_iter().flatten();
+    let axes = combinations.first().map(|combination| combination.0.keys()).into_iter().flatten();
     if let Some(key) = specific.0.keys().chain(common.0.keys()).chain(axes).find(|key| !is_command && is_reserved(key))
     {
         bail!("{key} cannot be set: loadgen chooses it for each server");
     }
     let common = if system.takes_settings() { common } else { &Settings::default() };
     let variant = |axes: Settings| Variant {
-        name: format!("{name} {}", axes.line()).trim_end().to_owned(),
+        name: format!("{name} {}", axes.to_redacted_line()).trim_end().to_owned(),
         system: system.clone(),
         settings: common.with(&specific).with(&axes),
         entry_name: name.clone(),
@@ -90,6 +92,7 @@ impl VariantFile {
             "ringkeeper" => "binary",
             "zookeeper" => "java",
             "command" => bail!("a variant of kind command must be defined in a file: see `loadgen compare --help`"),
+            // The first word is a setting (`KEY=VALUE`), not `NAME=KIND`.
             _ if name.contains('.')
                 || ["runtime", "profile"].contains(&name)
                 || zookeeper_settings::find(name).is_some() =>

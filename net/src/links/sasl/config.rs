@@ -32,7 +32,7 @@ pub trait PeerAuthenticator: Debug + Send + Sync {
 #[derive(Clone, Debug)]
 pub struct LinkSasl {
     /// The mechanism and the credentials.
-    pub login: Arc<dyn PeerAuthenticator>,
+    pub authenticator: Arc<dyn PeerAuthenticator>,
     /// Outbound connections use SASL, and fail if the peer has not enabled it (`quorum.auth.learnerRequireSasl`).
     pub dial: bool,
     /// Inbound connections must use SASL; otherwise it is optional for them (`quorum.auth.serverRequireSasl`).

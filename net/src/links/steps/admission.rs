@@ -86,7 +86,7 @@ impl Links {
     /// Checks that the other side may claim to be server `id`: its certificate must name that server. A connection
     /// without TLS is accepted, unless this server insists on TLS. The host of a non-member is checked at the end of
     /// the handshake.
-    pub(super) fn authenticate(&self, link: &Link, id: ServerId) -> Result<(), HandshakeError> {
+    pub(super) fn check_tls_identity(&self, link: &Link, id: ServerId) -> Result<(), HandshakeError> {
         self.check_certificate(link, id)?;
         match &link.stream.lock().transport {
             Transport::Tls(session) => {
@@ -108,8 +108,9 @@ impl Links {
         let peer = self.peers.get(id);
         let entry = peer.as_ref().and_then(|peer| peer.entry());
         let hosts = entry.as_ref().map(|entry| to_strings(&entry.certificate_names()));
-        let verifies = if link.origin == Origin::Accepted { rules.verify_accepted } else { rules.verify_connected };
-        if verifies && let (Some(certificate), Some(entry), Some(hosts)) = (&credentials.certificate, &entry, &hosts) {
+        let must_verify = if link.origin == Origin::Accepted { rules.verify_accepted } else { rules.verify_connected };
+        if must_verify && let (Some(certificate), Some(entry), Some(hosts)) = (&credentials.certificate, &entry, &hosts)
+        {
             certificate
                 .verify_hosts(hosts)
                 .map_err(|presented_names| wrong_host_error(id, entry, presented_names, link.origin))?;
@@ -123,7 +124,7 @@ impl Links {
 
     /// Checks all credentials of a peer that claims to be server `id`. Returns the conditions that need DNS.
     fn check_credentials(&self, link: &Link, id: ServerId) -> Result<Vec<AddressCheck>, HandshakeError> {
-        self.authenticate(link, id)?;
+        self.check_tls_identity(link, id)?;
         let credentials = link.credentials.borrow();
         let entry = self.peers.entry(id);
         if let (Some(principal), Some(sasl)) = (&credentials.principal, self.security.sasl()) {
@@ -132,8 +133,9 @@ impl Links {
                 None => credentials.principal_host.iter().cloned().collect(),
             };
             let to_error = |reason| HandshakeError::Sasl(format!("the peer authenticated as {principal}, {reason}"));
-            sasl.login.authorize(principal, &hosts).map_err(to_error)?;
+            sasl.authenticator.authorize(principal, &hosts).map_err(to_error)?;
         }
+        // The remaining rules concern inbound connections: this server dials only members.
         if link.origin != Origin::Accepted {
             return Ok(Vec::new());
         }
@@ -142,6 +144,7 @@ impl Links {
             let reason = "it has presented no certificate or principal with a name for quorum.auth.serverNameRegex";
             return Err(HandshakeError::NotAServer(reason.to_owned()));
         }
+        // A member's names are checked against its entry, above.
         if entry.is_some() {
             return Ok(Vec::new());
         }
@@ -167,7 +170,7 @@ impl Links {
         Ok(admission)
     }
 
-    /// Logs who was admitted without an entry, or without serverAuth.
+    /// Logs a peer that was admitted without an entry, or without serverAuth.
     fn warn_if_unusual(&self, link: &Link, id: ServerId) {
         let Credentials { certificate, principal, .. } = &*link.credentials.borrow();
         let subject = certificate.as_ref().map(|certificate| &*certificate.subject);

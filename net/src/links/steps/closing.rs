@@ -36,7 +36,7 @@ impl Links {
         }
         self.connections.mark_closed(link, reason);
         self.heartbeats.remove(link.token);
-        if let Some(peer) = self.peers.of(link) {
+        if let Some(peer) = self.peers.for_link(link) {
             peer.detach(link);
         }
         self.waker.wake();
@@ -62,7 +62,7 @@ impl Links {
     }
 
     fn report_closed(&self, link: &Link, reason: &CloseReason) {
-        let peer = self.peers.of(link);
+        let peer = self.peers.for_link(link);
         if let Some(peer) = &peer {
             // Another connection has become the link meanwhile, so this attempt's failure does not count.
             if !link.was_up.get() && peer.link().is_some() {
@@ -102,14 +102,16 @@ impl Links {
         let is_expected = match error {
             HandshakeError::Redundant(_) | HandshakeError::WrongHint => true,
             // A peer that has just started will have connected before this server dials it again.
-            HandshakeError::PeerShouldDial => self.peers.of(link).is_some_and(|peer| peer.record_redundant_dial()),
+            HandshakeError::PeerShouldDial => {
+                self.peers.for_link(link).is_some_and(|peer| peer.record_redundant_dial())
+            }
             _ => false,
         };
         if is_expected {
             return tracing::debug!(target: log_target::INBOUND, %remote, "peer handshake not completed: {error}");
         }
         self.diagnostics.borrow_mut().record(link.origin, remote, error, Instant::now());
-        match (link.origin, self.peers.of(link)) {
+        match (link.origin, self.peers.for_link(link)) {
             (Origin::Dialled(server), Some(peer)) => peer.warn_handshake(|| {
                 tracing::warn!(
                     target: log_target::INBOUND, server = server.0, %remote,

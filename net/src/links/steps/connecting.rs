@@ -34,12 +34,11 @@ impl Links {
             // The peer may have other addresses by now.
             let Some(peer) = self.peers.get(resolved.peer) else { continue };
             let Some(entry) = peer.entry().filter(|entry| *entry.address() == resolved.query) else { continue };
-            if let Some(problem) = resolved.failure {
+            if let Some(failure) = resolved.failure {
                 peer.warn_unreachable(|| {
-                    tracing::warn!(target: log_target::DIALLER, server = peer.id().0, problem,
-                        "cannot resolve the address of a server: still trying");
+                    tracing::warn!(target: log_target::DIALLER, server = peer.id().0, problem = failure, "cannot resolve the address of a server: still trying");
                 });
-                peer.set_last_error(problem);
+                peer.set_last_error(failure);
             }
             entry.on_resolved(resolved.addresses, Instant::now());
         }

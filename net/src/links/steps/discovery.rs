@@ -29,7 +29,7 @@ struct Neighbour {
 }
 
 impl Neighbour {
-    fn of(peer: &Rc<Peer>) -> Option<Neighbour> {
+    fn from_peer(peer: &Rc<Peer>) -> Option<Neighbour> {
         peer.up_link().filter(|up| up.version >= HINTS_SINCE_VERSION)?;
         Some(Neighbour { peer: Rc::clone(peer), entry: peer.entry()?, link: peer.link()? })
     }
@@ -66,12 +66,12 @@ impl Links {
         Ok(())
     }
 
-    /// Schedules attempts at the received hints, and sends this server's own where they have changed.
+    /// Schedules attempts at the received hints, and sends this server's hints where they have changed.
     pub(super) fn update_hints(&self, now: Instant) {
         if !self.hints_outdated.take() {
             return;
         }
-        let neighbours: Vec<Neighbour> = self.peers.all().iter().filter_map(Neighbour::of).collect();
+        let neighbours: Vec<Neighbour> = self.peers.all().iter().filter_map(Neighbour::from_peer).collect();
         self.schedule_hinted_attempts(&neighbours, now);
         self.share_hints(&neighbours);
     }
@@ -113,6 +113,7 @@ impl Links {
     /// Returns the hint about this server, if it listens at the local address of the link.
     fn local_hint(&self, link: &Link) -> Option<Hint> {
         let ip = link.local_address()?.ip().to_canonical();
+        // An IPv6 wildcard listener accepts both address families, an IPv4 one only IPv4.
         let covers = |bound: &SocketAddr| {
             bound.ip().to_canonical() == ip || bound.ip().is_unspecified() && (bound.is_ipv6() || ip.is_ipv4())
         };
@@ -152,7 +153,7 @@ impl Links {
                 return;
             }
             let Some(entry) = peer.entry() else { return };
-            let Some(hint) = entry.hints().take(|hint| is_useful(peer, &entry, hint)) else { return };
+            let Some(hint) = entry.hints().begin_attempt(|hint| is_useful(peer, &entry, hint)) else { return };
             match self.start_connect(hint.address) {
                 Ok(socket) => {
                     let deadline = now + entry.connect_timeout();

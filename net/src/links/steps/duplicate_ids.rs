@@ -1,8 +1,8 @@
 //! Applies the rule for two processes with one server ID, which is in
 //! `engine/protocol/src/link_rules/duplicate_ids.rs`.
 //!
-//! The handshake calls [`Links::check_duplicate_id`] when the hello arrives. An accepted connection is checked again
-//! just before it becomes the link, as a SASL exchange or a lookup may have taken time.
+//! The handshake calls [`Links::arbitrate_duplicate_id`] when the hello arrives. An accepted connection is checked
+//! again just before it becomes the link, as a SASL exchange or a lookup may have taken time.
 //!
 //! - If the new process loses, its connection is closed, and it keeps retrying with backoff. This server logs the
 //!   reason, and sends it in response to the hello, so that the other process logs it too.
@@ -23,15 +23,16 @@ use ringkeeper_protocol::link_rules::{Claim, ClaimDecision, Holder};
 impl Links {
     /// Closes the link to a peer whose disk is superseded. While its ID is listed, further connections of that process
     /// are rejected unless they come from the listed address.
-    pub fn reject(&self, id: ServerId) {
+    pub fn reject_superseded(&self, id: ServerId) {
         if let Some(peer) = self.peers.get(id) {
             peer.claims().set_superseded(peer.up_link().map(|up| up.incarnation));
         }
         self.disconnect(id);
     }
 
-    /// Checks that the process at the other end of a new connection may have the link of its server ID.
-    pub(super) fn check_duplicate_id(&self, link: &Link, peer_info: &AcceptedPeer) -> Result<(), HandshakeError> {
+    /// Decides whether the process at the other end of a new connection may have the link of its server ID. If the
+    /// known addresses do not settle a conflict, it also starts a DNS lookup of the peer's names.
+    pub(super) fn arbitrate_duplicate_id(&self, link: &Link, peer_info: &AcceptedPeer) -> Result<(), HandshakeError> {
         let Some(peer) = self.peers.get(peer_info.peer) else { return Ok(()) };
         let claim = Claim {
             incarnation: peer_info.incarnation,

@@ -35,7 +35,7 @@ impl Links {
             self.readiness.wait().await;
             self.heartbeats.set_reading(true);
             self.handshakes.begin_pass();
-            if let Err(error) = self.readiness.take(|event| self.handle(event)) {
+            if let Err(error) = self.readiness.poll_events(|event| self.handle(event)) {
                 tracing::error!(target: log_target::LINKS, %error, "epoll_wait failed");
             }
             self.poll_resolver();
@@ -69,7 +69,7 @@ impl Links {
             return;
         };
         if link.stage() == Stage::Connecting {
-            if !event.writable && !event.ended {
+            if !event.writable && !event.peer_closed {
                 return;
             }
             self.on_connected(&link);
@@ -78,7 +78,7 @@ impl Links {
             self.flush_link(&link);
         }
         if event.readable && link.stage() != Stage::Closed {
-            self.read(&link, event.ended);
+            self.read(&link, event.peer_closed);
         }
     }
 

@@ -55,8 +55,8 @@ impl Links {
             Err(RejectedHello { error, sender }) => return self.reject_hello(link, sender, error),
         };
         let needs_sasl = self
-            .authenticate(link, peer_info.peer)
-            .and_then(|()| self.check_duplicate_id(link, &peer_info))
+            .check_tls_identity(link, peer_info.peer)
+            .and_then(|()| self.arbitrate_duplicate_id(link, &peer_info))
             .and_then(|()| self.security.negotiate_sasl(link.origin, peer_info.uses_sasl));
         match needs_sasl {
             Ok(true) => self.begin_sasl(link, peer_info),
@@ -80,7 +80,7 @@ impl Links {
         if link.origin == Origin::Accepted
             && let Err(error) = self
                 .check_membership(peer_info.peer, peer_info.incarnation)
-                .and_then(|()| self.check_duplicate_id(link, &peer_info))
+                .and_then(|()| self.arbitrate_duplicate_id(link, &peer_info))
         {
             return self.close(link, CloseReason::Handshake(error));
         }

@@ -86,8 +86,8 @@ impl Links {
         for socket in listen {
             listeners.add(socket, &readiness)?;
         }
-        readiness.add_listener(waker.fd(), WAKER_TOKEN)?;
-        readiness.add_listener(timer.fd(), TIMER_TOKEN)?;
+        readiness.add_level_triggered(waker.fd(), WAKER_TOKEN)?;
+        readiness.add_level_triggered(timer.fd(), TIMER_TOKEN)?;
         // In a hello, port 0 means that the port is unknown.
         let port = listeners.addresses().first().map_or(0, SocketAddr::port);
         let links = Links {
@@ -142,7 +142,7 @@ impl Links {
 
     /// Returns the recent handshake failures that prevent links, for the operator. If there are none, the servers
     /// without a link are down or unreachable.
-    pub fn contradictions(&self) -> Vec<String> {
+    pub fn handshake_failures(&self) -> Vec<String> {
         self.diagnostics.borrow().recent_failures(Instant::now())
     }
 

@@ -40,7 +40,7 @@ impl Links {
     }
 
     /// Stops dialling these peers; they can still connect to this server. Replaces the previous set.
-    pub fn await_peers(&self, peers: ServerSet) {
+    pub fn set_awaited_peers(&self, peers: ServerSet) {
         self.peers.set_awaited(peers);
         self.invalidate_hints();
         self.waker.wake();

@@ -32,8 +32,9 @@ impl Links {
         }
     }
 
-    /// Reads the bytes that have arrived. If the peer has `ended` the connection, it is read to its end.
-    pub(super) fn read(&self, link: &Rc<Link>, ended: bool) {
+    /// Reads the bytes that have arrived. With `peer_closed`, a short read does not stop it, because no further event
+    /// will report the end of the stream.
+    pub(super) fn read(&self, link: &Rc<Link>, peer_closed: bool) {
         for _ in 0..MAX_READS_PER_EVENT {
             if link.stage() == Stage::TlsHandshake && !self.handshakes.try_take() {
                 break;
@@ -43,7 +44,7 @@ impl Links {
                 Ok(Some(0)) => return self.close_lost(link, LinkDown::Closed),
                 Ok(Some(n)) => {
                     link.record_input();
-                    if n < wanted && !ended {
+                    if n < wanted && !peer_closed {
                         return;
                     }
                 }
@@ -103,10 +104,10 @@ impl Links {
         }
     }
 
-    /// Receives right into the tail of a long message; `None` if none is arriving.
+    /// Receives directly into the tail of a long message; `None` if none is arriving.
     fn receive_tail(&self, link: &Rc<Link>) -> Option<ReadAttempt> {
         let mut inbound = link.inbound.borrow_mut();
-        let spare = inbound.spare()?;
+        let spare = inbound.reserve_spare()?;
         let wanted = spare.len();
         let received = nonblocking::receive(link.as_fd(), spare);
         if let Ok(Some(n)) = received {
@@ -121,7 +122,7 @@ impl Links {
 
     /// Passes complete messages to the service. `received` also counts bytes that went straight into a tail.
     fn deliver(&self, link: &Rc<Link>, mut chunk: &[u8], received: usize) {
-        let Some(peer) = self.peers.of(link) else {
+        let Some(peer) = self.peers.for_link(link) else {
             return;
         };
         let mut messages = 0;

@@ -27,9 +27,9 @@ impl Links {
         let role = match link.origin {
             Origin::Accepted => {
                 link.stream.lock().outbound.push_raw(&self.identity.hello(peer_info.peer, NO_REJECTION, true));
-                Role::Acceptor(Some(sasl.login.accept()))
+                Role::Acceptor(Some(sasl.authenticator.accept()))
             }
-            Origin::Dialled(_) => match sasl.login.initiate(&self.listed_hosts(peer_info.peer)) {
+            Origin::Dialled(_) => match sasl.authenticator.initiate(&self.listed_hosts(peer_info.peer)) {
                 Ok(initiator) => Role::Initiator(Some(initiator)),
                 Err(reason) => return self.fail_sasl(link, reason),
             },
@@ -150,7 +150,7 @@ impl Links {
         }
         {
             let mut credentials = link.credentials.borrow_mut();
-            credentials.principal_host = self.security.sasl().and_then(|sasl| sasl.login.host_of(&principal));
+            credentials.principal_host = self.security.sasl().and_then(|sasl| sasl.authenticator.host_of(&principal));
             credentials.principal = Some(principal);
         }
         self.admit(link, peer_info);

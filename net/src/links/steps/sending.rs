@@ -67,6 +67,7 @@ impl Links {
         let Some(link) = peer.link() else { return false };
         let queued = {
             let outbound = &mut link.stream.lock().outbound;
+            // `Peer::attach` sets the link and its properties together, so the default is never used.
             push(outbound, peer.up_link().map_or(0, |up| up.version));
             outbound.len()
         };

@@ -101,7 +101,7 @@ impl Links {
         }
         if let Some(outcome) = completed {
             // With admission rules, the outcome always has the peer's certificate, if it sent one. Without them, it has
-            // none if its names do not match the source address; `authenticate` still checks a member's names.
+            // none if its names do not match the source address; `check_tls_identity` still checks a member's names.
             link.credentials.borrow_mut().certificate = outcome.into_certificate().map(PeerCertificate::parse);
             self.on_tls_established(link);
         }
@@ -118,7 +118,7 @@ impl Links {
     fn on_tls_established(&self, link: &Rc<Link>) {
         self.await_hello(link);
         if let Origin::Dialled(peer) = link.origin {
-            match self.authenticate(link, peer) {
+            match self.check_tls_identity(link, peer) {
                 Ok(()) => self.send_first_hello(link, peer),
                 Err(error) => self.send_rejection(link, peer, error),
             }

@@ -19,6 +19,7 @@ pub struct Measurement {
 }
 
 impl Measurement {
+    /// Lists the data directory and queries both file systems, which may block.
     pub(super) fn take(dirs: &Dirs) -> Measurement {
         let mut measurement = Measurement::default();
         // The periodic check of the directories reports one that cannot be listed.

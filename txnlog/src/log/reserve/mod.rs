@@ -185,7 +185,7 @@ impl Log {
         let committed = writer.known_committed();
         self.reserve.wanted_snapshot.is_some_and(|wanted| wanted <= committed)
             && (committed <= writer.written() || !writer.segments.is_full())
-            && !self.snapshot_under_way()
+            && !self.is_snapshot_in_progress()
             && !writer.is_resetting()
     }
 
@@ -201,7 +201,7 @@ impl Log {
         let dirs = self.dirs.clone();
         let job =
             Job::once("space", Arc::clone(&self.completions), move || Completion::Space(Measurement::take(&dirs)));
-        // An empty measurement shows no shortage, so the log does not wait for a job that cannot start.
+        // An empty measurement yields no shortage, so the log does not wait for a job that cannot start.
         if self.background.start(job).is_err() {
             self.completions.push(Completion::Space(Measurement::default()));
         }

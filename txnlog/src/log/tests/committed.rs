@@ -17,7 +17,7 @@ fn restarted(bench: Bench) -> (u64, u64) {
 #[test]
 fn uncommitted_transactions_are_recovered_as_the_tail() {
     let mut bench = Bench::with(5);
-    bench.log.committed(Zxid(3));
+    bench.log.set_committed(Zxid(3));
     assert_eq!(last_batch(&bench).committed, Zxid(0), "nothing has been written since");
     bench.append(6, 6, 100);
     assert_eq!(last_batch(&bench).committed, Zxid(3));
@@ -31,7 +31,7 @@ fn uncommitted_transactions_are_recovered_as_the_tail() {
 #[test]
 fn committed_zxid_in_a_header_is_capped_at_its_batch() {
     let mut bench = Bench::new(&config(64 << 10), 1);
-    bench.log.committed(Zxid(9));
+    bench.log.set_committed(Zxid(9));
     bench.append(1, 1, 100);
     assert_eq!(last_batch(&bench).committed, Zxid(1));
 }
@@ -49,12 +49,12 @@ fn an_idle_log_is_sealed_again_when_more_is_committed() {
         (last.kind, last.sequence, last.committed.0)
     };
     bench.append(1, 3, 100);
-    bench.log.committed(Zxid(2));
+    bench.log.set_committed(Zxid(2));
     let (kind, sequence, committed) = later(&mut bench);
     assert_eq!((kind, committed), (BatchKind::Seal, 2));
-    bench.log.committed(Zxid(1));
+    bench.log.set_committed(Zxid(1));
     assert_eq!(later(&mut bench), (kind, sequence, 2), "nothing new, nothing written");
-    bench.log.committed(Zxid(3));
+    bench.log.set_committed(Zxid(3));
     assert_eq!(later(&mut bench), (kind, sequence + 1, 3));
     assert_eq!(restarted(bench), (3, 3));
 }
@@ -62,7 +62,7 @@ fn an_idle_log_is_sealed_again_when_more_is_committed() {
 #[test]
 fn clean_close_persists_the_committed_zxid() {
     let mut bench = Bench::with(5);
-    bench.log.committed(Zxid(5));
+    bench.log.set_committed(Zxid(5));
     bench.log.finish();
     bench.settle();
     assert!(bench.log.is_finished());
@@ -79,9 +79,9 @@ fn snapshot_implies_that_its_zxid_is_committed() {
 #[test]
 fn truncation_keeps_the_committed_zxid() {
     let mut bench = Bench::with(5);
-    bench.log.committed(Zxid(3));
+    bench.log.set_committed(Zxid(3));
     bench.append(6, 8, 100);
-    bench.log.cut_back(Zxid(3)).unwrap();
+    bench.log.truncate(Zxid(3)).unwrap();
     bench.append(4, 5, 200);
     assert_eq!(restarted(bench), (3, 5));
 }
@@ -90,8 +90,8 @@ fn truncation_keeps_the_committed_zxid() {
 #[should_panic(expected = "is committed")]
 fn truncating_committed_transactions_panics() {
     let mut bench = Bench::with(5);
-    bench.log.committed(Zxid(3));
-    let _ = bench.log.cut_back(Zxid(2));
+    bench.log.set_committed(Zxid(3));
+    let _ = bench.log.truncate(Zxid(2));
 }
 
 #[test]
@@ -99,10 +99,10 @@ fn committed_zxid_continues_from_an_installed_snapshot() {
     let mut bench = Bench::with(5);
     bench.hand_over(50, Origin::Installed);
     // The zxid of the tree that is being installed.
-    bench.log.committed(Zxid(50));
+    bench.log.set_committed(Zxid(50));
     bench.settle();
     bench.append(51, 53, 100);
-    bench.log.committed(Zxid(52));
+    bench.log.set_committed(Zxid(52));
     bench.append(54, 54, 100);
     assert_eq!(restarted(bench), (52, 54));
 }

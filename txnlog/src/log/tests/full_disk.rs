@@ -18,14 +18,14 @@ fn write_on_a_full_disk_is_retried_in_order() {
             bench.poll();
         }
         bench.settle();
-        assert_eq!((bench.log.durable(), bench.log.has_room()), (Zxid(5), false), "full, and not failed");
-        assert_eq!(bench.events.last(), Some(&LogEvent::Room(false)));
+        assert_eq!((bench.log.durable(), bench.log.has_space()), (Zxid(5), false), "full, and not failed");
+        assert_eq!(bench.events.last(), Some(&LogEvent::SpaceAvailable(false)));
         bench.settle_at(LATER);
         assert_eq!(bench.log.durable(), Zxid(5), "it is still full");
         bench.disk.set_capacity(u64::MAX);
         bench.settle_at(Instant(2 * LATER.0));
-        assert_eq!((bench.log.durable(), bench.log.has_room()), (Zxid(9), true));
-        assert!(bench.events.contains(&LogEvent::Room(true)), "{:?}", bench.events);
+        assert_eq!((bench.log.durable(), bench.log.has_space()), (Zxid(9), true));
+        assert!(bench.events.contains(&LogEvent::SpaceAvailable(true)), "{:?}", bench.events);
         let (_, count) = bench.restart(&config, 1);
         assert_eq!(count.frames, 9);
     }
@@ -41,8 +41,9 @@ fn full_disk_is_reported_once() {
     for attempt in 1..=3 {
         bench.settle_at(Instant(attempt * LATER.0));
     }
-    let told: Vec<&LogEvent> = bench.events.iter().filter(|event| matches!(event, LogEvent::Room(_))).collect();
-    assert_eq!(told, [&LogEvent::Room(false)]);
+    let told: Vec<&LogEvent> =
+        bench.events.iter().filter(|event| matches!(event, LogEvent::SpaceAvailable(_))).collect();
+    assert_eq!(told, [&LogEvent::SpaceAvailable(false)]);
 }
 
 #[test]
@@ -59,7 +60,7 @@ fn log_closes_although_pending_writes_do_not_fit_on_the_disk() {
         // Nothing is committed, so the snapshot that could free space never begins.
         bench.settle_at(LATER);
         let durable = bench.log.durable();
-        assert!(durable < Zxid(20) && !bench.log.has_room());
+        assert!(durable < Zxid(20) && !bench.log.has_space());
         let epochs = Epochs { accepted: Epoch(3), ..Epochs::default() };
         bench.log.save_epochs(epochs);
         bench.log.finish();

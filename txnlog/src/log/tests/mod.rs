@@ -129,10 +129,10 @@ impl Bench {
     fn hand_over(&mut self, zxid: u64, origin: Origin) {
         let head = SnapshotHead { zxid: Zxid(zxid), digest: 0, nodes: 0, sessions: 0, wall: WallMs(0) };
         self.log.begin_snapshot(head, origin).unwrap();
-        while !self.log.snapshot_wants_more() {
+        while !self.log.poll_snapshot_ready() {
             self.poll();
         }
-        self.log.snapshot_chunk(crate::snapshot::Chunk::State(vec![7; 1000]), true);
+        self.log.push_snapshot_chunk(crate::snapshot::Chunk::State(vec![7; 1000]), true);
         self.step_job("snapshot");
         self.poll();
         self.step_job("snapshot");
@@ -245,7 +245,7 @@ fn snapshot_is_discarded_if_the_log_is_truncated_during_its_rename() {
     bench.append(6, 10, 100);
     bench.hand_over(10, Origin::Local);
     bench.step_job("snapshot");
-    bench.log.cut_back(Zxid(7)).unwrap();
+    bench.log.truncate(Zxid(7)).unwrap();
     bench.settle();
     assert_eq!(bench.log.snapshots(), [Zxid(5)], "the one that counts stays, although only one is kept");
     assert!(bench.events.iter().any(|e| matches!(e, LogEvent::SnapshotFailed { zxid: Zxid(10), .. })));
@@ -266,7 +266,7 @@ fn truncation_during_a_snapshot_purge_releases_no_segments() {
     bench.poll();
     assert!(bench.device.waiting().contains(&Waiting::Job("purge")));
     assert_eq!(bench.log.snapshots(), [Zxid(20), Zxid(40)]);
-    bench.log.cut_back(Zxid(10)).unwrap();
+    bench.log.truncate(Zxid(10)).unwrap();
     bench.append(11, 30, 1000);
     let (_, count) = bench.restart(&config, 2);
     assert_eq!((count.snapshot, count.frames), (None, 30), "only the log itself holds the beginning");
@@ -277,7 +277,7 @@ fn installed_snapshot_cannot_be_undone_once_it_may_be_renamed() {
     let mut bench = Bench::with(10);
     bench.hand_over(50, Origin::Installed);
     bench.step_job("snapshot");
-    assert!(matches!(bench.log.cut_back(Zxid(5)), Err(OpenError::Refused(_))));
+    assert!(matches!(bench.log.truncate(Zxid(5)), Err(OpenError::Rejected(_))));
     bench.disk.inject(Fault::SyncDir, 0);
     bench.step_job("snapshot");
     bench.poll();
@@ -361,7 +361,7 @@ fn read_after_an_unknown_zxid_reports_the_divergence_point() {
 fn bytes_behind_estimates_a_readers_backlog() {
     let mut bench = Bench::new(&config(16 << 10), 1);
     bench.append(1, 30, 1000);
-    let behind = |bench: &Bench, after| bench.log.bytes_behind(Zxid(after));
+    let behind = |bench: &Bench, after| bench.log.bytes_after(Zxid(after));
     assert_eq!(behind(&bench, 30), 0);
     assert!(behind(&bench, 0) > 30 * 1000 && behind(&bench, 15) < behind(&bench, 0), "{}", behind(&bench, 0));
 }
@@ -400,7 +400,7 @@ fn read_of_a_recycled_segment_returns_gone() {
         }
         let head = SnapshotHead { zxid: Zxid(30), digest: 0, nodes: 0, sessions: 0, wall: WallMs(0) };
         bench.log.begin_snapshot(head, Origin::Local).unwrap();
-        bench.log.snapshot_chunk(crate::snapshot::Chunk::State(vec![7; 1000]), true);
+        bench.log.push_snapshot_chunk(crate::snapshot::Chunk::State(vec![7; 1000]), true);
         bench.poll();
         let mut next = 31;
         // The read waits while everything else goes on.
@@ -430,7 +430,7 @@ fn corruption_is_reported_with_file_and_offset() {
     let reader = LogReader::default();
     assert_eq!(range(&bench.read(&reader, 0, 3000)), (1, 2));
     assert_eq!(range(&bench.read(&reader, 2, 3000)), (3, 3), "what is before it comes first");
-    let ReadOutcome::Damaged(corruption) = bench.read(&reader, 3, 3000) else { panic!("nothing is noticed") };
+    let ReadOutcome::Corrupt(corruption) = bench.read(&reader, 3, 3000) else { panic!("nothing is noticed") };
     assert_eq!((corruption.file, corruption.offset), (segment_name(1), offset));
     assert_eq!((corruption.after, corruption.until), (Some(Zxid(3)), Some(Zxid(8))));
     assert_eq!(bench.file_of(1).len(), 64 << 10);
@@ -485,7 +485,7 @@ fn read_across_a_truncation_or_snapshot_install_returns_gone() {
     let ticket = bench.log.read_after(&reader, Zxid(2), 1 << 20);
     bench.step_job("read");
     bench.step_job("read");
-    bench.log.cut_back(Zxid(6)).unwrap();
+    bench.log.truncate(Zxid(6)).unwrap();
     assert_eq!(bench.read(&reader, 2, 100), ReadOutcome::Gone, "while the mark is on its way");
     bench.settle();
     assert_eq!(bench.answer(ticket), ReadOutcome::Gone, "read before, answered after");
@@ -530,7 +530,7 @@ fn all_transactions_are_listed_with_their_commit_status() {
     let mut bench = started();
     assert!(numbers(&bench, None).is_empty(), "there is none yet");
     bench.append(1, 9, 3000);
-    bench.log.committed(Zxid(7));
+    bench.log.set_committed(Zxid(7));
     bench.append(10, 10, 10);
     let seen: Vec<_> = (1..=10).map(|zxid| (zxid, zxid <= 7)).collect();
     assert_eq!(frames(&bench, None).unwrap().unwrap(), seen);
@@ -543,7 +543,7 @@ fn all_transactions_are_listed_with_their_commit_status() {
 fn transactions_superseded_by_a_snapshot_are_unavailable() {
     let mut bench = started();
     bench.append(1, 12, 3000);
-    bench.log.committed(Zxid(12));
+    bench.log.set_committed(Zxid(12));
     bench.snapshot(12, Origin::Local);
     bench.append(13, 14, 10);
     bench.settle();
@@ -575,10 +575,10 @@ fn only_corruption_of_data_needed_at_startup_fails_recovery() {
     let mut bench = Bench::new(&config(64 << 10), 2);
     let snapshot = Zxid(30);
     bench.append(1, 12, 3000);
-    bench.log.committed(Zxid(12));
+    bench.log.set_committed(Zxid(12));
     bench.snapshot(12, Origin::Local);
     bench.append(13, 30, 3000);
-    bench.log.committed(snapshot);
+    bench.log.set_committed(snapshot);
     bench.snapshot(snapshot.0, Origin::Local);
     bench.append(31, 40, 3000);
     bench.settle();
@@ -662,12 +662,12 @@ fn a_stall_of_the_executor_is_not_blamed_on_the_disk() {
     // The write completes within 5 s; the threshold is 1 s.
     for (stall, slow) in [(0, 1), (3, 1), (5, 0)] {
         let mut bench = Bench::with(1);
-        bench.log.reset_measures();
+        bench.log.reset_metrics();
         bench.log.append(Arc::new(batch(1, &[100])));
         bench.poll_at(at(0));
         bench.log.discount_stall(Duration::from_secs(stall));
         bench.settle_at(at(5));
-        let measures = bench.log.measures();
-        assert_eq!((measures.slow, measures.synced.sum()), (slow, u128::from(5 - stall) * 1_000_000_000));
+        let metrics = bench.log.metrics();
+        assert_eq!((metrics.slow, metrics.synced.sum()), (slow, u128::from(5 - stall) * 1_000_000_000));
     }
 }

@@ -11,7 +11,7 @@ impl Bench {
     /// Commits transactions one by one, and takes the snapshots that the log asks for.
     fn serve(&mut self, count: u64) {
         for zxid in (self.log.durable().0 + 1..).take(count as usize) {
-            self.log.committed(Zxid(zxid));
+            self.log.set_committed(Zxid(zxid));
             self.append(zxid, zxid, 100);
             if self.events.extract_if(.., |event| *event == LogEvent::SnapshotNeeded).count() > 0 {
                 self.snapshot(zxid, Origin::Local);
@@ -34,7 +34,7 @@ fn a_small_disk_never_fills_and_keeps_as_much_as_fits() {
             bench.serve(3);
             assert!(bench.disk.used() + 4 * SEGMENT >= capacity, "{:?}", bench.disk.names());
         }
-        assert!(!bench.events.contains(&LogEvent::Room(false)), "{segments} segments");
+        assert!(!bench.events.contains(&LogEvent::SpaceAvailable(false)), "{segments} segments");
         let last = bench.log.durable();
         assert_eq!(bench.restart(&config(SEGMENT), KEEP_ALL).1.summary.last, last);
     }
@@ -95,7 +95,7 @@ fn a_snapshot_with_a_wrong_state_fails_the_log_and_replaces_nothing() {
     bench.snapshot(30, Origin::Local);
     bench.serve(30);
     let before = bench.disk.names();
-    bench.log.check_snapshots_with(Some(|_| Err(OpenError::Refused("wrong digest".into()))));
+    bench.log.check_snapshots_with(Some(|_| Err(OpenError::Rejected("wrong digest".into()))));
     bench.hand_over(60, Origin::Local);
     bench.settle();
     assert!(matches!(bench.events.last(), Some(LogEvent::Failed(why)) if why.error.contains("wrong digest")));

@@ -24,7 +24,7 @@ pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Proble
     let reconfig = Reconfig::from_settings(settings);
     if reconfig.enabled {
         reconfig::check_unfinished_reconfig(settings, problems);
-        let former = data.and_then(|data| reconfig::entry_of_removed_server(settings, data, &given));
+        let former = data.and_then(|data| reconfig::read_entry_of_removed_server(settings, data, &given));
         given.extend(former);
     }
     if given.is_empty() && !reconfig.standalone && settings.given(&keys::DYNAMIC_CONFIG_FILE).is_some() {
@@ -33,6 +33,7 @@ pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Proble
         problems.reject(settings.problem(&keys::DYNAMIC_CONFIG_FILE, reason, hint));
     }
     let lines = entries::parse(&given, reconfig, problems);
+    // With `standaloneEnabled=false`, a single entry is an ensemble of one server.
     if given.len() < 2 && (reconfig.standalone || given.is_empty()) {
         configure_standalone(settings, lines.first(), data, reconfig, problems);
         return None;

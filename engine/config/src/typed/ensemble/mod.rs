@@ -56,7 +56,7 @@ pub struct Ensemble {
     pub uses_observer_master: bool,
     /// Tie-breaker file that lets one of two voters continue without the other.
     pub oracle: Option<PathBuf>,
-    /// New sessions are known to this server alone.
+    /// New sessions are known only to this server.
     pub local_sessions: bool,
     /// A local session becomes global when it creates its first ephemeral znode.
     pub upgrade_sessions: bool,
@@ -79,7 +79,7 @@ impl Ensemble {
         self.members.iter().find(|member| member.id == self.id).expect("the configuration was checked for it")
     }
 
-    /// Lists the members in the form in which ZooKeeper shows them, one a line.
+    /// Lists the members in ZooKeeper's format, one per line.
     pub fn zookeeper_text(&self) -> String {
         // The version is the zxid of the last reconfiguration, so it is 0 for the configured members.
         let lines: String = self.members.iter().map(|member| member.zookeeper_line() + "\n").collect();

@@ -34,9 +34,9 @@ pub(super) fn configure_standalone(
             };
             problems.reject(Problem::new(id, reason, hint).with_status(Status::Identity));
         } else if reconfig.enabled
-            && let Some(id) = data.and_then(server_id::id_in_myid).filter(|id| *id != member.id)
+            && let Some(id) = data.and_then(server_id::try_read_myid).filter(|id| *id != member.id)
         {
-            // A server that is to join would otherwise serve clients alone, without data.
+            // A server that is to join would otherwise serve clients as a standalone server, without data.
             let reason = format!("is the only server entry, but myid identifies this server as {id}");
             problems.reject(Problem::new(line, reason, reconfig.missing_entry_hint(id)).with_status(Status::Identity));
         }

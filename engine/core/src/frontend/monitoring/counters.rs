@@ -154,6 +154,11 @@ counters! {
 }
 
 impl FrontendMeasures {
+    /// Returns the distribution of the number of connections that were notified of one event of this type.
+    pub fn notified_of(&self, event: EventType) -> &Histogram {
+        &self.notified[event as usize - EventType::NodeCreated as usize]
+    }
+
     pub(in crate::frontend) fn count_notified(&mut self, event: EventType, connections: usize) {
         if connections > 0 {
             self.notified[event as usize - EventType::NodeCreated as usize].record(connections as u64);

@@ -30,7 +30,7 @@ pub(in crate::admin) fn check_head(
         Some(name) if request.method == Method::POST && name != "visit" => name,
         _ => return Ok(None),
     };
-    if !browser_sessions::for_request(request, context)
+    if !browser_sessions::resume_from_cookie(request, context)
         .is_some_and(|browser_session| browser_session.has_token(request.token.as_deref()))
     {
         return Err(reject(Status::FORBIDDEN, EXPIRED));

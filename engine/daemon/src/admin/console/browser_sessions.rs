@@ -82,8 +82,8 @@ pub(super) fn cookie_name(context: &AdminContext) -> String {
     format!("ringkeeper-console-{port}-{}", context.server.ensemble.as_ref().map_or(0, |ensemble| ensemble.id))
 }
 
-/// Returns the session that the request's cookie names.
-pub(super) fn for_request(request: &Request, context: &AdminContext) -> Option<BrowserSession> {
+/// Returns the session that the request's cookie names, and resets its idle time.
+pub(super) fn resume_from_cookie(request: &Request, context: &AdminContext) -> Option<BrowserSession> {
     context.console.browser_sessions.resume(request.cookie(&cookie_name(context))?)
 }
 

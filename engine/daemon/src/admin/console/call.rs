@@ -39,7 +39,7 @@ impl ConsoleRequest<'_> {
     }
 
     /// Returns what the user may see of paths that it has not named itself.
-    pub(super) fn viewer(&self) -> Result<Viewer, Rejection> {
+    pub(super) fn query_viewer(&self) -> Result<Viewer, Rejection> {
         let server = self.context.query_root_acl()?;
         Ok(Viewer::new(&self.context.server, self.identities(), &server.tree.root_acl))
     }
@@ -56,9 +56,9 @@ impl ConsoleRequest<'_> {
         Ok(AllResponses { responses, is_complete })
     }
 
-    /// Returns a reader of this server's state. `what` names its reads in the log of long iterations.
-    pub(super) fn reader(&self, what: &'static str) -> Reader<'_> {
-        self.context.executors.reader(what, READ_TIMEOUT)
+    /// Returns a reader of this server's state. `label` names its reads in the log of long iterations.
+    pub(super) fn reader(&self, label: &'static str) -> Reader<'_> {
+        self.context.executors.reader(label, READ_TIMEOUT)
     }
 
     /// Returns the ID of this server; 0 if it is standalone.
@@ -76,12 +76,12 @@ impl ConsoleRequest<'_> {
     /// # Errors
     /// Every client needs a certificate, and the user has proved no identity.
     pub(super) fn reader_identities(&self) -> Result<Vec<Id>, Rejection> {
-        let who = self.identities();
-        if lacks_certificate(&self.context.server, &who) {
+        let identities = self.identities();
+        if lacks_certificate(&self.context.server, &identities) {
             let reason =
                 "this server requires a client certificate: present one, or log in as a SASL user or the super user";
             return Err(Rejection::new(Status::FORBIDDEN, reason));
         }
-        Ok(who)
+        Ok(identities)
     }
 }

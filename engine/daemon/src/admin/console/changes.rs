@@ -24,11 +24,11 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns the identities of a user whom the client port would admit.
 fn authenticated_identities(call: &ConsoleRequest<'_>) -> Result<Vec<Id>, Rejection> {
-    let who = call.reader_identities()?;
-    if lacks_authentication(&call.context.server, &who) {
+    let identities = call.reader_identities()?;
+    if lacks_authentication(&call.context.server, &identities) {
         return Err(ErrorCode::SessionClosedRequireSaslAuth.into());
     }
-    Ok(who)
+    Ok(identities)
 }
 
 /// Opens a session with the user's identities.
@@ -87,7 +87,7 @@ impl Precondition<'_> {
 
 /// Sends the request for the user, and waits for its reply.
 fn send(call: &ConsoleRequest<'_>, request: &Request<'_>, precondition: &Precondition<'_>) -> JsonResult {
-    check_length(request, &tree::server_status(call)?)?;
+    check_length(request, &tree::query_status(call)?)?;
     let mut session = open_session(call)?;
     precondition.check(&mut session)?;
     session.send(request)?;
@@ -174,10 +174,10 @@ struct NewAcl {
 pub(super) fn set_acl(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let NewAcl { path, acl, aversion, czxid, dry_run } = parse(body)?;
     let (acl, version) = (acl::parse(&acl)?, require_version(aversion)?);
-    let rights = Permissions::of(call, &tree::server_status(call)?)?;
+    let user = Permissions::of(call, &tree::query_status(call)?)?;
     // All schemes are accepted here: the leader rejects those that are not enabled.
     let schemes = Schemes { without_digest: false, x509: true, x509_names: true, sasl: true };
-    let permissions = rights.granted(&fixup(&acl, &rights.who, schemes)?);
+    let permissions = user.granted(&fixup(&acl, &user.identities, schemes)?);
     if !dry_run {
         let items = acl::items(&acl);
         let request = Request::SetAcl { path: (&path).into(), acl: Some(List::new(&items)), version };

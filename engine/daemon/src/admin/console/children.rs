@@ -1,7 +1,7 @@
 //! Lists a znode's children page by page. Sorting a long list is expensive, so the admin server's threads do it instead
 //! of an executor, and cache the result.
 
-use super::tree::{child_path, kind_name, readable_stat, server_status, visible};
+use super::tree::{child_path, kind_name, query_status, readable_stat, visible};
 use super::{ConsoleRequest, JsonResult, Rejection};
 use crate::admin::context::StatusError;
 use crate::executor::Lane;
@@ -67,9 +67,9 @@ fn sequence_number(name: &str) -> Option<u64> {
 /// `order=newest`, sequential ones follow the others, by descending sequence number.
 pub(super) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
     let path = call.argument("path").to_owned();
-    let who = call.reader_identities()?;
-    let stale = !server_status(call)?.serving;
-    let names = sorted_names(call, &path, &who)?;
+    let identities = call.reader_identities()?;
+    let stale = !query_status(call)?.serving;
+    let names = sorted_names(call, &path, &identities)?;
     let wanted = call.argument("find").to_lowercase();
     let is_wanted = |name: &&str| wanted.is_empty() || name.to_lowercase().contains(&wanted);
     let mut found: Vec<&str> = names.iter().map(|name| &**name).filter(is_wanted).collect();
@@ -80,7 +80,7 @@ pub(super) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
     let from = call.argument("from").parse().unwrap_or(0).min(found.len());
     let page: Vec<String> = found[from..].iter().take(PAGE_SIZE).map(|name| (*name).to_owned()).collect();
     let look_up = move |frontend: &Frontend, tree: &Tree, name: String, budget: &mut Budget| {
-        match visible(frontend, tree, &child_path(&path, &name), &who, budget) {
+        match visible(frontend, tree, &child_path(&path, &name), &identities, budget) {
             Ok(child) => Some((name, Some((kind_name(child.node.kind()), child.stat)))),
             Err(ErrorCode::NoNode) => None,
             // A client gets the name from getChildren, but no stat from exists.
@@ -103,10 +103,10 @@ pub(super) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
     }))
 }
 
-fn sorted_names(call: &ConsoleRequest<'_>, path: &str, who: &[Id]) -> Result<Names, Rejection> {
+fn sorted_names(call: &ConsoleRequest<'_>, path: &str, identities: &[Id]) -> Result<Names, Rejection> {
     let child_lists = &call.context.console.child_lists;
     let reader = call.reader("console: children");
-    let stat = readable_stat(call, path.to_owned(), who.to_vec())?;
+    let stat = readable_stat(call, path.to_owned(), identities.to_vec())?;
     let zxids = (stat.czxid, stat.pzxid);
     if let Some(names) = child_lists.find(path, zxids) {
         return Ok(names);

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// Returns the servers, the quorum headroom and the problems, as this server sees them.
 pub(super) fn overview(call: &ConsoleRequest<'_>) -> JsonResult {
-    let mut latest = call.context.reports.last();
+    let mut latest = call.context.reports.latest();
     let status = call.context.query(Needs::default(), None);
     let local_id = call.server_id();
     let configured = call.context.server.ensemble.as_deref();
@@ -111,11 +111,13 @@ fn voters_up(local_id: u8, mode: Option<Mode>, servers: &[Server]) -> Vec<u8> {
     let is_up = |server: &&Server| match (&server.report, server.state, leader) {
         _ if server.id == local_id => mode.is_some_and(|mode| mode != Mode::ReadOnly),
         (Some(report), ..) => matches!(&*report.role, "leader" | "follower"),
-        // The leader may reach a server that this one does not.
+        // The leader may reach a server that this one does not. If this server leads, its link state is
+        // more recent than its last report.
         (None, State::Unreachable | State::OldRelease, Some(leader)) => {
             leader.followers.contains_key(&server.id)
                 && (leader.server != local_id || server.state == State::OldRelease)
         }
+        // An old release sends no reports. It is linked, so it counts as up while this server has a leader.
         (None, State::OldRelease, None) => mode.is_some(),
         _ => false,
     };

@@ -15,6 +15,7 @@ pub(super) fn handle(call: &ConsoleRequest<'_>) -> Value {
     json!({ "first": first, "points": points.collect::<Vec<_>>() })
 }
 
+/// Returns the five rates and latencies, then the stages. The page's scripts read them by index, so keep this order.
 fn load_values(load: &Load) -> Value {
     let Load { reads_per_second, writes_per_second, read_p99, write_p50, write_p99, stages } = load;
     let numbers = [reads_per_second, writes_per_second, read_p99, write_p50, write_p99].into_iter().chain(stages);

@@ -18,23 +18,27 @@ const LOG_TARGET: &str = "ringkeeper::admin::console::visits";
 const LOGGED_USER_CHARS: usize = 128;
 
 /// Returns true if these identities may not read the tree, and a SASL login would change that.
-fn needs_sasl(AdminContext { server, .. }: &AdminContext, who: &[Id]) -> bool {
-    let is_admitted = |who: &[Id]| !lacks_authentication(server, who) && !lacks_certificate(server, who);
-    server.live.current().sasl.is_some() && !is_admitted(who) && is_admitted(&[who, &[Id::new("sasl", "")]].concat())
+fn needs_sasl(AdminContext { server, .. }: &AdminContext, identities: &[Id]) -> bool {
+    let is_admitted =
+        |identities: &[Id]| !lacks_authentication(server, identities) && !lacks_certificate(server, identities);
+    server.live.current().sasl.is_some()
+        && !is_admitted(identities)
+        && is_admitted(&[identities, &[Id::new("sasl", "")]].concat())
 }
 
 /// Returns the response that describes a session and sets its cookie.
 fn session_response(call: &ConsoleRequest<'_>, session: &BrowserSession) -> Response {
-    let who = ConsoleRequest { browser_session: Some(session.clone()), ..*call }.identities();
-    let names = who.iter().filter(|id| !matches!(&*id.scheme, "ip" | "sasl*" | "super"));
+    let identities = ConsoleRequest { browser_session: Some(session.clone()), ..*call }.identities();
+    // The address and the internal marker schemes are not user names.
+    let names = identities.iter().filter(|id| !matches!(&*id.scheme, "ip" | "sasl*" | "super"));
     let names: Vec<Value> = names.map(|id| json!({ "scheme": id.scheme, "name": user_name(id) })).collect();
     let mut response = serialize(Ok(json!({
         "token": session.token,
         "identities": names,
-        "super": who.iter().any(|id| &*id.scheme == "super"),
+        "super": identities.iter().any(|id| &*id.scheme == "super"),
         "mayWrite": call.context.settings.console_writes,
         "hasSasl": call.context.server.live.current().sasl.is_some(),
-        "needsSasl": needs_sasl(call.context, &who),
+        "needsSasl": needs_sasl(call.context, &identities),
         "hasDigest": call.context.digest.is_some(),
     })));
     let secure = if call.caller.secure { "; Secure" } else { "" };

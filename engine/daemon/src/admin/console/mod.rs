@@ -65,7 +65,7 @@ pub(super) fn handle(path: &str, Call { request, caller, context }: Call<'_>, bo
                 request,
                 caller,
                 context,
-                browser_session: browser_sessions::for_request(request, context),
+                browser_session: browser_sessions::resume_from_cookie(request, context),
             };
             if request.method == Method::POST { handle_post(name, &call, body) } else { handle_get(name, &call) }
         }

@@ -9,17 +9,17 @@ use ringkeeper_status::ServerStatus;
 /// A user's identities, and whether the server checks ACLs at all.
 #[derive(Debug, Clone)]
 pub(super) struct Permissions {
-    pub(super) who: Vec<Id>,
+    pub(super) identities: Vec<Id>,
     skip_acl: bool,
 }
 
 impl Permissions {
     pub(super) fn of(call: &ConsoleRequest<'_>, server: &ServerStatus) -> Result<Permissions, Rejection> {
-        Ok(Permissions { who: call.reader_identities()?, skip_acl: server.settings.is_on(&keys::SKIP_ACL) })
+        Ok(Permissions { identities: call.reader_identities()?, skip_acl: server.settings.is_on(&keys::SKIP_ACL) })
     }
 
     pub(super) fn permits(&self, acl: &AclRef, perm: i32) -> bool {
-        self.skip_acl || allows(acl, perm, &self.who)
+        self.skip_acl || allows(acl, perm, &self.identities)
     }
 
     /// Returns the letters of the permissions that the ACL gives the user.

@@ -22,7 +22,7 @@ struct Rates {
 }
 
 pub(super) fn handle(call: &ConsoleRequest<'_>) -> JsonResult {
-    let viewer = call.viewer()?;
+    let viewer = call.query_viewer()?;
     // The other servers do not know the user, so they send whole paths and this server shortens them.
     let AllResponses { mut responses, is_complete } = call.query_all_servers(QueryKind::Requests { sees_all: true })?;
     redact_paths(call, &viewer, &mut responses)?;

@@ -27,24 +27,24 @@ struct Siblings {
 type Parents = Vec<(String, ChildCursor)>;
 
 pub(super) fn handle(call: &ConsoleRequest<'_>) -> JsonResult {
-    let who = call.reader_identities()?;
+    let identities = call.reader_identities()?;
     tree::require_tree(call)?;
     let _guard = lock_or_reject(&call.context.console.searching, "another search is in progress: try again")?;
-    let started = Instant::now();
+    let started_at = Instant::now();
     let needle = call.argument("text").to_lowercase();
     let mut parents = vec![("/".to_owned(), ChildCursor::default())];
-    let (mut found, mut seen) = (BTreeSet::new(), 0usize);
-    while !parents.is_empty() && found.len() < MAX_RESULTS && started.elapsed() < SEARCH_TIMEOUT {
-        let (rest, who) = (std::mem::take(&mut parents), who.clone());
+    let (mut found, mut visited) = (BTreeSet::new(), 0usize);
+    while !parents.is_empty() && found.len() < MAX_RESULTS && started_at.elapsed() < SEARCH_TIMEOUT {
+        let (rest, identities) = (std::mem::take(&mut parents), identities.clone());
         let read = call
             .reader("console: search")
-            .read(move |frontend, tree, budget| list_slice(frontend, tree, &who, rest, budget));
+            .read(move |frontend, tree, budget| list_slice(frontend, tree, &identities, rest, budget));
         let (groups, rest) = read.ok_or(StatusError::Unresponsive)?;
         parents = rest;
         for Siblings { parent, children } in groups {
             for child in children {
                 let path = tree::child_path(&parent, &child.name);
-                seen += 1;
+                visited += 1;
                 if child.has_children {
                     parents.push((path.clone(), ChildCursor::default()));
                 }
@@ -55,7 +55,7 @@ pub(super) fn handle(call: &ConsoleRequest<'_>) -> JsonResult {
         }
     }
     let complete = parents.is_empty() && found.len() <= MAX_RESULTS;
-    Ok(json!({ "paths": found.iter().take(MAX_RESULTS).collect::<Vec<_>>(), "seen": seen, "complete": complete }))
+    Ok(json!({ "paths": found.iter().take(MAX_RESULTS).collect::<Vec<_>>(), "seen": visited, "complete": complete }))
 }
 
 /// Lists children within the budget, and returns the parents that are left. The search skips the subtree of a znode
@@ -63,7 +63,7 @@ pub(super) fn handle(call: &ConsoleRequest<'_>) -> JsonResult {
 fn list_slice(
     frontend: &Frontend,
     tree: &Tree,
-    who: &[Id],
+    identities: &[Id],
     mut parents: Parents,
     budget: &mut Budget,
 ) -> (Vec<Siblings>, Parents) {
@@ -71,7 +71,7 @@ fn list_slice(
     while !budget.is_exhausted()
         && let Some((parent, from)) = parents.pop()
     {
-        let Ok(node) = visible(frontend, tree, &parent, who, budget) else { continue };
+        let Ok(node) = visible(frontend, tree, &parent, identities, budget) else { continue };
         let listed = node.node.list_children(&parent, &from, budget);
         parents.extend(listed.next.map(|next| (parent.clone(), next)));
         groups.push(Siblings { parent, children: listed.entries });

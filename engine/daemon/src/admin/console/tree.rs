@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 const ACL_ENTRY_COST: Work = 200;
 
 /// Returns this server's state. While it is not serving, its tree may be stale, and responses say so.
-pub(super) fn server_status(call: &ConsoleRequest<'_>) -> Result<ServerStatus, StatusError> {
+pub(super) fn query_status(call: &ConsoleRequest<'_>) -> Result<ServerStatus, StatusError> {
     call.context.query(Needs::default(), None)
 }
 
@@ -31,11 +31,11 @@ pub(super) fn child_path(parent: &str, name: &str) -> String {
 }
 
 /// Returns a znode's stat, or fails if the user may not read the znode.
-pub(super) fn readable_stat(call: &ConsoleRequest<'_>, path: String, who: Vec<Id>) -> Result<Stat, Rejection> {
+pub(super) fn readable_stat(call: &ConsoleRequest<'_>, path: String, identities: Vec<Id>) -> Result<Stat, Rejection> {
     require_tree(call)?;
     let reader = call.reader("console: znode");
-    let stat =
-        reader.read(move |frontend, tree, budget| visible(frontend, tree, &path, &who, budget).map(|node| node.stat));
+    let stat = reader
+        .read(move |frontend, tree, budget| visible(frontend, tree, &path, &identities, budget).map(|node| node.stat));
     Ok(stat.ok_or(StatusError::Unresponsive)??)
 }
 
@@ -44,13 +44,13 @@ pub(super) fn visible<'t>(
     frontend: &'t Frontend,
     tree: &'t Tree,
     path: &str,
-    who: &[Id],
+    identities: &[Id],
     budget: &mut Budget,
 ) -> Result<VisibleNode<'t>, ErrorCode> {
     let entries = tree.get(path).and_then(|node| node.acl().as_ref()).map_or(1, |acl| acl.len());
     // The path is looked up twice: above, and by the frontend.
     budget.charge(2 * path_work(path) + entries as Work * ACL_ENTRY_COST);
-    frontend.visible(tree, path, who)
+    frontend.visible(tree, path, identities)
 }
 
 /// Formats a zxid of a stat as text: a JavaScript number cannot hold it exactly.

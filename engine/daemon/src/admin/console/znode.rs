@@ -3,7 +3,7 @@
 use super::acl::{Entry, WithAcl};
 use super::call::AllResponses;
 use super::permissions::Permissions;
-use super::tree::{kind_name, readable_stat, require_tree, server_status, stat_fields, visible};
+use super::tree::{kind_name, query_status, readable_stat, require_tree, stat_fields, visible};
 use super::{ConsoleRequest, JsonResult, Rejection};
 use crate::admin::context::StatusError;
 use crate::reports::QueryKind;
@@ -19,17 +19,17 @@ use serde_json::{Value, json};
 /// Returns a znode's data, stat, ACL and quota and, unless `watchers=false`, the sessions that watch it.
 pub(super) fn handle(call: &ConsoleRequest<'_>) -> Result<WithAcl, Rejection> {
     require_tree(call)?;
-    let server = server_status(call)?;
+    let server = query_status(call)?;
     let path = call.argument("path").to_owned();
     let permissions = Permissions::of(call, &server)?;
     let read = move |frontend: &Frontend, tree: &Tree, budget: &mut Budget| {
-        let node = visible(frontend, tree, &path, &permissions.who, budget)?;
+        let node = visible(frontend, tree, &path, &permissions.identities, budget)?;
         let data = node.data.map(<[u8]>::to_vec);
         budget.charge(work::bytes(data.as_ref().map_or(0, Vec::len)));
         // A client learns of a quota from these two znodes, which have ACLs of their own.
         let quota = tree.quota_for(&path).filter(|quota| {
             let paths = ["limits", "stats"].map(|leaf| format!("/zookeeper/quota{}/zookeeper_{leaf}", quota.root));
-            paths.iter().all(|path| visible(frontend, tree, path, &permissions.who, budget).is_ok())
+            paths.iter().all(|path| visible(frontend, tree, path, &permissions.identities, budget).is_ok())
         });
         let mut fields = fields(&path, &node, quota);
         fields["permissions"] = permissions.granted(node.node.acl()).into();
@@ -39,16 +39,16 @@ pub(super) fn handle(call: &ConsoleRequest<'_>) -> Result<WithAcl, Rejection> {
     node["data"] = data.map(|data| BASE64.encode(data)).into();
     node["stale"] = (!server.serving).into();
     if call.argument("watchers") != "false" {
-        node["watchers"] = watching_sessions(call)?.sessions.into();
+        node["watchers"] = query_watchers(call)?.sessions.into();
     }
     Ok(WithAcl { fields: node, acl })
 }
 
-/// Returns the sessions that watch a znode. This asks the other servers, so the page does not wait for it.
+/// Returns the sessions that watch a znode. The page requests them separately, because peers may be slow.
 pub(super) fn watchers(call: &ConsoleRequest<'_>) -> JsonResult {
-    let (path, who) = (call.argument("path").to_owned(), call.reader_identities()?);
-    readable_stat(call, path, who)?;
-    let Watchers { sessions, is_complete } = watching_sessions(call)?;
+    let (path, identities) = (call.argument("path").to_owned(), call.reader_identities()?);
+    readable_stat(call, path, identities)?;
+    let Watchers { sessions, is_complete } = query_watchers(call)?;
     Ok(json!({ "watchers": sessions, "isComplete": is_complete }))
 }
 
@@ -59,7 +59,7 @@ struct Watchers {
 }
 
 /// Queries all servers for the IDs of the sessions that watch the requested path.
-fn watching_sessions(call: &ConsoleRequest<'_>) -> Result<Watchers, Rejection> {
+fn query_watchers(call: &ConsoleRequest<'_>) -> Result<Watchers, Rejection> {
     let AllResponses { responses, is_complete } =
         call.query_all_servers(QueryKind::WatchersOf(call.argument("path").to_owned()))?;
     Ok(Watchers { sessions: responses.into_iter().flat_map(|(_, response)| response.names).collect(), is_complete })
@@ -67,11 +67,11 @@ fn watching_sessions(call: &ConsoleRequest<'_>) -> Result<Watchers, Rejection> {
 
 /// Returns a znode's ACL like getACL. Unlike the znode itself, it is also shown to a user who may only administer it.
 pub(super) fn acl(call: &ConsoleRequest<'_>) -> Result<WithAcl, Rejection> {
-    let server = server_status(call)?;
+    let server = query_status(call)?;
     let path = call.argument("path").to_owned();
     let permissions = Permissions::of(call, &server)?;
     let read = call.reader("console: ACL").read(move |frontend, tree, budget| {
-        let visible = visible(frontend, tree, &path, &permissions.who, budget);
+        let visible = visible(frontend, tree, &path, &permissions.identities, budget);
         let (node, entries) = match (visible, tree.get(&path)) {
             (Ok(visible), _) => (visible.node, Entry::list_for(&visible)),
             (Err(ErrorCode::NoAuth), Some(node)) if permissions.permits(node.acl(), perms::ADMIN) => {

@@ -75,7 +75,7 @@ pub(super) struct Slot {
 
 impl Slot {
     /// Records the size of the body that the connection holds now. Over the memory limit, it evicts other connections.
-    pub(super) fn set_buffered(&self, bytes: usize) {
+    pub(super) fn reserve_or_evict(&self, bytes: usize) {
         let mut table = self.connections.0.lock();
         let Some(entry) = table.entries.get_mut(&self.id) else { return };
         if bytes <= SMALL_BODY_BYTES {
@@ -134,12 +134,12 @@ mod tests {
     fn buffered_bodies_are_limited() {
         let connections = Connections::default();
         let (mut scrape, mut readers) = (open(&connections, 1, 1), open(&connections, 2, 5));
-        scrape[0].0.set_buffered(1 << 20);
-        readers[0].0.set_buffered(100);
-        readers[1..].iter().for_each(|(slot, _)| slot.set_buffered(MAX_BUFFERED_BYTES / 3));
+        scrape[0].0.reserve_or_evict(1 << 20);
+        readers[0].0.reserve_or_evict(100);
+        readers[1..].iter().for_each(|(slot, _)| slot.reserve_or_evict(MAX_BUFFERED_BYTES / 3));
         assert_eq!([evicted(&mut scrape), evicted(&mut readers)], [vec![], vec![1, 2]]);
-        readers[4].0.set_buffered(2 * MAX_BUFFERED_BYTES);
-        readers[0].0.set_buffered(200);
+        readers[4].0.reserve_or_evict(2 * MAX_BUFFERED_BYTES);
+        readers[0].0.reserve_or_evict(200);
         assert_eq!([evicted(&mut scrape), evicted(&mut readers)], [vec![0], vec![1, 2, 3]], "one body may exceed it");
     }
 }

@@ -30,7 +30,7 @@ pub(super) async fn respond(
         Err(rejection) => rejection,
     };
     match &response.body {
-        Body::Bytes(bytes) => slot.set_buffered(bytes.capacity()),
+        Body::Bytes(bytes) => slot.reserve_or_evict(bytes.capacity()),
         // Listings need no accounting: their permits allow only one of each kind in memory.
         Body::Listing(_) => {}
         Body::File(..) => slot.protect(),
@@ -58,7 +58,7 @@ async fn handle(
     }
     let mut received = Vec::new();
     if let Some(limit) = route.check_head(&request, &port.context)? {
-        let collected = body.collect(limit.bytes, port.request_timeout(), |bytes| slot.set_buffered(bytes));
+        let collected = body.collect(limit.bytes, port.request_timeout(), |bytes| slot.reserve_or_evict(bytes));
         received = collected.await.map_err(|error| match error.kind() {
             ErrorKind::FileTooLarge => route.reject(Status::PAYLOAD_TOO_LARGE, limit.error),
             ErrorKind::TimedOut => {

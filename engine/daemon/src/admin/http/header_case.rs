@@ -12,7 +12,7 @@ const TEMPLATE: &[u8] = b"GET / HTTP/1.0\r\nlast_zxid:\r\nsnapshot_size:\r\nense
 
 /// Returns the extensions that give a response our header names. hyper writes all names in lowercase or all in title
 /// case, unless a response carries the spellings that hyper recorded in a request.
-pub(super) async fn header_names() -> Extensions {
+pub(super) async fn record_spellings() -> Extensions {
     let recorded = RefCell::new(Extensions::new());
     let record = service_fn(|request: hyper::Request<_>| {
         recorded.replace(request.into_parts().0.extensions);

@@ -57,7 +57,7 @@ pub(super) struct Port {
     pub(super) context: Arc<AdminContext>,
     pub(super) hosts: HostPolicy,
     pub(super) workers: Workers,
-    /// Letter case of the response headers; see [`header_case::header_names`].
+    /// Letter case of the response headers; see [`header_case::record_spellings`].
     pub(super) header_spellings: Extensions,
     tls: Option<PortTls>,
 }
@@ -89,7 +89,7 @@ pub(crate) fn serve(
     let runtime = tokio::runtime::Builder::new_current_thread().thread_name("admin-worker").enable_all().build()?;
     listener.set_nonblocking(true)?;
     let listener = runtime.block_on(async { TcpListener::from_std(listener) })?;
-    let header_spellings = runtime.block_on(header_case::header_names());
+    let header_spellings = runtime.block_on(header_case::record_spellings());
     let port = Arc::new(Port { site, context, hosts, workers: Workers::new(), header_spellings, tls });
     std::thread::Builder::new().name("admin".into()).spawn(move || runtime.block_on(accept(listener, port)))?;
     Ok(())
@@ -190,7 +190,7 @@ async fn serve_request(
         .title_case_headers(true)
         .serve_connection(TokioIo::new(AlwaysHttp11::new(&mut stream)), service);
     let served = served.await;
-    slot.set_buffered(0);
+    slot.reserve_or_evict(0);
     match served {
         // hyper's message omits its causes; anyhow's alternate format appends them.
         Err(error) if !error.is_parse() => return Err(io::Error::other(format!("{:#}", anyhow::Error::new(error)))),

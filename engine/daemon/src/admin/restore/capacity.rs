@@ -27,7 +27,7 @@ pub(super) fn check_memory(tree: &Tree, context: &AdminContext) -> Result<(), Re
     const NODE_OVERHEAD_BYTES: u64 = 200;
     let size = tree.approximate_data_size() + NODE_OVERHEAD_BYTES * tree.node_count() as u64;
     // With client executors, the server keeps a second copy of the tree.
-    let tree_count = if context.executors.client_count() > 0 { 2 } else { 1 };
+    let tree_count = if context.executors.client_executor_count() > 0 { 2 } else { 1 };
     let percent = context.server.live.current().limits.memory.percent;
     check_headroom(2 * size * tree_count, context.server.live.memory(), percent)
 }

@@ -91,13 +91,13 @@ impl Executors {
     }
 
     /// Waits until the earlier requests of a lane have ended. The next one waits until the permit is dropped.
-    pub(crate) async fn enter(&self, lane: Lane) -> OwnedSemaphorePermit {
+    pub(crate) async fn acquire_lane(&self, lane: Lane) -> OwnedSemaphorePermit {
         Arc::clone(&self.lanes[lane as usize]).acquire_owned().await.expect("lanes are never closed")
     }
 
-    /// As [`Executors::enter`], for a thread without an executor; `None` after the timeout.
-    pub(crate) fn enter_within(&self, lane: Lane, timeout: Duration) -> Option<OwnedSemaphorePermit> {
-        block_on(self.enter(lane), timeout)
+    /// As [`Executors::acquire_lane`], for a thread without an executor; `None` after the timeout.
+    pub(crate) fn acquire_lane_blocking(&self, lane: Lane, timeout: Duration) -> Option<OwnedSemaphorePermit> {
+        block_on(self.acquire_lane(lane), timeout)
     }
 
     /// Returns a reader whose reads have this name, and fail if an executor does not respond within the timeout.
@@ -149,7 +149,7 @@ impl Executors {
     }
 
     /// Number of client executors.
-    pub(crate) fn client_count(&self) -> u8 {
+    pub(crate) fn client_executor_count(&self) -> u8 {
         u8::try_from(self.mailboxes.len() - 1).expect("made from a u8")
     }
 
@@ -185,7 +185,7 @@ mod tests {
         let replica =
             Replica::new(ReplicaConfig::default(), stored.epochs, &stored.tree, stored.tail, Default::default());
         let replica = ReplicaLoop::new(replica, stored.tree, log, Queues::new(0, |_| {}));
-        EventLoop::Whole(replica, Frontend::new(FrontendConfig::default()))
+        EventLoop::Combined(replica, Frontend::new(FrontendConfig::default()))
     }
 
     /// Runs the queries of one iteration. A status query costs `cost`.
@@ -257,10 +257,10 @@ mod tests {
     #[test]
     fn a_lane_admits_one_request_at_a_time() {
         let executors = Executors::new(0);
-        let first = executors.enter_within(Lane::Watches, Duration::ZERO).unwrap();
-        assert!(executors.enter_within(Lane::Watches, Duration::ZERO).is_none());
-        assert!(executors.enter_within(Lane::Connections, Duration::ZERO).is_some());
+        let first = executors.acquire_lane_blocking(Lane::Watches, Duration::ZERO).unwrap();
+        assert!(executors.acquire_lane_blocking(Lane::Watches, Duration::ZERO).is_none());
+        assert!(executors.acquire_lane_blocking(Lane::Connections, Duration::ZERO).is_some());
         drop(first);
-        assert!(executors.enter_within(Lane::Watches, Duration::ZERO).is_some());
+        assert!(executors.acquire_lane_blocking(Lane::Watches, Duration::ZERO).is_some());
     }
 }

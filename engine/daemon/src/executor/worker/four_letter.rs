@@ -1,4 +1,4 @@
-//! Answers four-letter words. A word that needs only counters is answered on the executor. Any other is collected,
+//! Serves four-letter words. A word that needs only counters is served on the executor. Any other is collected,
 //! formatted and freed by a thread, and sent in chunks.
 
 use super::Worker;
@@ -58,7 +58,7 @@ impl Request {
 }
 
 impl Worker {
-    /// Collects the status that the word shows, responds, and closes the connection.
+    /// Runs the word's command, if it has one, collects the status, responds, and closes the connection.
     pub(super) async fn serve_word(self: Rc<Self>, conn: ConnId, name: [u8; 4], mask: u64) {
         let Some(word) = Word::from_bytes(name) else { unreachable!("the sockets know the words of the same table") };
         let context = &self.context;
@@ -88,7 +88,7 @@ impl Worker {
     /// Has a thread build the response, and sends all of it but the last chunk, which is returned. Returns `None` if
     /// the client has left or does not read.
     async fn stream(&self, conn: ConnId, request: Request, lane: Lane) -> Option<Vec<u8>> {
-        let permit = self.while_open(conn, self.executors.enter(lane)).await?;
+        let permit = self.while_open(conn, self.executors.acquire_lane(lane)).await?;
         let (sender, mut chunks) = mpsc::channel(1);
         let context = Arc::clone(&self.context);
         let executors = self.executors.clone();

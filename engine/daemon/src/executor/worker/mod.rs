@@ -83,7 +83,7 @@ impl Worker {
             replica.io.link(peers);
         }
         let (event_loop, role) = match frontend {
-            Some(frontend) => (EventLoop::Whole(replica, frontend), Role::Combined(state, ClientState::new())),
+            Some(frontend) => (EventLoop::Combined(replica, frontend), Role::Combined(state, ClientState::new())),
             None => (EventLoop::Replica(replica), Role::Replica(state)),
         };
         Worker::new(REPLICA, event_loop, role, due, executors, context, clock)
@@ -299,7 +299,7 @@ impl Worker {
     pub(super) fn has_stopped(&self) -> bool {
         let is_idle = match &*self.event_loop.borrow() {
             EventLoop::Clients(clients) => clients.frontend.stats().outstanding == 0,
-            EventLoop::Whole(replica, _) | EventLoop::Replica(replica) => {
+            EventLoop::Combined(replica, _) | EventLoop::Replica(replica) => {
                 self.executors.clients_have_stopped() && replica.io.replica.is_idle()
             }
         };

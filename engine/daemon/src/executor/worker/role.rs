@@ -5,7 +5,7 @@ use crate::executor::slow_log::SlowLog;
 use crate::executor::watchdog::WatchdogThread;
 use crate::membership_files::MembershipFiles;
 use crate::reload::LimitWarnings;
-use crate::sasl::LoginFailures;
+use crate::sasl::AuthFailureLog;
 use ringkeeper_core::frontend::FinishedSaslStep;
 use ringkeeper_net::Sockets;
 use ringkeeper_net::links::Heartbeats;
@@ -74,7 +74,7 @@ pub(super) struct ClientState {
     /// The sockets call back into the worker, so they can only be created after it.
     sockets: OnceCell<Rc<Sockets>>,
     pub(super) warnings: LimitWarnings,
-    pub(super) auth_failures: RefCell<LoginFailures>,
+    pub(super) auth_failures: RefCell<AuthFailureLog>,
     /// SASL steps that may block run on another thread, and return through this channel.
     pub(super) sasl_sender: Sender<FinishedSaslStep>,
     pub(super) sasl_receiver: Receiver<FinishedSaslStep>,

@@ -29,6 +29,7 @@ impl Worker {
         }
         if let Some(replica) = event_loop.replica() {
             self.live.set_leader_knows_clickhouse(replica.io.replica.leader_knows_clickhouse());
+            // Shared client ports stay with ZooKeeper during a takeover, after a rollback, and if nothing was copied.
             let is_unused = self.context.takeover.as_ref().is_some_and(|takeover| takeover.is_unused());
             let replica = &replica.io.replica;
             self.context.shared_ports.set_should_listen(!(replica.is_copying() || replica.has_ended() || is_unused));
@@ -88,7 +89,7 @@ impl Worker {
 
     /// Applies the configured limits, and this executor's share of the memory that is left.
     fn apply_limits(&self, frontend: &mut Frontend, sockets: &Sockets, memory: &Measurement) {
-        let frontends = usize::from(self.executors.client_count());
+        let frontends = usize::from(self.executors.client_executor_count());
         let max_data_bytes = MAX_DATA_BYTES.min(sockets.max_frame());
         let budgets =
             Budgets::of(memory.bound.headroom(memory.used), frontends, max_data_bytes, frontend.pending_bytes());

@@ -85,8 +85,8 @@ impl Run<'_> {
         if self.excluded.contains(&file) {
             return Ok(());
         }
-        let what = if is_io_error(&error) { "an unreadable" } else { "a corrupt" };
-        (self.warn)(format!("skipped {what} backup file: {error:#}"));
+        let kind = if is_io_error(&error) { "an unreadable" } else { "a corrupt" };
+        (self.warn)(format!("skipped {kind} backup file: {error:#}"));
         self.inventory.exclude(file);
         self.excluded.push(file);
         Ok(())

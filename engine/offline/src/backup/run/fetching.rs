@@ -28,6 +28,7 @@ impl Run<'_> {
         if needs_base {
             reach = self.fetch(base, None)?;
         }
+        // That matters only if transactions were added to an earlier run's snapshot.
         self.is_unverified |= is_unverified && self.result.snapshot.is_none() && self.inventory.newest().last() > base;
         let chain_end = self.inventory.newest().last();
         let mut after = self.anchor.map_or(base, |anchor| anchor.span.prev.max(base));

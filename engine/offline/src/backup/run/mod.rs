@@ -70,7 +70,7 @@ pub fn take(
         ServerState::JustStopped if keep_from.is_some() => ServerState::Stale("is not running".to_owned()),
         state => state,
     };
-    let dir = BackupDir::lock(to)?;
+    let dir = BackupDir::open_for_writing(to)?;
     let inventory = dir.inventory()?;
     let mut run = Run {
         server: source.directories(),
@@ -222,9 +222,9 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Verifies every checksum of these files.
-    fn check_contents(&self, mut files: impl Iterator<Item = DataFile>) -> anyhow::Result<()> {
-        let checked = files.try_for_each(|file| self.dir.check_content(file, &mut || ()));
+    /// Verifies every checksum of these files. Stops at the first corrupt one, and marks it for the next run.
+    fn verify_and_mark_files(&self, mut files: impl Iterator<Item = DataFile>) -> anyhow::Result<()> {
+        let checked = files.try_for_each(|file| self.dir.verify_and_mark(file, &mut || ()));
         checked.context("a backup file is corrupt; the next run continues without it")
     }
 }

@@ -10,7 +10,7 @@ const MIN_GAIN_DIVISOR: u64 = 4;
 const FIRST_RETRY_BYTES: u64 = 64 << 10;
 
 impl Run<'_> {
-    fn estimate_reserve(&mut self) {
+    fn update_reserve(&mut self) {
         let Some(server) = &self.server else { return };
         let mut reserve = Reserve::for_backups(server, &self.dir.path);
         reserve.grow(self.inventory.files().map(|file| self.dir.disk_bytes(file)));
@@ -21,7 +21,7 @@ impl Run<'_> {
     pub(super) fn retry_with_pruning(&mut self, step: impl Fn(&mut Self) -> anyhow::Result<()>) -> anyhow::Result<()> {
         let mut wanted_bytes = FIRST_RETRY_BYTES;
         loop {
-            self.estimate_reserve();
+            self.update_reserve();
             let result = step(self);
             if self.dir.reserve.bytes == 0 || !result.as_ref().is_err_and(is_disk_full) {
                 return result;
@@ -44,7 +44,7 @@ impl Run<'_> {
         if let Some(oldest_kept) = self.newest_snapshot_at(keep_from) {
             has_deleted |= self.delete_before(oldest_kept)?;
         }
-        self.estimate_reserve();
+        self.update_reserve();
         if let Some(oldest_kept) = self.oldest_snapshot_to_keep(wanted_bytes) {
             has_deleted |= self.delete_early(oldest_kept)?;
         }
@@ -121,7 +121,7 @@ impl Run<'_> {
         }
         // The older files are the only substitute for a corrupt snapshot.
         let kept = (newest.base != Some(oldest_kept)).then_some(DataFile::Snapshot(oldest_kept));
-        self.check_contents(newest.files().chain(kept))?;
+        self.verify_and_mark_files(newest.files().chain(kept))?;
         self.result.deleted += expired.len() as u64;
         expired.into_iter().try_for_each(|file| self.dir.remove(&file.name()))?;
         self.excluded.retain(|file| file.last() >= oldest_kept);

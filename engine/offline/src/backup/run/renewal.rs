@@ -54,7 +54,7 @@ impl Run<'_> {
     /// corrupt.
     fn replay(&self, chain: &Chain) -> anyhow::Result<Restored> {
         replay(&self.dir, chain, None, self.inventory.reported.as_slice(), &mut || ()).or_else(|error| {
-            self.check_contents(chain.files())?;
+            self.verify_and_mark_files(chain.files())?;
             if is_io_error(&error) {
                 return Err(error);
             }

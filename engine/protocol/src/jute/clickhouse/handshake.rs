@@ -13,7 +13,7 @@ pub struct Handshake {
     pub compressed: bool,
 }
 
-/// Version of a handshake that asks for compression alone.
+/// Version of a handshake that requests only compression.
 const COMPRESSION_VERSION: i32 = 10;
 /// Protocol version that is followed by one flag, for compression.
 const WIDE_XIDS_VERSION: i32 = 11;

@@ -24,8 +24,8 @@ impl AdminCredentials {
 
     pub(in crate::cli) fn from_connection(connection: &Connection) -> anyhow::Result<AdminCredentials> {
         Ok(AdminCredentials {
-            authorization: connection.admin_auth().map_err(anyhow::Error::msg)?.map(authorization).transpose()?,
-            tls: connection.admin_tls().map_err(anyhow::Error::msg)?,
+            authorization: connection.load_admin_auth().map_err(anyhow::Error::msg)?.map(authorization).transpose()?,
+            tls: connection.load_admin_tls().map_err(anyhow::Error::msg)?,
             requires_https: connection.has_tls_flag(),
         })
     }

@@ -33,7 +33,7 @@ const LOG_TAIL_LINES: usize = 10;
 struct Server {
     id: u8,
     state: State,
-    /// It has served since this program started.
+    /// True if it has served since this program started.
     has_served: bool,
 }
 
@@ -93,7 +93,7 @@ impl Fleet {
         }
     }
 
-    /// Collects the exit status of each server that has exited.
+    /// Handles each server that has exited: schedules its restart, or stops the ensemble if it never served.
     fn reap(&mut self) -> anyhow::Result<()> {
         for index in 0..self.servers.len() {
             let State::Running { child, .. } = &mut self.servers[index].state else { continue };

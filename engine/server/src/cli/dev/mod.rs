@@ -12,7 +12,7 @@ use clap::{Args, value_parser};
 use fleet::Fleet;
 use messages::print_line;
 use plan::Plan;
-use ports::{BasePorts, allocate_ports, is_free};
+use ports::{BasePorts, allocate_ports, can_bind};
 use ringkeeper_host::scratch::{TempDir, private_dir};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -67,7 +67,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
         arguments.servers.parse().expect("clap allows only numbers"),
         bases,
         std::process::id(),
-        &is_free,
+        &can_bind,
     )?;
     let (dir, scratch) = create_directory(arguments)?;
     let plan = Plan {

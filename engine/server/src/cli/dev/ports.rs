@@ -31,16 +31,16 @@ pub(super) fn allocate_ports(
     servers: u8,
     bases: BasePorts,
     seed: u32,
-    is_free: &dyn Fn(u16) -> bool,
+    can_bind: &dyn Fn(u16) -> bool,
 ) -> anyhow::Result<Vec<Ports>> {
-    let clients = consecutive_ports(servers, "--client-port", bases.client, is_free)?;
-    let admins = consecutive_ports(servers, "--admin-port", bases.admin, is_free)?;
+    let clients = consecutive_ports(servers, "--client-port", bases.client, can_bind)?;
+    let admins = consecutive_ports(servers, "--admin-port", bases.admin, can_bind)?;
     if let Some(port) = clients.iter().find(|port| admins.contains(port)) {
         bail!("port {port} would be both a client port and an admin port; choose base ports at least {servers} apart");
     }
     let start = seed.wrapping_mul(SEED_STRIDE) % u32::from(PORT_COUNT);
     let candidates = (0..PORT_COUNT).map(|n| FIRST_PORT + ((start + u32::from(n)) % u32::from(PORT_COUNT)) as u16);
-    let mut free = candidates.filter(|port| !clients.contains(port) && !admins.contains(port) && is_free(*port));
+    let mut free = candidates.filter(|port| !clients.contains(port) && !admins.contains(port) && can_bind(*port));
     let mut ports = Vec::new();
     for n in 0..usize::from(servers) {
         let client = clients.get(n).copied().or_else(|| free.next());
@@ -59,19 +59,19 @@ fn consecutive_ports(
     servers: u8,
     flag: &str,
     base: Option<u16>,
-    is_free: &dyn Fn(u16) -> bool,
+    can_bind: &dyn Fn(u16) -> bool,
 ) -> anyhow::Result<Vec<u16>> {
     let Some(base) = base else { return Ok(Vec::new()) };
     let Some(last) = base.checked_add(u16::from(servers) - 1) else {
         bail!("{flag} {base} is too high: {servers} consecutive ports would exceed 65535");
     };
-    match (base..=last).find(|port| !is_free(*port)) {
+    match (base..=last).find(|port| !can_bind(*port)) {
         Some(port) => bail!("port {port} on 127.0.0.1 is in use; choose another {flag}, or omit the flag"),
         None => Ok((base..=last).collect()),
     }
 }
 
 /// Returns true if the port can be bound on loopback.
-pub(super) fn is_free(port: u16) -> bool {
+pub(super) fn can_bind(port: u16) -> bool {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
 }

@@ -28,7 +28,7 @@ const MAX_STALLED_ROUNDS: u64 = 2 * SHED_DIVISOR;
 
 /// Moves clients off overloaded servers, until the load is even or no more clients move.
 pub(super) fn balance(connector: &Connector) -> Result<Report, String> {
-    let current: CommittedConfig = fetch_config(&connector.session_with_diagnosis()?)?;
+    let current: CommittedConfig = fetch_config(&connector.connect_with_diagnosis()?)?;
     let (mut lowest_surplus, mut stalled_rounds) = (u64::MAX, 0);
     loop {
         let survey = Survey::collect(connector, &current);
@@ -68,6 +68,6 @@ fn surplus_by_server(survey: &Survey) -> Result<Vec<(&Server, u64)>, String> {
 
 fn shed_clients(connector: &Connector, server: &Server, clients: u16) -> Result<(), Error> {
     let address: &str = server.address.as_deref().expect("a server that has responded has an address");
-    let session: Client = connector.authenticated_session_at(address)?;
+    let session: Client = connector.connect_authenticated_to(address)?;
     session.shed_clients(clients)
 }

@@ -1,4 +1,4 @@
-//! Plans changes of an ensemble's members.
+//! Turns the server entries and IDs of the command line into an incremental `reconfig` request.
 
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::{Member, Membership};

@@ -33,7 +33,9 @@ pub(super) fn check(
         }
         let mut other_addresses =
             survey.servers.iter().filter(|server| server.id != id.0).filter_map(|server| server.address.as_deref());
-        if connector.is_plaintext(&address) && !other_addresses.any(|address| connector.is_plaintext(address)) {
+        if connector.probe_is_plaintext(&address)
+            && !other_addresses.any(|address| connector.probe_is_plaintext(address))
+        {
             eprintln!(
                 "warning: {address} is a plaintext port, but the other members have TLS ports; to close it, put that \
                  server's secureClientPort into its entry, here and in its zoo.cfg"
@@ -43,6 +45,7 @@ pub(super) fn check(
             .map_err(|reason| format!("server {} cannot join yet: {reason}; --force skips this check", id.0))?;
         ready.insert(id);
     }
+    // The servers that are running already also count toward the new quorum.
     for server in survey.servers.iter().filter(|server| server.counts_for_quorum()) {
         ready.insert(ServerId(server.id));
     }
@@ -60,7 +63,7 @@ pub(super) fn check(
 
 /// Checks that the server at this address has this ID, follows the same leader, and has everything that is committed.
 fn check_joining_server(connector: &Connector, id: ServerId, address: &str, version: Zxid) -> Result<(), String> {
-    let client: Client = connector.session_at(address).map_err(|error| match error {
+    let client: Client = connector.connect_to(address).map_err(|error| match error {
         Error::NoServer { tried, .. } if !tried.is_empty() => {
             format!("{tried}; start it with the members' server.N entries and its own")
         }

@@ -1,4 +1,4 @@
-//! Opens sessions and polls servers with the credentials of the command line.
+//! Connects to servers, polls them and finds their IDs, with the credentials of the command line.
 
 use super::errors;
 use ringkeeper_client::{Client, Error, HostList, Login, Options, Tls};
@@ -32,14 +32,14 @@ enum Access {
 
 impl Connector {
     /// Opens a session at one of the servers of the command line.
-    pub(super) fn session(&self) -> Result<Client, Error> {
+    pub(super) fn connect(&self) -> Result<Client, Error> {
         // Read-only mode is allowed, because a server without a quorum can still list the members.
         self.authenticate(self.open(&self.servers, self.tls.clone(), Access::AllowReadOnly)?)
     }
 
-    /// As [`Connector::session`]. An error names the credential that is missing or wrong.
-    pub(super) fn session_with_diagnosis(&self) -> Result<Client, String> {
-        self.session().map_err(|error| {
+    /// As [`Connector::connect`]. An error names the credential that is missing or wrong.
+    pub(super) fn connect_with_diagnosis(&self) -> Result<Client, String> {
+        self.connect().map_err(|error| {
             let rejection = |name: String| {
                 let result = sample::poll(&name, self.tls.as_ref(), self.timeout);
                 if !result.is_rejected() {
@@ -54,13 +54,13 @@ impl Connector {
     }
 
     /// Probes a port. Returns true if the command uses TLS, and the port does not accept it.
-    pub(super) fn is_plaintext(&self, address: &str) -> bool {
+    pub(super) fn probe_is_plaintext(&self, address: &str) -> bool {
         let poll = || sample::poll(address, self.tls.as_ref(), self.timeout);
         self.tls.is_some() && matches!(poll(), PollResult::Rejected(HandshakeFailure::Plaintext, _))
     }
 
     /// Opens a session at the server with this address, with the rights of `auth`.
-    pub(super) fn authenticated_session_at(&self, address: &str) -> Result<Client, Error> {
+    pub(super) fn connect_authenticated_to(&self, address: &str) -> Result<Client, Error> {
         self.authenticate(self.open(&HostList::parse(address)?, self.tls.clone(), Access::ReadWrite)?)
     }
 
@@ -73,7 +73,7 @@ impl Connector {
 
     /// Opens a session at the server with this address. The client port in a `server.N` entry is often plaintext, so
     /// that is tried, too; the password of `auth` is sent only to a server that TLS has verified.
-    pub(super) fn session_at(&self, address: &str) -> Result<Client, Error> {
+    pub(super) fn connect_to(&self, address: &str) -> Result<Client, Error> {
         let server: HostList = HostList::parse(address)?;
         match self.open(&server, self.tls.clone(), Access::ReadWrite) {
             Ok(client) if self.tls.is_some() => self.authenticate(client),
@@ -96,10 +96,10 @@ impl Connector {
     }
 
     /// Returns the ID of the server that listens on an address; `None` if it allows neither `conf` nor a session.
-    pub(super) fn id_at(&self, address: &str) -> Option<u8> {
+    pub(super) fn query_server_id(&self, address: &str) -> Option<u8> {
         let by_conf =
-            discovery::id_in_conf(address, self.tls.as_ref(), self.timeout).and_then(|id| u8::try_from(id).ok());
-        by_conf.or_else(|| self.session_at(address).ok().map(|client| session_server_id(&client)))
+            discovery::fetch_server_id(address, self.tls.as_ref(), self.timeout).and_then(|id| u8::try_from(id).ok());
+        by_conf.or_else(|| self.connect_to(address).ok().map(|client| session_server_id(&client)))
     }
 
     /// Polls a server's status. Falls back to plaintext if the port does not accept TLS.

@@ -9,12 +9,12 @@ use ringkeeper_client::{Client, Error, code};
 use ringkeeper_top::sample::Sample;
 
 pub(super) fn finalize(connector: &Connector) -> Result<Report, String> {
-    let client: Client = connector.session_with_diagnosis()?;
+    let client: Client = connector.connect_with_diagnosis()?;
     let current = match fetch_config(&client) {
         // A standalone server has no members, but it may have taken over.
-        Err(_) if any_server(connector, |sample| sample.is_takeover_pending) => None,
+        Err(_) if poll_any_server(connector, |sample| sample.is_takeover_pending) => None,
         // There is nothing to finalize, or an earlier run has done it. The transaction would only prevent a downgrade.
-        Err(_) if any_server(connector, |sample| sample.role.as_deref() == Some("standalone")) => {
+        Err(_) if poll_any_server(connector, |sample| sample.role.as_deref() == Some("standalone")) => {
             return Ok(Report::default());
         }
         current => Some(current?),
@@ -32,6 +32,6 @@ pub(super) fn finalize(connector: &Connector) -> Result<Report, String> {
 }
 
 /// Polls the servers of the command line. Returns true if one is serving and satisfies `predicate`.
-fn any_server(connector: &Connector, predicate: impl Fn(&Sample) -> bool) -> bool {
+fn poll_any_server(connector: &Connector, predicate: impl Fn(&Sample) -> bool) -> bool {
     connector.servers.names().iter().any(|name| connector.poll(name).sample().is_some_and(&predicate))
 }

@@ -8,7 +8,7 @@ use ringkeeper_client::{Client, Error, code};
 
 /// Transfers the leadership to server `id`, and waits until it reports that it leads.
 pub(super) fn lead(connector: &Connector, id: u8) -> Result<Report, String> {
-    let current: CommittedConfig = fetch_config(&connector.session_with_diagnosis()?)?;
+    let current: CommittedConfig = fetch_config(&connector.connect_with_diagnosis()?)?;
     let before = Survey::collect(connector, &current);
     before.check_voter(id)?;
     if let Err(error) = request_transfer(connector, id) {
@@ -29,7 +29,7 @@ pub(super) fn lead(connector: &Connector, id: u8) -> Result<Report, String> {
 /// disconnects its clients. Each attempt opens a new session to learn the current epoch.
 fn request_transfer(connector: &Connector, id: u8) -> Result<(), Error> {
     let attempt = || {
-        let client: Client = connector.session()?;
+        let client: Client = connector.connect()?;
         client.sync("/")?;
         client.transfer_leadership(id)
     };

@@ -79,7 +79,8 @@ enum Action {
     Add {
         #[command(flatten)]
         checks: Checks,
-        #[arg(id = "line", value_name = "ID=ENTRY", required = true, value_parser = ServerEntry::parse, help = LINE_HELP)]
+        #[arg(id = "line", value_name = "ID=ENTRY", required = true)]
+        #[arg(value_parser = ServerEntry::parse, help = LINE_HELP)]
         lines: Vec<ServerEntry>,
     },
     /// Remove servers
@@ -147,15 +148,15 @@ fn build_connector(arguments: &Arguments) -> Result<Connector, String> {
     let connection = Connection::new(&arguments.connection, Sources::default())?;
     Ok(Connector {
         servers: connection.servers()?,
-        tls: connection.tls()?.map(Tls::new),
-        login: connection.login_or_java_flags()?.map(Login::from),
+        tls: connection.load_tls()?.map(Tls::new),
+        login: connection.load_login_or_java_flags()?.map(Login::from),
         auth: connection.session_auth()?,
         timeout: arguments.timeout,
     })
 }
 
 fn list(connector: &Connector) -> Result<Report, String> {
-    let client: Client = connector.session_with_diagnosis()?;
+    let client: Client = connector.connect_with_diagnosis()?;
     Ok(Report { survey: Survey::collect(connector, &fetch_config(&client)?), ..Report::default() })
 }
 

@@ -12,7 +12,7 @@ use ringkeeper_core::membership::Membership;
 /// Plans, checks and commits a change, and then waits for a leader. `force` skips the preflight checks.
 pub(super) fn change_members(connector: &Connector, requested: RequestedChange, force: bool) -> Result<Report, String> {
     let describe = |error: Error| errors::describe(&error);
-    let client: Client = connector.session_with_diagnosis()?;
+    let client: Client = connector.connect_with_diagnosis()?;
     client.sync("/").map_err(describe)?;
     let current: CommittedConfig = fetch_config(&client)?;
     let survey = Survey::collect(connector, &current);
@@ -30,7 +30,7 @@ pub(super) fn change_members(connector: &Connector, requested: RequestedChange, 
         }
         result => result.map_err(describe)?,
     };
-    let remaining_servers: Option<String> = survey.remaining_servers(&change.leaving, &connector.servers);
+    let remaining_servers: Option<String> = survey.resolve_remaining_servers(&change.leaving, &connector.servers);
     // A new voter set may have to elect a leader first.
     let survey: Survey =
         retry_while(connector, || Survey::collect(connector, &result), |survey| !survey.has_serving_leader());

@@ -1,4 +1,4 @@
-//! Polls all servers of an ensemble for their state.
+//! The polled state of all servers of an ensemble, and queries on it.
 
 use super::addresses::{client_addresses, resolve};
 use super::change::{MembersById, find_member};
@@ -40,7 +40,7 @@ impl Survey {
         addresses.retain(|id, _| !misrouted.contains_key(id));
         let others: Vec<Option<Server>> = in_parallel(&others, |name| {
             // A server that grants no session cannot be identified, and is left out.
-            let id: u8 = session_server_id(&connector.session_at(name).ok()?);
+            let id: u8 = session_server_id(&connector.connect_to(name).ok()?);
             Some(Server {
                 id,
                 address: Some(name.clone()),
@@ -108,8 +108,8 @@ impl Survey {
         self.servers.iter().find(|server| server.id == id).map_or_else(|| "unknown".to_owned(), Server::display_state)
     }
 
-    /// Returns servers for the next command if all `named` ones are leaving.
-    pub(super) fn remaining_servers(&self, leaving: &BTreeSet<u8>, named: &HostList) -> Option<String> {
+    /// Returns the remaining servers if all `named` ones are leaving. Compares them by blocking DNS lookups.
+    pub(super) fn resolve_remaining_servers(&self, leaving: &BTreeSet<u8>, named: &HostList) -> Option<String> {
         let (removed, remaining): (Vec<&Server>, Vec<&Server>) =
             self.servers.iter().partition(|server| leaving.contains(&server.id));
         let leaving_addresses: BTreeSet<SocketAddr> =
@@ -137,7 +137,7 @@ fn find_misrouted(
 ) -> BTreeMap<u8, u8> {
     let serving = addresses.iter().filter(|(id, _)| matches!(poll_results.get(id), Some(PollResult::Serving(_))));
     let misrouted = in_parallel(serving, |(id, address)| {
-        let responder_id = connector.id_at(address)?;
+        let responder_id = connector.query_server_id(address)?;
         (!is_same_server_id(responder_id, *id)).then_some((*id, responder_id))
     });
     misrouted.into_iter().flatten().collect()

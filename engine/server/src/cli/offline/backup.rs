@@ -145,7 +145,7 @@ pub(super) fn take_backup(
     backup::take(source, to, keep_from, &mut |warning| eprintln!("warning: {warning}"))
 }
 
-/// Writes the present state to a file.
+/// Writes the current state to a file.
 fn download_snapshot(server: &Address, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let to = arguments.to.as_deref().context("no destination: pass --into BACKUP_DIR or --to FILE")?;
     anyhow::ensure!(

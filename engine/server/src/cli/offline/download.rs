@@ -54,6 +54,7 @@ impl Source for RemoteSource<'_> {
             Err(error) => return Ok(Fetched { ensemble, reach: Reach::of_error(&error.to_string()).ok_or(error)? }),
         };
         anyhow::ensure!(ensemble.is_some(), "the response has no valid ensemble header");
+        // There is nothing to read if the server has no newer transaction.
         if response.last_zxid()? != after {
             let mut progress = Progress::new("transactions:");
             let mut visit = |frame: &Frame<'_>| {

@@ -37,6 +37,7 @@ impl Lockout {
                     sasl_perms |= granted;
                 }
             }
+            // A znode matters only if SASL users have a permission that nobody else has.
             if sasl_perms & !other_perms != 0 {
                 let examples = if other_perms == 0 {
                     lockout.sasl_only += 1;

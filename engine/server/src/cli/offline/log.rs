@@ -116,7 +116,7 @@ fn check(input: &Input) -> anyhow::Result<ExitCode> {
     fail_on_defects(findings).map(|()| status)
 }
 
-/// Checks that the log continues a snapshot. Returns the end of the history, if the files show it.
+/// Checks that the log continues a snapshot. Returns the end of the history, if it can be determined.
 fn check_history(location: &Location, scan: &LogScan) -> anyhow::Result<(Option<Zxid>, Vec<Finding>)> {
     let gaps = |remark: &str| -> Vec<Finding> {
         scan.gaps.iter().map(|gap| Finding::warning(format!("{gap}: {remark}"))).collect()
@@ -131,6 +131,7 @@ fn check_history(location: &Location, scan: &LogScan) -> anyhow::Result<(Option<
     }
     let dirs = ZooKeeperDirs::find(data.as_ref().unwrap_or(log), Some(log))?;
     let names = dirs.names()?;
+    // A separate dataLogDir has no snapshots, so their absence is a defect only if the dataDir is known.
     if names.is_empty() || data.is_none() && !names.iter().any(|name| snapshot_zxid(name).is_some()) {
         let mut findings = gaps("the transactions in between are missing, unless a snapshot has them");
         let unchecked =

@@ -106,8 +106,8 @@ fn read_zookeeper_log(name: &str, file: impl io::Read, scan: &mut LogScan, visit
         scan.record(zxid);
         visit(zxid, &|| describe::entry(&entry))?;
     }
-    if let Some(LogEnd::Torn { offset, what }) = reader.end() {
-        scan.torn.push(format!("{name} at offset {offset}: {what}"));
+    if let Some(LogEnd::Torn { offset, reason }) = reader.end() {
+        scan.torn.push(format!("{name} at offset {offset}: {reason}"));
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 
-/// Differences between the present state and the one that replaces it.
+/// Differences between the current state and the one that replaces it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Difference {
     nodes_recreated: usize,
@@ -50,7 +50,7 @@ impl fmt::Display for Difference {
     }
 }
 
-/// The state to restore, compared with the present one.
+/// The state to restore, compared with the current one.
 pub(super) struct Plan {
     /// Last transaction of the state to restore.
     pub(super) zxid: Zxid,

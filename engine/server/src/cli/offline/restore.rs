@@ -101,7 +101,7 @@ pub(in crate::cli) struct Arguments {
 }
 
 /// Returns the directories to restore into, which must be empty.
-fn destination(arguments: &Arguments) -> anyhow::Result<Directories> {
+fn find_empty_destination(arguments: &Arguments) -> anyhow::Result<Directories> {
     let to =
         locate::ringkeeper_dirs(arguments.data_dir.as_ref().expect("clap requires it"), arguments.log_dir.as_deref())?;
     to.must_be_empty()?;
@@ -121,10 +121,11 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let target = restore_target(arguments);
     let needs_history = arguments.list || target != Target::Newest;
     let json = arguments.json;
+    // A source that is not a backup may be a corrupt data directory, of which only the newest state can be restored.
     let is_salvage = !needs_history && !arguments.verify && !BackupDir::is_backup(from);
     let from_log = arguments.from_log_dir.as_deref();
     if is_salvage && locate::is_configuration(from) {
-        return salvage(&locate::ringkeeper_dirs(from, from_log)?, &destination(arguments)?, json);
+        return salvage(&locate::ringkeeper_dirs(from, from_log)?, &find_empty_destination(arguments)?, json);
     }
     anyhow::ensure!(!locate::is_configuration(from), "{} is a configuration: pass a backup directory", from.display());
     if from.is_file() {
@@ -137,7 +138,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     }
     // Anything but a data directory is opened as a backup below, which reports the error.
     if is_salvage && Directories::new(from, None).must_exist().is_ok() {
-        return salvage(&Directories::new(from, from_log), &destination(arguments)?, json);
+        return salvage(&Directories::new(from, from_log), &find_empty_destination(arguments)?, json);
     }
     let from = BackupDir::open(from)?;
     if arguments.list {
@@ -150,7 +151,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 }
 
 fn restore_backup(from: &BackupDir, target: Target, arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let to = destination(arguments)?;
+    let to = find_empty_destination(arguments)?;
     let mut restored = with_progress("reading:", |step| backup::rebuild(from, target, step))?;
     print_restore_warnings(&restored);
     if target != Target::Newest {
@@ -172,7 +173,7 @@ fn restore_snapshot(from: &Path, arguments: &Arguments) -> anyhow::Result<ExitCo
     if arguments.verify {
         return print_result([json!({"verified": from.display().to_string()}), tree_summary(&read()?)], arguments.json);
     }
-    let to = destination(arguments)?;
+    let to = find_empty_destination(arguments)?;
     let mut tree = read()?;
     let epoch = epoch_after_restore(tree.last_zxid().epoch());
     bootstrap(&to, &mut tree, epoch)?;

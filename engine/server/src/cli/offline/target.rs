@@ -24,10 +24,11 @@ pub(super) fn write<T>(
     let result = fill();
     // Change the owner even after a failure, so that the directory's owner can run the command again.
     for dir in to.each().filter(|dir| dir.exists()) {
-        give_to_owner(dir, &|name| !IGNORED_NAMES.contains(&name) && !to.is_below(&dir.join(name)));
+        give_to_owner(dir, &|name| !IGNORED_NAMES.contains(&name) && !to.has_dir_within(&dir.join(name)));
     }
     let owner = to.each().find_map(non_root_owner);
     let root_owned: Vec<String> = to.each().filter(|dir| non_root_owner(dir).is_none()).map(shell_quote).collect();
+    // If all directories existed and belonged to root, the server probably runs as root and needs no hint.
     if result.is_ok() && ownership::is_root() && !root_owned.is_empty() && (has_new_directory || owner.is_some()) {
         eprintln!(
             "note: the files belong to root. Unless the server runs as root, give them to its user: chown -R {} {}",

@@ -48,8 +48,9 @@ pub(super) fn collect_from_admin_server(
         Ok(address) => Address { timeout: admin.timeout, ..address },
         Err(error) => return collected.record_missing(format!("admin server {server}"), format!("{error:#}")),
     };
+    // A guessed port may belong to another server on the same host.
     if !matches!(port, Port::Known(_)) {
-        match has_client_port(&address, client_port) {
+        match query_client_port_matches(&address, client_port) {
             Some(false) => {
                 let reason = format!("{server} reports another client port: pass --admin-port");
                 return collected.record_missing(format!("admin server of {name}"), reason);
@@ -82,7 +83,7 @@ pub(super) fn collect_from_admin_server(
 }
 
 /// Returns whether an admin server belongs to the server with this client port; `None` if it reports no port.
-fn has_client_port(server: &Address, port: &str) -> Option<bool> {
+fn query_client_port_matches(server: &Address, port: &str) -> Option<bool> {
     // `configuration` is the only source of a ZooKeeper server's port, but it fails without a quorum.
     let sources = [
         ("configuration", &["client_port"][..]),

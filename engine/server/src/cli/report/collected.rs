@@ -29,8 +29,8 @@ impl Collected {
         self.files.push(ArchiveFile { path: path.to_owned(), text });
     }
 
-    pub(super) fn record_missing(&mut self, items: String, reason: impl ToString) {
-        self.missing.entry(reason.to_string()).or_default().push(items);
+    pub(super) fn record_missing(&mut self, item: String, reason: impl ToString) {
+        self.missing.entry(reason.to_string()).or_default().push(item);
     }
 
     pub(super) fn append(&mut self, other: Collected) {

@@ -79,7 +79,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     collected.into_iter().for_each(|one| all.append(one));
     unaddressed.into_iter().for_each(|(name, _)| all.record_missing(name.clone(), "its address is not known: name it"));
     all.append(collect_from_this_machine(file));
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).context("the system clock is before 1970")?;
+    // The time only dates the archive, so a clock before 1970 must not prevent the report.
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let name = format!("ringkeeper-report-{}", date::compact(WallMs(now.as_millis() as i64)));
     let mut summary = health.text();
     for (reason, items) in &all.missing {

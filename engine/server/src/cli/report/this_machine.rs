@@ -17,6 +17,7 @@ pub(super) fn collect_from_this_machine(file: Option<&Path>) -> Collected {
     let mut collected = Collected::default();
     for (name, command) in commands {
         match process::Command::new(&command[0]).args(&command[1..]).output() {
+            // The journal is empty if the server does not run under systemd here.
             Ok(output) if output.stdout.starts_with(b"-- No entries") => {}
             Ok(output) => {
                 let text = [output.stdout, output.stderr].concat();

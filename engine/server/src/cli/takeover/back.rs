@@ -64,7 +64,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let has_stopped =
         survey.servers.iter().any(|server| server.address.authority == source.authority && server.is_rolled_back());
     let tree = if has_stopped { download_final_tree(&source)? } else { download_current_tree(&source)? };
-    check_state(&server, &tree, force)?;
+    check_znode_sizes(&server, &tree, force)?;
     // Once Ringkeeper has stopped, aborting the rollback would not save any session.
     if !has_stopped && !arguments.expire_sessions {
         let is_in_ensemble = |server: &&NewServer| decided.as_ref().is_none_or(|fences| server.is_successor(fences));
@@ -145,16 +145,16 @@ fn find_decision(fence: &Fence, survey: &Survey, force: bool) -> anyhow::Result<
     }
 }
 
-/// Returns a server of the ensemble as soon as `predicate` holds for one.
+/// Polls the ensemble until `try_server`, which may send a request, returns true for a server. Returns that server.
 fn wait_for_server(
     survey: &mut Survey,
     decided: Option<&Fences>,
-    predicate: impl Fn(&NewServer) -> bool,
+    try_server: impl Fn(&NewServer) -> bool,
 ) -> anyhow::Result<Address> {
     let started_at = Instant::now();
     loop {
         for server in survey.servers.iter().filter(|server| decided.is_none_or(|fences| server.is_successor(fences))) {
-            if predicate(server) {
+            if try_server(server) {
                 return Ok(server.address.clone());
             }
         }
@@ -170,7 +170,7 @@ fn wait_for_server(
 }
 
 /// Checks that ZooKeeper can load the tree.
-fn check_state(server: &OldServer, tree: &Tree, force: bool) -> anyhow::Result<()> {
+fn check_znode_sizes(server: &OldServer, tree: &Tree, force: bool) -> anyhow::Result<()> {
     let (epoch, _) = server.epochs()?;
     if let Some(oversized) = oversized_znode(tree, Some(epoch))
         && !force

@@ -1,6 +1,6 @@
 //! `ringkeeper takeover check`: copies a ZooKeeper ensemble into memory, and reports what would affect a takeover.
 
-use super::old_status::{has_local_sessions, query_version};
+use super::old_status::{query_has_local_sessions, query_version};
 use crate::cli::offline::lockout::Lockout;
 use crate::cli::offline::tree::count_by_kind;
 use crate::cli::zookeeper_limits::DEFAULT_MAX_BUFFER;
@@ -70,7 +70,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         Learner::join(stream, old.observer_id, 0).with_context(|| format!("following {leader}"))?;
     let members = OldMembers::parse(&membership.unwrap_or_default());
     members.check_ids()?;
-    let Start::State(mut state) = start else {
+    let Start::Snapshot(mut state) = start else {
         anyhow::bail!("{leader} has no state yet: there is nothing to take over")
     };
     let digest = state.digest();
@@ -84,7 +84,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     for warning in repairs.findings().into_iter().map(|finding| finding.text).chain(Lockout::scan(&tree).warning()) {
         println!("{:<10} {warning}", "warning");
     }
-    let local_sessions = old.servers.iter().any(|origin| has_local_sessions(origin, &members));
+    let local_sessions = old.servers.iter().any(|origin| query_has_local_sessions(origin, &members));
     for warning in client_warnings(&tree, &members, max_buffer)
         .into_iter()
         .chain(local_sessions.then(|| LOCAL_SESSIONS_WARNING.into()))

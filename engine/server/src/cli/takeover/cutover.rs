@@ -13,16 +13,16 @@ use ringkeeper_daemon::takeover::receipt::Receipt;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// Time for which the command waits for fences that are being made at the same time.
+/// Time for which the command waits for concurrent `fence` commands on the other machines.
 const CONCURRENT_FENCE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which the command waits for servers that do not take part yet.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// Delay before a receipt, which may be large, is sent again after a failure.
 const RESEND_DELAY: Duration = Duration::from_millis(500);
-/// Time that a complete takeover has until a server is serving.
+/// Time limit for the first new server to start serving.
 const SERVE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The steps after the fence is made.
+/// The steps after the fence is written.
 pub(super) struct Cutover<'a> {
     server: &'a OldServer,
     fence: Fence,
@@ -66,6 +66,7 @@ impl<'a> Cutover<'a> {
                 println!("serving    Ringkeeper has taken over");
                 serving_since = Some(Instant::now());
             }
+            // Finish when all responding servers are serving, or the rest have had enough time to join.
             if serving_since.is_some_and(|serving_since| {
                 serving_count == survey.servers.len() || serving_since.elapsed() > JOIN_TIMEOUT
             }) {
@@ -95,6 +96,7 @@ impl<'a> Cutover<'a> {
     }
 
     /// Sends the receipt to each server that lacks it and still has the data directory that the fence records.
+    /// First adds newly seen data directories to the fence on disk.
     fn deliver_receipt(&mut self) -> anyhow::Result<()> {
         let mut fence = self.fence.clone();
         self.survey.record_disks(&mut fence);
@@ -142,6 +144,7 @@ impl<'a> Cutover<'a> {
         let majority_has_all_fences = self
             .survey
             .is_majority(|server| has_copy_and_receipt(&server) && ids_field(&server.status, "missing").is_empty());
+        // The receipt of an undone fence does not count, so that ZooKeeper server must be fenced again.
         let holds_undone_fence =
             self.survey.replies().iter().any(|reply| !reply.held.iter().all(|id| reply.votes.counts(*id)));
         let is_waiting = (!majority_has_all_fences || holds_undone_fence)

@@ -53,7 +53,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         return undo::run(&server, &arguments.credentials, &arguments.to, arguments.force);
     }
     let without: BTreeSet<i64> = arguments.without.iter().copied().collect();
-    // A takeover that an earlier release has begun can still be completed.
+    // A takeover that an earlier release has started can still be completed.
     if server.read_fence()?.is_none() {
         server.config.members.check_ids()?;
     }
@@ -80,6 +80,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         let urls = urls.join(" ");
         anyhow::bail!("server {id} is already fenced for another ensemble, at {urls}: undo that fence first");
     }
+    // The fix for this error needs a running ZooKeeper, so it is checked only before the fence exists.
     if existing_fence.is_none() && survey.decided().is_none() {
         survey.check_lost_acls()?;
     }

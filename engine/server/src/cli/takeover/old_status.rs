@@ -13,7 +13,7 @@ const DEFAULT_QUORUM_PORT: u16 = 2888;
 const DEFAULT_CLIENT_PORT: u16 = 2181;
 
 /// Returns true if the server reports local sessions. It can do so only if it allows `mntr`.
-pub(super) fn has_local_sessions(origin: &Origin, members: &OldMembers) -> bool {
+pub(super) fn query_has_local_sessions(origin: &Origin, members: &OldMembers) -> bool {
     let text = send_four_letter_word(origin, members, "mntr").unwrap_or_default();
     Fields::from_mntr(&text).get("zk_local_sessions").is_some_and(|count| count != "0")
 }

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use ringkeeper_config::origin::origin;
 use ringkeeper_daemon::takeover::fence::{OldServer, STOP_TIMEOUT};
 use ringkeeper_daemon::takeover::log_end::{HistoryMatch, LogEnd};
-use ringkeeper_daemon::takeover::members::{OldMembers, is_same};
+use ringkeeper_daemon::takeover::members::{OldMembers, resolve_and_compare};
 use ringkeeper_daemon::takeover::receipt::MAX_RECEIPT_BYTES;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -78,8 +78,9 @@ pub(super) fn read_log_end(server: &OldServer, survey: &Survey) -> anyhow::Resul
     let copied = survey.decision_states().map(|decision| OldMembers::parse(&decision.record.membership));
     match (log.history_match(), copied.max_by_key(|members| (members.version, members.servers.len()))) {
         (HistoryMatch::Differs(zxid), _) => anyhow::bail!("{mismatch}: its transaction 0x{zxid:x} differs"),
+        // If no transaction can be compared, compare the member lists instead.
         (HistoryMatch::Unknown, Some(copied)) => {
-            if let Some(id) = server.config.members.conflict_with(&copied) {
+            if let Some(id) = server.config.members.resolve_and_find_conflict(&copied) {
                 anyhow::bail!("{mismatch}: it has another address for server {id}");
             }
         }
@@ -111,7 +112,8 @@ pub(super) fn wait_until_stopped(server: &OldServer, survey: &mut Survey) -> any
     let others: Vec<_> = others.flat_map(|(_, member)| &member.addresses).collect();
     // To be safe, an address that cannot be parsed or attributed to another member counts as this server.
     let may_be_this_server = |address: &&str| {
-        !origin(address).is_ok_and(|address| others.iter().any(|other| is_same(other, &address) == Some(true)))
+        !origin(address)
+            .is_ok_and(|address| others.iter().any(|other| resolve_and_compare(other, &address) == Some(true)))
     };
     let started_at = Instant::now();
     loop {

@@ -27,7 +27,7 @@ pub(super) struct Survey {
     pub(super) errors: Vec<String>,
     /// Time at which a server last missed the grace period.
     last_timeout_at: Option<Instant>,
-    /// True if the grace period does not apply: see [`Survey::wait_for_all`].
+    /// True if the grace period does not apply: see [`Survey::refresh_and_disable_grace_period`].
     waits_for_all: bool,
     /// True if a server has responded that it is unavailable, as it does while it loads its data.
     is_starting: bool,
@@ -76,6 +76,7 @@ impl Survey {
                 GRACE_PERIOD
             };
         let responses = post_all(requests, (!self.waits_for_all).then_some(grace));
+        // Missing the short period does not extend the window, so a slow server regularly gets the full period again.
         if responses.timed_out && grace == GRACE_PERIOD {
             self.last_timeout_at = Some(Instant::now());
         }
@@ -92,7 +93,7 @@ impl Survey {
     }
 
     /// Polls again. From now on, slow servers get the full response timeout instead of the grace period.
-    pub(super) fn wait_for_all(&mut self) -> anyhow::Result<()> {
+    pub(super) fn refresh_and_disable_grace_period(&mut self) -> anyhow::Result<()> {
         self.waits_for_all = true;
         self.refresh()
     }
@@ -148,7 +149,8 @@ impl Survey {
         anyhow::ensure!(
             hashes.len() <= 1,
             "the copies differ in the znodes whose ACL is missing, which the server logs name. Check the ACLs of these \
-             znodes in ZooKeeper. Then, while ZooKeeper runs, restart all new servers together with empty data directories"
+             znodes in ZooKeeper. Then, while ZooKeeper runs, restart all new servers together with empty data \
+             directories"
         );
         Ok(())
     }

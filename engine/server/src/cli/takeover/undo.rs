@@ -31,7 +31,7 @@ pub(super) fn run(
     fence.recipients.extend(to.iter().cloned());
     let mut survey = Survey::collect(credentials.addresses(&fence.recipients)?)?;
     if force {
-        survey.wait_for_all()?;
+        survey.refresh_and_disable_grace_period()?;
     }
     survey.check_release()?;
     let revocation = revoke(server, &mut fence, &mut survey, force)?;
@@ -54,13 +54,14 @@ pub(super) enum Revocation {
     TakenOver,
 }
 
-/// Gets the new servers to agree that the fence is void.
+/// Gets the new servers to agree never to take over with this fence. Marks it on disk as being undone first.
 pub(super) fn revoke(
     server: &OldServer,
     fence: &mut Fence,
     survey: &mut Survey,
     force: bool,
 ) -> anyhow::Result<Revocation> {
+    // Release 0.1 recorded no data directory IDs.
     let is_legacy_fence = fence.disks.is_none();
     for _ in 0..MAX_ROUNDS {
         // A nonzero ensemble ID means that the server belongs to an ensemble. That may result from this fence if the

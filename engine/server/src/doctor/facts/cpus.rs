@@ -55,7 +55,7 @@ impl Cpus {
             quota: cpu_quota(files),
             throttled: throttled_periods(files),
             governors: read_governors(files, &online),
-            wake_up_us: max_exit_latency_us(files),
+            wake_up_us: read_max_exit_latency_us(files),
             nodes: read_list("/sys/devices/system/node/online").len(),
             numa_balancing: files.number("/proc/sys/kernel/numa_balancing").is_some_and(|on| on != 0),
             load: files.text("/proc/loadavg").and_then(|text| text.split(' ').next()?.parse().ok()),
@@ -90,7 +90,7 @@ fn read_governors(files: &dyn Files, online: &[usize]) -> Vec<String> {
     all
 }
 
-fn max_exit_latency_us(files: &dyn Files) -> Option<u64> {
+fn read_max_exit_latency_us(files: &dyn Files) -> Option<u64> {
     let dir = "/sys/devices/system/cpu/cpu0/cpuidle";
     let states = files.names(dir).into_iter().filter(|name| name.starts_with("state"));
     let enabled = states.filter(|state| files.number(&format!("{dir}/{state}/disable")) != Some(1));

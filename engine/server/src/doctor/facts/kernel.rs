@@ -75,7 +75,7 @@ impl Kernel {
 
     /// Adds the facts that need system calls.
     pub(super) fn probe(&mut self) {
-        self.uring.errno = executor::uring_refusal();
+        self.uring.errno = executor::probe_uring_error();
         self.clock.read_ns = Some(measure_clock_read_ns());
         self.clock.synchronised = is_clock_synchronised();
     }

@@ -60,6 +60,7 @@ impl Unit {
         let main =
             UNIT_DIRS.iter().map(|unit_dir| format!("{unit_dir}/{name}")).find(|path| files.text(path).is_some())?;
         let mut drop_ins = BTreeMap::new();
+        // In reverse order, a drop-in from an earlier directory replaces one with the same name from a later directory.
         for unit_dir in UNIT_DIRS.iter().rev() {
             let dir = format!("{unit_dir}/{name}.d");
             let names = files.names(&dir).into_iter().filter(|name| name.ends_with(".conf"));

@@ -229,6 +229,7 @@ pub(super) fn log_device(facts: &Facts) -> Vec<CheckResult> {
     if !log_devices.iter().any(|name| data_devices.contains(name)) {
         return vec![CheckResult::ok(format!("{}, separate from the data directory", log_devices.join(", ")))];
     }
+    // Virtual disks often claim to be rotational when they are not.
     let is_rotational =
         log.devices.iter().any(|device| device.rotational == Some(true)) && !facts.kernel.virtual_machine;
     let found = format!("{}, shared with the data directory", log_devices.join(", "));

@@ -3,6 +3,7 @@
 use crate::metrics::{DetailLevel, Family, Unit};
 use crate::model::{Measurements, Mode};
 use ringkeeper_core::histogram::Histogram;
+use ringkeeper_core::watch::EventType;
 
 /// Summaries of events that are too rare for a window, in which they would have no quantiles most of the time.
 pub const RARE_EVENTS: [&str; 9] = [
@@ -22,7 +23,10 @@ pub fn summaries(mode: Mode, stats: &Measurements) -> Vec<Family> {
     let frontend = &stats.frontend;
     let log = &io.log;
     let stages = &io.stages;
-    let [created, deleted, changed, children] = &frontend.notified;
+    let created = frontend.notified_of(EventType::NodeCreated);
+    let deleted = frontend.notified_of(EventType::NodeDeleted);
+    let changed = frontend.notified_of(EventType::NodeDataChanged);
+    let children = frontend.notified_of(EventType::NodeChildrenChanged);
     let leads = mode == Mode::Leader || mode == Mode::Standalone;
     let observes = mode == Mode::Observer;
     let empty = Histogram::default();

@@ -7,14 +7,14 @@
 //!
 //! | Guarantee | Where |
 //! |---|---|
-//! | zxids of a session never go back, and its writes take effect in the order in which they were sent | [`order`] |
+//! | zxids of a session never decrease, and its writes take effect in the order in which they were sent | [`order`] |
 //! | a write has a unique zxid, above all that any client had seen before it was sent | [`order`] |
 //! | after a sync, no response is older than what any client had seen before | [`order`] |
-//! | sequence numbers rise | [`order`] |
+//! | sequence numbers increase | [`order`] |
 //! | every write and every error is consistent with the preceding state | [`states`] |
-//! | a read shows the state at some point between what the session has seen and the zxid of the response | [`states`] |
+//! | a read returns a state between what the session has seen and the zxid of the response | [`states`] |
 //! | lists of children have all nodes that were created and not deleted | [`children`] |
-//! | ephemeral nodes are there until their session ends, and not after | [`states`], [`order`] |
+//! | ephemeral nodes exist until their session ends, and not after | [`states`], [`order`] |
 //! | a watch fires once, only for a matching change, and before its session sees a newer state | [`watches`] |
 //!
 //! Acknowledged writes that are lost are found by the reads of all nodes at the end of a history.

@@ -163,15 +163,15 @@ impl<'h> Model<'h> {
     /// Adds the changes that may have happened.
     fn add_uncertain_changes(&mut self, history: &IndexedHistory<'h>, observed_paths: &HashMap<usize, &'h str>) {
         // Zxid of the session's next acknowledged write, which comes after all its earlier operations.
-        let mut next: HashMap<i64, i64> = HashMap::new();
+        let mut next_zxid: HashMap<i64, i64> = HashMap::new();
         for (index, op) in history.ops.iter().enumerate().rev() {
             if op.is_ok() && op.request.is_write() {
-                next.insert(op.session, op.zxid);
+                next_zxid.insert(op.session, op.zxid);
             }
             if op.returned.is_some() || !op.request.is_write() || self.applied_zxid[index].is_some() {
                 continue;
             }
-            let high = next.get(&op.session).copied().unwrap_or(i64::MAX);
+            let high = next_zxid.get(&op.session).copied().unwrap_or(i64::MAX);
             let candidate = UncertainChange { low: history.lower_bound(index), high };
             for request in op.request.parts() {
                 match request {
@@ -189,34 +189,35 @@ impl<'h> Model<'h> {
 
     /// Adds the removal of ephemeral nodes at the end of their sessions. The zxid is known if the session was closed.
     fn add_session_ends(&mut self, history: &IndexedHistory<'h>) {
-        let (mut closed, mut newest) = (HashMap::new(), HashMap::new());
+        let (mut close_ops, mut last_zxids) = (HashMap::new(), HashMap::new());
         for (index, op) in history.ops.iter().enumerate() {
             if op.request == OpRequest::Close && op.is_ok() {
-                closed.insert(op.session, index);
+                close_ops.insert(op.session, index);
             }
-            newest.insert(op.session, history.last_seen_zxid[index].max(op.zxid));
+            last_zxids.insert(op.session, history.last_seen_zxid[index].max(op.zxid));
         }
         for path in self.paths.values_mut() {
             let mut removals = Vec::new();
             let unacknowledged = path.uncertain.clone();
             for (index, change) in path.changes.iter().enumerate() {
                 let Some(Node { owner, .. }) = change.after.filter(|node| node.owner != 0) else { continue };
-                let next = path.changes.get(index + 1).map_or(i64::MAX, |next| next.zxid);
-                let may_be_gone =
-                    |by: i64| unacknowledged.iter().any(|candidate| candidate.low < by && candidate.high > change.zxid);
-                match closed.get(&owner).map(|&op| (op, history.ops[op].zxid)) {
+                let next_zxid = path.changes.get(index + 1).map_or(i64::MAX, |next| next.zxid);
+                let may_be_gone = |zxid: i64| {
+                    unacknowledged.iter().any(|candidate| candidate.low < zxid && candidate.high > change.zxid)
+                };
+                match close_ops.get(&owner).map(|&op| (op, history.ops[op].zxid)) {
                     // A write without a response may have deleted the node before the session closed.
-                    Some((_, end)) if end < next && may_be_gone(end) => {
-                        path.uncertain.push(UncertainChange { low: change.zxid, high: end.saturating_add(1) });
+                    Some((_, close_zxid)) if close_zxid < next_zxid && may_be_gone(close_zxid) => {
+                        path.uncertain.push(UncertainChange { low: change.zxid, high: close_zxid.saturating_add(1) });
                     }
                     // The highest part number sorts the removal after every other change at its zxid.
-                    Some((op, end)) if end < next => {
-                        removals.push(Change { zxid: end, part: usize::MAX, op, after: None });
+                    Some((op, close_zxid)) if close_zxid < next_zxid => {
+                        removals.push(Change { zxid: close_zxid, part: usize::MAX, op, after: None });
                     }
                     Some(_) => {}
                     // The session may have expired at any time after its last response.
                     None => path.uncertain.push(UncertainChange {
-                        low: newest.get(&owner).copied().unwrap_or(0).max(change.zxid),
+                        low: last_zxids.get(&owner).copied().unwrap_or(0).max(change.zxid),
                         high: i64::MAX,
                     }),
                 }

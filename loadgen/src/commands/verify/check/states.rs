@@ -61,6 +61,7 @@ fn check_writes(
         let last_known = before.map_or(0, |before| before.zxid);
         let is_uncertain =
             node_history.uncertain.iter().any(|candidate| candidate.low < change.zxid && candidate.high > last_known);
+        // The preceding state must be known. The removal of an ephemeral node by a close has no precondition.
         if !is_uncertain && op.request != OpRequest::Close {
             let old = before.and_then(|before| before.after);
             if let Some(violation) = write_conflict(op, path, change, old) {
@@ -86,6 +87,7 @@ fn check_writes(
                 )
             });
         }
+        // A deleted node must have had no children. A multi may have deleted them itself.
         if change.after.is_none() && op.request.parts().len() == 1 && op.request != OpRequest::Close {
             for child in model.children.get(path).into_iter().flatten() {
                 let child = model.path(child);
@@ -141,6 +143,7 @@ fn check_read(
     let op = history.ops[index];
     let change = node_history.last_through(stat.mzxid).filter(|change| change.zxid == stat.mzxid);
     let violation = match change {
+        // A write with unknown outcome may have produced this mzxid.
         None if node_history
             .uncertain
             .iter()
@@ -175,6 +178,7 @@ fn check_read(
 /// Checks that some state that the operation may have seen explains its error.
 fn check_error(history: &IndexedHistory<'_>, model: &Model<'_>, index: usize, report: &mut CheckReport) {
     let op = history.ops[index];
+    // Writes are linearizable, whereas a read need only be as recent as what its session has seen.
     let low = if op.request.is_write() { history.lower_bound(index) } else { history.last_seen_zxid[index] };
     let request = match &op.request {
         OpRequest::Multi(parts) => {

@@ -129,7 +129,7 @@ impl<'h> SessionWatches<'h> {
     /// Handles a response: events of all changes up to its zxid must have come before.
     fn on_response(&mut self, history: &IndexedHistory<'h>, index: usize, report: &mut CheckReport) {
         let op = history.ops[index];
-        // A session gets no events of the changes that its own end causes.
+        // A closing session gets no events for the deletion of its ephemeral nodes.
         let through = if op.request == OpRequest::Close { op.zxid.saturating_sub(1) } else { op.zxid };
         if let OpRequest::SetWatches { .. } = op.request {
             // A restored watch on a missing node may have missed changes: see `Watch::existed`.
@@ -160,8 +160,12 @@ impl<'h> SessionWatches<'h> {
             OpRequest::Exists { path, watch: true } => (path, WatchKind::Data),
             OpRequest::Children { path, watch: true } if op.err == 0 => (path, WatchKind::Child),
             OpRequest::SetWatches { .. } => {
-                let restored: Vec<(&str, WatchKind, i64)> =
-                    self.watches.iter().filter(|(_, w)| !w.existed).map(|((p, k), w)| (*p, *k, w.since)).collect();
+                let restored: Vec<(&str, WatchKind, i64)> = self
+                    .watches
+                    .iter()
+                    .filter(|(_, watch)| !watch.existed)
+                    .map(|((path, kind), watch)| (*path, *kind, watch.since))
+                    .collect();
                 for (path, kind, since) in restored {
                     self.expect_event(path, kind, since, triggers);
                 }

@@ -17,7 +17,7 @@ pub(in crate::admin::console) fn details(call: &ConsoleRequest<'_>) -> JsonResul
     let watched: Vec<String> = responses.into_iter().flat_map(|(_, response)| response.names).collect();
     // This rejects a user who lacks a required certificate.
     call.reader_identities()?;
-    let viewer = call.viewer()?;
+    let viewer = call.query_viewer()?;
     let reader = call.reader("console: session");
     let is_visible = move |tree: &Tree, path: &str, budget: &mut Budget| viewer.sees_znode(tree, path, budget);
 

@@ -86,7 +86,7 @@ impl Walk {
     }
 
     fn list(&mut self, frontend: &Frontend, tree: &Tree, (parent, from): (String, ChildCursor), budget: &mut Budget) {
-        let znode = match visible(frontend, tree, &parent, &self.permissions.who, budget) {
+        let znode = match visible(frontend, tree, &parent, &self.permissions.identities, budget) {
             Ok(znode) => znode,
             Err(ErrorCode::NoNode) => return,
             // Its ACL has changed since it was read.
@@ -112,7 +112,7 @@ impl Walk {
 
     fn read(&mut self, frontend: &Frontend, tree: &Tree, pending: PendingZnode, budget: &mut Budget) {
         let PendingZnode { path, is_deletable } = pending;
-        let znode = match visible(frontend, tree, &path, &self.permissions.who, budget) {
+        let znode = match visible(frontend, tree, &path, &self.permissions.identities, budget) {
             Ok(znode) => znode,
             Err(ErrorCode::NoNode) => return,
             // Any other error denies access.
@@ -166,14 +166,14 @@ pub(super) fn check_root(root: &str) -> Result<(), Rejection> {
 /// Reads a subtree, up to its limits.
 pub(super) fn walk(call: &ConsoleRequest<'_>, root: &str, detail: Detail) -> Result<FinishedWalk, Rejection> {
     check_root(root)?;
-    let server = tree::server_status(call)?;
+    let server = tree::query_status(call)?;
     let permissions = Permissions::of(call, &server)?;
     let reader = call.reader("console: subtree");
     let (path, user) = (root.to_owned(), permissions.clone());
     let is_deletable = reader.read(move |frontend, tree, budget| {
-        visible(frontend, tree, &path, &user.who, budget)?;
+        visible(frontend, tree, &path, &user.identities, budget)?;
         // If the user cannot read the parent, its ACL must not be revealed. The delete itself is still checked.
-        let parent = visible(frontend, tree, path::parent(&path), &user.who, budget).ok();
+        let parent = visible(frontend, tree, path::parent(&path), &user.identities, budget).ok();
         Ok::<_, ErrorCode>(parent.is_none_or(|parent| user.permits(parent.node.acl(), perms::DELETE)))
     });
     let is_deletable = is_deletable.ok_or(StatusError::Unresponsive)??;

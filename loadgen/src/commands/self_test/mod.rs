@@ -3,11 +3,12 @@
 //! The null server replies immediately. It runs in a separate process, so that its CPU time is accounted separately.
 //! The latency that remains is the loopback round trip and loadgen's delay in sending.
 
+pub mod args;
+pub mod results;
+mod summary;
+
 use crate::arguments::credentials::Credentials;
-use crate::arguments::output::SummaryArgs;
-use crate::arguments::serialize::seconds;
 use crate::arguments::target::TargetArgs;
-use crate::arguments::values::rate;
 use crate::commands::command::Command;
 use crate::machine::round_trip::over_loopback;
 use crate::machine::timer::lateness;
@@ -16,50 +17,21 @@ use crate::measurement::progress::LiveLine;
 use crate::measurement::totals::Totals;
 use crate::results::document::Document;
 use crate::results::measured::Measured;
-use crate::results::metric::{Metric, Unit};
 use crate::results::status::{Exit, Status};
-use crate::results::summary::footer;
-use crate::results::threshold::{Metrics, Thresholds};
 use crate::servers::null_server::NullServer;
 use crate::servers::null_server::behaviour::Behaviour;
-use crate::units::{count, parse_duration};
 use anyhow::{Context, Result, bail};
-use clap::Args;
+use args::SelfTestArgs;
 use loadgen_driver::engine::{Arrival, Clock, Stop};
 use loadgen_driver::keyspace::KeySpace;
 use loadgen_driver::random::Random;
-use loadgen_driver::times::Times;
 use loadgen_driver::workload::{Distribution, Mix, Nodes, Sizes, Workload};
-use serde::Serialize;
+use results::{BaselineLatency, SelfTestResults};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::SocketAddr;
 use std::process::{self, Child, Stdio};
 use std::time::{Duration, SystemTime};
-
-const EXAMPLES: &str = "\
-Examples:
-  Measure loadgen's own CPU cost and latency overhead on this machine:
-      loadgen self-test
-
-  Check a machine before a benchmark; exit status 4 if it is too busy:
-      loadgen self-test --fail-if 'p99 > 100us' --fail-if 'cpu > 1.5' --json self-test.json
-
-loadgen takes two measurements against a null server, which does nothing but reply. The first is a
-closed loop of 16 connections with 64 operations in flight each: it gives the maximum rate and
-loadgen's CPU time per operation. The second is an open loop at half that rate: it gives the latency
-that loadgen adds to its results. Latency from the scheduled time includes loadgen's delay in
-sending; latency from the send time is only the round trip to the server.
-
-For comparison, it also measures the timer delay and the loopback round trip of two otherwise idle
-threads. That part of the overhead is due to the machine; the rest is due to loadgen and the null
-server.
-
-Other work on the machine inflates the results, so measure when it is idle. loadgen and the null
-server use one core each.
-
-Metrics for --fail-if: rate (the maximum); cpu (microseconds per operation at that rate); p50, p99,
-p99.9 and max (at half that rate, from the scheduled time); service.p50, service.p99, service.p99.9
-and service.max (from the send time).";
+use summary::summary;
 
 // The defaults of `loadgen run`.
 const KEYS: u64 = 10_000;
@@ -71,58 +43,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of timer wake-ups that are measured. At lower rates, the measurement takes one second.
 const MAX_TIMER_SAMPLES: u64 = 20_000;
 const LOOPBACK_ROUND_TRIPS: u32 = 5_000;
-
-/// Measures loadgen's own CPU cost and latency overhead
-#[derive(Clone, Debug, Args, Serialize)]
-#[command(after_long_help = EXAMPLES, after_help = "See `loadgen self-test --help` for examples.")]
-pub struct SelfTestArgs {
-    /// Connections to the null server.
-    #[arg(short = 'c', long, default_value_t = 16, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
-    pub connections: u16,
-    /// Maximum number of operations in flight on each connection.
-    #[arg(short = 'd', long, default_value_t = 64, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
-    pub depth: u16,
-    /// Duration of each of the two measurements.
-    #[arg(short = 't', long, default_value = "5s", value_parser = parse_duration, value_name = "TIME")]
-    #[serde(serialize_with = "seconds")]
-    pub duration: Duration,
-    /// Duration of the load before each measurement.
-    #[arg(short, long, default_value = "1s", value_parser = parse_duration, value_name = "TIME")]
-    #[serde(serialize_with = "seconds")]
-    pub warmup: Duration,
-    /// Rate of the second measurement. [default: half of the maximum]
-    #[arg(short, long, value_name = "PER_SECOND", value_parser = rate)]
-    pub rate: Option<f64>,
-    #[command(flatten)]
-    #[serde(flatten)]
-    pub limits: Thresholds<SelfTestResults>,
-    #[command(flatten)]
-    #[serde(skip)]
-    pub output: SummaryArgs,
-    /// Run as the null server until standard input is closed.
-    #[arg(long, hide = true)]
-    #[serde(skip)]
-    pub serve: bool,
-}
-
-#[derive(Clone, Debug, Serialize)]
-pub struct SelfTestResults {
-    /// Measurement at the maximum rate.
-    pub maximum: Measured,
-    /// Measurement at half of the maximum or at the given rate; `None` if the first one did not complete.
-    pub half: Option<Measured>,
-    /// Baseline latencies of the machine; `None` without the second measurement.
-    pub floor: Option<BaselineLatency>,
-}
-
-/// Latencies of the machine, measured without loadgen's event loop and without load.
-#[derive(Clone, Debug, Serialize)]
-pub struct BaselineLatency {
-    /// Wake-up delay of an otherwise idle thread, at the rate of the second measurement.
-    pub timer_us: Times,
-    /// Round trip between two threads over loopback.
-    pub loopback_us: Times,
-}
 
 impl Command for SelfTestArgs {
     fn run(&self, stop: &Stop) -> Result<Exit> {
@@ -140,7 +60,7 @@ fn self_test(args: &SelfTestArgs, stop: &Stop) -> Result<Exit> {
     let results = &document.result;
     let runs = ["maximum", "half"].into_iter().zip(&totals);
     let named = runs.flat_map(|(run, totals)| {
-        totals.latency_series().into_iter().map(move |(n, times)| (format!("{run}.{n}"), times))
+        totals.latency_series().into_iter().map(move |(name, times)| (format!("{run}.{name}"), times))
     });
     document.publish(&args.output.files, &summary(results), started, &named.collect::<Vec<_>>())?;
     Ok(args.limits.check(results.half.as_ref().unwrap_or(&results.maximum).status, results))
@@ -151,19 +71,19 @@ fn measure(args: &SelfTestArgs, stop: &Stop) -> Result<(SelfTestResults, Vec<Tot
     let server = NullServerProcess::start()?;
     let (maximum, totals) = server.measure(args, None, stop)?;
     let mut half = None;
-    let mut floor = None;
+    let mut baseline = None;
     let mut totals = vec![totals];
     let rate = args.rate.unwrap_or(maximum.rate / 2.0);
     if maximum.status == Status::Complete && rate >= 1.0 {
         let (measured, half_totals) = server.measure(args, Some(rate), stop)?;
         half = Some(measured);
         totals.push(half_totals);
-        floor = Some(BaselineLatency {
+        baseline = Some(BaselineLatency {
             timer_us: lateness(MAX_TIMER_SAMPLES.min(rate as u64), rate, stop).context("timer")?,
             loopback_us: over_loopback(LOOPBACK_ROUND_TRIPS, stop)?.latency_us,
         });
     }
-    Ok((SelfTestResults { maximum, half, floor }, totals))
+    Ok((SelfTestResults { maximum, half, baseline }, totals))
 }
 
 /// The null server in a separate process, which ends with its standard input.
@@ -236,41 +156,4 @@ fn serve() -> Result<Exit> {
     // The end of the input or an error: in either case the server is no longer needed.
     let _ = std::io::stdin().read_to_end(&mut Vec::new());
     Ok(Exit::Success)
-}
-
-impl Metrics for SelfTestResults {
-    fn metrics() -> Vec<Metric> {
-        let times = |name, path| Metric::percentiles(name, path, Unit::MICROS, &["p50", "p99", "p99.9", "max"]);
-        let numbers = Metric::numbers(&[("rate", "/maximum/rate"), ("cpu", "/maximum/loadgen/cpu_us_per_op")]);
-        [numbers, times("", "/half/all/latency_us"), times("service", "/half/all/service_us")].concat()
-    }
-}
-
-fn summary(results: &SelfTestResults) -> String {
-    let mut text = format!("maximum rate, pipelined: {}/s", count(results.maximum.rate));
-    if let Some(us) = results.maximum.loadgen.cpu_us_per_op {
-        text += &format!("\nCPU time per operation at that rate: {us:.2} µs");
-    }
-    if let Some(server) = results.maximum.server.as_ref().and_then(|server| server.cost.cpu_us_per_op) {
-        text += &format!(" (null server: {server:.2} µs)");
-    }
-    text.push('\n');
-    if let Some(half) = &results.half {
-        text +=
-            &format!("open loop of {}/s, {}/s completed:\n", count(half.offered_rate.unwrap_or(0.0)), count(half.rate));
-        let floor =
-            |times: fn(&BaselineLatency) -> &Times| results.floor.as_ref().and_then(|floor| times(floor).percentiles());
-        for (name, times) in [
-            ("from the scheduled time", half.all.latency_us),
-            ("from the send time", half.all.service_us),
-            ("timer delay", floor(|floor| &floor.timer_us)),
-            ("loopback round trip", floor(|floor| &floor.loopback_us)),
-        ] {
-            if let Some(times) = times {
-                text += &format!("  {name:<24} {}\n", times.describe(["p50", "p99", "p99.9", "max"]));
-            }
-        }
-    }
-    let failures = [&results.maximum].into_iter().chain(&results.half).flat_map(|measured| measured.failures.clone());
-    text + &footer(Status::Complete, &failures.collect::<Vec<_>>())
 }
