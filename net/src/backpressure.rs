@@ -5,8 +5,8 @@ use crate::sockets::Sockets;
 use ringkeeper_protocol::ids::ConnId;
 use std::rc::Rc;
 
-/// Maximum number of paused connections that one iteration polls. Polling all of them would let thousands of clients
-/// that do not read slow down every iteration.
+/// Maximum number of paused connections that one iteration polls round-robin; the first one after a tick polls all.
+/// Always polling all would let thousands of clients that do not read slow down every iteration.
 const MAX_CHECKS_PER_ITERATION: usize = 256;
 
 impl Sockets {

@@ -39,12 +39,12 @@ impl Sockets {
         plain.socket.local_addr().ok().map(|address| address.port())
     }
 
-    /// Replaces the listening socket for plaintext connections, if there is one.
+    /// Replaces the listening socket for plaintext connections. If there is none, closes `socket` and returns `Ok`.
     pub fn replace_plain_listener(&self, socket: TcpListener) -> io::Result<()> {
         self.replace_listener(socket, |protocol| protocol != ListenerProtocol::Tls)
     }
 
-    /// Replaces the TLS-only listening socket, if there is one.
+    /// Replaces the TLS-only listening socket. If there is none, closes `socket` and returns `Ok`.
     pub fn replace_secure_listener(&self, socket: TcpListener) -> io::Result<()> {
         self.replace_listener(socket, |protocol| protocol == ListenerProtocol::Tls)
     }

@@ -195,7 +195,7 @@ impl Connection {
         let _ = shutdown(&self.fd, Shutdown::Both);
     }
 
-    /// Limits the memory that the kernel uses for unsent output.
+    /// Limits the memory that the kernel uses for unsent output. Bytes that are in flight do not count.
     pub(crate) fn limit_kernel_output(&self) -> io::Result<()> {
         SockRef::from(&self.fd).set_tcp_notsent_lowat(MAX_KERNEL_UNSENT_BYTES as u32)
     }

@@ -16,7 +16,7 @@ use std::rc::Rc;
 
 /// Budget of each of the two parts of a pass. It covers a full batch of events with small requests.
 const PASS_BUDGET: Work = work::ITERATION * 3 / 2;
-/// Bytes that a closed connection may still send before it is reset.
+/// Bytes that a peer may still send after a close or a four-letter word. Beyond them the connection is removed at once.
 const MAX_DISCARDED_BYTES: usize = 1 << 20;
 
 /// The peer has closed the connection, or it has failed. It must be removed.
@@ -221,7 +221,7 @@ impl Sockets {
         self.close(conn);
     }
 
-    /// Sends unsent output.
+    /// Sends unsent output, and reports the rest to the service. A closed connection lingers once all is sent.
     fn send_more(&self, conn: &Rc<Connection>) -> Result<(), ConnectionLost> {
         // A reset is an ordinary way for a client to disconnect, so the error is not logged.
         self.flush(conn).map_err(|_| ConnectionLost)?;
@@ -233,7 +233,8 @@ impl Sockets {
         Ok(())
     }
 
-    /// Removes the connection and closes its socket.
+    /// Removes the connection, discards its input and output, and notifies the service. The socket closes with the last
+    /// reference to the connection.
     pub(crate) fn remove_connection(&self, conn: &Rc<Connection>) {
         self.record_lost_handshake(conn);
         conn.advance(Phase::Dead);

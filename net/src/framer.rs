@@ -27,7 +27,7 @@ const MIN_DIRECT_READ_BYTES: usize = 512;
 const SLACK_BYTES: usize = 16;
 /// First bytes that a telnet client sends on interrupt: IAC IP IAC DO.
 const TELNET_INTERRUPT: [u8; PREFIX_LEN] = [0xFF, 0xF4, 0xFF, 0xFD];
-/// Maximum length of the trace context after a request.
+/// Length beyond which an incomplete trace context is a fault. One that is complete when it is parsed may be longer.
 const MAX_TRACE_BYTES: usize = 64 << 10;
 /// Number of text lines in a trace context.
 const TRACE_LINES: usize = 4;
@@ -61,7 +61,7 @@ pub enum Fault {
         /// Longest accepted length.
         limit: u32,
     },
-    /// The connection began with neither a length nor a word.
+    /// The connection began with another protocol, or with text that is not a known word.
     #[error("{0}")]
     Foreign(ForeignProtocol),
     /// The length is below zero.
@@ -153,7 +153,8 @@ impl Framer {
         }
     }
 
-    /// Returns the length, with its prefix, of the partial frame; 0 if it has no valid length (yet).
+    /// Returns the length, with its prefix, of the partial frame; 0 if it has no valid length (yet). With an incomplete
+    /// trace context, it is a lower bound.
     pub(crate) fn partial_frame_len(&self, rules: &Rules) -> usize {
         match self.held().first_chunk() {
             Some(prefix) if self.is_protocol_checked && u32::from_be_bytes(*prefix) <= rules.max_frame => {
@@ -163,7 +164,7 @@ impl Framer {
         }
     }
 
-    /// Returns the maximum length of the trace context after a frame.
+    /// Returns the bytes to reserve for the trace context after a frame.
     pub(crate) fn trace_limit(&self) -> usize {
         if self.has_trace_contexts { MAX_TRACE_BYTES } else { 0 }
     }
@@ -174,7 +175,7 @@ impl Framer {
         self.held.reserve((bytes + SLACK_BYTES).saturating_sub(self.held().len()));
     }
 
-    /// Returns the number of bytes that fit into the reservation.
+    /// Returns the number of bytes that still fit into the reservation, plus `SLACK_BYTES`.
     pub(crate) fn remaining_reservation(&self) -> usize {
         self.reserved.saturating_sub(self.held().len()) + SLACK_BYTES
     }

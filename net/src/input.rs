@@ -1,4 +1,5 @@
-//! Decides how much may be read from a connection, so that received input stays within [`MemoryLimits`].
+//! Decides how much may be read from a connection, given the [`MemoryLimits`]. These are soft: a pool's last
+//! reservation may exceed its share, and small reads continue regardless.
 //!
 //! With ample memory every read takes [`READ_BYTES`]. Otherwise reads shrink to [`SMALL_READ_BYTES`], so small requests
 //! always get through, and longer ones wait in the kernel. A frame that needs several reads first reserves memory for
@@ -12,9 +13,9 @@ use ringkeeper_protocol::ids::ConnId;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// Bytes of one read; a frame up to this length is short. A long frame is read in steps of [`SCRATCH_BYTES`].
+/// Bytes of one read; a reservation up to this size is short. A long frame is read in steps of up to [`SCRATCH_BYTES`].
 const READ_BYTES: usize = 32 << 10;
-/// Bytes of one read under memory pressure. A frame up to this length never waits for memory.
+/// Bytes of one read under memory pressure. A frame up to this length needs no reservation.
 const SMALL_READ_BYTES: usize = 2 << 10;
 /// Maximum number of throttled connections that continue at one tick; each costs a system call.
 const MAX_RELEASED_PER_TICK: usize = 1024;

@@ -3,8 +3,8 @@
 //! This crate is internal: its API may change in any release.
 //!
 //! This crate handles the kernel's sockets, and does not interpret frames. One task reads all connections of an
-//! executor and hands complete frames to a [`Service`]. The executor's iteration writes with [`Sockets::send`], with
-//! one system call for all output of a connection in an iteration.
+//! executor and hands complete frames to a [`Service`]. The executor's iteration writes with [`Sockets::send`], usually
+//! with one system call for all output of a connection in an iteration.
 //!
 //! # Layers
 //!

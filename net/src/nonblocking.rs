@@ -8,7 +8,8 @@ use std::os::fd::BorrowedFd;
 
 const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
 
-/// Calls `send` once. Returns the number of bytes that the kernel took, which is 0 if its buffer is full.
+/// Calls `send`, and retries only after a signal. Returns the number of bytes that the kernel took, which is 0 if its
+/// buffer is full.
 pub(crate) fn send(socket: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<usize> {
     Ok(retry_interrupted(|| Ok(rustix::net::send(socket, bytes, SEND_FLAGS)?))?.unwrap_or(0))
 }
@@ -19,8 +20,8 @@ pub(crate) fn send_vectored(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>]) -> i
     Ok(retry_interrupted(|| SockRef::from(&socket).send_vectored_with_flags(slices, flags))?.unwrap_or(0))
 }
 
-/// Calls `recv` once. Returns `None` if it would block, and 0 at the end of the stream. The buffer may be
-/// uninitialised.
+/// Calls `recv`, and retries only after a signal. Returns `None` if it would block, and 0 at the end of the stream. The
+/// buffer may be uninitialised.
 pub(crate) fn receive<T>(socket: BorrowedFd<'_>, buffer: &mut [T]) -> io::Result<Option<usize>>
 where
     for<'a> &'a mut [T]: Buffer<u8>,

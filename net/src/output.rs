@@ -1,15 +1,15 @@
 //! Output that a socket has not taken yet, and the memory that it occupies.
 //!
-//! When a herd of clients reads one large value or listing, their replies differ only in their headers. Such a body is
-//! stored once, however many connections still have to send it.
+//! When a herd of clients reads one large value or listing, their replies differ only in their headers. Connections of
+//! one executor share such a body while they wait to send it, if its length is from 64 KiB to 16 MiB.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 use std::rc::{Rc, Weak};
 
-/// Minimum length of output whose buffer is queued instead of copied, and of a body that is shared. Shorter outputs are
-/// collected in chunks of this size.
+/// Minimum length of output whose buffer can be queued instead of copied, and of a body that is shared. Shorter outputs
+/// are collected in chunks of this size.
 const CHUNK_BYTES: usize = 64 << 10;
 /// Longest body that is shared. Comparing it takes a few milliseconds.
 const MAX_SHARED_BYTES: usize = 16 << 20;

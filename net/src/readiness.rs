@@ -1,7 +1,8 @@
-//! Readiness of sockets for reading and writing: one epoll set per executor, on which the runtime waits.
+//! Readiness of sockets for reading and writing: an epoll set on which the runtime waits. An executor's client
+//! connections have one, and the links between servers have their own.
 //!
-//! Sockets are watched edge-triggered and registered once: an event is reported when something *arrives*. A reader that
-//! stops before the socket is empty calls [`Readiness::rearm`] to get an event for the rest.
+//! Connections are watched edge-triggered and registered once: an event is reported when something *arrives*. A reader
+//! that stops before the socket is empty calls [`Readiness::rearm`] to get an event for the rest.
 
 use ringkeeper_runtime::AsyncFd;
 use rustix::event::Timespec;

@@ -1,5 +1,5 @@
 //! Input of one connection that has not been handed out. The buffer is filled until it has a whole request. Then it is
-//! shared with the requests that are sliced from it, so none of them is copied while it waits to be processed or
+//! shared with the requests that are sliced from it, so they usually need no copy while they wait to be processed or
 //! committed.
 
 use ringkeeper_protocol::frame::FrameBuf;

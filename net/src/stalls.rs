@@ -1,5 +1,5 @@
-//! Closes connections whose peers have made no progress for seconds, while they hold memory that is needed. A peer that
-//! is only slow is never closed here.
+//! Closes connections whose peers have made no progress for seconds, while they hold memory that is needed, exceed the
+//! output limit, or are being closed. Receiving any output counts as progress, but a partial frame must grow by 16 KiB.
 
 use crate::connection::{Connection, Phase};
 use crate::sockets::Sockets;

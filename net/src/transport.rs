@@ -1,7 +1,7 @@
 //! The transport layer of client connections, which hides from the event loop whether a connection uses TLS.
 //!
-//! Without TLS nothing is copied: a connection receives straight into the buffer from which its frames are cut, and
-//! sends from the buffer of the iteration. Its only cost is one check of its transport per system call.
+//! Without TLS this layer copies nothing: a connection receives into its framer's buffer or the shared one. With TLS,
+//! bytes pass through a buffer of ciphertext in each direction.
 
 use crate::connection::{Connection, Phase, Transport};
 use crate::nonblocking;
@@ -18,7 +18,7 @@ pub(crate) enum Received {
         plain_len: usize,
         /// Bytes read from the socket.
         wire_len: usize,
-        /// The peer has closed its TLS session.
+        /// The peer has closed its TLS session, or the session takes no more input.
         is_eof: bool,
     },
     WouldBlock,
@@ -29,7 +29,8 @@ pub(crate) enum Received {
 }
 
 impl Sockets {
-    /// Receives once from the socket, at most `wanted` bytes. `peer_closed`: the peer will send no more.
+    /// Receives once from the socket, at most `wanted` bytes. `peer_closed`: the peer will send no more. `WouldBlock`
+    /// is also the result if a handshake step is deferred, or if the stream ends while a last response is due.
     pub(crate) fn receive(
         &self,
         conn: &Rc<Connection>,
@@ -106,7 +107,8 @@ impl Sockets {
         }
     }
 
-    /// Decrypts the `wire_len` received bytes in the scratch buffer.
+    /// Decrypts the `wire_len` received bytes in the scratch buffer. Reports a completed handshake to the service. A
+    /// TLS error closes the connection and counts as a failed handshake, even after the handshake.
     fn decrypt_input(&self, conn: &Rc<Connection>, scratch: &mut Scratch, wire_len: usize) -> Received {
         // The service may send from within its callback, and closing sends too: nothing may be borrowed from here on.
         let Ok(Decrypted { input, handshake }) = self.process_records(conn, scratch, wire_len) else {

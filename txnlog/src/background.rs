@@ -82,8 +82,7 @@ impl Job {
     }
 }
 
-/// Runs each job on a thread of its own. There are few (elections, snapshots, followers that catch up), and none of
-/// them may stop the executor or another job.
+/// Runs each job on a thread of its own. Few run at a time, and none of them may stop the executor or another job.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Threads;
 

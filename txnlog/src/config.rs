@@ -29,12 +29,12 @@ pub enum Durability {
     #[default]
     Always,
     /// When it has been handed to the device (or, where the file system does not support direct I/O, to the kernel); a
-    /// sync follows at most this long after the write. **Power loss can take acknowledged transactions of about the
-    /// last interval**; a crash of the process takes none.
+    /// sync starts at most this long after the write, or when the previous sync has completed. **Power loss can take
+    /// acknowledged transactions of about the last interval**; a crash of the process takes none.
     Interval(Duration),
-    /// When it has been handed to the device or the kernel; nothing but a change of segment syncs. **Power loss or a
-    /// crash of the kernel can take any number of acknowledged transactions of the current segment**; a crash of the
-    /// process takes none.
+    /// When it has been handed to the device or the kernel; the log syncs only for a change of segment, a truncation, a
+    /// snapshot or a shutdown. **Power loss or a crash of the kernel can take any number of acknowledged transactions
+    /// of the current segment**; a crash of the process takes none.
     Os,
 }
 
@@ -44,7 +44,8 @@ pub enum DriverKind {
     /// `UringDsync`; `Thread` where the kernel denies io_uring, or the file system has no direct I/O.
     #[default]
     Auto,
-    /// io_uring, `O_DIRECT` write with `RWF_DSYNC`: one operation per commit.
+    /// io_uring, `O_DIRECT` write with `RWF_DSYNC`: one operation per commit. Acts as `UringFdatasync` unless the
+    /// durability is `Always` and the file system is known to honor the flag.
     UringDsync,
     /// io_uring, `O_DIRECT` write, then fdatasync.
     UringFdatasync,
@@ -70,13 +71,15 @@ settings! {
         /// Writes that may be in progress at once. Acknowledgements keep their order with any number.
         pub writes_in_flight: usize = 1,
         /// Segments no longer needed that are kept for reuse, or as many as the log filled between the last two
-        /// snapshots. The rest is removed.
+        /// snapshots if that is more. Fewer are kept if disk space is low.
         pub recycle: usize = 2,
         /// An idle log gets a seal (an empty batch) after this long, so that corruption of its last transactions cannot
-        /// be mistaken for a torn write. `None` disables it.
+        /// be mistaken for a torn write. The seal waits until everything is synced. `None` disables it, except after a
+        /// truncation or restart.
         pub seal_after: Option<Duration> = Some(Duration::from_millis(200)),
-        /// If the next segment cannot be created, [`has_space`] turns false when the current one has fewer free bytes
-        /// than this. It should be three times the bytes that may still be appended after that.
+        /// If the disk has no space for the next segment, [`has_space`] turns false when the current one has fewer free
+        /// bytes than this, after the queued frames. It should be three times the bytes that may still be appended
+        /// after that.
         ///
         /// [`has_space`]: crate::writer::LogWriter::has_space
         pub reserve_bytes: u64 = 8 << 20,
@@ -117,7 +120,8 @@ settings! {
     /// Settings of snapshots. [`SnapshotConfig::default`] is right for production.
     #[derive(Clone, Debug)]
     pub struct SnapshotConfig {
-        /// Snapshots to keep, with the log that the oldest of them needs. At least 1.
+        /// Snapshots to keep, with the log that the oldest of them needs. At least 1. Fewer are kept if disk space is
+        /// low.
         pub keep: usize = 3,
         /// Shortest time between two removals of older snapshots and their log, as long as half of each disk is free.
         pub purge_interval: Duration = Duration::ZERO,
@@ -125,7 +129,8 @@ settings! {
         pub level: i32 = 1,
         /// Bytes of state per compressed block.
         pub block_bytes: usize = 256 << 10,
-        /// Bytes written per second at most; zero for no limit.
+        /// Limit on the average bytes written per second; zero for none. It is lifted while the next segment waits for
+        /// the snapshot to free disk space.
         pub rate: u64 = 128 << 20,
         /// A snapshot is loaded on all cores.
         pub parallel: bool = true,

@@ -192,7 +192,7 @@ pub(crate) fn try_save(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug) -> Res
     }
 }
 
-/// Reads the record; `None` if there has never been one.
+/// Reads the record; `None` if the file does not exist, whether it was never written or was deleted.
 pub fn load(disk: &dyn Disk) -> Result<Option<Epochs>, OpenError> {
     read(disk, EPOCHS)
 }

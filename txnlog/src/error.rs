@@ -4,14 +4,14 @@ use ringkeeper_protocol::ids::Zxid;
 use std::{fmt, io};
 use thiserror::Error;
 
-/// Stored data that fails its check and is not explained by a crash. The server must not start on it.
+/// Stored data that cannot be read, or that fails a check in a way that a crash does not explain.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Corruption {
     pub file: String,
     pub offset: u64,
     /// Last transaction before the corruption that is intact, as far as known.
     pub after: Option<Zxid>,
-    /// First transaction (or end of the chain) after the corruption that is known to have existed.
+    /// Last transaction that is known to be affected. Later ones may be affected, too.
     pub until: Option<Zxid>,
     /// Description of the corruption, for people.
     pub description: String,
@@ -57,9 +57,11 @@ impl fmt::Display for Corruption {
 /// Reason why stored data cannot be used.
 #[derive(Debug, Error)]
 pub enum OpenError {
+    /// Data fails a check, or cannot be read: `Corruption::unreadable` distinguishes the two.
     #[error("stored data is corrupt: {0}")]
     Corrupt(Corruption),
-    /// Files are missing, or do not fit together.
+    /// Files are missing, or do not fit together. Also returned if recovery needs a snapshot and none is usable, even
+    /// if the cause is a read error.
     #[error("stored data is incomplete: {0}")]
     Incomplete(String),
     #[error(
@@ -70,7 +72,8 @@ pub enum OpenError {
     InUse(String),
     #[error("{0}")]
     Config(String),
-    /// The state machine has rejected intact data, or the log's state does not allow the operation.
+    /// The state machine or a sink has rejected intact data, or the log's state does not allow the operation. Offline
+    /// tools also use it for a failure to write a new log or snapshot.
     #[error("stored data was read intact but rejected: {0}")]
     Rejected(String),
     #[error("{operation}: {source}")]
@@ -78,14 +81,14 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// Returns true if stored data is corrupt or missing. A member of an ensemble can then get it again from its peers:
-    /// see [`Recovery::discard_after`](crate::recovery::Recovery::discard_after) and
-    /// [`start_over`](crate::recovery::start_over).
+    /// Returns true if stored data is corrupt, missing or unreadable. That alone does not justify discarding it: a read
+    /// error may be transient, so check `is_read_error` first, and confirm the finding by reading again.
     pub fn is_corruption(&self) -> bool {
         matches!(self, OpenError::Corrupt(_) | OpenError::Incomplete(_))
     }
 
-    /// Returns true if reading has failed. The data may be there again at the next attempt.
+    /// Returns true for a `Corrupt` error that a failed read has caused: the next attempt may succeed. It is false for
+    /// `Io`, and for an `Incomplete` that an unreadable snapshot has caused.
     pub fn is_read_error(&self) -> bool {
         matches!(self, OpenError::Corrupt(corruption) if corruption.unreadable)
     }
@@ -118,14 +121,15 @@ impl<T> IoContext<T> for io::Result<T> {
     }
 }
 
-/// The log can no longer guarantee durability: a write or a sync failed. The process must end. A failed sync is never
-/// tried again: the kernel may have dropped the data and would report success.
+/// The log cannot continue, and the process must exit: an essential disk operation has failed, a local snapshot has
+/// failed its state check, or closing has timed out. A failed sync is never tried again: the kernel may have dropped
+/// the data and would report success.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("the transaction log failed: {operation}: {error}; the last durable transaction is {durable}")]
 pub struct LogFailed {
     /// The operation that has failed.
     pub operation: String,
     pub error: String,
-    /// Everything up to here is safe.
+    /// Last transaction that is durable as the durability policy defines it. Only `Always` implies that it is synced.
     pub durable: Zxid,
 }

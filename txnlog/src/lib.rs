@@ -2,9 +2,9 @@
 //!
 //! This crate is internal: its API may change in any release.
 //!
-//! Acknowledged transactions survive. Writes torn by a crash are truncated. Any other corruption is reported: a
-//! standalone server then does not start, and a member of an ensemble discards the corrupt part and gets it from the
-//! leader.
+//! With the default durability, acknowledged transactions survive power loss. Writes torn by a crash are truncated.
+//! Recovery works around corruption that loses no data, and reports other corruption that it detects. The caller then
+//! either does not start or, in an ensemble, discards the corrupt part and gets it from the leader.
 //!
 //! ```text
 //!   Recovery  ──replay──►  your state      reads snapshots and segments, and validates them
@@ -15,9 +15,10 @@
 //! ```
 //!
 //! [`LogWriter`](writer::LogWriter), [`recovery::decide`], [`snapshot::purge::plan`], [`space`] and [`pacer::Pacer`]
-//! are pure. Recovery, snapshots, the epoch record and segment preparation see the disk only through [`disk::Disk`],
-//! so that a simulated one (`sim`) can stand in for it; work that runs concurrently with the writes is done in
-//! [`background::Job`]s. Only `driver`, `disk` and [`background::Threads`] know the operating system.
+//! are pure. Recovery, snapshots, the epoch record and segment preparation see the disk only through [`disk::Disk`], so
+//! that a simulated one (`sim`) can stand in for it; work that runs concurrently with the writes is done in
+//! [`background::Job`]s. Only `driver`, `disk` and [`background::Threads`] know the operating system, apart from the
+//! log's start (a random salt), its shutdown (a timer thread) and the threads that load a snapshot.
 
 pub mod background;
 #[doc(hidden)]

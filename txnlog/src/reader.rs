@@ -54,10 +54,11 @@ pub enum ReadOutcome {
     End,
     /// The requested transaction is not in this log. The value is the log's last transaction before it.
     Diverged(Zxid),
-    /// The log does not reach back to it, it is not durable yet, or the log was truncated or restarted meanwhile. The
-    /// state must come from a snapshot.
+    /// The log does not reach back to it, it is not durable yet, or the log was truncated or restarted meanwhile. Also
+    /// if a segment was deleted, or the read job could not start. A snapshot can be sent instead.
     Gone,
-    /// The transactions after the requested one cannot be read any more.
+    /// The transactions after the requested one are corrupt, or an I/O error, which may be transient, has prevented the
+    /// read.
     Corrupt(Corruption),
 }
 

@@ -37,7 +37,7 @@ pub(crate) fn prepare(
 const MAX_BAD_FILES: u32 = 4;
 
 /// Moves aside a file that could not be written, so that its bad blocks are not allocated to the next one. It is
-/// deleted instead if its space is needed for that one or for the reserve.
+/// deleted instead if its space is needed for that one or for the reserve, or if `MAX_BAD_FILES` are kept already.
 fn quarantine(disk: &dyn Disk, op: &PrepareOp) {
     let (segment, tmp) = (op.segment, segment_tmp_name(op.segment));
     let has_space = disk.space().is_none_or(|space| space.free >= (RESERVE_SEGMENTS + 1) * op.len);

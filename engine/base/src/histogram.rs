@@ -10,7 +10,7 @@ const SUB_BUCKET_BITS: u32 = 2;
 const POWERS: usize = 41;
 const BUCKETS: usize = (POWERS - 1) * SUB_BUCKETS;
 
-/// A distribution of integers. A quantile of it is at most a quarter too large.
+/// A distribution of integers. A quantile of it is at most a quarter too large, and is capped below 2^41.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Histogram {
     buckets: [u64; BUCKETS],
@@ -88,8 +88,8 @@ impl Histogram {
         }
     }
 
-    /// Returns the values that were recorded since the earlier copy `before`, or all values after a reset. The
-    /// extremes are still those of all values.
+    /// Returns the values that were recorded since the earlier copy `before`, or all values if a count has fallen,
+    /// which reveals a reset. The extremes are still those of all values.
     #[inline]
     pub fn since(&self, before: &Histogram) -> Histogram {
         if before.count > self.count || before.buckets.iter().zip(&self.buckets).any(|(then, now)| then > now) {
@@ -131,13 +131,14 @@ impl Histogram {
     }
 
     /// Returns the number of values in the buckets below that of `value`. It is the exact number of smaller values if
-    /// `value` is 1, 1.25, 1.5 or 1.75 times a power of two.
+    /// `value` is 1, 1.25, 1.5 or 1.75 times a power of two, and below 2^41.
     #[inline]
     pub fn below(&self, value: u64) -> u64 {
         self.buckets[..bucket(value)].iter().sum()
     }
 
-    /// Returns a value that at least this fraction of all values (0 to 1) do not exceed; 0 if there is none.
+    /// Returns a value that at least this fraction of all values (0 to 1) do not exceed; 0 if there is none. Values
+    /// from 2^41 on count as 2^41 - 1.
     pub fn quantile(&self, fraction: f64) -> u64 {
         let rank = ((self.count as f64 * fraction).ceil() as u64).max(1);
         let mut cumulative = 0;

@@ -27,7 +27,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Returns the part that is done, from 0 to 1.
+    /// Returns the part that is done, from 0 to 1; `None` if the total is unknown.
     pub fn ratio(&self) -> Option<f64> {
         self.total.map(|total| (self.done as f64 / total.max(1) as f64).min(1.0))
     }

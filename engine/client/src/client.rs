@@ -23,8 +23,9 @@ pub struct Client {
 impl Client {
     /// Begins a session. Does not wait for a connection: see [`Client::wait_connected`].
     ///
-    /// `listener` receives the events of watches and of the session's state. It is called from the session's thread
-    /// before any later response is returned, so it must not call the client, nor take long.
+    /// `listener` receives the events of watches and of the session's state. The session's thread calls it before any
+    /// later response is returned, so it must not call the client, take long or panic. The events that `close` and
+    /// `remove_watches` cause are delivered in the calling thread.
     ///
     /// # Errors
     /// The session's thread cannot be started.
@@ -69,7 +70,7 @@ impl Client {
         self.session.lock().session_id
     }
 
-    /// Highest zxid seen in a response; 0 before the first response.
+    /// Highest zxid seen in a response or a watch event; 0 before the first one.
     pub(crate) fn last_zxid(&self) -> i64 {
         self.session.lock().last_zxid
     }
@@ -82,8 +83,8 @@ impl Client {
     /// Waits until a server is connected.
     ///
     /// # Errors
-    /// [`Error::NoServer`] if that takes longer than `timeout` and every server was tried; otherwise the error that
-    /// ended the session.
+    /// [`Error::NoServer`] if that takes longer than `timeout` and the current pass over the servers has ended;
+    /// otherwise the error that ended the session.
     pub fn wait_connected(&self, timeout: Duration) -> Result<(), Error> {
         self.lock_when_connected(timeout, None).map(drop)
     }
@@ -132,7 +133,8 @@ impl Client {
     /// Adds credentials to the session. They are sent again after every reconnect.
     ///
     /// # Errors
-    /// [`Error::AuthFailed`], which has ended the session.
+    /// [`Error::AuthFailed`], which has ended the session, or the error of any request without a connection. After
+    /// `ConnectionLost` the credentials are kept, and sent on the next connection.
     pub fn add_auth(&self, scheme: &str, auth: &[u8]) -> Result<(), Error> {
         let reply =
             self.lock_when_connected(self.session.options.connection_timeout(), None)?.authenticate(scheme, auth);
@@ -152,7 +154,8 @@ impl Client {
         }
     }
 
-    /// Ends the session and deletes its ephemeral nodes. Every later request fails.
+    /// Closes the session; every later request fails. Waits up to 2 s for the server's response, and ignores errors. If
+    /// the request does not reach a server, the ephemeral znodes stay until the session expires.
     pub fn close(&self) {
         let pending_reply = {
             let mut shared = self.session.lock();

@@ -47,8 +47,9 @@ impl Client {
         )?)
     }
 
-    /// Transfers the leadership to the server with this ID, and returns once it leads. Fails with `BadVersion` if the
-    /// leader has changed since the last response. Only Ringkeeper supports this.
+    /// Transfers the leadership to the server with this ID, and returns once it leads. The request carries the highest
+    /// zxid that this client has seen, and fails with `BadVersion` if the leader has changed since then. Only
+    /// Ringkeeper supports this.
     pub fn transfer_leadership(&self, server: u8) -> Result<(), Error> {
         let seen = Zxid(self.last_zxid().cast_unsigned());
         self.call(&Request::Reconfig(Reconfig::transfer_leadership(ServerId(server), seen)), None, None).map(drop)

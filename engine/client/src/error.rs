@@ -8,7 +8,8 @@ use thiserror::Error;
 /// Reason why an operation failed.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Error {
-    /// The server rejected the operation: nothing was done.
+    /// The server responded with an error code. The client also returns `NoWatcher` and `Unimplemented` itself, without
+    /// sending the operation.
     #[error("KeeperErrorCode = {}{}", code_message(*code), for_path(path.as_deref()))]
     Refused {
         /// ZooKeeper's error code.
@@ -16,7 +17,7 @@ pub enum Error {
         /// Path of the request, if it had one.
         path: Option<String>,
     },
-    /// No server could be reached, so the request was not sent.
+    /// No server granted a session, or the session's thread could not be started, so the request was not sent.
     #[error("KeeperErrorCode = ConnectionLoss{}", for_path(path.as_deref()))]
     NoServer {
         /// Path of the request, if it had one.
@@ -24,7 +25,7 @@ pub enum Error {
         /// The last attempt, and how it failed.
         tried: String,
     },
-    /// The connection was lost before the response came: the request may have been executed, or not.
+    /// The connection was lost before the response came: the request may or may not have been applied.
     #[error("KeeperErrorCode = ConnectionLoss{}", for_path(path.as_deref()))]
     ConnectionLost {
         /// Path of the request, if it had one.
@@ -33,10 +34,10 @@ pub enum Error {
     /// The session has expired: its ephemeral nodes are gone, and it does not come back.
     #[error("KeeperErrorCode = Session expired")]
     SessionExpired,
-    /// Authentication failed, which ends the session.
+    /// Authentication failed, so this client cannot be used any more. It does not ask the server to close the session.
     #[error("KeeperErrorCode = AuthFailed")]
     AuthFailed,
-    /// This side has closed the session.
+    /// This side has closed the session. A request that was in flight may still have been applied.
     #[error("Not connected")]
     Closed,
     /// The path is invalid, so no request was sent.

@@ -14,7 +14,7 @@ pub enum State {
     ConnectedReadOnly,
     /// This side has closed the session.
     Closed,
-    /// The session has expired.
+    /// A server has reported that the session has expired. Without a connection, the state stays `Connecting`.
     Expired,
     /// Authentication failed.
     AuthFailed,
@@ -73,7 +73,7 @@ pub enum EventKind {
 }
 
 impl EventKind {
-    /// The kind of a notification; `None` for a number that no server sends.
+    /// The kind of a notification; `None` unless it is one of the four kinds of znode change.
     pub const fn from_wire(kind: i32) -> Option<EventKind> {
         Some(match kind {
             WatcherEvent::CREATED => EventKind::NodeCreated,
@@ -100,8 +100,8 @@ pub struct Event {
     pub state: State,
     /// Path of the node; `None` for an event of the session itself.
     pub path: Option<String>,
-    /// Zxid of the transaction that caused the event; -1 if the server did not send it, or for an event of the session
-    /// itself.
+    /// Zxid of the transaction that caused the event; -1 if the server did not send it, for a removed watch, or for an
+    /// event of the session itself.
     pub zxid: i64,
 }
 

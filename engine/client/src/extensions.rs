@@ -1,4 +1,5 @@
-//! Operations that ZooKeeper lacks, and that Ringkeeper and ClickHouse Keeper serve in a single request.
+//! Operations that ZooKeeper lacks, and that Ringkeeper and ClickHouse Keeper serve in a single request. Each call
+//! first reads the server's feature flags, which costs another round trip.
 
 use crate::client::Client;
 use crate::error::{Error, code};
@@ -28,7 +29,7 @@ impl Client {
         // Without the watch flag the server would take this client for ClickHouse, and send it Keeper's error codes.
         match self.call(&Request::GetData { path: FEATURE_FLAGS.into(), watch: true }, Some(FEATURE_FLAGS), None) {
             Ok(reply) => Ok(Features::read(&operations::decode_data(&reply)?.0.unwrap_or_default())),
-            // A server without extensions does not have the znode.
+            // A server without extensions does not have the znode. Any other error code also counts as no extensions.
             Err(Error::Refused { .. }) => Ok(Features::default()),
             Err(error) => Err(error),
         }

@@ -15,7 +15,7 @@
 //!
 //! A [`Client`] is one session. A background thread sends heartbeats and reconnects, and then restores the watches and
 //! credentials. Requests in flight on a lost connection fail with [`Error::ConnectionLost`]: they may or may not have
-//! been applied. Later requests wait for the next connection, up to the [connection
+//! been applied. Later requests wait for the next connection; see the [connection
 //! timeout](Options::connection_timeout).
 //!
 //! [`Client::multi`] applies several operations atomically, and [`four_letter`] queries a server without a session. The

@@ -147,7 +147,8 @@ impl Client {
     }
 
     /// Removes watches; with `local` also if no server confirms it. The listener receives an event for each kind that
-    /// was removed.
+    /// was removed, in the calling thread. A watch that was removed only locally can still fire until the next
+    /// reconnect.
     ///
     /// # Errors
     /// `NoWatcher` if there is no watch to remove, or another [`Error`].

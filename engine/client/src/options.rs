@@ -12,7 +12,8 @@ pub struct Options {
     pub servers: HostList,
     /// Session timeout to request; the server may grant another.
     pub timeout: Duration,
-    /// True to accept a read-only server, which has lost its quorum.
+    /// True to accept a read-only server, which has lost its quorum. While connected to one, the client does not look
+    /// for a server that accepts writes.
     pub read_only: bool,
     /// The [connection timeout](Options::connection_timeout).
     #[deprecated(since = "0.2.0", note = "use `connection_timeout` and `with_connection_timeout`")]
@@ -37,8 +38,8 @@ impl Options {
         }
     }
 
-    /// Returns how long a request waits for a connection before it fails with [`Error::NoServer`]. All servers are
-    /// tried at least once, even if that takes longer.
+    /// Returns how long a request waits for a connection before it fails with [`Error::NoServer`]. The request also
+    /// waits for the end of the current pass over the servers, even if that takes longer.
     ///
     /// [`Error::NoServer`]: crate::Error::NoServer
     pub const fn connection_timeout(&self) -> Duration {

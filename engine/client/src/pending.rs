@@ -50,7 +50,8 @@ pub(crate) struct PendingReply {
 }
 
 impl PendingReply {
-    /// Waits for the response. This cannot hang: the read timeout closes a dead connection and fails its requests.
+    /// Waits for the response. There is no timeout per request: the wait ends early only if the connection is lost or
+    /// the session ends.
     pub(crate) fn wait(self) -> Result<Reply, Error> {
         self.receiver.recv().unwrap_or(Err(Error::ConnectionLost { path: self.path }))
     }
@@ -102,7 +103,7 @@ impl PendingRequests {
         Ok(())
     }
 
-    /// Fails all requests after the connection was lost.
+    /// Fails all requests, after the connection was lost or the session has ended.
     pub(crate) fn fail(&mut self, error: &Error) {
         for waiter in self.waiters.drain(..) {
             let error = match error {

@@ -13,7 +13,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(300);
 /// Reason why a reachable server does not serve.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ProbeError {
-    /// The server runs and has no leader, or is still starting. The text is its own reason; empty if it gives none.
+    /// The server is running but not serving, for example without a leader, during startup or with a full disk. The
+    /// text is its own reason; empty if it gives none.
     NotServing(String),
     /// The server closes each connection at once.
     TooManyConnections,
@@ -21,7 +22,7 @@ pub enum ProbeError {
     Tls,
     /// The server does not allow `srvr`.
     NotAllowed,
-    /// Another program listens on this port.
+    /// The response is not recognized: probably another program listens on this port.
     Foreign,
 }
 
@@ -40,7 +41,8 @@ impl ProbeError {
         }
     }
 
-    /// Sends `srvr` to find out why a server does not serve. Returns `None` if it serves, or cannot be reached.
+    /// Sends `srvr` in plaintext to find out why a server does not serve. Returns `None` if it serves, cannot be
+    /// reached or does not respond in time. It may connect twice, each time with the full `timeout`.
     pub fn probe(server: SocketAddr, timeout: Duration) -> Option<ProbeError> {
         match four_letter::send_command(server, "srvr", timeout) {
             Ok(response) if response.is_empty() => Some(ProbeError::from_empty_response(server, timeout)),
@@ -58,7 +60,7 @@ impl ProbeError {
     }
 
     /// Connects again to find out why there was no response. A server with too many connections closes a new one before
-    /// any request; other programs wait for one.
+    /// any request; other programs wait for one. If the connection cannot be opened, the result is also `Foreign`.
     pub fn from_empty_response(server: SocketAddr, timeout: Duration) -> ProbeError {
         let connect_and_read = || {
             let mut stream = TcpStream::connect_timeout(&server, timeout)?;

@@ -38,7 +38,7 @@ impl Connection {
     /// Authenticates the client by SASL, before any other request.
     ///
     /// # Errors
-    /// The connection has failed or timed out, so another server may be tried.
+    /// The connection has failed or timed out, or a response is malformed, so another server may be tried.
     pub(crate) fn authenticate_sasl(
         &mut self,
         host: &str,

@@ -8,8 +8,8 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// TLS settings of a client: its trusted CAs and its certificate. The server's certificate must match the host in the
-/// connect string.
+/// TLS settings of a client: its trusted CAs and its certificate. The configuration's verifier checks the server's
+/// certificate against the host in the connect string.
 #[derive(Clone)]
 pub struct Tls(Arc<ClientConfig>);
 

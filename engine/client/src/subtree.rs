@@ -24,7 +24,7 @@ const RUNTIME_INCONSISTENCY: i32 = -2;
 pub struct Deletion {
     /// Nodes that were found.
     pub found: usize,
-    /// The first rejection, if there was one: then some nodes are left.
+    /// The first rejection, if any: then some nodes may be left. It has the root's path, not that of the rejected node.
     pub refused: Option<Error>,
 }
 
@@ -32,7 +32,7 @@ impl Client {
     /// Returns a node and everything below it, level by level, parents before their children.
     ///
     /// # Errors
-    /// [`Error`]; a node that is deleted while the tree is walked causes none.
+    /// [`Error`]; a descendant that is deleted during the walk causes none, and may still be in the result.
     pub fn subtree(&self, root: &str) -> Result<Vec<String>, Error> {
         let mut found = vec![root.to_owned()];
         let (mut in_flight, mut next) = (VecDeque::<(usize, PendingReply)>::new(), 0);
@@ -58,10 +58,12 @@ impl Client {
     }
 
     /// Deletes a node and everything below it, in multis of at most `batch` nodes, fewer if their paths are long. After
-    /// a rejection no further multi is sent, but those in flight may still succeed.
+    /// a rejection no further multi is sent, but those in flight may still succeed. If the listing fails with
+    /// `SystemError`, it tries `delete_recursive` instead, which ignores `batch`.
     ///
     /// # Errors
-    /// [`Error`] if the subtree cannot be listed, or the connection is lost.
+    /// [`Error`] if the subtree cannot be listed, a request is rejected as a whole, or the connection is lost. Some
+    /// nodes may have been deleted by then.
     pub fn delete_subtree(&self, root: &str, batch: usize) -> Result<Deletion, Error> {
         let mut remaining = match self.subtree(root) {
             // The server has too little memory for a listing, but may be able to delete the subtree itself.

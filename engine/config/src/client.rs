@@ -20,7 +20,7 @@ pub struct ClientLogin {
 
 impl ClientProperties {
     /// Reads the JVM options in the environment, and the file of `-client-configuration`, which overrides them. Unless
-    /// `is_zkcli` is set, Java's own variables, the default JAAS file and the option that enables TLS are ignored.
+    /// `is_zkcli` is set, Java's own variables, the default JAAS file and the JVM option that enables TLS are ignored.
     ///
     /// # Errors
     /// The file cannot be read or parsed.
@@ -39,7 +39,7 @@ impl ClientProperties {
         self.0.get(name).filter(|value| !value.is_empty())
     }
 
-    /// Returns the JAAS file, unless SASL is switched off.
+    /// Returns the JAAS file; `None` if none is configured, or SASL is switched off.
     ///
     /// # Errors
     /// The path refers to a system property that is not set.

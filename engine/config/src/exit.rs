@@ -24,9 +24,9 @@ macro_rules! statuses {
             }
 
             /// Returns true if a restart can help: the reason may pass by itself, or the operator may mount a disk or
-            /// correct a setting, and the server should then start without another command. Returns false if a restart
-            /// could do harm: the server must not start on a directory that the operator is about to restore from a
-            /// backup.
+            /// correct the server ID, and the server should then start without another command. Returns false if a
+            /// restart would be pointless or could do harm: the server must not start on a directory that the operator
+            /// is about to restore from a backup.
             pub const fn restart_may_help(self) -> bool {
                 match self {
                     $(Status::$status => $restart_may_help,)*

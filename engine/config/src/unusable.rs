@@ -18,7 +18,7 @@ pub struct UnusablePath {
 }
 
 impl UnusablePath {
-    /// Describes a file from the configuration that does not have the expected content.
+    /// Describes a file from the configuration that cannot be read, or does not have the expected content.
     pub fn file(setting: &str, reason: impl Into<String>, hint: impl Into<String>) -> UnusablePath {
         UnusablePath {
             setting: setting.to_owned(),

@@ -15,8 +15,8 @@ pub enum Servers {
 }
 
 impl Servers {
-    /// Returns true if the text names a file. It must look like a path, so that a file does not hide a host of the same
-    /// name.
+    /// Returns true if the text begins with `/` or `.`, or names an existing file and looks like a path. A bare name
+    /// does not count, so that a file does not hide a host of the same name.
     pub fn is_path(text: &str) -> bool {
         let may_be_path = text.contains('/') || [".cfg", ".conf", ".properties"].iter().any(|end| text.ends_with(end));
         text.starts_with(['/', '.']) || may_be_path && Path::new(text).is_file()

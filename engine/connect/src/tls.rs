@@ -14,8 +14,8 @@ pub(crate) struct ClientTls {
     pub(crate) trust_stores: Vec<Store>,
     /// Client certificate and its key.
     pub(crate) key_store: Option<Store>,
-    /// Key store in the `zoo.cfg` that the command was given. Its chain is trusted, and the server that has its key
-    /// needs no matching host name: certificates rarely name localhost.
+    /// Key store in the `zoo.cfg` that the command was given. If it can be read, its chain is trusted, and the server
+    /// that has its key needs no matching host name: certificates rarely name localhost.
     pub(crate) local_server: Option<Store>,
 }
 

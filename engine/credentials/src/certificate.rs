@@ -25,7 +25,7 @@ pub struct CertificateInfo {
     pub not_after: WallMs,
 }
 
-/// Reads a certificate (DER). Returns `None` if it is invalid.
+/// Reads a certificate (DER). Returns `None` if it cannot be parsed. Its signature and dates are not checked.
 pub fn certificate_info(der: &[u8]) -> Option<CertificateInfo> {
     let (_, certificate) = parse_x509_certificate(der).ok()?;
     let wall = |seconds: i64| WallMs(seconds.saturating_mul(1000));

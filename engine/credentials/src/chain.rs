@@ -39,6 +39,7 @@ impl StoreReader<'_> {
 
 /// Returns the certificate of this key, and every certificate of the store that is an issuer of one before it. A CA may
 /// have several, such as a root and its cross-certificate. Roots come last: OpenSSL stops at the first one it meets.
+/// Issuers are matched by name only. `None` if no certificate has this key.
 fn build_chain(
     certificates: &[CertificateDer<'static>],
     key: &Arc<dyn SigningKey>,

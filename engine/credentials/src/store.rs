@@ -17,7 +17,7 @@ const JCEKS_MAGIC: [u8; 4] = [0xCE; 4];
 /// Size limit of a file.
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
-/// A key, and the certificates in the same file, in any order.
+/// A private key, and the certificates of its store in any order.
 pub(super) struct Identity {
     pub(super) certificates: Vec<CertificateDer<'static>>,
     pub(super) key: PrivateKeyDer<'static>,
@@ -41,7 +41,8 @@ impl StoreReader<'_> {
         }
     }
 
-    /// Reads the key in the store, with the certificates.
+    /// Reads the key with at least one certificate. Of several keys in a PKCS12 or JKS store, the first by alias is
+    /// used. `key_path` applies only to a PEM store.
     pub(super) fn load_identity(&self) -> Result<Identity, UnusablePath> {
         let identity = match self.read()? {
             Contents::Pem(pem) => self.pem_identity(&pem)?,
@@ -59,7 +60,7 @@ impl StoreReader<'_> {
         Ok(identity)
     }
 
-    /// Reads the trusted certificates of a trust store.
+    /// Reads the trusted certificates of a trust store. It is an error if there are none.
     pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, UnusablePath> {
         let all = match self.read()? {
             Contents::Pem(pem) => self.pem_certificates(&pem)?,
@@ -235,7 +236,7 @@ fn to_der(certificate: &p12_keystore::Certificate) -> CertificateDer<'static> {
     CertificateDer::from(certificate.as_der().to_vec())
 }
 
-/// Reads a file, unless it is larger than `max_bytes`.
+/// Reads a file, unless its metadata reports more than `max_bytes`. This does not bound a pipe or a device.
 pub fn read_bounded(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
     if fs::metadata(path)?.len() > max_bytes {
         return Err(io::Error::other("the file is too large"));

@@ -69,7 +69,8 @@ pub enum ServerFailed {
     /// An executor failed.
     #[error("the executor failed: {0}")]
     Executor(String),
-    /// The log could not be closed properly. It contains every acknowledged write.
+    /// The log could not be closed properly. It is durable up to the zxid in the error; with deferred fsync, later
+    /// acknowledged writes may be lost.
     #[error(transparent)]
     Close(#[from] LogFailed),
 }

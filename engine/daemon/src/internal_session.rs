@@ -14,11 +14,11 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 use thiserror::Error;
 
-/// Timeout for a reply. It is long enough for many elections, so a later reply is considered lost.
+/// Timeout for each socket read and write of a session from `open`. It is long enough for many elections.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(600);
 /// Session timeout to ask for; the server applies its bounds.
 const SESSION_TIMEOUT_MS: i32 = 60_000;
-/// Maximum length of a reply; no request that is sent here has a longer one.
+/// Maximum length of a reply; a longer one results in `InternalSessionError::Lost`.
 const MAX_REPLY_BYTES: usize = 32 << 20;
 /// Password in the request for a new session.
 const NO_PASSWORD: [u8; 16] = [0; 16];
@@ -81,7 +81,9 @@ impl InternalSession {
         self.reply(|| "closing the session".to_owned()).map(drop)
     }
 
-    /// Takes over a client's session, or opens a new one for [`SessionId::NONE`]; `None` if the session has ended.
+    /// Takes over a client's session, or opens a new one for [`SessionId::NONE`]; `None` if the session has ended or
+    /// the password is wrong. `timeout` applies to each socket read and write. Dropping the result closes the session,
+    /// even a client's.
     pub(crate) fn connect(
         progress: &Progress,
         timeout: Duration,
@@ -178,8 +180,8 @@ impl InternalSession {
 }
 
 impl Drop for InternalSession {
-    /// Closes the session, which would otherwise live until its timeout. This has no effect if the session ended with
-    /// the old tree, or if the server has stopped.
+    /// Sends a close request without waiting, so that the session does not live until its timeout. This has no effect
+    /// if the session ended with the old tree, or if the server has stopped.
     fn drop(&mut self) {
         let _ = self.send(&jute::Request::CloseSession);
     }

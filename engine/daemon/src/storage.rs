@@ -14,7 +14,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 /// Loads the newest snapshot and the log after it, and prepares the log for new writes. Blocks the executor: the server
-/// accepts no clients before this is done.
+/// accepts no clients before this is done. Also locks the directories and updates their identity and owner records. A
+/// member of an ensemble may discard corrupt or mismatched data, to replicate it again.
 pub(crate) async fn recover(settings: StorageSettings, clock: Clock) -> Result<(Recovered, Log), OpenError> {
     let started_at = Instant::now();
     let storage_dirs = &settings.storage_dirs;

@@ -28,7 +28,7 @@ pub fn cpu_quota(files: &dyn Files) -> Option<f64> {
     v2.chain(v1).filter(|cpus| cpus.is_finite()).min_by(f64::total_cmp)
 }
 
-/// Returns the number of times that the group was throttled for exhausting its CPU quota.
+/// Returns the highest count of CPU-throttled periods among the group and its ancestors; `None` if none reports one.
 pub fn throttled_periods(files: &dyn Files) -> Option<u64> {
     let groups = cgroup_dirs(files, V2_CONTROLLER).into_iter().chain(cgroup_dirs(files, "cpu"));
     let counts = groups.filter_map(|group| field(&files.text(&format!("{group}/cpu.stat"))?, "nr_throttled"));

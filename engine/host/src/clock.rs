@@ -14,7 +14,7 @@ pub fn wall() -> WallMs {
     WallMs(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// Readings of all clocks at one time, and the time of the start.
+/// Readings of the monotonic and wall clocks at one time, and the time of the start.
 #[derive(Clone, Copy, Debug)]
 pub struct Readings {
     pub now: ids::Instant,
@@ -41,7 +41,7 @@ impl Clock {
         u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
     }
 
-    /// Reads all clocks, for the server's status.
+    /// Reads the monotonic and wall clocks, for the server's status.
     pub fn readings(&self) -> Readings {
         Readings { now: ringkeeper_node::Clock::now(self), wall_us: self.wall_micros(), started_at: START_INSTANT }
     }
@@ -68,12 +68,12 @@ impl ringkeeper_node::Clock for Clock {
     }
 }
 
-/// Returns the CPU time of this thread, user and system.
+/// Returns the CPU time of this thread, user and system; zero if it is unavailable.
 pub fn thread_time() -> Duration {
     cpu_time(ClockId::ThreadCPUTime)
 }
 
-/// Returns the CPU time of all threads of this process.
+/// Returns the CPU time of all threads of this process; zero if it is unavailable.
 pub fn process_time() -> Duration {
     cpu_time(ClockId::ProcessCPUTime)
 }

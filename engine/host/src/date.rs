@@ -1,4 +1,4 @@
-//! Formats times, always in UTC.
+//! Formats times, always in UTC. A time outside the supported range, even before it, is shown as the latest one.
 
 use jiff::Timestamp;
 use ringkeeper_core::ids::WallMs;

@@ -11,7 +11,7 @@ pub trait Files {
     fn text(&self, path: &str) -> Option<String>;
     /// Returns the names in a directory, sorted; none if it is missing or not readable.
     fn names(&self, dir: &str) -> Vec<String>;
-    /// Resolves symbolic links; `None` if the path does not exist.
+    /// Resolves symbolic links; `None` if the path is missing or inaccessible, or the result is not UTF-8.
     fn resolve(&self, path: &str) -> Option<String>;
 
     /// Returns the content of a file that holds one number.

@@ -7,7 +7,7 @@ use std::time::Duration;
 pub trait Clock {
     /// Returns the monotonic clock, by which every period is measured.
     fn now(&self) -> Instant;
-    /// Returns the wall clock, which is only recorded and shown.
+    /// Returns the wall clock, which dates transactions and snapshots, and decides when TTL znodes expire. It can jump.
     fn wall(&self) -> WallMs;
     /// Returns the CPU time of the calling thread. Simulated iterations take none.
     fn cpu_time(&self) -> Duration {

@@ -53,7 +53,7 @@ impl ReplicaIo {
         }
     }
 
-    /// Returns the last change of leaders; `None` if this server has no links to others.
+    /// Returns the last change of leaders; `None` if this server has no links to others, or has seen no change yet.
     fn leader_change(&self) -> Option<LeaderChange> {
         if self.peers.is_some() { self.replica.leader_change() } else { None }
     }

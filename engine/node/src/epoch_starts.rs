@@ -94,7 +94,8 @@ pub(crate) struct EpochStarts {
 }
 
 impl ReplicaIo {
-    /// Rewrites the file in the background if its content is out of date.
+    /// Rewrites the file in the background if its content is out of date. Does nothing without a snapshot, or in
+    /// quarantine. A failed write is retried, and not logged.
     pub(crate) fn store_epoch_starts(&mut self) {
         inject_bug!(self.replica.defects(), EpochStartsNotStored => return);
         // A running snapshot counts already, because the log may be purged as soon as it is complete.

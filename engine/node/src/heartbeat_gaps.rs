@@ -4,7 +4,7 @@ use ringkeeper_core::ids::{Instant, ServerId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Time without missed heartbeats that ends a series of gaps.
+/// Time without a newly reported gap that ends a series of gaps.
 const SERIES_TIMEOUT: Duration = Duration::from_secs(30);
 /// A series causes a warning from this number of gaps and this total duration, so that a single pause does not.
 const WARNING_MIN_GAPS: u32 = 3;

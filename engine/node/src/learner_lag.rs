@@ -12,7 +12,8 @@ pub struct Learner {
     pub status: LearnerStatus,
     /// Number of transactions of the current epoch that it has not acknowledged.
     pub lag_transactions: u64,
-    /// Age of the oldest of those transactions.
+    /// Age of the oldest unacknowledged transaction whose time is still retained. It is a lower bound for a learner
+    /// that is far behind, and zero if there is no such transaction.
     pub lag: Duration,
 }
 

@@ -10,7 +10,8 @@ use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::snapshot::{Chunk, Origin, SnapshotHead, SnapshotReader};
 use std::time::Duration;
 
-/// Time limit of a slice, which delays every reply of the next iteration.
+/// Target duration of a slice, which delays every reply of the next iteration. After a longer slice, the size is
+/// halved.
 const SLICE_TIME: Duration = Duration::from_micros(200);
 /// Nodes in the first slice, and bounds to which slices shrink or grow.
 const INITIAL_SLICE_NODES: usize = 256;
@@ -35,7 +36,7 @@ pub(crate) struct LocalSnapshot {
 /// Recomputes the digest of a snapshot, before anything is deleted for it.
 ///
 /// # Errors
-/// The file is corrupt, or its state is: then [`OpenError::Rejected`].
+/// The file is corrupt or cannot be read. [`OpenError::Rejected`] means that the state in it is invalid.
 pub fn verify_state(snapshot: &SnapshotReader) -> Result<(), OpenError> {
     let mut verifier = Verifier::default();
     snapshot.read(|bytes| verifier.feed(bytes).map_err(|error| error.to_string()))?;
@@ -43,7 +44,8 @@ pub fn verify_state(snapshot: &SnapshotReader) -> Result<(), OpenError> {
 }
 
 impl ReplicaIo {
-    /// Begins a snapshot of the tree as it is now.
+    /// Begins a snapshot of the tree as it is now. If one is running, or the log cannot start one, the replica gets
+    /// `Input::SnapshotEnded` at once.
     pub(crate) fn begin_snapshot(&mut self, tree: &mut Tree, copy: usize, clock: &dyn Clock) {
         if tree.snapshot_running().is_some() || self.walked_copy().is_some() {
             // A requested snapshot is already running, so this periodic one is skipped.
@@ -87,7 +89,8 @@ impl ReplicaIo {
         self.snapshot.as_ref().filter(|snapshot| !snapshot.is_tree_walked).map(|snapshot| snapshot.copy)
     }
 
-    /// Requests a snapshot, which begins as soon as none is running.
+    /// Requests a snapshot, which begins as soon as none is running. The request is dropped if the newest snapshot is
+    /// up to date, or this server's data is suspect.
     pub fn request_snapshot(&mut self) {
         self.is_snapshot_requested = true;
     }

@@ -8,8 +8,8 @@ use ringkeeper_core::zab::{LogOutcome, LogRead};
 use ringkeeper_txnlog::reader::{LogReader, ReadOutcome, ReadTicket};
 use std::collections::BTreeMap;
 
-/// Up to this size, the log is always preferred to a snapshot, which makes the learner discard its tree and disconnect
-/// its clients. The unit is uncompressed snapshot blocks (64 MiB in all).
+/// Up to this size, a learner with data gets the log rather than a snapshot, which would make it discard its tree and
+/// disconnect its clients. The unit is uncompressed snapshot blocks (64 MiB in all by default).
 const ALWAYS_READ_BLOCKS: u64 = 256;
 
 /// Reads of the log, by learner.
@@ -35,8 +35,8 @@ struct Request {
 }
 
 impl ReplicaIo {
-    /// Begins to read the log, unless sending a full snapshot is clearly cheaper. An existing snapshot is always
-    /// cheaper for an empty learner, which has nothing to discard.
+    /// Begins to read the log. If a snapshot is clearly cheaper, the read only yields a fingerprint to compare
+    /// histories. An empty learner has nothing to compare or discard, so it gets an existing snapshot without a read.
     pub(crate) fn read_log(&mut self, read: LogRead, tree: &Tree) {
         let prefers_snapshot = read.after == Zxid::ZERO && self.newest_snapshot().is_some_and(|zxid| zxid > Zxid::ZERO);
         if read.first && prefers_snapshot {
@@ -62,7 +62,7 @@ impl ReplicaIo {
     }
 
     /// Returns true if the log after a transaction is so long that a new snapshot is cheaper. It is measured in whole
-    /// segments, without the one in which the read would begin.
+    /// segments, without the one in which the read would begin. Always false shortly after a failed snapshot.
     pub(crate) fn is_log_too_long(&mut self, after: Zxid, tree: &Tree) -> bool {
         let always_read_bytes = ALWAYS_READ_BLOCKS * self.log().snapshot_config().block_bytes as u64;
         self.can_take_snapshots() && self.log().bytes_after(after) > always_read_bytes.max(tree.approximate_memory())

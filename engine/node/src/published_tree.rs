@@ -30,7 +30,7 @@ pub(crate) struct Changes {
 
 struct TreeCopy {
     tree: RwLock<Tree>,
-    /// Number of changes that were published up to this copy. The release store to `published_index` makes it visible.
+    /// Number of publications that this copy includes. The release store to `published_index` makes it visible.
     version: AtomicU64,
     /// True if the writer has found readers here.
     is_awaited: AtomicBool,

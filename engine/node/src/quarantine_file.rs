@@ -22,7 +22,8 @@ pub(crate) fn resume(disk: &dyn Disk, replica: &mut Replica) {
     }
 }
 
-/// Returns true if the directory lists the file. Recovery has just listed it, so an error is unlikely.
+/// Returns true if the directory lists the file. Recovery has just listed it, so an error is unlikely; it is logged,
+/// and counts as no file.
 fn exists(disk: &dyn Disk) -> bool {
     match disk.list() {
         Ok(entries) => entries.iter().any(|entry| entry.name == FILE_NAME),

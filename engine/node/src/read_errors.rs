@@ -12,7 +12,8 @@ const FILE_NAME: &str = "read-errors";
 /// minute.
 pub(crate) const MAX_FAILED_STARTS: u8 = 20;
 
-/// Counts a failed start. Returns the number of consecutive ones, including this one.
+/// Counts a failed start. Returns the number of consecutive ones, including this one. The count is not synced, and does
+/// not rise if its file cannot be read or written.
 pub(crate) fn record_failure(disk: &dyn Disk) -> u8 {
     let mut block = [0; BLOCK];
     // A missing or unreadable file counts as no failed starts, which errs towards keeping the data.

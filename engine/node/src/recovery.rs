@@ -1,4 +1,5 @@
-//! Decides which stored data a server starts with. Corrupt data is discarded only if other servers can replace it.
+//! Decides which stored data a server starts with. `OnCorruption` says whether it may discard corrupt data, to get it
+//! again from other servers.
 
 use crate::read_errors;
 use crate::replay::{Recovered, recover};
@@ -6,8 +7,8 @@ use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::recovery::{Dirs, Recovery, Summary, discard_all, finish_discard, start_over};
 
-/// Maximum number of attempts to discard corrupt data, as one corruption can hide another. The last attempt discards
-/// everything.
+/// Number of recovery attempts after which corruption is returned as an error. One corruption can hide another, and
+/// each takes two attempts: to find it, and to confirm it. If the last attempt confirms one, it discards everything.
 const MAX_ATTEMPTS: usize = 16;
 
 /// Reaction of a server to corrupt data.
@@ -15,7 +16,8 @@ const MAX_ATTEMPTS: usize = 16;
 pub enum OnCorruption {
     /// The server does not start.
     Refuse,
-    /// The server has no other voters: it does not start either, unless everything that its state needs is there.
+    /// The server has no other voters: it starts only if the remaining data gives a consistent state, and no part of
+    /// its log was removed. It then accepts the loss, and logs an error.
     Standalone,
     /// The server discards corrupt data, and all that depends on it, to get it from the other voters.
     Discard,
@@ -29,7 +31,9 @@ pub enum OnCorruption {
 /// does not vote.
 ///
 /// # Errors
-/// If the error [is corruption](OpenError::is_corruption), the corrupt data was not, or could not be, discarded.
+/// If the error [is corruption](OpenError::is_corruption), the corrupt data was not, or could not be, discarded. A read
+/// error is returned as `OpenError::Io`, since it may be transient. With `Discard`, it counts as corruption once it has
+/// failed more than `MAX_FAILED_STARTS` starts in a row.
 pub fn recover_or_discard(
     dirs: &Dirs,
     log: &LogConfig,

@@ -121,7 +121,7 @@ impl ReplicaIo {
         self.log.as_ref().map_or(Zxid::ZERO, Log::durable)
     }
 
-    /// Returns the transaction after which the log on disk begins.
+    /// Returns the transaction after which the log on disk begins; zero if that is unknown.
     pub fn log_base(&self) -> Zxid {
         self.log.as_ref().and_then(Log::reaches_back_to).unwrap_or_default()
     }
@@ -231,7 +231,8 @@ impl ReplicaIo {
     /// the copy of the tree that is lent, if that is writable.
     ///
     /// # Errors
-    /// The replica has found an invariant broken, or the log cannot be truncated.
+    /// The replica has found an invariant broken, the log cannot be truncated, or the leader's stored snapshot cannot
+    /// be loaded. The remaining effects are dropped.
     pub(crate) fn run_effects(&mut self, mut tree: LentTree<'_>, copy: usize, clock: &dyn Clock) -> Result<(), Halted> {
         const WRITABLE: &str = "a step with a read-only tree neither takes nor installs a snapshot";
         if let Some(tree) = tree.writable() {

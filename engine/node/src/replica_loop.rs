@@ -25,7 +25,8 @@ pub struct ReplicaLoop {
     /// Slow requests of the client loops.
     slow_requests: Vec<SlowRequest>,
     outbox: Outbox,
-    /// True if readers kept the last step from writing to the tree. The last of them wakes this executor.
+    /// True if the last step could not write to the tree, because readers held it or a client loop had a backlog of
+    /// watch events. The last reader, or that loop, wakes this executor.
     awaits_readers: bool,
     /// True if readers have delayed a snapshot's next slice. It then runs before the next step, or a busy server would
     /// never finish the snapshot.

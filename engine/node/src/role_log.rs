@@ -12,9 +12,10 @@ const NO_LEADER_LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// Changes of this server's role in the ensemble. Times are in nanoseconds.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RoleStats {
-    /// Number of times that it has begun to look for a leader.
+    /// Number of times that it has lost its role and begun to look for a leader. The election at startup does not
+    /// count.
     pub looking_count: u64,
-    /// Durations from the loss of a leader until this server had caught up with the next one.
+    /// Durations from startup or the loss of a leader until this server had caught up with the next one.
     pub without_leader: Histogram,
     /// The subset of `without_leader` that ended with this server as the leader.
     pub until_leading: Histogram,

@@ -2,7 +2,8 @@
 //!
 //! The server keeps its own state until the snapshot is durable, and its digest has been recomputed. From then on there
 //! is no way back, as a start would load that snapshot: the server frees its tree, and loads the file. An empty server
-//! has no tree to free, and loads the chunks while they arrive.
+//! has no tree to free, and loads the chunks while they arrive. It skips the separate verification, unless the sender
+//! is of an older release.
 
 use crate::snapshot_load::SnapshotLoad;
 use crate::trees::NewTree;
@@ -27,7 +28,7 @@ const MIN_VERIFIED_BYTES_PER_MS: u64 = 2_000;
 pub(crate) struct Install {
     head: SnapshotHead,
     step: Step,
-    /// True until the first chunk, if this server is empty.
+    /// True until the first chunk, if no client has written to this server's tree.
     may_load_early: bool,
     /// The load that runs before [`Step::Loading`].
     early_load: Option<SnapshotLoad>,

@@ -24,8 +24,8 @@ const CHUNKS_PER_SECOND: u64 = 10;
 const TRANSFER_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Time after a failed snapshot for which learners get the log instead of a new one, however long it is.
 const SNAPSHOT_RETRY_DELAY: Duration = Duration::from_secs(10);
-/// The log that is kept for a learner may reach this size, or twice that of the tree. A learner that lags further would
-/// fill the disk, and starts again.
+/// The log that is kept for a learner may reach this size, or twice that of the tree if that is more. A learner that
+/// lags further would fill the disk, and starts again.
 const MAX_RETAINED_LOG_BYTES: u64 = 1 << 30;
 
 /// All outgoing snapshot transfers.
@@ -226,7 +226,8 @@ impl ReplicaIo {
             Some((transfer, log.run_paced_job("send", move || source.read(target_bytes, takes_files), bytes)));
     }
 
-    /// Passes the chunk that has been read to the replica. Returns false if there is none.
+    /// Passes the chunk that has been read to the replica. Returns false if there is none yet, the read has failed, or
+    /// the learner no longer wants it.
     fn send_read_chunk(&mut self) -> bool {
         let Some(result) = self.senders.current_read.as_ref().and_then(|(_, read)| read.take()) else { return false };
         let Some((mut transfer, _)) = self.senders.current_read.take().filter(|(transfer, _)| transfer.is_wanted)
@@ -266,7 +267,8 @@ impl ReplicaIo {
         true
     }
 
-    /// Arranges a retry. A snapshot that is corrupt or missing is replaced: the next start would need it, too.
+    /// Arranges a retry. A snapshot that is corrupt, unreadable or missing is replaced: the next start would need it,
+    /// too.
     fn on_transfer_failed(&mut self, transfer: &Transfer, error: &OpenError) {
         let Transfer { to, zxid, at_least, .. } = *transfer;
         if matches!(error, OpenError::Io { source, .. } if source.kind() != io::ErrorKind::NotFound) {

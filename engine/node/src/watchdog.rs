@@ -18,7 +18,8 @@ pub enum WatchdogAction {
     None,
     /// Send a ping over every link.
     SendHeartbeat,
-    /// The heartbeats end here, so that the other servers replace this one. Returned once for each hang.
+    /// The heartbeats end here, so that the other servers replace this one. Returned once for each hang, but not if the
+    /// whole process was paused.
     ReportHung,
 }
 
@@ -95,7 +96,7 @@ impl Watchdog {
         if was_busy { WatchdogAction::ReportHung } else { WatchdogAction::None }
     }
 
-    /// Returns the duration of the present iteration so far.
+    /// Returns the time since the last iteration began.
     pub fn busy_for(&self, now: Instant) -> Duration {
         now.since(self.iteration_began_at)
     }

@@ -18,7 +18,7 @@ pub struct StageStats {
     pub log: Histogram,
     /// From being handed to the log until it is committed: a quorum has it, and this server knows.
     pub quorum: Histogram,
-    /// Iteration that applied it.
+    /// Duration of the replica's step that applied it.
     pub apply: Histogram,
     /// From then on until the replies of the iteration were passed to the sockets, or to the executors that own them.
     pub reply: Histogram,
@@ -31,7 +31,7 @@ pub struct Stages {
     pub queue: Duration,
     /// Until it was handed to the log.
     pub prepare: Duration,
-    /// From then on until it was durable on this server's disk; `None` if it was committed without that.
+    /// From then on until it was durable on this server's disk; `None` if it is not durable here yet.
     pub log: Option<Duration>,
     /// From being handed to the log until it was committed.
     pub quorum: Duration,
@@ -187,7 +187,7 @@ impl Timeline {
     }
 
     /// Returns the time since which a server that has everything through `acked` lacks a transaction; `None` if it
-    /// lacks none that is remembered.
+    /// lacks none that is remembered. If older batches were dropped, the true time is earlier.
     pub(crate) fn unacknowledged_since(&self, acked: Zxid) -> Option<Instant> {
         let at = self.batches.partition_point(|batch| batch.last <= acked);
         self.batches.get(at).map(|batch| batch.appended_at)

@@ -8,12 +8,14 @@ use std::path::Path;
 
 const WRITE_BUFFER_BYTES: usize = 1 << 20;
 
-/// Creates a file that only its owner can read: ACLs no longer protect its content.
+/// Creates a file that only its owner can read: ACLs no longer protect its content. An existing file is truncated, and
+/// keeps its permissions.
 pub fn create(path: &Path) -> io::Result<File> {
     File::options().read(true).write(true).create(true).truncate(true).mode(0o600).open(path)
 }
 
-/// Writes a file that gets its name only when all of it is on the disk. The caller must sync the directory.
+/// Writes a file that gets its name only when all of it is on the disk. The caller must sync the directory. It replaces
+/// an existing file. After an error, `<path>.tmp` may remain.
 pub fn write_atomically<T>(path: &Path, fill: impl FnOnce(&mut BufWriter<File>) -> io::Result<T>) -> anyhow::Result<T> {
     let tmp = path.with_added_extension("tmp");
     let written = create(&tmp).and_then(|file| {

@@ -1,5 +1,5 @@
-//! Works on stored state while no server uses it: reads it, backs it up, and creates directories that a server can
-//! start from.
+//! Works on a server's stored state through its files: reads it, backs it up, and creates directories that a server can
+//! start from. Backups and most reads also work while the server runs.
 //!
 //! This crate is internal: its API may change in any release.
 

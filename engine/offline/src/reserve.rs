@@ -30,9 +30,9 @@ struct Sizes {
     snapshot: u64,
     /// Snapshots that the server would delete for it.
     old_snapshots: u64,
-    /// Upper bound on how much larger the next snapshot can be.
+    /// Estimate of how much larger the next snapshot can be.
     growth: u64,
-    /// One segment; 0 if the log is on another file system.
+    /// One segment, or less on a small disk; 0 if the log is on another file system.
     segment: u64,
 }
 
@@ -98,7 +98,8 @@ impl Reserve {
         space_of(&self.dir).map_or(u64::MAX, |space| space.free.saturating_sub(self.bytes))
     }
 
-    /// Returns the bytes that must be freed before `added` more may be written.
+    /// Returns the bytes that must be freed before `added` more may be written; 0 if nothing is reserved, or the free
+    /// space is unknown.
     pub fn shortage(&self, added: u64) -> u64 {
         let space = if self.bytes > 0 { space_of(&self.dir) } else { None };
         let reserve = self.max_bytes.min(self.bytes.saturating_add(added));

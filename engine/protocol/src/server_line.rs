@@ -5,12 +5,12 @@
 use core::net::Ipv6Addr;
 use core::str::FromStr;
 
-/// Returns the N of the key `server.N`; `None` for other keys.
+/// Returns the N of the key `server.N`; `None` for other keys, or if N is not a valid `T`.
 pub fn id_of<T: FromStr>(key: &str) -> Option<T> {
     key.trim().strip_prefix("server.")?.trim().parse().ok()
 }
 
-/// The value of a server line, split at its semicolons but not checked.
+/// The value of a server line, split at its semicolons but not checked. Text after a third semicolon is ignored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RawLine<'a> {
     /// The addresses for other servers, before the first semicolon.
@@ -47,7 +47,8 @@ impl<'a> RawLine<'a> {
         self.peers.to_ascii_lowercase().contains(":observer")
     }
 
-    /// Returns the host for clients as it is written, empty if there is none, and the port.
+    /// Returns the host for clients as it is written, empty if there is none, and the port; `None` without a valid
+    /// client port.
     pub fn client_address(self) -> Option<(&'a str, u16)> {
         let (host, number) = self.client?.rsplit_once(':').unwrap_or(("", self.client?));
         Some((host.trim(), parse_port(number)?))

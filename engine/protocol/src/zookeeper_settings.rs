@@ -132,6 +132,7 @@ static NAMES: &[(SettingLocation, ValueSyntax, &[&str])] = &[
 pub type Row = (SettingLocation, ValueSyntax);
 
 /// Returns the location and the syntax of a setting; `None` if ZooKeeper does not know the name.
+/// The match is exact: pass `server.N`, not `server.1`.
 pub fn find(name: &str) -> Option<Row> {
     NAMES.iter().find(|(_, _, names)| names.contains(&name)).map(|(location, syntax, _)| (*location, *syntax))
 }

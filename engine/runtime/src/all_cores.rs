@@ -8,8 +8,8 @@ use std::thread::{self, Builder};
 
 static CORES: LazyLock<usize> = LazyLock::new(|| thread::available_parallelism().map_or(1, usize::from));
 
-/// Starts threads for each call, and blocks until they have ended. They inherit the caller's CPUs, so it must not be a
-/// pinned executor.
+/// Starts threads for each call, and blocks until they have ended. They inherit the caller's CPUs, so on a pinned
+/// executor they all share one CPU.
 #[derive(Clone, Copy, Debug)]
 pub struct AllCores;
 
@@ -58,7 +58,7 @@ impl Workers for AllCores {
     /// One system call maps the pages in about half the time that their page faults take.
     fn prefault(&self, addresses: Range<usize>) {
         let start = addresses.start - addresses.start % rustix::param::page_size();
-        // SAFETY: the call changes no contents. It fails without effect on unmapped memory, and before Linux 5.14.
+        // SAFETY: the call changes no contents. It fails harmlessly on unmapped memory, and before Linux 5.14.
         unsafe { libc::madvise(ptr::without_provenance_mut(start), addresses.end - start, libc::MADV_POPULATE_WRITE) };
     }
 

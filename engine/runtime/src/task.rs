@@ -69,8 +69,8 @@ pub async fn yield_now() {
     }
 }
 
-/// As [`yield_now`], but the runtime first polls for I/O and timers. A task that always has work must call this, or the
-/// tasks that wait for sockets would not become ready.
+/// As [`yield_now`], but the runtime first polls for I/O and timers. A task that always has work should call this: with
+/// `yield_now` alone, that happens only once in up to `MAX_POLLS` calls.
 pub async fn yield_to_io() {
     match Runtime::expect_current() {
         Runtime::Glommio => glommio_executor::yield_to_io().await,

@@ -6,8 +6,8 @@ use ringkeeper_client::{Acl, CreateMode};
 /// The expected version that matches every version of a znode or of the configuration.
 pub const ANY_VERSION: i32 = -1;
 
-/// One command, complete and validated as far as that is possible without a server. In all variants, `watch` sets a
-/// watch, `stat` also prints the stat, and `version` is the expected version or [`ANY_VERSION`].
+/// A parsed command. Its paths are validated only when it is executed. `watch` sets a watch, `stat` also prints the
+/// stat (except with `recursive`), and `version` is the expected version or [`ANY_VERSION`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
     AddAuth { scheme: String, auth: String },
@@ -20,7 +20,7 @@ pub enum Command {
     // Without `data`, the data is null. Without `acl`, the znode is open to all.
     Create { path: String, data: Option<Vec<u8>>, acl: Option<Vec<Acl>>, mode: CreateMode },
     Delete { path: String, version: i32 },
-    // Deletes a subtree in transactions of `batch` znodes.
+    // Deletes a subtree, normally in transactions of at most `batch` znodes.
     DeleteAll { path: String, batch: usize },
     // Deletes a subtree in one transaction, or nothing if it has more znodes than `limit`.
     DeleteAtomically { path: String, limit: u32 },
@@ -67,9 +67,9 @@ pub enum Limit {
     Count,
     /// Bytes of data, above which the server warns.
     Bytes,
-    /// Number of nodes, above which the server rejects writes.
+    /// Number of nodes, above which a server with `enforceQuota` rejects writes.
     CountHard,
-    /// Bytes of data, above which the server rejects writes.
+    /// Bytes of data, above which a server with `enforceQuota` rejects writes.
     BytesHard,
 }
 

@@ -30,7 +30,8 @@ pub(crate) fn client_config(config: &str) -> ClientConfig {
     ClientConfig { version, servers: clients.into_values().collect::<Vec<_>>().join(",") }
 }
 
-/// Returns the `server.N`, `group.N` and `weight.N` entries of a configuration file, separated by commas.
+/// Returns the `server.N`, `group.N` and `weight.N` entries of a configuration file, in lowercase and separated by
+/// commas. Only `key=value` lines are recognised.
 pub(crate) fn member_list(file: &str) -> String {
     let lines = parse_properties(file)
         .filter(|(key, _)| ["server.", "group.", "weight."].iter().any(|prefix| key.starts_with(prefix)));

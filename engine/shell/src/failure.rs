@@ -16,7 +16,7 @@ pub struct Failure {
     pub hint: Option<String>,
     /// ZooKeeper's error code.
     pub code: Option<i32>,
-    /// Exit status of a program that ends with this failure.
+    /// Exit status for this failure, before any conversion to that of `zkCli.sh`.
     pub status: u8,
 }
 

@@ -13,7 +13,8 @@ const MAX_HISTORY_LINES: usize = 1000;
 
 type LineEditor = Editor<Completion, FileHistory>;
 
-/// Runs until the user leaves; returns the status of the last command.
+/// Runs until the user leaves, and returns the status of the last command (0 for `quit`). Ends early with a failure if
+/// the terminal cannot be used, or if waiting for the first connection fails.
 pub(crate) fn run(shell: &mut Shell) -> u8 {
     let mut editor = match create_editor(shell) {
         Ok(editor) => editor,
@@ -77,8 +78,8 @@ fn create_editor(shell: &Shell) -> rustyline::Result<LineEditor> {
     Ok(editor)
 }
 
-/// Adds a line to the history and its file, unless it holds a password. Such a line is not even kept in memory, because
-/// the next append would write it to the file.
+/// Adds a line to the editor's history and its file, unless it begins with whitespace or `addauth`. The latter has a
+/// password, and the next append would write it to the file. The list of the `history` command still has it.
 fn add_to_history(editor: &mut LineEditor, line: &str, file: Option<&PathBuf>) {
     let has_password = line.split_whitespace().next() == Some("addauth");
     let added = !has_password && editor.add_history_entry(line).unwrap_or(false);

@@ -4,7 +4,7 @@ use crate::command::DataFormat;
 use crate::quota_format::Quota;
 use ringkeeper_client::{Acl, Child, Stat};
 
-/// One result of a command. Most commands have one; `ls -R` has one for each node as it is found.
+/// One result of a command. A command may have none or several: `ls -R` has one for each node as it is found.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Output {
     Created { path: String },
@@ -23,7 +23,7 @@ pub enum Output {
     // Quota of a node, and what it has in use.
     Quota { path: String, limits: Quota, used: Quota },
     NoQuota { path: String },
-    // The new limit on `resource` (`count` or `bytes`) is below the current usage.
+    // After `setquota`, the soft or hard limit on `resource` (`count` or `bytes`) is below the current usage.
     QuotaExceeded { resource: &'static str, used: Quota },
     // The scheme and user of each identity, as the client library returns them.
     Identities { identities: Vec<(String, String)> },
@@ -34,7 +34,7 @@ pub enum Output {
     Connect { version: String, servers: String },
     // A subtree of `nodes` nodes was deleted. (zkCli.sh prints nothing.)
     Deleted { path: String, nodes: usize },
-    // An informational message for standard error.
+    // An informational message for standard error. It is dropped with `--json`.
     Notice(String),
     // Text that does not depend on the server: help, history, version.
     Text(String),

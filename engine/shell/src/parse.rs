@@ -26,7 +26,7 @@ const DEFAULT_DELETE_BATCH: usize = 1000;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ParsedCommand {
     pub command: Command,
-    /// Advice, in zkCli.sh's wording.
+    /// A notice about deprecated syntax, or about a flag without effect.
     pub notice: Option<&'static str>,
 }
 

@@ -20,7 +20,8 @@ pub(crate) fn list(client: &Client, path: &str, emit: Sink<'_>) -> Result<(), Fa
     emit(Output::Quota { path: path.to_owned(), limits, used })
 }
 
-/// Sets one limit, and creates the quota if there is none. As in ZooKeeper, quotas cannot be nested.
+/// Sets one limit, and creates the quota if there is none. Fails if a descendant, or an ancestor other than `/`, has a
+/// quota. The steps are not atomic, so a concurrent change of another limit can be overwritten.
 pub(crate) fn set(client: &Client, path: &str, limit: Limit, value: i64, emit: Sink<'_>) -> Result<(), Failure> {
     let failure = |message: String| Failure::new(status::FAILED, message, None);
     if path == QUOTA_ROOT || path.starts_with(&format!("{QUOTA_ROOT}/")) {
@@ -103,7 +104,7 @@ fn create_quota_path(client: &Client, path: &str) -> Result<String, Failure> {
     Ok(quota_path(path))
 }
 
-/// Returns an ancestor of this node that has a quota.
+/// Returns an ancestor of this node that has a quota. The root is not checked.
 fn find_ancestor_quota(client: &Client, path: &str) -> Result<Option<String>, Failure> {
     let slashes = path.char_indices().skip(1).filter(|(_, letter)| *letter == '/');
     for (at, _) in slashes {

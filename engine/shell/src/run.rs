@@ -33,7 +33,7 @@ pub fn run(settings: &Settings, source: Source) -> u8 {
     }
 }
 
-/// Runs commands without a terminal. In zkCli mode, `welcome` is printed first.
+/// Runs commands without a line editor. In zkCli mode, `welcome` follows the `Connecting to` line.
 fn run_noninteractive(settings: &Settings, welcome: &str, commands: impl FnOnce(&mut Shell) -> u8) -> u8 {
     let mut shell = Shell::new(settings);
     let zkcli = settings.format == Format::ZkCli;
@@ -53,8 +53,8 @@ fn run_noninteractive(settings: &Settings, welcome: &str, commands: impl FnOnce(
     status
 }
 
-/// Executes a script. Returns the status of the first command that failed, so that no failure goes unnoticed; when
-/// imitating zkCli.sh, that of the last command.
+/// Executes a script. Returns the status of the first command that failed; in zkCli mode, that of the last command
+/// before `quit` or the end. If standard output has a broken pipe, the remaining commands are skipped without an error.
 fn run_script(shell: &mut Shell, lines: Box<dyn BufRead>) -> u8 {
     let zkcli = shell.settings.format == Format::ZkCli;
     // Write errors of prompts and banners are ignored: printing a result reports them.

@@ -1,5 +1,5 @@
 //! Prints results to standard output, and errors and notices to standard error. With `--json`, errors go to standard
-//! output too.
+//! output too. With `--zkcli`, the result of `create` goes to standard error.
 
 use crate::failure::Failure;
 use crate::json;
@@ -18,7 +18,7 @@ pub(crate) type PromptPrinter = Box<dyn FnMut(String) + Send>;
 /// Format of a shell's output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Format {
-    /// zkCli.sh's wording, with hints; for scripts only the results.
+    /// zkCli.sh's wording, with hints. Scripts get no banner, prompts or session events.
     Text,
     /// One JSON object per line.
     Json,

@@ -13,7 +13,7 @@ pub struct Settings {
     pub session_timeout: Duration,
     /// True if a read-only server is acceptable.
     pub read_only: bool,
-    /// True to wait for a server, for at most the session timeout, before the first command.
+    /// True to wait for a server, for about the session timeout, at startup and in each `connect` command.
     pub wait_for_connection: bool,
     /// Format of results and failures.
     pub format: Format,

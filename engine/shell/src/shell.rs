@@ -15,7 +15,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Longest time that a command waits for a server, unless a longer one is requested.
+/// Time that a command waits for a connection, or the session timeout if that is shorter. The client finishes its pass
+/// over the servers even if that takes longer. It does not limit the wait for a response.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The current session, shared with the completion of paths.
@@ -38,7 +39,7 @@ pub(crate) struct Shell {
     print_watches: Arc<AtomicBool>,
     /// True if events of the session itself are printed.
     prints_session_events: bool,
-    /// True if the session has created ephemeral nodes.
+    /// True if this shell has created an ephemeral znode, in this session or an earlier one.
     has_ephemerals: bool,
     /// True once the session has the identity in the settings.
     is_authenticated: Cell<bool>,
@@ -63,7 +64,8 @@ impl Shell {
         Shell { prints_session_events: true, ..Shell::new(settings) }
     }
 
-    /// Opens a session with the servers of the command line, or of the last `connect`.
+    /// Starts to open a session with the servers of the command line, or of the last `connect`. It waits, and can fail,
+    /// only with `wait_for_connection`; even then the client is kept.
     pub(crate) fn connect(&self) -> Result<(), Failure> {
         // There is only one session at a time: the former one closes first.
         self.close_session();
@@ -229,8 +231,8 @@ impl Shell {
         }
     }
 
-    /// Abandons the session as zkCli.sh does after a script: ephemeral znodes stay until it times out, so that the
-    /// next script finds them.
+    /// Stops printing events. If the shell has created ephemeral znodes, leaks the session as zkCli.sh does after a
+    /// script: they stay until it times out, so that the next script finds them.
     pub(crate) fn detach_session(&self) {
         self.print_watches.store(false, Ordering::Relaxed);
         if self.has_ephemerals {

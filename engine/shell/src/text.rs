@@ -18,7 +18,8 @@ const HEX_COLUMN_WIDTH: usize = 49;
 pub struct Style {
     /// Time zone in which timestamps are printed.
     pub zone: TimeZone,
-    /// True if a terminal shows the text: control characters in data are escaped then.
+    /// True if a terminal shows the text. `get` then replaces invalid UTF-8, and escapes control characters other than
+    /// newline and tab.
     pub terminal: bool,
 }
 

@@ -29,7 +29,8 @@ pub fn split(line: &str) -> Result<Vec<String>, UnterminatedQuote> {
     Ok(words)
 }
 
-/// Quotes a word so that [`split`] reads it back. That is impossible if it has whitespace and both kinds of quotes.
+/// Quotes a word so that [`split`] reads it back. That does not work for a word that contains both kinds of quotes, if
+/// it has whitespace or begins with a quote.
 pub fn quote(word: &str) -> String {
     let plain = !word.is_empty() && !word.starts_with(['"', '\'']) && !word.contains(char::is_whitespace);
     match plain {

@@ -37,7 +37,7 @@ pub fn day() -> String {
     commit_time()[.."YYYY-MM-DD".len()].to_owned()
 }
 
-/// Returns date and minute of the commit.
+/// Returns date and minute of the commit, or the substitute that `build.rs` has chosen.
 fn commit_time() -> String {
     let seconds: i64 = env!("VERSION_SECONDS").parse().expect("the build script writes an integer");
     date::minute(WallMs(seconds.saturating_mul(1000)))

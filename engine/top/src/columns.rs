@@ -57,7 +57,7 @@ impl Column {
 }
 
 /// Returns the table as text cells: the titles, then one line per row, each cell as wide as its column. Has as many
-/// columns as fit into `width`, from the first on; all columns without a width.
+/// columns as fit into `width`, from the first on, but at least one; all columns if `width` is `None`.
 pub fn table(rows: &[Row], width: Option<usize>) -> Vec<Vec<String>> {
     let widths: Vec<usize> = COLUMNS.iter().map(|column| column_width(column, rows)).collect();
     let mut left = width.unwrap_or(usize::MAX);
@@ -130,7 +130,7 @@ pub fn format_rate(rate: f64) -> String {
     }
 }
 
-/// Formats a count in at most six characters.
+/// Formats a count. From 100,000 on, it is rounded down and gets the suffix `k`, `M` or `G`.
 fn format_count(n: u64) -> String {
     match n {
         0..=99_999 => n.to_string(),

@@ -25,7 +25,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Discovery {
     /// Addresses, each with the ID that has responded there.
     named: Vec<(String, Option<u64>)>,
-    /// Client addresses by ID; empty if the configuration cannot be read, or has no client ports.
+    /// Client addresses by ID; empty if the configuration was not read, or no addresses can be derived from it.
     members: BTreeMap<u64, String>,
     /// IDs in the configuration, with or without an address.
     pub(crate) ids: Vec<u64>,
@@ -123,7 +123,8 @@ impl Discovery {
         !self.members.is_empty()
     }
 
-    /// Returns one address for each server.
+    /// Returns the named addresses, then those of the other members whose addresses are known. A server appears twice
+    /// if it was named by an alias that could not be matched to a member.
     pub(crate) fn servers(&self) -> Vec<Target> {
         let (mut seen, mut servers) = (BTreeSet::new(), Vec::new());
         for (name, id) in &self.named {
@@ -147,7 +148,7 @@ impl Discovery {
     }
 }
 
-/// Queries a server for its ID. Returns `None` if it does not respond to the four-letter word `conf`.
+/// Queries a server for its ID. Returns `None` if the four-letter word `conf` fails, is not allowed, or has no ID.
 pub fn fetch_server_id(server: &str, tls: Option<&Tls>, timeout: Duration) -> Option<u64> {
     parse_server_id(&sample::send_command(server, tls, "conf", timeout).ok()?)
 }

@@ -50,7 +50,7 @@ pub struct Row {
     pub sample: Option<Sample>,
     /// Number of other servers that are known.
     pub others: u64,
-    /// Transactions that the leader has applied and this server has not yet.
+    /// Lag behind the leader; `None` if no polled server leads, or one of the two zxids is unknown.
     pub behind: Option<Lag>,
     /// Requests per second since the previous response.
     pub requests: Option<f64>,
@@ -88,10 +88,11 @@ pub struct Summary {
     pub is_epoch_current: bool,
     /// Transactions per second.
     pub transactions: Option<f64>,
-    /// Requests per second across all servers.
+    /// Requests per second, summed over the servers whose rate is known.
     pub requests: f64,
     pub connections: u64,
-    /// The server with the largest clock skew, and its offset in milliseconds; `None` if all are within a second.
+    /// The server with the largest clock skew, and its offset in milliseconds; `None` if no server reports more than a
+    /// second.
     pub clock_skew: Option<(String, i64)>,
 }
 
@@ -103,7 +104,7 @@ impl Model {
         model
     }
 
-    /// Sets the servers to show. Returns the new ones, with their indexes.
+    /// Sets the servers to show. Returns those that the model has never had, with their indexes.
     pub fn set_servers(&mut self, servers: &[String]) -> Vec<(usize, String)> {
         for server in &mut self.servers {
             server.removed = !servers.contains(&server.name);
@@ -129,7 +130,7 @@ impl Model {
         server.last = Some((at, result));
     }
 
-    /// Ends an interval: records its rate of transactions.
+    /// Ends an interval, and records its transaction rate. An unknown rate is recorded as 0.
     pub fn end_interval(&mut self) {
         let rate = self.summary().transactions.unwrap_or(0.0);
         self.transactions.push_back(rate);

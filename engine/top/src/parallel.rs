@@ -2,7 +2,8 @@
 
 use std::thread;
 
-/// Runs `query` on each item in its own thread, so that a hung server does not delay the others.
+/// Runs `query` on each item in its own thread, so that timeouts do not add up. Waits for all of them, and returns the
+/// results in the order of the items.
 pub fn in_parallel<T: Send, R: Send>(items: impl IntoIterator<Item = T>, query: impl Fn(T) -> R + Sync) -> Vec<R> {
     let query = &query;
     thread::scope(|scope| {

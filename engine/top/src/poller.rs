@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 /// Interval between checks for membership changes.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
-/// The timeout of a poll is the interval, but at least this long.
+/// The timeout of each four-letter word in a poll is the interval, but at least this long.
 const MIN_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A message from a background thread to the view.
@@ -20,7 +20,8 @@ pub(crate) enum Update {
     Servers(Vec<String>),
 }
 
-/// Polls servers in background threads, until the receiver of the updates is dropped.
+/// Polls servers in background threads. A thread stops only when it sends an update and the receiver is gone, so a
+/// removed server is still polled.
 #[derive(Clone)]
 pub(crate) struct Poller {
     pub(crate) tls: Option<Tls>,

@@ -8,7 +8,7 @@ use std::iter::once;
 /// A server's response to `hotp` or `hotc`, or the sum of several.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub enum Ranking<T> {
-    /// The server does not know the four-letter word.
+    /// There is no usable response: the server does not know the four-letter word, or it was not sent or has failed.
     #[default]
     Unknown,
     /// The server's whitelist does not have the four-letter word.
@@ -51,7 +51,8 @@ impl<T: Entry> Ranking<T> {
         }
     }
 
-    /// Sums the entries of all servers. If only some servers reject the word, their clients' requests are missing.
+    /// Sums the entries of all servers. The sums are lower bounds: each server reports only its busiest entries, and
+    /// servers without a ranking are skipped.
     pub(crate) fn merge<'a>(servers: impl Iterator<Item = &'a Ranking<T>>) -> Ranking<T>
     where
         T: 'a,

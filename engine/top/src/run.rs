@@ -28,7 +28,7 @@ pub struct Options {
     pub credentials: Credentials,
 }
 
-/// Shows the view. Returns true if at least one server is serving.
+/// Shows the view. Returns true if at least one server was serving in the last view shown.
 ///
 /// # Errors
 /// Fails if the terminal cannot be used, or standard output cannot be written.
@@ -87,7 +87,8 @@ impl View {
     }
 }
 
-/// Prints the view after each interval. Rates need two samples, so nothing is printed before the second poll.
+/// Prints the view after each interval. Rates need two samples, so the first output comes after one and a half
+/// intervals, whether or not the servers have responded.
 fn print_loop(mut view: View, options: &Options) -> io::Result<bool> {
     let mut interval_ends_at = view.first_interval_end();
     loop {

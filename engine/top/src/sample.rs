@@ -90,7 +90,7 @@ pub struct MemoryUsage {
     pub short: bool,
 }
 
-/// A server's responses to four-letter words; empty for a word that was not sent.
+/// A server's responses to four-letter words; empty for a word that was not sent, or is optional and has failed.
 #[derive(Clone, Default, Debug)]
 pub struct Responses {
     pub srvr: String,
@@ -101,7 +101,7 @@ pub struct Responses {
 }
 
 impl Sample {
-    /// Parses the responses. The error is the reason why the server does not serve.
+    /// Parses the responses. The error says why they give no sample; the server may still be serving.
     pub fn parse(responses: &Responses) -> Result<Sample, ProbeError> {
         let Responses { srvr, mntr, envi, hotp, hotc } = responses;
         match ProbeError::from_srvr(srvr) {

@@ -47,7 +47,7 @@ pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, view_state: &ViewState)
     let table = lines(rows.len() + 2);
     let remaining =
         frame.area().height.saturating_sub(HEADLINE_HEIGHT + DETAILS_HEIGHT + KEYS_HEIGHT).saturating_sub(table);
-    // Each list takes at most half of the remaining lines.
+    // Each list takes at most half of the remaining lines; an odd line goes to the paths.
     let hot = lines(paths.len() + 1).min(remaining.div_ceil(2));
     let busy = if clients.is_empty() { 0 } else { lines(clients.len() + 1).min(remaining / 2) };
     let history = (remaining - hot - busy).min(MAX_GRAPH_HEIGHT);

@@ -1,7 +1,7 @@
 //! Decodes CESU-8, the variant of UTF-8 in which ZooKeeper writes strings.
 
 /// Decodes text in which Java wrote a character beyond U+FFFF as two surrogates of three bytes each. A lone surrogate
-/// becomes U+FFFD.
+/// becomes U+FFFD. Returns `None` for any other invalid UTF-8.
 ///
 /// Source: `BinaryOutputArchive.stringToByteBuffer`.
 pub(crate) fn decode_cesu8(bytes: &[u8]) -> Option<String> {

@@ -30,7 +30,8 @@ pub struct Repairs {
 }
 
 /// Converts the state into a Ringkeeper tree, as ZooKeeper's next start would leave it: drops ephemeral nodes whose
-/// session is gone, counts the usage of quotas, and adds the system znodes that old versions did not have.
+/// session is gone, counts the usage of quotas, and adds the system znodes that old versions did not have. It also
+/// drops znodes without a parent, and denies access to those whose ACL is lost: see `Repairs`.
 ///
 /// Sessions keep their ids and timeouts. Their passwords follow from the ids.
 ///

@@ -57,7 +57,7 @@ impl DataTree {
         self.missing_path.take()
     }
 
-    /// Adds an item of a snapshot. Fails if a znode comes before its parent.
+    /// Adds an item of a snapshot. Fails if a znode comes before its parent, or is a second root.
     pub fn load_item(&mut self, item: Item) -> Result<(), String> {
         match item {
             Item::Session(id, timeout) => {
@@ -96,7 +96,8 @@ impl DataTree {
         TreeDigest::new(self.nodes.values().map(node_digest).fold(0, u64::wrapping_add))
     }
 
-    /// Applies a transaction, as far as the state does not have it yet.
+    /// Applies a transaction, even one that the state already has: an old one overwrites newer data or ACLs until the
+    /// later ones are replayed, too. A missing znode is not an error.
     pub fn apply(&mut self, header: &TxnHeader, txn: &Txn) {
         match txn {
             Txn::CreateSession { timeout_ms } => {

@@ -28,7 +28,8 @@ pub struct Loaded {
 }
 
 /// Reads the state of a server after its last transaction, or after `through` if that comes before. `progress` is
-/// called for each node and each transaction.
+/// called for each node and each applied transaction, and for the snapshot's sessions and ACLs. Success does not prove
+/// that the state is complete: check the report's findings.
 pub fn load(files: &impl Files, through: Option<i64>, progress: &mut dyn FnMut()) -> Result<Loaded, FileError> {
     let names = files.names().map_err(|source| FileError::Io { file: "the directory".to_owned(), source })?;
     let through = through.unwrap_or(i64::MAX);
@@ -79,7 +80,7 @@ fn newest_zxid_in(tree: &DataTree, tail: &Tail) -> i64 {
     tree.newest_stat_zxid().max(recorded.unwrap_or_default())
 }
 
-/// Verifies the checksums of a snapshot, in constant memory.
+/// Verifies the checksums of a snapshot, holding one item in memory at a time.
 pub fn verify_snapshot(files: &impl Files, name: &str, progress: &mut dyn FnMut()) -> Result<(), FileError> {
     let mut reader = SnapshotReader::open(name, decompressed(name, open(files, name)?))?;
     while reader.next_item()?.is_some() {

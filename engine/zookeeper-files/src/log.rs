@@ -31,13 +31,14 @@ const PREFIX_LEN: usize = CHECKSUM_LEN + 4;
 const ZXID_OFFSET: usize = 8 + 4;
 /// Bytes of a transaction's header.
 const TXN_HEADER_LEN: usize = 8 + 4 + 8 + 8 + 4;
-/// Largest number of payloads checked after a torn one. Only a crafted file has more that look like transactions.
+/// Largest number of payloads checked after a torn one. Only a crafted file has more that look like transactions. Any
+/// after that count as corrupt.
 const MAX_RESYNC_ATTEMPTS: usize = 100_000;
 
 /// End of a log file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LogEnd {
-    /// After a complete transaction.
+    /// No incomplete transaction was found at the end. The file may be empty, or end in skipped corruption.
     Clean,
     /// In the middle of a transaction, as after a crash during a write.
     Torn {
@@ -176,7 +177,8 @@ impl<R: BufRead> LogReader<R> {
     fn handle_bad_checksum(&mut self, offset: u64, consumed: Vec<u8>, reason: String) -> Result<(), FileError> {
         match self.find_next_intact(offset, consumed)? {
             Some(next) => self.resume_at(offset, reason, next),
-            // The corrupt transaction was the last one of the file, and the snapshot has it.
+            // Nothing intact follows, and the snapshot is newer than the last intact transaction, so it is assumed to
+            // cover the corrupt part.
             None if self.last_zxid < self.snapshot_zxid => {
                 self.skipped_corruption.push(format!("{} at offset {offset}: {reason}", self.input.file()));
                 self.end = Some(LogEnd::Clean);

@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 /// Files that were read, and problems found in them.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Report {
-    /// Snapshot that the replay began with; `None` if there was none, and the logs have everything.
+    /// Snapshot that the replay began with; `None` if none was usable, and the logs were replayed onto an empty tree.
     pub snapshot: Option<String>,
     /// Newer snapshots that could not be used, with the reasons.
     pub skipped_snapshots: Vec<String>,
     /// Log files that were read.
     pub logs: usize,
-    /// Transactions after the snapshot, rejected ones included.
+    /// Transactions after the snapshot, rejected and repeated ones included.
     pub transactions: u64,
     /// Descriptions of the logs that end in an incomplete transaction.
     pub torn: Vec<String>,
@@ -35,7 +35,7 @@ pub struct Report {
 /// Result of comparing digests.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum DigestCheck {
-    /// ZooKeeper wrote no digest of this state.
+    /// ZooKeeper wrote no digest of this state, or one of an unknown version.
     #[default]
     Absent,
     Agrees(TreeDigest),

@@ -74,7 +74,7 @@ enum Part {
     End(Tail),
 }
 
-/// Reads a snapshot item by item, in constant memory.
+/// Reads a snapshot item by item. Checksums are verified only after the last item.
 pub struct SnapshotReader<R> {
     input: Input<R>,
     part: Part,
@@ -107,7 +107,7 @@ impl<R: BufRead> SnapshotReader<R> {
         Ok(SnapshotReader { input, part: Part::Sessions(sessions), is_file: false })
     }
 
-    /// The next item; `None` when everything was read and the checksums agree.
+    /// The next item; `None` when everything was read and the checksums agree. A leader's stream has none.
     pub fn next_item(&mut self) -> Result<Option<Item>, FileError> {
         loop {
             match &mut self.part {

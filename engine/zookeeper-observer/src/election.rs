@@ -93,7 +93,8 @@ fn decode_vote(mut bytes: &[u8]) -> io::Result<Vote> {
     Ok(Vote { state, leader, zxid, epoch, membership })
 }
 
-/// Returns the index of the leader in `votes`, if a majority follows it. Servers that did not respond are `None`.
+/// Returns the index of the leader in `votes`, if more than half of all entries, its own included, support it. Weights
+/// and groups are ignored. Servers that did not respond are `None`.
 pub fn find_leader(votes: &[Option<Vote>]) -> Option<usize> {
     let has_leader = |vote: &&Vote| matches!(vote.state, State::Following | State::Leading);
     votes.iter().position(|vote| {

@@ -14,7 +14,7 @@ pub fn read_long(from: &mut impl Read) -> io::Result<i64> {
     Ok(i64::from_be_bytes(bytes))
 }
 
-/// Reads a buffer; `None` for null. Allocates memory only for bytes that arrive.
+/// Reads a buffer; `None` for null, which is any negative length. Allocates memory only for bytes that arrive.
 pub fn read_buffer(from: &mut impl Read) -> io::Result<Option<Vec<u8>>> {
     let Ok(len) = u64::try_from(read_int(from)?) else { return Ok(None) };
     let mut bytes = Vec::new();

@@ -76,7 +76,7 @@ pub enum LeaderEvent {
 /// A connection to the leader.
 pub struct Learner<S> {
     packets: Packets<S>,
-    /// Last transaction that was returned.
+    /// Last committed transaction that was received. It may not have been returned yet.
     last: i64,
     /// An event that ended a batch of transactions, and is returned next.
     next: Option<LeaderEvent>,
@@ -114,8 +114,9 @@ impl<S: Read + Write> Learner<S> {
         Ok(Joined { learner: Learner { packets, last, next: None }, start, epoch, membership })
     }
 
-    /// Blocks until the next event, and responds to pings. Transactions that have arrived together are returned as one
-    /// batch.
+    /// Blocks until the next event, and responds to pings. Transactions that have arrived together are returned in
+    /// batches of up to `MAX_BATCH_LEN`. An error drops the batch so far: join again from the last transaction that was
+    /// returned.
     pub fn next_event(&mut self) -> Result<LeaderEvent, Error> {
         if let Some(event) = self.next.take() {
             return Ok(event);
@@ -210,7 +211,8 @@ impl CatchingUp {
     }
 }
 
-/// Advances `last` to this transaction. Returns false for a repeated one, and an error for a gap.
+/// Advances `last` to this transaction. Returns false for a repeated one, and an error for a gap. While `last` is 0,
+/// any transaction may follow.
 fn try_advance(last: &mut i64, entry: &Entry) -> Result<bool, Error> {
     let zxid = entry.header.zxid;
     if zxid <= *last {

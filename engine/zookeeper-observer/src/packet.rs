@@ -48,7 +48,7 @@ impl<S: Read + Write> Packets<S> {
         &mut self.0
     }
 
-    /// Returns true if the beginning of the next packet has arrived.
+    /// Returns true if the beginning of the next packet is buffered. The stream is not polled.
     pub fn has_more(&self) -> bool {
         !self.0.buffer().is_empty()
     }

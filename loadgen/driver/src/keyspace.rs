@@ -1,14 +1,10 @@
 //! Names of the znodes that loadgen creates.
 //!
-//! ```text
-//! PREFIX/keys-00003/k00000342      the key space: made by `fill` or before a `run`
-//! PREFIX/new-5f3a9c01-00007-000/n000000012
-//!                                  made by the creates of a run: run, connection, block
-//! PREFIX/own-5f3a9c01-00007-000000003
-//!                                  ephemeral: run, connection
-//! ```
-//! Parents are sharded, because the list of a parent's children must be small enough to send. loadgen removes only
-//! nodes with these names.
+//! ```text PREFIX/keys-00003/k00000342      the key space: made by `fill` or before a `run`
+//! PREFIX/new-5f3a9c01-00007-000/n000000012                                  made by the creates of a run: run,
+//! connection, block PREFIX/own-5f3a9c01-00007-000000003                                  ephemeral: run, connection
+//! ``` Parents are sharded, because the list of a parent's children must be small enough to send. Cleanup selects the
+//! prefix's children by these names, and removes them with their children.
 
 use crate::op_kind::OpKind;
 use anyhow::{Result, bail};
@@ -88,7 +84,7 @@ impl KeySpace {
         name.starts_with(&format!("{}{run:08x}-", &CREATED_PREFIX[1..]))
     }
 
-    /// Returns true if loadgen made this child of the prefix.
+    /// Returns true if this child of the prefix is named like one of loadgen's, whoever created it.
     pub fn is_loadgen_node(name: &str) -> bool {
         let digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-');
         [KEYS_PREFIX, CREATED_PREFIX, EPHEMERAL_PREFIX]

@@ -9,8 +9,9 @@ const RESOLUTION_NS: u64 = 100;
 const MAX_NS: u64 = 3600 * SECOND;
 const SIGNIFICANT_DIGITS: u8 = 3;
 
-/// Histogram of times in nanoseconds, with 3 digits from 100 ns to an hour; longer ones count as an hour. JSON has the
-/// percentiles in microseconds, or null if the histogram is empty.
+/// Histogram of times in nanoseconds, accurate to three digits or 100 ns, whichever is coarser. It covers at least an
+/// hour; times beyond its range count as an hour. JSON has the percentiles in microseconds, or null if the histogram is
+/// empty.
 #[derive(Clone, Debug)]
 pub struct Times(pub Histogram<u64>);
 
@@ -70,7 +71,7 @@ impl Percentiles {
         })
     }
 
-    /// Returns a percentile by its name, in nanoseconds.
+    /// Returns a value by its name, such as `p99.9`, in nanoseconds; `None` for `min` and for unknown names.
     pub fn at(&self, name: &str) -> Option<f64> {
         let us = match name {
             "mean" => self.mean,

@@ -29,7 +29,7 @@ fn three_digits(value: f64) -> String {
     }
 }
 
-/// Formats an integer with thousands separators.
+/// Rounds to an integer, and formats it with thousands separators.
 pub fn count(value: f64) -> String {
     let digits = format!("{value:.0}");
     let mut text = String::new();

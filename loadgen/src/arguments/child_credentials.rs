@@ -42,7 +42,8 @@ impl Credentials {
         options.chain([format!("--servers={servers}")]).collect()
     }
 
-    /// Gives a child process these credentials and no others. Unlike its arguments, its environment is private.
+    /// Gives a child process these credentials and no others. Unlike its arguments, its environment is hidden from
+    /// other users.
     pub fn pass_to(&self, child: &mut Command) {
         remove_variables(child);
         child.envs(self.options().map(|option| (option.variable, option.value)));

@@ -72,7 +72,8 @@ pub struct Server {
 }
 
 impl Server {
-    /// Replaces the placeholders of a command by the server's values.
+    /// Replaces the placeholders of a command by the server's values. They are not quoted for the shell. Without a
+    /// `pid`, `{pid}` is removed.
     pub fn expand_placeholders(&self, template: &str, pid: Option<u32>) -> String {
         let pid = pid.map_or_else(String::new, |pid| pid.to_string());
         template

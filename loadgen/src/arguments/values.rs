@@ -18,7 +18,7 @@ pub fn threads(text: &str) -> Result<usize, String> {
     count_in_range(text, 1, 1_024)
 }
 
-/// Parses a count such as `10k`. Both bounds are inclusive.
+/// Parses a count such as `10k` in `low..=high`: both bounds are inclusive.
 pub fn count_in_range(text: &str, low: u64, high: u64) -> Result<usize, String> {
     let n = parse_count(text)?;
     if (low..=high).contains(&n) { Ok(n as usize) } else { Err(format!("it must be between {low} and {high}")) }

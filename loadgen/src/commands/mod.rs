@@ -1,4 +1,5 @@
-//! The list of commands. They are independent of each other, except that `compare` runs other commands.
+//! The list of commands. They are independent of each other, except that `compare` and `run --generator` run other
+//! commands.
 
 pub mod command;
 mod compare;

@@ -52,7 +52,7 @@ impl FaultArgs {
         if self.fault_command.is_some() { Some(Kind::Command) } else { self.fault }
     }
 
-    /// Returns the kind of fault, for a command that always needs one.
+    /// Returns the kind of fault, for a command that always needs one. The default is `Kill`.
     pub fn kind(&self) -> Kind {
         self.chosen().unwrap_or(Kind::Kill)
     }

@@ -10,7 +10,7 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// Time between two checks of the server. One that lags by more than this counts as affected.
+/// Pause between two checks of the target.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Queries of each server in the search for a new leader. A busy server may miss the timeout of one.
 const QUERY_ATTEMPTS: usize = 3;
@@ -76,7 +76,8 @@ impl StateBeforeFault {
         other.role == Role::Leader || before.is_some() && other.epoch() > before
     }
 
-    /// Returns true if the target is down, has restarted, has a new leader, or lacks what the leader had one poll ago.
+    /// Returns true if the target is not serving, has restarted, has a new role or epoch, or lacks what the leader had
+    /// one poll ago.
     fn indicates_effect(&self, target: &ServerState, leader_zxid: Option<u64>) -> bool {
         let before = &self.states[self.target];
         let is_less = |a: Option<u64>, b: Option<u64>| a.zip(b).is_some_and(|(a, b)| a < b);
@@ -123,7 +124,7 @@ pub struct EffectWatch {
 }
 
 impl EffectWatch {
-    /// Fails unless an effect was seen.
+    /// Waits for one last poll. Fails unless an effect on the target, or an election, was seen.
     pub fn finish(self) -> Result<()> {
         drop(self.stop_sender);
         // A thread that panicked has printed its message, and has confirmed no effect.

@@ -55,7 +55,8 @@ impl Fault {
         Ok(Fault { args: args.clone(), server: server.clone(), pid, launch, is_injected: false })
     }
 
-    /// Injects the fault. The task ends when the fault has taken effect.
+    /// Injects the fault. The task waits until the signalled process or the fault command has exited; for a pause it
+    /// ends at once. After the timeout it fails, and leaves the process running.
     pub fn inject(&mut self) -> Result<Task<()>> {
         self.is_injected = true;
         let (kind, timeout) = (self.args.kind(), self.args.timeout);
@@ -68,8 +69,8 @@ impl Fault {
         Ok(spawn(move || run_to_completion(&command, timeout)))
     }
 
-    /// Undoes the fault. The task ends when the server is serving again; it returns the server's process if loadgen
-    /// started it.
+    /// Undoes the fault. The task ends when the server is serving again; it returns the child that loadgen started, if
+    /// any: the server, or the shell of the start command.
     pub fn undo(mut self, stop: Stop) -> Result<Task<Option<Child>>> {
         if self.args.kind() == Kind::Pause
             && let Some(pid) = self.pid
@@ -80,8 +81,8 @@ impl Fault {
         Ok(spawn(move || self.restore(&stop)))
     }
 
-    /// Starts the server unless another program does, and waits until it is serving. Returns its process if loadgen
-    /// started it.
+    /// Starts the server unless another program does, and waits until it is serving. Returns the child that it started,
+    /// if any. After a timeout, that child keeps running.
     fn restore(&self, stop: &Stop) -> Result<Option<Child>> {
         let started_at = Instant::now();
         let address = self.server.address;
@@ -127,7 +128,7 @@ impl Fault {
 }
 
 impl Drop for Fault {
-    /// Resumes the server: loadgen never leaves one paused.
+    /// Resumes a server that is still paused by SIGSTOP. Other faults are not undone.
     fn drop(&mut self) {
         if self.is_injected
             && self.args.kind() == Kind::Pause

@@ -43,7 +43,8 @@ pub struct Usage {
     pub threads: u64,
 }
 
-/// Returns the resources that the processes with these IDs have used so far.
+/// Returns the CPU time so far, and the current memory and threads, summed over the processes. Fails if any of them
+/// cannot be read.
 pub fn of_processes(pids: &[u32]) -> Result<Usage> {
     let mut sum = Usage::default();
     for &pid in pids {

@@ -16,7 +16,7 @@ use tempfile::NamedTempFile;
 const FILE_BLOCKS: u64 = 4096;
 /// The methods are interleaved in this many rounds, so that drift in the disk's performance affects them equally.
 const ROUNDS: u32 = 8;
-/// Time limit for all methods together, for slow disks.
+/// No more writes start after this time, for all methods together. Preparing the file does not count.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, Serialize)]
@@ -110,7 +110,7 @@ fn zeroed_file(dir: &Path) -> io::Result<NamedTempFile> {
     Ok(file)
 }
 
-/// Measures `writes` writes by each method to a file in `dir`.
+/// Measures `writes` writes by each method to a temporary file in `dir`; fewer if `TIME_LIMIT` passes or `stop` is set.
 pub fn measure(dir: &Path, writes: u32, stop: &Stop) -> Result<DiskResults> {
     let error_context = || format!("cannot write in {}", dir.display());
     let scratch = zeroed_file(dir).with_context(error_context)?;

@@ -5,7 +5,8 @@ use loadgen_driver::workload::check_body;
 use ringkeeper_protocol::jute::{Request, append_request};
 use std::borrow::Cow;
 
-/// Sends one `sync` on each connection: afterwards its server has all changes of the preparation.
+/// Sends one `sync` on each connection, so that its server has all changes of the preparation. An error reply is
+/// ignored.
 pub struct CatchUp {
     sent: Vec<bool>,
     path: String,

@@ -31,7 +31,7 @@ struct Entry {
 
 impl LatencyLog {
     /// Creates a log with a single interval. The series have no meaningful total, so the first one is also written
-    /// untagged.
+    /// untagged. Without any series, the log is empty.
     pub fn of_whole_run(length: Duration, series: &[(String, &Times)]) -> LatencyLog {
         let mut log = LatencyLog::default();
         if let Some((_, first)) = series.first() {

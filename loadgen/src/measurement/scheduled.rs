@@ -1,4 +1,5 @@
-//! A client that reads or writes one znode on a fixed schedule, whether or not it is connected or has its replies.
+//! A client that reads or writes one znode on a schedule, without waiting for replies. Requests queue up while it is
+//! disconnected.
 
 use super::error_codes::error_name;
 use loadgen_driver::engine::pool::{SessionHandler, SessionPool};

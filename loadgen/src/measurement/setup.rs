@@ -15,7 +15,7 @@ pub fn prepare_resources(connections: usize, output: &OutputArgs) -> Result<()> 
     Ok(())
 }
 
-/// Fails with [`Failure::Interrupted`] after SIGINT or SIGTERM.
+/// Fails with [`Failure::Interrupted`] if `stop` is set: by SIGINT or SIGTERM, or by a load that failed.
 pub fn check_interrupt(stop: &Stop) -> Result<(), Failure> {
     if stop.is_set() { Err(Failure::Interrupted) } else { Ok(()) }
 }

@@ -134,7 +134,7 @@ impl Totals {
     }
 
     /// Returns the length of the measured window in seconds: to its planned end, to the last reply if a number of
-    /// operations ends it, or to the interruption.
+    /// operations ends it, or to the time at which an interrupt or a failure ended the load.
     pub fn seconds(&self) -> f64 {
         let end = if self.window.until == Nanos::MAX { self.last_reply_at } else { self.measured_to };
         seconds(end.saturating_sub(self.window.from))
@@ -174,7 +174,7 @@ pub struct Point {
     /// Time from the start of the load to the end of this second.
     pub at_s: f64,
     pub rate: f64,
-    /// Median latency; 0 if there were no replies.
+    /// Median latency; 0 if no successful operation was recorded.
     pub p50_us: f64,
     p90_us: f64,
     pub p99_us: f64,

@@ -8,7 +8,7 @@ use std::path::Path;
 
 /// Fields of the environment that describe a directory and its disk.
 const DISK_FIELDS: [&str; 3] = ["data_directory", "file_system", "disk"];
-/// A larger file cannot be a result of loadgen, and is not read into memory.
+/// A larger file is rejected before it is read into memory.
 const MAX_FILE_BYTES: u64 = 256 << 20;
 
 /// A document, with the fields that all commands share.

@@ -1,4 +1,5 @@
-//! The elements of a report, as HTML or as Markdown. All text is escaped here.
+//! The elements of a report, as HTML or as Markdown. Text is fully escaped for HTML. For Markdown, only `|`, `<` and
+//! line breaks are replaced.
 
 use super::draw::escape;
 use itertools::Itertools;

@@ -2,7 +2,7 @@
 //!
 //! [`document`] reads the files, [`extract`] converts them to the [`model`], [`sections`] groups the measurements, and
 //! [`page`] assembles the page. [`charts`] and [`table`] show the data, with the primitives of [`draw`] and [`markup`].
-//! All text from a file is escaped where it becomes markup.
+//! All text from a file is escaped where it becomes HTML or SVG.
 
 pub mod charts;
 pub mod curve_position;

@@ -20,7 +20,7 @@ pub struct Measurement {
     pub label: Option<String>,
     /// Name of the workload in the document.
     pub workload: Option<String>,
-    /// Problems: the measurement failed, or was interrupted.
+    /// Caveats for the reader: failures, an interrupt, warnings, and counts of errors and losses.
     pub remarks: Vec<String>,
     pub metrics: Vec<Series>,
     /// Key of the metric that matters most, if it is not the first headline.
@@ -122,7 +122,7 @@ impl Point {
         self.at_s * NANOS_PER_SECOND
     }
 
-    /// Returns p50 and p99 in nanoseconds; `None` if there were no replies.
+    /// Returns p50 and p99 in nanoseconds; `None` if no operation succeeded.
     pub fn latencies(&self) -> [Option<f64>; 2] {
         [self.p50_us, self.p99_us].map(|us| (self.rate > 0.0 && us > 0.0).then_some(us * NANOS_PER_MICRO))
     }
@@ -133,7 +133,7 @@ impl Point {
 pub struct RoundTimeline {
     /// Write downtime in nanoseconds, by which rounds are sorted.
     pub downtime_ns: f64,
-    /// Time from the fault until the server was started again, in nanoseconds.
+    /// Time from the fault until loadgen began to undo it, in nanoseconds.
     pub undone_at_ns: f64,
     /// Time from the fault until the server had recovered, in nanoseconds.
     pub recovered_at_ns: Option<f64>,

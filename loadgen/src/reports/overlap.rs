@@ -5,14 +5,15 @@ use super::sections::Source;
 use itertools::Itertools;
 use serde_json::Value;
 
-/// The period during which a run put load on its servers.
+/// The approximate period of a run's load. It counts from the start of the command, and ignores the time for setup.
 struct RunSpan {
     start_ms: f64,
     end_ms: f64,
     servers: Value,
 }
 
-/// Warns of runs that overlap in time: as repetitions, each would show only a part of the load.
+/// Warns of runs with identical server lists that overlap in time: as repetitions, each would show only a part of the
+/// load.
 pub fn overlap_warning(sources: &[Source]) -> Option<&'static str> {
     let runs = sources.iter().map(|source| &source.document).filter(|document| document.command == "run");
     let span = |run: &Document| {

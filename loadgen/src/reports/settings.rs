@@ -4,7 +4,8 @@ use crate::results::metric::Unit;
 use serde_json::{Map, Value};
 use std::fmt::Write as _;
 
-/// Settings that do not change the workload, such as addresses, durations and numbers of repetitions.
+/// Settings that are ignored when measurements are grouped by workload, such as addresses, durations and numbers of
+/// repetitions.
 const NON_WORKLOAD_SETTINGS: &[&str] = &[
     "servers",
     "server_pid",

@@ -12,7 +12,8 @@ pub fn write_output(path: &Path, text: &str) -> Result<()> {
     std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Prints a line. A reader such as `head` may have closed the pipe, which must not keep the results from their files.
+/// Prints a line, and ignores all write errors. A reader such as `head` may have closed the pipe, which must not keep
+/// the results from their files.
 pub fn print_unless_closed(line: &str) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }

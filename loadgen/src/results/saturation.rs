@@ -8,9 +8,9 @@ use serde::Serialize;
 pub struct Saturation {
     /// The condition, as it was given on the command line.
     pub bound: String,
-    /// The highest offered rate at which the bound held.
+    /// The highest offered rate that was sustained within the bound.
     pub rate: Option<f64>,
-    /// The lowest offered rate at which it did not hold.
+    /// The lowest offered rate that was not.
     pub broke_at: Option<f64>,
     pub steps: Vec<Step>,
 }

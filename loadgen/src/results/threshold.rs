@@ -65,7 +65,8 @@ impl Threshold {
         self.value(results).map(|value| (self.comparison)(&(value * scale), &self.bound))
     }
 
-    /// Returns the value of the metric as text. A number is not rounded to three digits: it might then equal its bound.
+    /// Returns the name and value of the metric as text. Only times are rounded to three digits; other numbers keep up
+    /// to two decimals, so that they can be told from their bound.
     pub fn describe(&self, results: &impl Metrics) -> String {
         let Metric { key, unit, .. } = &self.metric;
         match (self.value(results), unit) {

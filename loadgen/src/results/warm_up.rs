@@ -4,7 +4,7 @@ use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]
 pub struct WarmUp {
-    /// False if the cost was still falling at the time limit.
+    /// False if the time limit came before the cost was found to be steady.
     pub steady: bool,
     pub seconds: f64,
     pub basis: Basis,

@@ -7,15 +7,21 @@ use std::io;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// Time for a server to respond. A paused one accepts connections and does not respond.
+/// Detects a paused server, which accepts connections but does not respond. See `send_command` for what it covers.
 const COMMAND_TIMEOUT: Duration = Duration::from_millis(1000);
-/// Maximum length of a response.
+/// A longer plaintext response is silently truncated. This does not apply to TLS.
 const MAX_RESPONSE_BYTES: u64 = 64 << 10;
 
-/// Sends a four-letter word, with loadgen's limits on the time and the length of the response.
+/// Sends a four-letter word, and reads the response until the server closes the connection.
+///
+/// The limits depend on the transport:
+///
+/// - Plaintext: `COMMAND_TIMEOUT` applies to connecting and to each read separately, so there is no overall deadline.
+///   The response is silently truncated to `MAX_RESPONSE_BYTES`.
+/// - TLS: the call fails unless the response is complete `COMMAND_TIMEOUT` after its start. A stalled handshake has its
+///   own timeout, and can delay that failure. A response above the client library's limit of 64 MiB is an error.
 pub fn send_command(server: SocketAddr, security: &Security, command: &str) -> io::Result<String> {
     if let Some(tls) = security.tls.clone().map(Tls::new) {
-        // This limit is for connecting, the handshake and the response together.
         return four_letter::send_command_tls(Some(&tls), (&security.host(server), server), command, COMMAND_TIMEOUT);
     }
     let stream = TcpStream::connect_timeout(&server, COMMAND_TIMEOUT)?;

@@ -33,7 +33,7 @@ pub fn create_empty_dir(parent: &Path, name: &str) -> Result<PathBuf> {
     fs::canonicalize(&dir).with_context(|| format!("cannot create {}", dir.display()))
 }
 
-/// The prepared start of an ensemble. Dropping it removes the servers' directories.
+/// The prepared start of an ensemble. Dropping it deletes `dir` and `log_dirs` with all their contents.
 #[derive(Debug, Default)]
 pub struct Plan {
     /// Directory of the servers' configuration and data.
@@ -58,7 +58,9 @@ pub struct StartCommand {
 }
 
 impl Plan {
-    /// Writes the configuration of a variant's servers into `dir`. Their logs will be `{log_prefix}-N.log`.
+    /// Writes the configuration of a variant's servers into `dir`. Their logs will be `{log_prefix}-N.log`, or
+    /// `{log_prefix}-command.log` for a single start command. The plan owns `dir`, and deletes it when it is dropped or
+    /// this call fails.
     pub fn prepare(variant: &Variant, servers: usize, dir: &Path, log_prefix: &Path) -> Result<Plan> {
         Plan::prepare_with_routes(
             variant,
@@ -147,7 +149,7 @@ impl Plan {
             template.as_ref().map_or(Ok(Vec::new()), |template| commands.expand_for_each_server(template))
         };
         let (start_each, stop_each) = (per_server(&commands.start_each)?, per_server(&commands.stop_each)?);
-        // The settings come last, so that nothing in their values is taken for a placeholder.
+        // The settings are inserted last, so that nothing in their values is taken for a placeholder.
         let expand = |command: &String| {
             let with_config =
                 split_at_placeholder(&self.expand_placeholders(command), CONFIG_PLACEHOLDER).join(&config);
@@ -163,7 +165,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Replaces `{dir}` in a user's command.
+    /// Replaces `{dir}` in a user's command. The path is not quoted for the shell.
     pub fn expand_placeholders(&self, command: &str) -> String {
         command.replace("{dir}", &self.dir.display().to_string())
     }

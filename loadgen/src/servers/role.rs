@@ -27,7 +27,7 @@ pub enum Role {
     /// Follows a leader (as voter or observer).
     Follower,
     Standalone,
-    /// Responds, but serves no clients.
+    /// Reports that it serves no clients, or closes the connection without a response.
     NotServing,
     /// The server does not allow `srvr`.
     Forbidden,
@@ -90,7 +90,8 @@ pub fn query_role(server: SocketAddr, security: &Security) -> Role {
     }
 }
 
-/// Waits until one server leads and all others follow. Returns the index of the leader.
+/// Waits until all servers serve and exactly one leads. Returns the index of the leader. `timeout` and `stop` are
+/// checked only after each round of queries. A TLS rejection is not retried.
 pub fn await_leader(servers: &[Server], timeout: Duration, stop: &Stop) -> Result<usize> {
     let started_at = Instant::now();
     loop {

@@ -64,7 +64,7 @@ pub fn jvm_without_passwords<S: Serializer>(flags: &[String], serializer: S) -> 
     serializer.collect_seq(flags.iter().map(|flag| redact(flag)))
 }
 
-/// Rejects keys that a server would read as a comment, or split in two.
+/// Allows only letters, digits and `._-`, so that a server cannot read the key as a comment or split it in two.
 pub fn check_key(key: &str) -> Result<()> {
     let is_allowed = |c: char| c.is_alphanumeric() || "._-".contains(c);
     ensure!(!key.is_empty() && key.chars().all(is_allowed), "{key:?} is not the name of a setting");

@@ -25,7 +25,8 @@ pub struct RevocationList {
 pub enum BadRevocationList {
     #[error("not a valid certificate revocation list (CRL)")]
     Syntax,
-    /// The list has only the changes since another one, or only some reasons, or covers several CAs.
+    /// The list has only the changes since another one, or only some reasons, or covers several CAs or only attribute
+    /// certificates, or has an unsupported critical extension.
     #[error("delta, partial and indirect CRLs are not supported")]
     Unsupported,
 }

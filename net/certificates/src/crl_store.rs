@@ -83,7 +83,8 @@ impl CrlStore {
     }
 
     /// Verifies a downloaded list, and stores it unless a newer one is known. An expired list is stored, because its
-    /// revocations still hold, but is reported as an error too. Returns its `nextUpdate`.
+    /// revocations still hold, but is reported as an error too. Returns the `nextUpdate` of the given list, even if
+    /// that was not stored.
     pub(super) fn add_downloaded(
         &self,
         der: &[u8],
@@ -127,7 +128,8 @@ impl CrlStore {
         !self.state().issuers_named(name).is_empty()
     }
 
-    /// Verifies the configured lists of the known CAs, and returns a warning for each list that does not count.
+    /// Verifies the configured lists of the known CAs, and returns a warning for each list that fails or is dated in
+    /// the future. A list of an unknown CA is not verified.
     pub(super) fn verify_configured(&self, now: u64, algorithms: &WebPkiSupportedAlgorithms) -> Vec<String> {
         let lists = self.state().configured.clone();
         let problem = |list: &ConfiguredCrl| {
@@ -175,7 +177,7 @@ impl CrlStore {
         newest.into_values().cloned().collect()
     }
 
-    /// Returns the configured lists that this CA has signed.
+    /// Returns the configured lists that this CA has signed; none if it may not sign CRLs.
     fn configured_signed_by(&self, issuer: &Issuer, algorithms: &WebPkiSupportedAlgorithms) -> Vec<Arc<Crl>> {
         let named: Vec<_> =
             self.state().configured.iter().filter(|list| list.crl.issuer == issuer.name).cloned().collect();
@@ -183,8 +185,8 @@ impl CrlStore {
         signed.map(|list| Arc::clone(&list.crl)).collect()
     }
 
-    /// Returns, of each scope that covers the certificate, the newest lists that its issuer has signed. Marks that
-    /// issuer's downloaded lists as recently used.
+    /// Returns, of each scope that covers the certificate, the newest lists that its issuer has signed. They may have
+    /// expired, but are not postdated. Marks that issuer's downloaded lists as recently used.
     pub(super) fn covering(
         &self,
         certificate: &X509<'_>,

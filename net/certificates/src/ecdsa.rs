@@ -74,8 +74,8 @@ static WITH_SHA256: Algorithms = &[&P521_SHA256];
 static WITH_SHA384: Algorithms = &[&P521_SHA384];
 static WITH_SHA512: Algorithms = &[&P521_SHA512, &P384_SHA512, &P256_SHA512];
 
-/// Returns the algorithms that a signature scheme of TLS may stand for. Version 1.3 takes the first one; in version 1.2
-/// a scheme names only the hash.
+/// Returns the algorithms to append to `ring`'s for a signature scheme of TLS. Version 1.3 takes the first of the
+/// combined list; in version 1.2 a scheme names only the hash.
 pub(super) fn extra_algorithms_for(scheme: SignatureScheme) -> Algorithms {
     match scheme {
         SignatureScheme::ECDSA_NISTP256_SHA256 => WITH_SHA256,

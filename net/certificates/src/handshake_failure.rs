@@ -17,7 +17,8 @@ pub enum HandshakeFailure {
 }
 
 impl HandshakeFailure {
-    /// Returns `None` if TLS is not among the causes of the error.
+    /// Returns `None` unless the error was caused by a rejected certificate, a TLS alert or an invalid TLS message. Any
+    /// alert without a variant of its own counts as `UntrustedClient`.
     pub fn of(error: &io::Error) -> Option<HandshakeFailure> {
         let mut cause: &(dyn std::error::Error + 'static) = error.get_ref()?;
         while !cause.is::<Error>() {

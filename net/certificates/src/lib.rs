@@ -1,5 +1,5 @@
-//! Checks the certificates of TLS peers: paths, names, constraints, signatures and revocation. It runs only in
-//! handshakes, so a quick build does not optimise it.
+//! Checks the certificates of TLS peers: paths, names, constraints, signatures and revocation. It is not on the request
+//! path, so a quick build does not optimise it.
 //!
 //! This crate is internal: its API may change in any release.
 

@@ -1,8 +1,8 @@
 //! Matches the names in certificates with hosts, and lists the implicit matches to which name constraints must apply.
 //!
-//! Between servers there are two checks. The handshake checks that a trusted CA has issued the certificate. The
-//! names are checked when the peer has sent its server ID: the certificate must be for one of that server's
-//! hosts. So both sides are checked alike, and a server may have several hosts.
+//! Between servers there are two checks. The handshake checks that a trusted CA has issued the certificate. The names
+//! are checked afterwards, once the peer's server ID is known: the certificate must be for one of that server's hosts.
+//! So both sides are checked alike, and a server may have several hosts.
 
 use super::der;
 use super::x509::X509;
@@ -47,7 +47,7 @@ pub fn verify_server_names(certificate: &CertificateDer<'_>, names: &[ServerName
 struct PresentedNames {
     hosts: Vec<String>,
     addresses: Vec<IpAddr>,
-    /// The common name, which counts where there are no alternative ones.
+    /// Matches a host name only if `hosts` is empty, and an address only if `addresses` is empty too.
     common_name: Option<String>,
 }
 
@@ -105,8 +105,8 @@ fn parse_address(bytes: &[u8]) -> Option<IpAddr> {
     }
 }
 
-/// Returns true if a name in a certificate matches this host. The name may have one asterisk, which stands for a part
-/// without dots.
+/// Returns true if a name in a certificate matches this host. The name may have one asterisk, which stands for a
+/// non-empty part without dots.
 fn matches_host(name: &str, host: &str) -> bool {
     let normalize = |name: &str| name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase();
     let (name, host) = (normalize(name), normalize(host));

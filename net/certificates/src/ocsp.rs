@@ -23,7 +23,7 @@ use x509_parser::extensions::KeyUsage;
 const SHA1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.14.3.2.26");
 /// Lifetime of a response without `nextUpdate`, in seconds from its `thisUpdate`.
 const DEFAULT_VALIDITY_SECS: u64 = 3600;
-/// Limit on the certificates that come with a response.
+/// Limit on the certificates that come with a response. If there are more, all are ignored.
 const MAX_CERTIFICATES: usize = 16;
 
 /// A request for the status of one certificate, to be sent to its CA's responder.
@@ -56,8 +56,8 @@ impl OcspStatus {
 }
 
 impl OcspRequest {
-    /// Creates the request for a certificate; `None` if it names no responder, or its serial number or the issuer's key
-    /// is malformed. Its status must then come from a CRL.
+    /// Creates the request for a certificate; `None` if it names no `http://` responder, or its serial number or the
+    /// issuer's key is malformed. Its status must then come from a CRL.
     pub(super) fn for_certificate(x509: &X509<'_>, issuer_key: &[u8]) -> Option<OcspRequest> {
         let url = x509.ocsp_url()?;
         let hash = |bytes: &[u8]| OctetString::new(Sha1::digest(bytes).to_vec()).ok();

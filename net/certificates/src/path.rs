@@ -23,7 +23,7 @@ use webpki::{
 };
 use x509_parser::extensions::KeyUsage;
 
-/// Certificates of a peer beyond this number are ignored.
+/// Intermediate certificates of a peer beyond this number are ignored.
 const MAX_INTERMEDIATES: usize = 32;
 /// Limit on the certificates that one search visits. The builder's own, 200,000, would stall an event loop.
 const MAX_VISITS: u32 = 200;

@@ -43,7 +43,8 @@ impl From<Rejection> for CertificateError {
     }
 }
 
-/// Returns advice for a certificate that is rejected for its own properties, and not for its issuer.
+/// Returns advice for a rejected certificate or chain; `None` for errors such as an unknown issuer, a bad signature or
+/// a malformed certificate.
 pub fn rejection_advice(error: &CertificateError) -> Option<&'static str> {
     use rustls::CertificateError as Bad;
     match error {

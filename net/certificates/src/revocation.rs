@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Maximum number of CRL URLs that wait to be downloaded.
+/// Maximum number of CRL URLs that wait to be downloaded. Further ones are dropped until they are requested again.
 const MAX_MISSING_CRL_URLS: usize = 64;
 
 /// The known CRLs and OCSP responses. Times of type `u64` are in seconds since 1970.
@@ -61,7 +61,7 @@ impl Revocations {
         self.ocsp_cache.due_requests(now, margin_secs)
     }
 
-    /// Verifies a responder's response, and stores the status in it.
+    /// Verifies a responder's response, and stores its status if the certificate is still tracked.
     ///
     /// # Errors
     /// The reason why the response cannot be used.
@@ -91,21 +91,24 @@ impl Revocations {
     }
 
     /// Verifies a list in DER that was downloaded from one of the URLs of [`Revocations::take_missing_crl_urls`], and
-    /// stores it. Returns its `nextUpdate`.
+    /// stores it unless a newer one is known. Returns its `nextUpdate`.
     ///
     /// # Errors
-    /// The reason why the list is not a current one of a known CA.
+    /// The reason why the list cannot be used. An expired list is an error, but is stored too: its revocations still
+    /// hold.
     pub fn add_downloaded(&self, der: &[u8], now: u64, provider: &CryptoProvider) -> Result<Option<u64>, String> {
         self.lists.add_downloaded(der, now, &provider.signature_verification_algorithms)
     }
 
     /// Verifies the lists of the configured file against the CAs of the trust store and of the server's own chain, so
-    /// that no handshake has to. Returns a warning for each list that does not count.
+    /// that no handshake has to. Returns a warning for each list that fails or is dated in the future. A list of any
+    /// other CA is verified when a peer first presents that CA.
     pub fn verify_configured(&self, now: u64, provider: &CryptoProvider) -> Vec<String> {
         self.lists.verify_configured(now, &provider.signature_verification_algorithms)
     }
 
-    /// Returns the validity of each list that is in use and has a `nextUpdate`.
+    /// Returns the validity of each list that is in use and has a `nextUpdate`. Marks the downloaded lists on `path` as
+    /// recently used.
     pub fn validities(&self, path: &OwnPath, now: u64, provider: &CryptoProvider) -> Vec<CrlValidity> {
         let mut issuer = path.anchor.clone();
         let mut on_path = Vec::new();
@@ -143,12 +146,13 @@ impl Revocations {
         self.lists.inherit_downloads(&previous.lists);
     }
 
-    /// Returns true if there are no lists.
+    /// Returns true if there are no CRLs, whether or not there are OCSP responses.
     pub fn is_empty(&self) -> bool {
         self.lists.len() == 0
     }
 
-    /// Removes and returns the URLs of lists that are missing or have expired.
+    /// Removes and returns the requested URLs: those of lists that a handshake found missing or expired, and those from
+    /// `request_crl_for`.
     pub fn take_missing_crl_urls(&self) -> BTreeSet<String> {
         std::mem::take(&mut *self.missing_crl_urls.lock().unwrap_or_else(PoisonError::into_inner))
     }

@@ -49,7 +49,8 @@ impl Trust {
         Trust::with_revocations(certificates, provider, None)
     }
 
-    /// As [`Trust::new`], and certificates that these CAs have issued must not be revoked.
+    /// As [`Trust::new`], and certificates that these CAs have issued must be known not to be revoked, if `revocations`
+    /// is set. A certificate that is itself in the store is not checked for revocation.
     ///
     /// # Errors
     /// As [`Trust::new`].
@@ -90,7 +91,8 @@ impl Trust {
         &self.certificates
     }
 
-    /// Checks that a certificate is trusted in this role.
+    /// Checks that a certificate is trusted in this role. For one that is itself in the store, role and revocation are
+    /// not checked.
     pub(super) fn verify(
         &self,
         certificate: &CertificateDer<'_>,

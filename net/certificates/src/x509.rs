@@ -84,7 +84,7 @@ impl<'a> X509<'a> {
         self.fields.extensions().iter().find(|extension| extension.oid == *id)
     }
 
-    /// Returns the HTTP URL of the CA's OCSP responder, if the certificate names one.
+    /// Returns the first `http://` URL of the CA's OCSP responder that is within `MAX_URL_BYTES`.
     pub(super) fn ocsp_url(&self) -> Option<String> {
         let access = self.extension(&oids::OID_PKIX_AUTHORITY_INFO_ACCESS)?.parsed_extension();
         let ParsedExtension::AuthorityInfoAccess(access) = access else { return None };
@@ -103,7 +103,7 @@ impl<'a> X509<'a> {
         }
     }
 
-    /// Returns the HTTP URLs of the CA's CRL.
+    /// Returns the first `MAX_URLS` `http://` URLs of the CA's CRL. Other schemes and overlong URLs are skipped.
     pub(super) fn crl_urls(&self) -> Vec<String> {
         let names = self.distribution_points().into_iter().flat_map(|point| match point {
             DistributionPointName::FullName(names) => &names[..],
@@ -140,7 +140,7 @@ impl<'a> X509<'a> {
         self.is_before_v3() || (self.fields.is_ca() && self.allows(KeyUsage::key_cert_sign))
     }
 
-    /// Returns true if its CA has delegated the signing of OCSP responses to it.
+    /// Returns true if it has the extended key usage `OCSPSigning`. The caller must verify its issuer.
     pub(super) fn signs_ocsp_responses(&self) -> bool {
         self.fields.extended_key_usage().is_ok_and(|usage| usage.is_some_and(|usage| usage.value.ocsp_signing))
     }

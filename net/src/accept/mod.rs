@@ -31,7 +31,7 @@ pub(crate) enum Accepted {
     Connection(SocketAddr, OwnedFd),
     /// No connection waits.
     WouldBlock,
-    /// One connection failed before it was accepted.
+    /// Any other error, usually of one connection that failed before it was accepted.
     Failed,
     /// The process or the machine is out of file descriptors or memory.
     Exhausted,

@@ -31,7 +31,7 @@ impl PeerAddress {
         hosts.filter_map(|host| ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).ok()).collect()
     }
 
-    /// Returns true if at least one `host:port` is in both.
+    /// Returns true if at least one `host:port` is in both. They are compared as text.
     pub(crate) fn overlaps(&self, other: &PeerAddress) -> bool {
         self.hosts.iter().any(|host| other.hosts.contains(host))
     }

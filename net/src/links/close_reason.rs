@@ -5,7 +5,7 @@ use crate::links::handshake_error::HandshakeError;
 use std::io;
 use thiserror::Error;
 
-/// Reason for the end of a link.
+/// Reason for the end of a link, or of a connection that had not become one yet.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum LinkDown {
     /// The peer closed it, or its process ended.

@@ -34,14 +34,17 @@ pub struct LinksConfig {
 /// Timeouts and size limits of links.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LinkLimits {
-    /// Time limit of an attempt to connect. Every fourth round of attempts may take four times as long, so that servers
+    /// Time limit of the TCP handshake. Every fourth round of attempts may take four times as long, so that servers
     /// with a longer round trip find each other, too.
     pub connect_timeout: Duration,
-    /// Time limit for the other side's hello on a new connection.
+    /// Time limit for the other side's hello on a new connection. It starts after the TLS handshake, if any. Until the
+    /// first byte, a listener that allows TLS uses the TLS handshake timeout instead.
     pub hello_timeout: Duration,
-    /// Backoff after the first failed attempt. It doubles with each further one.
+    /// Backoff after the first round in which all of a peer's addresses failed. It doubles with each further round.
+    /// Jitter takes off up to half.
     pub retry_min: Duration,
-    /// Maximum backoff.
+    /// Maximum backoff towards a peer with a lower ID. Towards a higher ID the backoff is 1.25 times this, or 12 times
+    /// after a rejection. Hinted addresses back off to at most 32 times this.
     pub retry_max: Duration,
     /// A link whose unsent output exceeds this many bytes is dropped: its peer does not read.
     pub max_queued: usize,

@@ -8,7 +8,7 @@ use regex::Regex;
 use rustls::pki_types::DnsName;
 use std::net::IpAddr;
 
-/// Maximum number of host names of one certificate that are resolved.
+/// Maximum number of host names of one certificate that are resolved. Further ones are ignored.
 const MAX_LOOKUPS: usize = 32;
 
 /// Settings that say which peers are servers.
@@ -43,7 +43,8 @@ pub(crate) struct AddressCheck {
 }
 
 impl Credentials {
-    /// Checks the names that the peer has presented so far against the pattern.
+    /// Checks the credentials presented so far against the pattern: one name of the certificate must match, and so must
+    /// the principal's host. A missing credential passes.
     pub(crate) fn check_pattern(&self, rules: &AdmissionRules) -> Result<(), String> {
         let Some(pattern) = &rules.server_names else { return Ok(()) };
         if let Some(certificate) = self.certificate.as_ref().filter(|certificate| !certificate.matches(pattern)) {

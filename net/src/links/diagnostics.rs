@@ -34,7 +34,8 @@ enum Source {
 }
 
 impl Diagnostics {
-    /// Records a failed handshake, unless the other side is a client or a port scanner.
+    /// Records a failed handshake, replacing the last one with that peer or source address. An inbound one is dropped
+    /// if it does not seem to come from a server, or if `MAX_INBOUND_SOURCES` other addresses have one.
     pub(crate) fn record(&mut self, origin: Origin, remote: SocketAddr, error: &HandshakeError, now: Instant) {
         match origin {
             Origin::Dialled(server) => {
@@ -47,7 +48,8 @@ impl Diagnostics {
         }
     }
 
-    /// Removes the failure with a peer that has a link now, or a new entry in the member list.
+    /// Removes the outbound failure with a peer that has a link now, or a new entry in the member list. Inbound
+    /// failures stay until they expire.
     pub(crate) fn clear(&mut self, peer: ServerId) {
         self.failures.remove(&Source::Dialled(peer));
     }

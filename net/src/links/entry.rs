@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 /// A member's addresses and dialling state. It adapts the clock-free [`Dialler`] to real time.
 pub(crate) struct Entry {
     address: PeerAddress,
-    /// Its hosts, of which its certificate must name one.
+    /// Its hosts, in the form that certificates have. `certificate_names` adds their IP addresses.
     names: Vec<ServerName<'static>>,
     dialler: RefCell<Dialler<SocketAddr>>,
     /// Time zero of the dialler, which has no clock.

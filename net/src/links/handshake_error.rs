@@ -120,7 +120,7 @@ pub(crate) enum HandshakeError {
 }
 
 impl HandshakeError {
-    /// Returns the code with which the other side is rejected, or [`NO_REJECTION`] if none is sent.
+    /// Returns the code for a hello that rejects the other side, or [`NO_REJECTION`] if the error has none.
     pub(crate) fn code(&self) -> u8 {
         match self {
             HandshakeError::ForeignProtocol(_)
@@ -159,7 +159,8 @@ impl HandshakeError {
 
     /// Returns true if the other side is probably a server, and not a client or scanner that uses the wrong port.
     pub(crate) fn is_from_server(&self) -> bool {
-        // A rejection code implies a valid hello. TLS errors precede the hello, so they may come from a server too.
+        // On an inbound connection, a rejection code implies a valid hello. TLS errors precede the hello, so they may
+        // come from a server too.
         let is_zookeeper = matches!(self, HandshakeError::ForeignProtocol(ForeignProtocol::ZooKeeper));
         let is_sasl_error =
             matches!(self, HandshakeError::SaslUnsupported | HandshakeError::Sasl(_) | HandshakeError::SaslRejected);

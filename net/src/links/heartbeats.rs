@@ -21,8 +21,8 @@ pub struct Heartbeats {
 }
 
 impl Heartbeats {
-    /// Sends a message without a tail over every link that is up, after the output that is queued. Never blocks: a link
-    /// that the executor is using at this moment is skipped, and what a socket does not take stays queued.
+    /// Sends a message without a tail over every link that is up, after the output that is queued. It waits for no
+    /// link: one that the executor is using at this moment is skipped, and what a socket does not take stays queued.
     pub fn send(&self, head: &[u8]) {
         let streams: Vec<Arc<Stream>> = self.streams().values().cloned().collect();
         for stream in streams {
@@ -33,7 +33,8 @@ impl Heartbeats {
         }
     }
 
-    /// Returns true if a link has received something that no iteration has taken yet.
+    /// Returns true if a link may have input that no iteration has taken yet: its socket is readable or has failed, or
+    /// the links' task has woken up since the last `Links::flush`.
     pub fn has_unread_input(&self) -> bool {
         // rustix's `PollFd` borrows its socket, so executors would have to hold the shared lock during the call.
         let poll_for =

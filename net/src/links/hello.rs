@@ -62,7 +62,7 @@ impl Ensemble {
         Ensemble { crc: checksum::append(self.crc, &incarnation.to_le_bytes()), ..self }
     }
 
-    /// Returns the name for a log line, escaped: it may come from an unknown peer.
+    /// Returns at most 32 bytes of the name for a log line, escaped: it may come from an unknown peer.
     pub(crate) fn escaped_name(&self) -> String {
         let len = self.prefix.iter().position(|byte| *byte == 0).unwrap_or(NAME_BYTES);
         self.prefix[..len].escape_ascii().to_string()

@@ -2,7 +2,8 @@
 //!
 //! A complete message is handed out from the shared receive buffer; its tail is copied once, into a separate buffer
 //! that is aligned for frames. Of an incomplete message, envelope and head are kept, and the tail's memory grows as its
-//! bytes arrive: a length alone allocates nothing. Most of a long tail is received straight into that memory.
+//! bytes arrive: a length alone allocates at most 2 MiB. Without TLS, most of a long tail is received straight into
+//! that memory.
 
 use crate::links::envelope::{ENVELOPE_BYTES, Envelope, LinkFault, tail_checksum};
 use ringkeeper_protocol::checksum;

@@ -43,7 +43,7 @@ pub(crate) struct Link {
     pub(crate) token: u64,
     pub(crate) remote: SocketAddr,
     pub(crate) origin: Origin,
-    /// The peer; that of an accepted connection is known once it is a link.
+    /// The peer; that of an accepted connection is known once it is a link. An abandoned attempt has none.
     pub(crate) peer: Cell<Option<ServerId>>,
     /// Incarnation of the expected process, if this server has connected to a hinted address.
     pub(crate) hinted_incarnation: Cell<Option<u64>>,
@@ -162,7 +162,7 @@ impl Link {
         self.stage.set(self.stage.get().max(stage));
     }
 
-    /// Returns true if the connection is known to be without TLS.
+    /// Returns true if the transport is plain. That of a dialled connection is plain until its TLS handshake begins.
     pub(crate) fn is_plain(&self) -> bool {
         self.plain.get()
     }
@@ -181,8 +181,8 @@ impl Link {
         SockRef::from(&self.as_fd()).take_error()?.map_or(Ok(()), Err)
     }
 
-    /// Sends queued bytes until at least `limit` are sent or the socket is full. Returns true if there are more
-    /// although the socket is not full.
+    /// Sends queued bytes until at least `limit` are sent, the queue is empty, or the socket is full, which sets
+    /// `blocked`. Returns true if there are more although the socket is not full.
     pub(crate) fn send_queued(&self, limit: usize) -> io::Result<bool> {
         let sent = self.stream.lock().send_queued(self.as_fd(), limit)?;
         if sent == Sent::SocketFull {

@@ -1,5 +1,6 @@
 //! Links: the connections between the servers of an ensemble, one for each pair. They carry messages without
-//! interpreting them. A message has a short *head*, and a *tail* for bulk data, which is sent without a copy.
+//! interpreting them. A message has a short *head*, and a *tail* for bulk data, which is copied only if it is short or
+//! must be encrypted.
 //!
 //! A link that breaks is reported down, and a new one up. Messages in flight are lost; the owner of the links must know
 //! which ones to send again.

@@ -1,4 +1,4 @@
-//! Unsent output of a link, in chunks: they are sent without a copy, many with one system call.
+//! Unsent output of a link, in chunks: one system call sends many, and long tails are copied only for TLS.
 
 use crate::links::envelope::{ENVELOPE_BYTES, Envelope};
 use crate::links::tail::Tail;
@@ -50,7 +50,7 @@ pub(crate) struct Outbound {
 }
 
 impl Outbound {
-    /// Returns the number of unsent bytes.
+    /// Returns the number of queued bytes. Those that wait in a TLS session, already encrypted, do not count.
     pub(crate) fn len(&self) -> usize {
         self.len
     }

@@ -144,7 +144,7 @@ impl Peer {
     }
 
     /// Records that the peer has rejected a connection because it dials first. Returns true for the first time since
-    /// its last link.
+    /// its last link or change of entry.
     pub(crate) fn record_redundant_dial(&self) -> bool {
         !self.is_expected_to_dial.replace(true)
     }

@@ -25,7 +25,7 @@ pub(crate) struct PeerCertificate {
 
 impl PeerCertificate {
     /// Parses a certificate. The handshake has run the same parser on it, so a failure is not expected. It would yield
-    /// a certificate without names or usage, which passes no check.
+    /// a certificate without names or usage, which passes no check of names.
     pub(crate) fn parse(der: Vec<u8>) -> PeerCertificate {
         let mut subject = String::new();
         let mut hosts = Vec::new();
@@ -66,7 +66,7 @@ impl PeerCertificate {
         self.hosts.iter().filter(is_host).chain(self.uris.iter().filter(is_uri)).any(|name| pattern.is_match(name))
     }
 
-    /// Checks that the certificate is for one of these hosts. The error lists its names.
+    /// Checks that the certificate is for one of these hosts. The error lists its names, truncated for the log.
     pub(crate) fn verify_hosts(&self, hosts: &[String]) -> Result<(), String> {
         verify_hosts(&self.der, hosts).map_err(|names| names.chars().take(MAX_LOGGED_CHARS).collect())
     }

@@ -19,8 +19,8 @@ pub(crate) struct PeerTable {
     local_id: ServerId,
     /// Servers outside the member list may connect.
     allows_non_members: bool,
-    /// Members that this server does not dial, but waits for. Its address has changed, so it may run on a clone of a
-    /// data directory, and must not disturb the original ensemble.
+    /// Members that this server does not dial, but waits for. This server's address has changed, so it may run on a
+    /// clone of a data directory, and must not disturb the original ensemble.
     awaited: Cell<ServerSet>,
     jitter_seed: u64,
 }

@@ -18,9 +18,9 @@ pub(crate) struct Resolved {
     pub(crate) peer: ServerId,
     /// The address that was resolved, as in the list.
     pub(crate) query: PeerAddress,
-    /// Resolved addresses; empty if no name could be resolved.
+    /// Resolved addresses; they include the literal ones, unless the thread could not be started.
     pub(crate) addresses: Vec<SocketAddr>,
-    /// Error of a name that could not be resolved.
+    /// Error of the last name that could not be resolved, or of starting the thread.
     pub(crate) failure: Option<String>,
 }
 

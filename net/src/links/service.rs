@@ -30,22 +30,25 @@ pub trait LinkService {
     fn down(&self, peer: ServerId, reason: &LinkDown);
 
     /// Ends a pass over the sockets in which any of the calls above was made. The owner should process them now.
+    /// `Links::receive_now` does not make this call.
     fn received(&self);
 
     /// Returns true while no more messages should be read: those that were handed over still wait for another thread.
+    /// The whole task pauses meanwhile, including handshakes and timers. `Links::receive_now` ignores this.
     fn is_congested(&self) -> bool {
         false
     }
 }
 
-/// Statistics of the link to one peer, now and since start.
+/// Statistics of the link to one peer, now and since start. Those of a non-member are forgotten with its link.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LinkStats {
     /// The link that is up, if one is.
     pub up: Option<UpLink>,
     /// Number of times that a link came up.
     pub connects: u64,
-    /// Reason for the last failed attempt to connect, or for the end of the last link.
+    /// Reason for the last failed lookup or attempt at a listed address, or for the end of the last link. A new link
+    /// does not clear it.
     pub last_error: Option<String>,
 }
 

@@ -6,7 +6,7 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Maximum number of bytes that one link sends before the other links are served.
+/// Bytes after which one link stops sending, so that the others are served. Its last write may go beyond them.
 pub(crate) const FLUSH_BYTES: usize = 4 << 20;
 
 /// A socket with its unsent output. The lock is contended only while another thread sends heartbeats.

@@ -11,8 +11,8 @@ pub enum Tail {
     /// The message has only a head.
     #[default]
     None,
-    /// The frames of a batch, which may be on their way to other peers and to the log at the same time. The link does
-    /// not protect them with a checksum: the receiver must verify those of the frames.
+    /// The frames of a batch, which may be on their way to other peers and to the log at the same time. From protocol
+    /// version 5, the link does not protect them with a checksum: the receiver must verify those of the frames.
     Batch(Arc<FrameBatch>),
     /// Shared bytes.
     Shared(Arc<[u8]>),

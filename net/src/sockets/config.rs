@@ -19,16 +19,17 @@ pub struct SocketsConfig {
     pub max_unsent: usize,
 }
 
-/// Limits on the input of an executor's connections, in bytes. They follow the memory that the server has left.
+/// Soft limits on the input of an executor's connections, in bytes. They follow the memory that the server has left.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemoryLimits {
-    /// Input that the service has not taken, mostly incomplete frames; beyond it all but small frames wait in the
-    /// kernel. A frame that is longer by itself closes its connection.
+    /// Input that the service has not taken, mostly incomplete frames; `input.rs` divides it into shares. When a share
+    /// is used up, reads shrink or frames wait in the kernel. A frame that is longer than both this limit and one read
+    /// closes its connection.
     pub input: usize,
     /// Input between two ticks; beyond it only small frames are read. It bounds what clients can add to the server's
     /// memory before that is measured again.
     pub input_per_tick: usize,
-    /// If false, frames that are longer than one read wait in the kernel, unless they have their memory already.
+    /// If false, frames that must reserve more than 32 KiB wait in the kernel, unless they have their memory already.
     pub accepts_long_frames: bool,
 }
 

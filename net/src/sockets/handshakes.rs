@@ -30,7 +30,9 @@ impl Handshakes {
         self.deadlines.borrow_mut().push_back((deadline, Rc::downgrade(conn)));
     }
 
-    /// Removes and returns the connections whose handshake deadline has passed, completed handshakes among them.
+    /// Removes and returns the connections whose handshake deadline has passed, completed handshakes among them. It
+    /// stops at the first deadline that has not, so new handshakes can expire late after a reload has shortened the
+    /// timeout.
     pub(crate) fn take_expired(&self, now: Instant) -> Vec<Rc<Connection>> {
         let mut deadlines = self.deadlines.borrow_mut();
         let due = deadlines.iter().take_while(|(deadline, _)| *deadline <= now).count();

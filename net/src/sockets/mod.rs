@@ -136,7 +136,8 @@ impl Sockets {
     }
 
     /// Sends `bytes`, which is empty afterwards, and closes the connection after them if `close` is set. Returns the
-    /// number of bytes that now wait for the peer to read. Drops the output if the connection no longer exists.
+    /// number of bytes that the kernel has not taken yet. Drops the output if the connection is closing or gone. A send
+    /// error ends the connection, which the service learns from `Service::on_closed`.
     pub fn send(&self, id: ConnId, bytes: &mut Vec<u8>, close: bool) -> usize {
         let conn = self.table.borrow().by_id(id);
         let unsent = conn.map_or(0, |conn| {
@@ -157,7 +158,8 @@ impl Sockets {
         unsent
     }
 
-    /// Returns the memory that the unsent output of all connections occupies, here and in the kernel.
+    /// Returns the memory that the unsent output of all connections occupies, in bytes. The kernel's part is a fixed
+    /// estimate for each connection that has output queued here.
     pub fn output_memory(&self) -> usize {
         self.output.bytes()
     }
@@ -187,7 +189,7 @@ impl Sockets {
         self.stats.get()
     }
 
-    /// Returns true if no live connection has unsent output.
+    /// Returns true if the kernel has taken all output of the live connections. Their peers may not have received it.
     pub fn is_drained(&self) -> bool {
         self.table.borrow().iter().all(|conn| conn.unsent_bytes() == 0 || conn.phase() == Phase::Dead)
     }

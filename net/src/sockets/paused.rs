@@ -8,7 +8,8 @@ use std::rc::Rc;
 pub(crate) struct PausedConnections {
     /// Checked round-robin. A connection that was resumed stays here until its next check.
     pub(crate) all: VecDeque<Rc<Connection>>,
-    /// Connections that had output since the last check, which is the usual reason for accepting input again.
+    /// Connections that were paused or had output since the last check. Output is the usual reason for accepting input
+    /// again.
     pub(crate) changed: Vec<Rc<Connection>>,
     /// Makes the next check cover every paused connection. Each tick sets it.
     pub(crate) check_all: bool,

@@ -30,7 +30,7 @@ pub trait Service {
     /// frames that it is offered, even those of a connection that it is closing.
     fn receive(&self, conn: ConnId, frames: &mut Frames<'_>);
 
-    /// Returns true if the connection may be read (back-pressure). Called before every read. See
+    /// Returns true if the connection may be read (back-pressure). Called before every read that can yield frames. See
     /// [`crate::Sockets::resume`] for connections that were held back.
     fn accepts_input(&self, conn: ConnId) -> bool;
 
@@ -42,10 +42,10 @@ pub trait Service {
     /// read. Its session must not expire.
     fn on_activity(&self, _conn: ConnId) {}
 
-    /// `bytes` of the connection's output still wait for the peer to read; 0 when it has caught up.
+    /// `bytes` of the connection's output are still queued; 0 once the kernel has taken all of it.
     fn on_output_backlog(&self, conn: ConnId, bytes: usize);
 
-    /// The connection is closed: by the peer, by an error, by a violation of the framing, or because the service
-    /// wanted it.
+    /// The connection is closed: by the peer, by an error, by a violation of the framing, for a stall or lack of
+    /// memory, or because the service wanted it.
     fn on_closed(&self, conn: ConnId);
 }

@@ -9,17 +9,17 @@ pub struct SocketStats {
     pub refused: u64,
     /// Connections closed because their peer did not read, or stalled within a frame while others waited for memory.
     pub too_slow: u64,
-    /// Connections closed because of an impossible length or a foreign protocol.
+    /// Connections closed because of a framing `Fault`, or of a valid frame that exceeds the input memory limit.
     pub bad_frames: u64,
     /// Connections that the peer closed, or that failed, while they were in use.
     pub left: u64,
     /// Times that a connection was not read because the service did not accept input, or for lack of memory.
     pub held_back: u64,
-    /// Connections without TLS from this machine, if the server has TLS.
+    /// Connections without TLS from a loopback address, if the server has TLS.
     pub plain_local: u64,
-    /// Connections without TLS from other machines, if the server has TLS.
+    /// Connections without TLS from any other address, if the server has TLS.
     pub plain_remote: u64,
-    /// Failed TLS handshakes.
+    /// TLS handshakes that failed, timed out or were abandoned, plus TLS errors on established connections.
     pub handshakes_failed: u64,
     /// Connections closed because there were too many handshakes in progress.
     pub handshakes_exceeded: u64,

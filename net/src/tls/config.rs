@@ -12,7 +12,8 @@ pub struct TlsConfig {
     pub connect: Option<Arc<rustls::ClientConfig>>,
     /// A handshake that takes longer is ended.
     pub handshake_timeout: Duration,
-    /// Maximum number of handshakes in progress; further connections are closed. 0 means no limit.
+    /// Maximum number of handshakes in progress; further accepted connections are closed. 0 means no limit. Links with
+    /// admission rules ignore this and the next two fields.
     pub max_handshakes: u32,
     /// The certificate of an accepted connection, if it has one, must name the other side: a client by the address that
     /// it connects from, a server by the host at which it is known.

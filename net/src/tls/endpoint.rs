@@ -36,7 +36,8 @@ impl TlsEndpoint {
         *self.0.config.lock().unwrap_or_else(PoisonError::into_inner) = config;
     }
 
-    /// Returns the number of handshakes in progress, over all executors.
+    /// Returns the number of handshakes in progress, over all executors. Those of links with admission rules are not
+    /// counted.
     pub fn handshakes_in_progress(&self) -> u32 {
         self.0.in_progress.get()
     }

@@ -146,7 +146,8 @@ impl Session {
         })
     }
 
-    /// Checks that the other side's certificate is for one of these names, if host name verification is on.
+    /// Checks that the other side's certificate is for one of these names, if host name verification is on. A peer
+    /// without a certificate passes.
     ///
     /// # Errors
     /// The names in the certificate, as text for the operator.

@@ -128,7 +128,8 @@ fn probe_direct_io(path: &Path) -> io::Result<bool> {
     }
 }
 
-/// Returns the space of the file system that holds `path`. Some, such as ramfs, report none.
+/// Returns the space of the file system that holds `path`. `None` if the query fails, or if it reports no size, as
+/// ramfs does.
 pub fn space_of(path: &Path) -> Option<Space> {
     let found = statvfs(path).ok().filter(|found| found.f_blocks > 0)?;
     let [free, total] = [found.f_bavail, found.f_blocks].map(|blocks| blocks.saturating_mul(found.f_frsize));
@@ -185,7 +186,8 @@ impl Disk for FsDisk {
     }
 }
 
-/// Lists the regular files of a directory, sorted by name. Files that are deleted meanwhile are skipped.
+/// Lists the regular files of a directory, sorted by name. Symbolic links, and files that are deleted meanwhile, are
+/// skipped.
 pub(super) fn list(dir: &Path) -> io::Result<Vec<Entry>> {
     let mut entries = Vec::new();
     for entry in std::fs::read_dir(dir)? {

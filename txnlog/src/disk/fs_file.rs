@@ -22,8 +22,8 @@ const READ_RETRY_DELAYS: [Duration; 4] =
 pub(super) struct FsFile {
     file: File,
     direct: bool,
-    /// Turned on by the first failed write or sync: from then on everything fails, so that no later success can hide
-    /// it.
+    /// Turned on by the first failed write or sync: every later write or sync through this handle reports an error, so
+    /// that no later success can hide it.
     has_failed: AtomicBool,
     /// Number of times that failed reads of this file may still be retried.
     retries_left: AtomicUsize,

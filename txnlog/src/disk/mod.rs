@@ -72,7 +72,7 @@ pub trait Disk: Send + Sync {
 /// An open file. Offsets and lengths of writes are multiples of 4 KiB; so are those of reads, except that a read may
 /// end at the end of the file. Buffers should be 4 KiB-aligned (others are copied on the way).
 pub trait DiskFile: Send + Sync {
-    /// Fills `buf` from `offset` on and returns the number of bytes read.
+    /// Fills `buf` from `offset` on and returns the number of bytes read, which is smaller only at the end of the file.
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize>;
     fn write_at(&self, offset: u64, buf: &[u8]) -> io::Result<()>;
     /// Makes everything written so far durable. After an error the contents are unknown, and a retry cannot help.

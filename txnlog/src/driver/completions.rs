@@ -22,7 +22,7 @@ pub enum Completion {
     Snapshot(SnapshotEnd),
     /// The result of a job for the log's owner is [ready](crate::log::Pending::take).
     Ready,
-    /// The record of the log's segments was replaced.
+    /// The attempt to replace the record of the log's segments has ended, successfully or not.
     Recorded,
     /// The directories were listed.
     Listing(Result<Listing, String>),

@@ -32,12 +32,13 @@ pub(crate) fn probe_uring(disk: &FsDisk) -> bool {
 
 /// A driver. It pushes exactly one result for each request to its [`Completions`].
 pub trait LogDevice {
-    /// Takes a request. Never blocks.
+    /// Takes a request, without waiting for its completion.
     fn submit(&mut self, op: LogOp);
 
     /// Continues the requests that have waited for one of the driver's threads.
     fn poll(&mut self) {}
 
-    /// Prepares segments without a rate limit until the next request: the log waits for one, or soon will.
+    /// Prepares segments without a rate limit until the next `Prepare` or `Delete`: the log waits for one, or soon
+    /// will.
     fn hurry(&mut self) {}
 }

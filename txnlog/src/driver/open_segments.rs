@@ -1,5 +1,5 @@
 //! The segment files of the io_uring driver. Threads open, check and close them, because each of these calls can wait
-//! for a stalled file system.
+//! for a stalled file system. Only the driver's start and drop do so on the executor.
 
 use crate::bug::InjectedBug;
 use crate::disk::FsDisk;

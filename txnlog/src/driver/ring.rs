@@ -201,7 +201,7 @@ fn new_ring() -> io::Result<(IoUring, AsyncFd)> {
     Ok((uring, completion_signal))
 }
 
-/// Submits new operations.
+/// Submits new operations. Retries transient errors without limit, and panics on any other.
 fn enter(uring: &IoUring) {
     loop {
         match uring.submit() {

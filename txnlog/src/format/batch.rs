@@ -69,7 +69,7 @@ pub struct BatchHeader {
 pub enum NoBatch {
     /// Only zeros.
     Blank,
-    /// Something else: an earlier use of the file, the inside of a batch, or a torn header.
+    /// Something else: an earlier use of the file, the inside of a batch, or a torn or corrupt header.
     Foreign,
 }
 

@@ -32,7 +32,8 @@ pub fn segment_sequence(name: &str) -> Option<u64> {
     parse_numbered_name(name, "segment.")
 }
 
-/// First block of a segment file. On the disk before the file gets its final name, and not written again under it.
+/// First block of a segment file. On the disk before the file gets its final name, and rewritten under it only if
+/// recovery finds it corrupt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SegmentHeader {
     /// Number of this use of the file: random enough that no client can guess it. Seeds all checksums of batches.
@@ -55,7 +56,8 @@ impl SegmentHeader {
     /// Reads the first block of the file called `name`, whose length is `file_len`.
     ///
     /// # Errors
-    /// A segment gets its name only after its header is on the disk, so any fault here is corruption.
+    /// A segment gets its name only after its header is on the disk, so any fault here is corruption, except an unknown
+    /// format version.
     pub fn parse(block: &[u8], name: &str, file_len: u64) -> Result<SegmentHeader, OpenError> {
         let bad = |description: String| OpenError::Corrupt(Corruption::new(name, 0, description));
         if block.len() < BLOCK {

@@ -10,7 +10,7 @@ use std::time::Duration;
 /// Operators name this target in `logging.level`, so it does not follow the name of the module.
 const LOG_TARGET: &str = "ringkeeper_txnlog::log";
 
-/// Time without progress of the disk after which closing the log fails.
+/// Closing the log fails after this long without another batch reaching stable storage.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Interval at which that timeout is checked.
@@ -27,8 +27,9 @@ impl Log {
         self.writer.finish();
     }
 
-    /// Returns true if, after [`finish`](Self::finish), everything is done that can be and no request is in flight.
-    /// Transactions for which a full disk has no space were never acknowledged.
+    /// Returns true if, after [`finish`](Self::finish), everything is done that can be and no write or sync is in
+    /// flight. A segment may still be in preparation. Transactions for which a full disk has no space were never
+    /// acknowledged.
     pub fn is_finished(&self) -> bool {
         let written = self.writer.is_finished() || self.writer.waits_for_space();
         let saved = self.saving.is_idle() || self.saving.retry_at.is_some();
@@ -41,10 +42,13 @@ impl Log {
             && self.reserve.is_idle()
     }
 
-    /// Writes, syncs and seals everything, then stops the driver. Events that come up are dropped.
+    /// Writes, syncs and seals everything, then stops the driver. Events that come up are dropped. On a full disk it
+    /// succeeds without the writes that do not fit. Stopping the driver blocks, without a timeout, until any segment in
+    /// preparation is done.
     ///
     /// # Errors
-    /// If the log fails meanwhile, or the disk makes no progress for `CLOSE_TIMEOUT`.
+    /// If the log fails meanwhile, or is still unfinished after `CLOSE_TIMEOUT` without a newly synced batch. After a
+    /// timeout the log is leaked, and its directories stay locked.
     pub async fn close(mut self, mut now: impl FnMut() -> Instant) -> Result<(), LogFailed> {
         self.finish();
         wake_periodically(&self.completions);

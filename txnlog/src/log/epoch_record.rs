@@ -47,7 +47,9 @@ impl Saving {
 
 impl Log {
     /// Replaces the epoch record; [`LogEvent::EpochsSaved`] follows when it is durable. Of several that are asked for
-    /// in a row, some may be skipped in favour of later ones. On a full disk, the write is retried until it succeeds.
+    /// in a row, some may be skipped in favour of later ones. On a full disk, the write is retried until it succeeds or
+    /// the log is closed. Panics if the record is not a valid successor of the last one, for example if an epoch
+    /// decreases.
     pub fn save_epochs(&mut self, epochs: Epochs) {
         epochs::assert_follows(&epochs, &self.saving.newest().unwrap_or(self.epochs));
         if self.saving.is_idle() {

@@ -15,7 +15,8 @@ use std::sync::mpsc::{Receiver, TryRecvError, channel};
 pub struct Pending<T>(Receiver<T>);
 
 impl<T> Pending<T> {
-    /// Returns the result, once. [`Log::ready`] completes when it is there. An error means that the job could not run.
+    /// Returns the result, once. [`Log::ready`] completes when it is there. An error means that the job could not run
+    /// or has panicked, or that the result was already taken.
     pub fn take(&self) -> Option<Result<T, String>> {
         match self.0.try_recv() {
             Err(TryRecvError::Empty) => None,

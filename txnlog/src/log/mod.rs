@@ -75,9 +75,10 @@ pub enum LogEvent {
     EpochsSaved(Epochs),
     /// A snapshot is durable, verified, and replaces what it makes obsolete.
     SnapshotDone { zxid: Zxid },
-    /// The snapshot was not stored. The previous one stays, and nothing was removed.
+    /// The snapshot is not used, although its file may exist. The previous one stays.
     SnapshotFailed { zxid: Zxid, reason: SnapshotError },
-    /// A snapshot should be made at once: files were removed that the next start would need, or disk space is low.
+    /// A snapshot should be made at once: files that the next start may need are missing or corrupt, or disk space is
+    /// low.
     SnapshotNeeded,
     /// The result of [`Log::read_after`].
     Read { ticket: ReadTicket, outcome: ReadOutcome },
@@ -99,7 +100,7 @@ pub struct Log {
     saving: Saving,
     segment_record: SegmentRecord,
     file_check: FileCheck,
-    /// Snapshots that exist, oldest first. Invariant: none is of a later transaction than the log's last written one.
+    /// Usable snapshots, oldest first. Invariant: none is of a later transaction than the log's last written one.
     snapshots: Vec<Zxid>,
     /// The snapshot that is being written.
     snapshot: Option<Snapshot>,
@@ -224,7 +225,7 @@ impl Log {
     }
 
     /// Takes frames to be written; they must follow the last ones. They go to the device in the next
-    /// [`poll`](Self::poll).
+    /// [`poll`](Self::poll) at the earliest. Panics unless their epoch is durably accepted.
     pub fn append(&mut self, batch: Arc<FrameBatch>) {
         let epoch = batch.last().epoch();
         assert!(epoch <= self.epochs.accepted, "{epoch:?} is accepted durably before anything of it is logged");
@@ -233,8 +234,8 @@ impl Log {
     }
 
     /// Notes that everything through `zxid` is committed, see
-    /// [`LogWriter::set_committed`](crate::writer::LogWriter::set_committed). The next start applies it without asking
-    /// a leader. Call this before each [`poll`](Self::poll).
+    /// [`LogWriter::set_committed`](crate::writer::LogWriter::set_committed). Once a later batch has recorded that, the
+    /// next start applies it without asking a leader. Call this before each [`poll`](Self::poll).
     pub fn set_committed(&mut self, zxid: Zxid) {
         self.writer.set_committed(zxid);
     }

@@ -50,7 +50,8 @@ impl Log {
         self.writer.release_through(self.retention.releasable());
     }
 
-    /// Keeps the transactions after `zxid` for a learner, as far as the log still has them, until the next call.
+    /// Keeps the transactions after `zxid` for a learner, as far as the log still has them, until the next call. They
+    /// may still be deleted if disk space is low.
     pub fn keep_after(&mut self, zxid: Option<Zxid>) {
         if std::mem::replace(&mut self.retention.kept_after, zxid) != zxid {
             self.writer.release_through(self.retention.releasable());

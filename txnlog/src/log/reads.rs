@@ -32,8 +32,8 @@ impl Log {
         ticket
     }
 
-    /// Returns about how many bytes [`read_after`](Self::read_after) would have to read to get from `after` to the end:
-    /// those of the segments that hold nothing else.
+    /// Returns a lower bound of the bytes that [`read_after`](Self::read_after) would have to read to get from `after`
+    /// to the end: those of the segments that hold nothing else.
     pub fn bytes_after(&self, after: Zxid) -> u64 {
         self.writer.segments.bytes_after(after)
     }

@@ -39,7 +39,7 @@ impl Log {
     /// whole history: the log is frozen meanwhile and then restarts at it; nothing may be appended in between.
     ///
     /// # Errors
-    /// If one is being made already, or the log is just being reset.
+    /// If one is being made already, the log is just being reset, or the job cannot start.
     pub fn begin_snapshot(&mut self, head: SnapshotHead, origin: Origin) -> Result<(), OpenError> {
         if self.is_snapshot_in_progress() {
             return Err(OpenError::Rejected("a snapshot is already in progress".into()));
@@ -138,7 +138,8 @@ impl Log {
         snapshot.has_all_bytes = last;
     }
 
-    /// Aborts the snapshot that is being made. [`LogEvent::SnapshotFailed`] follows, unless it had just ended.
+    /// Aborts the snapshot that is being made. [`LogEvent::SnapshotFailed`] follows, unless the job was already asked
+    /// to publish it.
     pub fn abort_snapshot(&mut self) {
         let Some(snapshot) = &mut self.snapshot else { return };
         match &mut snapshot.task {

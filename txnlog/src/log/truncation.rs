@@ -9,15 +9,14 @@ use ringkeeper_protocol::ids::Zxid;
 impl Log {
     /// Truncates the log after `to`, see [`LogWriter::truncate`](crate::writer::LogWriter::truncate). Later
     /// [`Durable`](super::LogEvent::Durable) events carry a new generation. A snapshot that is being made is aborted.
-    /// Snapshots of later transactions are removed first, and durably: this call waits for the disk, which is rare and
-    /// short.
+    /// Snapshots of later transactions are removed first, and durably: if there are any, this call blocks on the disk.
     ///
     /// # Errors
     /// If neither a snapshot nor the log reaches back that far (then the state must come from the leader as a whole),
     /// if an installed snapshot is being published (wait for its result), or if the disk fails.
     ///
     /// # Panics
-    /// If that would remove a [committed](Self::set_committed) transaction.
+    /// If that would remove a [committed](Self::set_committed) transaction, or if `to` is after the last appended one.
     pub fn truncate(&mut self, to: Zxid) -> Result<(), OpenError> {
         let committed = self.writer.known_committed();
         assert!(to >= committed, "cannot truncate to {to}: {committed} is committed");

@@ -11,7 +11,8 @@ use ringkeeper_protocol::text::ErrorPhrase;
 
 impl Recovery {
     /// Passes the transactions after `after`, or all of them, to `sink` in order. `after` must be committed. The second
-    /// argument of `sink` is true if the transaction is known to be committed. No snapshot is loaded.
+    /// argument of `sink` is true if the transaction is known to be committed. No snapshot is loaded. Without `after`,
+    /// it begins after the last restart marker or missing segment.
     ///
     /// Returns `None` if the log is empty, begins later than `after`, or is superseded by an installed snapshot.
     ///

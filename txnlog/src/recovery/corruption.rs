@@ -2,7 +2,7 @@
 //!
 //! A server that discards transactions that it may have acknowledged must not vote until an established leader has
 //! brought it up to date: a majority that includes it could lack a committed transaction. So the epoch record durably
-//! marks the data loss before anything else changes. Nothing is discarded unless the caller requests it.
+//! marks the data loss before any of the log is discarded. Nothing is discarded unless the caller requests it.
 
 use super::damaged_files::{delete_old_damaged_files, move_aside};
 use super::scan::{Expected, Found, Scanner};
@@ -33,7 +33,8 @@ pub struct CorruptRange {
 
 impl Recovery {
     /// Returns the corruption that [`replay`](Recovery::replay) has found, if it is in the middle of the log. The
-    /// transactions after [`CorruptRange::good_through`] are corrupt.
+    /// transactions after [`CorruptRange::good_through`] are affected. The cause may be a transient read error: see
+    /// `Corruption::unreadable`.
     pub fn corrupt_range(&self) -> Option<&CorruptRange> {
         self.corrupt_range.as_ref()
     }
@@ -69,8 +70,9 @@ impl Recovery {
     /// Discards everything after `good_through`, which must be that of the [corrupt range](Self::corrupt_range), so
     /// that the start can continue with the part before it. The server is not a member of its ensemble afterwards,
     /// which is durable before anything is truncated. Snapshots of later transactions and whole segments are moved
-    /// aside as `*.damaged`; the rest of the corrupt segment is overwritten. Then open the directories again: either
-    /// this has succeeded, or the corruption is still reported, or at least the server is not a member.
+    /// aside as `*.damaged`; the rest of the corrupt segment is overwritten. A member first deletes the `*.damaged`
+    /// files of earlier repairs. Then open the directories again: either this has succeeded, or the corruption is still
+    /// reported, or at least the server is not a member.
     ///
     /// # Errors
     /// [`OpenError::Rejected`], with nothing changed, if there is no such corruption, if the server belongs to no

@@ -3,7 +3,7 @@
 /// Content at the position of the next batch, if that batch is not there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Slot {
-    /// The header of the batch, but not all of its payload.
+    /// The header of the batch, with a payload that fails its checksum.
     Torn,
     /// An intact header of this segment that does not belong here: another batch's, or one that breaks the chain.
     Stray,
@@ -38,9 +38,9 @@ pub enum RecoveryDecision {
     NextSegment,
     /// The log ends here cleanly.
     End,
-    /// The log ends here; remains of writes that were never acknowledged must be overwritten.
+    /// The log ends here; remains of writes that no later batch proves durable must be overwritten.
     TruncateAndWipe,
-    /// The log is corrupt, for this reason.
+    /// The log is corrupt or unreadable, for this reason.
     Corrupt(&'static str),
 }
 

@@ -1,9 +1,10 @@
 //! Rebuilds the state from disk: the newest usable snapshot, then the log. This only reads; [`Recovery::repair`] then
 //! makes the directories ready to be written.
 //!
-//! A torn tail is truncated. Everything else that fails a check is [`Corruption`]: nothing that was acknowledged is
-//! ever dropped silently. A member of an ensemble can decide to discard the corrupt part, and get it again from its
-//! peers: see [`Recovery::discard_after`] and [`start_over`].
+//! A torn tail is truncated. Corruption of the last batches looks the same, unless a later batch, such as a seal,
+//! proves that they were durable. Everything else that fails a check is [`Corruption`], which is an error unless the
+//! state can be rebuilt without that part. A member of an ensemble can decide to discard the corrupt part, and get it
+//! again from its peers: see [`Recovery::discard_after`] and [`start_over`].
 //!
 //! A snapshot or a part of the log is *invalidated* if a later truncation or installed snapshot has discarded its
 //! history.
@@ -147,7 +148,7 @@ struct Outcome {
     kind: BatchKind,
     /// An installed snapshot waits for the log to be restarted at it.
     restart_at: Option<Zxid>,
-    /// Files of snapshots that were found corrupt.
+    /// Files of snapshots that were found corrupt, or could not be opened when they were listed.
     corrupt: Vec<String>,
     /// Files of snapshots that could not be read.
     unreadable: Vec<String>,

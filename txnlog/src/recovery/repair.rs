@@ -45,7 +45,8 @@ impl From<&Segment> for SegmentStart {
 
 impl Recovery {
     /// Cleans up after the crash, if there was one, and makes sure that everything read is on stable storage, so that
-    /// it can be served.
+    /// it can be served. Also deletes surplus snapshots, and creates the log of a new server. Panics unless `replay`
+    /// has succeeded without a loss.
     pub fn repair(&mut self, salt: u64) -> Result<Repaired, OpenError> {
         let outcome = self.outcome.clone().expect("replay comes before repair");
         assert_eq!(outcome.summary.loss, None, "a loss is decided on before the log goes on");
@@ -94,7 +95,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Removes unfinished files and invalidated snapshots; corrupt snapshots are moved aside if there is ample space.
+    /// Removes unfinished files and invalidated snapshots; corrupt snapshots are moved aside if there is ample space,
+    /// and deleted otherwise.
     fn remove_leftovers(&self, outcome: &Outcome) -> Result<(), OpenError> {
         for disk in [&self.dirs.log, &self.dirs.data] {
             let entries = disk.list().context(|| format!("listing {}", disk.describe("")))?;

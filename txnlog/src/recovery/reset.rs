@@ -13,15 +13,18 @@ use ringkeeper_protocol::ids::{Epoch, Standing};
 /// Operators name this target in `logging.level`, so it does not follow the name of the module.
 const LOG_TARGET: &str = "ringkeeper_txnlog::recovery::damage";
 
-/// Resets the server to an empty state: segments, snapshots and a corrupt epoch record are moved aside as
+/// Resets the server to an empty state: segments, snapshots and a corrupt or unreadable epoch record are moved aside as
 /// `*.damaged`. The server is then marked as having lost data, but an intact record keeps its accepted epoch. This is
 /// for a member of an ensemble whose [`Recovery`](super::Recovery) has failed with an error that [is
-/// corruption](OpenError::is_corruption). Then open the directories again. Interrupted anywhere, it leaves directories
-/// in which the corruption is still reported, or which are not those of a member.
+/// corruption](OpenError::is_corruption). The caller must first rule out a transient read error, and afterwards open
+/// the directories again. A member's `*.damaged` files are deleted before its data is moved aside, including an epoch
+/// record that this call has just moved. Interrupted anywhere, it leaves directories in which the corruption is still
+/// reported, or which are not those of a member.
 ///
 /// # Errors
 /// [`OpenError::Rejected`], with nothing changed, if an intact record marks the server as standalone: no peer could
-/// give it its data back. Also any I/O error.
+/// give it its data back. The same if only the record's copy does, but then the record has been moved aside. Also any
+/// I/O error.
 pub fn start_over(dirs: &Dirs) -> Result<Epochs, OpenError> {
     let bug = InjectedBug::default();
     let Dirs { log, data } = dirs;

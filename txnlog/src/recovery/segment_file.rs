@@ -1,4 +1,4 @@
-//! Opens segment files for reading, reconstructing a corrupt header where that loses no data.
+//! Opens segment files for reading, reconstructing a corrupt header where possible.
 
 use crate::disk::{Disk, DiskFile, Window};
 use crate::error::{Corruption, IoContext, OpenError};
@@ -16,7 +16,7 @@ pub(crate) struct Segment {
     handle: Handle,
     /// The header of its first batch, if there is one.
     pub(crate) first_batch: Option<BatchHeader>,
-    /// The first block was corrupt: `header` is reconstructed from the name, the length and the first batch.
+    /// The stored header was unusable: `header` is reconstructed from the name, the length and any first batch.
     pub(crate) rebuilt: bool,
 }
 
@@ -34,8 +34,9 @@ impl Segment {
         }
     }
 
-    /// Opens a segment and reads its first two blocks. A corrupt header is no loss if the first batch is intact, which
-    /// repeats the generation.
+    /// Opens a segment and reads its first two blocks. A header that is corrupt, is unreadable or states a length other
+    /// than `len` is rebuilt if the first batch's header, which repeats the generation, is intact. So a truncated file
+    /// is not an error here.
     pub(crate) fn open(disk: &dyn Disk, sequence: u64, len: u64) -> Result<Segment, OpenError> {
         let name = segment_name(sequence);
         let file = disk.open(&name).context(|| format!("opening {}", disk.describe(&name)))?;

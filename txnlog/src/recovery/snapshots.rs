@@ -67,7 +67,8 @@ impl Recovery {
         }
     }
 
-    /// Loads the newest snapshot that is intact and that the log reaches back to.
+    /// Loads the newest snapshot that is intact and that the log reaches back to. Without one, it starts from the empty
+    /// state if the log is complete, and otherwise fails with `Incomplete`, even if the cause is a read error.
     pub(super) fn load_snapshot(&self, state: &mut impl Rebuild, outcome: &mut Outcome) -> Result<Base, OpenError> {
         for candidate in self.snapshots.iter().rev().filter(|candidate| !candidate.is_invalidated) {
             match self.try_load(candidate, state) {
@@ -147,7 +148,7 @@ impl Recovery {
 /// Reason why a snapshot is not the one to start from.
 enum UnusableSnapshot {
     Corrupt(String),
-    /// The file is kept, because the read error may be transient.
+    /// The file is not moved aside, because the read error may be transient. A purge may still delete it.
     Unreadable(String),
     OlderThanLog,
     Fatal(OpenError),

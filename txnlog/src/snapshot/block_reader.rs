@@ -91,7 +91,7 @@ impl Blocks {
         self.totals.raw_crc
     }
 
-    /// Returns the next bytes of the file: whole blocks, until there are `min_bytes` bytes.
+    /// Returns the next bytes of the file: whole blocks, until there are `min_bytes` bytes or the file ends.
     pub fn read_stored(&mut self, min_bytes: usize) -> Result<Vec<u8>, OpenError> {
         let mut stored = Vec::new();
         while !self.has_ended && stored.len() < min_bytes {

@@ -141,7 +141,7 @@ impl SnapshotTask {
         self.flush();
     }
 
-    /// Aborts the snapshot, unless it was finished before.
+    /// Aborts the snapshot, unless the request to finish it is already in the job's channel.
     pub fn abandon(&mut self) {
         self.unsent = None;
         self.to_job = None;

@@ -129,7 +129,8 @@ impl SnapshotWriter {
     /// Writes the end, makes everything durable, and reads it back. [`publish`](Self::publish) comes next.
     ///
     /// # Errors
-    /// Any I/O error, or corruption if the file reads back differently. The snapshot is then lost.
+    /// Any I/O error, corruption if the file reads back differently, or `Rejected` if it fails the state check. The
+    /// snapshot is then lost.
     pub fn complete(&mut self) -> Result<(), OpenError> {
         if !self.is_copy {
             self.write_end()?;

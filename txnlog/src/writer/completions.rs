@@ -5,7 +5,8 @@ use crate::bug::inject_bug;
 use crate::error::LogFailed;
 
 impl LogWriter {
-    /// Processes a completion. A failed write or sync is fatal: see [`failure`](Self::failure).
+    /// Processes a completion. A write that found the disk full is retried. Any other failed write, sync or deletion is
+    /// fatal: see [`failure`](Self::failure).
     pub fn on_completion(&mut self, done: Done) {
         self.apply_completion(done);
         self.invariants();

@@ -5,16 +5,17 @@ use ringkeeper_protocol::ids::Instant;
 use std::time::Duration;
 
 /// Counters since start or the last reset. Times are in nanoseconds, from the iteration that submits a request to the
-/// iteration that processes its completion: that is how long a commit waits for the log.
+/// iteration that processes its completion, minus the executor's reported stalls. Time in the queue and failed requests
+/// are not counted.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LogMetrics {
     /// Writes that are on stable storage when they end, and syncs of earlier writes.
     pub synced: Histogram,
     /// Writes that are not synced by themselves (`log.durability` other than `always`).
     pub unsynced: Histogram,
-    /// Transactions in each write.
+    /// Transactions in each write that has any.
     pub batch_frames: Histogram,
-    /// Bytes of each write, as they are on disk.
+    /// Bytes of each such write, header and padding included.
     pub batch_bytes: Histogram,
     /// Writes and syncs that took longer than [`LogConfig::slow_write`](crate::config::LogConfig::slow_write).
     pub slow: u64,

@@ -275,7 +275,8 @@ impl LogWriter {
     }
 
     /// Returns false if the disk is so full that new transactions should be rejected. It turns false while everything
-    /// accepted still has space, and true again when a next segment could be made.
+    /// accepted still has space, and true again when a next segment could be made. It is also false while a write that
+    /// found the disk full awaits its retry.
     pub fn has_space(&self) -> bool {
         if self.retry_writes_at.is_some() {
             return false;
@@ -293,8 +294,8 @@ impl LogWriter {
         self.invariants();
     }
 
-    /// Returns true if no request is in flight and every batch is on stable storage. Appended transactions may still
-    /// wait.
+    /// Returns true if no write or sync is in flight and every batch is on stable storage. Appended transactions may
+    /// still wait.
     pub fn is_quiescent(&self) -> bool {
         self.in_flight.is_empty() && self.syncing.is_none() && self.synced_before == self.next_batch
     }
@@ -310,7 +311,7 @@ impl LogWriter {
         !self.segments.next_is_ready() && (half_used || self.must_rotate())
     }
 
-    /// Returns true if appended transactions wait for space on a full disk, and no other request is in flight.
+    /// Returns true if appended transactions wait for space on a full disk, and no other write or sync is in flight.
     pub fn waits_for_space(&self) -> bool {
         let no_segment = self.segments.is_full() && self.waits_for_segment();
         let hit_full_disk = !self.in_flight.is_empty() && self.in_flight.iter().all(|write| write.hit_full_disk);

@@ -7,8 +7,8 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// One request to a device; `id` or `segment` comes back in its [`Done`]. Requests are carried out in order where they
-/// concern the same file.
+/// One request to a device; `id` or `segment` comes back in its [`Done`]. `Prepare` and `Delete` run in the order of
+/// submission; writes and syncs may complete in any order.
 #[derive(Debug)]
 pub enum LogOp {
     /// Write a batch.

@@ -252,7 +252,7 @@ impl Segments {
         }
     }
 
-    /// Returns the disk space that the segment that is held will take.
+    /// Returns the length of the held segment; 0 if none is held, or if it will reuse the blank one found at start.
     pub(crate) fn bytes_wanted(&self, config: &LogConfig) -> u64 {
         let len = config.segment_bytes.max(self.min_len);
         if self.is_held() && self.chain.blank != Some(len) { len } else { 0 }

@@ -30,7 +30,8 @@ impl LogWriter {
         self.invariants();
     }
 
-    /// Starts no more writes, until [`restart_at`](Self::restart_at) or [`thaw`](Self::thaw).
+    /// Requests a sync, and starts no new batch until [`restart_at`](Self::restart_at), [`thaw`](Self::thaw) or a
+    /// truncation of written transactions.
     pub fn freeze(&mut self) {
         self.frozen = true;
         self.sync_wanted = true;

@@ -2,8 +2,8 @@
 
 use std::str::FromStr;
 
-/// The names and values in a response to `srvr`, `mntr` or `envi`, without surrounding whitespace. Lines that are not
-/// fields are skipped, so an error message has no fields.
+/// The names and values in a response to `srvr`, `mntr` or `envi`, without surrounding whitespace. Lines without the
+/// separator are skipped.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Fields<'a>(Vec<(&'a str, &'a str)>);
 

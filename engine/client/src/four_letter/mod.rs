@@ -23,7 +23,8 @@ use std::time::{Duration, Instant};
 /// Longest response that is accepted, in bytes. It is enough for a server with very many connections or watches.
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 
-/// Sends a four-letter word to a server and returns the whole response.
+/// Sends a four-letter word to a server and returns its response. A connection reset after the first byte counts as the
+/// end of the response, which may then be incomplete.
 ///
 /// # Errors
 /// Those of the connection; [`ErrorKind::TimedOut`] if the response is not complete within `timeout`;
@@ -33,7 +34,8 @@ pub fn send_command(server: SocketAddr, command: &str, timeout: Duration) -> io:
     send_command_tls(None, ("", server), command, timeout)
 }
 
-/// Like [`send_command`], but over TLS if `tls` is given. The server's certificate must be valid for `host`.
+/// Like [`send_command`], but over TLS if `tls` is given. The server's certificate must be valid for `host`. A slow
+/// handshake can exceed `timeout`, which applies to each of its reads and writes separately.
 ///
 /// # Errors
 /// Those of [`send_command`] and of the TLS handshake.

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Explains a failed attempt. A server that ends a connection without a session gives no reason there, but may do
-/// so in its response to `srvr`.
+/// Explains a failed attempt. A server that ends a connection without a session gives no reason there, but may do so in
+/// its response to `srvr`. The probes open further connections, which delays the attempt at the next server.
 pub(super) fn diagnose_failure(options: &Options, address: SocketAddr, error: &io::Error) -> String {
     let is_reachable = !matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::HostUnreachable);
     // The probes use plaintext, so they reveal nothing about a TLS port.

@@ -19,17 +19,18 @@ use std::net::SocketAddr;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Bounds of the delay after all servers have failed. It doubles with each round.
+/// Bounds of the delay between passes over the servers. It doubles with each pass, and a connection resets it.
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
-/// Bounds of the time that one server has to respond before the next one is tried.
+/// Bounds of the timeout for connecting to one server. SASL and each later write get the same timeout again.
 const MIN_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Longest wait on the condition variable before a thread checks its condition and its timeout again.
 pub(crate) const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Callback for the events of a session, called from its thread.
+/// Callback for the events of a session. It runs in the session's thread, or in the one that closes the session or
+/// removes watches.
 pub(crate) type Listener = Box<dyn Fn(Event) + Send + Sync>;
 
 /// A session, owned jointly by its thread and the client.
@@ -92,7 +93,8 @@ impl Session {
         }
     }
 
-    /// Connects to one server, and returns when the connection is lost. An error means that there was no connection.
+    /// Connects to one server, and returns when the connection is lost or the session has ended. An error means that
+    /// the connection failed before callers could use it.
     fn run_connection(&self, (host, address): (&str, SocketAddr), server_count: usize) -> io::Result<()> {
         let timeout =
             (self.options.timeout / server_count.max(1) as u32).clamp(MIN_CONNECT_TIMEOUT, MAX_CONNECT_TIMEOUT);
@@ -226,7 +228,8 @@ impl Session {
         }
     }
 
-    /// Ends the session for good; pending requests fail.
+    /// Ends the session on this side, unless it has ended already: closes the connection, fails the pending requests
+    /// and notifies the listener. Nothing is sent to the server.
     pub(crate) fn end(&self, state: State) {
         let mut shared = self.lock();
         if !shared.state.is_alive() {

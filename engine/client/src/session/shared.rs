@@ -29,17 +29,17 @@ pub(crate) struct Shared {
     /// The granted session timeout; before the first connection, the requested one.
     pub timeout: Duration,
     pub watches: Watches,
-    /// Failure of the last attempt to reach a server.
+    /// The latest reason why an attempt to connect failed, or a connection was lost.
     pub last_failure: String,
     /// Reason why the session's thread could not be started.
     pub spawn_error: Option<String>,
     /// Number of completed passes over the list of servers.
     pub rounds: u64,
-    /// True if this side has requested the end of the session: then the loss of the connection completes it.
+    /// True if this side has requested the end of the session: a lost connection is then not replaced.
     pub closing: bool,
     /// The session's password; all zeros for a new session.
     pub(super) passwd: Vec<u8>,
-    /// Highest zxid seen in a response. A server that is behind it rejects the connection.
+    /// Highest zxid seen in a response or a watch event. A server that is behind it rejects the connection.
     pub last_zxid: i64,
     /// `None` while there is no connection.
     writer: Option<Stream>,

@@ -47,7 +47,8 @@ impl Element {
     }
 
     /// Merges the content of `overrides` into this element. The n-th child with a given name and attributes is paired
-    /// with the n-th such child here; a child without a partner is appended.
+    /// with the n-th such child here; a child without a partner is appended. A child with a `remove` or `replace`
+    /// attribute removes or replaces its partner. This element's text is always replaced, even by an empty one.
     pub fn merge(&mut self, overrides: Element) -> Result<(), String> {
         self.text = overrides.text;
         let mut counterparts: HashMap<_, VecDeque<usize>> = HashMap::new();

@@ -13,7 +13,7 @@ const LOOPBACK: &str = "127.0.0.1";
 /// Exists if the kernel supports IPv6.
 const IPV6_INTERFACES: &str = "/proc/net/if_inet6";
 
-/// The one address that stands for all `listen_host` elements. It is never more open than they are.
+/// The one address that stands for all `listen_host` elements. An IPv6 wildcard also opens IPv4.
 struct ListenHost<'a> {
     /// `None` means all addresses, with or without IPv6.
     clients: Option<&'a str>,

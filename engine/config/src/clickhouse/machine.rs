@@ -10,7 +10,7 @@ pub(super) trait Machine {
     fn files_in(&self, directory: &Path) -> io::Result<Vec<PathBuf>>;
     fn is_file(&self, path: &Path) -> bool;
     fn is_directory(&self, path: &Path) -> bool;
-    /// Returns a path that is the same for all names of a file.
+    /// Returns the absolute path with symbolic links resolved, or the path as it is if that fails.
     fn canonical(&self, path: &Path) -> PathBuf;
     /// Returns `None` if the environment variable is not set, or is not UTF-8.
     fn variable(&self, name: &str) -> Option<String>;

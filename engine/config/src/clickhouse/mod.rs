@@ -58,7 +58,7 @@ pub enum ClickHouseConfigError {
 }
 
 /// A configuration for Ringkeeper, and how it differs from Keeper's. The explanations are static texts, so they cannot
-/// contain a secret.
+/// contain a secret. `text` can: the key's password and the super user's digest.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Translated {
     pub text: String,

@@ -1,4 +1,5 @@
-//! Chooses the data directories. They are below Keeper's, so that they are on the same volumes.
+//! Chooses the data directories. They are below Keeper's, so that they are on the same volumes. If Keeper's directory
+//! is not set explicitly, an existing directory that an earlier release chose is kept instead.
 
 use super::Loss;
 use super::output::Output;

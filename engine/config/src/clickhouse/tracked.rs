@@ -51,7 +51,8 @@ impl<'a> Node<'a> {
         path.split('.').try_fold(self, |parent, name| parent.child(name))
     }
 
-    /// Returns the trimmed text, unless it is empty. The caller must translate it or report it: nothing else will.
+    /// Marks the element as used, and returns its trimmed text unless that is empty. The caller must translate it or
+    /// report it: nothing else will.
     pub fn take(&self) -> Option<&'a str> {
         self.is_taken.set(true);
         Some(self.element.text.trim()).filter(|text| !text.is_empty())

@@ -73,8 +73,8 @@ impl Word {
         if matches!(self, Word::Stmk) { 8 } else { 0 }
     }
 
-    /// Returns true for words with side effects. They must be whitelisted by name, since anyone who reaches the port
-    /// can send them.
+    /// Returns true for the words that take a snapshot or move the leadership. They must be whitelisted by name, since
+    /// anyone who reaches the port can send them. Resetting statistics or setting the trace mask does not count.
     pub const fn has_side_effects(self) -> bool {
         matches!(self, Word::Csnp | Word::Rqld | Word::Ydld)
     }

@@ -11,8 +11,8 @@ pub struct Whitelist {
 }
 
 impl Whitelist {
-    /// Parses a comma-separated list. `*` allows all words without side effects, unknown words are ignored, and srvr is
-    /// always allowed.
+    /// Parses a comma-separated list. `*` allows all words except `csnp`, `rqld` and `ydld`, unknown words are ignored,
+    /// and srvr is always allowed.
     pub fn parse(list: &str) -> Whitelist {
         let mut whitelist = Whitelist { admitted: 0, named: 0 }.with(Word::Srvr);
         for name in list.split(',').map(str::trim) {

@@ -38,8 +38,9 @@ pub struct NotText {
     pub line: u32,
 }
 
-/// Decodes a file as UTF-8 if it is valid, otherwise as Latin-1, as Java does. With a byte order mark of UTF-16, which
-/// Windows writes for "Unicode", it is decoded as such.
+/// Decodes a file as UTF-8 if it is valid, otherwise as Latin-1, which is Java's encoding for properties. With a byte
+/// order mark of UTF-16, which Windows writes for "Unicode", it is decoded as such. Text with a NUL character is an
+/// error.
 pub fn decode(bytes: &[u8]) -> Result<Decoded, NotText> {
     if let Some(decoded) = decode_utf16(bytes) {
         return Ok(decoded);

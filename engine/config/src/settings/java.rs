@@ -38,12 +38,13 @@ impl JavaProperties {
         self.0.get(name)?.as_deref()
     }
 
-    /// Returns true for `true` in any case, and `default` if the property is not set.
+    /// Returns true for `true` in any case, and `default` if the property is not set or its value is unknown.
     pub fn is_on(&self, name: &str, default: bool) -> bool {
         self.get(name).map_or(default, |value| value.trim().eq_ignore_ascii_case("true"))
     }
 
-    /// Returns true if a flag sets the property to a value that is not known.
+    /// Returns true if the property exists but its value is unknown: a flag needs a shell, or a predefined property has
+    /// no source, such as `user.home` without `HOME`.
     pub(crate) fn is_uncertain(&self, name: &str) -> bool {
         self.0.get(name) == Some(&None)
     }

@@ -21,7 +21,7 @@ const SERVER_VARIABLES: [&str; 7] = [
     "JVMFLAGS",
     "_JAVA_OPTIONS",
 ];
-/// The same for a client. `zkCli.sh` adds `JVMFLAGS` to `CLIENT_JVMFLAGS`.
+/// The same for a client. `JVMFLAGS` is not read here: the `zkCli.sh` script adds it to `CLIENT_JVMFLAGS`.
 const CLIENT_VARIABLES: [&str; 4] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "CLIENT_JVMFLAGS", "_JAVA_OPTIONS"];
 /// Variable of Debian's service. It applies only if one of the scripts sets it, not from the environment.
 const DEBIAN_VARIABLE: &str = "JAVA_OPTS";
@@ -125,7 +125,8 @@ fn join_quoted(mut words: &[Word]) -> Vec<Word> {
     flags
 }
 
-/// Returns the setting in a `-D` flag; `None` for other flags, and for those that are ignored with a warning.
+/// Returns the setting in a `-Dname=value` flag; `None` for other flags, for properties that are not ZooKeeper's, and
+/// for those that are ignored with a warning.
 fn parse_property(word: &Word, origin: &str, problems: &mut Problems) -> Option<Setting> {
     let (name, value) = word.text.strip_prefix("-D")?.split_once('=')?;
     let location = zookeeper_settings::find(name).map(|(location, _)| location);

@@ -18,7 +18,7 @@ pub struct Key {
     pub effect: Effect,
     /// Meaning of the setting, in a few short sentences. It may end with ` See docs/FOLDER/PAGE.`
     pub meaning: &'static str,
-    /// The name is a prefix, and each key that starts with it is one setting (`server.1`, `ssl.keyStore.location`).
+    /// The name is a prefix, and each key that starts with it is one setting (`server.1`, `superUser.2`).
     pub family: bool,
     /// The value is never printed.
     pub secret: bool,
@@ -40,7 +40,7 @@ pub enum Kind {
     Bool,
     /// `yes` or `no`, in any case.
     YesNo,
-    /// One of these words.
+    /// One of these words, in any case.
     OneOf(&'static [&'static str]),
     /// A path; relative ones start at the working directory.
     Path,
@@ -74,9 +74,10 @@ pub enum Effect {
     Supported,
     /// Accepted without effect, for this reason.
     Ignored(&'static str),
-    /// Supported by a later version; until then the server warns about it.
+    /// Not implemented yet, for this reason. The server warns unless it has its default value.
     Planned(&'static str),
-    /// The server does not start with it, for this reason: to ignore it would mislead or weaken security.
+    /// The server does not start unless it has its default value, for this reason: to ignore it would mislead or weaken
+    /// security.
     Rejected(&'static str),
 }
 

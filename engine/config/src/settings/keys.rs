@@ -1,5 +1,5 @@
-//! The table of all settings that have an effect. The parser, the flags, `--help`, the documentation and `conf` are
-//! made from it. `zookeeper.rs` lists the known settings of ZooKeeper that have none.
+//! The table of all settings that have an effect, plus `syncLimit`. The parser, the flags, `--help`, the documentation
+//! and `conf` are made from it. `zookeeper.rs` lists the other known settings of ZooKeeper that have none.
 
 use super::key_type::{Group, Key};
 use super::{values, zookeeper};

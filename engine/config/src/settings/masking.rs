@@ -1,7 +1,7 @@
 //! Decides which names and values of settings may be printed.
 //!
-//! The value of an unknown or ignored key counts as a secret: the key may be a misspelled password setting, or one of
-//! another program.
+//! The value of an unknown or ignored key counts as a secret, unless it is the key's default: the key may be a
+//! misspelled password setting, or one of another program.
 
 use super::key_type::{Effect, Key};
 use super::{Inputs, Setting, Settings, keys, reading, sources};
@@ -63,7 +63,8 @@ fn is_numbered(key: &Key) -> bool {
     [&keys::SERVER, &keys::GROUP, &keys::WEIGHT].iter().any(|family| family.name == key.name)
 }
 
-/// Returns the entries of a configuration file without comments and secrets.
+/// Returns the entries of a configuration file without comments and secrets. A file that cannot be parsed yields an
+/// empty text.
 pub fn masked_file(text: &str) -> String {
     let entries = sources::from_file("zoo.cfg".as_ref(), text.as_bytes(), &mut crate::Problems::default());
     entries.iter().filter_map(Setting::masked).map(|entry| format!("{}={}\n", entry.name, entry.value)).collect()

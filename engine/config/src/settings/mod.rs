@@ -1,5 +1,5 @@
 //! The effective value of each setting. In order of precedence, a value comes from a flag, the environment, the file, a
-//! JVM option or the default.
+//! JVM option or the default. The `ZOO_` variables of ZooKeeper's images rank below the file.
 
 pub mod common;
 mod group;
@@ -42,8 +42,8 @@ use std::time::Duration;
 pub struct Inputs {
     /// Path and content of the configuration file.
     pub file: Option<(PathBuf, Vec<u8>)>,
-    /// Environment variables: those that start with `RINGKEEPER_`, those of ZooKeeper's images (`ZOO_`), JVM options,
-    /// and the variables that these refer to.
+    /// Environment variables. The ones that matter are those that start with `RINGKEEPER_`, those of ZooKeeper's images
+    /// (`ZOO_`), JVM options, and the variables that these refer to.
     pub env: Vec<(String, String)>,
     /// Command-line settings: the key, its value, and the flag as written.
     pub flags: Vec<(String, String, String)>,
@@ -80,13 +80,14 @@ impl Settings {
         self.members.values().filter(|setting| setting.name.starts_with(family.name))
     }
 
-    /// Records the value that a setting gets from another source; `from` names that source.
+    /// Records the value that a setting gets from another source; `from` names that source. It replaces any given
+    /// value, and is not validated.
     pub fn derive(&mut self, key: &'static Key, value: String, from: &str) {
         let source = Source::Derived(from.to_owned());
         self.exact.insert(key.name, Setting { name: key.name.to_owned(), value, source });
     }
 
-    /// Returns the effective value as text; `None` if the setting is unset.
+    /// Returns the effective value as text; `None` if the setting is unset. Panics for a secret setting.
     pub fn text(&self, key: &Key) -> Option<&str> {
         assert!(!key.secret, "{} is a secret", key.name);
         self.value(key)
@@ -141,12 +142,13 @@ impl Settings {
         self.is(key, "true") || self.is(key, "yes")
     }
 
-    /// Describes a problem with the value of a key; `None` if the setting was not given.
+    /// Describes a problem with the value of a key; `None` if the setting was neither given nor derived.
     pub fn problem(&self, key: &Key, reason: impl Into<String>, hint: impl Into<String>) -> Option<Problem> {
         self.given(key).map(|given| Problem::new(given, reason, hint))
     }
 
-    /// Returns every setting that has an effect, with its effective value (secrets masked) and its source.
+    /// Returns the settings in `keys::SUPPORTED`, and the given members of all families, even ignored ones. Each has
+    /// its effective value (secrets masked) and its source.
     pub fn effective(&self) -> Vec<Setting> {
         let exact = keys::SUPPORTED.iter().filter(|key| !key.family).map(|key| self.masked_setting(key));
         exact.chain(self.members.values().filter_map(Setting::masked)).collect()

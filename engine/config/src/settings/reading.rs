@@ -75,8 +75,8 @@ pub fn interpret(given: &Setting, key: &Key) -> Option<EffectiveValue> {
     }
 }
 
-/// Returns true if ZooKeeper would start despite this invalid value, and falling back to the default does not weaken
-/// security.
+/// Returns true if ZooKeeper would start despite this invalid value. It is then ignored with a warning, so a value of
+/// lower precedence or the default applies.
 pub(super) fn zookeeper_starts_with(given: &Setting, key: &Key) -> bool {
     /// With a lower limit, ZooKeeper cannot even open a session.
     const MIN_BUFFER_BYTES: i32 = 129;
@@ -160,7 +160,7 @@ fn clamp(key: &Key, min: i64, max: i64, value: &str) -> Option<EffectiveValue> {
     if bound == number || !CLAMPED_SETTINGS.contains(&key.name) {
         return None;
     }
-    // A bound of 0 or less means no limit, and so does every number below it.
+    // A number below a bound of 0 or less means the same as that bound, so it needs no warning.
     let warning = (bound > 0).then(|| ValueWarning::new(format!("is treated as {bound}"), ""));
     Some(EffectiveValue { value: bound.to_string(), warning })
 }

@@ -18,6 +18,7 @@ pub struct Change {
 
 /// Compares the settings of a running server with reloaded ones. Changes in `restart_groups` need a restart even if
 /// their settings are live. With dynamic reconfiguration the server manages the members, so they are not compared.
+/// Families other than `server.N`, such as `group.N` and `superUser.N`, are never compared.
 pub fn changes(running: &Settings, reloaded: &Settings, restart_groups: &[Group]) -> Vec<Change> {
     let reconfig = running.is_on(&keys::RECONFIG) && reloaded.is_on(&keys::RECONFIG);
     let is_dynamic_file = |key: &Key| key.name == keys::DYNAMIC_CONFIG_FILE.name;

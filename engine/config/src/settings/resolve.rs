@@ -65,7 +65,8 @@ impl Settings {
         }
     }
 
-    /// Validates a setting and stores it. It replaces an earlier one of the same name.
+    /// Validates a setting and stores it. It replaces an earlier one of the same name, unless it is invalid or counts
+    /// as not given.
     fn insert(&mut self, given: Setting, problems: &mut Problems) {
         let Some(key) = keys::find(&given.name) else {
             return report_unknown(&given, problems);

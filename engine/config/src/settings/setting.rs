@@ -4,7 +4,7 @@ use super::key_type::ENV_PREFIX;
 use std::fmt;
 use std::path::PathBuf;
 
-/// Source of a value, in ascending precedence.
+/// Source of a value. The order in `sources::collect` determines the precedence.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Source {
     /// The setting was not given.
@@ -48,9 +48,10 @@ impl fmt::Display for Source {
 /// A name and a value, with their source.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Setting {
-    /// The name as in the table; for a member of a family its full name.
+    /// The name as given. Once stored in `Settings`, it has no `zookeeper.` prefix.
     pub name: String,
-    /// The value as given, trimmed. Messages use `Setting::printable` instead.
+    /// The value as given, trimmed; normalized once stored in `Settings`. It may be a secret, so messages use
+    /// `Setting::printable` instead.
     pub value: String,
     pub source: Source,
 }

@@ -1,7 +1,8 @@
 //! Finds the variables that a shell script such as `java.env` sets, without running it.
 //!
 //! Evaluates assignments, with quotes and variables, as `zkEnv.sh` does when it sources such a file. Parts that need a
-//! shell (the output of a command, the result of a condition) are not guessed but marked as unknown.
+//! shell (the output of a command, the result of a condition) are not guessed but marked as unknown. Other commands,
+//! including `source` and `unset`, are skipped, and the default in `${NAME:-default}` is taken literally.
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
@@ -19,7 +20,7 @@ pub enum Origin {
 /// A word of a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Word {
-    /// The known part of its text.
+    /// Its text, with U+FFFD for each part that only a shell can evaluate.
     pub text: String,
     pub origin: Origin,
     /// True if the word is set for certain and all of its text is known.

@@ -72,7 +72,7 @@ pub fn parse(value: &str, unit: &str) -> Result<i64, String> {
     let (suffixes, unit_size) = scale(unit).ok_or("is not an integer")?;
     let (amount, divisor) = parse_fraction(value, suffixes, None)?;
     let (number, is_exact) = (amount / divisor / unit_size, amount.is_multiple_of(divisor * unit_size));
-    // Sizes are rounded down, but not to 0, which switches a limit off.
+    // Durations must be exact. Sizes are rounded down, but a result of 0 is an error: it would disable a limit.
     if !is_exact && (suffixes != SIZES || number == 0) {
         return Err(format!("is not an integer number of {unit}"));
     }

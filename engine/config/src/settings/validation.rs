@@ -4,8 +4,8 @@ use super::key_type::{ENV_PREFIX, Effect, Key, Kind, parse_int};
 use super::problem::{Problem, Problems};
 use super::{Setting, Source, keys, plausibility, reading, spelling, units};
 
-/// Reports an unknown key. In a file it is a warning, because ZooKeeper hands unknown keys on to Java and the key may
-/// have a meaning there. On the command line it is an error: the key can only be meant for this server.
+/// Reports an unknown key. Outside the command line it is a warning, because ZooKeeper hands unknown keys on to Java
+/// and the key may have a meaning there. On the command line it is an error: the key can only be meant for this server.
 pub(super) fn report_unknown(given: &Setting, problems: &mut Problems) {
     let suggestion = match &given.source {
         Source::Env(variable) => {

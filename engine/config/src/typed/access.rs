@@ -40,7 +40,7 @@ pub struct Access {
 pub struct AlternativeName {
     /// Kind of the name as numbered by RFC 5280: 6 is a URI.
     pub kind: u8,
-    /// Regular expression that matches exactly one of the certificate's names.
+    /// Regular expression that must match exactly one of the certificate's names.
     pub matching: String,
     /// Regular expression that extracts the identity from that name; `group` is the capture group with the identity.
     pub extract: String,

@@ -23,7 +23,8 @@ pub struct Admin {
     pub tls: Option<Tls>,
     /// With TLS, plain HTTP is accepted, too.
     pub or_plain: bool,
-    /// Address of the port that serves only `/metrics`; `None`: there is none.
+    /// Address of the plain HTTP port for `/metrics`; `None` if there is none, or if `secure_metrics` has the same
+    /// port.
     pub metrics: Option<Address>,
     /// Address and TLS of the port that serves `/metrics` over HTTPS.
     pub secure_metrics: Option<(Address, Tls)>,

@@ -21,7 +21,8 @@ const MAX_CLIENT_CORES: usize = 8;
 const DEFAULT_MIN_SESSION_TICKS: i64 = 2;
 const DEFAULT_MAX_SESSION_TICKS: i64 = 20;
 
-/// Builds the configuration; `None` only if a required setting is missing, which is then among the problems.
+/// Builds the configuration; `None` only if `dataDir` is missing or invalid. A result must not be used if `problems`
+/// has errors.
 pub fn build(mut settings: Settings, cores: usize, problems: &mut Problems) -> Option<Config> {
     let executors = build_executors(&mut settings, cores);
     let data = build_data(&mut settings, problems);

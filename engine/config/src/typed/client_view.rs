@@ -17,9 +17,9 @@ pub struct ClientView {
     plaintext: Vec<String>,
     /// `host:port` of each TLS port; `None` without `secureClientPort`.
     secure: Option<Vec<String>>,
-    /// `None` if no client port accepts TLS.
+    /// `None` if no client port accepts TLS, or no key store is configured.
     pub client_stores: Option<PortStores>,
-    /// `None` if the admin server does not accept TLS.
+    /// `None` if HTTPS is not enabled for the admin server, or no key store is configured.
     pub admin_stores: Option<PortStores>,
 }
 
@@ -77,7 +77,8 @@ impl ClientView {
         })
     }
 
-    /// Returns `host:port` of each server whose address follows from the file; at least one.
+    /// Returns `host:port` of each server whose address follows from the file; at least one. Without
+    /// `secureClientPort`, these are the plaintext ports even with `uses_tls`.
     pub fn addresses(&self, uses_tls: bool) -> &[String] {
         match &self.secure {
             Some(secure) if uses_tls => secure,

@@ -62,12 +62,13 @@ pub(super) fn check_ids(lines: &[ServerEntry], problems: &mut Problems) {
 struct Endpoint {
     host: String,
     port: u16,
-    /// False for a loopback or wildcard address, which each machine has.
+    /// False for a loopback or wildcard address, which each machine has, and for a client port on such an address.
     is_unique: bool,
 }
 
-/// Rejects port 0, and addresses that only one member can have. `reconfig` has the same rule, so the server can start
-/// with every list that an ensemble has accepted. Warns about members that could not run on one machine.
+/// Rejects a quorum port of 0, and an address that two members share, unless it is a loopback or wildcard address.
+/// `reconfig` has the same rule, so the server can start with every list that an ensemble has accepted. Warns about
+/// members that could not run on one machine.
 pub(super) fn check_addresses(lines: &[ServerEntry], problems: &mut Problems) {
     let mut used: Vec<(Endpoint, &Setting)> = Vec::new();
     for (line, member) in lines {

@@ -191,7 +191,8 @@ fn unsupported_module_error(class: &str) -> JaasError {
     JaasError::new(format!("uses the unsupported login module {class}"), hint)
 }
 
-/// Replaces `${name}` in a module's options with the values of system properties.
+/// Replaces `${name}` in a module's options with the values of system properties. An unset property is an error. In a
+/// password it stays as text with a warning, unless little else is left or a script may set the property.
 fn expand(module: &mut Module, java: &JavaProperties, warnings: &mut Vec<String>) -> Result<(), JaasError> {
     for (option, value) in &mut module.options {
         if !option.starts_with(USER_PREFIX) && option != "password" {

@@ -11,7 +11,8 @@ pub fn jaas_source(settings: &Settings) -> Option<(&'static Key, &str)> {
     file.or_else(|| settings.given(&keys::JAAS_TEXT).map(|_| (&keys::JAAS_TEXT, keys::JAAS_TEXT.name)))
 }
 
-/// Returns a section, and warns of its parts that have no effect; `None` if there is no such section.
+/// Returns a section, and warns of its parts that have no effect; `None` if there is no JAAS configuration, or the
+/// section is missing or empty.
 pub(crate) fn read_section(
     settings: &Settings,
     name: &str,
@@ -30,7 +31,8 @@ pub(crate) fn read_section(
     Ok(section)
 }
 
-/// Looks for a JAAS file that ZooKeeper would use although no setting here names it.
+/// Looks for a JAAS file that ZooKeeper would use although no setting here names it. Warns about Java's default file,
+/// and fails if a script sets the path to a value that only a shell can evaluate.
 pub(super) fn check_implicit_jaas_file(settings: &Settings, problems: &mut Problems) -> Result<(), UnusablePath> {
     let (java, name) = (settings.read_java_properties(), keys::JAAS_FILE.name);
     let hint = "set it in the configuration file";

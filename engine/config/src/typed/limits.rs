@@ -25,7 +25,8 @@ pub struct Memory {
     pub percent: u8,
 }
 
-/// Reads the limits; 0 is no limit, as in ZooKeeper.
+/// Reads the limits. 0 is no limit, as in ZooKeeper, except that `memory.limit.bytes=0` selects the machine's or the
+/// cgroup's.
 pub fn build(settings: &Settings, problems: &mut Problems) -> Limits {
     check_large_requests(settings, problems);
     let connections = |key: &Key| Some(settings.count(key)).filter(|limit| *limit > 0);

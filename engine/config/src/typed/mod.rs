@@ -106,7 +106,7 @@ pub struct Clients {
     pub keepalive: bool,
     /// Largest request in bytes, without its length prefix.
     pub max_frame: u32,
-    /// A client that leaves more bytes unread is disconnected.
+    /// Limit in bytes on a connection's backlog of unsent output (`connection.unsent.bytes`).
     pub max_unsent: usize,
     /// ClickHouse Keeper's dialect, if it is served.
     pub clickhouse: Option<ClickHouseConfig>,
@@ -158,7 +158,7 @@ pub enum RuntimeChoice {
 /// When snapshots are taken, and how they are written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Snapshots {
-    /// Transactions between two snapshots, before jitter is applied.
+    /// Transactions between two snapshots, before jitter is applied. A large tree may wait for more.
     pub every_transactions: u32,
     /// Bytes of log between two snapshots; `None` is no limit.
     pub every_log_bytes: Option<u64>,
@@ -222,7 +222,8 @@ pub struct Audit {
 }
 
 impl Config {
-    /// Returns the client and HTTP listeners: the setting of the host, a description for messages, and the address.
+    /// Returns the client and HTTP listeners: the setting of the host, a description for messages, and the address. If
+    /// metrics have both an HTTP and an HTTPS port, only the HTTP one is returned.
     pub fn listeners(&self) -> impl Iterator<Item = (&'static Key, &'static str, &Address)> {
         let Admin { listen, metrics, secure_metrics, .. } = &self.admin;
         let all = [
@@ -243,7 +244,8 @@ impl Config {
         1 + usize::from(self.executors.client_cores) + usize::from(self.has_link_executor())
     }
 
-    /// Reads all settings that were given. `cores` is the number of cores that the process may use.
+    /// Reads all settings, and the files that they depend on, such as `myid` and the JAAS file. `cores` is the number
+    /// of cores that the process may use.
     ///
     /// Returns the configuration with its warnings, or all problems if one of them is an error.
     pub fn load(inputs: &Inputs, cores: usize) -> Result<(Config, Problems), Problems> {
@@ -256,7 +258,7 @@ impl Config {
         }
     }
 
-    /// Returns the TLS settings for connections to other servers; `None` if they are not encrypted.
+    /// Returns the TLS settings for connections to other servers; `None` if TLS is neither used nor accepted.
     pub fn peer_tls(&self) -> Option<&Tls> {
         self.ensemble.as_ref()?.tls.as_ref().map(|peers| &peers.tls)
     }

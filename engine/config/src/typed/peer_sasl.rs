@@ -20,7 +20,8 @@ pub struct PeerSasl {
     pub required: bool,
 }
 
-/// Reads the SASL settings between servers; `None` if SASL is disabled. Incomplete settings are reported as errors.
+/// Reads the SASL settings between servers; `None` if SASL is disabled, or if its credentials are unusable, which is
+/// reported as an error.
 pub fn build(settings: &Settings, problems: &mut Problems) -> Option<PeerSasl> {
     let dial = settings.is_on(&keys::QUORUM_LEARNER_REQUIRE_SASL);
     let check_requires = |key: &'static Key, other: &Key, problems: &mut Problems| {
@@ -94,7 +95,8 @@ fn read_credentials(settings: &Settings, problems: &mut Problems) -> Option<Peer
     None
 }
 
-/// Removes the users whose passwords clients have too, except for the one as which this server authenticates.
+/// Warns about users with the same name and password in the clients' section, and removes them, except for this
+/// server's own user.
 fn remove_client_users(
     mut servers: Logins,
     local: &OwnCredentials,

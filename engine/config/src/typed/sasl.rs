@@ -19,10 +19,10 @@ pub struct Sasl {
     pub allow_failed: bool,
 }
 
-/// Reads the SASL settings for clients; `None` if SASL is not configured.
+/// Reads the SASL settings for clients; `None` if there is no JAAS configuration, or it has no section for clients.
 ///
 /// # Errors
-/// The JAAS configuration cannot be read, or is incomplete.
+/// The JAAS configuration cannot be read, is invalid or incomplete, or has a path that only a shell can evaluate.
 pub fn build(settings: &Settings, problems: &mut Problems) -> Result<Option<Sasl>, UnusablePath> {
     let Some((key, _)) = jaas_source(settings) else {
         return check_implicit_jaas_file(settings, problems).map(|()| None);

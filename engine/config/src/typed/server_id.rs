@@ -1,4 +1,4 @@
-//! Determines this server's ID, from `--id` or from the file `myid` in the data directory.
+//! Determines this server's ID, from the setting `server.id` (`--id`) or from the file `myid` in the data directory.
 
 use crate::exit::Status;
 use crate::properties;
@@ -11,8 +11,9 @@ use std::path::Path;
 /// An error message quotes at most this much of an invalid `myid`.
 const MAX_QUOTED_CHARS: usize = 20;
 
-/// Returns this server's ID, and records the one in `myid` as a setting. If the ID is unknown, reports an error and
-/// returns `None`. It is never guessed from addresses: two servers with the same ID can lose acknowledged writes.
+/// Returns this server's ID, and records the one in `myid` as a setting. If the ID is unknown, or `myid` is unusable or
+/// contradicts it, reports an error and returns `None`. Without `data`, returns the given ID and reports nothing. The
+/// ID is never guessed from addresses: two servers with the same ID can lose acknowledged writes.
 pub fn resolve_server_id(settings: &mut Settings, data: Option<&Path>, problems: &mut Problems) -> Option<u8> {
     let given = settings.given(&keys::SERVER_ID);
     let given_id = given.and_then(|given| parse_server_id(&given.value));

@@ -28,8 +28,9 @@ impl Connection {
         self.flags.login.clone().or_else(|| self.variable_path(LOGIN)).map(|file| self.set_up_sasl(&file)).transpose()
     }
 
-    /// As [`Connection::load_login`], or else the JAAS file in `CLIENT_JVMFLAGS`. If the latter is unusable, `zkCli.sh`
-    /// only warns, as ZooKeeper's does: its flags often name the server's file, or an empty ticket cache.
+    /// As [`Connection::load_login`], or else the JAAS file in the client properties, such as `CLIENT_JVMFLAGS`. If the
+    /// latter is unusable, `zkCli.sh` only warns, as ZooKeeper's does: its flags often name the server's file, or an
+    /// empty ticket cache.
     pub fn load_login_or_java_flags(&self) -> Result<Option<SaslLogin>, String> {
         if let Some(login) = self.load_login()? {
             return Ok(Some(login));

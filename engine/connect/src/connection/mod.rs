@@ -34,7 +34,7 @@ pub struct Connection {
     flags: CredentialArgs,
     /// Those of [`VARIABLES`] that are set and not empty.
     variables: BTreeMap<&'static str, OsString>,
-    /// The servers of each source, highest precedence first.
+    /// The servers of `--server` and of the positional argument, in that order; without both, those of the variable.
     servers: Vec<Servers>,
     properties: ClientProperties,
     is_zkcli: bool,
@@ -68,7 +68,7 @@ impl Connection {
         })
     }
 
-    /// Returns true unless the servers are the default.
+    /// Returns true if a flag, a positional argument or the variable names the servers.
     pub fn names_servers(&self) -> bool {
         !self.servers.is_empty()
     }

@@ -19,7 +19,7 @@ impl Connection {
         load_stores(self.tls_files(|view| view.admin_stores.as_ref())?)
     }
 
-    /// Returns true if TLS is asked for on the command line, and not only by a variable.
+    /// Returns true if `--tls-ca` is on the command line. Its variable and the other TLS flags do not count.
     pub fn has_tls_flag(&self) -> bool {
         self.flags.tls_ca.is_some()
     }
@@ -29,7 +29,8 @@ impl Connection {
     }
 
     /// Returns the TLS files for one kind of port, whose stores `port` selects from the server's configuration. `None`
-    /// means plaintext.
+    /// means plaintext. Without `--tls-ca`, client properties that enable TLS supply all files, so `--tls-cert` and
+    /// `--tls-key` are then ignored.
     fn tls_files(&self, port: fn(&ClientView) -> Option<&PortStores>) -> Result<Option<ClientTls>, String> {
         if !self.has_tls_flag()
             && let Some(files) = ClientTls::from_properties(|name| self.properties.get(name))?

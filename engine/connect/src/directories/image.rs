@@ -55,7 +55,7 @@ pub(super) fn apply_entry_point(inputs: &Inputs) -> Result<Option<Inputs>, Strin
     Ok(Some(chosen))
 }
 
-/// Returns true if the directories hold a server's data, or the `initialize` marker.
+/// Returns true if there is an `initialize` marker, or a log segment together with an epoch record or a snapshot.
 fn is_initialized(inputs: &Inputs) -> bool {
     // A directory that is missing or unreadable has no data that the server could use.
     let has_file = |dir: &Path, prefix: &str| {

@@ -34,7 +34,8 @@ impl Unit {
         line.unwrap_or_default().split_whitespace().collect()
     }
 
-    /// Returns the value of `--data-dir DIR` or `--set dataDir=DIR`, unless systemd has yet to expand it.
+    /// Returns the value of `--data-dir DIR` or `--set dataDir=DIR`, unless systemd has yet to expand it. A path is
+    /// truncated at its first space, because the command line is split at white space.
     pub(super) fn flag(&self, key: &Key) -> Option<PathBuf> {
         let flag = format!("--{}", key.flag()?);
         let arguments = self.arguments();

@@ -12,7 +12,8 @@ static TASKS: LazyLock<Sender<Task>> = LazyLock::new(|| {
     sender
 });
 
-/// Runs `task` after all earlier ones; in the calling thread only if no other one could be started.
+/// Queues `task` after all earlier ones, without waiting for it. If the Kerberos thread is not running, the task runs
+/// at once in the calling thread.
 pub fn run(task: impl FnOnce() + Send + 'static) {
     if let Err(SendError(task)) = TASKS.send(Box::new(task)) {
         task();

@@ -5,7 +5,7 @@ use ringkeeper_config::{KerberosClient, OwnCredentials, TicketCache};
 use ringkeeper_protocol::sasl::Initiator;
 use std::path::Path;
 
-/// Checks that there is a ticket, or a key for which the KDC issues one.
+/// Checks that there is a ticket, or a key for which the KDC issues one. A password always passes.
 ///
 /// # Errors
 /// The error of Kerberos.
@@ -14,7 +14,7 @@ pub fn check_credentials(credentials: &OwnCredentials) -> Result<(), String> {
     acquire_credential(client, Store::ClientKey).map(drop)
 }
 
-/// Checks that there is a key or a ticket, without contacting the KDC.
+/// Checks that there is a key or a ticket, without contacting the KDC. A password always passes.
 ///
 /// # Errors
 /// The error of Kerberos.

@@ -1,4 +1,4 @@
-//! Rejects a Kerberos token that this process has accepted before.
+//! Rejects a Kerberos token that this process has accepted recently. The cache is bounded, and is lost on restart.
 //!
 //! The library's own replay cache is a file in `/var/tmp`, which may be read-only, and whose lock would block an event
 //! loop. A cache is needed all the same: without mutual authentication, a recorded exchange can be replayed in full.
@@ -21,7 +21,7 @@ struct ReplayCache {
 }
 
 impl ReplayCache {
-    /// Returns false if these bytes were inserted before.
+    /// Remembers these bytes. Returns false if one of the two generations already has them.
     fn insert(&mut self, bytes: &[u8]) -> bool {
         if self.newer.len() >= GENERATION_SIZE {
             self.older = std::mem::take(&mut self.newer);

@@ -44,8 +44,8 @@ impl Call<'_> {
         )
     }
 
-    /// Returns the identities that `Authorization: sasl user:password` proves; `None` without such a header, or if
-    /// SASL is not configured.
+    /// Returns the identities that `Authorization: sasl user:password` proves; `None` without a header of that form, or
+    /// if SASL is not configured.
     fn sasl_identities(self) -> Option<Vec<Id>> {
         let (scheme, credential) = self.request.authorization.as_deref()?.split_once(' ')?;
         if !scheme.eq_ignore_ascii_case("sasl") {

@@ -1,4 +1,4 @@
-//! Dispatches the admin commands. Names, fields and errors are ZooKeeper's (`Commands.java`).
+//! Dispatches the admin commands. Those that ZooKeeper has keep its names, fields and errors (`Commands.java`).
 
 use super::call::Call;
 use super::command_io::{CommandInput, Fields, response};
@@ -109,7 +109,7 @@ pub(super) fn index_page(base: &str) -> Response {
     Response::html(names().into_iter().map(|name| format!("<a href=\"{base}/{name}\">{name}</a>\n<br/>\n")).collect())
 }
 
-/// Returns the threads on which a command runs.
+/// Returns the thread pool in which a command runs.
 pub(super) fn pool(name: &str) -> Pool {
     match COMMANDS.iter().find(|command| command.names.contains(&name)) {
         Some(command) if Lane::of(command.needs, command.before).is_some_and(Lane::is_listing) => Pool::Listings,

@@ -105,7 +105,7 @@ impl AdminContext {
         if status.listings.is_too_large { Err(StatusError::TooLarge) } else { Ok(status) }
     }
 
-    /// Waits until earlier listings of the same kind have finished.
+    /// Waits until earlier listings of the same kind have finished, for at most `LANE_TIMEOUT`.
     pub(super) fn acquire_lane(&self, lane: Lane) -> Result<OwnedSemaphorePermit, StatusError> {
         self.executors.acquire_lane_blocking(lane, LANE_TIMEOUT).ok_or(StatusError::Busy)
     }

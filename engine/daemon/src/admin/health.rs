@@ -20,7 +20,7 @@ pub(super) fn live(context: &AdminContext) -> Response {
     }
 }
 
-/// Reports whether the server accepts clients: it leads, or it follows a leader and keeps up with it.
+/// Reports whether the server is serving: it is standalone, leads, or follows a leader and keeps up with it.
 pub(super) fn ready(context: &AdminContext) -> Response {
     match context.query(Needs::default(), None) {
         Ok(server) => readiness(&server),

@@ -10,7 +10,8 @@ use ringkeeper_status::Needs;
 /// Log filters name this target, so it does not follow the path of the module.
 const LOG_TARGET: &str = "ringkeeper::admin::takeover";
 
-/// Permanently stops the service of the whole ensemble, so that ZooKeeper can continue with its data.
+/// Permanently stops the service of the whole ensemble, so that ZooKeeper can continue with its data. Also returns `Ok`
+/// if the internal session is lost or cannot be opened: only `has_ended` in the status confirms the stop.
 pub(super) fn stop_service(Call { caller, context, .. }: Call<'_>) -> Result<(), Rejection> {
     if !context.query(Needs::default(), None)?.has_ended {
         tracing::warn!(

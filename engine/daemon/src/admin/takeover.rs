@@ -46,7 +46,7 @@ pub(super) fn handle(name: &str, call: Call<'_>, upload: &mut Upload<'_>) -> Res
     Ok(command_io::response(name, Status::OK, None, fields?))
 }
 
-/// Returns the status that any caller may see. An error in the copied data may name a znode, so it is shortened.
+/// Returns the status for any caller. Errors may name a znode, so only callers with full access get all their text.
 fn visible_status(call: Call<'_>) -> Result<Value, Rejection> {
     let mut status = status(call.context)?;
     // A failure to store the record names only a file.
@@ -116,7 +116,7 @@ fn require_takeover(context: &AdminContext) -> Result<&Takeover, Rejection> {
     context.takeover.as_deref().ok_or_else(not_configured)
 }
 
-/// Connects to each ZooKeeper server, and returns the status with those that are running.
+/// Connects to each ZooKeeper server, and returns the status with those that are running, except known observers.
 fn probe(context: &AdminContext) -> Result<Value, Rejection> {
     let running = context.takeover.as_ref().map(|takeover| takeover.probe_voters());
     let mut status = status(context)?;

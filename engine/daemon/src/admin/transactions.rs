@@ -18,7 +18,8 @@ const LOG_TARGET: &str = "ringkeeper::admin::snapshot";
 /// Subdirectory of the data directory that exists only while the response is prepared.
 const TEMP_DIR: &str = "transactions.tmp";
 
-/// Sends the transactions after the zxid in the parameter `after`. The body is empty if there are none.
+/// Sends the transactions after the zxid in the parameter `after`. The body is empty if there are none. If disk space
+/// is short, only the first ones are sent; the header `last_zxid` says how far they go.
 pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Rejection> {
     let context = call.context;
     if !context.settings.snapshots {
@@ -35,7 +36,7 @@ pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Re
             "missing or invalid parameter `after`: use a zxid such as after=0x100000005, or 0 for all transactions",
         )
     })?;
-    // Each request reads the log, so they are served one at a time.
+    // Each request reads the log, so a concurrent one is rejected.
     let _guard =
         lock_or_reject(&context.sending_transactions, "another transaction download is in progress: try again")?;
     let data = &context.server.data;
@@ -61,7 +62,8 @@ pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Re
     Ok(Response::download(headers, body))
 }
 
-/// Copies the transactions after `after` to a file in `temp_dir`, and returns the header of that file.
+/// Copies the transactions after `after` to a file in `temp_dir`, and returns the header of that file. Stops early at
+/// half of the available disk space. A corrupt log gets status 410, like a purged one.
 fn extract(server_dirs: &Directories, temp_dir: &Path, after: Zxid) -> Result<FramesHeader, Rejection> {
     let LogExport { ensemble, header } = backup::export_log_after(server_dirs, temp_dir, after);
     let rejection = match header {

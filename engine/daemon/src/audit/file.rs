@@ -81,7 +81,7 @@ impl AuditFile {
     }
 }
 
-/// Opens a file that only the server's own user and group can read.
+/// A new file is readable only by the server's user and group. An existing one keeps its mode.
 fn open_for_append(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).append(true).mode(0o640).open(path)
 }

@@ -26,7 +26,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::thread::JoinHandle;
 use writer::{Sink, Writer};
 
-/// Maximum number of records that wait for a slow disk, some tens of megabytes. Further ones are lost and counted.
+/// While more than this many records (some tens of megabytes) wait for a slow disk, new ones are dropped and counted.
 const MAX_WAITING_RECORDS: usize = 200_000;
 /// Waiting records may take this fraction of the memory that is left, and at least [`MIN_WAITING_BYTES`]: a path or an
 /// ACL can have a megabyte.
@@ -81,7 +81,8 @@ impl AuditLog {
         self.shared.headroom_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// Queues records for the writer thread. If the queue is full, they are dropped and counted.
+    /// Queues records for the writer thread. They are dropped and counted if the queue is full, as are failures beyond
+    /// their rate limit. After `close`, all records are dropped silently.
     pub(crate) fn write(&self, now: WallMs, mut records: Vec<AuditRecord>) {
         self.shared.failures.apply(&mut records);
         if records.is_empty() {

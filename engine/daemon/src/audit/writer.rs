@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 const LOG_TARGET: &str = "ringkeeper::audit";
 
 /// Records that arrive within this time are written together, because a wakeup and a write for each would cost more
-/// than the record itself. A change is still in the file soon after its reply, and stays there if the server crashes.
+/// than the record itself. A crash loses the records that still wait. The file is not fsynced, so a power failure can
+/// lose more.
 const BATCH_DELAY: Duration = Duration::from_millis(2);
 /// Buffered lines are written as soon as they exceed this size.
 const FLUSH_BYTES: usize = 1 << 20;
@@ -79,7 +80,7 @@ impl Writer {
         }
     }
 
-    /// Writes the lines of `count` records, and clears both.
+    /// Writes the lines of `count` records, and clears both. After an error, all of them count as lost.
     fn flush(&mut self, lines: &mut String, count: &mut usize) {
         let result = match &mut self.sink {
             Sink::Stderr => io::stderr().lock().write_all(lines.as_bytes()),
@@ -94,7 +95,7 @@ impl Writer {
         lines.clear();
     }
 
-    /// Logs how many records were lost, if any were, and the reason.
+    /// Logs how many records were lost, if any were, and the reason; at most once per `LOSS_REPORT_INTERVAL`.
     fn report_losses(&mut self) {
         if self.loss_reported_at.is_some_and(|at| at.elapsed() < LOSS_REPORT_INTERVAL) {
             return;

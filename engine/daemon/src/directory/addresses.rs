@@ -47,7 +47,7 @@ impl Addresses {
             .has_moved()
     }
 
-    /// Records the entries, durably. A server can work without the record, for example on a full disk.
+    /// Records the entries, durably. A failure is only logged, because a server can work without the record.
     pub(crate) fn record(&self) {
         let lines: String =
             self.configured.members().map(|(id, member)| format!("server.{}={member}\n", id.0)).collect();

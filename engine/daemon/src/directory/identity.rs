@@ -63,8 +63,8 @@ pub(super) fn record_start(data: &Path, log: &Path, before: Option<Identity>) ->
     write_log(now)
 }
 
-/// Parses an identity record. Returns `None` if its checksum is wrong; records of older releases have none, and are
-/// accepted.
+/// Parses an identity record. Fails for bad syntax or a newer format. Returns `None` if its checksum is wrong; records
+/// of older releases have none, and are accepted.
 pub(super) fn parse(name: &str, record: &[u8]) -> Result<Option<Identity>, Diagnosis> {
     let hint = format!(
         "remove the files {DATA_FILE} and {LOG_FILE} in both directories if they belong to the same server; they will be \

@@ -1,4 +1,4 @@
-//! Explains to the operator why two directories do not belong together, and how to fix that without losing data.
+//! Explains to the operator why two directories do not belong together, and what to do about it.
 
 use super::identity::{DATA_FILE, LOG_FILE};
 use super::pairing::PairMismatch;

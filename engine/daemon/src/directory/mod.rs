@@ -132,7 +132,7 @@ fn check_autocreate(config: &Config, required: &RequiredDirectory<'_>) -> Result
 }
 
 /// Checks that the directory is this server's, or has no owner. `expected_owner` is `None` for a standalone server,
-/// which accepts any owner.
+/// which accepts any owner. Also rejects a directory that has ZooKeeper's data and none of Ringkeeper's.
 fn check_contents(contents: &Contents, expected_owner: Option<&Owner>) -> Result<(), Diagnosis> {
     if contents.has_zookeeper_files && !contents.has_ringkeeper_files() {
         let hint = "use an empty directory to start without data, or convert this one with `ringkeeper import`";

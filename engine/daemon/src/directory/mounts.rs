@@ -44,7 +44,7 @@ pub(super) fn unmounted_fstab_entry(dir: &Path) -> Option<PathBuf> {
     find_unmounted(&fs::read_to_string("/etc/fstab").ok()?, &mountinfo()?, &resolve_symlinks(dir))
 }
 
-/// Returns true if `dir` is a volume that starts empty with its container: a tmpfs, or an emptyDir of Kubernetes.
+/// Returns true if `dir` is the mount point of a tmpfs or a Kubernetes emptyDir; false for a directory below one.
 pub(super) fn is_on_volatile_volume(dir: &Path) -> bool {
     mountinfo().is_some_and(|mounts| is_volatile(&mounts, &resolve_symlinks(dir)))
 }

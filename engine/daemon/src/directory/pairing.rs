@@ -9,7 +9,7 @@ use super::identity::Identity;
 /// Content from which a server can start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pairing {
-    /// Both directories are empty: this is the first start, or all disks are new.
+    /// Neither directory has data or log files: this is the first start, or all disks are new.
     Empty,
     /// The identity records of both parts match. This is the record of the data.
     Matching(Identity),
@@ -32,7 +32,7 @@ pub(super) enum PairMismatch {
     OlderLog,
     #[error("the data is an outdated copy")]
     OlderData,
-    /// There are no identity records, and a trial recovery fails for this reason.
+    /// There is no usable pair of identity records, and a trial recovery finds missing data, as described here.
     #[error("the transaction log does not match the data ({0})")]
     Inconsistent(String),
     /// One of the two may also be missing.

@@ -81,8 +81,8 @@ impl StorageDirs {
         missing.map(|at| at.display().to_string())
     }
 
-    /// Returns true if other servers have the missing part, and the operator has allowed to get it from them: for this
-    /// start, or for a volume that loses its content by design.
+    /// Returns true if other voters are configured, and either the `initialize` file exists, or repair is enabled and
+    /// the missing part was on a volatile volume. It does not check that the other voters have the data.
     fn may_start_from_scratch(&self, mismatch: &PairMismatch, initialize: bool) -> bool {
         match (self.on_corruption, mismatch) {
             (OnCorruption::Standalone, _) => false,
@@ -92,7 +92,8 @@ impl StorageDirs {
         }
     }
 
-    /// Checks that files without identity records fit together. Recovery handles all other errors later.
+    /// Checks that files without identity records fit together. Recovery handles all other errors later. The check is
+    /// skipped while the data directory is locked, even by this process, as in `claim`.
     fn verify_files_match(&self) -> Result<(), PairMismatch> {
         // The files of a running server change while they are read.
         if Directories::new(&self.data, Some(&self.log)).in_use() {
@@ -111,7 +112,8 @@ impl StorageDirs {
     /// identity records, and removes the [`INITIALIZE`] file. `dirs` are the same directories, locked by this process.
     ///
     /// # Errors
-    /// The directories have changed since they were examined, or an I/O operation fails.
+    /// The directories have changed since they were examined, the data to discard is that of a standalone server, or an
+    /// I/O operation fails. A full disk during the update of the identity records is only logged.
     pub(crate) fn claim(&self, dirs: &Dirs) -> Result<(), OpenError> {
         let open_error = |dir: &Path, source| OpenError::Io { operation: format!("opening {}", dir.display()), source };
         let contents =
@@ -136,7 +138,7 @@ impl StorageDirs {
             }
         };
         match record_start(&self.data, &self.log, before) {
-            // The records still match after an interrupted update. The running server reports the full disk, and
+            // Records that matched still do after an interrupted update. The running server reports the full disk, and
             // resumes when space is free.
             Err(error) if is_full(&error) => {
                 tracing::warn!(target: LOG_TARGET, %error, "cannot record this start in the identity files")

@@ -102,7 +102,8 @@ impl AssignedPorts {
         configured.into_iter().any(|(host, _)| entry.peers.iter().any(|peer| peer.host.eq_ignore_ascii_case(host)))
     }
 
-    /// Passes the quorum ports that were opened since the last call to the links.
+    /// Gives the links the quorum ports that were opened since the last call. A port that the links reject is logged,
+    /// and not opened again.
     pub(super) fn register_new_listeners(&self, links: &Links) {
         while let Some(opened) = self.new_listeners.pop() {
             let port = match opened {

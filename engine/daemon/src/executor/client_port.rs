@@ -46,7 +46,8 @@ impl ClientPort {
         self.state.lock().current
     }
 
-    /// Opens the port that the membership assigns, unless the server accepts only TLS clients.
+    /// Opens the port that the membership assigns, unless the server accepts only TLS clients. Only a new port number
+    /// has an effect: a changed host is ignored, and a port that failed to open is not retried.
     pub(super) fn reassign(self: &Arc<Self>, next: &ClientAddress) {
         let mut state = self.state.lock();
         if state.current.is_none() || state.assigned_port == Some(next.port) {

@@ -64,7 +64,7 @@ impl FrontendStatus {
         self
     }
 
-    /// Adds these counters to the replica's status.
+    /// Adds these counters to the replica's status. A server that is stopping is reported as not serving.
     pub(crate) fn add_to(self, mut status: ServerStatus) -> ServerStatus {
         status.serving &= !self.is_stopping;
         status.serves_reads &= !self.is_stopping;

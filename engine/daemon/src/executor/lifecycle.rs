@@ -43,7 +43,8 @@ pub(super) async fn wait_until_established(stop: &StopRequest, worker: &Worker) 
     true
 }
 
-/// Ticks until the server was asked to stop, and has stopped or used up [`SHUTDOWN_GRACE_PERIOD`].
+/// Ticks the worker, and begins its shutdown when a stop is requested. Returns once it has stopped, or has used up
+/// [`SHUTDOWN_GRACE_PERIOD`].
 pub(super) async fn tick_until_stopped(stop: StopRequest, worker: &Worker) {
     let mut deadline = None;
     loop {

@@ -121,7 +121,7 @@ impl LinkExecutor {
         self.load.lock().clone()
     }
 
-    /// Returns true if it has missed a tick.
+    /// Returns true if no iteration has ended for more than two ticks.
     pub(super) fn is_stalled(&self, now: Instant) -> bool {
         now.since(Instant(self.last_iteration_at.load(Ordering::Acquire))) > 2 * TICK
     }

@@ -83,7 +83,8 @@ pub(crate) struct Plan {
     pub(crate) executors: Executors,
 }
 
-/// Runs a server until it is asked to stop.
+/// Runs a server until it is asked to stop. Installs process-wide signal handlers and a panic hook that aborts. A fatal
+/// error of the running server exits the process instead of returning.
 pub(crate) fn run(plan: Plan) -> Result<(), ServerFailed> {
     let stop = StopRequest::install().map_err(failed("signal handlers"))?;
     state_report::start(plan.executors.clone()).map_err(failed("signal handlers"))?;
@@ -206,10 +207,10 @@ fn spawn<T: Send + 'static, F: Future<Output = T> + 'static>(
     Executor::start(runtime, name, main).map_err(|error| ServerFailed::Executor(error.to_string()))
 }
 
-/// Runs a task that is not a server on an executor like a server's, and waits for its result.
+/// Runs a task that is not a server on a new epoll executor, and waits for its result.
 ///
 /// # Errors
-/// If no executor can be started.
+/// If the executor cannot be started or joined.
 pub fn run_to_completion<T: Send + 'static, F: Future<Output = T> + 'static>(
     name: &str,
     main: impl FnOnce() -> F + Send + 'static,

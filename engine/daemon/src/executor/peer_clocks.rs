@@ -12,7 +12,7 @@ use std::time::Duration;
 pub(super) const SINCE_VERSION: u16 = 2;
 /// Largest clock skew that is not corrected. Usual TTLs are longer.
 pub(crate) const TOLERATED_MS: i64 = 1_000;
-/// A reading is ignored if its round trip exceeds the previous one by more than this.
+/// A reading is ignored if its round trip exceeds that of the last accepted reading by more than this.
 const MAX_EXTRA_DELAY: Duration = Duration::from_millis(TOLERATED_MS as u64);
 
 // Layout of a message: a flag byte, and two little-endian `i64` with the sender's time and its measured offset.
@@ -80,7 +80,7 @@ impl PeerClocks {
         bytes
     }
 
-    /// Records the clock reading of another server.
+    /// Records the clock reading of another server, unless it was delayed by more than `MAX_EXTRA_DELAY`.
     pub(super) fn record_reading(&mut self, from: ServerId, bytes: &[u8; CLOCK_BYTES], wall_ms: i64) {
         let i64_at = |at: usize| i64::from_le_bytes(core::array::from_fn(|n| bytes[at + n]));
         let local_offset = Some(wall_ms.saturating_sub(i64_at(TIME_POSITION)));
@@ -97,8 +97,8 @@ impl PeerClocks {
         }
     }
 
-    /// Returns the time that a message takes to a server and back, as measured by the last messages; `None` before
-    /// that.
+    /// Returns the time that a message takes to a server and back, as measured by the last accepted reading; `None`
+    /// until both servers have measured their offset.
     pub(super) fn round_trip(&self, peer: ServerId) -> Option<Duration> {
         self.peers.get(&peer)?.round_trip()
     }
@@ -114,7 +114,7 @@ impl PeerClocks {
         0.clamp(lower, upper)
     }
 
-    /// Returns the milliseconds to add to this server's time for transactions.
+    /// Returns the milliseconds to add to this server's time for transactions; 0 while the skew is tolerated.
     pub(super) fn correction(&self) -> i64 {
         let behind = self.behind_median_ms();
         if behind.abs() > TOLERATED_MS { behind } else { 0 }

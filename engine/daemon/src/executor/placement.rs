@@ -20,7 +20,7 @@ pub(crate) struct Placement {
 
 impl Placement {
     /// Chooses the placement. With `executor.pin`, it reserves the CPUs against other servers until the process exits.
-    /// Must be called on a thread that is not pinned.
+    /// If it cannot get one for each executor, it warns and pins none. Must be called on a thread that is not pinned.
     pub(crate) fn reserve(config: &Config) -> Placement {
         let settings = &config.settings;
         let executors = config.executor_count();

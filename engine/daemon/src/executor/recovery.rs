@@ -29,7 +29,8 @@ pub(super) struct RecoveredServer {
     pub(super) awaited_peers: ServerSet,
 }
 
-/// Loads the stored state, and creates the replica's loop from it. A thread reports the progress meanwhile.
+/// Loads the stored state, and creates the replica's loop from it. A thread reports the progress meanwhile. Depending
+/// on the settings, this discards corrupt data. It may also record the configured addresses in the data directory.
 pub(super) async fn recover_server(
     settings: StorageSettings,
     config: ReplicaConfig,

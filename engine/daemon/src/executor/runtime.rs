@@ -23,7 +23,8 @@ pub(crate) fn choose(config: &Config) -> Result<Runtime, UringUnavailable> {
     }
 }
 
-/// Returns the error number with which io_uring is denied to the log; `None` if the log can use it.
+/// Returns the error number with which io_uring is denied to the log; `None` if the log can use it. A kernel that is
+/// too old yields `ENOSYS`, and too little lockable memory `ENOMEM`.
 pub fn probe_uring_error() -> Option<i32> {
     ringkeeper_runtime::probe_ring().err().map(|cause| match cause {
         Unavailable::Denied(error) => error.raw_os_error().unwrap_or(libc::EPERM),

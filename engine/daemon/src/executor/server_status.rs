@@ -104,8 +104,7 @@ impl ServerContext {
         server
     }
 
-    /// Returns warnings about a server that serves: its disk, memory and clock. An executor calls this, so it reads no
-    /// files.
+    /// Returns warnings about the server's disk, memory and clock. An executor calls this, so it reads no files.
     fn warnings(&self, has_log_space: bool) -> Vec<String> {
         let mut warnings = Vec::new();
         if !has_log_space {

@@ -14,7 +14,8 @@ const LOG_TARGET: &str = "ringkeeper::metrics::slow";
 
 /// Number of slow requests that are kept.
 const MAX_ENTRIES: usize = 100;
-/// Slow requests that are logged in each [`RATE_LIMIT_PERIOD`]. Further ones are only counted.
+/// Slow requests that are logged in each [`RATE_LIMIT_PERIOD`]. Further ones are still kept, and their number is logged
+/// with the next request that is.
 const MAX_LOGGED_PER_PERIOD: u32 = 10;
 const RATE_LIMIT_PERIOD: Duration = Duration::from_secs(1);
 

@@ -1,7 +1,7 @@
 //! Reports the progress of a slow start: in the log, to the admin server, and to `ringkeeper status`.
 //!
-//! No executor runs yet, so a thread responds to `srvr`. Other connections wait for the start, as they would in the
-//! listening socket.
+//! No executor runs yet, so a thread responds to `srvr` on the ports that accept plaintext. Other connections wait for
+//! the start; if there are too many, the oldest are closed.
 
 use super::ServerContext;
 use ringkeeper_config::four_letter::Word;
@@ -20,8 +20,8 @@ use std::time::{Duration, Instant};
 /// Clients of a start that is faster than this get their responses from the running server.
 const RESPONSE_DELAY: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Maximum number of accepted connections that wait. They take file descriptors, which the start needs, too. Beyond
-/// that the oldest are closed, whose clients have most likely timed out.
+/// Maximum number of accepted connections that wait, per listener. They take file descriptors, which the start needs,
+/// too. Beyond that the oldest are closed, whose clients have most likely timed out.
 const MAX_WAITING_CONNECTIONS: usize = 256;
 /// Gives a new connection a few polls to send its request before newer ones displace it.
 const MAX_ACCEPTS_PER_POLL: usize = MAX_WAITING_CONNECTIONS / 4;

@@ -56,7 +56,8 @@ struct Thread {
 }
 
 impl Thread {
-    /// Reads a directory of `/proc/self/task`; `None` if the thread has exited meanwhile.
+    /// Reads a directory of `/proc/self/task`; `None` if its `stat` cannot be read or parsed, as when the thread has
+    /// exited.
     fn read(dir: &Path) -> Option<Thread> {
         let stat = fs::read_to_string(dir.join("stat")).ok()?;
         let waits_in = fs::read_to_string(dir.join("wchan")).unwrap_or_default();

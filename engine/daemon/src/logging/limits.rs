@@ -1,4 +1,4 @@
-//! Bounds the size and the rate of the entries of every log statement.
+//! Bounds the size of every log entry, and the rate of each statement at `info` and above (see `UNLIMITED_TARGETS`).
 //!
 //! Clients, peers and HTTP callers can trigger many statements, and control some of their fields. The limits apply
 //! here, so that a new statement has them without any care at its call site. Code that does not log pays nothing.

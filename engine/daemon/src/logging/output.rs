@@ -29,7 +29,7 @@ pub(super) fn start() -> io::Result<impl Write + Copy> {
     Ok(&STDERR)
 }
 
-/// Waits until the log is written, unless standard error is blocked. Must be called before the process ends.
+/// Waits until the log is written, for at most `FLUSH_TIMEOUT`. Must be called before the process ends.
 pub fn flush() {
     STDERR.flush_within(FLUSH_TIMEOUT);
 }
@@ -53,8 +53,8 @@ impl Output {
         Output { state: Mutex::new(state), changed: Condvar::new() }
     }
 
-    /// Waits for a line and writes it. Returns the number of dropped lines once the output has caught up: a report in
-    /// a full queue would displace another line.
+    /// Waits for a line and writes it. Returns the number of dropped lines once the queue is at most half full, and 0
+    /// before: a report in a full queue would displace another line.
     fn write_next(&self, to: &mut impl Write) -> usize {
         let mut state = self.state.lock();
         state.is_writing = false;

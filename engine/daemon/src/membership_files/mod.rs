@@ -1,9 +1,9 @@
-//! Writes the members of the ensemble to files when they change, as ZooKeeper does. The replicated data decides who is
-//! a member; the files are copies for operators, for the addresses that the next start needs, and for a return to
-//! ZooKeeper.
+//! Writes the members of the ensemble to files when they change, as ZooKeeper does, if `reconfigEnabled` is set. The
+//! replicated data decides who is a member; the files are copies for operators, for the addresses that the next start
+//! needs, and for a return to ZooKeeper.
 //!
-//! `zoo.cfg.dynamic.VERSION` gets the `server.N` entries, and `zoo.cfg` the name of that file. If `zoo.cfg` must not be
-//! changed, the members go to a file in the data directory, which is never read.
+//! `zoo.cfg.dynamic.VERSION` gets the `server.N` entries, and `zoo.cfg` the name of that file. If `zoo.cfg` cannot be
+//! updated, the members go to a file in the data directory, which is never read.
 
 mod contradiction;
 mod read_only;
@@ -55,7 +55,7 @@ impl MembershipFiles {
         Ok(MembershipFiles { changes, last_sent: Cell::new((Zxid(0), false)) })
     }
 
-    /// Passes the members on if they are new. Called at every tick.
+    /// Passes the members on if they are new, and again once there is a leader. Called at every tick.
     pub(crate) fn update(&self, current: &CurrentMembership, has_leader: impl FnOnce() -> bool) {
         let (version, had_leader) = self.last_sent.get();
         if version == current.version && had_leader {
@@ -70,8 +70,8 @@ impl MembershipFiles {
     }
 }
 
-/// Compares the first members with the configured ones, and writes each change. Of several changes only the last is
-/// written.
+/// Compares the first members with the configured ones, and writes those that arrive with a leader. Of several queued
+/// changes only the last is written.
 fn process_changes(
     changes: &Receiver<AppliedMembers>,
     mut configured: Option<ConfiguredMembers>,

@@ -1,5 +1,5 @@
-//! Edits `zoo.cfg`: replaces its `server.N` entries with `dynamicConfigFile`, and appends missing settings. Every other
-//! byte stays as it is.
+//! Edits `zoo.cfg`: replaces its `server.N`, `group.N` and `weight.N` entries with `dynamicConfigFile`, may remove the
+//! client address, and appends missing settings. Every other byte stays as it is.
 
 use ringkeeper_config::keys;
 use ringkeeper_config::properties::{self, Entry};

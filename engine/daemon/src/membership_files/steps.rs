@@ -45,7 +45,7 @@ impl Step {
     }
 }
 
-/// Runs the steps until one fails. No temporary file is left then.
+/// Runs the steps until one fails, and then tries to remove its temporary file. Earlier steps are not undone.
 pub(super) fn run(steps: &[Step]) -> io::Result<()> {
     steps.iter().try_for_each(|step| {
         let result = step.run();

@@ -66,7 +66,8 @@ impl Writer {
     }
 
     /// Writes the members to a new file, and its name to the configuration file. A removed server's file has no entry
-    /// for it, which operators' scripts rely on.
+    /// for it, which operators' scripts rely on. Falls back to the data directory, and only logs errors. Does nothing
+    /// until this server has been a member.
     pub(super) fn write(&mut self, members: &Membership, version: Zxid) {
         self.was_member |= members.get(self.local_id).is_some();
         if !self.was_member {

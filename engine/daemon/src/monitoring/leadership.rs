@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 /// Log filters name this target, so it does not follow the path of the module.
 const LOG_TARGET: &str = "ringkeeper::admin::leadership";
 
-/// How long a transfer is retried while the leader keeps changing.
+/// No attempt is retried after this time. A single attempt can take longer.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
@@ -38,7 +38,7 @@ fn try_each(servers: &[ServerId], progress: &Progress) -> Result<Option<ServerId
         loop {
             match hand_over(*server, progress) {
                 Ok(()) => return Ok(Some(*server)),
-                // There was a change of leaders meanwhile.
+                // The leader has changed meanwhile, or the session was lost.
                 Err(
                     InternalSessionError::Rejected { code: Some(ErrorCode::BadVersion), .. }
                     | InternalSessionError::Lost(_),

@@ -18,7 +18,8 @@ use std::time::Duration;
 
 impl ServerContext {
     /// Runs the command, and collects the parts of the status that are needed and that the viewer may see. Blocks, so
-    /// no executor may call it. Returns `None` if an executor does not respond within the timeout.
+    /// no executor may call it. Returns `None` if an executor does not respond within `timeout`, which restarts with
+    /// each read. Listings that would take too much memory are left out, and `is_too_large` is set.
     pub(crate) fn collect(
         &self,
         viewer: &Viewer,
@@ -120,7 +121,8 @@ impl Reader<'_> {
         self.list(SessionId(i64::MIN), |_, tree, from, budget| tree.list_sessions(from, budget), on_batch)
     }
 
-    /// Returns the password of a global or local session, or zeros if there is no such session.
+    /// Returns the password of a global or local session, or zeros if there is no such session. `None` means that the
+    /// executor has not responded.
     pub(crate) fn session_password(self, session: SessionId) -> Option<[u8; 16]> {
         self.read_at(REPLICA, move |view, _| {
             let replica = view.event_loop.replica().expect("REPLICA runs the replica");

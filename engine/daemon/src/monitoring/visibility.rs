@@ -3,7 +3,7 @@
 //! - A caller whom the client port would reject (`enforce.auth.*`, required certificates) sees nothing of any znode.
 //! - A znode's name needs permission to list each of its ancestors.
 //! - Its stat, and so its owner, needs permission to read the znode itself.
-//! - Callers who may download a snapshot see everything.
+//! - Callers with full access see everything. Access by address alone does not lift the first rule.
 //!
 //! [`ServerContext::collect`] applies the rule to all paths in the status, before a command, a four-letter word or a
 //! metric formats them. Client addresses, session IDs and totals of the whole server are not subject to it.
@@ -91,7 +91,8 @@ impl Viewer {
         matches!(self, Viewer::Everything)
     }
 
-    /// Returns whether the viewer may read a znode and list its children; `None` if it does not exist.
+    /// Returns whether the viewer may read a znode and list its children; `None` if it does not exist. `Nothing` and
+    /// `Everything` do not look it up, and always return `Some`.
     fn may_read(&self, tree: &Tree, path: &str, budget: &mut Budget) -> Option<bool> {
         let Viewer::Client(identities) = self else { return Some(self.sees_everything()) };
         budget.charge(path_work(path));
@@ -102,7 +103,8 @@ impl Viewer {
     }
 
     /// Returns the path if the viewer may list all of its ancestors. Otherwise returns the first ancestor that it may
-    /// not list, with a slash at the end, which no znode's path has.
+    /// not list, with a slash at the end. Unless the viewer sees everything, a path beyond `MAX_LEVELS` or
+    /// `MAX_PATH_BYTES` is shortened in the same way.
     fn visible_prefix<'p>(&self, tree: &Tree, path: &'p str, missing: MissingAncestor, budget: &mut Budget) -> &'p str {
         if self.sees_everything() {
             return path;
@@ -136,7 +138,8 @@ impl Viewer {
     }
 
     /// Returns an error message without the paths in it, unless the viewer sees everything. A path can contain any
-    /// character, so the message ends at the first one.
+    /// character, so the message ends at the first slash that follows a space or a double quote. Other paths are not
+    /// recognized.
     pub(crate) fn redact(&self, text: &str) -> String {
         match [" /", "\"/"].iter().filter_map(|start| text.find(start)).min() {
             Some(at) if !self.sees_everything() => format!("{} (authenticate to see the rest)", text[..at].trim_end()),

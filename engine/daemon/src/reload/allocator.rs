@@ -4,7 +4,7 @@
 const MAX_MMAP_THRESHOLD: u64 = 32 << 20;
 /// Buffers of the largest znodes are still reused, which saves their page faults.
 const MIN_MMAP_THRESHOLD: u64 = 2 << 20;
-/// A freed block that is larger than the limit divided by this is returned at once.
+/// The mmap threshold is the memory limit divided by this, within the bounds above. Freeing a mapped block unmaps it.
 const KEPT_BLOCK_DIVISOR: u64 = 64;
 
 /// Adapts the allocator to the memory limit. Each thread has its own arena, so a few freed replies in each can fill a

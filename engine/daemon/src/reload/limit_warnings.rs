@@ -1,4 +1,4 @@
-//! Warns about clients that hit a limit. Each limit gets one log line per interval, with a count.
+//! Warns about clients that hit a limit. Each limit gets one log line per interval and executor, with a count.
 
 use ringkeeper_core::frontend::{ClientAhead, LimitCounts};
 use std::cell::Cell;

@@ -58,7 +58,7 @@ impl MemoryMeter {
         self.record(self.read_used_bytes().unwrap_or(0))
     }
 
-    /// Returns the anonymous memory of this process in bytes, which the kernel cannot take back.
+    /// Returns the resident anonymous memory of this process in bytes. Swapped pages do not count.
     fn read_used_bytes(&self) -> Option<u64> {
         // The file has seven numbers of up to 20 digits, in pages: total size, resident, file-backed, and others.
         let mut text = [0; 160];

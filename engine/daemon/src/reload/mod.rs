@@ -1,7 +1,7 @@
 //! State that the threads of a running server share: the effective settings, and readings such as memory use,
 //! certificate expiry, the oracle and the admin metrics.
 //!
-//! The `operator` thread publishes new settings; executors check for them at every tick, which costs one comparison.
+//! The `operator` thread publishes new settings; executors apply them at their next tick.
 
 mod allocator;
 mod limit_warnings;

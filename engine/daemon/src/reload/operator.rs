@@ -79,8 +79,9 @@ impl Operator {
         self.live.is_rejected_by_peers.store(self.tls.is_rejected_by_peers(wall()), Ordering::Relaxed);
     }
 
-    /// Reloads and applies the configuration, the TLS files and the SASL credentials.
-    /// Returns false if anything was unusable. A setting that needs a restart is no failure.
+    /// Reloads and applies the configuration, the TLS files and the SASL credentials. Returns false if anything was
+    /// unusable. A setting that needs a restart is no failure. After a failure of SASL or the log filter, the other
+    /// changes are still applied.
     fn reload_config(&mut self) -> bool {
         info!("SIGHUP: reloading the configuration");
         let (config, problems) = match (self.reload)() {

@@ -19,7 +19,7 @@ pub(crate) struct LiveView {
 }
 
 impl LiveView {
-    /// Creates the view of an executor that was started with the current settings.
+    /// Creates the view of an executor that has the settings from startup. Any reload since then counts as a change.
     pub(crate) fn new(live: Arc<Live>) -> LiveView {
         let applied_version = Arc::new(AtomicU64::new(u64::MAX));
         live.applied_version.lock().push(Arc::downgrade(&applied_version));

@@ -1,5 +1,5 @@
-//! The exchange of status between servers. Each server sends the others a report every two seconds, and responds to
-//! their queries, so that any console can show the whole ensemble, even without a leader.
+//! The exchange of status between servers. Each server sends its linked peers a report every two seconds, and responds
+//! to their queries, so that any console can show the whole ensemble, even without a leader.
 
 mod clients;
 mod history;
@@ -45,7 +45,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of queued queries; further ones are dropped.
 const MAX_QUEUED_QUERIES: usize = 32;
 
-/// Longest JSON of a report, query or response that is read.
+/// Longest JSON of a report, query or response that is read. A longer one is dropped silently.
 const MAX_MESSAGE_BYTES: usize = 256 << 10;
 
 /// Newest reports of all servers, and the history of their load.
@@ -105,8 +105,8 @@ impl Reports {
         self.published.fetch_add(1, Ordering::Release);
     }
 
-    /// Queries all other servers, and blocks for up to [`PEER_TIMEOUT`].
-    /// Returns the responses that arrive in time, by server ID, and true if none is missing.
+    /// Queries the linked servers, except old releases and unresponsive ones, and blocks for up to [`PEER_TIMEOUT`].
+    /// Returns the responses that arrive in time, by server ID, and true if no peer was skipped or late.
     pub(crate) fn query_peers(&self, kind: QueryKind, executors: &Executors) -> (Vec<(u8, PeerResponse)>, bool) {
         let number = self.next_query.fetch_add(1, Ordering::Relaxed);
         let (links, others) = {

@@ -57,11 +57,11 @@ pub(crate) struct PeerResponse {
     pub(super) number: u64,
     /// Number of all connected sessions.
     pub(crate) connected: usize,
-    /// Number of those that match the query; `None` from servers that cannot sort.
+    /// Number of those that match the query; `None` from earlier releases, which cannot sort.
     pub(crate) found: Option<usize>,
     /// The first ones in the order of the query or, without one, those with the lowest IDs.
     pub(crate) sessions: Vec<Connected>,
-    /// Those that have used most server time. Empty from servers that do not count it, like `clients`.
+    /// Those that have used most server time. Only for `QueryKind::Connected`, and from servers that count it.
     pub(crate) busiest: Vec<Connected>,
     /// Addresses that have used most server time recently.
     pub(crate) clients: Vec<ClientLoad>,

@@ -22,9 +22,9 @@ const DAY_MS: i64 = 86_400_000;
 pub(crate) struct Report {
     pub(crate) server: u8,
     pub(crate) version: String,
-    /// ZooKeeper's name of the role; empty while the server does not serve.
+    /// ZooKeeper's name of the role; empty while the server serves no reads.
     pub(crate) role: String,
-    /// Reason for not serving; empty while it serves.
+    /// Reason for not serving; empty while it serves, or if the reason is unknown.
     pub(crate) why: String,
     /// Epoch and number of the last transaction in the tree.
     pub(crate) zxid: (u32, u32),
@@ -35,10 +35,10 @@ pub(crate) struct Report {
     pub(crate) client_port: Option<u16>,
     pub(crate) secure_client_port: Option<u16>,
     pub(crate) uptime_seconds: u64,
-    /// Number of times that the server had to wait for a leader.
+    /// Number of completed waits for a leader, including the one at startup. The same leader may be found again.
     pub(crate) leader_changes: u64,
     pub(crate) connections: u64,
-    /// Sessions of the whole ensemble.
+    /// Global sessions of the ensemble, plus this server's local sessions.
     pub(crate) sessions: u64,
     pub(crate) nodes: u64,
     pub(crate) data_bytes: u64,
@@ -47,13 +47,13 @@ pub(crate) struct Report {
     pub(crate) clock_ms: i64,
     /// Days until the first certificate expires; negative after that.
     pub(crate) certificate_days: Option<i64>,
-    /// The expiry that would keep the server from rejoining after a restart.
+    /// The expiry or rejected certificate that would keep the server from rejoining after a restart.
     pub(crate) expiry_warning: Option<String>,
     /// Other certificates and CRLs that have expired or will soon. `None` from earlier releases.
     pub(crate) expiry_notes: Option<Vec<String>>,
     /// `None` from earlier releases.
     pub(crate) resident_bytes: Option<u64>,
-    /// The part that counts toward the limit.
+    /// Resident anonymous memory, and the memory limit (0 if it is unknown).
     pub(crate) memory: Usage,
     /// The server is under memory pressure.
     pub(crate) memory_short: bool,

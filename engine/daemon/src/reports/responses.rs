@@ -14,9 +14,9 @@ use serde_json::Value;
 use std::collections::HashMap;
 use std::time::Duration;
 
-/// Maximum total size of the entries of one list.
+/// Maximum total size of the entries that `truncate_list` keeps. Session lists are limited only by count.
 const MAX_LIST_BYTES: usize = 32 << 10;
-/// Timeout for the responses of the executors.
+/// Timeout for each read on an executor. A query can take many reads.
 const EXECUTOR_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a query on this server; `None` if an executor does not respond, or a session ID is invalid.
@@ -79,7 +79,7 @@ fn truncate_list<T>(entries: impl IntoIterator<Item = T>, length: impl Fn(&T) ->
     entries.into_iter().take(MAX_ENTRIES).take_while(fits).collect()
 }
 
-/// Lists the matching sessions on this server; `None` if an executor does not respond.
+/// Lists the first `MAX_ENTRIES` matching sessions on this server; `None` if an executor does not respond.
 fn list_sessions(executors: &Executors, query: &SessionQuery) -> Option<PeerResponse> {
     let reader = executors.reader("console: sessions", EXECUTOR_TIMEOUT);
     let mut ephemerals = HashMap::new();

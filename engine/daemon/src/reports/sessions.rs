@@ -19,7 +19,7 @@ pub(crate) struct Connected {
     pub(crate) address: String,
     pub(crate) secure: bool,
     pub(crate) timeout_ms: u32,
-    /// Time since the last reply on the connection.
+    /// Time since the last reply on the connection, or since it was opened.
     pub(crate) silent_ms: u64,
     /// Number of packets received.
     pub(crate) received: u64,

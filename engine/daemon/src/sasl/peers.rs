@@ -50,7 +50,7 @@ impl Credentials {
 
 impl SaslPeerAuthenticator {
     /// # Errors
-    /// The key of this server is not available.
+    /// Kerberos cannot load this server's key, or its credentials for outgoing links.
     pub(crate) fn new(config: &PeerSasl) -> Result<Arc<SaslPeerAuthenticator>, ServerFailed> {
         let failed = |error| ServerFailed::Start { what: "server-to-server SASL", source: io::Error::other(error) };
         Ok(Arc::new(SaslPeerAuthenticator(Mutex::new(Credentials::open(config).map_err(failed)?))))

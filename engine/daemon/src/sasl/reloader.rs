@@ -41,7 +41,8 @@ impl SaslReloader {
         Ok(())
     }
 
-    /// Returns the new SASL settings for clients if they have changed.
+    /// Returns the new SASL settings for clients if the configured credentials have changed. Name rules, super users
+    /// and the other options keep their values.
     pub(crate) fn reload_clients(&mut self, config: &Config) -> Result<Option<Arc<Sasl>>, String> {
         if let Some(failure) = &config.access.sasl_failure {
             return Err(failure.to_string());

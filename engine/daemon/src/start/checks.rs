@@ -7,7 +7,8 @@ use ringkeeper_config::Config;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 
-/// Checks that this machine has every address that the server would listen on. It opens none of their ports.
+/// Checks that this machine has at least one of the resolved addresses of each listener. It opens none of their ports,
+/// so it does not detect a port that is in use.
 ///
 /// # Errors
 /// The error with which the startup would fail.

@@ -46,8 +46,8 @@ impl Ports {
     }
 }
 
-/// Opens the sockets for clients. During a takeover, a port that ZooKeeper uses on this machine stays closed for now,
-/// and is added to `shared`.
+/// Opens the sockets for clients. During a takeover, a port that is in `shared` or in use is assumed to be ZooKeeper's:
+/// it is added to `shared`, and the server listens on a temporary port instead.
 pub(super) fn bind_client_ports(config: &Config, shared: &SharedPorts) -> Result<Vec<(Listening, Port)>, ServerFailed> {
     let clients = &config.clients;
     let takes_over = !config.takeover.is_empty();

@@ -58,7 +58,7 @@ pub struct RuntimeControls {
     pub logging: logging::Handle,
 }
 
-/// Runs the server until a signal stops it.
+/// Runs the server until a signal stops it or it fails.
 pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed> {
     let chosen = executor::choose(&config);
     let name = chosen.as_ref().map_or("none", |runtime| runtime.name());

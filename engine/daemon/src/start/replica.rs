@@ -13,8 +13,8 @@ use ringkeeper_core::zab::{Quorum, Timing};
 use ringkeeper_txnlog::space::SNAPSHOTS_PER_DISK;
 use std::time::Duration;
 
-/// Longest time by which a session outlives its timeout. ZooKeeper waits up to a whole `tickTime`, which only delays
-/// failover.
+/// Upper bound of the interval to which session deadlines are rounded up. ZooKeeper waits up to a whole `tickTime`,
+/// which only delays failover.
 const EXPIRY_GRANULARITY: Duration = Duration::from_secs(1);
 
 /// A snapshot of a large tree waits until the log since the last one is twice as large as the tree in memory. Snapshots
@@ -96,7 +96,7 @@ pub(super) fn replica_config(config: &Config, inputs: ReplicaInputs) -> ReplicaC
     }
 }
 
-/// Returns the bytes of recent transactions that are kept in memory. With the default setting they must not fill it.
+/// Returns the bytes of recent transactions that are kept in memory. The memory limit caps only the default.
 fn history_bytes(config: &Config, ensemble: &Ensemble, memory: MemoryBound) -> u64 {
     if config.settings.given(&keys::HISTORY_BYTES).is_some() {
         return ensemble.history_bytes;
@@ -104,8 +104,8 @@ fn history_bytes(config: &Config, ensemble: &Ensemble, memory: MemoryBound) -> u
     memory.history(ensemble.history_bytes)
 }
 
-/// Returns the number of log bytes between two snapshots. Three snapshots and the log since the oldest are kept; with
-/// the default setting they must not fill the log's disk.
+/// Returns the number of log bytes between two snapshots. The log is kept since the oldest retained snapshot, so the
+/// default is capped at a share of its disk. An explicit setting is not capped.
 fn snapshot_bytes(config: &Config, log_disk_bytes: Option<u64>) -> u64 {
     let configured = config.snapshots.every_log_bytes.unwrap_or(u64::MAX);
     if config.settings.given(&keys::SNAP_SIZE_LIMIT).is_some() {

@@ -45,8 +45,9 @@ impl Takeover {
         self.old.probe_running().into_iter().filter(may_vote).map(ToString::to_string).collect()
     }
 
-    /// Returns true if no server of `takeover.from` runs. Otherwise the receipts are discarded: a server that ran after
-    /// it was fenced may have acknowledged writes that its receipt lacks.
+    /// Returns true if a recent probe has found no voter of `takeover.from` running; an unreachable one counts as
+    /// stopped. Otherwise the receipts are discarded: a server that ran after it was fenced may have acknowledged
+    /// writes that its receipt lacks.
     fn confirm_stopped_or_discard_receipts(&self) -> bool {
         let mut shared = self.shared.lock();
         let is_decided = shared.votes().decided.is_some();

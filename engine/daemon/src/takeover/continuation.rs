@@ -32,7 +32,7 @@ pub(crate) struct Receipts {
 /// Reason why a copy cannot be completed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Incomplete {
-    /// These voters are not fenced.
+    /// These voters have no active receipt here. Empty if no voters are known yet.
     NotFenced(BTreeSet<i64>),
     /// The fenced logs do not continue the copy, for this reason.
     Contradiction(String),
@@ -43,7 +43,7 @@ pub(crate) enum Incomplete {
 pub(crate) struct Continuation {
     /// Transactions of the fenced logs that the copy lacks.
     pub missing: Vec<Entry>,
-    /// ZooKeeper's digest of the tree after the last transaction.
+    /// ZooKeeper's digest of the tree after the last transaction, if the log has a usable one.
     pub digest: Option<u64>,
     pub fences: Fences,
     pub completion: Completion,
@@ -54,7 +54,7 @@ impl Receipts {
         self.members = members;
     }
 
-    /// Stores a receipt. Returns false if it has nothing new.
+    /// Replaces the server's receipt and log. Returns false if the receipt is unchanged, ignoring `copied` and the log.
     pub(crate) fn insert(&mut self, receipt: Receipt, log: Vec<Entry>) -> bool {
         let before = self.held.insert(receipt.server, (receipt.clone(), log));
         before.is_none_or(|(before, _)| Receipt { copied: receipt.copied, ..before } != receipt)

@@ -44,7 +44,7 @@ impl Dialler {
         Dialler { tls: None, credentials: None }
     }
 
-    /// Returns the SASL initiator for this host; `None` if SASL is not configured.
+    /// Returns the SASL initiator for this host; `None` if outgoing peer connections do not use SASL.
     pub fn initiator(&self, host: &str) -> Option<Box<dyn Initiator>> {
         self.credentials.as_ref().map(|credentials| sasl::zookeeper_initiator(credentials, host))
     }
@@ -81,7 +81,7 @@ impl Dialler {
     }
 }
 
-/// Connects without TLS.
+/// Connects without TLS, allowing `CONNECT_TIMEOUT` for each address. Sets a write timeout, but no read timeout.
 pub fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
     let mut failure = io::Error::other("the host name resolves to no address");
     for address in (host, port).to_socket_addrs()? {

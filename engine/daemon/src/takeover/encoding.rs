@@ -14,9 +14,9 @@ const SLICE_NODES: usize = 1 << 14;
 /// Part of a copy, and the digests that ZooKeeper's servers had after its transactions.
 type DigestedChunk = (CopyStep, Vec<(Zxid, u64)>);
 
-/// Encodes the transactions after `last`, and collects the digests that ZooKeeper's servers had after them; `None` if
-/// there are none. A transaction that creates one of `initial_sessions` becomes a no-op, because the copy already has
-/// that session.
+/// Encodes all `entries`, which must follow `last`, and collects the digests that ZooKeeper's servers had after them;
+/// `None` without entries. A transaction that creates one of `initial_sessions` becomes a no-op, because the copy
+/// already has that session.
 pub(super) fn encode_batch(
     entries: &[Entry],
     last: Zxid,

@@ -1,6 +1,6 @@
-//! Fences a ZooKeeper server: changes its epoch files so that it can neither start nor, if it is still running, follow
-//! or lead. Its data is not modified. [`OldServer`] also checks that the server has stopped, and reads the state that
-//! goes into its receipt.
+//! Fences a ZooKeeper server: changes its epoch files so that it can neither start nor, if it is still running, begin
+//! to follow or lead. A server that already follows or leads is not stopped by that. Its data is not modified.
+//! [`OldServer`] also checks that the server has stopped, and reads the state that goes into its receipt.
 //!
 //! ```text
 //! version-2/currentEpoch.before-takeover   copy of currentEpoch
@@ -42,7 +42,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub struct OldServer {
     pub config: ZooCfg,
     pub(super) version_dir: PathBuf,
-    /// Excludes other takeover commands from these directories.
+    /// Excludes other takeover commands from these directories, if the file system supports locks.
     _lock: File,
 }
 
@@ -110,8 +110,9 @@ impl OldServer {
     }
 
     /// Waits until the server has stopped. Only a refused connection proves that: an idle server has no file open, a
-    /// paused one still accepts, and a timeout may be caused by a packet filter. Returns false if its address proves
-    /// nothing on this machine, like `0.0.0.0` or the name of a stopped container.
+    /// paused one still accepts, and a timeout may be caused by a packet filter. Returns false after any other
+    /// connection error, or if its address proves nothing on this machine, like `0.0.0.0` or the name of a stopped
+    /// container.
     ///
     /// # Errors
     /// The server still accepts connections after [`STOP_TIMEOUT`].
@@ -158,7 +159,7 @@ impl OldServer {
             .with_context(|| format!("cannot write to {}: run this as ZooKeeper's user", self.version_dir.display()))
     }
 
-    /// Creates or updates the fence. Each step is durable before the next, and the call is idempotent.
+    /// Creates or updates the fence. It is durable on success, and an interrupted call can be repeated.
     pub fn write_fence(&self, fence: &Fence) -> anyhow::Result<()> {
         let epoch = self.version_dir.join(EPOCH_FILE);
         let backup = self.version_dir.join(EPOCH_BACKUP_FILE);
@@ -233,7 +234,7 @@ impl OldServer {
         ZooKeeperDirs::find(&self.config.data, self.config.log.as_deref())
     }
 
-    /// Returns the time at which the server last wrote a transaction log.
+    /// Returns the time at which the server last wrote a transaction log; `None` if no log has a readable time.
     pub fn last_written(&self) -> anyhow::Result<Option<SystemTime>> {
         let logs = self.config.log.as_ref().map_or(self.version_dir.clone(), |log| log.join(VERSION_DIR));
         let entries = fs::read_dir(&logs).with_context(|| logs.display().to_string())?.flatten();

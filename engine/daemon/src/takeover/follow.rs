@@ -121,7 +121,8 @@ impl Takeover {
         receipt_files::remove_all(&self.dir);
     }
 
-    /// Follows the current leader until the connection is closed. `last` is the last transaction of the copy.
+    /// Follows the current leader until the connection ends, the members change or a step fails; never returns `Ok`.
+    /// `last` is the last transaction of the copy.
     fn follow(&self, executors: &Executors, last: Zxid, retry: &mut RetryState) -> anyhow::Result<()> {
         let (leader, stream, socket) = self.old.connect_to_leader()?;
         info!(%leader, after = %last, "replicating from the ZooKeeper ensemble");
@@ -188,7 +189,7 @@ impl Takeover {
         marks.drain(..marks.len().saturating_sub(MAX_MARKS));
     }
 
-    /// Submits transactions to the replica. Returns the last one.
+    /// Submits transactions to the replica. Returns the zxid of the last one, or `last` if there are none.
     fn submit_transactions(&self, executors: &Executors, entries: &[Entry], last: Zxid) -> anyhow::Result<Zxid> {
         let Some((step, digests)) = encode_batch(entries, last, &self.shared.lock().initial_sessions)? else {
             return Ok(last);
@@ -203,6 +204,7 @@ impl Takeover {
     }
 
     /// Verifies a snapshot, stores the hash of its lost ACLs, and submits it to the replica. Returns its last zxid.
+    /// Creates sessions for orphaned ephemeral znodes. Fails if the snapshot is older than `copied`.
     fn submit_snapshot(&self, executors: &Executors, mut state: DataTree, copied: Zxid) -> anyhow::Result<Zxid> {
         let leader_digest = state.digest().value;
         anyhow::ensure!(

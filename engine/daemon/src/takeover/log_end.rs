@@ -17,18 +17,18 @@ pub(crate) fn is_epoch_start(zxid: i64) -> bool {
 /// Whether a log belongs to the copied history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum HistoryMatch {
-    /// The log has none of the marks.
+    /// The part of the log that was read has no mark that can be compared.
     #[default]
     Unknown,
     Same,
-    /// It has another transaction with this zxid.
+    /// It has another transaction or digest at this zxid.
     Differs(i64),
 }
 
 /// The tail of a ZooKeeper server's transaction log.
 #[derive(Default)]
 pub struct LogEnd {
-    /// The newest zxid in the log or in a snapshot.
+    /// The newest zxid in the log or in a snapshot's name, ignoring snapshots at the start of an epoch.
     pub last: i64,
     /// Zxid and payload of the last transaction up to the requested zxid, and of all later ones.
     entries: Vec<(i64, Vec<u8>)>,
@@ -39,7 +39,8 @@ pub struct LogEnd {
 }
 
 impl LogEnd {
-    /// Reads the log from the transaction `from` on.
+    /// Reads the log from the file that contains `from` on, and compares it with `marks`. Skips corruption that affects
+    /// only transactions up to `from`.
     pub fn read(dirs: &ZooKeeperDirs, from: i64, marks: &[Mark]) -> anyhow::Result<LogEnd> {
         let names = dirs.names()?;
         let mut logs: Vec<(i64, &String)> = names.iter().filter_map(|name| Some((log_zxid(name)?, name))).collect();

@@ -29,7 +29,7 @@ impl OldMembers {
         OldMembers::of(text.lines().filter_map(|line| line.split_once('=')))
     }
 
-    /// Reads the members from configuration entries, and ignores unrelated keys.
+    /// Reads the members from configuration entries, and ignores unrelated keys and addresses that cannot be parsed.
     pub fn of<'a>(entries: impl Iterator<Item = (&'a str, &'a str)>) -> OldMembers {
         let mut members = OldMembers::default();
         for (key, value) in entries.map(|(key, value)| (key.trim(), value.trim())) {
@@ -67,7 +67,8 @@ impl OldMembers {
         with_port.filter(|(_, member)| member.addresses.iter().any(is_local)).map(|(port, _)| port).collect()
     }
 
-    /// Returns a server that both lists have, at addresses that are known to differ. May block on DNS lookups.
+    /// Returns a server that both lists have, at addresses that are known to differ, or without a valid address in one
+    /// list. May block on DNS lookups.
     pub fn resolve_and_find_conflict(&self, other: &OldMembers) -> Option<i64> {
         let differs = |id: &i64| {
             let (ours, theirs) = (&self.servers[id].addresses, &other.servers[id].addresses);
@@ -77,8 +78,8 @@ impl OldMembers {
     }
 }
 
-/// Returns whether two addresses are those of one server; `None` if a wildcard or an unknown name leaves that open.
-/// May block on DNS lookups.
+/// Returns whether two addresses are those of one server; `None` if a wildcard, an unknown name or a loopback address
+/// leaves that open. May block on DNS lookups.
 pub fn resolve_and_compare(one: &Origin, other: &Origin) -> Option<bool> {
     if one.election != other.election {
         return Some(false);

@@ -61,7 +61,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Maximum bytes that are submitted to the replica but not yet applied.
+/// `submit` blocks while the replica has more than this many bytes to apply. A single input can have any size.
 const MAX_UNAPPLIED_BYTES: usize = 32 << 20;
 
 /// A takeover, seen from one server.
@@ -77,7 +77,7 @@ pub(crate) struct Takeover {
     ports: Arc<SharedPorts>,
     /// True once this server takes part in consensus. It is set while `shared` is locked, so `Relaxed` suffices.
     is_finished: AtomicBool,
-    /// True if the server started with data that does not come from ZooKeeper.
+    /// True if the server started with data of its own and no readable takeover record.
     is_unused: AtomicBool,
     shared: Mutex<Shared>,
     changed: Condvar,
@@ -97,10 +97,11 @@ struct Shared {
     initial_sessions: BTreeSet<i64>,
     /// The newest points of the copied history.
     marks: VecDeque<Mark>,
-    /// As on the disk; `None` if this server has never replicated ZooKeeper.
+    /// As on the disk; `None` before `start_copying`, or if the server does not copy and has no readable record.
     record: Option<Record>,
     receipts: Receipts,
-    /// Time of the last check that has found no ZooKeeper server running, if no receipt has come since.
+    /// Start of the last probe for running ZooKeeper voters. Cleared when one is found or followed, or a new receipt
+    /// arrives.
     probed_at: Option<Instant>,
     /// The fences with which the copy is complete and verified.
     ready: Option<Fences>,
@@ -127,7 +128,7 @@ struct Source {
     proposed: i64,
     /// Time at which the copy caught up with this leader; `None` until then.
     following_since: Option<Instant>,
-    /// Reason that there is no leader to follow.
+    /// Why the last attempt to follow failed or ended.
     failure: Option<String>,
 }
 
@@ -193,7 +194,7 @@ fn sync_dir(dir: &Path) -> anyhow::Result<()> {
     File::open(dir).and_then(|dir| dir.sync_all()).with_context(|| dir.display().to_string())
 }
 
-/// Returns a name that all servers of an ensemble have, and no others.
+/// Hashes the ensemble's name and configured members or, for a standalone server, its host name and data directory.
 fn ensemble_fingerprint(config: &Config) -> String {
     let text = match &config.ensemble {
         Some(ensemble) => format!("{}\n{}", ensemble.name, ensemble.zookeeper_text()),

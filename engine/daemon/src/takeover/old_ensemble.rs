@@ -54,7 +54,8 @@ impl OldEnsemble {
     }
 
     /// Returns the servers that vote, reject this server, or accept a connection and stay silent, as a paused one does.
-    /// A proxy in front of a stopped server closes the connection instead.
+    /// A proxy in front of a stopped server closes the connection instead. A running server that is unreachable is not
+    /// found.
     pub fn probe_running(&self) -> Vec<&Origin> {
         use io::ErrorKind::{ConnectionReset, InvalidData, PermissionDenied, UnexpectedEof, WouldBlock};
         let failed_with = |vote: &io::Result<Vote>, kinds: &[io::ErrorKind]| {

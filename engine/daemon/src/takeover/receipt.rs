@@ -18,17 +18,17 @@ pub struct Receipt {
     pub fence: FenceId,
     /// ID of the data directory of the new server that the receipt is for.
     pub disk: u64,
-    /// Its `currentEpoch`.
+    /// The fenced server's `currentEpoch`.
     pub epoch: i64,
     /// Its `acceptedEpoch`.
     pub accepted: i64,
-    /// Last transaction in its log.
+    /// Last transaction in its log or snapshots.
     pub last: i64,
     /// Voters in its configuration.
     pub voters: BTreeSet<i64>,
     /// Zxid of that configuration.
     pub version: i64,
-    /// Voters that are permanently lost, and cannot be fenced.
+    /// Voters that the operator has declared permanently lost, and that cannot be fenced.
     pub without: BTreeSet<i64>,
     /// Last transaction that any copy had when the fence was made.
     pub copied: i64,

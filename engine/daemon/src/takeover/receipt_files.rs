@@ -17,7 +17,8 @@ pub(super) fn write(dir: &Path, server: i64, bytes: &[u8]) -> anyhow::Result<()>
     sync_dir(dir)
 }
 
-/// Adds the stored receipts for the data directory ID `disk` to `receipts`, and deletes all other receipt files.
+/// Adds the stored receipts for the data directory ID `disk` to `receipts`, and deletes all other receipt files,
+/// including those that cannot be read at the moment.
 pub(super) fn recover(dir: &Path, disk: u64, receipts: &mut Receipts) {
     for path in list(dir) {
         let read = || Receipt::decode(&fs::read(&path)?);

@@ -9,7 +9,8 @@ use ringkeeper_core::takeover::Proposal;
 use std::sync::atomic::Ordering;
 
 impl Takeover {
-    /// Decodes and durably stores the receipt of a fenced server, with the end of its log.
+    /// Decodes and durably stores the receipt of a fenced server, with the end of its log. Once this server has stopped
+    /// copying, the receipt is only decoded.
     ///
     /// # Errors
     /// The bytes are not a valid receipt for this directory, or the write fails.

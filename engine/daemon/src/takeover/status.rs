@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 /// Time for which a server reports that it has discarded its receipts, although it follows ZooKeeper again.
 const DISCARD_NOTICE_PERIOD: std::time::Duration = std::time::Duration::from_secs(5);
 
-/// Returns the number of transactions between two zxids; at most 1 across epochs, where they cannot be counted.
+/// Returns how many transactions `last` is behind `proposed`; at most 1 across epochs, where they cannot be counted.
 pub fn lag(last: i64, proposed: i64) -> i64 {
     // The upper 32 bits of a zxid are its epoch.
     if last >> 32 == proposed >> 32 {

@@ -4,7 +4,7 @@ use ringkeeper_net::OcspRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// Pause after a failed download or OCSP request.
+/// Time until a failed download or OCSP request is retried, counted from the start of its round.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Age at which a list is fetched again, so that new revocations take effect soon.
 const CRL_REFRESH_INTERVAL: Duration = Duration::from_secs(3600);

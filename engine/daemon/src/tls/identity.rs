@@ -39,7 +39,8 @@ impl CertificateNames {
         CertificateNames { super_user: super_user.map(str::to_owned), alternative }
     }
 
-    /// Returns the identities of a client with this certificate (DER). Without a certificate there are none.
+    /// Returns the identities of a client with this certificate (DER). There are none without a certificate, or if a
+    /// rule for alternative names does not select exactly one.
     pub(crate) fn identities(&self, der: Option<&[u8]>) -> Vec<Id> {
         // A certificate that cannot be parsed proves no identity.
         let certificate = der.and_then(|der| parse_x509_certificate(der).ok());

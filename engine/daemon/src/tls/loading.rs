@@ -43,7 +43,7 @@ pub struct Loaded {
 /// Certificate that other parties see.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ServedCertificate {
-    /// Parties that see it: clients or servers.
+    /// The kind of party that sees it.
     pub(crate) peer_kind: PeerKind,
     pub(crate) subject: String,
     /// End of its validity.

@@ -75,7 +75,8 @@ impl TlsReloader {
         expiries
     }
 
-    /// Returns true if the other servers would reject a new link with the reloaded certificate.
+    /// Returns true if the other servers are expected to reject a new link with the active certificate, for a reason
+    /// other than expiry. Always false if the self-check already failed at startup, or if outgoing links use no TLS.
     pub(crate) fn is_rejected_by_peers(&self, now: WallMs) -> bool {
         let until = self.peers.as_ref().and_then(|active| active.rejected_until);
         self.dials_with_tls && until.is_some_and(|until| now < until)
@@ -91,7 +92,7 @@ impl TlsReloader {
         clients.into_iter().chain((peers || admin).then_some(Group::PeerTls)).collect()
     }
 
-    /// Reads all files again, with this configuration.
+    /// Reads the files of each port that uses TLS both now and in this configuration, and applies them.
     ///
     /// # Errors
     /// Fails if a file is unusable. All ports then keep their previous settings.
@@ -112,7 +113,8 @@ impl TlsReloader {
         Ok(())
     }
 
-    /// Reloads files that have changed, and fetches revocation data that is due. Must be called regularly.
+    /// Reloads changed files where that is enabled, and starts to fetch revocation data that is due. Must be called
+    /// regularly.
     pub(crate) fn poll(&mut self, now: Instant) {
         let all = [&mut self.clients, &mut self.peers, &mut self.admin, &mut self.metrics].into_iter().flatten();
         all.for_each(|active| active.poll(now));

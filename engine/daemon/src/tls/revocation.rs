@@ -12,7 +12,7 @@ use ureq::Agent;
 
 const MAX_OCSP_RESPONSE_BYTES: u64 = 1 << 20;
 const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Limit on the lists in one download.
+/// Limit on the lists in one download. Further ones are ignored silently.
 const MAX_LISTS: usize = 16;
 
 /// Fetches in the background, with at most one thread at a time.
@@ -102,7 +102,7 @@ fn post(ocsp_request: &OcspRequest) -> Result<Vec<u8>, ureq::Error> {
 }
 
 /// Downloads the lists at this URL, and stores those that can be verified. Succeeds if one of them is current, and
-/// returns its remaining validity.
+/// returns the remaining validity of the first such list.
 fn download_and_store(url: &str, revocations: &Revocations) -> Result<Duration, String> {
     let mut response = agent().get(url).call().map_err(|error| error.to_string())?;
     let bytes =

@@ -18,7 +18,8 @@ impl BackupDir {
     /// Reads the headers of all files.
     ///
     /// # Errors
-    /// A file belongs to another ensemble, its content does not match its name, or the file system fails.
+    /// A file belongs to another ensemble, its content does not match its name, or the directory cannot be listed. A
+    /// file that cannot be read is only recorded in `damaged`.
     pub fn contents(&self) -> anyhow::Result<Contents> {
         let inventory = self.inventory()?;
         let mut contents = Contents { inventory: inventory.clone(), file_info: BTreeMap::new(), damaged: Vec::new() };
@@ -63,7 +64,7 @@ impl Contents {
         self.inventory.ranges()
     }
 
-    /// Returns the newest state that the backup has ever had.
+    /// Returns the newest state that the backup has reached, even if its files are lost. A rollback lowers it.
     pub fn reached(&self) -> Zxid {
         self.inventory.reached
     }
@@ -77,7 +78,8 @@ impl Contents {
         chain.files().next_back().map_or(WallMs(0), |file| self.file_info[&file].wall)
     }
 
-    /// Returns the number of transactions in a chain's files.
+    /// Returns the number of transactions in a chain's files. It includes those that the snapshot covers, and counts
+    /// overlaps twice.
     pub fn transactions(&self, chain: &Chain) -> u64 {
         chain.files().map(|file| self.file_info[&file].transactions).sum()
     }

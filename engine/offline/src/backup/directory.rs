@@ -191,7 +191,8 @@ impl BackupDir {
         Ok(file_info)
     }
 
-    /// Verifies every checksum of a file and a snapshot's digest, and records the result for later runs.
+    /// Verifies every checksum of a file and a snapshot's digest, and records the result for later runs. Any error
+    /// marks the file as corrupt, even a transient read error.
     pub(super) fn verify_and_mark(&self, file: DataFile, progress: &mut dyn FnMut()) -> anyhow::Result<()> {
         let name = file.name();
         let checked = self.check_length(file).and_then(|_| match file {
@@ -205,7 +206,7 @@ impl BackupDir {
         checked
     }
 
-    /// Records whether a file has failed a verification, unless the backup is read-only.
+    /// Records whether a file has failed a verification. Errors are ignored, because the backup may be read-only.
     pub(super) fn set_corrupt_marker(&self, name: &str, is_corrupt: bool) {
         let marker = self.path.join(format!("{CORRUPT_PREFIX}{name}"));
         let _ = if is_corrupt { create(&marker).map(drop) } else { fs::remove_file(&marker) };

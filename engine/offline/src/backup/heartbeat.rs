@@ -51,7 +51,7 @@ impl Heartbeat {
     /// Returns `None` if the file is empty, as under releases through 0.2.0.
     ///
     /// # Errors
-    /// The file cannot be read, or is being written.
+    /// The file cannot be read, or does not hold a valid heartbeat, as while it is being written.
     pub(crate) fn read(data_dir: &Path) -> io::Result<Option<Heartbeat>> {
         let text = fs::read_to_string(data_dir.join(LOCK))?;
         (!text.is_empty()).then(|| parse(&text).ok_or_else(|| io::ErrorKind::InvalidData.into())).transpose()
@@ -88,7 +88,8 @@ pub(crate) enum Shutdown {
     /// It left no heartbeat that can be read.
     Unknown,
     Crashed,
-    /// It shut down this long ago. Earlier releases do not record crashes, so theirs also appear as graceful.
+    /// It shut down gracefully, and its last heartbeat is this old. Earlier releases do not record crashes, so theirs
+    /// also appear as graceful.
     Graceful(Duration),
 }
 

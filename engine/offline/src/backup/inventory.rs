@@ -91,15 +91,15 @@ pub(super) struct Inventory {
     pub(super) snapshots: Vec<Zxid>,
     /// Sorted.
     spans: Vec<Span>,
-    /// Newest state that the backup has ever had. It reveals the loss of the newest files.
+    /// Newest state that the backup has reached; only a rollback lowers it. It reveals the loss of the newest files.
     pub(super) reached: Zxid,
     /// Zxids of the markers of the newest state. A killed run can leave more than one.
     pub(super) markers: Vec<Zxid>,
-    /// State that the server reported in the last run, from the content of the newest marker.
+    /// State that the server reported in the last run that recorded one, from the content of the newest marker.
     pub(super) reported: Option<Checkpoint>,
     /// Names of the files that have failed a verification.
     pub(super) corrupt: Vec<String>,
-    /// Names of the incomplete files of killed runs.
+    /// Names of the incomplete files of killed runs, or of one in progress.
     pub(super) temporary: Vec<String>,
 }
 

@@ -1,5 +1,5 @@
-//! Reads a server's directories, for a local backup or to export its log for a remote one. Snapshots never change and
-//! the log only grows, so the server may be running.
+//! Reads a server's directories, for a local backup or to export its log for a remote one. The server may be running:
+//! snapshots and committed transactions never change, and a failed read of the log is retried.
 
 use super::frames_file::{FramesHeader, FramesWriter};
 use super::heartbeat::{Heartbeat, Shutdown};
@@ -19,7 +19,8 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Longest wait for a running server to serve, so that an election does not fail a backup.
+/// Time that a running server gets to start serving, so that an election does not fail a backup. A wait for its next
+/// heartbeat can extend that.
 const SERVING_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest wait for a requested snapshot. A later run finds one that takes longer.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -113,7 +114,7 @@ impl Source for LocalSource<'_> {
     }
 
     fn defers_fsync(&self) -> bool {
-        // False is the safe default: the backup is then never rolled back.
+        // False is the safe default: a different history is then an error, and not taken for a power failure.
         Heartbeat::read(&self.from.data).ok().flatten().is_some_and(|heartbeat| heartbeat.defers_fsync)
     }
 
@@ -162,12 +163,13 @@ impl Source for LocalSource<'_> {
 pub struct LogExport {
     /// The server's ensemble ID, which may be known even if the export has failed.
     pub ensemble: Option<u64>,
-    /// The file's header; `None` if the log is not intact back to the requested zxid. It is an error if the server
-    /// has no such transaction, or if the file system fails.
+    /// The file's header; `None` if the log is purged, corrupt or unreadable after the requested zxid. It is an error
+    /// if the server has no such transaction, or if another file operation fails.
     pub header: anyhow::Result<Option<FramesHeader>>,
 }
 
-/// Writes a file with the transactions after `after` into a directory, as many as half of its free space holds.
+/// Writes a file with the committed transactions after `after` into a directory; no file if there are none. It stops
+/// without an error at half of the free space beyond the reserve, but not before the second transaction.
 pub fn export_log_after(from: &Directories, to: &Path, after: Zxid) -> LogExport {
     let reserve = Reserve::minimum(from, to);
     let max_bytes = reserve.available() / 2;

@@ -1,8 +1,9 @@
 //! Backups: a directory of snapshots and of the transactions after them. Each run adds only new transactions.
 //! `docs/internals/formats.md` describes the files.
 //!
-//! A backup takes only committed transactions: those that the log marks as committed, and all of a stopped server that
-//! ran standalone. So every state between the oldest and the newest can be restored exactly.
+//! A backup takes only committed transactions: those that the log marks as committed, that a snapshot includes or a
+//! serving server has applied, and all of a stopped standalone server. Every state within `Contents::ranges` can be
+//! restored exactly. There is a gap if the server has purged transactions before a run could copy them.
 
 mod contents;
 mod directory;

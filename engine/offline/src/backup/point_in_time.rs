@@ -13,7 +13,8 @@ pub(super) struct TxnBeforeTime {
     pub(super) contradicting: u64,
 }
 
-/// Finds the last transaction at or before a time; `None` if there is none. Corrupt files are excluded from `contents`.
+/// Finds the last transaction at or before a time, as `split_at_time` judges it; `None` if the time precedes the
+/// history. Keeps every transaction's time in memory. Corrupt and unreadable files are excluded from `contents`.
 pub(super) fn find_txn_at_time(
     from: &BackupDir,
     contents: &mut Contents,

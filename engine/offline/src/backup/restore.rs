@@ -38,10 +38,10 @@ pub struct Restored {
     pub damaged: Vec<String>,
     /// Number of transactions whose timestamps are on the wrong side of the requested time, because of clock skew.
     pub contradicting: u64,
-    /// Newest state that the backup has ever had.
+    /// Newest state that the backup has reached, which may be later than the restored one.
     pub reached: Zxid,
     pub tree: Tree,
-    /// Time of the last transaction.
+    /// Time of the last transaction, or of the snapshot if none was applied after it.
     pub wall: Option<WallMs>,
     /// Number of transactions after the snapshot.
     pub transactions: u64,
@@ -50,7 +50,8 @@ pub struct Restored {
 /// Rebuilds a state. Calls `progress` at irregular intervals.
 ///
 /// # Errors
-/// The backup does not have that state, or is corrupt, or the file system fails.
+/// The backup does not have that state, or is corrupt, or the file system fails. `BackupTooShort` if the target is a
+/// time after the backup's last transaction.
 pub fn rebuild(from: &BackupDir, target: Target, progress: &mut dyn FnMut()) -> anyhow::Result<Restored> {
     let all = from.contents()?;
     let intact = all.clone().without_known_corruption();

@@ -31,7 +31,8 @@ pub enum ServerState {
 pub enum Reach {
     /// The log continues from there.
     Continues,
-    /// The log begins later, or is corrupt in between.
+    /// The log begins later, or is corrupt or unreadable in between. A first backup also gets this to make it begin
+    /// with a snapshot.
     Gone,
     /// The log ends earlier.
     Behind,

@@ -4,10 +4,10 @@ use super::Object;
 use serde_json::Value;
 use std::io::{self, Write};
 
-/// Longest value in a line of text, in characters.
+/// Characters of the `data` field that a line of text shows. Other fields are not truncated.
 const MAX_VALUE_CHARS: usize = 60;
 
-/// Writes an object as one line: JSON, or text for people.
+/// Writes an object as one line: JSON, or text for people, in which long data is truncated.
 pub fn write(out: &mut impl Write, fields: Object, json: bool) -> io::Result<()> {
     match json {
         true => writeln!(out, "{}", Value::Object(fields)),

@@ -23,14 +23,15 @@ impl Directories {
     /// Opens the directories for reading, without a lock: a server can use them meanwhile.
     ///
     /// # Errors
-    /// They hold no state of a server.
+    /// As `must_exist`.
     pub fn open_read_only(&self) -> anyhow::Result<Dirs> {
         self.must_exist()?;
         Ok(Dirs { log: ViewDisk::new(&self.log), data: ViewDisk::new(&self.data) })
     }
 
     /// Runs a function that only reads the directories. Files that a running server renames or removes meanwhile can
-    /// look like corruption: then the function runs again.
+    /// look like corruption, so while a server runs, any error of the function is retried, up to `MAX_READ_ATTEMPTS` in
+    /// all.
     pub(crate) fn read_with_retries<T>(&self, mut attempt: impl FnMut(Dirs) -> anyhow::Result<T>) -> anyhow::Result<T> {
         for _ in 1..MAX_READ_ATTEMPTS {
             match attempt(self.open_read_only()?) {
@@ -49,7 +50,7 @@ impl Directories {
         Ok((Dirs { log: Arc::clone(&log) as Arc<dyn Disk>, data }, log))
     }
 
-    /// Returns true if a server runs on the directories.
+    /// Returns true if a server, a restore or an import has locked the data directory. The log's is not checked.
     pub fn in_use(&self) -> bool {
         // A path that cannot be opened counts as unlocked; reading the directory then reports the error.
         let is_locked = |path: &Path| {
@@ -89,7 +90,7 @@ impl Directories {
         names(&self.log).is_ok_and(|names| names.iter().any(|name| name.starts_with("segment.")))
     }
 
-    /// Syncs all files of the log.
+    /// Syncs the log's segments, but not their directory.
     pub(crate) fn sync_log(&self) -> anyhow::Result<()> {
         let names = names(&self.log).with_context(|| format!("reading {}", self.log.display()))?;
         for path in names.iter().filter(|name| name.starts_with("segment.")).map(|name| self.log.join(name)) {
@@ -98,7 +99,8 @@ impl Directories {
         Ok(())
     }
 
-    /// Fails unless the directories hold the complete state of a server.
+    /// Fails if a directory cannot be listed or has no Ringkeeper files, if the two are swapped, or if a restore or
+    /// import is unfinished. It does not check that the state is complete or intact.
     pub fn must_exist(&self) -> anyhow::Result<()> {
         anyhow::ensure!(
             !unfinished::is_unfinished(&self.data),

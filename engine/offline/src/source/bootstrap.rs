@@ -24,8 +24,8 @@ const NODES_PER_POLL: usize = 4096;
 /// Small, since the log gets no transactions: the server creates segments of its own size.
 const SEGMENT_BYTES: u64 = 64 << 10;
 
-/// Writes the state into empty directories, without the membership of its former ensemble. `epoch` is the highest one
-/// in its history.
+/// Writes the state into empty directories, after removing the membership of its former ensemble from `tree`. `epoch`
+/// is the highest one in its history.
 pub fn bootstrap(directories: &Directories, tree: &mut Tree, epoch: Epoch) -> anyhow::Result<()> {
     tree.forget_ensemble();
     let unfinished = Unfinished::begin(directories)?;
@@ -44,6 +44,7 @@ pub fn write_snapshot(scratch: &Directories, tree: &mut Tree, wall: WallMs) -> a
 
 /// Returns the epoch for a restored state, given the newest epoch that its source knows of. Clients may have seen later
 /// ones, from elections after the last backup: their zxids, which also serve as fencing tokens, must stay in the past.
+/// This allows for 1000 such elections, or fewer near the highest epoch.
 pub fn epoch_after_restore(known: Epoch) -> Epoch {
     const UNKNOWN_ELECTIONS: u32 = 1000;
     // Clients treat zxids as signed. Half of the positive range is left for future elections.

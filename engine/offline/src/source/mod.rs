@@ -39,7 +39,8 @@ impl Source {
     /// Recognises the kind of state at a path. `log` is the directory of the log, if that is a separate one.
     ///
     /// # Errors
-    /// There is no stored state.
+    /// A file is not recognised as a snapshot, or ZooKeeper's directories are inconsistent or unreadable. Any other
+    /// directory is taken for Ringkeeper's without a check.
     pub fn find(path: &Path, log: Option<&Path>) -> anyhow::Result<Source> {
         if path.is_dir() {
             return Ok(match zookeeper::is_zookeeper_dir(path) {
@@ -60,7 +61,9 @@ impl Source {
         )
     }
 
-    /// Reads the committed state, with every check. Calls `progress` at irregular intervals.
+    /// Reads and checks the state. A Ringkeeper member's uncommitted transactions are omitted, while ZooKeeper's log is
+    /// read to its end. The findings may report lost data even though the read succeeds. Calls `progress` at irregular
+    /// intervals.
     pub fn read(&self, progress: &mut dyn FnMut()) -> anyhow::Result<(Tree, Vec<Finding>)> {
         match self {
             Source::Directories(directories) => {

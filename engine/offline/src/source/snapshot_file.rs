@@ -26,7 +26,7 @@ pub(super) fn zxid_in_header(path: &Path) -> anyhow::Result<Option<Zxid>> {
 /// Reads a snapshot file of Ringkeeper's, under any name.
 ///
 /// # Errors
-/// The file is corrupt, or is not a snapshot.
+/// The file is corrupt or unreadable, or is not a snapshot.
 pub fn read_snapshot(path: &Path, progress: &mut dyn FnMut()) -> anyhow::Result<Tree> {
     let read = with_snapshot_name(path, |disk, name| Ok(load(disk, name, progress)?));
     read.with_context(|| path.display().to_string())
@@ -35,7 +35,7 @@ pub fn read_snapshot(path: &Path, progress: &mut dyn FnMut()) -> anyhow::Result<
 /// Compares every checksum of a snapshot file and its digest, under any name, without loading it.
 ///
 /// # Errors
-/// The file is corrupt, or is not a snapshot.
+/// The file is corrupt or unreadable, or is not a snapshot.
 pub fn check_snapshot(path: &Path) -> anyhow::Result<()> {
     with_snapshot_name(path, verify_snapshot).with_context(|| path.display().to_string())
 }

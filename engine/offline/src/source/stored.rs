@@ -50,7 +50,7 @@ impl Uncommitted {
 }
 
 /// Reads the newest snapshot and the log after it. Changes nothing. All transactions of a standalone server are
-/// committed; the last ones of a server in an ensemble may not be.
+/// committed; the last ones of a server in an ensemble may not be, and are left out of the tree.
 pub fn read(dirs: Dirs) -> Result<Stored, OpenError> {
     recover_state(Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default())?, UncommittedTail::Omit)
 }

@@ -30,14 +30,16 @@ pub const REASON: &str = "is incomplete: a restore or an import into it was inte
 /// Hint that is printed with [`REASON`].
 pub const REMEDY: &str = "run the same `ringkeeper restore` or `ringkeeper import` again";
 
-/// Returns true if a restore or an import into this data directory was interrupted, or is still running.
+/// Returns true if a restore or an import into this data directory was interrupted, or is still running. Returns false
+/// if its epoch record cannot be read.
 pub fn is_unfinished(data: &Path) -> bool {
     // A read error is reported when the caller opens the epoch record itself.
     read_marker(data).is_ok_and(|marker| marker.is_some())
 }
 
 impl Directories {
-    /// Fails if a directory holds anything but the leftovers of an interrupted run.
+    /// Fails if a directory holds anything but `IGNORED_NAMES`, the other directory, and the leftovers of an
+    /// interrupted run.
     pub fn must_be_empty(&self) -> anyhow::Result<()> {
         let marker = read_marker(&self.data).with_context(|| format!("reading {}", self.data.display()))?;
         self.each().try_for_each(|dir| leftovers(self, dir, marker).map(drop))

@@ -31,6 +31,7 @@ pub fn must_be_empty(target: &Directories) -> anyhow::Result<()> {
 }
 
 /// Writes a directory that ZooKeeper can start from: a snapshot and epochs. Returns the size of the snapshot in bytes.
+/// Replaces files of the same names, so call `must_be_empty` first.
 pub fn write(dir: &Path, tree: &Tree, digest: bool) -> anyhow::Result<u64> {
     let version_dir = dir.join(VERSION);
     std::fs::create_dir_all(&version_dir).with_context(|| format!("creating {}", version_dir.display()))?;

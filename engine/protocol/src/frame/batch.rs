@@ -18,7 +18,7 @@ pub enum BatchError {
     Empty,
 }
 
-/// Frames of one iteration, laid end to end. They are sent, logged and applied together.
+/// One or more consecutive frames, laid end to end. They are sent, logged and applied together.
 pub struct FrameBatch {
     bytes: FrameBuf,
     count: u32,
@@ -72,13 +72,14 @@ impl FrameBatch {
         &self.bytes
     }
 
-    /// Returns the bytes of memory that the batch occupies.
+    /// Returns the capacity of the batch's buffer, in bytes.
     #[inline]
     pub fn allocated(&self) -> usize {
         self.bytes.capacity()
     }
 
-    /// Continues `crc` over the whole frames in this range. Long frames are not scanned again.
+    /// Continues `crc` over the whole frames in this range. If the batch's frames are long on average, their stored
+    /// checksums are combined instead of scanning their bytes.
     pub fn append_checksum(&self, crc: u32, range: Range<usize>) -> u32 {
         let rest = &self.bytes[range];
         if self.bytes.len() < DERIVED_BYTES * self.count as usize {

@@ -106,7 +106,8 @@ pub struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// Checks the frame at the start of `bytes`. Bytes after it are ignored; they start at `as_bytes().len()`.
+    /// Checks the header and checksum of the frame at the start of `bytes`, but not the encoding of its body. Bytes
+    /// after it are ignored; they start at `as_bytes().len()`.
     pub fn parse(bytes: &'a [u8]) -> Result<Frame<'a>, FrameError> {
         if bytes.len() < HEADER_LEN {
             return Err(FrameError::Short { have: bytes.len(), need: HEADER_LEN });
@@ -156,8 +157,9 @@ impl<'a> Frame<'a> {
         &self.bytes[HEADER_LEN..HEADER_LEN + u32_at(self.bytes, field::BODY_LEN.start) as usize]
     }
 
-    /// Returns the CRC-32C of `value`. If that is most of this frame, it is derived from the frame's checksum: the
-    /// value is not scanned again, and has the checksum that the leader gave it.
+    /// Returns the CRC-32C of `value`. If that is a slice of this frame, most of it, and at least `DERIVED_BYTES` long,
+    /// it is derived from the frame's checksum: the value is not scanned again, and has the checksum that the leader
+    /// gave it.
     #[inline]
     pub fn checksum_of(&self, value: &[u8]) -> u32 {
         let checked = &self.bytes[CHECKED_FROM..];
@@ -228,7 +230,8 @@ pub struct Fingerprint {
 }
 
 impl Fingerprint {
-    /// Returns true if no history can have both transactions.
+    /// Returns true if the two have the same zxid but different origins, so no history can have both. `prev` is not
+    /// compared.
     pub fn contradicts(&self, other: &Fingerprint) -> bool {
         self.zxid == other.zxid && self.origin != other.origin
     }
@@ -238,7 +241,8 @@ impl Fingerprint {
 /// Returns the length of the frame.
 ///
 /// # Panics
-/// If `out` does not end on a frame boundary, or the frame would exceed [`MAX_LEN`]: requests are bounded far below.
+/// If `out` does not end on a 16-byte boundary, `zxid` is not above `prev_zxid`, or the frame would exceed [`MAX_LEN`]:
+/// requests are bounded far below.
 pub fn encode(out: &mut FrameBuf, header: &FrameHeader, write_body: impl FnOnce(&mut FrameBuf)) -> usize {
     let start = out.len();
     assert!(start.is_multiple_of(ALIGN), "frames are laid end to end on 16-byte boundaries");

@@ -102,8 +102,8 @@ impl fmt::Debug for SessionId {
 }
 
 /// Number of a request in the whole ensemble. The top byte is the server that received it from its client; the rest is
-/// a number that this server has never used before, not even before a restart. Tags rise in the order in which the
-/// server received the requests.
+/// a counter that begins at a random value at each start, so a repeat after a restart is very unlikely. Within one run,
+/// tags rise in the order in which the server submits the requests.
 ///
 /// The transaction that a request becomes has its tag. So every server can tell whether a request of its own was
 /// executed, even if the response was lost with the leader that decided it.
@@ -121,8 +121,8 @@ impl Tag {
     /// Returns the first tag after a start of `server`. `seed` is random.
     #[inline]
     pub const fn first(server: ServerId, seed: u64) -> Tag {
-        // Half of the numbers lie ahead, so that tags do not wrap around before the next start. Setting the lowest bit
-        // rules out `NONE`.
+        // At least half of the numbers lie ahead, so that tags do not wrap around before the next start. Setting the
+        // lowest bit rules out `NONE`.
         Tag((server.0 as u64) << Tag::COUNTER_BITS | (seed & (Tag::COUNTER_MASK >> 1)) | 1)
     }
 

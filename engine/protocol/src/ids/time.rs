@@ -26,7 +26,7 @@ impl Instant {
     }
 }
 
-/// A reading of the wall clock: milliseconds since 1970. Only ever recorded (ctime, mtime), never compared to decide
-/// whether a session lives.
+/// A reading of the wall clock: milliseconds since 1970. It is recorded (ctime, mtime), and decides when TTL znodes and
+/// unused containers expire, but never whether a session lives.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug)]
 pub struct WallMs(pub i64);

@@ -20,8 +20,8 @@ pub(super) const HEADER_LEN: usize = 9;
 /// The error field of a header that precedes no result.
 pub(super) const NO_RESULT: i32 = -1;
 
-/// Reads operations or results up to the closing header. A null path is reported only if there is no other error,
-/// because ZooKeeper checks paths after it has decoded all operations.
+/// Reads operations or results up to the closing header. An operation's null path is reported only if there is no other
+/// error, because ZooKeeper checks paths after it has decoded all operations.
 pub(super) fn read<'a, T: Item<'a>>(r: &mut Reader<'a>) -> Result<List<'a, T>, ReadError> {
     let start = r.rest();
     let (mut count, mut has_null_path) = (0, false);

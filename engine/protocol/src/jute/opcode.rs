@@ -56,7 +56,8 @@ numbered! {
 }
 
 impl OpCode {
-    /// Returns true if the request, if it succeeds, becomes a transaction that changes nodes.
+    /// Returns true for the client requests that ask to change nodes, even if one ends up changing none. It is false
+    /// for `CloseSession` and the internal `DeleteContainer`, although they delete nodes.
     pub const fn is_write(self) -> bool {
         use OpCode::{
             Create, Create2, CreateContainer, CreateIfNotExists, CreateTtl, Delete, Multi, Reconfig, RemoveRecursive,

@@ -17,13 +17,13 @@ const FINALIZE_PREFIX: &str = "finalize=";
 const ANY_CONFIG_VERSION: i64 = -1;
 
 impl Reconfig<'_> {
-    /// Creates the request to finalize the upgrade to the leader's release.
+    /// Creates the request to finalize the upgrade to this program's `FORMAT_LEVEL`.
     pub fn finalize_upgrade() -> Reconfig<'static> {
         let leaving = Some(format!("{FINALIZE_PREFIX}{FORMAT_LEVEL}").into());
         Reconfig { joining: None, leaving, new_members: None, config_id: ANY_CONFIG_VERSION }
     }
 
-    /// Returns true if this is the request to finalize the upgrade to this release.
+    /// Returns true if this is the request to finalize the upgrade to exactly this program's `FORMAT_LEVEL`.
     pub fn finalizes(&self) -> bool {
         self.parse_argument(FINALIZE_PREFIX) == Some(FORMAT_LEVEL)
     }

@@ -18,7 +18,8 @@ use thiserror::Error;
 
 pub const STAT_LEN: usize = 68;
 
-/// Error in the encoding of a record. A server responds with -5 (`MarshallingError`).
+/// Error in the encoding of a record. A server usually responds with -5 (`MarshallingError`); `refusal.rs` has the
+/// exceptions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum ReadError {
     #[error("record is truncated")]
@@ -94,8 +95,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads a string; `None` is null. Invalid UTF-8 becomes U+FFFD, which only then allocates (at most three times the
-    /// string's bytes).
+    /// Reads a string; `None` is null. Invalid UTF-8 becomes U+FFFD, which only then allocates (the text grows to at
+    /// most three times its length).
     #[inline]
     pub fn string(&mut self) -> Result<Option<Cow<'a, str>>, ReadError> {
         Ok(self.buffer()?.map(utf8::decode))

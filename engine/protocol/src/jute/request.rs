@@ -283,7 +283,8 @@ pub struct Reconfig<'a> {
     pub leaving: Option<Cow<'a, str>>,
     /// The whole new membership, instead of the two above.
     pub new_members: Option<Cow<'a, str>>,
-    /// Version that the present configuration must have; -1 for any.
+    /// Version that the present configuration must have; -1 for any. A leadership transfer has a zxid here, see
+    /// `operator.rs`.
     pub config_id: i64,
 }
 

@@ -43,7 +43,8 @@ pub enum Response<'a> {
 }
 
 impl<'a> Response<'a> {
-    /// Reads the body of a successful reply to a request of this opcode.
+    /// Reads the body of a successful reply to a request of this opcode. A multiRead is read in ZooKeeper's form, so
+    /// the results that only ClickHouse Keeper's form has are an error.
     pub fn decode(op: OpCode, body: &'a [u8]) -> Result<Response<'a>, ReadError> {
         let r = &mut Reader::new(body);
         Ok(match op {

@@ -1,7 +1,8 @@
 //! Schedules the connection attempts to one peer, and chooses their addresses.
 //!
-//! A round tries every known address once, and failed rounds back off exponentially. Names are resolved again in each
-//! round, in parallel, so a slow name server does not delay connections to known addresses.
+//! A round tries every known address once, and failed rounds back off exponentially. Each round starts a lookup of the
+//! names unless one is running, and waits for it only if no address is known, so a slow name server does not delay
+//! connections to known addresses.
 
 use crate::ids::Instant;
 use core::time::Duration;
@@ -23,7 +24,8 @@ const MAX_BACKOFF_DOUBLINGS: u32 = 16;
 #[derive(Clone, Copy, Debug)]
 pub struct DialConfig {
     pub connect_timeout: Duration,
-    /// Backoff after the first failed round. It doubles with each further one, up to `retry_max`.
+    /// Backoff after the first failed round. It doubles with each further one, up to `retry_max`. If the peer dials
+    /// first, it is 1.25 times `retry_max` from the start. Jitter takes off up to half.
     pub retry_min: Duration,
     pub retry_max: Duration,
     /// The peer's entry has host names, which must be resolved.
@@ -144,7 +146,7 @@ impl<A: Copy> Dialler<A> {
         self.has_names && !std::mem::replace(&mut self.resolving, true)
     }
 
-    /// Takes the resolved addresses; none if the names could not be resolved.
+    /// Replaces the known addresses. An empty list means that the lookup has failed, and keeps the old ones.
     pub fn on_resolved(&mut self, addresses: Vec<A>, now: Instant) {
         self.resolving = false;
         let found = !addresses.is_empty();

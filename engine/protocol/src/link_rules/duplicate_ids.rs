@@ -15,7 +15,8 @@
 
 use core::time::Duration;
 
-/// Time without input after which a link no longer counts as working. A machine that crashes does not close its links.
+/// Time without input after which a link no longer counts as working, unless half the idle timeout is shorter. A
+/// machine that crashes does not close its links.
 const MAX_IDLE: Duration = Duration::from_millis(1500);
 /// Number of displaced processes that are remembered.
 const MAX_DISPLACED: usize = 4;

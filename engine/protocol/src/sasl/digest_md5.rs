@@ -14,7 +14,7 @@ const SERVICE: &str = "zookeeper/zk-sasl-md5";
 const PEER_SERVICE: &str = "zookeeper-quorum/zk-quorum-sasl-md5";
 /// A nonce is used once, so its count is always 1.
 const FIRST_NONCE_COUNT: &str = "00000001";
-/// Longest response, as in Java.
+/// Longest response, as in Java. The limit applies to a server's challenges too.
 const MAX_RESPONSE_BYTES: usize = 4096;
 
 /// Passwords by user.
@@ -110,7 +110,7 @@ impl DigestMd5Login {
         DigestMd5Login { user, password, nonce, service: SERVICE, is_started: false, server_proof: None }
     }
 
-    /// Authenticates as a server of an ensemble, and not as a client.
+    /// Authenticates to a ZooKeeper server as its peer, and not as a client. `DigestMd5` rejects that service name.
     pub fn between_servers(self) -> DigestMd5Login {
         DigestMd5Login { service: PEER_SERVICE, ..self }
     }

@@ -11,7 +11,7 @@ pub trait Mechanism: Debug + Send + Sync {
     /// for each client.
     fn begin(&self, nonce: String) -> Box<dyn Exchange>;
 
-    /// Returns true if this is the user's password. Mechanisms that know no passwords accept none.
+    /// Returns true if this is the user's password. The default accepts none, and SCRAM keeps that default.
     fn accepts(&self, _user: &str, _password: &str) -> bool {
         false
     }
@@ -51,7 +51,8 @@ pub trait Initiator: Debug + Send {
     fn finish(&mut self, token: &[u8]) -> Result<(), String>;
 }
 
-/// Returns true if both are the same, in a time that does not reveal where they differ.
+/// Returns true if both are the same, in a time that does not reveal where they differ. Different lengths return at
+/// once.
 pub fn constant_time_eq(expected: &[u8], given: &[u8]) -> bool {
     expected.len() == given.len() && expected.iter().zip(given).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
 }

@@ -1,5 +1,5 @@
-//! SCRAM-SHA-256: both sides prove that they know a password, and neither can be made to reveal it. Servers use it to
-//! authenticate each other.
+//! SCRAM-SHA-256: both sides prove that they know a password, and neither sends it. A recorded exchange still allows
+//! offline guessing. Servers use it to authenticate each other.
 //!
 //! Source: RFC 5802, RFC 7677. Names and passwords are taken byte for byte.
 

@@ -8,7 +8,7 @@ use rkyv::vec::{ArchivedVec, VecResolver};
 use rkyv::{Archive, Place, Serialize};
 use std::sync::Arc;
 
-/// A byte string in several parts, which a socket sends with one vectored write. Payloads with the same bytes are
+/// A byte string in several parts, which a socket can send with vectored writes. Payloads with the same bytes are
 /// equal, however they are divided.
 #[derive(Clone, Default, Debug)]
 pub struct Payload {

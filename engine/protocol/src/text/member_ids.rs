@@ -16,8 +16,8 @@ pub struct MemberIds {
 }
 
 impl MemberIds {
-    /// Parses the line in a response; `None` if there is none, as in ZooKeeper's. Unknown fields and values are
-    /// skipped, because the server may be of another release.
+    /// Parses the line in a response; `None` if there is none, as in ZooKeeper's, or if it has no valid `id`. Unknown
+    /// fields and values are skipped, because the server may be of another release.
     pub fn find(srvr: &str) -> Option<MemberIds> {
         let line = srvr.lines().find_map(|line| line.strip_prefix(PREFIX))?;
         let ids = |name: &str| -> Vec<u8> {

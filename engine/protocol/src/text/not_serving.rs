@@ -103,7 +103,8 @@ impl<'a> Cause<'a> {
         Some(advice).filter(|advice| ![NO_QUORUM, NEEDS_ALL_VOTERS].contains(advice))
     }
 
-    /// Returns true if the ensemble has never had a leader. Its first one needs all voters, not only a majority.
+    /// Returns true if the server waits for all voters in order to bootstrap an ensemble. This does not prove that the
+    /// ensemble is new: the server may have an empty disk and be unable to reach the others.
     pub fn is_bootstrapping(self) -> bool {
         // The second text is that of release 0.1.0.
         self.mentions(NEEDS_ALL_VOTERS) || self.mentions("when all its voters are there")

@@ -25,7 +25,8 @@ impl VoterSets {
         VoterSets([voter_set.into(), VoterSet::default(), VoterSet::default()])
     }
 
-    /// Returns these voter sets and one more; `None` if that would be too many.
+    /// Returns these voter sets and one more; `None` if that would be too many. A set that is among them is not added
+    /// again.
     pub fn and(mut self, voter_set: impl Into<VoterSet>) -> Option<VoterSets> {
         let voter_set = voter_set.into();
         let slot = self.0.iter_mut().find(|known| known.is_empty() || **known == voter_set)?;

@@ -43,7 +43,7 @@ impl VoterSet {
         Some(if is_majority { VoterSet::from(voters) } else { voter_set })
     }
 
-    /// Returns true if voters have groups or different weights.
+    /// Returns true if voters have several groups or different weights.
     #[inline]
     pub fn is_weighted(&self) -> bool {
         self.weights != [0; VoterSet::MAX_WEIGHTED]

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 /// Time limit for resolving all names together.
 const DNS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Resolves all names at the same time, so that an unresponsive name server costs the time limit only once.
+/// Resolves all names at the same time, so that an unresponsive name server costs the time limit only once. The results
+/// are in the order of `names`, with port 0. A lookup that times out leaves its thread running.
 pub(super) fn resolve_all(names: &[&str]) -> Vec<Result<Vec<SocketAddr>, String>> {
     let (sender, receiver) = channel();
     for (index, name) in names.iter().enumerate() {

@@ -96,7 +96,8 @@ pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCo
     })
 }
 
-/// Loads the configuration and runs the checks of `config --check`. Returns their results as input for `examine`.
+/// Loads the configuration and runs `machine::check`, so call it before any thread starts. Returns the results as input
+/// for `examine`.
 fn run_config_checks(arguments: &Arguments, mut inputs: Inputs, stop: &Arc<AtomicBool>) -> DoctorOptions {
     // Problems are ignored here, because loading the configuration below reports them. The directories may still be
     // right.

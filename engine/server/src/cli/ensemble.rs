@@ -39,7 +39,7 @@ impl Targets {
         }
         let sources = Sources { positional: ensemble.servers.as_ref(), properties_file, ..Sources::default() };
         let connection = Connection::new(&ensemble.connection, sources).map_err(Failure::usage)?;
-        // These commands do not need authentication, so an invalid RINGKEEPER_AUTH is ignored.
+        // These commands work without authentication, so a malformed `--auth` or `RINGKEEPER_AUTH` is ignored here.
         let auth = connection.session_auth().unwrap_or_default();
         let credentials = Credentials {
             tls: connection.load_tls().map_err(Failure::usage)?.map(Tls::new),

@@ -2,10 +2,11 @@
 
 use clap::Command;
 
-/// Maximum width of a command in the examples.
+/// Width above which a command in the examples is wrapped, if it has a long flag to break at.
 const COMMAND_WIDTH: usize = 92;
 
-/// Joins the lines of each paragraph in the help of all commands, and breaks long commands with a backslash.
+/// Reflows the text after the options in the help of all commands: joins the lines of each paragraph, and breaks long
+/// commands with a backslash.
 pub(super) fn reflow_help(mut command: Command) -> Command {
     if let Some(help) = command.get_after_help().map(|help| reflow(&help.to_string())) {
         command = command.after_help(help);

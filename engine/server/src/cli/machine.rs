@@ -87,7 +87,7 @@ fn check_audit_file(config: &Config) -> Option<String> {
     Some(format!("cannot write the audit log {}: {error}; create its directory, or make it writable", file.display()))
 }
 
-/// Returns a warning for each world-readable file with passwords or keys.
+/// Returns a warning for each world-readable JAAS file, key store or key file. `zoo.cfg` itself is not checked.
 fn check_secret_permissions(config: &Config) -> Vec<String> {
     let settings = config.settings.effective();
     // A key store whose key is in a separate file has only certificates.

@@ -49,7 +49,7 @@ pub(super) fn print_completions(arguments: &Completions) -> ExitCode {
     print(&String::from_utf8_lossy(&script))
 }
 
-/// Copies a command without its hidden arguments and subcommands.
+/// Copies what completions need of a command: its name, description, and visible arguments and subcommands.
 fn without_hidden(command: &Command) -> Command {
     let about = command.get_about().cloned().unwrap_or_default();
     Command::new(command.get_name().to_owned())

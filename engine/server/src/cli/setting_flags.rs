@@ -1,4 +1,4 @@
-//! Generates a command-line flag for each row of the table of settings.
+//! Generates command-line flags from the table of settings. Families such as `server.N` are set with `--set`.
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use ringkeeper_config::key_type::{Effect, Fallback, Key, Kind};
@@ -17,7 +17,7 @@ pub(super) fn definitions() -> Vec<Arg> {
 /// A setting on the command line: key, value, and the flag as written. This is the form that `Inputs` takes.
 pub(super) type SettingFlag = (String, String, String);
 
-/// Returns the settings that the command line sets.
+/// Returns the settings of the command line: those of `--set` in order, and then those of dedicated flags.
 pub(super) fn collect(arguments: &ArgMatches) -> Vec<SettingFlag> {
     let set = arguments.get_many::<KeyValue>(SET).into_iter().flatten();
     let mut all: Vec<_> =

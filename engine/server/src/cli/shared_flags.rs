@@ -16,7 +16,7 @@ pub(super) struct PropertiesFile {
     pub(super) client_configuration: Option<PathBuf>,
 }
 
-/// Returns the parser of an option with a duration, by default in seconds.
+/// Returns a parser for durations from one second to one hour. The default unit is seconds.
 pub(super) fn seconds_parser() -> impl TypedValueParser<Value = Duration> {
     |text: &str| {
         let duration = units::duration(text, "s").map_err(|error| format!("it {error}"))?;

@@ -111,7 +111,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     try_run(arguments).map(ExitCode::from).map_err(Failure::usage)
 }
 
-/// Returns the shell's exit status. Fails if a file that the command line names cannot be used.
+/// Returns the shell's exit status. Fails if a connection option is invalid, or a file that is named cannot be used.
 fn try_run(arguments: &Arguments) -> Result<u8, String> {
     let properties_file = arguments.properties.client_configuration.as_deref();
     let sources = Sources { properties_file, is_zkcli: arguments.zkcli, ..Sources::default() };

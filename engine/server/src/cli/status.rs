@@ -8,7 +8,7 @@ use ringkeeper_top::health::{self, HealthStatus};
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// Exit status if no server is serving.
+/// Exit status if no server is serving, or none accepts the connection.
 const EXIT_NOT_SERVING: u8 = 3;
 /// Exit status if the ensemble serves but has a problem.
 const EXIT_IMPAIRED: u8 = 4;

@@ -29,7 +29,7 @@ pub(super) struct CheckResult {
     pub severity: Severity,
     /// Value that was read or measured.
     pub found: String,
-    /// Consequence for the server; empty if the check passed.
+    /// Consequence for the server; empty if the check passed or gives none.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub why: String,
     /// Steps of the fix, each a sentence or a command.

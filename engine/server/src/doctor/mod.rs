@@ -44,7 +44,7 @@ pub(crate) struct DoctorOptions {
     pub(crate) log_dir: PathBuf,
     /// Systemd unit that starts the server.
     pub(crate) unit: String,
-    /// Number of writes that are timed with each of the log's drivers.
+    /// Maximum number of writes that are timed with each of the log's drivers; 0 skips the test.
     pub(crate) writes: u32,
     /// Ends the timing early once it is true.
     pub(crate) stop: Arc<AtomicBool>,

@@ -40,7 +40,7 @@ pub(super) struct Advice {
     pub value: String,
     /// Reason for this choice.
     pub why: String,
-    /// Effective value, if it differs.
+    /// Effective value, if its text differs; always `None` if the configuration is invalid.
     #[serde(rename = "in_force")]
     pub effective: Option<String>,
 }

@@ -24,13 +24,13 @@ const DRIVERS: [DriverKind; 3] = [DriverKind::UringDsync, DriverKind::UringFdata
 /// Number of rounds that each driver gets. The drivers alternate, so that a machine whose speed drifts affects all
 /// alike.
 const ROUNDS: u32 = 6;
-/// Limit on the time for all drivers together, for slow disks.
+/// No timed write starts after this time, counted for all drivers together. A write in progress is not interrupted.
 const MAX_DURATION: Duration = Duration::from_secs(15);
 /// The disk is considered hung if no progress is reported for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Segments are small here, because each is filled with zeros first.
 const SEGMENT_BYTES: u64 = 8 << 20;
-/// Bytes of a transaction. With its header it fits into one block of the log.
+/// Bytes of a transaction's body. With its header it fits into one block of the log.
 const BODY_BYTES: usize = 200;
 const EPOCH: Epoch = Epoch(1);
 
@@ -41,7 +41,7 @@ pub(super) struct Timing {
     pub writes: usize,
     /// Latency in microseconds.
     pub latency_us: Option<Percentiles>,
-    /// Error for which the driver could not be timed.
+    /// Error from opening the log or from any write. The driver's earlier samples are then discarded.
     pub unavailable: Option<String>,
 }
 
@@ -66,7 +66,9 @@ impl Percentiles {
     }
 }
 
-/// Times `writes` writes with each driver in `dir`. `progress` gets the number of finished writes, and the total.
+/// Times up to `writes` writes with each driver in `dir`; fewer after `stop` or `MAX_DURATION`. `progress` gets the
+/// number of finished writes, and the total. A driver's error is reported in its `Timing`. After a stall, this function
+/// fails and leaves the measuring thread running.
 pub(super) fn measure(
     dir: &Path,
     writes: u32,

@@ -8,7 +8,8 @@ use ringkeeper_client::{Acl, Client, Error, code, path};
 /// Receives the path of each node of a subtree.
 type Visitor<'t> = &'t mut dyn FnMut(&str) -> Result<(), Failure>;
 
-/// Deletes a subtree in transactions of `batch` znodes.
+/// Deletes a subtree in transactions of at most `batch` znodes, so a failure can leave it partly deleted. If the server
+/// has too little memory to list the subtree, one recursive delete is tried instead.
 pub(super) fn delete_all(client: &Client, path: &str, batch: usize, emit: Sink<'_>) -> Result<(), Failure> {
     path::validate(path).map_err(Error::from)?;
     let deletion = client.delete_subtree(path, batch)?;
@@ -24,7 +25,7 @@ pub(super) fn delete_all(client: &Client, path: &str, batch: usize, emit: Sink<'
 }
 
 /// Visits a node and everything below it, in the order of zkCli.sh: the children of a node, then everything below each
-/// of them.
+/// of them. `watch` sets a data watch on the root, and a child watch on every node.
 pub(super) fn walk(client: &Client, root: &str, watch: bool, visit: Visitor<'_>) -> Result<(), Failure> {
     if watch {
         client.get_data(root, true)?;
@@ -46,7 +47,8 @@ pub(super) fn walk(client: &Client, root: &str, watch: bool, visit: Visitor<'_>)
     Ok(())
 }
 
-/// Sets the ACL of a whole subtree. Continues after a rejection, and reports the first one at the end.
+/// Sets the ACL of each znode of a subtree, parents first. Continues after a rejected change, and reports the first one
+/// at the end. Stops at a znode that cannot be listed, as when the new ACL denies this session READ.
 pub(super) fn set_acls(client: &Client, root: &str, acl: &[Acl], version: i32) -> Result<(), Failure> {
     let (mut first_error, mut rejected) = (None, 0);
     walk(client, root, false, &mut |path| {

@@ -19,7 +19,7 @@ pub enum ParseError {
     /// An argument is missing, or there are too many.
     #[error("{1}")]
     Usage(&'static str, String),
-    /// The arguments contradict each other, or one is out of range.
+    /// The arguments contradict each other, or one is malformed or out of range.
     #[error("{1}")]
     Value(&'static str, String),
     #[error(transparent)]

@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 /// Java's text for a property that does not exist.
 const NOT_AVAILABLE: &str = "<NA>";
 
-/// The values that envi shows.
+/// The values that envi shows. The server reads them once, at startup.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Environment {
     /// Name of the machine.
@@ -29,7 +29,7 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// Reads the environment. Values that are unavailable stay empty.
+    /// Reads the environment. Values that are unavailable stay empty or 0.
     pub fn gather() -> Environment {
         let file = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
         let kernel = |name: &str| file(&format!("/proc/sys/kernel/{name}")).trim().to_owned();
@@ -80,7 +80,7 @@ impl Environment {
     }
 }
 
-/// Returns the name of the user who runs this process, or the UID if there is no name.
+/// Returns the name of the user who runs this process, or the UID if `/etc/passwd` has no name; empty without `/proc`.
 fn user_name() -> String {
     let Ok(process) = std::fs::metadata("/proc/self") else { return String::new() };
     let uid = process.uid().to_string();

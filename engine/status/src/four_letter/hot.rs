@@ -14,7 +14,7 @@ pub(crate) struct HotRate {
     pub writes_per_second: f64,
 }
 
-/// Returns the paths with the most requests, the most frequent first.
+/// Returns up to `MAX_PATHS` paths with the most requests, the most frequent first.
 pub(crate) fn rates(hot: &HotPaths) -> Vec<HotRate> {
     let seconds = hot.period.as_secs_f64();
     // One request in `SAMPLE` is sampled. Rates are rounded to one decimal.

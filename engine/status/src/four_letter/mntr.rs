@@ -21,7 +21,8 @@ pub(super) fn mntr(server: &ServerStatus, out: &mut String) {
     }
 }
 
-/// Returns names and values as mntr shows them.
+/// Returns names and values for mntr, before it adds the prefix, turns `runtime` into a number, and applies ClickHouse
+/// Keeper's form.
 pub fn mntr_values(server: &ServerStatus) -> Vec<MntrLine> {
     let mut lines = vec![
         ("version".to_owned(), version::zookeeper().to_owned()),

@@ -18,7 +18,8 @@ pub struct Family {
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Series {
-    /// Numbers that only rise, until the server restarts or its counters are reset.
+    /// Numbers that only rise, until the server restarts or its counters are reset. Those of a role, such as
+    /// `commit_count`, also read 0 while the server has another role.
     Counter(Vec<(Labels, f64)>),
     /// Numbers that rise and fall.
     Gauge(Vec<(Labels, f64)>),

@@ -27,7 +27,7 @@ pub(super) fn families(server: &ServerStatus, gauges: &[Gauge]) -> Vec<Family> {
     let labels = labels(server);
     let family = |(name, source): (&'static str, &str)| {
         let gauge = gauges.iter().find(|gauge| gauge.name == source);
-        // A server without a leader has no such beans.
+        // A server without a leader has no such beans, unless it is read-only.
         let value = if server.serves_reads { gauge.and_then(Gauge::number) } else { None };
         let series = value.map(|value| (labels.clone(), value));
         let help = "ZooKeeper MBean attribute, under the JMX exporter's name.";
@@ -36,7 +36,7 @@ pub(super) fn families(server: &ServerStatus, gauges: &[Gauge]) -> Vec<Family> {
     ATTRIBUTES.into_iter().map(family).collect()
 }
 
-/// Returns labels with the server's ID in its ensemble and its role there.
+/// Returns labels with the server's ID in its ensemble and its role there; none for a standalone server.
 fn labels(server: &ServerStatus) -> Labels {
     let member_type = match server.mode {
         Mode::Standalone => return Labels::new(),

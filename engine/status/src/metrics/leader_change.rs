@@ -12,7 +12,7 @@ pub fn mntr_lines(change: Option<LeaderChangeTimes>) -> Vec<(String, u64)> {
     lines
 }
 
-/// Returns the families for Prometheus. For a standalone server they have no series.
+/// Returns the families for Prometheus. They have no series on a standalone server, or while a change is incomplete.
 pub(super) fn families(change: Option<LeaderChangeTimes>) -> [Family; 2] {
     let noticed = change.map(|change| (Vec::new(), change.noticed_us as f64 / 1e6));
     let phases = change.iter().flat_map(LeaderChangeTimes::phases);

@@ -41,7 +41,7 @@ pub fn families(server: &ServerStatus) -> Vec<Family> {
     all
 }
 
-/// Returns ZooKeeper's metrics other than gauges: counters and summaries.
+/// Returns ZooKeeper's counters, quota metrics and summaries: all that `gauges` does not.
 pub fn zookeeper_families(server: &ServerStatus) -> Vec<Family> {
     let mut all = zookeeper::counters(server);
     all.extend(zookeeper::quotas(server));

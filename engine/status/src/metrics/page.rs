@@ -13,7 +13,7 @@ The server exports metrics at `/metrics` in the Prometheus text format, and thro
 admin command `monitor`. [Monitoring](../guides/monitoring.md) explains how to enable them and what to alert on.
 
 The four-letter word `srst` and the admin command `stat_reset` reset counters, summaries and histograms to zero.
-Prometheus treats this like a restart.
+Prometheus treats this like a restart. Counters of sockets, limits, executors and the process are not reset.
 ";
 
 const RINGKEEPER_SECTION: &str = "

@@ -3,7 +3,7 @@
 use super::Family;
 use ringkeeper_core::progress::{Progress, Stage};
 
-/// Returns series for all stages. Of several transfers, the least advanced one is shown.
+/// Returns series for all stages. Of several transfers, the one with the fewest bytes done is shown.
 pub(super) fn families(running: &[Progress]) -> [Family; 2] {
     let stages = ["sending", "receiving", "loading"].map(|name| {
         let all = running.iter().filter(|progress| label(progress.stage) == name);

@@ -149,14 +149,14 @@ fn ensemble(server: &ServerStatus) -> Vec<Family> {
         ),
         per_learner(
             "ringkeeper_learner_lag_transactions",
-            "On the leader: replication lag, as the number of transactions that the follower or observer has not yet \
-             acknowledged as written to disk.",
+            "On the leader: replication lag, as the number of transactions of the current epoch that the follower or \
+             observer has not yet acknowledged as written to disk.",
             |learner| learner.lag_transactions as f64,
         ),
         per_learner(
             "ringkeeper_learner_lag_seconds",
             "On the leader: replication lag, as the age of the oldest transaction that the follower or observer has \
-             not yet acknowledged as written to disk.",
+             not yet acknowledged as written to disk. A lower bound if it is far behind.",
             |learner| learner.lag.as_secs_f64(),
         ),
         Family::counters(
@@ -170,7 +170,7 @@ fn ensemble(server: &ServerStatus) -> Vec<Family> {
             "ringkeeper_learners_synchronised_total",
             "Catch-ups of followers and observers by this leader. memory, log: it sent the missing transactions from \
              memory or from the transaction log (DIFF); cut: it sent them after the server's log was truncated \
-             (TRUNC); state: it sent a snapshot (SNAP).",
+             (TRUNC), which also counts as memory or log; state: it sent a snapshot (SNAP).",
             "method",
             [
                 ("memory", synced.diff - synced.from_log.min(synced.diff)),
@@ -251,10 +251,9 @@ fn clients(stats: &Measurements) -> Vec<Family> {
         Family::counters(
             "ringkeeper_connections_closed_total",
             "Connections closed by the server, by reason. limit: maxClientCnxns or maxCnxns; not_reading: the client \
-             did not read its responses; bad_length: it sent an invalid request length; no_session: it did not request \
-             a session in time; rate: connection_throttle_tokens; sessions: sessions.max; memory: memory pressure; \
-             large_request: \
-             largeRequestMaxBytes.",
+             did not read its responses, or stalled within a request; bad_length: it sent an invalid request length or \
+             another protocol; no_session: it did not request a session in time; rate: connection_throttle_tokens; \
+             sessions: sessions.max; memory: memory pressure; large_request: largeRequestMaxBytes.",
             "reason",
             [
                 ("limit", sockets.refused),
@@ -299,9 +298,9 @@ fn limits(stats: &Measurements) -> [Family; 4] {
     [
         Family::counters(
             "ringkeeper_requests_rejected_total",
-            "Requests rejected with an error because they hit a resource limit. watches: watches.max or \
-             connection.watches.max; memory: writes that need more memory, under memory pressure. For writes that \
-             failed validation, see ringkeeper_requests_refused_total.",
+            "Requests rejected with an error because they hit a resource limit. watches: watches.max, \
+             connection.watches.max or exhausted memory; memory: writes that need more memory, under memory pressure. \
+             For writes that failed validation, see ringkeeper_requests_refused_total.",
             "limit",
             [("watches", limits.watches_refused), ("memory", limits.writes_refused_for_memory)],
         ),

@@ -42,7 +42,7 @@ impl QuantileWindow {
         self.samples.push_back((now, sample));
     }
 
-    /// Makes the quantiles of `families` those of the window.
+    /// Makes the quantiles of `families` those of the window, except for `RARE_EVENTS`.
     pub fn apply(&self, uptime_ms: u64, families: &mut [Family]) {
         let oldest = self.samples.iter().find(|(at, _)| uptime_ms <= at + WINDOW_MS).or(self.samples.back());
         let Some((_, baseline)) = oldest else { return };

@@ -71,7 +71,7 @@ pub struct MemoryUse {
 /// is switched off, are not counted.
 #[derive(Debug, Clone, Default)]
 pub struct AdminMetrics {
-    /// Snapshots that could not be taken or sent.
+    /// Snapshots that could not be taken. A failure to send one is not counted.
     pub snapshot_errors: u64,
     /// Snapshots rejected because they were requested too soon after another one.
     pub snapshots_too_soon: u64,

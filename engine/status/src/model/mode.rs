@@ -8,7 +8,7 @@ pub enum Mode {
     Standalone,
     /// The leader of an ensemble.
     Leader,
-    /// A voting member that follows.
+    /// A voting member that follows, or looks for a leader.
     Follower,
     /// A member without a vote.
     Observer,

@@ -7,7 +7,7 @@ use ringkeeper_config::four_letter::Word;
 pub enum Reset {
     /// Counters and latencies of each connection.
     Connections,
-    /// Counters and latencies of the server, and all metrics.
+    /// Counters and latencies of the server. Those of sockets, limits, executors and startup are kept.
     Server,
 }
 

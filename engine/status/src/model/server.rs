@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The status of a running server at one moment.
+/// The status of a running server. Its parts are collected separately, so they may be from different moments.
 #[derive(Debug, Clone, Default)]
 pub struct ServerStatus {
     /// True if the server takes requests: it leads, or it follows and is up to date.
@@ -28,7 +28,7 @@ pub struct ServerStatus {
     /// True once the ensemble has stopped serving, because its data was handed back to ZooKeeper.
     pub has_ended: bool,
     pub mode: Mode,
-    /// Warnings for operators about a server that serves.
+    /// Warnings for operators about the server's health, such as a full disk.
     pub warnings: Vec<String>,
     /// What needs attention, but leaves the server healthy, such as a certificate that expires soon.
     pub notes: Vec<String>,
@@ -65,6 +65,7 @@ impl ServerStatus {
     }
 
     /// Returns true if `id` is a member of the ensemble. With dynamic reconfiguration, non-members may follow, too.
+    /// Always true on a standalone server.
     pub fn is_member(&self, id: ServerId) -> bool {
         self.consensus.members.as_ref().is_none_or(|members| members.get(id.0).is_some())
     }
@@ -100,11 +101,11 @@ pub struct ConsensusStatus {
     pub progress: Vec<Progress>,
     /// Milliseconds since the server took on its role.
     pub role_duration_ms: u64,
-    /// Last change of leaders; `None` for a standalone server.
+    /// Last change of leaders; `None` for a standalone server, or while a change is incomplete.
     pub leader_change: Option<LeaderChangeTimes>,
     /// Servers that follow this one.
     pub learners: Vec<Learner>,
-    /// Sizes of the transactions that this server has proposed.
+    /// Sizes of the transactions that this server has applied as the leader.
     pub proposal_size: ResponseSize,
     /// True if the ensemble writes only formats that the previous release reads.
     pub is_upgrade_pending: bool,
@@ -115,7 +116,8 @@ pub struct ConsensusStatus {
 /// The transaction log and the snapshots.
 #[derive(Debug, Clone, Default)]
 pub struct StorageStatus {
-    /// True if the log takes writes; false while the disk is full.
+    /// True if the log takes writes; false while the disk is full, or has no space for the leader's snapshot that this
+    /// server needs.
     pub log_room: bool,
     /// Zxid through which the log is durable.
     pub logged: Zxid,

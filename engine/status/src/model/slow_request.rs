@@ -20,7 +20,7 @@ pub struct SlowEntry {
     pub path: Option<String>,
     /// Transaction that the request became, if it was a write.
     pub zxid: Option<Zxid>,
-    /// Time of each stage, if the request became a transaction.
+    /// Time of each stage, if the request became a transaction whose times were still retained.
     pub stages: Option<Stages>,
 }
 

@@ -3,7 +3,8 @@
 use ringkeeper_client::{Login, Tls};
 use std::fmt;
 
-/// Credentials for the servers. Four-letter words need only `tls`; the rest is for reading `/zookeeper/config`.
+/// Credentials for the servers. Four-letter words need only `tls`; the rest is for the sessions that read
+/// `/zookeeper/config` or look up a server's ID.
 #[derive(Clone, Default)]
 pub struct Credentials {
     pub tls: Option<Tls>,

@@ -1,4 +1,4 @@
-//! Discovery through a client session, for servers that do not allow the four-letter word `conf`.
+//! Discovery through a client session, for servers whose `conf` is not allowed or lists no members.
 
 use super::{Credentials, RESPONSE_TIMEOUT};
 use ringkeeper_client::{Client, Error, HostList, Options, code};
@@ -7,7 +7,8 @@ use std::time::Duration;
 /// Short, so that the session of an interrupted discovery expires soon.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns `/zookeeper/config`, and the ID of the server that has sent it. A password is sent only if it is needed.
+/// Returns `/zookeeper/config`, and the ID of the server that created the session. `credentials.auth` is sent only
+/// after a first attempt was denied; SASL is always used if it is configured.
 pub(super) fn read_config(known: &HostList, credentials: &Credentials) -> Result<(String, u64), Error> {
     let read = |auth: Option<&(String, Vec<u8>)>| {
         let client = open(known.clone(), credentials);

@@ -8,7 +8,7 @@ use crate::model::{MAX_CLOCK_SKEW_MS, PollResult};
 use ringkeeper_client::ProbeError;
 use ringkeeper_protocol::text::{CHOOSE_A_SIDE, Cause, NotServing};
 
-/// Returns the next steps for an ensemble, the most urgent first.
+/// Returns the next steps for an ensemble. Those for a possible split brain come first.
 pub(super) fn next_steps(servers: &[(String, PollResult)]) -> Vec<String> {
     let mut steps = split_brain_steps(servers);
     steps.extend(if is_quorum_lost(servers) { quorum_recovery_steps(servers) } else { per_server_steps(servers) });

@@ -72,7 +72,7 @@ impl Health {
     }
 }
 
-/// Returns the role of a server, or the reason why it does not serve.
+/// Returns the role of a server, "serving" if its role is unknown, or the reason why it gave no sample.
 pub fn state(result: &PollResult) -> String {
     match result {
         PollResult::Serving(sample) if sample.is_leaders_view => "serving, according to the leader".to_owned(),

@@ -19,11 +19,11 @@ use std::time::Duration;
 /// Health of an ensemble.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HealthStatus {
-    /// All servers are serving, and none needs attention.
+    /// All checked servers are serving, and there is no next step. There may still be notes.
     Healthy,
     /// The ensemble serves, but something is wrong.
     Impaired,
-    /// No server is serving.
+    /// No server is known to be serving. This includes running servers that reject this caller.
     Down,
 }
 
@@ -35,7 +35,7 @@ pub struct Health {
     pub summary: String,
     /// Each server with its state.
     pub servers: Vec<(String, PollResult)>,
-    /// Next steps, the most urgent first.
+    /// Next steps for the operator. Those for a possible split brain come first.
     pub next: Vec<String>,
     /// Says which members could not be checked, if any.
     unchecked_note: Option<String>,
@@ -59,7 +59,8 @@ pub enum Scope {
     AllMembersByInference,
 }
 
-/// Polls the servers once, and evaluates the results.
+/// Polls the servers, and evaluates the results. `timeout` applies to each four-letter word of a poll. Discovering the
+/// members has its own timeouts, and may open sessions.
 pub fn check(servers: &HostList, scope: Scope, credentials: &Credentials, timeout: Duration) -> Health {
     let tls = credentials.tls.as_ref();
     if scope == Scope::Listed {

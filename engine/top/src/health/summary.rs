@@ -81,7 +81,7 @@ pub(super) fn has_no_leader(result: &PollResult) -> bool {
     matches!(result.cause(), Some(Cause::Election { .. } | Cause::Moved(_) | Cause::Other(_)))
 }
 
-/// Returns true if the servers have never had a leader. Their first one needs all voters, not only a majority.
+/// Returns true if a server reports that the ensemble is new. Its first leader needs all voters, not only a majority.
 pub(super) fn is_bootstrapping(servers: &[(String, PollResult)]) -> bool {
     servers.iter().any(|(_, result)| result.cause().is_some_and(Cause::is_bootstrapping))
 }

@@ -13,7 +13,8 @@ pub enum PollResult {
     Unavailable(ProbeError),
     /// The server is running, but the TLS handshake failed; holds the error message.
     Rejected(HandshakeFailure, String),
-    /// The server could not be reached; holds the reason.
+    /// The server could not be reached or did not respond in time, another server has its address, or the leader
+    /// reports it as absent. Holds the reason.
     Unreachable(String),
 }
 

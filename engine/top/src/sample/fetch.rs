@@ -9,7 +9,8 @@ use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
-/// Sends a four-letter word to the server at `host:port`.
+/// Sends a four-letter word to the server at `host:port`. Only the host's first address is tried, and `timeout` does
+/// not cover the DNS lookup.
 pub fn send_command(server: &str, tls: Option<&Tls>, command: &str, timeout: Duration) -> io::Result<String> {
     four_letter::send_command_tls(tls, (host_of(server), resolve(server)?), command, timeout)
 }
@@ -18,7 +19,8 @@ fn host_of(server: &str) -> &str {
     server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']'])
 }
 
-/// Polls the server at `host:port` once.
+/// Polls the server at `host:port`, using only the host's first address. A poll opens several connections one after
+/// another, and each gets the full `timeout`. After a TLS failure it may probe the port in plaintext.
 pub fn poll(server: &str, tls: Option<&Tls>, timeout: Duration) -> PollResult {
     match resolve(server).and_then(|address| fetch_responses(tls, (host_of(server), address), timeout)) {
         Ok(responses) => match Sample::parse(&responses) {

@@ -231,7 +231,8 @@ impl Connection {
     }
 
     /// Handles readiness of the socket: reads all replies, then writes the output. `handle` is called with each frame,
-    /// and with `None` after each read, so that it can refill the pipeline.
+    /// and with `None` after each read, so that it can refill the pipeline. The frames of the handshake yield a single
+    /// `Session` event, and no `None` is passed before it or after the session was closed.
     pub fn handle_io(
         &mut self,
         scratch: &mut [u8],
@@ -425,7 +426,8 @@ impl Connection {
         failure.map_or(Ok(()), Err)
     }
 
-    /// Sends a ping if nothing was sent for a third of the session timeout, as client libraries do.
+    /// Sends a ping if nothing was sent for a third of the session timeout, as client libraries do. At most one is in
+    /// flight.
     fn keep_alive(&mut self, now: Nanos) -> io::Result<()> {
         if self.ping_sent_at.is_some() || now.saturating_sub(self.last_sent_at) < self.timeout / 3 {
             return Ok(());

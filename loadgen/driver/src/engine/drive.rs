@@ -104,8 +104,9 @@ impl RequestIssuer {
 }
 
 impl Engine {
-    /// Puts a load on the sessions. Returns when it is over and all replies have arrived. Recorded intervals are
-    /// complete only after [`Recorder::finish`], whatever the outcome.
+    /// Puts a load on the sessions. Returns when it is over and each request has its reply or was lost with its
+    /// connection. After an interrupt, it waits only about a second for replies. Recorded intervals are complete only
+    /// after [`Recorder::finish`], whatever the outcome.
     pub fn drive(&mut self, drive: Drive<'_>, mut recorder: Option<&mut Recorder>) -> Result<LoadEnd> {
         let Drive { job, pacer, end_condition } = drive;
         let issuer = RequestIssuer { depth: self.depth, end_condition, measured: 0, is_stopped: false, issued: 0 };

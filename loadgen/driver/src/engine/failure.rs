@@ -87,7 +87,8 @@ impl Failure {
         }
     }
 
-    /// Returns the number of operations in flight at the failure: sent, with unknown outcome.
+    /// Returns the number of operations in flight at the failure: sent, with unknown outcome. It is 0 for failures that
+    /// do not record the number, such as a protocol violation or an expired session.
     pub fn in_flight(&self) -> usize {
         match self {
             Failure::Lost { in_flight, .. }

@@ -35,12 +35,12 @@ use pool::{ReconnectingSession, SessionHandler, SessionPool};
 use reconnect_policy::ReconnectPolicy;
 use std::net::SocketAddr;
 
-/// Maximum number of concurrent handshakes. It is below the smallest usual listen backlog (ZooKeeper's 50).
+/// Maximum number of concurrent handshakes per engine. It is below the smallest usual listen backlog (ZooKeeper's 50).
 pub const MAX_HANDSHAKES: usize = 32;
-/// Time between two liveness checks of a session.
+/// Time between two liveness checks of a session, unless `MIN_CHECKS_PER_TIMEOUT` shortens it.
 const CHECK_INTERVAL: Nanos = SECOND / 4;
-/// Sessions are checked in batches of at least this size, spread over the interval so that they do not all ping at
-/// once.
+/// Number of sessions for each batch of liveness checks, until there are `MAX_CHECK_BATCHES`. The batches are spread
+/// over the interval, so that the sessions do not all ping at once.
 const MIN_CHECK_BATCH: usize = 20;
 /// Maximum number of batches in a [`CHECK_INTERVAL`].
 const MAX_CHECK_BATCHES: usize = 50;
@@ -112,7 +112,8 @@ impl SessionHandler for SessionTracker {
 
 impl Engine {
     /// Establishes a session with each of `servers`, which may contain a server several times. `progress` receives the
-    /// number of new sessions after each pass. An interrupt leaves the remaining sessions out.
+    /// number of new sessions after each pass. An interrupt leaves the remaining sessions out. A failed attempt is not
+    /// retried, and fails the call.
     pub fn open(
         servers: &[SocketAddr],
         options: Options,
@@ -172,7 +173,7 @@ impl Engine {
         (from..self.next_check_index).try_for_each(|index| self.pool.check_liveness(index, now, all_read))
     }
 
-    /// Closes all sessions. It waits up to two seconds for the responses.
+    /// Closes the connected sessions, and leaves the others to expire. It waits up to two seconds for the responses.
     pub fn close(mut self) {
         // Errors of a session that is being closed do not matter.
         let _ = self.pool.close(CLOSE_TIMEOUT);

@@ -47,7 +47,7 @@ impl Pacer {
         self.origin + self.offset_ns as Nanos
     }
 
-    /// Estimates the number of operations that are due at `now`.
+    /// Estimates the number of operations that are due at `now`, not counting the next one.
     pub fn overdue_count(&self, now: Nanos) -> u64 {
         (now.saturating_sub(self.next()) as f64 / self.mean_gap_ns) as u64
     }

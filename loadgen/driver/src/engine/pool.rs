@@ -100,7 +100,8 @@ impl<T: SessionHandler> SessionPool<T> {
         })
     }
 
-    /// Connects the sessions whose attempt is due. Returns the time of the next attempt.
+    /// Connects the sessions whose attempt is due. Returns the time of the next attempt, or `Nanos::MAX` if there is
+    /// none. Sessions that are held back by `max_handshakes` do not count.
     pub(super) fn connect_due(&mut self, now: Nanos) -> Result<Nanos> {
         let mut connecting =
             self.clients.iter().filter(|client| client.is_in_state(&[State::Connecting, State::Handshaking])).count();
@@ -163,7 +164,8 @@ impl<T: SessionHandler> SessionPool<T> {
     }
 
     /// Reads the sockets that the last wait reported. `receive` is called with the session's index for every frame
-    /// except the connect response, which goes to the handler.
+    /// after the handshake, and with `None` after each read. The end of a handshake goes to the handler's
+    /// `on_established`.
     pub(super) fn process_events(
         &mut self,
         mut receive: impl FnMut(usize, &mut T, &mut Connection, Incoming<'_>, Nanos, &mut T::Observations) -> CheckResult,
@@ -195,8 +197,8 @@ impl<T: SessionHandler> SessionPool<T> {
         result
     }
 
-    /// Drops a connection after its failure. Operations in flight have an unknown outcome; those not sent yet continue
-    /// to wait.
+    /// Drops a connection after its failure, and schedules a reconnect unless the session was being closed. Returns the
+    /// failure if it is fatal. Operations in flight have an unknown outcome; those not sent yet continue to wait.
     fn drop_connection(&mut self, index: usize, failure: Failure) -> Result<()> {
         let now = self.clock.now();
         let client = &mut self.clients[index];
@@ -251,8 +253,9 @@ impl<T: SessionHandler> SessionPool<T> {
         Ok(true)
     }
 
-    /// Runs the pool until all sessions are connected, and reports each increase of their number to `progress`. It
-    /// fails after `timeout`, or when a session has failed `attempts` times in a row.
+    /// Runs the pool until all sessions are connected, and reports each increase of their number, except the last, to
+    /// `progress`. It fails on an interrupt, on a failure that is not retried, after `timeout`, or when a session has
+    /// failed `attempts` times in a row.
     pub fn connect_all(
         &mut self,
         timeout: Nanos,
@@ -280,7 +283,8 @@ impl<T: SessionHandler> SessionPool<T> {
         Ok(())
     }
 
-    /// Closes all sessions. It waits up to `timeout` for the responses.
+    /// Closes the connected sessions, and leaves the others to expire. The pool opens no more connections afterwards.
+    /// It waits up to `timeout` for the responses.
     pub fn close(&mut self, timeout: Nanos) -> Result<()> {
         // Sessions without a connection do not connect again.
         self.max_handshakes = 0;

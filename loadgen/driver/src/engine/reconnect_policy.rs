@@ -20,7 +20,7 @@ pub struct ReconnectPolicy {
     retries_skipped_reply: bool,
     /// The session that replaces an expired one also requires a server that has the newest zxid seen.
     keeps_zxid_after_expiry: bool,
-    /// Attempts end after the session timeout plus the connect timeout.
+    /// A failure is not retried once the outage has lasted longer than the session timeout plus the connect timeout.
     has_deadline: bool,
     /// A session that has never been established tries again.
     retries_first_attempt: bool,

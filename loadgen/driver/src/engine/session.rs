@@ -9,7 +9,7 @@ pub trait SessionHandler {
     /// Record that all sessions of a pool share.
     type Observations;
 
-    /// Appends the requests that are due. The pool calls this in every pass while the session is connected.
+    /// Appends the requests that are due. The pool calls this in every `run_once` while the session is connected.
     fn send_requests(&mut self, _: &mut Connection, _now: Nanos, _: &mut Self::Observations) {}
 
     /// Handles the beginning of a session, or its continuation on a new connection.
@@ -139,7 +139,7 @@ impl<T: SessionHandler> ReconnectingSession<T> {
         self.ready_connection().is_some_and(|connection| connection.close_session().is_ok())
     }
 
-    /// Starts a new session, after the former one was closed.
+    /// Forgets the session without closing it. The pool's next pass starts a new one.
     pub fn reset(&mut self) {
         self.connection = None;
         self.reconnector.resume(Identity::default());

@@ -37,7 +37,8 @@ impl Counts {
         self.errors.clear();
     }
 
-    /// Returns the number of operations with a reply, including errors.
+    /// Returns the number of operations with a reply, including errors. Unlike `completed`, it assigns operations to
+    /// the measured window by the time at which they were due.
     pub fn operations(&self) -> u64 {
         self.latency.0.len() + self.errors.values().sum::<u64>()
     }

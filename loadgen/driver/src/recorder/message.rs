@@ -22,7 +22,8 @@ pub enum Message {
 pub struct LoadEnd {
     /// Operations of the window that were sent late because of the in-flight limit.
     pub held_back: u64,
-    /// Scheduled operations that were never sent, because the server did not keep up.
+    /// Scheduled operations that were never sent, because the server or loadgen fell behind, or the load was
+    /// interrupted. Only an open loop with a deadline counts them.
     pub unsent: u64,
     /// Operations that were sent but got no reply: the run was interrupted, or their connection was lost.
     pub unanswered: u64,

@@ -22,8 +22,8 @@ pub struct Recorder {
     /// Index of each kind in the intervals; `NOT_RECORDED` if the kind is not recorded.
     slot_of: [u8; OpKind::COUNT],
     interval_end: Nanos,
-    /// Latencies of operations that were scheduled earlier are not recorded. It is 0 during the warm-up, whose
-    /// latencies appear in the timeline, and then the start of the measured window.
+    /// Latencies and errors of operations that were scheduled earlier are not recorded. It is 0 during the warm-up,
+    /// whose latencies appear in the timeline, and then the start of the measured window.
     measured_from: Nanos,
     last_reply: Nanos,
     out: Sender<Message>,
@@ -97,7 +97,7 @@ impl Recorder {
     /// Records a reply that arrived at `now`, with the error code `err`.
     pub fn record(&mut self, kind: OpKind, intended: Nanos, sent: Nanos, now: Nanos, err: i32) {
         let slot = self.slot_of[kind as usize];
-        // Pings count if they are the only operations.
+        // Pings count only if they are among the recorded kinds.
         if kind != OpKind::Ping || slot != NOT_RECORDED {
             self.current.completed += 1;
             self.last_reply = now;

@@ -83,7 +83,7 @@ fn parse_percentage(text: &str) -> Result<f64, String> {
 pub struct KeyChooser {
     keys: u64,
     rank: Rank,
-    /// Distance between successive ranks among the keys, so that popular keys do not share a parent.
+    /// Distance between successive ranks among the keys, so that popular keys are spread over the parents.
     stride: u64,
 }
 

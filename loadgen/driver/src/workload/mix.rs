@@ -14,7 +14,7 @@ const MAX_MULTI_SETS: usize = 1_000;
 pub struct Mix {
     /// Kinds with their weights, which may have any sum.
     weights: Vec<(OpKind, f64)>,
-    /// Number of sets in a multi; 0 if the mix has none.
+    /// The `N` of `multi:N`, even if its weight is 0. It is 0 if no multi was named.
     multi_len: usize,
 }
 

@@ -114,7 +114,8 @@ fn parse_range(text: &str) -> Result<SizeRange, String> {
     Ok(SizeRange { min, max, weight })
 }
 
-/// Values as slices of a pool of random bytes, at random offsets: they differ, and do not compress.
+/// Values as slices of a pool of random bytes, at random offsets. A single value does not compress, but values overlap
+/// and repeat.
 #[derive(Clone, Debug)]
 pub struct Values {
     pool: Vec<u8>,

@@ -15,8 +15,8 @@ const FORCE_SYNC: &str = "forceSync";
 /// An undecided difference that cannot be larger than this is still worth stating by its bound.
 const MAX_SMALL_DIFFERENCE: f64 = 0.25;
 
-/// Names the acknowledged writes that a variant loses if a quorum loses power, and the setting; `None` if it is
-/// durable.
+/// Names the acknowledged writes that a variant loses if a quorum loses power, and the setting; `None` unless its
+/// settings turn durability off.
 fn data_at_risk(variant: &Variant) -> Option<String> {
     let (key, value) = [DURABILITY, FORCE_SYNC].into_iter().find_map(|key| variant.settings.0.get_key_value(key))?;
     let lost = match value.strip_prefix("interval:") {
@@ -61,7 +61,7 @@ struct Adviser<'c> {
     not_durable: Vec<usize>,
 }
 
-/// Returns `None` unless a durable baseline is compared with a variant that is not durable.
+/// Returns `None` unless a durable baseline is compared with a variant that differs from it only in not being durable.
 pub fn advise(cells: &[Cell], definition: &Definition, is_reliable: bool) -> Option<Advice> {
     let variants = &definition.variants;
     let baseline = definition.baseline?;

@@ -25,7 +25,8 @@ pub struct Cell {
     pub command: &'static str,
     /// Key of the metric by which the verdict is made.
     pub primary_metric: &'static str,
-    /// Ratio of that metric to the baseline's.
+    /// Ratio of that metric to the baseline's. `None` for the baseline itself, without one, or with fewer than two
+    /// repetitions in common.
     pub baseline_ratio: Option<Ratio>,
     /// Results of the command, one for each completed repetition.
     pub repetitions: Vec<Value>,
@@ -93,7 +94,7 @@ impl Cell {
         Some(Finding { metric, values, ratio: Ratio::paired(self.pairs_with(other, metric), metric.summary) })
     }
 
-    /// Returns the values of this cell and another one, for each repetition that both have completed.
+    /// Returns the values of this cell and another one, for each repetition in which both have the metric.
     fn pairs_with(&self, other: &Cell, metric: &Metric) -> Vec<(f64, f64)> {
         let value = |cell: &Cell, number: &u32| {
             metric.of(&cell.repetitions[cell.repetition_numbers.iter().position(|known| known == number)?])

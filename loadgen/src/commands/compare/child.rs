@@ -24,7 +24,8 @@ pub enum Outcome {
     Interrupted,
 }
 
-/// Runs a workload. Its output goes to `PATH.txt`, its result to `PATH.json`, its latencies to `PATH.hlog`.
+/// Runs a workload. Its output goes to `path` with the extension `txt`, its result and latencies to the files that
+/// `context` names.
 pub fn run(
     workload: &Workload,
     context: &RunContext<'_>,
@@ -78,7 +79,7 @@ fn read_result(path: &Path) -> Result<Value> {
     Ok(document["result"].take())
 }
 
-/// Returns the line with the error message.
+/// Returns the last line that looks like an error message, or else the last non-empty line.
 fn error_line(text: &str) -> String {
     let lines = || text.lines().map(str::trim).filter(|line| !line.is_empty());
     let error = lines()

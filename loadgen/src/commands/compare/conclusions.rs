@@ -17,7 +17,8 @@ pub struct Comparison {
     pub medians: [f64; 2],
     /// Ratio of the first median to the second; `None` if the second is 0.
     pub ratio: Option<f64>,
-    /// Trimmed geometric mean of the ratios within the repetitions, on which the verdict rests.
+    /// Geometric mean of the ratios within the repetitions, on which the verdict rests. It is trimmed unless the metric
+    /// is a maximum. `None` with fewer than two repetitions in common.
     pub paired_ratio: Option<Ratio>,
     /// Whether the variants are different, equivalent or undecided.
     pub conclusion: Verdict,
@@ -34,7 +35,7 @@ pub struct Conclusions {
     pub verdicts: Vec<String>,
     /// A sentence on the best variant for each workload, if more than two are compared.
     pub best: Vec<String>,
-    /// Comparison of each metric of each pair.
+    /// Comparisons of each pair, for the metrics in which one direction is better.
     pub comparisons: Vec<Comparison>,
     /// The comparisons as text: a sentence for each pair under each workload.
     pub findings: Vec<String>,
@@ -43,7 +44,7 @@ pub struct Conclusions {
 }
 
 impl Conclusions {
-    /// Compares all metrics of two cells of the same workload.
+    /// Compares two cells of the same workload, in each metric that both have and in which one direction is better.
     fn add_pair(&mut self, first: &Cell, second: &Cell) {
         let comparable_metrics = of_command(first.command).iter().filter(|metric| metric.better != Better::Neither);
         let findings = comparable_metrics.filter_map(|metric| first.compare_with(second, metric)).collect_vec();
@@ -140,7 +141,8 @@ fn best<'c>(cells: &[&'c Cell]) -> Option<&'c Cell> {
     cells.iter().filter_map(|cell| Some((*cell, cost(cell)?))).min_by(|a, b| a.1.total_cmp(&b.1)).map(|(cell, _)| cell)
 }
 
-/// Compares the primary metric of all other variants with that of `reference`; `None` if no other has it.
+/// Compares the primary metric of all other variants with that of `reference`; `None` unless `reference` and another
+/// variant have it.
 fn short_verdict(cells: &[&Cell], reference: &Cell) -> Option<String> {
     let metric = reference.primary();
     let others = cells.iter().filter(|cell| cell.label != reference.label);

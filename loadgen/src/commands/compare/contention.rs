@@ -30,7 +30,8 @@ pub struct CpuUse {
     total: f64,
     /// Steal time: the hypervisor ran other virtual machines.
     stolen: f64,
-    /// Time of all processes but the servers and loadgen; `None` if that of the servers is not known.
+    /// Time of all processes but the servers and loadgen's finished child processes. A period in which the servers'
+    /// time is not known adds nothing; `None` if it never was.
     others: Option<f64>,
 }
 
@@ -44,7 +45,8 @@ impl CpuUse {
         CpuUse::parse(&std::fs::read_to_string("/proc/stat").unwrap_or_default(), &allowed_cores(), benchmark_us)
     }
 
-    /// Sums the `cpuN` lines of `/proc/stat` for `cores`. `benchmark_us` is the CPU time of the servers and loadgen.
+    /// Sums the `cpuN` lines of `/proc/stat` for `cores`. `benchmark_us` is the CPU time of the servers and of
+    /// loadgen's finished child processes.
     fn parse(stat: &str, cores: &[usize], benchmark_us: Option<f64>) -> CpuUse {
         let tick = 1e6 / rustix::param::clock_ticks_per_second() as f64;
         let mut times = [0.0; 8];
@@ -91,8 +93,8 @@ impl CpuUse {
     }
 }
 
-/// Returns the reasons why the results may be unreliable. Probes the file system of `dir`, which has the servers' data,
-/// and of each `dataLogDir`.
+/// Returns the reasons why the results may be unreliable. Probes the file system of each local variant's transaction
+/// log: its `dataLogDir`, or `dir` if it has none or is started by a command.
 pub fn find_warnings(cpu_use: &CpuUse, cells: &[Cell], definition: &Definition, dir: &Path) -> Vec<String> {
     let mut warnings = cpu_use.warnings();
     warnings.extend(saturated_generator(cells, definition));

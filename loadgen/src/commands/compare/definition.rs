@@ -26,7 +26,7 @@ pub struct Definition {
     pub baseline: Option<usize>,
     pub variants: Vec<Variant>,
     pub workloads: Vec<Workload>,
-    /// Every system is warmed up until its CPU per operation is steady.
+    /// Servers are warmed up with `--steady-warmup`, in addition to each workload's own warm-up.
     pub steady_warmup: bool,
     /// A message for each common setting that was omitted for a variant.
     pub warnings: Vec<String>,
@@ -136,7 +136,7 @@ impl Definition {
         if matches!(variant.system, System::Command(_)) { self.credentials.clone() } else { Credentials::default() }
     }
 
-    /// Returns the disks to measure. Every variant is started once for each.
+    /// Returns the disks to measure. In each repetition, every variant is started once for each.
     pub fn disks(&self) -> Vec<Disk> {
         self.workloads.iter().map(|workload| workload.sync_delay_us).dedup().collect()
     }

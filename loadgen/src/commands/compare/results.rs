@@ -27,7 +27,7 @@ pub struct CompareResults {
     pub cells: Vec<Cell>,
     #[serde(flatten)]
     pub conclusions: Conclusions,
-    /// Baseline latencies of the machine, if a variant uses its disk.
+    /// Baseline latencies of the machine, if a variant uses its disk and the probe succeeded.
     #[serde(rename = "floor")]
     pub baseline_latencies: Option<probe::ProbeResults>,
 }

@@ -160,7 +160,7 @@ impl ComparisonRun<'_> {
         }
     }
 
-    /// Runs a workload, whose files get `name` in `subdirectory` of the output.
+    /// Waits for a healthy ensemble, then runs a workload, whose files get `name` in `subdirectory` of the output.
     fn run_workload(
         &mut self,
         ensemble: &Ensemble<'_>,
@@ -223,7 +223,8 @@ impl ComparisonRun<'_> {
         }
     }
 
-    /// Draws the conclusions from the completed cells.
+    /// Draws the conclusions from the completed cells. An error in `outcome` is returned only if nothing was measured;
+    /// otherwise it is recorded as a failure, or dropped after an interrupt.
     pub fn conclude(
         self,
         outcome: Result<()>,

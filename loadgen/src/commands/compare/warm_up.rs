@@ -7,7 +7,7 @@ use std::time::Duration;
 pub struct WarmUpTimes {
     /// After the start of the servers.
     pub initial: Duration,
-    /// Before each workload.
+    /// Before each `run` workload, once the servers are warm.
     pub each: Duration,
 }
 

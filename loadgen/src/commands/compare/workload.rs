@@ -80,7 +80,7 @@ impl WorkloadFile {
         WorkloadFile { name: format!("{command} {options}"), rates: None, commands }
     }
 
-    /// Returns the workloads of this entry, whose loads are sent by `generators` if there are any.
+    /// Returns the workloads of this entry, one for each rate. `generators` apply only to `run`.
     pub fn expand(self, generators: &[String]) -> Result<Vec<Workload>> {
         // The message omits the name, which may be the options.
         let mut options = self.commands.values().filter_map(|options| shlex::split(options)).flatten();

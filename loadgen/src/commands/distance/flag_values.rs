@@ -58,7 +58,8 @@ enum Amount {
     Time(Nanos),
 }
 
-/// Parses a time that must have a unit: elsewhere a bare number is seconds, and here most people mean milliseconds.
+/// Parses a time of at most 10 s. Unless it is 0, it must have a unit: elsewhere a bare number is seconds, and here
+/// most people mean milliseconds.
 fn parse_time(text: &str) -> Result<Nanos, String> {
     let text = text.trim();
     if text.parse::<f64>().is_ok_and(|number| number > 0.0) {

@@ -36,7 +36,7 @@ impl Control {
     }
 }
 
-/// A running network. Dropping it ends its connections.
+/// A running network. Dropping it stops the forwarding. An error of its thread is printed only then.
 #[derive(Debug)]
 pub struct Network {
     control: Arc<Control>,
@@ -44,13 +44,16 @@ pub struct Network {
 }
 
 impl Network {
-    /// Partitions a region: no data gets in or out. Connections stay open, as when a cable is cut.
+    /// Partitions a region: its server can exchange no data with the others, but its clients still reach it.
+    /// Connections stay open, as when a cable is cut. With `--packets`, packets that are already in transit still
+    /// arrive.
     pub fn partition(&self, region: usize) -> Result<()> {
         self.control.partitioned.store(region, Ordering::Release);
         self.control.waker.wake().context("the emulated network")
     }
 
-    /// Reconnects all regions. Data that was held arrives as if it had been sent now.
+    /// Reconnects all regions. The proxy delivers the data that it held as if it had been sent now. With `--packets`
+    /// that data was dropped, and arrives when TCP retransmits it.
     pub fn heal(&self) -> Result<()> {
         self.partition(NO_PARTITION)
     }

@@ -62,7 +62,8 @@ impl Routes {
 
     /// Replaces the address that a server announces for itself by the one at which the other server reaches it.
     /// ZooKeeper's servers are called back at the announced address when they begin an election; without this, the call
-    /// would bypass the network. All ports have five digits, so the length stays the same.
+    /// would bypass the network. The length must stay the same, so nothing is replaced if the two ports differ in their
+    /// number of digits. Normally both have five.
     fn rewrite_announced_address(&self, route: usize, handshake: &mut [u8]) {
         let (from, to) = (self.0[route].from, self.0[route].to);
         for reverse in self.0.iter().filter(|other| (other.from, other.to) == (to, from)) {
@@ -250,7 +251,8 @@ impl Forwarder {
         }
     }
 
-    /// Reads sent data and delivers data that has arrived. Returns the time of the next arrival.
+    /// Reads sent data and delivers data that has arrived. Returns the time at which it must be called again;
+    /// `Nanos::MAX` if only an event can bring more work.
     fn transfer(&mut self) -> Nanos {
         let mut wake_at = Nanos::MAX;
         let mut finished = Vec::new();

@@ -24,7 +24,7 @@ pub struct System {
 pub struct RegionSpread {
     #[serde(rename = "place")]
     pub region: String,
-    /// Runs in which this region had the leader.
+    /// Runs that began with the leader in this region.
     pub led: usize,
     pub round_trip_ms: Option<Spread>,
     pub writes_p50_ms: Option<Spread>,
@@ -163,9 +163,9 @@ impl Metrics for DistanceResults {
 /// Results of one run of a system.
 #[derive(Clone, Debug, Serialize)]
 pub struct RunResult {
-    /// The region that led while nothing was partitioned.
+    /// The region that led at the start of the run.
     pub leader: String,
-    /// Changes of the leader during the undisturbed load.
+    /// Increase of the epoch during the undisturbed load, so a re-election of the same server counts too.
     pub leader_changes: i64,
     #[serde(rename = "places")]
     pub regions: Vec<RegionResult>,
@@ -174,7 +174,7 @@ pub struct RunResult {
     pub partitions: Vec<Partition>,
     /// Error replies during the whole run, by name.
     pub errors: BTreeMap<String, u64>,
-    /// Why the partitions were not completed.
+    /// Why the partitions were not completed; `None` also after an interrupt.
     pub failure: Option<String>,
 }
 
@@ -207,7 +207,7 @@ pub struct Partition {
     pub lasted_ms: f64,
     /// The longest time in which no client of any other region had a write acknowledged.
     pub others_without_write_ms: f64,
-    /// Time in which clients at that region could read their server's state.
+    /// Time from the start of the partition to the region's last successful read during it; 0 if there was none.
     pub reads_for_ms: f64,
     /// Connections that the clients in that region lost.
     pub connections_lost: usize,

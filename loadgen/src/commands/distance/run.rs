@@ -152,7 +152,8 @@ impl Experiment<'_> {
         Ok(check_interrupt(self.stop)?)
     }
 
-    /// Continues the load until all operations that are due by now have a reply, and then for [`SETTLE_TIME`].
+    /// Continues the load until every client has succeeded with an operation scheduled after now, and then for
+    /// [`SETTLE_TIME`].
     fn settle(&mut self) -> Result<()> {
         let now = self.clock.now();
         let regions = 0..self.topology.regions.len();

@@ -4,7 +4,7 @@ use crate::measurement::scheduled::{Observations, Sample};
 use loadgen_driver::engine::{Nanos, OpKind};
 
 impl Observations {
-    /// Returns true if an operation at this region that was scheduled after `since` has a reply.
+    /// Returns true if an operation at this region that was scheduled after `since` has succeeded.
     pub(super) fn has_reply_since(&self, region: usize, kind: OpKind, since: Nanos) -> bool {
         let newest = self.samples.iter().rev().find(|sample| (sample.group, sample.kind) == (region, kind));
         newest.is_some_and(|sample| sample.intended > since)
@@ -19,7 +19,7 @@ impl Observations {
 }
 
 /// Returns the longest time between two acknowledged writes of the other regions, where the second came during the
-/// partition.
+/// partition. Without such a pair, returns the length of the partition.
 pub fn longest_gap(samples: &[Sample], partitioned: usize, partitioned_at: Nanos, healed_at: Nanos) -> Nanos {
     let writes = samples.iter().filter(|sample| sample.group != partitioned && sample.kind == OpKind::Set);
     let reply_times: Vec<Nanos> = writes.map(|sample| sample.answered).collect();

@@ -62,7 +62,7 @@ impl Accumulator {
         self.log.add_interval(start, Duration::from_secs(1), &total, &series);
     }
 
-    /// Combines all rounds. Lost writes and stale reads count as failures.
+    /// Combines all rounds. Stale reads and all violations that the verification found count as failures.
     pub fn conclude(
         self,
         mut failures: Vec<String>,

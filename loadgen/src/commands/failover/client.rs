@@ -87,8 +87,8 @@ impl FailoverClient {
 impl SessionHandler for FailoverClient {
     type Observations = Observations;
 
-    /// Sends the waiting operations. A read is of the newest acknowledged write, or of a znode that exists from the
-    /// beginning.
+    /// Sends the waiting operations. A read is of this client's newest acknowledged write, or of its parent znode while
+    /// there is none.
     fn send_requests(&mut self, connection: &mut Connection, now: Nanos, observations: &mut Observations) {
         let client = self.number;
         let history = &mut observations.history;

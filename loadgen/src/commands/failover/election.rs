@@ -56,6 +56,7 @@ pub struct PhaseTimes {
 
 impl LeaderChange {
     /// Returns the time at which the new leader was established, on the same clock as `fault_at`, and never before it.
+    /// `None` if the phases are not reported.
     pub fn established_at(&self, fault_at: Nanos) -> Option<Nanos> {
         let phase_times = self.phase_times.as_ref()?;
         let elapsed_ms = (phase_times.detect_ms + self.elect_ms + phase_times.synchronise_ms).max(0.0);
@@ -118,7 +119,8 @@ fn clock_offset_us(remote_us: f64, sent_us: f64, received_us: f64) -> f64 {
     if (sent_us..=received_us).contains(&remote_us) { 0.0 } else { remote_us - sent_us.midpoint(received_us) }
 }
 
-/// Returns the leader change after a fault; `None` if there was none, or the new leader does not report it.
+/// Returns the leader change after a fault; `None` if there was none, no server reports that it leads, or the leader
+/// reports neither phases nor exactly one new election.
 pub fn leader_change(
     before: &[ElectionMetrics],
     after: &[ElectionMetrics],

@@ -58,7 +58,8 @@ impl WriteHistory {
         format!("{}/c{:02}/n{:08}", self.root, id.client, id.number)
     }
 
-    /// Returns the value of a write: its name, repeated up to the configured size.
+    /// Returns the value of a write: its ID, repeated up to the configured size. The value is longer if that size
+    /// cannot hold the ID once.
     pub fn value(&self, id: WriteId) -> Vec<u8> {
         let stamp = format!("{:08x}/{:02}/{:08} ", self.run_id, id.client, id.number);
         stamp.bytes().cycle().take(self.value_size.max(stamp.len())).collect()

@@ -7,8 +7,8 @@
 //! ```
 //!
 //! The outer times are a client's, by loadgen's clock; the inner ones are the server's. Phases that the server does not
-//! report remain unexplained. The phases of elections are the server's own values, not remainders: they can exceed the
-//! gap that clients saw, and then the unexplained rest is negative.
+//! report remain unexplained. `elect` and `synchronise` are the server's own values, not remainders: they can exceed
+//! the gap that clients saw, and then the unexplained rest is negative.
 
 use super::election::LeaderChange;
 use super::gap::Gap;

@@ -17,7 +17,8 @@ pub struct Record {
     pub fault_at: Nanos,
     /// Time of the fault by the wall clock, in microseconds since 1970.
     pub fault_unix_us: f64,
-    /// Time at which the process had exited or paused, or the fault command had returned; `None` if that failed.
+    /// Time at which loadgen saw that the process had exited or paused, or that the fault command had returned; `None`
+    /// if the injection failed or was interrupted.
     pub fault_effective_at: Option<Nanos>,
     /// Time at which loadgen began to undo the fault.
     pub undo_started_at: Nanos,

@@ -21,19 +21,21 @@ use std::collections::BTreeMap;
 pub struct FailoverResults {
     pub status: Status,
     pub failures: Vec<String>,
-    /// Time without any acknowledged write, over all clients, around the fault; one value for each round.
+    /// Longest time without any acknowledged write, over all clients, around the fault; one value for each round.
     pub write_gap_ms: Quantiles,
     /// Phases of the gap around the leader change, in rounds whose new leader reports them.
     pub phases_ms: Phases<Quantiles>,
-    /// Time without any acknowledged write before the fault: the effect of the schedule and of an undisturbed ensemble.
+    /// Longest time without any acknowledged write before the fault: the effect of the schedule and of an undisturbed
+    /// ensemble.
     pub steady_gap_ms: Quantiles,
-    /// Time without any acknowledged write while the server rejoined.
+    /// Longest time without any acknowledged write while the server rejoined.
     pub return_gap_ms: Quantiles,
-    /// Time without an acknowledged write around the fault, for each client of a surviving server in each round.
+    /// Longest time without an acknowledged write around the fault, for each client of a surviving server in each
+    /// round.
     pub survivor_gap_ms: Quantiles,
-    /// Time without an acknowledged write around the fault, for each client of the faulty server in each round.
+    /// Longest time without an acknowledged write around the fault, for each client of the faulty server in each round.
     pub displaced_gap_ms: Quantiles,
-    /// Time from the start of the server (or the end of its pause) until it served.
+    /// Time from when loadgen began to undo the fault until one server led and all others followed.
     pub back_ms: Quantiles,
     pub survivors: ClientErrors,
     pub displaced: ClientErrors,
@@ -47,7 +49,7 @@ pub struct FailoverResults {
     pub stale_reads: u64,
     /// Longest delay from the intended time of an operation until it was handed to its client.
     pub late_ms: f64,
-    /// Cores that loadgen kept busy under load, on average.
+    /// Cores that loadgen kept busy, on average over all rounds and the pauses between them.
     #[serde(rename = "own_cores")]
     pub loadgen_cores: f64,
     pub rounds: Vec<RoundResults>,
@@ -74,15 +76,15 @@ pub struct RoundResults {
     /// Phases of the time without any acknowledged write around the leader change; `None` if the leader stayed, or
     /// servers do not report them.
     pub phases_ms: Option<Phases<f64>>,
-    /// Time from the fault to the first acknowledgement after the gap.
+    /// Time from the fault to the first acknowledgement after the gap, or to the end of the round if `write_gap_open`.
     pub first_write_after_ms: f64,
-    /// Time without any acknowledged write before the fault.
+    /// Longest time without any acknowledged write before the fault.
     pub steady_gap_ms: f64,
-    /// Time without any acknowledged write while the server rejoined.
+    /// Longest time without any acknowledged write while the server rejoined.
     pub return_gap_ms: Option<f64>,
-    /// Time from the start of the server until it served.
+    /// Time from when loadgen began to undo the fault until the ensemble was healthy; `None` if the round ended first.
     pub back_ms: Option<f64>,
-    /// Time without an acknowledged write, for each client of a surviving server.
+    /// Longest time without an acknowledged write, for each client of a surviving server.
     pub survivor_gap_ms: Vec<f64>,
     pub displaced_gap_ms: Vec<f64>,
     pub survivors: ClientErrors,

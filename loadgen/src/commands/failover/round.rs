@@ -28,7 +28,8 @@ pub struct FinishedRound {
 }
 
 impl FailoverRun<'_> {
-    /// Runs a round. Returns `None` if it was interrupted, because its gaps would be too short.
+    /// Runs a round. Returns `None` if it was interrupted before the fault was due to be undone, because its gaps would
+    /// be too short. A round with a failure is returned even then.
     pub fn run_round(&mut self) -> Result<Option<FinishedRound>> {
         // Reap the servers that loadgen restarted and then killed again, or they stay as zombies.
         self.processes.retain_mut(|process| matches!(process.try_wait(), Ok(None)));
@@ -124,7 +125,7 @@ impl FailoverRun<'_> {
         Ok(())
     }
 
-    /// Keeps the sessions alive until a task is done.
+    /// Runs the clients, and their load if it is started, until a task is done.
     fn poll_until_done<T>(&mut self, task: Task<T>) -> Result<T> {
         while !task.is_finished() {
             self.fleet.run_once(self.clock.now() + POLL_INTERVAL)?;
@@ -138,6 +139,7 @@ impl FailoverRun<'_> {
     }
 
     /// Waits until the fault has taken effect, and every client has had a write acknowledged that it sent after that.
+    /// Also waits out `--downtime`. Returns `Ok` early on an interrupt.
     fn await_recovery(&mut self, injection: Task<()>, record: &mut Record) -> Result<()> {
         while !injection.is_finished() {
             if self.stop.is_set() {

@@ -122,7 +122,8 @@ impl<'a> FailoverRun<'a> {
         Ok(())
     }
 
-    /// Verifies all writes, deletes them, and returns the results.
+    /// Verifies all writes, and returns the results. Deletes the znodes unless `--keep` is set, or a round or the
+    /// verification failed.
     pub fn finish(mut self, mut failures: Vec<String>) -> FailoverResults {
         let interrupted = self.stop.is_set();
 
@@ -133,7 +134,8 @@ impl<'a> FailoverRun<'a> {
         let history = &self.fleet.pool.observations.history;
         let verification = self.verify(history, &mut failures);
         report_restarted_servers(&self.servers);
-        // After a failure the znodes stay, for inspection.
+        // After a failure the znodes stay, for inspection. Stale reads alone do not keep them: `conclude` adds those to
+        // the failures later.
         let succeeded =
             failures.is_empty() && verification.as_ref().is_some_and(|verification| verification.breaches.is_empty());
         if self.args.keep || !succeeded {

@@ -23,7 +23,7 @@ pub struct StoredWrites {
     pub lost: Vec<WriteId>,
     /// Writes that exist although the server rejected them.
     pub rejected_but_applied: Vec<WriteId>,
-    /// For each write of unknown outcome, in their order, true if it exists.
+    /// For each write of unknown outcome, in their order, true if it exists with its value.
     pub unknown: Vec<bool>,
 }
 
@@ -49,9 +49,9 @@ pub struct Verification {
     pub lost: u64,
     /// Writes with unknown outcome.
     pub unknown: u64,
-    /// Writes with unknown outcome that were applied.
+    /// Writes with unknown outcome that were applied, according to the first server that could be read.
     pub unknown_done: u64,
-    /// A message for each consistency violation.
+    /// A message for each kind of consistency violation on each server.
     pub breaches: Vec<String>,
 }
 

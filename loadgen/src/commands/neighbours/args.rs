@@ -100,7 +100,7 @@ pub struct NeighboursArgs {
 }
 
 impl NeighboursArgs {
-    /// Returns the selected loads, each once.
+    /// Returns the selected loads, each once, in the order of `Load` and not that of the command line.
     pub fn loads(&self) -> Vec<Load> {
         let selected = |load: &Load| self.load.is_empty() || self.load.contains(load);
         Load::value_variants().iter().copied().filter(selected).collect()

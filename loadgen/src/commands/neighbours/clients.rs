@@ -14,7 +14,7 @@ use ringkeeper_protocol::jute::{OpCode, Response};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// Longest wait for events, and the interval at which the number of ephemeral znodes is read.
+/// Longest wait for events, and the longest pause between two reads of the number of ephemeral znodes.
 pub const POLL_INTERVAL: Nanos = SECOND / 100;
 /// Bytes of a listing that are kept: enough for the number of children. Copying the names would cost as much CPU time
 /// as the server needs to send them.
@@ -163,7 +163,8 @@ impl<'a> Clients<'a> {
         Ok(self.pool.clients.iter().map(|client| client.handler.completed).collect())
     }
 
-    /// Waits for all replies. Fails if a request that is not repeated is rejected, or on a timeout.
+    /// Waits for all replies. Fails if a request that is not repeated is rejected, on an interrupt, or if no session
+    /// gets a reply for `--timeout`: every reply restarts it.
     fn drain(&mut self) -> Result<()> {
         let (started_at, timeout) = (self.pool.now(), self.target.args.timeout);
         while !self.pool.all(|client| client.handler.queue.is_empty() && client.handler.in_flight.is_empty()) {
@@ -194,7 +195,7 @@ impl<'a> Clients<'a> {
     }
 
     /// Closes the sockets but not the sessions, as a crash of the clients does. Returns the time at which the timeout
-    /// of the last session ends.
+    /// of the last session ends, counted from its last request. Pings are ignored, so this is a lower bound.
     pub fn disconnect(&mut self) -> Nanos {
         self.pool.clients.drain(..).map(|client| client.handler.expires_at).max().unwrap_or(0)
     }

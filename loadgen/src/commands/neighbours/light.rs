@@ -14,7 +14,7 @@ use std::thread::JoinHandle;
 /// Time between two reads, and between two writes. Writes are due halfway between reads.
 const INTERVAL: Nanos = SECOND / 200;
 
-/// The running client. Dropping this stops it.
+/// The running client. Dropping this stops it, and waits up to `--timeout` for its last replies.
 pub struct LightClient {
     finish: Stop,
     thread: Option<JoinHandle<Result<Samples, Failure>>>,
@@ -45,7 +45,7 @@ impl LightClient {
         Ok(LightClient { finish, thread: Some(thread) })
     }
 
-    /// Ends the schedule, and waits for the replies.
+    /// Ends the schedule, and waits up to `--timeout` for the replies.
     pub fn finish(mut self) -> Result<Samples> {
         self.finish.set();
         let thread = self.thread.take().expect("only finish and drop take the thread");

@@ -41,7 +41,8 @@ pub struct Row {
     pub write_us: Times,
     /// Results of the loads count, list and write.
     pub heavy: Option<HeavyResults>,
-    /// Time from the close requests or the session timeout until the ephemeral znodes were gone.
+    /// Time from the close requests or the session timeout until the ephemeral znodes were gone. `None` for other
+    /// loads, and if the znodes outlasted `--timeout` or expired early.
     pub gone_ms: Option<f64>,
     /// CPU time of loadgen itself per second.
     pub loadgen_cores: f64,

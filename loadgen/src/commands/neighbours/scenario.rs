@@ -89,8 +89,8 @@ impl<'a> Scenario<'a> {
         let Target { args, clock, .. } = self.target;
         let until = clock.now().saturating_add(nanos(args.warmup));
         while clock.now() < until {
-            // Failures of a warm-up are ignored, unless it may have left ephemeral znodes that the measurement must
-            // create again.
+            // An error ends the scenario. Failures in a row are ignored, unless the warm-up may have left ephemeral
+            // znodes that the measurement must create again.
             let failures = self.measure(load, clock.until(until))?.failures;
             if let Some(failure) = failures.into_iter().next()
                 && load.has_ephemerals()

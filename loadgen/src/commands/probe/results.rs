@@ -20,12 +20,12 @@ pub struct ProbeResults {
     /// Round trip to another thread, by TCP over loopback.
     pub loopback: RoundTripLatency,
     pub wake: WakeResults,
-    /// Ping on a session with each server that was given.
+    /// Ping on a session with each server that was given. A server that failed is in `failures` instead.
     pub servers: Vec<ServerRoundTrip>,
 }
 
 impl ProbeResults {
-    /// Returns all latencies, with their tags in the HdrHistogram log.
+    /// Returns the latencies that have samples, with their tags in the HdrHistogram log.
     pub fn named_latencies(&self) -> Vec<(String, &Times)> {
         let methods = self.disk.methods.iter().map(|method| (method.method.to_owned(), &method.latency_us));
         let loopback = ("loopback".to_owned(), &self.loopback.latency_us);

@@ -112,7 +112,8 @@ fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     Ok(exit)
 }
 
-/// Removes the znodes of the run. A failure is reported, but does not change the exit status.
+/// Removes the keys and created znodes under the prefix, including those of other runs, unless this run failed. A
+/// failure of the cleanup is reported, but does not change the exit status.
 fn clean_up(setup: &TreeSetup<'_>, exit: Exit) {
     if exit == Exit::Failed {
         eprintln!("loadgen: the znodes under {} were not deleted because the run failed", setup.keys.prefix());

@@ -27,7 +27,8 @@ pub struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Runs one measurement, in an open loop if there is a rate. Each step of a search creates separate znodes.
+    /// Runs one measurement, in an open loop if there is a rate. `step` makes the names of created znodes unique; all
+    /// steps share the keys.
     pub fn measure(&mut self, rate: Option<f64>, step: u32) -> RunOutput {
         let mut load_spec = self.load_spec(rate, self.plan.warmup, self.plan.span());
         load_spec.keeps_log = self.plan.output.files.hdr_log.is_some();

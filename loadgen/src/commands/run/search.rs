@@ -13,11 +13,11 @@ const DEFAULT_START_RATE: f64 = 1_000.0;
 const GROWTH_FACTOR: f64 = 2.0;
 /// Factor by which the rate falls until it holds.
 const BACKOFF_FACTOR: f64 = 4.0;
-/// Maximum ratio of the lowest rate that did not hold to the rate found.
+/// The search ends once the lowest rate that did not hold is within this factor of the highest that did.
 const PRECISION: f64 = 1.05;
 /// Below this rate, a step has too few operations to be meaningful.
 const MIN_RATE: f64 = 1.0;
-/// Maximum number of steps, which ends a search whose bound always holds.
+/// Maximum number of steps, after which the search ends even if it has not reached `PRECISION`.
 const MAX_STEPS: u32 = 20;
 
 #[derive(Clone, Debug)]
@@ -56,14 +56,14 @@ impl Search {
     }
 }
 
-/// Rounds a rate to three digits, because people read it.
+/// Rounds a rate to three significant digits, because people read it.
 fn round_to_three_digits(rate: f64) -> f64 {
     let unit = 10f64.powf(rate.log10().floor() - 2.0);
     (rate / unit).round() * unit
 }
 
-/// Runs the search. The result is the step at the rate found, or the last step if there is none or the search was
-/// interrupted.
+/// Runs the search. The result is the step at the rate found, or the last step if no rate held, or if that step was
+/// interrupted or ended in a failure.
 pub fn saturate(run: &mut Run<'_>, bound: &Threshold) -> RunOutput {
     let mut rate = run.plan.rate.unwrap_or(DEFAULT_START_RATE);
     let mut search = Search::new(rate);
@@ -76,7 +76,7 @@ pub fn saturate(run: &mut Run<'_>, bound: &Threshold) -> RunOutput {
         if !run.plan.output.quiet {
             eprintln!("step {}: {}/s: {}", steps.len() + 1, exact(rate), step.verdict);
         }
-        // An interrupted step says nothing about its rate.
+        // A step that was interrupted or ended in a failure says nothing about its rate, and ends the search.
         if is_complete {
             search.record(step.held);
         }

@@ -15,7 +15,8 @@ use std::time::Duration;
 
 /// The cost still falls if the last third of the warm-up is cheaper than the middle third by more than this share.
 const TOLERANCE: f64 = 0.05;
-/// The warm-up takes at most this multiple of its minimum, or [`MIN_TIME_LIMIT`] if that is longer.
+/// The warm-up ends once its samples add up to this multiple of its minimum, or to [`MIN_TIME_LIMIT`] if that is
+/// longer. Connecting and deleting znodes between samples take extra time.
 const LIMIT_FACTOR: u32 = 6;
 const MIN_TIME_LIMIT: Duration = Duration::from_secs(10);
 /// Bounds for the length of one sample, which is a third of the minimum.
@@ -26,7 +27,8 @@ const MAX_SAMPLE: Duration = Duration::from_secs(1);
 const FIRST_STEP: u32 = 1_000;
 const SAMPLES_PER_PROGRESS_LINE: u32 = 5;
 
-/// Warms the servers up for `minimum` or longer, at `rate` or in a closed loop.
+/// Warms the servers up for `minimum` or longer, at `rate` or in a closed loop. Reaching the time limit is not an
+/// error: `steady` is false then.
 pub fn warm_up(run: &mut Run<'_>, rate: Option<f64>, minimum: Duration) -> Result<WarmUp> {
     let sample = (minimum / 3).clamp(MIN_SAMPLE, MAX_SAMPLE);
     let limit = minimum.saturating_mul(LIMIT_FACTOR).max(MIN_TIME_LIMIT);

@@ -55,7 +55,8 @@ pub fn send(out: &mut impl Write, message: &impl Serialize) -> Result<()> {
     Ok(out.flush()?)
 }
 
-/// Forwards the lines of a stream to a channel, which is closed at its end.
+/// Forwards the lines of a stream to a channel, which is closed at its end. Calls `at_end` at that point, or when it
+/// finds that the receiver is gone.
 pub fn spawn_line_reader(
     stream: impl Read + Send + 'static,
     at_end: impl FnOnce() + Send + 'static,

@@ -113,7 +113,8 @@ impl WorkloadSettings {
         Ok(settings)
     }
 
-    /// Returns these settings, completed by those of `other`.
+    /// Returns these settings, completed by those of `other`. `mix` and `read_ratio` count as one setting, and so do
+    /// `ops` and `duration`.
     pub fn or(self, other: WorkloadSettings) -> WorkloadSettings {
         let sets_mix = self.mix.is_some() || self.read_ratio.is_some();
         let sets_length = self.ops.is_some() || self.duration.is_some();

@@ -40,7 +40,7 @@ const VALUE_BYTES: usize = 100;
 const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Maximum number of timer wake-ups that are measured. At lower rates, the measurement takes one second.
+/// Maximum number of timer wake-ups that are measured. At lower rates, the measurement takes about one second.
 const MAX_TIMER_SAMPLES: u64 = 20_000;
 const LOOPBACK_ROUND_TRIPS: u32 = 5_000;
 

@@ -10,7 +10,8 @@ use serde::Serialize;
 pub struct SelfTestResults {
     /// Measurement at the maximum rate.
     pub maximum: Measured,
-    /// Measurement at half of the maximum or at the given rate; `None` if the first one did not complete.
+    /// Measurement at half of the maximum or at the given rate; `None` if the first one did not complete, or that rate
+    /// is below 1/s.
     pub half: Option<Measured>,
     /// Baseline latencies of the machine; `None` without the second measurement.
     #[serde(rename = "floor")]

@@ -97,7 +97,7 @@ fn finish_results(args: &SessionsArgs, results: &mut SessionsResults, pool: &Ses
     for (metric, occurrences, description) in
         [("expired", *expired, "sessions expired"), ("lost", results.lost_while_held, unexpected_loss)]
     {
-        // A threshold for the metric permits the values below it.
+        // A threshold for the metric replaces this check.
         if occurrences > 0 && !args.limits.has(metric) {
             results.failures.push(format!("{} {description}", count(occurrences as f64)));
         }
@@ -153,7 +153,8 @@ fn hold(pool: &mut SessionPool<IdleSession>, time: Nanos, stop: &Stop) -> Result
     Ok(())
 }
 
-/// Injects a fault. Returns the time in milliseconds until all sessions were connected again.
+/// Injects and undoes a fault. Returns the time in milliseconds until all sessions were connected again; 0 if none was
+/// seen disconnected. `timeout` starts only after the fault is undone.
 fn measure_reconnect(
     pool: &mut SessionPool<IdleSession>,
     injector: &FaultInjector,

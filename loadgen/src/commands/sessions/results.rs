@@ -26,7 +26,8 @@ pub struct SessionsResults {
     pub connections_lost: u64,
     /// Sessions that had expired when their client came back.
     pub sessions_expired: u64,
-    /// Time from the fault until every session was connected.
+    /// Time from the fault until every session was connected; 0 if none was seen disconnected. `None` without a fault,
+    /// or if that step did not complete.
     pub all_back_ms: Option<f64>,
     /// Time from the loss of a session's connection to the next one, in microseconds.
     pub back_us: Times,

@@ -1,4 +1,5 @@
-//! A client of `verify`: sends requests, restores its watches after a reconnect, and records everything in the history.
+//! A client of `verify`: sends requests, restores its watches after a reconnect, and records what it observes in the
+//! history. Requests that the server throttled are neither recorded nor retried.
 
 use super::history::{Entry, Op, OpRequest, OpResponse, WatchKind};
 use super::script::Script;

@@ -22,7 +22,8 @@ const ARRIVAL_STREAM: u64 = 1;
 const FAULT_DELAY_STREAM: u64 = 2;
 const STEP_STREAM: u64 = 3;
 
-/// Runs the load until its time is over. The results of the faults are appended to `injected`.
+/// Runs the load until its time is over or `stop` is set, and then until an active fault is undone. The results of the
+/// faults are appended to `injected`.
 pub fn run_load(
     pool: &mut SessionPool<Client>,
     args: &VerifyArgs,

@@ -1,4 +1,4 @@
-//! Runs and shuts down a pool of `verify`'s clients, so that the history records every operation that they sent.
+//! Runs and shuts down a pool of `verify`'s clients, so that the history records their unanswered operations too.
 
 use super::client::Client;
 use super::storage::History;
@@ -11,7 +11,7 @@ const DRAIN_TIMEOUT: Nanos = 10 * SECOND;
 const CLOSE_TIMEOUT: Nanos = 2 * SECOND;
 
 /// Runs `work` on a pool of clients, and closes their sessions. Operations without a response by then have an unknown
-/// outcome.
+/// outcome. If `work` or the pool fails, sessions may stay open and operations in flight are not recorded.
 pub fn run_clients(
     connect_options: &ConnectOptions,
     clients: impl IntoIterator<Item = ReconnectingSession<Client>>,
@@ -40,7 +40,7 @@ fn drain_and_close(pool: &mut SessionPool<Client>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Closes a client's session, if it is connected.
+/// Discards a client's unsent operations, and sends `closeSession` if it is connected.
 pub fn close_session(client: &mut ReconnectingSession<Client>, now: Nanos) {
     client.handler.discard_unsent();
     if client.close_session() {

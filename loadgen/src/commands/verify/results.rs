@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 pub struct VerifyResults {
     pub status: Status,
     pub failures: Vec<String>,
-    /// Length of the load; `None` if a history was checked.
+    /// Length of the load; `None` with `--check`.
     pub seconds: Option<f64>,
     pub faults: Vec<FaultRecord>,
     pub connections_lost: u64,

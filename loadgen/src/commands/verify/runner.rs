@@ -21,7 +21,7 @@ use loadgen_driver::random::Random;
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
-/// Timeout for reading back all nodes, and for deleting them.
+/// Timeout for reading back all nodes (unless `--timeout` is shorter), and for deleting them.
 const READ_BACK_TIMEOUT: Nanos = 30 * SECOND;
 
 // These make a client's two random streams independent.
@@ -168,7 +168,8 @@ impl<'a> Run<'a> {
     }
 }
 
-/// Returns the deletes of all nodes that a history has read, the deepest first, and of the root.
+/// Returns the deletes of the root and of all nodes whose data a client read or may have read, children before their
+/// parents.
 fn cleanup_requests(entries: &[Entry], root: &str) -> Vec<OpRequest> {
     let mut paths = BTreeSet::from([root.to_owned()]);
     for entry in entries {

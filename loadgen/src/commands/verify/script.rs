@@ -51,7 +51,7 @@ pub struct Script {
     /// Counter that makes this client's values unique.
     values_written: u64,
     random: Random,
-    /// Last version that the client saw of each node.
+    /// Version of each node in the client's last successful get or set, not counting multis.
     versions: HashMap<String, i32>,
     /// Sequential nodes that the client has created and not yet deleted, oldest first.
     queued: Vec<String>,

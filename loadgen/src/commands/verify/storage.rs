@@ -30,7 +30,7 @@ impl History {
         Ok(History { entries: Vec::new(), file: Some(file) })
     }
 
-    /// Returns the nodes that clients tried to create.
+    /// Returns the requested paths of all creates outside multis, whatever their outcome.
     pub fn created_paths(&self) -> BTreeSet<String> {
         let created = |entry: &Entry| match entry {
             Entry::Op(Op { request: OpRequest::Create { path, .. }, .. }) => Some(path.clone()),

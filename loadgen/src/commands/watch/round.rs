@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use loadgen_driver::engine::pool::{ReconnectingSession, SessionPool};
 use loadgen_driver::engine::{Nanos, SECOND, Stop};
 
-/// Time limit for setting the watches of a round, and again for its events.
+/// Time limit for connecting and setting the watches of a round, and again for its events.
 const PHASE_TIMEOUT: Nanos = 30 * SECOND;
 
 /// Index of the session that changes the znode.

@@ -29,7 +29,7 @@ pub struct LoadSpec {
     pub span: Span,
     /// Path for a `sync` before the load begins.
     pub catch_up: Option<String>,
-    /// Seed of all random choices.
+    /// Seed of the open loop's schedule. Commands may also seed their jobs with it.
     pub seed: u64,
     /// Server processes whose CPU time and memory are sampled.
     pub pids: Vec<u32>,
@@ -38,6 +38,6 @@ pub struct LoadSpec {
     /// Keep the latencies of every second.
     pub keeps_log: bool,
     pub clock: Clock,
-    /// Ends the measurement early.
+    /// Ends the measurement early. The measurement also sets it when a thread fails.
     pub stop: Stop,
 }

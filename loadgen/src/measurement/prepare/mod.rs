@@ -43,8 +43,8 @@ impl TreeSetup<'_> {
     }
 }
 
-/// Creates and deletes znodes through a few dedicated sessions. An operation fails on an interrupt or an error reply,
-/// except for errors which mean that there was nothing to do.
+/// Creates and deletes znodes through a few dedicated sessions. Every operation but `sync` fails on an interrupt or an
+/// error reply. It is no error if a znode to create exists, or one to delete is missing or has children.
 pub struct Preparation<'e> {
     engine: &'e mut Engine,
     sessions: usize,
@@ -137,7 +137,8 @@ impl Preparation<'_> {
         )
     }
 
-    /// Waits until the server of every session has applied all changes.
+    /// Sends `sync` on every session, so that its server catches up with the leader. It also returns `Ok` after an
+    /// error reply or an interrupt.
     pub fn sync(&mut self, path: &str) -> Result<()> {
         self.engine.drive(Drive::all(&mut CatchUp::new(self.sessions, path)), None).map(drop)
     }
@@ -176,15 +177,16 @@ impl Preparation<'_> {
         self.run_batch(kind, key_numbers.len() as u64, Some(title), path, Some((values, random)), check)
     }
 
-    /// Removes all znodes that loadgen made under the prefix, and the prefix if it is empty then. Returns the number of
-    /// removed znodes.
+    /// Runs `remove_children` for all names that loadgen uses, including those of other runs, and returns its count.
+    /// Then removes the prefix if it is empty.
     pub fn remove_all(&mut self) -> Result<u64> {
         let removed = self.remove_children(KeySpace::is_loadgen_node)?;
         self.remove(&[self.setup.keys.prefix().to_owned()])?;
         Ok(removed)
     }
 
-    /// Removes the children of the prefix with the given names, and their children. Returns the number of znodes.
+    /// Removes the children of the prefix with the given names, and their children. Deeper znodes stay, and so do their
+    /// ancestors. Returns the number of attempted deletes.
     pub fn remove_children(&mut self, matches_name: impl Fn(&str) -> bool) -> Result<u64> {
         let prefix = self.setup.keys.prefix().to_owned();
         let is_selected = |path: &String| path.rsplit('/').next().is_some_and(&matches_name);

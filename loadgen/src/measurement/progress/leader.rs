@@ -10,8 +10,8 @@ use std::time::Duration;
 /// Current leader, if it is known.
 pub(super) type Leader = Arc<Mutex<Option<SocketAddr>>>;
 
-/// Polls the servers for the leader once a second, in a background thread that exits when `leader` is dropped. If the
-/// thread cannot be started, the leader stays unknown.
+/// Polls the servers for the leader once a second, in a background thread that exits when `leader` is dropped or
+/// `query_roles` returns `None`. If the thread cannot be started, the leader stays unknown.
 pub(super) fn track_leader(servers: &[SocketAddr], security: &Security, leader: &Leader) {
     let servers = BTreeSet::from_iter(servers.iter().copied());
     let leader = Arc::downgrade(leader);

@@ -40,7 +40,7 @@ impl LiveLine {
         self
     }
 
-    /// Shows one second of a measurement.
+    /// Takes each second of a measurement, and shows one in every `interval`, unless `quiet` is set.
     pub fn show(&mut self, second: &Point, totals: &Totals) {
         self.seconds_seen += 1;
         if self.quiet || !self.seconds_seen.is_multiple_of(self.interval) {

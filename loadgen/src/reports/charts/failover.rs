@@ -65,7 +65,8 @@ fn lower_median<T>(sorted: &[T]) -> &T {
     &sorted[(sorted.len() - 1) / 2]
 }
 
-/// Maximum number of rounds that are drawn in addition to the median one.
+/// Maximum number of rounds that are drawn in addition to the median one, per system. Those with the longest downtimes
+/// are left out.
 const MAX_FAINT_ROUNDS: usize = 30;
 
 /// Draws the rounds; the median one of each system is highlighted. `None` if the documents have no timelines.

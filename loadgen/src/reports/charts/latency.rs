@@ -46,7 +46,7 @@ pub fn draw_curves(section: &Section, name: &dyn Fn(&str) -> String) -> Vec<Char
     kinds.iter().enumerate().filter_map(of_kind).collect()
 }
 
-/// Returns the curves of one system, one for each kind.
+/// Returns the curves of a system's median repetition, one for each kind.
 fn lines_by_kind(system: &System) -> Vec<Line<'_>> {
     let curves = system.median_repetition().into_iter().flat_map(|measurement| &measurement.curves).enumerate();
     curves.map(|(series, curve)| Line { series, label: curve.name.clone(), is_highlighted: true, curve }).collect()

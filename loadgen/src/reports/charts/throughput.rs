@@ -100,7 +100,7 @@ impl CurveFamily<'_> {
 }
 
 /// Returns the median of the repetitions at each level, up to one level beyond the highest sustained one. In deeper
-/// overload, latency only reflects the length of the run.
+/// overload, latency only reflects the length of the run. If no level was sustained, all are returned.
 fn medians(levels: &Levels) -> Vec<LoadPoint> {
     let median = |points: &Vec<LoadPoint>| {
         let median_of = |value: fn(&LoadPoint) -> f64| Spread::of(points.iter().map(value)).map(|spread| spread.median);

@@ -33,7 +33,7 @@ pub struct Tick {
     pub text: String,
 }
 
-/// Largest ratio between the ends of a logarithmic axis.
+/// Largest ratio between the ends of a logarithmic axis, before they are rounded outwards.
 const MAX_LOG_RANGE: f64 = 1e12;
 /// The range of a linear axis is divided into at most this many steps.
 const MAX_LINEAR_STEPS: f64 = 6.0;
@@ -55,7 +55,8 @@ impl Axis {
         Axis::linear(title, unit, 0.0, if high > 0.0 { high } else { 1.0 }, End::NextTick)
     }
 
-    /// Makes an axis from the smallest to the largest of the values.
+    /// Makes an axis from the smallest to the largest of the values. Without two distinct finite values, it runs from 0
+    /// to 1.
     pub fn spanning(title: &str, unit: Unit, values: impl IntoIterator<Item = f64>) -> Axis {
         let finite = values.into_iter().filter(|v| v.is_finite());
         let (low, high) = finite.fold((f64::MAX, f64::MIN), |(low, high), v| (low.min(v), high.max(v)));

@@ -7,7 +7,8 @@ use std::fmt::Write as _;
 /// Average width of a character, in pixels.
 const CHAR_WIDTH: f64 = 6.7;
 
-/// Escapes a text for an element or a quoted attribute. Characters that XML does not allow are left out.
+/// Escapes a text for an element or a quoted attribute. Tabs and line breaks become spaces. Other control characters,
+/// and those that XML does not allow, are left out.
 pub fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Maximum number of metrics: a table with more columns is unreadable.
+/// Further metrics are silently dropped: a table with more columns is unreadable.
 const MAX_METRICS: usize = 40;
 
 pub fn from_any_result(result: &Value) -> Measurement {
@@ -24,7 +24,7 @@ pub fn from_any_result(result: &Value) -> Measurement {
 }
 
 /// Adds all numbers and latency histograms in `value`, recursively. `path` has the keys that lead to it, separated by
-/// spaces.
+/// spaces; inside a list, it starts again with the item's name.
 fn collect_metrics(measurement: &mut Measurement, path: &str, value: &Value) {
     if let Value::Array(items) = value {
         // Only lists of uniquely named items hold metrics. If names repeat, the list is a timeline or a log.

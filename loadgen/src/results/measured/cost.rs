@@ -41,7 +41,8 @@ pub struct ServerCost {
 }
 
 impl ServerCost {
-    /// Derives the cost from the servers' metrics, which do not separate user from system time.
+    /// Derives the cost from the servers' metrics, which do not separate user from system time. Returns `None` unless
+    /// all servers report their memory.
     pub(super) fn of_metrics(scrapes: &Scrapes, totals: &Totals) -> Option<ServerCost> {
         let (rss_bytes_before, rss_bytes_after) = scrapes.rss_bytes()?;
         let per_op = |cores: f64| cores * 1e6 * totals.seconds() / totals.completed as f64;

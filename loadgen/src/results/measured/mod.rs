@@ -37,15 +37,17 @@ pub struct Measured {
     pub rate: f64,
     /// Rate of the schedule of an open loop.
     pub offered_rate: Option<f64>,
-    /// Whether an open loop achieved that rate.
+    /// Whether an open loop achieved that rate, within the tolerance of `keeps_up`.
     pub kept_up: Option<bool>,
     /// Scheduled operations that were sent late, because all connections had `--depth` operations in flight.
     pub held_back: u64,
-    /// Scheduled operations that were never sent, because the server did not keep up.
+    /// Scheduled operations that were never sent, because the server or loadgen fell behind, or the run was
+    /// interrupted. It is 0 if a number of operations ends the run.
     pub unsent: u64,
-    /// Operations that were sent and have an unknown outcome: interrupted, or lost with their connection.
+    /// Operations that were sent and have an unknown outcome: interrupted, or lost with their connection. The warm-up
+    /// is included.
     pub unanswered: u64,
-    /// Sessions that lost their connection and continued over another one.
+    /// Number of times that a session reconnected, including the warm-up.
     pub reconnections: u64,
     /// Watch events that arrived within the window.
     pub events: u64,
@@ -60,7 +62,8 @@ pub struct Measured {
     /// Set by `run --steady-warmup`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warm_up: Option<WarmUp>,
-    /// Set by `run --until-saturated`; the other fields are then those of the best step.
+    /// Set by `run --until-saturated`; the other fields are then those of the best step, or of the last one if no rate
+    /// held or the search did not complete.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub saturation: Option<Saturation>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -122,12 +125,13 @@ impl Measured {
         measured
     }
 
-    /// Returns the number of operations that were due within the window.
+    /// Estimates the number of operations that were due within the window: `unsent` and `unanswered` may include some
+    /// of the warm-up.
     fn scheduled(&self) -> u64 {
         self.operations + self.unsent + self.unanswered
     }
 
-    /// Returns true if the scheduled operations were completed within the window.
+    /// Returns true if nearly all scheduled operations were completed within the window.
     pub fn keeps_up(&self) -> bool {
         keeps_up(self.completed, self.scheduled(), self.seconds)
     }

@@ -109,7 +109,7 @@ impl Metric {
         Metric { summary: Summary::Maximum, ..self }
     }
 
-    /// Returns the value in a result; `None` if it was not measured.
+    /// Returns the value in a result; `None` if it was not measured. A sum is then 0, never `None`.
     pub fn of(&self, result: &Value) -> Option<f64> {
         let values = self.paths.split(' ').flat_map(|path| select(result, path));
         if self.is_sum { Some(values.fold(0.0, |sum, value| sum + value)) } else { values.reduce(f64::max) }

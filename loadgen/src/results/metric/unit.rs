@@ -21,7 +21,8 @@ impl Unit {
     pub const MILLIS: Unit = Unit::Time(1e6);
     pub const SECONDS: Unit = Unit::Time(1e9);
 
-    /// Formats a value with three significant digits: the noise is far larger than the fourth. Counts are exact.
+    /// Formats a value with three significant digits: the noise is far larger than the fourth. Integer counts are
+    /// exact.
     pub fn show(self, value: f64) -> String {
         match self {
             Unit::Time(ns) => duration(value * ns),
@@ -52,7 +53,7 @@ impl Unit {
     }
 }
 
-/// Formats three significant digits, without trailing zeros after the point.
+/// Formats three significant digits, but at most four decimals, without trailing zeros after the point.
 fn three_digits(value: f64) -> String {
     // Scientific notation does the rounding. Its output always parses.
     let rounded: f64 = format!("{value:.2e}").parse().unwrap_or(value);

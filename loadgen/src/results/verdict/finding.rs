@@ -117,7 +117,8 @@ pub fn format_ratio(ratio: f64) -> String {
     format!("{ratio:.digits$}")
 }
 
-/// Compares two variants in words; `None` if they have no metric in common.
+/// Compares two variants in words; `None` if they share only metrics that are descriptive or zero for both, or none at
+/// all.
 pub fn describe<'m>([first, second]: [&str; 2], findings: impl Iterator<Item = Finding<'m>>) -> Option<String> {
     // Skip descriptive metrics, and counters that are zero for both variants.
     let findings = findings.filter(|finding| finding.metric.better != Better::Neither && finding.values != [0.0, 0.0]);

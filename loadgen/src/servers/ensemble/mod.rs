@@ -32,7 +32,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Lines of a failed server's log that an error message shows.
 const LOG_TAIL_LINES: usize = 12;
 
-/// Running servers and their directory. Dropping this stops the servers.
+/// Running servers and their directory. Dropping this runs the stop commands, terminates the children and every other
+/// process with a path below that directory on its command line, and deletes the data.
 #[derive(Debug)]
 pub struct Ensemble<'a> {
     variant: &'a Variant,
@@ -43,7 +44,8 @@ pub struct Ensemble<'a> {
 }
 
 impl<'a> Ensemble<'a> {
-    /// Starts the servers and waits until they serve. An error has the last lines of their logs.
+    /// Starts the servers and waits until they serve. If one exits or the start times out, the error has the last lines
+    /// of their logs.
     pub fn start(variant: &'a Variant, plan: Plan, credentials: Credentials, stop: &Stop) -> Result<Ensemble<'a>> {
         let servers = resolve(&plan.addresses)?;
         let mut ensemble = Ensemble { variant, plan, servers, credentials, children: Vec::new() };
@@ -101,7 +103,8 @@ impl<'a> Ensemble<'a> {
         &self.plan.addresses
     }
 
-    /// Fails unless all servers still serve. It waits up to [`CHECK_TIMEOUT`] for an election or a busy server.
+    /// Fails unless each server serves or does not allow `srvr`. Queries are retried for [`CHECK_TIMEOUT`] in total, to
+    /// allow for an election or a busy server.
     pub fn await_healthy(&self) -> Result<()> {
         let started_at = Instant::now();
         for server in &self.servers {
@@ -200,7 +203,8 @@ fn spawn(system: &System, argv: &[String], log: &Path) -> Result<Child> {
     // SAFETY: The closure makes one system call, and neither allocates nor locks, so it may run between fork and exec.
     unsafe {
         command.pre_exec(|| {
-            // The kernel stops the servers if loadgen dies. They are usable without this, so an error is ignored.
+            // The kernel sends SIGTERM to this child, but not to its children, when the spawning thread exits. Servers
+            // are usable without this, so an error is ignored.
             let _ = set_parent_process_death_signal(Some(Signal::TERM));
             Ok(())
         });

@@ -12,8 +12,8 @@ use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 
 impl Ensemble<'_> {
-    /// Returns the current process IDs of the servers, which `failover` restarts. They are only needed for CPU and
-    /// memory statistics, so the list is empty if they cannot be determined.
+    /// Returns the current process IDs of the servers, which change when `failover` restarts them. They are only needed
+    /// for CPU and memory statistics, so the list is empty if they cannot be determined.
     pub fn find_pids(&self) -> Vec<u32> {
         if let System::Command(Commands { pids: Some(command), .. }) = &self.variant.system {
             let command = self.plan.expand_placeholders(command);

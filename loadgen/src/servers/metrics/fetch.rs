@@ -13,8 +13,9 @@ use ureq::http::{StatusCode, Version};
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{Connector, TcpConnector};
 
+/// Timeout for connecting and for each read, not for the whole request.
 const HTTP_TIMEOUT: Duration = Duration::from_secs(5);
-/// A longer response is truncated.
+/// A longer HTTP body is silently truncated. `mntr` has the limits of `send_command`.
 const MAX_RESPONSE_BYTES: u64 = 8 << 20;
 
 /// Sends `mntr`. A port that gets no load may be plaintext even if the load uses TLS, so plaintext is tried first
@@ -36,7 +37,8 @@ pub(super) fn mntr(server: &str, security: &Security) -> Result<String> {
     Ok(plaintext?)
 }
 
-/// Returns the body of a page. HTTP/1.0 rules out chunked encoding.
+/// Returns the body of a page. Any status but 200 is an error, including a redirect. HTTP/1.0 rules out chunked
+/// encoding.
 pub(super) fn http_get(url: &str, security: &Security) -> Result<String> {
     let config = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false);
     let config = config.timeout_connect(Some(HTTP_TIMEOUT)).timeout_per_read(Some(HTTP_TIMEOUT)).build();

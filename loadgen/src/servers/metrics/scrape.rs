@@ -23,7 +23,8 @@ pub struct Scrape {
 }
 
 impl Scrape {
-    /// Reads Prometheus' text format, or the output of `mntr`.
+    /// Reads Prometheus' text format, or the output of `mntr`. Malformed lines are skipped. Of series that differ only
+    /// in their labels, the last one counts, except for the fsync buckets.
     pub(super) fn parse(text: &str, taken_at: Instant) -> Scrape {
         let mut values = HashMap::new();
         let mut fsync_buckets = Vec::new();

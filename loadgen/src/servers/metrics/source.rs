@@ -102,7 +102,7 @@ impl Source {
     }
 }
 
-/// Scrapes all servers at the same time.
+/// Scrapes all servers at the same time. Fails if any scrape fails.
 pub fn scrape_all(sources: &[Source], security: &Security) -> Result<Vec<Scrape>> {
     std::thread::scope(|scope| {
         let tasks: Vec<_> = sources.iter().map(|source| scope.spawn(|| source.scrape(security))).collect();

@@ -6,7 +6,7 @@ use serde::Serialize;
 /// What group commit did in the measured window.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]
 pub struct Fsyncs {
-    /// Transactions logged per fsync; `None` if there was no fsync, or the servers do not count them.
+    /// Transactions logged per fsync; `None` if there was no fsync, or a server's count may include reads.
     pub writes_per_fsync: Option<f64>,
     /// Fsyncs per second of one server, on average.
     pub per_second: f64,
@@ -29,7 +29,7 @@ struct Increase {
 }
 
 impl Scrapes {
-    /// Returns `None` if a server lacks the counter or has reset it.
+    /// Returns `None` if a server lacks the counter or its value has fallen, as after a restart.
     fn increase(&self, counter: fn(&Scrape) -> Option<f64>) -> Option<Increase> {
         self.before.iter().zip(&self.after).try_fold(Increase::default(), |sum, (before, after)| {
             let increase = counter(after)? - counter(before)?;
@@ -55,7 +55,7 @@ impl Scrapes {
         self.after.iter().filter_map(|scrape| scrape.threads).sum::<f64>() as u64
     }
 
-    /// Returns `None` if nothing was logged.
+    /// Returns `None` if nothing was logged, or if a server's transaction or fsync counter is missing or has fallen.
     pub fn fsyncs(&self) -> Option<Fsyncs> {
         let transactions = self.increase(|scrape| scrape.transactions).filter(|logged| logged.total > 0.0)?;
         let fsyncs = self.increase(|scrape| scrape.fsyncs)?;

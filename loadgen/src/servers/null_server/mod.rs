@@ -1,4 +1,5 @@
-//! A server that immediately sends a canned reply to every request, to measure and test loadgen itself.
+//! A server that immediately sends a canned reply to each request of a load, to measure and test loadgen itself. Any
+//! other request closes the connection.
 //!
 //! It encodes its replies by hand, so that it cannot share a bug with the codec that loadgen uses. `self-test` measures
 //! loadgen against it. The system tests include this module by path, so it must not import the rest of the crate.
@@ -49,7 +50,7 @@ impl NullServer {
         Ok(NullServer { address, counts, stop, waker, thread: Some(thread) })
     }
 
-    /// Closes all present connections.
+    /// Asks the server's thread to close all connections, and does not wait for it.
     pub fn close_connections(&self) {
         // Writing to an open eventfd does not fail.
         let _ = self.waker.wake();

@@ -59,7 +59,8 @@ impl Replies {
         Replies { stat: [&ok[..], &stat].concat(), data, children, empty: ok.to_vec() }
     }
 
-    /// Returns the results of a transaction of sets and checks; `None` if the request is malformed.
+    /// Returns the results of a transaction of sets and checks; `None` if the request is malformed or has other
+    /// operations.
     pub fn multi(&self, mut rest: &[u8]) -> Option<Vec<u8>> {
         let mut results = self.empty.clone();
         loop {

@@ -108,7 +108,8 @@ fn open_log_file(pid: u32, fd: i32) -> Option<File> {
     if regular { File::options().read(true).append(true).open(path).ok() } else { None }
 }
 
-/// Returns the parent if it runs the same executable, as `ringkeeper dev` does. Such a parent restarts its servers.
+/// Returns the parent if it runs the same executable, as `ringkeeper dev` does. Such a parent is assumed to restart its
+/// servers.
 fn supervisor(pid: u32) -> Option<u32> {
     let program = |pid: u32| fs::read_link(format!("/proc/{pid}/exe")).ok();
     let parent = parent(pid)?;

@@ -4,7 +4,8 @@ use anyhow::{Context, Result, anyhow};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 
-/// Returns true if a process has ended, even if its parent has not waited for it yet.
+/// Returns true if a process has ended, even if its parent has not waited for it yet. A process whose `/proc` entry
+/// cannot be read also counts as ended.
 pub fn has_exited(pid: u32) -> bool {
     let Ok(stat) = fs::read_to_string(format!("/proc/{pid}/stat")) else { return true };
     // The state follows the name, which is in brackets and may contain any character.
@@ -18,7 +19,7 @@ pub fn signal(pid: u32, signal: Signal) -> Result<()> {
     kill_process(process, signal).map_err(|cause| anyhow!("cannot signal process {pid}: {cause}"))
 }
 
-/// Returns the ID of the parent process; `None` if the process is gone.
+/// Returns the ID of the parent process; `None` if the process is gone or its `/proc` entry cannot be read.
 pub fn parent(pid: u32) -> Option<u32> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(1)?.parse().ok()

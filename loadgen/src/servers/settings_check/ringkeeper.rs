@@ -8,7 +8,8 @@ use ringkeeper_protocol::text::Risk;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-/// Validates the settings with `ringkeeper config` of the variant's binary, because builds differ in their settings.
+/// Validates the settings with `ringkeeper config` of the variant's binary, because builds differ in their settings. A
+/// command variant is checked with the local default binary.
 pub(super) fn query_ringkeeper(variant: &Variant, servers: usize) -> Result<Vec<(String, Problem)>> {
     const FILE: &str = "/dev/stdin";
     let (binary, servers) = match &variant.system {

@@ -21,7 +21,8 @@ pub struct Variant {
 }
 
 impl Variant {
-    /// Returns true if the servers keep their data below `--dir`.
+    /// Returns true if the servers keep their data below `--dir`. A command variant is assumed to do so if its start
+    /// command contains `{dir}`.
     pub fn uses_local_disk(&self) -> bool {
         let System::Command(commands) = &self.system else { return true };
         commands.start.iter().chain(&commands.start_each).any(|command| command.contains("{dir}"))
@@ -41,7 +42,8 @@ impl Variant {
     }
 }
 
-/// Converts the name of a variant or a workload to a safe part of a file name.
+/// Converts the name of a variant or a workload to a safe part of a file name. Different names can give the same
+/// result.
 pub fn file_name(name: &str) -> String {
     let plain = |c: char| if c.is_alphanumeric() || c == '.' || c == '=' { c } else { '-' };
     name.chars().map(plain).collect::<String>().trim_matches(['-', '.']).to_lowercase()

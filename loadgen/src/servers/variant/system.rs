@@ -72,7 +72,7 @@ fn default_class_path() -> String {
     std::env::var(CLASS_PATH_VARIABLE).unwrap_or_else(|_| CLASS_PATH.into())
 }
 
-/// Returns the server program of the same build as this one, or else the one on the PATH.
+/// Returns the `ringkeeper` in the directory of this executable, or else the one on the PATH.
 pub fn default_binary() -> PathBuf {
     let sibling = std::env::current_exe().map(|loadgen| loadgen.with_file_name("ringkeeper"));
     sibling.ok().filter(|program| program.exists()).unwrap_or_else(|| "ringkeeper".into())

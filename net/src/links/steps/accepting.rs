@@ -30,7 +30,7 @@ impl Links {
         self.listeners.add(socket, &self.readiness)
     }
 
-    /// Accepts the connections that wait at the listener with this token.
+    /// Accepts a batch of the connections that wait at the listener with this token.
     pub(super) fn accept_waiting(&self, token: u64) {
         for _ in 0..MAX_ACCEPTS_PER_EVENT {
             let accepted =

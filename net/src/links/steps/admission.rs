@@ -31,7 +31,7 @@ impl Links {
         self.security.set_admission(admission);
     }
 
-    /// Completes the handshake of a peer that has presented all its credentials, or waits for DNS.
+    /// Completes the handshake of a peer that has presented all its credentials, rejects the peer, or waits for DNS.
     pub(super) fn admit(&self, link: &Rc<Link>, peer_info: AcceptedPeer) {
         let has_sasl = link.origin == Origin::Accepted && link.sasl.borrow().is_some();
         match self.poll_admission(link, peer_info.peer) {
@@ -71,7 +71,7 @@ impl Links {
     }
 
     /// Closes the link of a peer whose credentials do not fit its new entry. It may have connected while its ID was
-    /// unused.
+    /// unused. Does nothing without admission rules.
     pub(super) fn recheck_credentials(&self, id: ServerId) {
         if self.security.rules().is_some()
             && let Some(link) = self.peers.link(id)
@@ -83,9 +83,9 @@ impl Links {
         }
     }
 
-    /// Checks that the other side may claim to be server `id`: its certificate must name that server. A connection
-    /// without TLS is accepted, unless this server insists on TLS. The host of a non-member is checked at the end of
-    /// the handshake.
+    /// Checks that the other side may claim to be server `id`: its certificate, if it has one, must pass the admission
+    /// rules and, with host name verification, name that server. A connection without TLS is accepted, unless this
+    /// server insists on TLS. The host of a non-member is checked at the end of the handshake.
     pub(super) fn check_tls_identity(&self, link: &Link, id: ServerId) -> Result<(), HandshakeError> {
         self.check_certificate(link, id)?;
         match &link.stream.lock().transport {

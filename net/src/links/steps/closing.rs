@@ -11,15 +11,16 @@ use std::rc::Rc;
 use std::time::Instant;
 
 impl Links {
-    /// Drops the link to the peer, if there is one, with all queued messages. A new one will be made.
+    /// Drops the link to the peer, if there is one, with all queued messages. This server dials again unless the peer
+    /// is a non-member or awaited.
     pub fn disconnect(&self, peer: ServerId) {
         if let Some(link) = self.peers.link(peer) {
             self.close(&link, CloseReason::Down(LinkDown::Dropped));
         }
     }
 
-    /// Closes all links, and neither makes nor accepts new ones. The task of [`Links::run`] reports them down and
-    /// returns.
+    /// Closes all links, discards their queued messages, and neither makes nor accepts new ones. The task of
+    /// [`Links::run`] reports them down and returns.
     pub fn stop(&self) {
         self.stopped.set(true);
         self.listeners.close_all();

@@ -4,8 +4,8 @@
 //! only if it is the link's remote address: behind NAT or a proxy, neither of the two is known to work for others.
 //!
 //! A hint proves nothing. It never counts as a resolved address, the connection passes the usual checks, and only the
-//! process that the hint names accepts it (`hello.rs`). A failed attempt is not reported: it says nothing about the
-//! configuration.
+//! process that the hint names accepts it (`hello.rs`). A failed attempt is logged only at debug level: it says nothing
+//! about the configuration.
 
 use super::links::Links;
 use crate::links::entry::Entry;
@@ -167,7 +167,7 @@ impl Links {
     }
 }
 
-/// Returns false for an address that the dialler tries anyway, and for a process that this server would reject.
+/// Returns false for an address that the dialler tries anyway, and for a process whose disk is superseded.
 fn is_useful(peer: &Peer, entry: &Entry, hint: &Hint) -> bool {
     !entry.resolved_addresses().contains(&hint.address) && !peer.claims().is_superseded(hint.incarnation)
 }

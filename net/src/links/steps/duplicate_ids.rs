@@ -22,7 +22,8 @@ use ringkeeper_protocol::link_rules::{Claim, ClaimDecision, Holder};
 
 impl Links {
     /// Closes the link to a peer whose disk is superseded. While its ID is listed, further connections of that process
-    /// are rejected unless they come from the listed address.
+    /// are rejected unless they come from the listed address. If the peer has no link, this only clears the record of
+    /// an earlier such process.
     pub fn reject_superseded(&self, id: ServerId) {
         if let Some(peer) = self.peers.get(id) {
             peer.claims().set_superseded(peer.up_link().map(|up| up.incarnation));
@@ -68,8 +69,8 @@ impl Links {
         self.close(&older, CloseReason::Down(LinkDown::Replaced));
     }
 
-    /// Resolves the peer's names again. That is not done while a link is up, so a process that seems to be elsewhere
-    /// may be at the listed host's new address. Its next attempt then wins.
+    /// Resolves the peer's names again. The dialler does not do that while a link is up, so a process that seems to be
+    /// elsewhere may be at the listed host's new address. Its next attempt then wins.
     fn refresh_addresses(&self, peer: &Peer) {
         if let Some(entry) = peer.entry()
             && entry.try_begin_resolve()

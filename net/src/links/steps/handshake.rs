@@ -74,7 +74,8 @@ impl Links {
         self.close(link, CloseReason::Handshake(error));
     }
 
-    /// Makes the connection the link to its peer, and closes an older one.
+    /// Makes the connection the link to its peer, and closes an older one. An accepted connection is checked again
+    /// first, and is closed without a response if it fails.
     pub(super) fn establish(&self, link: &Rc<Link>, peer_info: AcceptedPeer) {
         // The list, or the state of this server's own attempt, may have changed during the SASL exchange.
         if link.origin == Origin::Accepted

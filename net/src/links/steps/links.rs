@@ -66,7 +66,8 @@ pub struct Links {
     /// Wakes the task for events that no socket reports: closed connections, results of threads.
     pub(super) waker: Arc<ThreadWaker>,
     pub(super) timer: Timer,
-    /// False while all links are up and only messages arrive. The task then skips deadlines and dialling.
+    /// False while no handshake, dial or paused listener has a deadline, and only connections have events. The task
+    /// then skips deadlines and dialling.
     pub(super) needs_maintenance: Cell<bool>,
     /// The address hints must be computed again.
     pub(super) hints_outdated: Cell<bool>,
@@ -140,8 +141,8 @@ impl Links {
         self.idle_check.set_exempt(peers);
     }
 
-    /// Returns the recent handshake failures that prevent links, for the operator. If there are none, the servers
-    /// without a link are down or unreachable.
+    /// Returns the handshake failures of the last 20 seconds, for the operator. Inbound ones are kept only for a few
+    /// source addresses, and stay even if their peer has a link by now.
     pub fn handshake_failures(&self) -> Vec<String> {
         self.diagnostics.borrow().recent_failures(Instant::now())
     }

@@ -14,8 +14,9 @@ impl Links {
     /// Replaces the list of peers; an entry for this server is ignored. New peers are dialled, or awaited, at once.
     ///
     /// A peer with the same addresses keeps its link. So does one with other addresses, if at least one address is in
-    /// both lists. A peer that is no longer listed keeps its link as a non-member, and is forgotten when that ends. A
-    /// non-member that becomes listed keeps its link if its credentials fit the entry.
+    /// both lists. A peer that is no longer listed keeps its link as a non-member, and is forgotten when that ends.
+    /// With admission rules, a peer whose entry is new or changed keeps its link only if its credentials fit that
+    /// entry.
     pub fn set_peers(&self, peers: Vec<(ServerId, PeerAddress)>) {
         let mut listed: BTreeMap<ServerId, PeerAddress> = BTreeMap::new();
         for (id, address) in peers {

@@ -23,7 +23,8 @@ pub(super) struct ReadAttempt {
 
 impl Links {
     /// Reads every link that is up, without waiting for the task. Unlike other calls, this one calls the service: use
-    /// it when the executor has been busy, before peers are declared failed.
+    /// it when the executor has been busy, before peers are declared failed. Each link gets at most
+    /// `MAX_READS_PER_EVENT` reads, so input may remain.
     pub fn receive_now(&self) {
         for link in self.connections.all() {
             if link.stage() == Stage::Up {
@@ -104,7 +105,7 @@ impl Links {
         }
     }
 
-    /// Receives directly into the tail of a long message; `None` if none is arriving.
+    /// Receives directly into the tail of a long message; `None` if none is arriving, or too little of it is missing.
     fn receive_tail(&self, link: &Rc<Link>) -> Option<ReadAttempt> {
         let mut inbound = link.inbound.borrow_mut();
         let spare = inbound.reserve_spare()?;
@@ -120,7 +121,8 @@ impl Links {
         Some(ReadAttempt { received, wanted })
     }
 
-    /// Passes complete messages to the service. `received` also counts bytes that went straight into a tail.
+    /// Passes complete messages to the service, except address hints. An invalid message closes the link. `received`
+    /// also counts bytes that went straight into a tail.
     fn deliver(&self, link: &Rc<Link>, mut chunk: &[u8], received: usize) {
         let Some(peer) = self.peers.for_link(link) else {
             return;

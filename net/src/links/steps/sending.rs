@@ -13,7 +13,8 @@ use std::rc::Rc;
 
 impl Links {
     /// Queues a message. Returns true if there is a link to the peer that takes it; only the peer can confirm that it
-    /// arrives. Heads are at most [`crate::links::MAX_HEAD`] long, tails [`crate::links::MAX_TAIL`].
+    /// arrives. If the queue then exceeds `max_queued`, closes the link and returns false. Heads are at most
+    /// [`crate::links::MAX_HEAD`] long, tails [`crate::links::MAX_TAIL`].
     ///
     /// # Panics
     /// If head or tail are longer.
@@ -41,13 +42,13 @@ impl Links {
         });
     }
 
-    /// Returns the number of bytes that wait to be sent to the peer. A caller with much more to send should wait until
-    /// they are few.
+    /// Returns the number of bytes that are queued for the peer, excluding those in the TLS session or the kernel; 0 if
+    /// there is no link. A caller with much more to send should wait until they are few.
     pub fn queued_bytes(&self, to: ServerId) -> usize {
         self.peers.get(to).map_or(0, |peer| peer.queued_bytes())
     }
 
-    /// Sends queued messages, at most [`FLUSH_BYTES`].
+    /// Sends queued messages, and stops after the write that reaches [`FLUSH_BYTES`]. An error closes the link.
     pub(super) fn flush_link(&self, link: &Rc<Link>) {
         match link.send_queued(FLUSH_BYTES) {
             Ok(false) => {}

@@ -24,7 +24,8 @@ use std::time::Instant;
 const WIRE_BYTES: usize = SCRATCH_BYTES - RECORD_BYTES;
 
 impl Links {
-    /// Begins TLS on a connection that this server has made. Returns false if outgoing connections do not use TLS.
+    /// Begins TLS on a connection that this server has made. Returns false if outgoing connections do not use TLS. On
+    /// an error it closes the connection, and still returns true.
     pub(super) fn begin_tls(&self, link: &Rc<Link>, peer: ServerId) -> bool {
         let Some(tls) = self.security.tls().filter(|tls| tls.dial) else {
             return false;

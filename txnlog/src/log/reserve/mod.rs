@@ -228,7 +228,8 @@ impl Log {
         self.reserve.measure_at = pause.map(|pause| now.plus(pause));
     }
 
-    /// Returns an upper bound of the next snapshot's size: the last one has grown by no more than the log.
+    /// Estimates the next snapshot's size, assuming that it exceeds the last one by no more than the log has grown. A
+    /// larger snapshot that is expected from the leader counts instead.
     fn next_snapshot_bytes(&self, measurement: &Measurement) -> u64 {
         let newest = self.snapshots.last();
         let last = newest.map_or(0, |newest| measurement.snapshot_len(newest));

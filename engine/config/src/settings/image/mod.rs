@@ -71,8 +71,8 @@ const EXTRA: &str = "ZOO_CFG_EXTRA";
 const DEFAULT_TLS_PORT: &str = "3181";
 const DEFAULT_PLAIN_PORT: &str = "2181";
 
-/// Returns the settings in the images' variables. Most of them replace the configuration file, and are ignored if
-/// there is one. The server ID, the log level and the JAAS configuration always apply.
+/// Returns the settings in the images' variables. Most of them replace the configuration file, and are ignored if there
+/// is one. The server ID, the log level and the JAAS configuration are always read, but the file overrides them.
 pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
     let jaas = jaas::inline_config(inputs, problems);
     let mut read_variable = |variable| read_variable(&inputs.env, variable, problems);
@@ -125,8 +125,8 @@ fn from_generic_variables(inputs: &Inputs) -> Vec<Setting> {
     settings
 }
 
-/// Reads `zoo.cfg` lines that are separated by spaces. After a `#` all words belong to the comment until the next
-/// setting, because the entry point writes each word on a line of its own.
+/// Reads `zoo.cfg` lines that are separated by spaces. A comment begins with `#`, and ends at the next word with `=`:
+/// the entry point writes each word on a line of its own, so that word is a setting again.
 fn parse_extra(text: &str) -> impl Iterator<Item = Setting> {
     let mut in_comment = false;
     unquoted(text).split_whitespace().filter_map(move |entry| {

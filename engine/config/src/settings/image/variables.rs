@@ -20,7 +20,8 @@ pub(super) fn env_value<'a>(env: &'a [(String, String)], variable: &str) -> Opti
     (!is_service_link(env, variable, value)).then(|| value.trim())
 }
 
-/// Returns the value of a variable, or the content of the file that `VARIABLE_FILE` names, as for secrets.
+/// Returns the trimmed content of the file that `VARIABLE_FILE` names, as for secrets, or else the variable's value.
+/// `None` if that is unset or empty, or if the file cannot be read, which is reported as an error.
 pub(super) fn read_variable(env: &[(String, String)], variable: &str, problems: &mut Problems) -> Option<String> {
     let file_variable = format!("{variable}_FILE");
     let Some(path) = env_value(env, &file_variable) else { return env_value(env, variable).map(str::to_owned) };

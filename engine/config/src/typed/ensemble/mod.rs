@@ -24,7 +24,8 @@ pub struct Ensemble {
     pub id: u8,
     /// Servers of ensembles with different names reject each other.
     pub name: String,
-    /// All servers, this one included, sorted by ID; at least one of them votes.
+    /// The configured servers, this one included, sorted by ID; at least one of them votes. With dynamic
+    /// reconfiguration, the current members may differ.
     pub members: Vec<Member>,
     /// The initial `group.N` and `weight.N` entries; empty if a quorum is a simple majority.
     pub groups: String,

@@ -4,7 +4,8 @@ use crate::Key;
 use crate::settings::problem::{Problem, Problems};
 use crate::settings::{Settings, keys};
 
-/// Raises the default of `ensemble.silence.min.ms` to two heartbeats if the configured heartbeat is too long for it.
+/// Raises the default of `ensemble.silence.min.ms` to two heartbeats if the configured heartbeat is too long for it,
+/// unless that would exceed `ensemble.silence.max.ms`.
 pub(super) fn adjust_default_failure_timeout(settings: &mut Settings) {
     let two_heartbeats = settings.size(&keys::HEARTBEAT).saturating_mul(2);
     let is_min_too_low = two_heartbeats > settings.size(&keys::SILENCE_MIN);

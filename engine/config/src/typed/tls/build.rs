@@ -28,8 +28,9 @@ pub(crate) fn build_for_peers(settings: &mut Settings, problems: &mut Problems) 
     Some(PeerTls { tls, dial: settings.is_on(&keys::SSL_QUORUM), or_plain: settings.is_on(&keys::PORT_UNIFICATION) })
 }
 
-/// Reads the TLS settings for one kind of peer. `None` if TLS is not enabled for it, or if a required setting is
-/// missing, which is then among the problems.
+/// Reads the TLS settings for one kind of peer. `None` if TLS is not enabled for it, or if the key store is missing, or
+/// a trust store that the metrics port needs. Missing stores and other errors are added to `problems`, so `Some` does
+/// not mean that the settings are valid.
 pub fn build(settings: &Settings, peer_kind: PeerKind, problems: &mut Problems) -> Option<Tls> {
     // As in ZooKeeper, the admin server shares the settings of TLS between servers, except for those about client
     // certificates.

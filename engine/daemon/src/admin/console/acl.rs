@@ -47,7 +47,7 @@ impl Entry {
         Entry { scheme: entry.scheme.to_string(), id: entry.id.to_string(), perms: permission_letters(entry.perms) }
     }
 
-    /// Returns the memory that the entry takes.
+    /// Returns the approximate memory of the entry, in bytes.
     pub(super) fn bytes(&self) -> usize {
         size_of::<Entry>() + self.scheme.len() + self.id.len()
     }

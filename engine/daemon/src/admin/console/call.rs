@@ -11,7 +11,7 @@ use crate::reports::{self, PeerResponse, QueryKind};
 use ringkeeper_core::acl::{Id, host_address};
 use std::time::Duration;
 
-/// Time limit for a read of the tree.
+/// Time limit for each read on an executor. A listing can take many reads.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A request to the console, and its user.
@@ -26,7 +26,7 @@ pub(super) struct ConsoleRequest<'a> {
 pub(super) struct AllResponses {
     /// Each response, with the ID of its server.
     pub(super) responses: Vec<(u8, PeerResponse)>,
-    /// Every server has responded.
+    /// Every peer to which this server should be linked has responded.
     pub(super) is_complete: bool,
 }
 
@@ -44,7 +44,7 @@ impl ConsoleRequest<'_> {
         Ok(Viewer::new(&self.context.server, self.identities(), &server.tree.root_acl))
     }
 
-    /// Queries this server and all others.
+    /// Queries this server, then its responsive peers. Fails only if this server cannot respond.
     pub(super) fn query_all_servers(&self, query: QueryKind) -> Result<AllResponses, Rejection> {
         let (executors, reports) = (&self.context.executors, &self.context.reports);
         if !self.context.server.progress.is_started() {
@@ -71,10 +71,10 @@ impl ConsoleRequest<'_> {
         self.request.argument(name).unwrap_or_default()
     }
 
-    /// Returns the identities of a user who may read the tree.
+    /// Returns the identities with which the user reads the tree. Does not check ACLs or `enforce.auth.*`.
     ///
     /// # Errors
-    /// Every client needs a certificate, and the user has proved no identity.
+    /// Every client needs a certificate, and the user has neither one nor a SASL or super user identity.
     pub(super) fn reader_identities(&self) -> Result<Vec<Id>, Rejection> {
         let identities = self.identities();
         if lacks_certificate(&self.context.server, &identities) {

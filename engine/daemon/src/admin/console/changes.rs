@@ -19,7 +19,7 @@ use serde::Deserialize;
 use serde_json::json;
 use std::time::Duration;
 
-/// Time limit for a change. After that its outcome is unknown.
+/// Timeout for each socket read and write of the internal session. After a timeout, a change's outcome is unknown.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns the identities of a user whom the client port would admit.
@@ -64,7 +64,8 @@ struct Precondition<'a> {
 }
 
 impl Precondition<'_> {
-    /// The client protocol has no such condition for a write, so it is checked right before the write.
+    /// The client protocol has no such condition for a write, so it is checked right before the write. A change between
+    /// the check and the write goes unnoticed.
     fn check(&self, session: &mut InternalSession) -> Result<(), Rejection> {
         if self.czxid.is_none() && self.aversion.is_none() {
             return Ok(());
@@ -170,7 +171,7 @@ struct NewAcl {
     dry_run: bool,
 }
 
-/// Replaces a znode's ACL, and returns the permissions that the new one gives the user.
+/// Replaces a znode's ACL (except in a dry run), and returns the permissions that the new one gives the user.
 pub(super) fn set_acl(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let NewAcl { path, acl, aversion, czxid, dry_run } = parse(body)?;
     let (acl, version) = (acl::parse(&acl)?, require_version(aversion)?);

@@ -27,7 +27,7 @@ const LARGE_LIST_LEN: i32 = 10_000;
 /// Length of the suffix of a sequential znode.
 const SEQUENCE_DIGITS: usize = 10;
 
-/// Names of a node's children, in alphabetical order.
+/// Names of a node's children, in byte order.
 type Names = Arc<[Box<str>]>;
 
 /// The most recently built child lists, newest last.
@@ -57,14 +57,14 @@ impl ChildListCache {
     }
 }
 
-/// Returns the sequence number that ends the name of a sequential znode.
+/// Returns the number in the last ten characters if they are digits, as in the name of a sequential znode.
 fn sequence_number(name: &str) -> Option<u64> {
     let digits = name.get(name.len().checked_sub(SEQUENCE_DIGITS)?..)?;
     digits.bytes().all(|digit| digit.is_ascii_digit()).then(|| digits.parse().ok())?
 }
 
-/// Returns a page of a znode's children, all or those whose names contain a text. They are sorted by name; with
-/// `order=newest`, sequential ones follow the others, by descending sequence number.
+/// Returns a page of a znode's children, all or those whose names contain `find` in any letter case. They are sorted by
+/// name; with `order=newest`, sequential ones follow the others, by descending sequence number.
 pub(super) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
     let path = call.argument("path").to_owned();
     let identities = call.reader_identities()?;

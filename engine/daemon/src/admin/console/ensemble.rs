@@ -104,7 +104,8 @@ fn voters(members: &Members) -> VoterSet {
     weighted.unwrap_or_else(|| members.voters().map(|member| ServerId(member.id)).collect())
 }
 
-/// Returns the servers that lead or follow. `mode` is the role of this server while it serves.
+/// Returns the servers that count as up. They may include observers, which the caller ignores. `mode` is the role of
+/// this server while it serves.
 fn voters_up(local_id: u8, mode: Option<Mode>, servers: &[Server]) -> Vec<u8> {
     let reports = || servers.iter().filter_map(|server| server.report.as_ref());
     let leader = reports().filter(|report| report.role == "leader").max_by_key(|report| report.zxid);

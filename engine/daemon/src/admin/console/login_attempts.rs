@@ -14,7 +14,7 @@ const LOGIN_WINDOW: Duration = Duration::from_secs(60);
 pub(super) struct LoginAttempts(Mutex<HashMap<IpAddr, VecDeque<Instant>>>);
 
 impl LoginAttempts {
-    /// Counts an attempt to log in; returns false if there were too many from this address.
+    /// Counts a login attempt, successful or not. Returns false, without counting, if the address is at its limit.
     pub(super) fn try_acquire(&self, from: IpAddr, now: Instant) -> bool {
         let mut attempts = self.0.lock();
         attempts.retain(|_, recent| recent.back().is_some_and(|last| now.duration_since(*last) < LOGIN_WINDOW));

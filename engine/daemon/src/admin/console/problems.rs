@@ -1,4 +1,4 @@
-//! Lists the problems of the ensemble, each with a hint from the manual.
+//! Lists the problems of the ensemble, most with a hint from the manual.
 
 use super::server_state::{Server, State};
 use crate::executor::TOLERATED_MS;
@@ -21,7 +21,7 @@ mod help {
         "Until you correct the clock, a leader uses the other servers' time for TTLs and znode timestamps";
     pub(super) const CERTIFICATE: &str = "Renew the certificate";
 
-    /// Returns the help for a server that does not serve; `None` if there is nothing to do but wait.
+    /// Returns the help for a server that does not serve; `None` unless its disk is full or it has no leader.
     pub(super) fn for_reason(reason: &str) -> Option<&'static str> {
         match NotServing::parse(reason) {
             NotServing::DiskFull => Some(DISK),

@@ -11,7 +11,7 @@ use ringkeeper_status::ClientLoad;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Maximum number of entries of each kind in a response.
+/// Maximum number of entries of each kind in a response, except rejections.
 const MAX_ENTRIES: usize = 100;
 
 /// Requests per second for one path.

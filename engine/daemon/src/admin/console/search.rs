@@ -79,7 +79,7 @@ fn list_slice(
     (groups, parents)
 }
 
-/// Returns true if the node's name contains the text or, for a text with a slash, its path. `needle` is in lower case.
+/// Searches the znode's name for `needle`, or its whole path if `needle` has a slash. `needle` must be lowercase.
 fn is_match(path: &str, needle: &str) -> bool {
     let part = if needle.contains('/') { path } else { path.rsplit('/').next().unwrap_or_default() };
     part.to_lowercase().contains(needle)

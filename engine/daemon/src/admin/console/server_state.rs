@@ -14,7 +14,7 @@ pub(super) struct Server {
     pub(super) state: State,
     /// Age of its last report, if there was one.
     pub(super) age: Option<Duration>,
-    /// Its last report; `None` if that is stale.
+    /// Its last report; `None` if that is missing or stale, or if `state` is not `Reporting`.
     pub(super) report: Option<Report>,
 }
 

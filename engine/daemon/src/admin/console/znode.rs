@@ -54,11 +54,11 @@ pub(super) fn watchers(call: &ConsoleRequest<'_>) -> JsonResult {
 
 struct Watchers {
     sessions: Vec<String>,
-    /// Every server has responded.
+    /// Every server has responded. Their lists may still be truncated.
     is_complete: bool,
 }
 
-/// Queries all servers for the IDs of the sessions that watch the requested path.
+/// Queries all servers for the IDs of the sessions that watch the requested path. Each sends at most `MAX_ENTRIES`.
 fn query_watchers(call: &ConsoleRequest<'_>) -> Result<Watchers, Rejection> {
     let AllResponses { responses, is_complete } =
         call.query_all_servers(QueryKind::WatchersOf(call.argument("path").to_owned()))?;

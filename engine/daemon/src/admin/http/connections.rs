@@ -11,7 +11,8 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 
 const MAX_CONNECTIONS: usize = 128;
-/// Limit for all request and response bodies in memory. A single body may exceed it.
+/// Limit for the bodies that a port holds in memory, not counting small ones, large listings and the uploads of
+/// commands. A single body may exceed it.
 const MAX_BUFFERED_BYTES: usize = 32 << 20;
 /// Smaller bodies, such as those of probes, are bounded by the number of connections alone.
 const SMALL_BODY_BYTES: usize = 64 << 10;
@@ -19,7 +20,7 @@ const SMALL_BODY_BYTES: usize = 64 << 10;
 struct Entry {
     peer: SocketAddr,
     buffered_bytes: usize,
-    /// The connection transfers a file for a caller with access to all data.
+    /// The connection transfers data for a caller with access to all data.
     is_protected: bool,
     /// Dropping this closes the connection.
     _open: oneshot::Sender<()>,

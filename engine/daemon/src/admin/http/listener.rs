@@ -27,7 +27,8 @@ use tokio_rustls::TlsAcceptor;
 /// Maximum length of a request's head in bytes.
 const MAX_HEAD_BYTES: usize = 16 << 10;
 const MAX_HEADERS: usize = 64;
-/// Time for the head of a request, and again for a short body.
+/// Time for the head of a request, and again for the first byte on a TLS port. It is also the `Pace` timeout of a
+/// console request's body. A shorter configured idle timeout replaces it.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for which the rest of a request is discarded after the response.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(2);

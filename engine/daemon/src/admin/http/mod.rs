@@ -1,7 +1,7 @@
 //! The HTTP layer of the admin server and the metrics ports, on hyper.
 //!
-//! One thread per port runs the I/O of all its connections, so a slow caller costs no thread. Handlers block, and run
-//! on worker threads. Each connection carries one request.
+//! One thread per port runs the I/O of all its connections, so a slow caller costs no thread, except during an
+//! authorized upload. Handlers block, and run on worker threads. Each connection carries one request.
 
 mod connections;
 mod exchange;

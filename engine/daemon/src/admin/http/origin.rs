@@ -26,7 +26,7 @@ pub struct Provenance {
     site: Option<String>,
     /// The user follows a link.
     is_navigation: bool,
-    /// No browser has sent this request directly.
+    /// The request uses HTTP/1.0 or has a `Via` header, so no browser has sent it directly.
     is_relayed: bool,
     has_forwarding_header: bool,
     has_console_token: bool,

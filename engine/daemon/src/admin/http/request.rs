@@ -48,7 +48,7 @@ impl Request {
         })
     }
 
-    /// Returns the value with this name from the query.
+    /// Returns the first value with this name from the query.
     pub fn argument(&self, name: &str) -> Option<&str> {
         self.query.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
@@ -60,7 +60,7 @@ impl Request {
     }
 }
 
-/// Returns the values of a header. They may be UTF-8, as passwords are.
+/// Returns the values of a header. They are trimmed, and decoded as lossy UTF-8: passwords need not be ASCII.
 pub(super) fn values(headers: &HeaderMap, name: impl AsHeaderName) -> impl Iterator<Item = String> {
     headers.get_all(name).into_iter().map(|value| String::from_utf8_lossy(value.as_bytes()).trim().to_owned())
 }

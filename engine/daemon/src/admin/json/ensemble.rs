@@ -23,7 +23,7 @@ pub(in crate::admin) fn leader(input: &CommandInput<'_>) -> Fields {
     }))
 }
 
-/// Lists the observers that follow this server.
+/// Lists the observers that follow this server and are members of the ensemble.
 pub(in crate::admin) fn observers(input: &CommandInput<'_>) -> Fields {
     let server = input.server;
     let observers = server.consensus.learners.iter().map(|learner| &learner.status);

@@ -1,4 +1,4 @@
-//! Builds the JSON fields of each admin command's response. Names and shapes are ZooKeeper's.
+//! Builds the JSON fields of each admin command's response. Commands that ZooKeeper has use its format.
 
 mod clients;
 mod ensemble;

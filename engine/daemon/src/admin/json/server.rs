@@ -71,7 +71,7 @@ pub(in crate::admin) fn last_snapshot(input: &CommandInput<'_>) -> Fields {
     Ok(json!({"zxid": format!("{:x}", zxid.0), "timestamp": seconds.map_or(json!(-1), Value::from)}))
 }
 
-/// Returns the values of mntr; numbers become JSON numbers.
+/// Returns the values of mntr; numbers become JSON numbers. A server that serves no reads returns only `version`.
 pub(in crate::admin) fn monitor(input: &CommandInput<'_>) -> Fields {
     if !input.server.serves_reads {
         return Ok(json!({"version": version::zookeeper()}));

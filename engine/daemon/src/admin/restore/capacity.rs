@@ -8,7 +8,8 @@ use ringkeeper_offline::Directories;
 use ringkeeper_offline::reserve::Reserve;
 use ringkeeper_status::MemoryUse;
 
-/// Checks that the upload cannot fill the disk: it is stored once as received, and again in the transaction log.
+/// Checks that the disk of the data directory has space for twice the upload, which is stored as received and again in
+/// the transaction log. A separate log disk and the other servers are not checked.
 pub(super) fn check_disk_space(length: u64, server: &Directories) -> Result<(), Rejection> {
     let free = Reserve::minimum(server, &server.data).available();
     if length <= free / 2 {
@@ -21,7 +22,8 @@ pub(super) fn check_disk_space(length: u64, server: &Directories) -> Result<(), 
     Err(Rejection::new(Status::PAYLOAD_TOO_LARGE, reason))
 }
 
-/// Checks the free memory. During a restore there are two trees, and the old one also contains the snapshot's bytes.
+/// Checks the free memory of this server only. During a restore there are two trees, and the old one also contains the
+/// snapshot's bytes.
 pub(super) fn check_memory(tree: &Tree, context: &AdminContext) -> Result<(), Rejection> {
     /// Approximate size of a znode without its path and data.
     const NODE_OVERHEAD_BYTES: u64 = 200;

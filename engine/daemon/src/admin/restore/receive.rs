@@ -11,7 +11,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::Path;
 
-/// Subdirectory of the data directory; it exists only during a restore.
+/// Subdirectory of the data directory; it exists while an upload is received and read, or after a crash then.
 const TEMP_DIR: &str = "restore.tmp";
 /// Length of a snapshot's header in bytes.
 const HEADER_BYTES: usize = 4096;

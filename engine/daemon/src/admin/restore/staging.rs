@@ -7,7 +7,7 @@ use ringkeeper_core::jute::{self, AclItem, AclList, Create, OpCode};
 use ringkeeper_core::tree::{RESTORE_PATH, Tree};
 use std::borrow::Cow;
 
-/// Maximum number of chunks in flight, so that clients' writes can use the log, too.
+/// The next chunk waits until at most this many are in flight, so that clients' writes can use the log, too.
 const MAX_IN_FLIGHT: usize = 4;
 /// Number of nodes in a slice of the snapshot.
 const SLICE_NODES: usize = 1024;
@@ -38,7 +38,8 @@ pub(super) struct Staging<'a> {
 }
 
 impl<'a> Staging<'a> {
-    /// Removes the remains of earlier restores, and creates the node for the chunks.
+    /// Removes the chunks of all other restores, including one in progress on another server, and creates the node for
+    /// the chunks.
     pub(super) fn begin(session: &'a mut InternalSession) -> Result<Staging<'a>, InternalSessionError> {
         deny_clients(session, RESTORE_PATH)?;
         for name in session.children(RESTORE_PATH)? {
@@ -93,7 +94,8 @@ impl<'a> Staging<'a> {
         })
     }
 
-    /// Removes the chunks from the tree.
+    /// Tries to remove the chunks from the tree. Unread replies to chunks are taken for those of the deletes, so after
+    /// a failed upload, chunks may remain despite `Ok`. The next restore removes them.
     pub(super) fn abort(self) -> Result<(), InternalSessionError> {
         remove(self.session, &self.path)
     }

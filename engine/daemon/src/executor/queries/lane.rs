@@ -10,7 +10,7 @@ pub(crate) enum Lane {
     Watches,
     Sessions,
     Connections,
-    /// Requests that visit all connections, but return only numbers.
+    /// Requests that count watches, or reset the counters of all connections.
     Counts,
     /// Large child lists of the console.
     Children,

@@ -8,7 +8,8 @@ use ringkeeper_core::work::{self, Budget};
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-/// Reads the state of executors from a thread that may block. All methods return `None` after a timeout.
+/// Reads the state of executors from a thread that may block. All methods return `None` if a read times out; that read
+/// still runs later. The timeout restarts for each read, and the state may change between the slices of a listing.
 #[derive(Clone, Copy)]
 pub(crate) struct Reader<'a> {
     pub(crate) executors: &'a Executors,

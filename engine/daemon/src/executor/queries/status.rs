@@ -46,7 +46,8 @@ impl StatusQuery {
         }
     }
 
-    /// Waits for all responses, and merges them. Returns `None` if the replica's part is not among them.
+    /// Waits for all responses, and merges them. Returns `None` if the replica's part is not among them. Call it only
+    /// once: a second call never completes.
     pub(crate) async fn response(&self) -> Option<ServerStatus> {
         self.complete.notified().await;
         let mut replica = None;

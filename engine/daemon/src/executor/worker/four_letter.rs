@@ -58,7 +58,8 @@ impl Request {
 }
 
 impl Worker {
-    /// Runs the word's command, if it has one, collects the status, responds, and closes the connection.
+    /// Runs the word's command, if it has one, collects the status, responds, and closes the connection. No command
+    /// runs if the word is not whitelisted, or the server is stopping.
     pub(super) async fn serve_word(self: Rc<Self>, conn: ConnId, name: [u8; 4], mask: u64) {
         let Some(word) = Word::from_bytes(name) else { unreachable!("the sockets know the words of the same table") };
         let context = &self.context;
@@ -86,7 +87,7 @@ impl Worker {
     }
 
     /// Has a thread build the response, and sends all of it but the last chunk, which is returned. Returns `None` if
-    /// the client has left or does not read.
+    /// nothing is left after the full chunks, the thread cannot be started, or the client has left or does not read.
     async fn stream(&self, conn: ConnId, request: Request, lane: Lane) -> Option<Vec<u8>> {
         let permit = self.while_open(conn, self.executors.acquire_lane(lane)).await?;
         let (sender, mut chunks) = mpsc::channel(1);

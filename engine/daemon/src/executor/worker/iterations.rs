@@ -125,7 +125,8 @@ impl Iterations {
     }
 
     /// Counts an iteration, and ends its [`Phase::Input`]. Returns the time for which the loop was stalled since the
-    /// last call, and so could not see whether a write to the transaction log had completed.
+    /// last call, and so could not see whether a write to the transaction log had completed; `None` if that is below
+    /// `STALL_THRESHOLD`.
     pub(in crate::executor) fn begin(&mut self, now: Instant) -> Option<Duration> {
         self.count += 1;
         let began_at = std::mem::replace(&mut self.phase_ends[Phase::Input as usize], now);

@@ -135,7 +135,7 @@ impl Worker {
         Ok(sockets)
     }
 
-    /// Runs iterations for ever; returns only when the process must end.
+    /// Runs iterations until the task is cancelled. Returns only after a fatal error.
     pub(super) async fn run(self: Rc<Self>) -> Halted {
         loop {
             // While the links' executor is stalled, the replica pauses too. Otherwise it would declare peers failed
@@ -294,8 +294,8 @@ impl Worker {
         self.due.raise();
     }
 
-    /// Returns true if everything in flight has ended: no request undecided, no reply unsent. The replica also waits
-    /// for the client executors.
+    /// Returns true if the shutdown has begun, and everything in flight has ended: no request undecided, no reply
+    /// unsent. The replica also waits for the client executors.
     pub(super) fn has_stopped(&self) -> bool {
         let is_idle = match &*self.event_loop.borrow() {
             EventLoop::Clients(clients) => clients.frontend.stats().outstanding == 0,

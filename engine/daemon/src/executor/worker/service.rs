@@ -23,8 +23,9 @@ impl Service for Worker {
         self.with_frontend(|frontend| frontend.secured(conn, identities));
     }
 
-    /// Returns true if an iteration is due, which may bring commits: clients are read after it. So a client that has
-    /// heard of a write at another server can read it here, if the commit arrived before the request.
+    /// Returns true if this executor runs the replica of an ensemble and an iteration is due, which may bring commits:
+    /// clients are read after it. So a client that has heard of a write at another server can read it here, if the
+    /// commit arrived before the request.
     ///
     /// A client executor cannot know that. It arms its probe instead, so that the next read checks the links.
     fn has_pending_updates(&self) -> bool {

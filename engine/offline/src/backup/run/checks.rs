@@ -8,8 +8,9 @@ use crate::backup::inventory::DataFile;
 use crate::backup::verify::is_io_error;
 
 impl Run<'_> {
-    /// Checks the headers and lengths of the newest chain, and the checksums of the newest file. What is corrupt counts
-    /// as missing, and is fetched again. Removes the temporary files of killed runs first.
+    /// Checks the headers and lengths of the newest chain, and the checksums of the newest file. What is corrupt or
+    /// unreadable counts as missing, and is fetched again if the server still has it. Removes the temporary files of
+    /// killed runs first.
     pub(super) fn prepare(&mut self) -> anyhow::Result<()> {
         self.inventory.temporary.iter().try_for_each(|name| self.dir.remove(name))?;
         self.find_anchor()?;
@@ -39,7 +40,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Excludes the files that have failed an earlier verification, and removes the markers of deleted ones.
+    /// Excludes the files that have failed an earlier verification, and removes the markers of deleted ones. Fails if
+    /// the backup as a whole is marked as corrupt.
     fn exclude_marked_files(&mut self) -> anyhow::Result<()> {
         for name in std::mem::take(&mut self.inventory.corrupt) {
             let path = self.dir.path.display();
@@ -57,7 +59,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Checks and sums the lengths of the newest chain. Excluding a file changes that chain, so the check is repeated.
+    /// Checks and sums the lengths of the newest chain's snapshot and its last `MAX_CHAIN_FILES` other files. Excluding
+    /// a file changes that chain, so the check is repeated.
     fn check_newest_chain(&mut self) -> anyhow::Result<()> {
         loop {
             let chain = self.inventory.newest();

@@ -1,7 +1,7 @@
 //! One run of a backup: checks the existing files, fetches the new transactions, renews the snapshot, and prunes.
 //!
-//! A run succeeds only if the backup then has the server's current state and history. It checks only the newest chain,
-//! so its cost does not grow with the age of the backup.
+//! A run succeeds only if the backup then has the server's current state and history. Unless it prunes or rolls back,
+//! it opens only the newest files, so its cost hardly grows with the age of the backup.
 
 mod checks;
 mod fetching;
@@ -20,13 +20,14 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// A chain with more files gets a new snapshot: this is one file a minute for a day. It also bounds the files that a
-/// run checks.
+/// run checks at its start.
 const MAX_CHAIN_FILES: usize = 1440;
 /// Up to these sizes, the run builds the new snapshot itself, because an idle server rarely takes one. A larger tree
 /// would compete with the server for memory.
 const MAX_REPLAY_SNAPSHOT_BYTES: u64 = 4 << 20;
 const MAX_REPLAY_LOG_BYTES: u64 = 16 << 20;
-/// Longest wait for transactions that the server has applied, but whose commit its log does not record yet.
+/// Longest wait for transactions that the server has applied, but whose commit its log does not record yet. It restarts
+/// whenever the backup advances.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const NEW_DIRECTORY_ADVICE: &str = "keep this directory, and begin a backup in a new one";
@@ -53,8 +54,10 @@ pub struct StaleBackup {
     pub result: BackupResult,
 }
 
-/// Brings a backup up to date. Deletes the files that only states before `keep_from` need, and newer ones if the
-/// server needs their space.
+/// Brings a backup up to date. Deletes the files that only states before `keep_from` need, and newer ones if the server
+/// needs their space. Without `keep_from`, nothing is pruned. The backup may also be rolled back: transactions that the
+/// server has lost in a power failure move to `lost.*`, and a backup with only sessions of another ensemble is
+/// discarded.
 ///
 /// # Errors
 /// The server is not current, it has another ensemble or history than the backup, or a file cannot be read or
@@ -222,7 +225,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Verifies every checksum of these files. Stops at the first corrupt one, and marks it for the next run.
+    /// Verifies every checksum of these files. Stops at the first corrupt or unreadable one, and marks it for the next
+    /// run.
     fn verify_and_mark_files(&self, mut files: impl Iterator<Item = DataFile>) -> anyhow::Result<()> {
         let checked = files.try_for_each(|file| self.dir.verify_and_mark(file, &mut || ()));
         checked.context("a backup file is corrupt; the next run continues without it")

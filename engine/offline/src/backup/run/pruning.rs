@@ -37,7 +37,7 @@ impl Run<'_> {
     }
 
     /// Deletes expired chains, and then more until `wanted_bytes` bytes can be written. Returns true if anything was
-    /// deleted.
+    /// deleted. The newest chain always stays, so the space may still be lacking. Does nothing without `keep_from`.
     pub(super) fn prune(&mut self, wanted_bytes: u64) -> anyhow::Result<bool> {
         let Some(keep_from) = self.keep_from else { return Ok(false) };
         let mut has_deleted = false;
@@ -65,7 +65,8 @@ impl Run<'_> {
     }
 
     /// Skips to a newer snapshot of the server, for a newest chain that has no space to grow. Otherwise every later run
-    /// would fail, too. Returns false if there is none, or if that would not help.
+    /// would fail, too. Deletes the states before that snapshot. Returns false if nothing was deleted: without
+    /// `keep_from`, if no snapshot could be fetched, or if that would not help.
     pub(super) fn replace_newest_chain(&mut self) -> anyhow::Result<bool> {
         let (chain, reserve) = (self.inventory.newest(), &self.dir.reserve);
         let may_help = self.keep_from.is_some() && reserve.bytes > 0 && reserve.shortage(0) <= self.sizes.log;
@@ -111,7 +112,8 @@ impl Run<'_> {
         (freed >= self.dir.reserve.shortage(0) / MIN_GAIN_DIVISOR).then_some(newest)
     }
 
-    /// Deletes the files that only states before a snapshot need. Returns true if there were any.
+    /// Deletes the files that only states before a snapshot need. Returns true if it deleted any. Deletes nothing
+    /// unless the newest chain is complete, and fails if that chain or the snapshot does not pass a verification.
     fn delete_before(&mut self, oldest_kept: Zxid) -> anyhow::Result<bool> {
         let mut expired = self.inventory.obsolete_files(oldest_kept);
         expired.splice(..0, self.excluded.iter().copied().filter(|file| file.last() < oldest_kept));

@@ -18,7 +18,8 @@ const SMALL_LOG_BYTES: u64 = 1 << 20;
 
 impl Run<'_> {
     /// Starts a new chain if the newest one is too long, which bounds the restore time and allows pruning. A chain
-    /// whose history is unverified is replayed to check it, or replaced if it is too large for that.
+    /// whose history is unverified is replayed to check it, or replaced if it is too large for that. If the server
+    /// provides no newer snapshot, the chain stays as it is, even if unverified.
     pub(super) fn renew_snapshot(&mut self) -> anyhow::Result<()> {
         let chain = self.inventory.newest();
         let Sizes { snapshot, log } = self.sizes;

@@ -58,8 +58,9 @@ impl Run<'_> {
                 .is_ok_and(|restored| restored.tree.is_unwritten() && !restored.tree.was_restored())
     }
 
-    /// Returns the end of the newest file whose transactions the server still has. Returns `None` if it lacks
-    /// transactions that are too old to be lost in a power failure.
+    /// Returns the end of the newest file whose last transaction the server is not known to lack, or else the start of
+    /// the oldest file. Returns `None` if there is nothing to roll back, or if the server lacks transactions that are
+    /// too old to be lost in a power failure.
     fn end_before_power_failure(&mut self) -> anyhow::Result<Option<Zxid>> {
         let spans =
             self.inventory.files().filter_map(|file| if let DataFile::Frames(span) = file { Some(span) } else { None });

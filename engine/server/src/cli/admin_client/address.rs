@@ -30,7 +30,7 @@ pub(in crate::cli) struct Address {
     pub(in crate::cli) is_identified: Arc<AtomicBool>,
     /// TLS settings, and the name that the server's certificate must have; `None` for plain HTTP.
     pub(in crate::cli) tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
-    /// Maximum time without data from the server.
+    /// Timeout of each socket read and write, not of a whole request. It also caps each connection attempt.
     pub(in crate::cli) timeout: Duration,
 }
 

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Time limit for connecting.
+/// Time limit for each TCP connection attempt. It covers neither the DNS lookup nor the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const CHUNK_BYTES: usize = 256 << 10;
 /// Commands that need credentials, or show more with them. No other request carries them.
@@ -52,7 +52,7 @@ impl Body {
 }
 
 /// Sends a command, and reports the number of body bytes sent to `progress`. An HTTP error status is not an error here:
-/// see [`HttpResponse::error_for_status`].
+/// see [`HttpResponse::error_for_status`]. The first request with a password is preceded by a probe without one.
 pub(super) fn request(
     to: &Address,
     method: &str,

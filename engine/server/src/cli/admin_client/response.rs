@@ -7,7 +7,7 @@ use ringkeeper_core::text::ErrorPhrase;
 use serde_json::Value;
 use std::io::{self, Read, Write};
 
-/// Limit on the status line and headers of a response.
+/// Reading fails if the status line and headers are still incomplete after this many bytes.
 const MAX_HEAD_BYTES: usize = 16 << 10;
 const MAX_HEADERS: usize = 64;
 const HEAD_CHUNK_BYTES: usize = 4096;
@@ -65,8 +65,8 @@ impl HttpResponse {
         parsed.and_then(Result::ok).map(Zxid).context("the response has no valid last_zxid header")
     }
 
-    /// Writes the body to `to` and returns its length.
-    /// Fails if the connection fails or closes too early, or `to` fails.
+    /// Writes the body to `to` and returns its length. Fails without a `Content-Length` header (chunked encoding is not
+    /// supported), if the connection closes too early, or on an I/O error.
     pub(in crate::cli) fn save(&mut self, to: &mut impl Write, progress: &mut dyn FnMut(u64)) -> anyhow::Result<u64> {
         let length: u64 = self
             .header("content-length")
@@ -102,7 +102,7 @@ impl HttpResponse {
         serde_json::from_slice(&self.bytes()?).context("the response is not valid JSON")
     }
 
-    /// Turns any status but 200 into an error with the server's message.
+    /// Turns any status but 200 into an error. It has the server's message, or advice if the credentials are the cause.
     pub(in crate::cli) fn error_for_status(mut self) -> anyhow::Result<HttpResponse> {
         if self.status == 200 {
             return Ok(self);

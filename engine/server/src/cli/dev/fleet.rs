@@ -38,7 +38,7 @@ struct Server {
 }
 
 enum State {
-    /// `mode` is the server's role, or `None` until it is serving.
+    /// `mode` is the role in which the process first served, or `None` until then. Elections do not update it.
     Running { child: Child, mode: Option<String> },
     /// The server is started again at this time; `None`: never.
     Dead { restart_at: Option<Instant> },
@@ -75,7 +75,8 @@ impl Fleet {
         Ok(fleet)
     }
 
-    /// Supervises the servers until all have exited. The exit status is success if a signal stopped them.
+    /// Supervises the servers until all have exited. The exit status is a failure if, before any request to stop, a
+    /// server exited without ever serving, or the last one exited and is not restarted.
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         loop {
             self.reap()?;
@@ -93,7 +94,8 @@ impl Fleet {
         }
     }
 
-    /// Handles each server that has exited: schedules its restart, or stops the ensemble if it never served.
+    /// Handles each server that has exited. Outside a shutdown, it stops the ensemble if the server never served, and
+    /// otherwise schedules a restart if those are enabled.
     fn reap(&mut self) -> anyhow::Result<()> {
         for index in 0..self.servers.len() {
             let State::Running { child, .. } = &mut self.servers[index].state else { continue };
@@ -274,7 +276,7 @@ fn forward_signals() -> io::Result<Receiver<i32>> {
     let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP, SIGCHLD])?;
     let (sender, receiver) = channel();
     thread::Builder::new().name("signals".to_owned()).spawn(move || {
-        // The loop ends when the receiver is dropped.
+        // The loop ends at the first signal after the receiver is dropped.
         let _ = signals.forever().try_for_each(|signal| sender.send(signal));
     })?;
     Ok(receiver)

@@ -12,7 +12,7 @@ pub(super) struct ReadyServer<'a> {
     pub(super) mode: &'a str,
 }
 
-/// Prints a line for the user. A closed output is not a failure.
+/// Prints a line to standard output, and ignores write errors.
 pub(super) fn print_line(line: &str) {
     let mut out = io::stdout().lock();
     let _ = writeln!(out, "{line}").and_then(|()| out.flush());

@@ -60,7 +60,7 @@ pub(super) struct Arguments {
     arguments: Vec<OsString>,
 }
 
-/// Runs until a signal stops it.
+/// Runs until a signal stops it, a server fails to start, or all servers have exited for good.
 pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     let bases = BasePorts { client: arguments.client_port, admin: arguments.admin_port };
     let ports = allocate_ports(
@@ -85,7 +85,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     Ok(outcome?)
 }
 
-/// Returns the directory of data and logs. A temporary one is removed when the second value is dropped.
+/// Creates the directory of data and logs. The second value removes it when dropped, and is `None` with `--dir` or
+/// `--keep`.
 fn create_directory(arguments: &Arguments) -> anyhow::Result<(PathBuf, Option<TempDir>)> {
     let canonicalize = |path: &Path| path.canonicalize().with_context(|| format!("cannot resolve {}", path.display()));
     if let Some(path) = &arguments.dir {

@@ -13,7 +13,7 @@ pub(super) struct Plan {
     pub(super) dir: PathBuf,
     /// Ports of server 1, 2, …
     pub(super) ports: Vec<Ports>,
-    /// True if a server that exits is started again.
+    /// True if a server that exits is started again, provided that it has served before.
     pub(super) restart: bool,
     /// True if the server logs are also copied to standard error.
     pub(super) show_logs: bool,

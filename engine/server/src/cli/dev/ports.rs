@@ -3,8 +3,7 @@
 use anyhow::bail;
 use std::net::{Ipv4Addr, TcpListener};
 
-/// First port of the range that is searched for free ones. The range lies below the ports that the system uses for
-/// outgoing connections.
+/// First port of the range that is searched for free ones. The range lies below Linux's default ephemeral ports.
 const FIRST_PORT: u16 = 10_000;
 /// Number of ports in that range.
 const PORT_COUNT: u16 = 22_000;
@@ -26,7 +25,8 @@ pub(super) struct BasePorts {
 }
 
 /// Selects the ports of all servers: client and admin ports from their bases on, otherwise free ones. `seed` determines
-/// where the search for free ports begins. Fails if a port of the user's choice is in use.
+/// where the search for free ports begins. Fails if a port of the user's choice is in use. No port is reserved, so
+/// another process may still take one.
 pub(super) fn allocate_ports(
     servers: u8,
     bases: BasePorts,

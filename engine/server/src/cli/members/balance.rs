@@ -17,16 +17,17 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay after a round without progress. Only idle clients are moved, so this avoids multiples of common polling
 /// intervals, at which the clients could be busy in every round.
 const RETRY_INTERVAL: Duration = Duration::from_millis(270);
-/// In one round, a server sheds at most its connection count divided by this.
+/// In one round, a server sheds at most its connection count divided by this, rounded up.
 const SHED_DIVISOR: u64 = 10;
 /// A server may exceed its share of the clients by that share divided by this.
 const TOLERANCE_DIVISOR: u64 = 10;
 /// Lower bound of that tolerance, which allows for the connections of this command.
 const MIN_TOLERANCE: u64 = 2;
-/// Rounds without progress after which the command stops: enough to try every client twice.
+/// Consecutive rounds without progress after which the command stops. At the maximum shedding rate, that is twice a
+/// server's connection count.
 const MAX_STALLED_ROUNDS: u64 = 2 * SHED_DIVISOR;
 
-/// Moves clients off overloaded servers, until the load is even or no more clients move.
+/// Moves clients off overloaded servers, until the load is even or stops improving. Both count as success.
 pub(super) fn balance(connector: &Connector) -> Result<Report, String> {
     let current: CommittedConfig = fetch_config(&connector.connect_with_diagnosis()?)?;
     let (mut lowest_surplus, mut stalled_rounds) = (u64::MAX, 0);

@@ -14,7 +14,8 @@ pub(super) struct ServerEntry {
 }
 
 impl ServerEntry {
-    /// Parses `server.4=host:2888:3888;2181` or `4=host:2888:3888;2181`.
+    /// Parses `server.4=host:2888:3888;2181` or `4=host:2888:3888;2181`. The client port is required. Of two client
+    /// addresses, only the first is kept.
     pub(super) fn parse(text: &str) -> Result<ServerEntry, String> {
         const EXPECTED_FORMAT: &str = "expected 4=HOST:2888:3888;2181 in quotes, starting with the server ID";
         let (name, value) = text.split_once('=').ok_or(EXPECTED_FORMAT)?;
@@ -58,7 +59,8 @@ pub(super) struct Change {
 }
 
 impl Change {
-    /// Validates the requested change against the current members, and builds the request.
+    /// Builds the request. Servers to remove, replace, promote or demote must be members. New entries are not checked
+    /// here, and of several with one ID the last wins.
     pub(super) fn plan(requested: RequestedChange, members: &MembersById) -> Result<Change, String> {
         let mut change = Change::default();
         match requested {
@@ -108,7 +110,8 @@ impl Change {
     }
 
     /// Splits a promotion of observers into a removal and an addition. ZooKeeper does not count an observer toward the
-    /// new quorum, but does count a non-member that follows the leader.
+    /// new quorum, but does count a non-member that follows the leader. Returns `None` if no joining server is an
+    /// observer now.
     pub(super) fn split_promotion(&self, current: &Membership) -> Option<[Change; 2]> {
         let observes = |id: &u8| current.observers().contains(ServerId(*id));
         let promoted: BTreeSet<u8> = self.joining.keys().copied().filter(observes).collect();

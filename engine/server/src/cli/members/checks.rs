@@ -12,7 +12,8 @@ use ringkeeper_core::membership::Membership;
 use ringkeeper_core::text::Cause;
 use ringkeeper_core::voters::ServerSet;
 
-/// Fails if a joining server does not follow the leader, or if the new voters would have no running majority.
+/// Fails if a joining server does not follow the leader, or if the new voters would have no running majority. A member
+/// whose client address is unknown is assumed to be running.
 pub(super) fn check(
     connector: &Connector,
     survey: &Survey,
@@ -61,7 +62,8 @@ pub(super) fn check(
     ))
 }
 
-/// Checks that the server at this address has this ID, follows the same leader, and has everything that is committed.
+/// Checks that the server at this address has this ID, and this configuration version after a `sync()`. Equal versions
+/// are taken to mean the same ensemble.
 fn check_joining_server(connector: &Connector, id: ServerId, address: &str, version: Zxid) -> Result<(), String> {
     let client: Client = connector.connect_to(address).map_err(|error| match error {
         Error::NoServer { tried, .. } if !tried.is_empty() => {

@@ -19,7 +19,8 @@ pub(super) struct Connector {
     pub(super) login: Option<Login>,
     /// Scheme and credential for `addauth`.
     pub(super) auth: Option<(String, Secret)>,
-    /// Response timeout for each server.
+    /// Timeout for status polls, for getting a connection, and for retries. It does not limit the wait for a response
+    /// within a session.
     pub(super) timeout: Duration,
 }
 
@@ -37,7 +38,8 @@ impl Connector {
         self.authenticate(self.open(&self.servers, self.tls.clone(), Access::AllowReadOnly)?)
     }
 
-    /// As [`Connector::connect`]. An error names the credential that is missing or wrong.
+    /// As [`Connector::connect`], with the error as text. After a failure, it polls the servers, and prefers the
+    /// diagnosis of one that rejects the connection.
     pub(super) fn connect_with_diagnosis(&self) -> Result<Client, String> {
         self.connect().map_err(|error| {
             let rejection = |name: String| {
@@ -71,8 +73,8 @@ impl Connector {
         Ok(client)
     }
 
-    /// Opens a session at the server with this address. The client port in a `server.N` entry is often plaintext, so
-    /// that is tried, too; the password of `auth` is sent only to a server that TLS has verified.
+    /// Opens a session at the server with this address. If TLS fails, plaintext is tried without credentials, because
+    /// the client port in a `server.N` entry is often plaintext. `auth` is sent only over TLS.
     pub(super) fn connect_to(&self, address: &str) -> Result<Client, Error> {
         let server: HostList = HostList::parse(address)?;
         match self.open(&server, self.tls.clone(), Access::ReadWrite) {

@@ -6,7 +6,8 @@ use super::survey::Survey;
 use super::{Report, errors, fetch_config, retry_while};
 use ringkeeper_client::{Client, Error, code};
 
-/// Transfers the leadership to server `id`, and waits until it reports that it leads.
+/// Transfers the leadership to server `id`, and polls until it reports that it leads. Once the transfer is
+/// acknowledged, a timeout of that polling is not an error.
 pub(super) fn lead(connector: &Connector, id: u8) -> Result<Report, String> {
     let current: CommittedConfig = fetch_config(&connector.connect_with_diagnosis()?)?;
     let before = Survey::collect(connector, &current);

@@ -160,7 +160,8 @@ fn list(connector: &Connector) -> Result<Report, String> {
     Ok(Report { survey: Survey::collect(connector, &fetch_config(&client)?), ..Report::default() })
 }
 
-/// Repeats an attempt while `is_pending` holds for its result, at most until the timeout has passed.
+/// Repeats an attempt while `is_pending` holds for its result. The timeout is checked only after each attempt; once it
+/// has passed, the last result is returned even if it is pending.
 fn retry_while<T>(connector: &Connector, attempt: impl Fn() -> T, is_pending: impl Fn(&T) -> bool) -> T {
     let deadline: Instant = Instant::now() + connector.timeout;
     loop {

@@ -9,7 +9,8 @@ use super::{Report, checks, errors, retry_while};
 use ringkeeper_client::{self as client, Client, Error, code};
 use ringkeeper_core::membership::Membership;
 
-/// Plans, checks and commits a change, and then waits for a leader. `force` skips the preflight checks.
+/// Plans, checks and commits a change. Then polls for a serving leader, and succeeds even if that times out. `force`
+/// skips the preflight checks.
 pub(super) fn change_members(connector: &Connector, requested: RequestedChange, force: bool) -> Result<Report, String> {
     let describe = |error: Error| errors::describe(&error);
     let client: Client = connector.connect_with_diagnosis()?;
@@ -72,7 +73,8 @@ fn reconfigure(client: &Client, change: &Change, current: &CommittedConfig) -> R
     CommittedConfig::parse(text).ok_or(Error::Mismatch)
 }
 
-/// Removes observers, and then adds them again as voters: see [`Change::split_promotion`].
+/// Removes observers, and then adds them again as voters: see [`Change::split_promotion`]. If the second step fails,
+/// they stay removed.
 fn promote_in_two_steps(
     connector: &Connector,
     client: &Client,

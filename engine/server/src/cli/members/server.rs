@@ -14,7 +14,7 @@ pub(super) struct Server {
     pub(super) member: Option<Member>,
     /// Address for clients, as far as it is known.
     pub(super) address: Option<String>,
-    /// `None` if the address is unknown.
+    /// `None` if the address is unknown, or reaches a different server.
     pub(super) poll_result: Option<PollResult>,
     /// Set if a different server responded at this server's client address.
     pub(super) responder_id: Option<u8>,
@@ -41,7 +41,8 @@ impl Server {
             || self.poll_result.as_ref().and_then(PollResult::cause) == Some(Cause::LeaderOnly)
     }
 
-    /// Returns true if the server is part of a running quorum. A server whose address is unknown is assumed to be.
+    /// Returns true if the server serves as leader, follower or observer, or has no poll result. A leader with
+    /// `leaderServes=no` does not count.
     pub(super) fn counts_for_quorum(&self) -> bool {
         self.poll_result.is_none() || matches!(self.role(), Some("leader" | "follower" | "observer"))
     }

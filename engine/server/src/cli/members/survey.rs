@@ -108,7 +108,8 @@ impl Survey {
         self.servers.iter().find(|server| server.id == id).map_or_else(|| "unknown".to_owned(), Server::display_state)
     }
 
-    /// Returns the remaining servers if all `named` ones are leaving. Compares them by blocking DNS lookups.
+    /// Returns the known client addresses of the remaining servers, separated by commas, if there are any and all
+    /// `named` servers are leaving. Makes blocking DNS lookups.
     pub(super) fn resolve_remaining_servers(&self, leaving: &BTreeSet<u8>, named: &HostList) -> Option<String> {
         let (removed, remaining): (Vec<&Server>, Vec<&Server>) =
             self.servers.iter().partition(|server| leaving.contains(&server.id));
@@ -119,7 +120,8 @@ impl Survey {
         (!others.is_empty() && named.names().iter().all(leaves)).then(|| others.join(","))
     }
 
-    /// Returns the number of non-members that follow the leader and are missing from this survey.
+    /// Returns the number of non-members that follow the leader and are missing from this survey. It is 0 if no server
+    /// reports a count.
     pub(super) fn unlisted_followers(&self) -> u64 {
         let reported = self.servers.iter().filter_map(Server::sample).find_map(|sample| sample.non_voting_followers);
         reported

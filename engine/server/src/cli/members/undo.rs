@@ -4,7 +4,8 @@ use super::change::MembersById;
 use ringkeeper_core::membership::Member;
 use std::collections::BTreeMap;
 
-/// Returns the arguments of the `ringkeeper members` commands that change `after` back to `before`.
+/// Returns the arguments of the `ringkeeper members` commands that change `after` back to `before`. An entry without a
+/// client address gets the placeholder `CLIENT_PORT`, for the operator to fill in.
 pub(super) fn undo_commands(before: &MembersById, after: &MembersById) -> Vec<Vec<String>> {
     let added: Vec<String> = after.keys().filter(|id| !before.contains_key(id)).map(u8::to_string).collect();
     let changed: BTreeMap<&u8, &Member> = before.iter().filter(|(id, member)| after.get(id) != Some(member)).collect();

@@ -22,7 +22,7 @@ struct FieldChange {
 }
 
 /// Prints a line for each session or znode that is only in `left` (`-`) or only in `right` (`+`), and for each znode
-/// that has changed (`~`).
+/// that has changed (`~`). Sessions are compared by ID only.
 pub(super) fn print_diff(left: &Tree, right: &Tree, json: bool) -> anyhow::Result<ExitCode> {
     let mut out = BufWriter::new(io::stdout().lock());
     let mut is_identical = true;

@@ -10,7 +10,8 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-/// Limit on reading a file that may turn out to be a large snapshot instead of a configuration.
+/// Limit on reading a file that may turn out to be a large snapshot instead of a configuration. The rest of a longer
+/// file is ignored.
 const MAX_CONFIG_BYTES: u64 = 1 << 20;
 
 /// Returns the directories of a Ringkeeper server. `log` is the directory of the log, if the command line has one.
@@ -36,14 +37,15 @@ pub(super) fn zookeeper_dirs(path: &Path, log: Option<&Path>) -> anyhow::Result<
     read_configuration(path)?.map_or_else(|| Ok(Directories::new(path, log)), |file| configured_dirs(path, &file, log))
 }
 
-/// Returns true if the path is a configuration file, and not a directory or a file with data.
+/// Returns true for a file that is not a snapshot, and is named like a configuration or sets `dataDir`.
 pub(super) fn is_configuration(path: &Path) -> bool {
     // The dataDir may come from the environment.
     let has_settings = || is_named_like_configuration(path) || zookeeper_dirs(path, None).is_ok();
     path.is_file() && !is_snapshot_file(path) && has_settings()
 }
 
-/// Reads the argument as a configuration file; `None` if it is a directory, which need not exist yet.
+/// Reads the argument as a configuration if it is a regular file. Otherwise returns `None`, for a directory that need
+/// not exist yet. Fails for a missing path that is named like a configuration, and for an empty directory `zoo.cfg`.
 fn read_configuration(path: &Path) -> anyhow::Result<Option<Inputs>> {
     let name = path.display();
     if path.is_file() {

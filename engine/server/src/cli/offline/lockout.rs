@@ -7,11 +7,11 @@ use ringkeeper_offline::describe;
 use ringkeeper_zookeeper_files::nodes;
 use serde_json::{Value, json};
 
-/// ACL schemes that need no list of users on the server.
+/// ACL schemes that need no list of users on the server. Every other scheme, even a custom one, is counted as SASL.
 const BUILT_IN_SCHEMES: [&str; 4] = ["world", "digest", "ip", "x509"];
 const MAX_EXAMPLES: usize = 20;
 
-/// Nodes whose ACLs give permissions to SASL users.
+/// The znodes whose ACLs give SASL users a permission that no other entry grants.
 #[derive(Default)]
 pub(in crate::cli) struct Lockout {
     /// Number of znodes that grant permissions to SASL users only.

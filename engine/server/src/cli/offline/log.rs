@@ -116,7 +116,8 @@ fn check(input: &Input) -> anyhow::Result<ExitCode> {
     fail_on_defects(findings).map(|()| status)
 }
 
-/// Checks that the log continues a snapshot. Returns the end of the history, if it can be determined.
+/// Checks that the log continues a snapshot. Returns the end of the history, and the findings. The end is `None` for a
+/// single file, for ZooKeeper logs without their snapshots, and for data that `import` does not support.
 fn check_history(location: &Location, scan: &LogScan) -> anyhow::Result<(Option<Zxid>, Vec<Finding>)> {
     let gaps = |remark: &str| -> Vec<Finding> {
         scan.gaps.iter().map(|gap| Finding::warning(format!("{gap}: {remark}"))).collect()

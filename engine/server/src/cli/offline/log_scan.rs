@@ -35,7 +35,7 @@ pub(super) struct LogScan {
     pub(super) first: Option<u64>,
     /// Highest zxid.
     pub(super) last: Option<u64>,
-    /// Transactions that ZooKeeper has logged more than once.
+    /// Number of transactions whose zxid is not above all earlier ones, as when ZooKeeper has logged them twice.
     pub(super) repeated: u64,
     /// Last transaction that is known to be committed; only for logs of Ringkeeper.
     pub(super) committed: Option<Zxid>,

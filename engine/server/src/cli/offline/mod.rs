@@ -66,8 +66,8 @@ pub(super) fn run(tool: &Tool) -> Result<ExitCode, Failure> {
     };
     let is_broken_pipe =
         error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe);
-    // For a listing, a broken pipe only means that its reader has exited, as `head` does. Elsewhere it is a real
-    // failure.
+    // For `log` and `snapshot`, a broken pipe means that the reader has exited, as `head` does. The status is then
+    // success, even if an interrupted `snapshot check` or `diff` would have failed.
     if matches!(tool, Tool::Log(_) | Tool::Snapshot(_)) && is_broken_pipe {
         return Ok(ExitCode::SUCCESS);
     }

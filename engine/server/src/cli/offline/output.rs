@@ -23,7 +23,7 @@ pub(super) fn fail_on_defects(findings: Vec<Finding>) -> anyhow::Result<()> {
 }
 
 /// Prints the fields of all these objects in order, as one JSON object or as aligned lines. In lines, underscores in
-/// names become spaces.
+/// names become spaces. Lines omit nulls, empty arrays, and array items that are not strings.
 pub(super) fn print_result<const N: usize>(summary: [Value; N], json: bool) -> anyhow::Result<ExitCode> {
     let summary: describe::Object = summary.into_iter().flat_map(describe::object).collect();
     match write_fields(summary, json) {

@@ -1,4 +1,5 @@
-//! The plan of a restore. It is shown before anything changes, and at a terminal the user must confirm it.
+//! The plan of a restore into a running ensemble or to a point in time. It is shown before the state is replaced, and
+//! at a terminal the user must confirm it, unless `--yes` is given.
 
 use super::tree::client_path;
 use ringkeeper_core::ids::{WallMs, Zxid};
@@ -77,7 +78,8 @@ impl fmt::Display for Plan {
     }
 }
 
-/// Prints the plan. At a terminal, fails unless the user confirms it or `skip_prompt` is set.
+/// Prints the plan, and fails unless the user confirms it. Succeeds without asking if `skip_prompt` is set, or if
+/// standard input or standard error is not a terminal.
 pub(super) fn confirm(plan: &Plan, skip_prompt: bool) -> anyhow::Result<()> {
     eprintln!("{plan}");
     if skip_prompt || !io::stdin().is_terminal() || !io::stderr().is_terminal() {

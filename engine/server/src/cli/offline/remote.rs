@@ -28,7 +28,8 @@ struct Snapshot {
     written_at: Option<WallMs>,
 }
 
-/// Replaces the state of an ensemble.
+/// Replaces the state of an ensemble. Even if the user declines the plan, the safety copy stays, and the backup may
+/// have been extended.
 pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -> anyhow::Result<ExitCode> {
     let from = arguments.from.as_deref().context("no source: pass --from SNAPSHOT or --from BACKUP_DIR")?;
     let scratch;
@@ -76,7 +77,7 @@ fn upload(server: &Address, snapshot: &Snapshot) -> anyhow::Result<Value> {
     Ok(json!(fields))
 }
 
-/// Writes a state of a backup as a snapshot into `dir`.
+/// Rebuilds a state of a backup as a data directory in `dir`, and returns its snapshot file.
 fn build_snapshot(from: &Path, target: Target, dir: &Path) -> anyhow::Result<Snapshot> {
     let from = BackupDir::open(from)?;
     let mut restored = with_progress("reading:", |step| backup::rebuild(&from, target, step))?;
@@ -107,8 +108,8 @@ fn extend_and_build_snapshot(server: &Address, from: &Path, target: Target, dir:
     }
 }
 
-/// Saves the current state so that a mistake can be undone, and compares it with the snapshot. `--no-safety-copy`
-/// skips both.
+/// Saves the current state so that a mistake can be undone, and compares it with the snapshot. `--no-safety-copy` skips
+/// both. Writes are not paused, so the copy lacks those that arrive between it and the restore.
 fn save_state_and_plan(
     server: &Address,
     snapshot: &Snapshot,
@@ -135,7 +136,8 @@ fn save_state_and_plan(
     Ok(plan)
 }
 
-/// Saves the current state to a file next to the source of the restore.
+/// Saves the current state to a file next to the source of the restore. If the snapshot download is rate-limited and
+/// `from` is a backup, it extends that backup and builds the file from it.
 fn save_safety_copy(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
     let (dir, directories) = (directory_of(from), RemoteSource(server).directories());
     let path_for = |zxid: Zxid| dir.join(format!("before-restore.{:016x}", zxid.0));

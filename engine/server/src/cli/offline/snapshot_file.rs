@@ -12,7 +12,8 @@ use std::io::Write;
 use std::path::Path;
 
 /// Saves a snapshot that `fill` writes. The file gets its name only when it is durable and has passed all checksums. If
-/// it shares a file system with the directories in `server`, it leaves the server a reserve of disk space.
+/// it shares a file system with the directories in `server`, it leaves the server a reserve of disk space. It replaces
+/// an existing file. A failure other than a full disk can leave a `.part` file behind.
 pub(super) fn save_snapshot<T>(
     to: &Path,
     server: Option<&Directories>,

@@ -89,7 +89,7 @@ fn prefix_lengths(path: &str) -> impl Iterator<Item = usize> {
     path.match_indices('/').map(|(end, _)| end).chain(std::iter::once(path.len()))
 }
 
-/// Inserts a node into a list of the `top` largest; among equal ones the first are kept.
+/// Inserts a node into a list of the `top` largest; among equal ones the first are kept. The value 0 is skipped.
 fn insert_ranked(list: &mut Vec<RankedNode>, top: usize, value: u64, path: &str) {
     let rank = list.partition_point(|other| other.value >= value);
     if value > 0 && rank < top {

@@ -13,8 +13,8 @@ pub(super) fn bootstrap(to: &Directories, tree: &mut Tree, epoch: Epoch) -> anyh
     write(to, "ringkeeper", || source::bootstrap(to, tree, epoch))
 }
 
-/// Runs `fill` on empty directories, and then gives the new files to each directory's owner. If they stay root's,
-/// suggests a `chown`, by default to `package_user`.
+/// Runs `fill`; the caller must have checked that the directories are empty. As root, it then gives the new files to
+/// each directory's owner. If they stay root's, it may suggest a `chown`, by default to `package_user`.
 pub(super) fn write<T>(
     to: &Directories,
     package_user: &str,

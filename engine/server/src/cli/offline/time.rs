@@ -5,7 +5,7 @@ use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use ringkeeper_core::ids::WallMs;
 
-/// A moment, with a note if the text was ambiguous.
+/// A point in time, with a note if the text had no time zone.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ParsedTime {
     pub(super) at: WallMs,
@@ -36,7 +36,8 @@ fn parse_in(text: &str, zone: &TimeZone) -> Result<ParsedTime, String> {
     Ok(ParsedTime { at: WallMs(at.as_millisecond()), zone_note })
 }
 
-/// Parses a local time; returns it with a text that shows it with its zone and in UTC.
+/// Parses a local time; returns it with a text that shows it with its zone and in UTC. A time that daylight saving
+/// repeats means its first occurrence, and one that it skips is moved forward.
 fn parse_local(text: &str, zone: &TimeZone) -> Option<(Timestamp, String)> {
     let at = text.parse::<DateTime>().ok()?.to_zoned_datetime(zone.clone()).ok()?;
     let name = zone.iana_name().map_or_else(String::new, |name| format!(" ({name})"));

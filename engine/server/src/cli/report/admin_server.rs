@@ -55,7 +55,7 @@ pub(super) fn collect_from_admin_server(
                 let reason = format!("{server} reports another client port: pass --admin-port");
                 return collected.record_missing(format!("admin server of {name}"), reason);
             }
-            // Send no credentials to an unidentified server on a guessed port.
+            // Send no `Authorization` header to an unidentified server on the default port.
             None if matches!(port, Port::Default(_)) => address.authorization = None,
             _ => {}
         }

@@ -40,7 +40,7 @@ impl Collected {
 }
 
 /// Masks passwords, which ZooKeeper shows among its settings, and the values of ignored settings, which are in the logs
-/// of earlier releases.
+/// of earlier releases. It works by pattern, so a secret in another form is not masked.
 fn mask_secrets(text: &str) -> String {
     static IGNORED: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"=.*( has no effect( yet)?: )").expect("the pattern is valid"));

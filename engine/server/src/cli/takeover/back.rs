@@ -112,7 +112,8 @@ fn replace_data(server: &OldServer, tree: &Tree) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Permanently stops the writes of the ensemble. Returns a server that has applied the request.
+/// Permanently stops the writes of the ensemble. Returns a server that has applied the request. After an error, the
+/// request may still have taken effect.
 fn stop_writes(survey: &mut Survey, decided: Option<&Fences>) -> anyhow::Result<Address> {
     let rejection = std::cell::Cell::new(None);
     let request_stop = |server: &NewServer| {
@@ -146,6 +147,8 @@ fn find_decision(fence: &Fence, survey: &Survey, force: bool) -> anyhow::Result<
 }
 
 /// Polls the ensemble until `try_server`, which may send a request, returns true for a server. Returns that server.
+/// With `decided`, only the successors of that takeover are tried. Fails at the end of the first round after
+/// `STOP_TIMEOUT`.
 fn wait_for_server(
     survey: &mut Survey,
     decided: Option<&Fences>,
@@ -169,7 +172,8 @@ fn wait_for_server(
     }
 }
 
-/// Checks that ZooKeeper can load the tree.
+/// Fails if a znode may exceed ZooKeeper's `jute.maxbuffer`, unless `force` is set. It runs only on the first tree that
+/// is downloaded, so it misses writes between the rehearsal and the stop.
 fn check_znode_sizes(server: &OldServer, tree: &Tree, force: bool) -> anyhow::Result<()> {
     let (epoch, _) = server.epochs()?;
     if let Some(oversized) = oversized_znode(tree, Some(epoch))
@@ -194,7 +198,7 @@ fn check_sessions<'a>(tree: &Tree, mut servers: impl Iterator<Item = &'a NewServ
     Ok(())
 }
 
-/// Reports what ZooKeeper will not keep.
+/// Prints the znode types that ZooKeeper may delete, and the number of sessions that will expire.
 fn report_differences(tree: &Tree) {
     for UnsupportedType { name, advice } in unsupported_znode_types(tree) {
         println!("{name:<10} {advice}");

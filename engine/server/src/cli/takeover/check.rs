@@ -155,7 +155,7 @@ fn client_warnings(tree: &Tree, members: &OldMembers, max_buffer: usize) -> Vec<
     warnings
 }
 
-/// Counts ACL entries by scheme, ignoring open ACLs and the `/zookeeper` subtree.
+/// Counts ACL entries by scheme, ignoring open ACLs and every path with the prefix `/zookeeper`.
 fn count_acl_schemes(tree: &Tree) -> BTreeMap<Box<str>, u64> {
     let mut schemes = BTreeMap::new();
     for (_, node) in nodes(tree).filter(|(path, _)| !path.starts_with("/zookeeper")) {

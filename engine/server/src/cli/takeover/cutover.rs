@@ -41,7 +41,8 @@ impl<'a> Cutover<'a> {
         Cutover { server, fence, receipt, log, survey, delivered: BTreeSet::new(), last_failed_at: None }
     }
 
-    /// Runs until Ringkeeper serves, or until it is clear that other ZooKeeper servers must be fenced first.
+    /// Runs until Ringkeeper serves, or until it is clear that other ZooKeeper servers must be fenced first. Both count
+    /// as success. Fails if too few copies can be completed, or if no server serves after `SERVE_TIMEOUT`.
     pub(super) fn run(&mut self) -> anyhow::Result<()> {
         let started_at = Instant::now();
         let mut serving_since = None;
@@ -95,8 +96,9 @@ impl<'a> Cutover<'a> {
         }
     }
 
-    /// Sends the receipt to each server that lacks it and still has the data directory that the fence records.
-    /// First adds newly seen data directories to the fence on disk.
+    /// Adds newly seen data directories to the fence on disk. Then sends the receipt to each copying server that still
+    /// has the recorded directory, and has not received it from this command. A failed delivery is not an error: a
+    /// later call retries it after `RESEND_DELAY`.
     fn deliver_receipt(&mut self) -> anyhow::Result<()> {
         let mut fence = self.fence.clone();
         self.survey.record_disks(&mut fence);

@@ -21,7 +21,8 @@ pub(super) fn download_final_tree(from: &Address) -> anyhow::Result<Tree> {
     download_tree(from, "takeover?state")
 }
 
-/// Returns the tree without the znode that marks the ensemble as stopped.
+/// Returns the tree without the znode that marks the ensemble as stopped. Deleting that znode advances the zxid by one.
+/// The snapshot passes through a file in the temporary directory.
 fn download_tree(from: &Address, command: &str) -> anyhow::Result<Tree> {
     let temp_dir = std::env::temp_dir();
     let scratch = private_dir(&temp_dir, "ringkeeper-back")

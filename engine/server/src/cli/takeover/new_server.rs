@@ -56,19 +56,20 @@ impl NewServer {
         self.status["trouble"].as_str().is_some_and(|error| ErrorPhrase::UnusableServerId.is_in(error))
     }
 
-    /// Returns the last transaction of its copy; 0 if the copy is empty.
+    /// Returns the last transaction of its copy; 0 if the copy is empty, or the server reports none.
     pub(super) fn last_zxid(&self) -> i64 {
         zxid_field(&self.status, "last_zxid")
     }
 
-    /// Returns true if it has a copy that can be completed.
+    /// Returns true if it has a nonempty copy, with no digest mismatch and no storage failure. The receipts may still
+    /// contradict that copy.
     pub(super) fn has_copy(&self) -> bool {
         let is_intact = self.status["digests_differ_since"].is_null() && self.status["cannot_store"] != true;
         self.is_copying() && self.last_zxid() > 0 && is_intact
     }
 }
 
-/// Reads a hexadecimal zxid from a status. A server that reports none has no transactions, which is zxid 0.
+/// Reads a hexadecimal zxid from a status; 0 if the field is missing or malformed.
 pub(super) fn zxid_field(status: &Value, name: &str) -> i64 {
     let text = status[name].as_str().and_then(|text| text.strip_prefix("0x"));
     text.and_then(|hex| i64::from_str_radix(hex, 16).ok()).unwrap_or(0)
@@ -79,7 +80,8 @@ pub(super) fn ids_field(status: &Value, name: &str) -> Vec<i64> {
     status[name].as_array().into_iter().flatten().filter_map(Value::as_i64).collect()
 }
 
-/// Returns the number of transactions by which a server is behind ZooKeeper's leader.
+/// Returns the number of transactions by which a copy is behind the last proposal that its server knows of. Across
+/// epochs they cannot be counted, and the result is at most 1.
 pub(super) fn replication_lag(status: &Value) -> i64 {
     lag(zxid_field(status, "last_zxid"), zxid_field(status, "proposed_zxid"))
 }

@@ -1,4 +1,4 @@
-//! Everything that `takeover fence` checks before it writes. All but [`wait_until_stopped`] works while ZooKeeper runs.
+//! The main checks of `takeover fence`. All but [`wait_until_stopped`] work while ZooKeeper runs.
 
 use super::new_server::NewServer;
 use super::output::format_ids;
@@ -68,7 +68,8 @@ pub(super) fn check_lost_servers(server: &OldServer, lost: &BTreeSet<i64>) -> an
     Ok(())
 }
 
-/// Reads the end of the server's log, and checks that it belongs to the history that was copied.
+/// Reads the end of the server's log. Fails if there is evidence that it belongs to another history than the copies.
+/// Until the takeover is decided, what a majority of the copies lacks must also fit into a receipt.
 pub(super) fn read_log_end(server: &OldServer, survey: &Survey) -> anyhow::Result<LogEnd> {
     let copied_zxids = survey.servers.iter().filter(|new_server| new_server.has_copy()).map(NewServer::last_zxid);
     let marks: Vec<_> = survey.decision_states().flat_map(|decision| decision.progress.marks.clone()).collect();

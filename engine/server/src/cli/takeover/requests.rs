@@ -42,7 +42,8 @@ pub(super) struct RoundResponses {
     pub(super) is_any_unavailable: bool,
 }
 
-/// Sends the requests in parallel. Once a majority has succeeded, waits at most `grace` for each further response.
+/// Sends the requests in parallel. Once a majority has succeeded, waits at most `grace` for each further response. With
+/// `None`, it waits for all. A late request is not cancelled, and may still take effect.
 pub(super) fn post_all(requests: Vec<(Address, Request)>, grace: Option<Duration>) -> RoundResponses {
     let (sender, results) = channel();
     let count = requests.len();

@@ -11,7 +11,7 @@ pub(super) enum RoundOutcome {
     Blocked(Blocked),
 }
 
-/// Sends the decision to the servers that have not learned it.
+/// Sends the decision to the polled servers that have not learned it. Failed requests are ignored.
 pub(super) fn announce(survey: &Survey, fences: &Fences) -> anyhow::Result<()> {
     send_vote(survey, &Vote::Learn(fences.clone()), |decision| decision.record.votes.decided.is_none()).map(drop)
 }
@@ -31,8 +31,9 @@ fn send_vote(
     Ok(granted.filter_map(|server| server.decision.as_ref()?.reply()).collect())
 }
 
-/// Runs one round. `before_proposal` is called before any server can accept it. [`Blocked::NoMajority`] may also
-/// mean that another command was faster.
+/// Runs one round. `before_proposal` is called after the prepare phase has succeeded, before any server can accept the
+/// proposal. [`Blocked::NoMajority`] may also mean that another command was faster, or that responses were lost
+/// although the proposal was chosen.
 pub(super) fn decide(
     survey: &Survey,
     goal: Goal,

@@ -9,13 +9,13 @@ use ringkeeper_daemon::takeover::fence::Fence;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// Time to wait for the remaining servers once a majority has responded. It is short, because it can add to the
-/// downtime.
+/// Time to wait for each further response once a majority of the requests has succeeded. It is short, because it can
+/// add to the downtime.
 const GRACE_PERIOD: Duration = Duration::from_secs(1);
 const SHORT_GRACE_PERIOD: Duration = Duration::from_millis(50);
 /// Time for which a command waits for servers that are starting.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
-/// After a server has missed the grace period, a much shorter one applies for this long.
+/// After a server has missed the grace period, polls use a much shorter one for this long.
 const SHORT_GRACE_WINDOW: Duration = Duration::from_secs(5);
 
 /// The latest takeover status of the new servers.
@@ -23,9 +23,9 @@ const SHORT_GRACE_WINDOW: Duration = Duration::from_secs(5);
 pub(super) struct Survey {
     addresses: Vec<Address>,
     pub(super) servers: Vec<NewServer>,
-    /// Errors of the servers that did not respond.
+    /// Errors of the servers whose last poll failed or timed out.
     pub(super) errors: Vec<String>,
-    /// Time at which a server last missed the grace period.
+    /// Time at which a server last missed the full grace period in a poll.
     last_timeout_at: Option<Instant>,
     /// True if the grace period does not apply: see [`Survey::refresh_and_disable_grace_period`].
     waits_for_all: bool,
@@ -38,10 +38,11 @@ impl Survey {
         Survey { servers, ..Survey::default() }
     }
 
-    /// Polls these admin servers.
+    /// Polls these admin servers, and retries for about `STARTUP_TIMEOUT` while one is starting and no majority
+    /// responds. Unreachable servers are only recorded in `errors`.
     ///
     /// # Errors
-    /// The servers do not accept the credentials.
+    /// A server rejects the credentials, and no majority of the requests succeeds.
     pub(super) fn collect(addresses: Vec<Address>) -> anyhow::Result<Survey> {
         let mut survey = Survey { addresses, ..Survey::default() };
         let started_at = Instant::now();
@@ -116,12 +117,12 @@ impl Survey {
         self.servers.iter().filter_map(|server| server.decision.as_ref())
     }
 
-    /// Returns the voting state of each voter, as of the last poll.
+    /// Returns the voting state of each voter that responded to the last poll.
     pub(super) fn replies(&self) -> Vec<Reply> {
         self.decision_states().filter_map(DecisionState::reply).collect()
     }
 
-    /// Returns the number of voters of the new ensemble, as far as it is known.
+    /// Returns the size of the largest voter set that a server reports; without any, the number of polled addresses.
     pub(super) fn voter_count(&self) -> usize {
         self.decision_states().map(|decision| decision.voters.len()).max().unwrap_or(self.addresses.len())
     }
@@ -175,7 +176,7 @@ impl Survey {
         }
     }
 
-    /// Describes the servers that did not respond, as the end of a sentence.
+    /// Formats the errors of the last poll as the end of a sentence; empty if there are none.
     pub(super) fn error_suffix(&self) -> String {
         if self.errors.is_empty() { String::new() } else { format!(" ({})", self.errors.join("; ")) }
     }

@@ -1,5 +1,5 @@
 //! `ringkeeper takeover fence --undo`: removes a fence, once a majority of the new servers has agreed never to take
-//! over with it.
+//! over with it. With `--force`, only the servers that respond have to agree.
 
 use super::flags::Credentials;
 use super::new_server::NewServer;
@@ -54,7 +54,8 @@ pub(super) enum Revocation {
     TakenOver,
 }
 
-/// Gets the new servers to agree never to take over with this fence. Marks it on disk as being undone first.
+/// Gets the new servers to agree never to take over with this fence. Before the undo is proposed, the fence is marked
+/// on disk as being undone; the mark stays if the round fails.
 pub(super) fn revoke(
     server: &OldServer,
     fence: &mut Fence,

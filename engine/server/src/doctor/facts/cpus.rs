@@ -10,7 +10,7 @@ const BUSY_LOAD_PER_CPU: f64 = 0.8;
 const BUSY_PRESSURE_PERCENT: f64 = 25.0;
 const BUSY_STEAL_PERCENT: f64 = 3.0;
 
-/// A fact is empty or `None` if the host does not expose it.
+/// A fact is empty, 0, false or `None` if the host does not expose it.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(in crate::doctor) struct Cpus {
     /// IDs of the CPUs that are online.
@@ -25,7 +25,7 @@ pub(in crate::doctor) struct Cpus {
     pub throttled: Option<u64>,
     /// Frequency governors, without repetition. Most virtual machines do not see them.
     pub governors: Vec<String>,
-    /// Longest time to wake from an enabled idle state, microseconds.
+    /// Longest time for CPU 0 to wake from an enabled idle state, microseconds.
     pub wake_up_us: Option<u64>,
     /// Number of online NUMA nodes.
     pub nodes: usize,
@@ -67,14 +67,15 @@ impl Cpus {
         }
     }
 
-    /// Returns true if other work leaves little CPU time: completions of the disk then wait for a time slice.
+    /// Returns true if load, CPU pressure or steal time is high, so that disk completions may wait for a time slice. A
+    /// running server's own work counts too.
     pub(in crate::doctor) fn are_busy(&self) -> bool {
         self.load.is_some_and(|load| load > self.online.len() as f64 * BUSY_LOAD_PER_CPU)
             || self.pressure.is_some_and(|share| share > BUSY_PRESSURE_PERCENT)
             || self.stolen.is_some_and(|share| share > BUSY_STEAL_PERCENT)
     }
 
-    /// Returns the number of CPUs that a server can use here.
+    /// Returns the number of CPUs within this process's affinity and its quota, rounded down; at least 1.
     pub(in crate::doctor) fn usable(&self) -> usize {
         let allowed = if self.allowed.is_empty() { self.online.len() } else { self.allowed.len() };
         let quota = self.quota.map_or(usize::MAX, |quota| quota.floor() as usize);

@@ -1,6 +1,6 @@
 //! Parsers for value formats that several files in /proc and /sys share.
 
-/// Parses a list such as `0-3,8`. Malformed parts are skipped.
+/// Parses a list such as `0-3,8`. Malformed parts are skipped, and the result is truncated to `MAX_ENTRIES` numbers.
 pub(super) fn parse_range_list(list: &str) -> Vec<usize> {
     /// Limit that keeps a malformed file from exhausting the memory.
     const MAX_ENTRIES: usize = 8192;

@@ -13,7 +13,7 @@ pub(in crate::doctor) struct Kernel {
     /// First two numbers of the release.
     pub version: Option<(u32, u32)>,
     pub uring: Uring,
-    /// Kind of container; `None` outside of one.
+    /// Kind of container; `None` if none is detected.
     pub container: Option<String>,
     pub virtual_machine: bool,
     pub clock: Clock,

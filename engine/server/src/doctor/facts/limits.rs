@@ -24,7 +24,8 @@ pub(in crate::doctor) struct Limits {
 pub(in crate::doctor) struct Unit {
     /// Its files, in the order in which they are read.
     pub files: Vec<String>,
-    /// Settings of its section `[Service]`. Of repeated settings the last one counts.
+    /// Settings of its section `[Service]`. Of repeated settings only the last is kept, even where systemd combines
+    /// them, as for `SystemCallFilter`. Continuation lines are not joined.
     pub settings: BTreeMap<String, String>,
 }
 
@@ -87,7 +88,8 @@ impl Unit {
         }
     }
 
-    /// Returns the hard limit that a setting such as `LimitNOFILE=soft:hard` gives; `None` if it is unset or invalid.
+    /// Returns the hard limit that a setting such as `LimitNOFILE=soft:hard` gives; `None` if it is unset, invalid, or
+    /// has a suffix other than `K`, `M` or `G`.
     pub(in crate::doctor) fn limit(&self, key: &str) -> Option<UnitLimit> {
         let value = self.settings.get(key)?;
         let hard = value.rsplit(':').next().unwrap_or(value);

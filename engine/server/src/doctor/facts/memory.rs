@@ -11,7 +11,7 @@ pub(in crate::doctor) struct Memory {
     pub total: Option<u64>,
     /// Memory that a new program could get, bytes.
     pub available: Option<u64>,
-    /// Limit of the cgroup, bytes.
+    /// Lowest limit at which a cgroup throttles or kills this process, bytes.
     pub limit: Option<u64>,
     /// Swap space, bytes.
     pub swap: Option<u64>,
@@ -39,7 +39,7 @@ impl Memory {
         }
     }
 
-    /// Returns the memory that a server can have: all that is available, within the cgroup's limit.
+    /// Returns the lower of the available memory and the cgroup's limit, from which current use is not subtracted.
     pub(in crate::doctor) fn usable(&self) -> Option<u64> {
         self.available.into_iter().chain(self.limit).min()
     }

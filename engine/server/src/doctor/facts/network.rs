@@ -16,7 +16,7 @@ pub(in crate::doctor) struct Network {
     pub peers: Vec<Peer>,
     /// Range of local ports that the kernel gives to outgoing connections.
     pub ephemeral: Option<(u16, u16)>,
-    /// Ports in this range that the kernel leaves out.
+    /// Ports that the kernel never gives to outgoing connections (`ip_local_reserved_ports`).
     pub reserved: Vec<u16>,
     /// Longest queue of connections that are not yet accepted.
     pub somaxconn: Option<u64>,
@@ -33,7 +33,7 @@ pub(in crate::doctor) struct Listener {
     /// The error from binding the address; `None` if that succeeded.
     #[serde(rename = "refused")]
     pub bind_error: Option<String>,
-    /// True if another process listens on it.
+    /// True if binding failed because the address is in use.
     #[serde(rename = "taken")]
     pub is_in_use: bool,
 }

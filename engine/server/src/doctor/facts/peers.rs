@@ -8,7 +8,7 @@ use std::io;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
-/// Timeout for connecting to a server.
+/// Timeout of each connection attempt. The DNS lookup has none.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of connections that are timed for each address.
 const RTT_SAMPLES: usize = 5;
@@ -38,7 +38,7 @@ pub(in crate::doctor) enum Reachability {
     Refused,
     /// No response: a wrong address, a firewall, or a machine that is off.
     Unreachable(String),
-    /// The name has no address.
+    /// The DNS lookup failed.
     Unresolved(String),
 }
 
@@ -73,7 +73,8 @@ impl Peer {
 }
 
 /// Returns the reachability and the median handshake time, in microseconds, of the first address that responds. A
-/// refused connection also takes one round trip.
+/// refused connection also takes one round trip. The reachability is that of the last attempt, so it can be
+/// `Unreachable` although there is a time.
 fn measure_round_trip(addresses: &[SocketAddr]) -> (Reachability, Option<f64>) {
     let mut outcome = Reachability::Unreachable("the host name resolves to no address".to_owned());
     for address in addresses {

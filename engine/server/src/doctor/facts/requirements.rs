@@ -18,7 +18,7 @@ pub(in crate::doctor) struct Requirements {
     pub log_dir: PathBuf,
     /// The value of `log.driver`.
     pub driver: &'static str,
-    /// True if an acknowledged write survives a loss of power.
+    /// True if the configuration requires writes to be on disk before they are acknowledged.
     pub durable: bool,
     /// Number of client executors; 0 if the executor that orders writes also serves the clients.
     pub client_cores: u16,
@@ -26,7 +26,7 @@ pub(in crate::doctor) struct Requirements {
     pub(in crate::doctor) has_link_executor: bool,
     /// Size of a log file, bytes.
     pub segment_bytes: u64,
-    /// Recent transactions in memory, bytes; 0 for a standalone server.
+    /// Limit on the recent transactions that are kept in memory, bytes; 0 for a standalone server.
     pub history_bytes: u64,
     /// Number of other members of the ensemble.
     pub peers: usize,

@@ -26,14 +26,15 @@ pub(in crate::doctor) struct Storage {
     pub free: Option<u64>,
     /// Size of the file system, bytes.
     pub size: Option<u64>,
-    /// Number of files that can still be created; `None` if the file system has no fixed limit.
+    /// Number of files that can still be created; `None` if it is unknown, or the file system has no fixed limit.
     pub free_inodes: Option<u64>,
     /// Error that this user gets when writing there.
     #[serde(rename = "not_writable")]
     pub write_error: Option<String>,
     /// True if direct I/O works.
     pub direct: Option<bool>,
-    /// Alignment that direct I/O needs, bytes; `None` before Linux 6.1.
+    /// Alignment that direct I/O needs, bytes; `None` if the probe failed or `statx` does not report it, as before
+    /// Linux 6.1.
     pub alignment: Option<u64>,
     /// Length of the largest existing snapshot, bytes.
     pub snapshot: Option<u64>,
@@ -56,7 +57,8 @@ impl Storage {
         Storage { purpose, exists: files.resolve(&dir).is_some(), dir, examined, mount, devices, ..Storage::default() }
     }
 
-    /// Adds the facts that need system calls. A failed write is recorded; other failures leave their fact unknown.
+    /// Adds the facts that need system calls. A failed write is recorded; other failures leave their fact unknown. It
+    /// creates and removes a temporary directory in `examined`.
     pub(super) fn probe(&mut self, files: &dyn Files) {
         let path = PathBuf::from(&self.examined);
         if let Ok(space) = statvfs(&path) {

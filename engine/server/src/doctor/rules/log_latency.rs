@@ -56,7 +56,7 @@ fn check_latency(facts: &Facts, driver: &str, times: Percentiles) -> CheckResult
     result.with_fix("check for other I/O on the disk: iostat -x 1").only_if(p50 > SLOW_P50_US || p99 > SLOW_P99_US)
 }
 
-/// Warns if syncs are too quick to have reached storage that survives a loss of power.
+/// Warns if the log's device has a volatile cache, and the median write is too quick to have flushed it.
 fn check_flush_plausible(facts: &Facts, times: Percentiles) -> Option<CheckResult> {
     let devices = &facts.log_storage()?.devices;
     let is_volatile = devices.iter().any(|device| device.write_cache.as_deref() == Some("write back"));

@@ -4,9 +4,9 @@ use crate::doctor::facts::Facts;
 use crate::doctor::finding::CheckResult;
 use crate::doctor::units::bytes;
 
-/// Resident memory of a node with 100 bytes of data (bench-results/README.md).
+/// Estimated resident memory of a znode with 100 bytes of data.
 const NODE_BYTES: u64 = 258;
-/// Memory of a server without any node, including its connections and a snapshot in progress.
+/// Allowance for a server without znodes, including its connections and a snapshot in progress.
 const BASE_BYTES: u64 = 128 << 20;
 /// Memory for fewer znodes than this causes a warning.
 const MIN_NODE_CAPACITY: u64 = 100_000;
@@ -66,7 +66,7 @@ pub(super) fn huge_pages(facts: &Facts) -> Vec<CheckResult> {
     vec![result.because(impact).with_fix(super::APPLY_PROFILE).with_fix(fix).only_if(mode == "always")]
 }
 
-/// Formats a rounded count of at least 1,000.
+/// Formats a count of at least 1,000 approximately, in thousands or millions.
 fn format_count(n: u64) -> String {
     match n {
         n if n >= 10_000_000 => format!("{} million", n / 1_000_000),

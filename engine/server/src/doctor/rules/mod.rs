@@ -24,8 +24,8 @@ pub(super) const TIMEOUT_STEP_MS: u64 = 500;
 /// Fix for everything that the project's profile for tuned sets.
 const APPLY_PROFILE: &str = "tuned-adm profile ringkeeper (the profile is in the package, and in deploy/tuned)";
 
-/// Area, name and function. A rule returns nothing if the host does not expose the facts, or the server does not need
-/// them.
+/// Area, name and function. A rule may return nothing if the host does not expose the facts, or the server does not
+/// need them.
 type Rule = (&'static str, &'static str, fn(&Facts) -> Vec<CheckResult>);
 
 /// The areas and names are stable values in `doctor --json`. The text report has its own titles for some of them.

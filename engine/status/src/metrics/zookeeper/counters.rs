@@ -1,4 +1,5 @@
-//! ZooKeeper's counters.
+//! ZooKeeper's counters. `commit_count` and the two `learner_*` counters show a total over all roles while the server
+//! has the matching role, and 0 otherwise. So they jump when the role changes.
 
 use crate::metrics::Family;
 use crate::model::{Mode, ServerStatus};
@@ -18,13 +19,26 @@ pub fn counters(server: &ServerStatus) -> Vec<Family> {
     [
         ("diff_count", "Learner catch-ups in which this leader sent the missing transactions (DIFF).", synced.diff),
         ("snap_count", "Learner catch-ups in which this leader sent a snapshot (SNAP).", synced.snap),
-        ("looking_count", "Times that this server entered leader election (the LOOKING state).", io.role.looking_count),
-        ("commit_count", "Transactions committed while this server is the leader.", if_leader(stages.quorum.count())),
+        (
+            "looking_count",
+            "Times that this server lost its role and entered leader election (the LOOKING state). Excludes startup.",
+            io.role.looking_count,
+        ),
+        (
+            "commit_count",
+            "Transactions that this server has committed in any role. Reads 0 unless it is now the leader or \
+             standalone.",
+            if_leader(stages.quorum.count()),
+        ),
         ("proposal_count", "Transactions proposed by this server.", stages.prepare.count()),
-        ("learner_proposal_received_count", "Transactions received from the leader.", if_learner(logged)),
+        (
+            "learner_proposal_received_count",
+            "Transactions that this server has logged in any role. Reads 0 unless it is now a follower or observer.",
+            if_learner(logged),
+        ),
         (
             "learner_commit_received_count",
-            "Transactions committed while this server is a follower or observer.",
+            "Transactions that this server has committed in any role. Reads 0 unless it is now a follower or observer.",
             if_learner(stages.quorum.count()),
         ),
         ("connection_request_count", "Requests to create or resume a session.", frontend.connect_requests),
@@ -35,7 +49,7 @@ pub fn counters(server: &ServerStatus) -> Vec<Family> {
         ),
         (
             "connection_drop_count",
-            "Connections whose clients disconnected without closing their session.",
+            "Connections that the client closed, or that failed, while they were in use, with or without a session.",
             sockets.left,
         ),
         ("unsuccessful_handshake", "Failed TLS handshakes.", sockets.handshakes_failed),
@@ -51,7 +65,11 @@ pub fn counters(server: &ServerStatus) -> Vec<Family> {
             "Requests rejected with an error because of a limit.",
             limits.watches_refused + limits.writes_refused_for_memory + limits.replies_refused + limits.writes_too_long,
         ),
-        ("connection_revalidate_count", "Sessions that clients resumed on another connection.", replica.sessions_moved),
+        (
+            "connection_revalidate_count",
+            "Times that a session was resumed on another connection, anywhere in the ensemble.",
+            replica.sessions_moved,
+        ),
         (
             "revalidate_count",
             "Sessions that clients resumed on another server while this one was the leader.",
@@ -73,10 +91,10 @@ pub fn counters(server: &ServerStatus) -> Vec<Family> {
         ("watch_bytes", "Bytes sent in watch events.", frontend.watch_bytes),
         (
             "prep_processor_request_queued",
-            "Requests queued for the executor that orders writes.",
+            "Requests of this server's clients that the executor that orders writes has taken from its queue.",
             replica.queue.count(),
         ),
-        ("sync_processor_request_queued", "Transactions submitted to the transaction log.", logged),
+        ("sync_processor_request_queued", "Transactions that the transaction log has submitted to the disk.", logged),
         ("request_commit_queued", "Applied transactions.", replica.applied),
         ("snapshot_error_count", "Snapshots over HTTP that failed.", admin.snapshot_errors),
         (

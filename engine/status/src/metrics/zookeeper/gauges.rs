@@ -20,7 +20,8 @@ impl Gauge {
     }
 }
 
-/// Returns the gauges in the order of ZooKeeper's mntr, those of a leader last.
+/// Returns the gauges in the order of ZooKeeper's mntr, followed by those of a leader and, in an ensemble,
+/// `quorum_size`.
 pub fn gauges(server: &ServerStatus) -> Vec<Gauge> {
     let clients = &server.clients;
     let descriptors = &server.process.descriptors;

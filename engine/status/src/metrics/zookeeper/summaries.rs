@@ -39,7 +39,11 @@ pub fn summaries(mode: Mode, stats: &Measurements) -> Vec<Family> {
         |name, help, histogram: &Histogram| Family::summary(name, help, Unit::Plain, DetailLevel::Basic, histogram);
     let mut all = vec![
         advanced("readlatency", "Read latency, in milliseconds.", &frontend.reads),
-        advanced("updatelatency", "Write latency for this server's clients, in milliseconds.", &frontend.updates),
+        advanced(
+            "updatelatency",
+            "Latency of writes, syncs and session requests of this server's clients, in milliseconds.",
+            &frontend.updates,
+        ),
         basic(
             "fsynctime",
             "Time until a transaction log write is durable (fsync latency), in milliseconds.",
@@ -60,17 +64,18 @@ pub fn summaries(mode: Mode, stats: &Measurements) -> Vec<Family> {
         basic("election_time", "Duration of leader elections, in milliseconds.", &io.role.elections),
         basic(
             "follower_sync_time",
-            "Time that this server took to catch up as a follower after an election, in milliseconds.",
+            "Time that this server took to catch up after an election, in milliseconds. Empty while it is an observer.",
             if observes { &empty } else { &io.role.syncs },
         ),
         basic(
             "observer_sync_time",
-            "Time that this server took to catch up as an observer after an election, in milliseconds.",
+            "Time that this server took to catch up after an election, in milliseconds. Empty unless it is an \
+             observer.",
             if observes { &io.role.syncs } else { &empty },
         ),
         advanced(
             "prep_processor_queue_time_ms",
-            "Time from the arrival of a request until it is validated, in milliseconds.",
+            "Time from the arrival of a request until it is validated or forwarded to the leader, in milliseconds.",
             &io.replica.queue,
         ),
         basic(
@@ -90,7 +95,8 @@ pub fn summaries(mode: Mode, stats: &Measurements) -> Vec<Family> {
         ),
         advanced(
             "quorum_ack_latency",
-            "On the leader: time until a quorum has acknowledged a transaction, in milliseconds.",
+            "Time from queuing a transaction for the transaction log until it is committed, in milliseconds. Includes \
+             earlier roles; empty unless this server is now the leader or standalone.",
             quorum,
         ),
         advanced(

@@ -13,8 +13,9 @@ pub struct IndexedHistory<'h> {
     pub op_index: Vec<usize>,
     /// For each operation, the newest zxid that its session had seen before its response.
     pub last_seen_zxid: Vec<i64>,
-    /// Like `last_seen_zxid`, but only from responses that reveal state. A failed write and a sync carry the newest
-    /// zxid that the server had applied when it responded, which may be newer than the state that decided them.
+    /// Like `last_seen_zxid`, but only from responses that reveal state. A failed write, a sync and `setWatches` carry
+    /// the newest zxid that the server had applied when it responded, which may be newer than the state that decided
+    /// them.
     pub last_state_zxid: Vec<i64>,
     /// The real-time floor of each operation.
     pub floor: Vec<Floor>,

@@ -17,7 +17,7 @@
 //! | ephemeral nodes exist until their session ends, and not after | [`states`], [`order`] |
 //! | a watch fires once, only for a matching change, and before its session sees a newer state | [`watches`] |
 //!
-//! Acknowledged writes that are lost are found by the reads of all nodes at the end of a history.
+//! Lost writes are found by later operations on their nodes, including the reads of all nodes at the end of a history.
 
 mod children;
 mod indexed;

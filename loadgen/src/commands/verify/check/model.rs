@@ -15,12 +15,13 @@ pub const SEQUENCE_DIGITS: usize = 10;
 /// The changes of every node, as far as the history reveals them.
 pub struct Model<'h> {
     paths: HashMap<&'h str, NodeHistory>,
-    /// Paths of all nodes that ever existed under a node.
+    /// Paths of the children that a node had or may have had, except for `unresolved_sequentials`.
     pub children: HashMap<&'h str, Vec<&'h str>>,
-    /// Sequential creates without a response, whose full path is therefore unknown: the operation's index, by the
-    /// requested path.
+    /// Sequential creates that got no response and whose value nobody read, so that their full path is unknown: the
+    /// operation's index, by the requested path.
     pub unresolved_sequentials: HashMap<&'h str, usize>,
-    /// Zxid at which each operation took effect; `None` for reads, errors and unknown outcomes.
+    /// Zxid at which each operation took effect; `None` for reads, errors, and writes without a response whose value
+    /// nobody read.
     applied_zxid: Vec<Option<i64>>,
 }
 
@@ -187,7 +188,8 @@ impl<'h> Model<'h> {
         }
     }
 
-    /// Adds the removal of ephemeral nodes at the end of their sessions. The zxid is known if the session was closed.
+    /// Adds the removal of ephemeral nodes at the end of their sessions. The zxid is known if the close of the session
+    /// was acknowledged.
     fn add_session_ends(&mut self, history: &IndexedHistory<'h>) {
         let (mut close_ops, mut last_zxids) = (HashMap::new(), HashMap::new());
         for (index, op) in history.ops.iter().enumerate() {

@@ -6,7 +6,7 @@ pub struct Node {
     pub czxid: Option<i64>,
     /// Data version.
     pub version: Option<i32>,
-    /// Session that owns the ephemeral node; 0 for others.
+    /// Session that owns the ephemeral node; 0 for other nodes, or if the owner is unknown.
     pub owner: i64,
 }
 
@@ -58,7 +58,7 @@ impl NodeHistory {
         }
     }
 
-    /// Returns the number of changes up to a zxid.
+    /// Returns the number of known changes up to and including a zxid.
     pub fn count_through(&self, zxid: i64) -> usize {
         self.changes.partition_point(|change| change.zxid <= zxid)
     }
@@ -71,8 +71,8 @@ impl NodeHistory {
         self.changes[..self.count_through(zxid)].last()
     }
 
-    /// Returns true if an operation with unknown outcome may have changed the node before `high`, and after the last
-    /// known change up to `low`.
+    /// Returns true if an operation with unknown outcome, or the end of a session, may have changed the node up to
+    /// `high`, and after the last known change up to `low`.
     pub fn is_uncertain(&self, low: i64, high: i64) -> bool {
         let last_known = self.last_through(low).map_or(0, |change| change.zxid);
         self.uncertain.iter().any(|candidate| candidate.low < high && candidate.high > last_known)

@@ -13,7 +13,8 @@ pub fn check(history: &IndexedHistory<'_>, strict_sync: bool, report: &mut Check
     check_expiry(history, report);
 }
 
-/// Checks that the zxids of a session never go back, and that its writes are in order.
+/// Checks that the zxids of a session never go back, that its writes are in order, and that it gets no response after
+/// its close.
 fn check_session_order(history: &IndexedHistory<'_>, report: &mut CheckReport) {
     let mut newest: HashMap<i64, usize> = HashMap::new();
     let mut last_write: HashMap<i64, usize> = HashMap::new();
@@ -48,8 +49,9 @@ fn check_session_order(history: &IndexedHistory<'_>, report: &mut CheckReport) {
     }
 }
 
-/// Checks that each write has a unique zxid, above all that any client had seen before the write was sent. Syncs and
-/// failed writes must not be older than that either, but share the zxid of the preceding transaction.
+/// Checks that each write has a unique zxid, above all that any client had seen before the write was sent. Failed
+/// writes, and syncs if `strict_sync` is set, must not be older than that either, but share the zxid of the preceding
+/// transaction.
 fn check_real_time_order(history: &IndexedHistory<'_>, strict_sync: bool, report: &mut CheckReport) {
     let mut write_by_zxid: HashMap<i64, usize> = HashMap::new();
     for (index, op) in history.ops.iter().enumerate().filter(|(_, op)| op.returned.is_some()) {
@@ -111,7 +113,8 @@ fn created_nodes(op: &Op) -> impl Iterator<Item = (&OpRequest, &str)> {
     })
 }
 
-/// Checks that no session expires before its timeout.
+/// Checks that no session is reported expired within its timeout of sending its last operation that got a response.
+/// Pings are not in the history, so an early expiry of an idle session can go unnoticed.
 fn check_expiry(history: &IndexedHistory<'_>, report: &mut CheckReport) {
     let mut timeouts_ms: HashMap<i64, u64> = HashMap::new();
     let mut last_op: HashMap<i64, &Op> = HashMap::new();

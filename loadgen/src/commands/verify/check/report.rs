@@ -13,7 +13,7 @@ pub struct CheckReport {
     pub refused: u64,
     /// Operations without a response.
     pub unknown: u64,
-    /// Operations without a response whose effect some client saw.
+    /// Writes without a response whose value some client read.
     pub unknown_done: u64,
     pub events: u64,
     pub sessions: u64,

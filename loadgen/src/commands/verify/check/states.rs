@@ -47,7 +47,8 @@ pub fn check(history: &IndexedHistory<'_>, model: &Model<'_>, report: &mut Check
     }
 }
 
-/// Checks each change of a node against the state before it.
+/// Checks each change of a node against the state before it. The version checks within a successful multi are not
+/// verified.
 fn check_writes(
     history: &IndexedHistory<'_>,
     model: &Model<'_>,

@@ -100,7 +100,7 @@ impl<'h> Triggers<'h> {
         Triggers { model, zxids }
     }
 
-    /// Returns the first change after a zxid that fires a watch of this kind.
+    /// Returns the zxid of the first known change after a zxid that fires a watch of this kind.
     fn next_trigger(&self, path: &str, kind: WatchKind, since: i64) -> Option<i64> {
         let node = self.model.path(path);
         match kind {
@@ -114,7 +114,7 @@ impl<'h> Triggers<'h> {
         }
     }
 
-    /// Returns true if an operation of unknown outcome may have fired the watch.
+    /// Returns true if an operation of unknown outcome, or the end of a session, may have fired the watch.
     fn is_uncertain(&self, path: &str, kind: WatchKind, since: i64) -> bool {
         let unknown = |path: &str| self.model.path(path).uncertain.iter().any(|candidate| candidate.high > since);
         let mut children = self.model.children.get(path).into_iter().flatten();
@@ -186,7 +186,8 @@ impl<'h> SessionWatches<'h> {
         }
     }
 
-    /// Handles an event. Returns an error if no change explains it.
+    /// Handles an event. Removes the watches that it fires. Returns an error if there are none, or no change explains
+    /// it. The event's type selects the watches, but is not compared with the type of the change.
     fn on_event(&mut self, path: &'h str, kind: i32, zxid: i64, triggers: &Triggers<'h>) -> Result<(), String> {
         let kinds: &[WatchKind] = match kind {
             WatcherEvent::CREATED | WatcherEvent::DATA_CHANGED => &[WatchKind::Data],

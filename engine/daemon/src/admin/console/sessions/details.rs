@@ -9,7 +9,8 @@ use ringkeeper_core::tree::{EphemeralCursor, ListedEphemeral, Tree};
 use ringkeeper_core::work::Budget;
 use serde_json::json;
 
-/// Returns the session's ephemeral znodes and watches, as far as the user may know of them.
+/// Returns the session's ephemeral znodes and watches, as far as the user may know of them. Both lists are silently
+/// truncated to `MAX_ENTRIES`, and watches on missing znodes may be left out.
 pub(in crate::admin::console) fn details(call: &ConsoleRequest<'_>) -> JsonResult {
     let id_text = call.argument("id").to_owned();
     let id = SessionId::parse(&id_text).ok_or_else(invalid_session_id)?;

@@ -4,7 +4,7 @@ use super::walk::{Detail, FinishedWalk, MAX_BYTES, MAX_ZNODES, walk};
 use crate::admin::console::{ConsoleRequest, JsonResult};
 use serde_json::json;
 
-/// Returns the counts that the user confirms before an export or a deletion.
+/// Returns the counts that the user confirms before an export or a deletion. With `tooLarge`, they are lower bounds.
 pub(in crate::admin::console) fn count(call: &ConsoleRequest<'_>) -> JsonResult {
     let FinishedWalk { walk, stale, permit: _permit } = walk(call, call.argument("path"), Detail::Stat)?;
     let znodes = || walk.znodes.values();

@@ -79,7 +79,8 @@ impl Outcome {
     }
 }
 
-/// Deletes a subtree from its leaves up, as a client would: znode by znode, each with its own ACL check.
+/// Deletes a subtree from its leaves up, as a client would: znode by znode, each with its own ACL check. This is not
+/// atomic: a partial deletion returns `Ok`, with `complete` set to false.
 pub(in crate::admin::console) fn delete(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let DeleteRequest { path, count } = parse(body)?;
     check_root(&path)?;

@@ -19,7 +19,7 @@ pub(in crate::admin::console) struct Export {
     stale: bool,
     #[serde(serialize_with = "serialize_znodes")]
     znodes: BTreeMap<String, Znode>,
-    /// Only one export is in memory at a time.
+    /// Keeps the next walk from starting until this export is serialized.
     #[serde(skip)]
     _permit: OwnedSemaphorePermit,
 }

@@ -163,7 +163,8 @@ pub(super) fn check_root(root: &str) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Reads a subtree, up to its limits.
+/// Reads a subtree while writes continue, so the result is not a consistent snapshot. Beyond the size limits it returns
+/// a partial walk; `Walk::check_limits` turns that into an error.
 pub(super) fn walk(call: &ConsoleRequest<'_>, root: &str, detail: Detail) -> Result<FinishedWalk, Rejection> {
     check_root(root)?;
     let server = tree::query_status(call)?;
