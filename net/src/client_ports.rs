@@ -80,7 +80,8 @@ impl Sockets {
             let index = usize::try_from(*token - LISTENER_TOKEN).unwrap_or(usize::MAX);
             let Some(listener) = listeners.get(index) else { return false };
             *until = now + EXHAUSTED_PAUSE;
-            self.readiness.add_level_triggered(listener.socket.as_fd(), *token).is_err()
+            let added = self.readiness.add_level_triggered(listener.socket.as_fd(), *token);
+            added.inspect_err(|error| tracing::debug!(%error, "cannot resume accepting: retrying")).is_err()
         });
     }
 }

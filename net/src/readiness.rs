@@ -15,9 +15,9 @@ use std::time::Duration;
 
 /// Maximum number of events per `epoll_wait`; the set stays ready while there are more.
 const MAX_EVENTS: usize = 256;
-/// An event with this token or a higher one sets [`Readiness::has_more`]. These tokens are for level-triggered
-/// descriptors, which may stay ready after their event, while the runtime's wait ends only when something new arrives.
-const FIRST_LEVEL_TRIGGERED: u64 = u64::MAX - 16;
+/// Lowest token of a level-triggered descriptor; connections count from 0. Such a descriptor may stay ready after its
+/// event, while the runtime's wait ends only when something new arrives. So its event sets [`Readiness::has_more`].
+pub(crate) const FIRST_LEVEL_TRIGGERED: u64 = 1 << 63;
 /// Pause if waiting for the set fails, because the process is out of file descriptors.
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(1);
 
@@ -50,12 +50,16 @@ impl Readiness {
     }
 
     /// Adds a connection to the set, edge-triggered. Closing its descriptor removes it.
+    /// `token` must be below [`FIRST_LEVEL_TRIGGERED`].
     pub(crate) fn add_connection(&self, fd: BorrowedFd<'_>, token: u64) -> io::Result<()> {
+        debug_assert!(token < FIRST_LEVEL_TRIGGERED, "token {token} is reserved for level-triggered descriptors");
         Ok(epoll::add(&self.epoll, fd, EventData::new_u64(token), CONNECTION_FLAGS)?)
     }
 
     /// Adds a listening socket, a waker or a timer to the set. Events are reported for as long as it is readable.
+    /// `token` must be at least [`FIRST_LEVEL_TRIGGERED`].
     pub(crate) fn add_level_triggered(&self, fd: BorrowedFd<'_>, token: u64) -> io::Result<()> {
+        debug_assert!(token >= FIRST_LEVEL_TRIGGERED, "token {token} is reserved for connections");
         Ok(epoll::add(&self.epoll, fd, EventData::new_u64(token), EventFlags::IN)?)
     }
 
@@ -95,7 +99,8 @@ impl Readiness {
     pub(crate) async fn wait(&self) {
         if self.has_more() {
             ringkeeper_runtime::yield_now().await;
-        } else if self.epoll.wait().await.is_err() {
+        } else if let Err(error) = self.epoll.wait().await {
+            tracing::debug!(%error, "cannot wait for socket events: polling after a pause");
             ringkeeper_runtime::sleep(RETRY_DELAY).await;
         }
     }

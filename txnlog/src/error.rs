@@ -35,6 +35,10 @@ impl Corruption {
         Corruption { unreadable: true, ..Corruption::new(file, offset, format!("unreadable: {error}")) }
     }
 
+    fn state(&self) -> &'static str {
+        if self.unreadable { "unreadable" } else { "corrupt" }
+    }
+
     pub(crate) fn between(mut self, after: Option<Zxid>, until: Option<Zxid>) -> Corruption {
         self.after = after;
         self.until = until;
@@ -54,14 +58,14 @@ impl fmt::Display for Corruption {
     }
 }
 
-/// Reason why stored data cannot be used.
+/// Reason why stored data cannot be opened, read or changed.
 #[derive(Debug, Error)]
 pub enum OpenError {
     /// Data fails a check, or cannot be read: `Corruption::unreadable` distinguishes the two.
-    #[error("stored data is corrupt: {0}")]
+    #[error("stored data is {state}: {0}", state = .0.state())]
     Corrupt(Corruption),
-    /// Files are missing, or do not fit together. Also returned if recovery needs a snapshot and none is usable, even
-    /// if the cause is a read error.
+    /// The usable files do not add up to a complete state. The text names what is missing, and why any snapshot was
+    /// skipped.
     #[error("stored data is incomplete: {0}")]
     Incomplete(String),
     #[error(
@@ -72,10 +76,12 @@ pub enum OpenError {
     InUse(String),
     #[error("{0}")]
     Config(String),
-    /// The state machine or a sink has rejected intact data, or the log's state does not allow the operation. Offline
-    /// tools also use it for a failure to write a new log or snapshot.
+    /// The state machine or a sink has rejected intact data.
     #[error("stored data was read intact but rejected: {0}")]
     Rejected(String),
+    /// The log's current state does not allow the operation.
+    #[error("the operation is not allowed: {0}")]
+    NotAllowed(String),
     #[error("{operation}: {source}")]
     Io { operation: String, source: io::Error },
 }
@@ -83,7 +89,7 @@ pub enum OpenError {
 impl OpenError {
     /// Returns true if stored data is corrupt, missing or unreadable. That alone does not justify discarding it: a read
     /// error may be transient, so check `is_read_error` first, and confirm the finding by reading again.
-    pub fn is_corruption(&self) -> bool {
+    pub fn is_data_unusable(&self) -> bool {
         matches!(self, OpenError::Corrupt(_) | OpenError::Incomplete(_))
     }
 

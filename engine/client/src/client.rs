@@ -163,7 +163,7 @@ impl Client {
             shared.state.is_connected().then(|| shared.send_request(&Request::CloseSession, None, None))
         };
         if let Some(pending_reply) = pending_reply {
-            pending_reply.wait_timeout(CLOSE_TIMEOUT);
+            pending_reply.wait_and_discard(CLOSE_TIMEOUT);
         }
         self.session.end(State::Closed);
     }

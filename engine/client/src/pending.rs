@@ -57,7 +57,7 @@ impl PendingReply {
     }
 
     /// Waits at most `time` for the response, and discards it.
-    pub(crate) fn wait_timeout(self, time: Duration) {
+    pub(crate) fn wait_and_discard(self, time: Duration) {
         let _ = self.receiver.recv_timeout(time);
     }
 }

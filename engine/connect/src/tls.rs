@@ -57,7 +57,8 @@ impl ClientTls {
             trusted.extend(StoreReader(store).certificates()?);
         }
         let trust = Trust::new(trusted, &provider).map_err(|error| {
-            let names: Vec<&str> = self.trust_stores.iter().map(|store| &*store.setting).collect();
+            let local_store = self.local_server.as_ref().filter(|_| local.is_some());
+            let names: Vec<&str> = self.trust_stores.iter().chain(local_store).map(|store| &*store.setting).collect();
             format!("{} cannot be used: {error}; provide valid CA certificates", names.join(" or "))
         })?;
         // `dangerous` is how rustls admits a custom verifier; verification is not disabled.

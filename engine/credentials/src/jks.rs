@@ -38,7 +38,7 @@ pub(super) struct Jks {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum JksError {
     #[error("the password is wrong, or the file is corrupt")]
-    Password,
+    DigestMismatch,
     #[error("the key password differs from the store password")]
     KeyPassword,
     #[error("the file is corrupt")]
@@ -53,7 +53,7 @@ impl Jks {
         if let Some(password) = &password
             && sha1_of(&[password, DIGEST_PHRASE, entries]) != *digest
         {
-            return Err(JksError::Password);
+            return Err(JksError::DigestMismatch);
         }
         let mut rest = Reader(entries.get(MAGIC.len()..).ok_or(JksError::Corrupt)?);
         let (version, count) = (rest.read_u32()?, rest.read_u32()?);

@@ -105,7 +105,7 @@ impl StoreReader<'_> {
         let password = self.read_password()?;
         Jks::read(bytes, password.as_deref()).map_err(|error| {
             let hint = match error {
-                JksError::Password => "correct its password",
+                JksError::DigestMismatch => "correct its password",
                 JksError::KeyPassword => {
                     "set the key password to the store password: keytool -keypasswd -alias ALIAS -keystore FILE"
                 }
@@ -211,9 +211,15 @@ impl StoreReader<'_> {
                 "correct the password; if it is right, re-encrypt the key: openssl pkcs8 -topk8 -v2 aes-256-cbc",
             ),
         };
-        let (_, document) = SecretDocument::from_pem(block).map_err(|error| decryption_error(error.to_string()))?;
+        let format_error = |error: String| {
+            self.key_error(
+                format!("contains an encrypted key that is malformed or uses an unsupported cipher: {error}"),
+                "recreate the file, or re-encrypt the key: openssl pkcs8 -topk8 -v2 aes-256-cbc",
+            )
+        };
+        let (_, document) = SecretDocument::from_pem(block).map_err(|error| format_error(error.to_string()))?;
         let encrypted = EncryptedPrivateKeyInfoRef::try_from(document.as_bytes())
-            .map_err(|error| decryption_error(error.to_string()))?;
+            .map_err(|error| format_error(error.to_string()))?;
         // An empty password is a password, too.
         let key = encrypted
             .decrypt(password.as_deref().unwrap_or_default())

@@ -86,7 +86,10 @@ impl ServerFailed {
             ServerFailed::WouldLeave { .. } => Status::Foreign,
             ServerFailed::Damaged { .. } => Status::Damaged,
             ServerFailed::Storage(error) => match error {
-                OpenError::Corrupt(_) | OpenError::Incomplete(_) | OpenError::Rejected(_) => Status::Damaged,
+                OpenError::Corrupt(_)
+                | OpenError::Incomplete(_)
+                | OpenError::Rejected(_)
+                | OpenError::NotAllowed(_) => Status::Damaged,
                 OpenError::Version { .. } => Status::Newer,
                 OpenError::InUse(_) => Status::InUse,
                 OpenError::Config(_) => Status::Configuration,

@@ -18,7 +18,7 @@ use thiserror::Error;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(600);
 /// Session timeout to ask for; the server applies its bounds.
 const SESSION_TIMEOUT_MS: i32 = 60_000;
-/// Maximum length of a reply; a longer one results in `InternalSessionError::Lost`.
+/// Maximum length of a reply.
 const MAX_REPLY_BYTES: usize = 32 << 20;
 /// Password in the request for a new session.
 const NO_PASSWORD: [u8; 16] = [0; 16];
@@ -34,8 +34,18 @@ pub(crate) enum InternalSessionError {
         code: Option<ErrorCode>,
     },
     /// The session could not be opened, or no valid reply arrived, so the outcome is unknown.
-    #[error("the server closed the internal session, possibly because it lost its leader: {0}")]
+    #[error("{}: {}", describe_loss(.0), .0)]
     Lost(#[from] io::Error),
+}
+
+fn describe_loss(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset => {
+            "the server closed the internal session, possibly because it lost its leader"
+        }
+        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => "a request of the internal session timed out",
+        _ => "the internal session failed",
+    }
 }
 
 /// Reply to a successful request.
@@ -56,7 +66,7 @@ pub(crate) struct InternalSession {
 impl InternalSession {
     /// Opens a session with the permissions of the server itself.
     pub(crate) fn open(progress: &Progress) -> Result<InternalSession, InternalSessionError> {
-        let session = InternalSession::connect(progress, REPLY_TIMEOUT, SessionId::NONE, &NO_PASSWORD)?;
+        let session = InternalSession::open_or_resume(progress, REPLY_TIMEOUT, SessionId::NONE, &NO_PASSWORD)?;
         session.ok_or_else(|| io::Error::other("cannot open an internal session").into())
     }
 
@@ -68,7 +78,7 @@ impl InternalSession {
         client: SocketAddr,
         identities: &[Id],
     ) -> Result<InternalSession, InternalSessionError> {
-        let session = InternalSession::connect(progress, timeout, SessionId::NONE, &NO_PASSWORD)?;
+        let session = InternalSession::open_or_resume(progress, timeout, SessionId::NONE, &NO_PASSWORD)?;
         let mut session = session.ok_or_else(|| io::Error::other("cannot open an internal session"))?;
         session.write(|bytes, xid| append_act_for_request(bytes, xid, client, identities))?;
         session.reply(|| "acting on behalf of a client".to_owned())?;
@@ -84,7 +94,7 @@ impl InternalSession {
     /// Takes over a client's session, or opens a new one for [`SessionId::NONE`]; `None` if the session has ended or
     /// the password is wrong. `timeout` applies to each socket read and write. Dropping the result closes the session,
     /// even a client's.
-    pub(crate) fn connect(
+    pub(crate) fn open_or_resume(
         progress: &Progress,
         timeout: Duration,
         session: SessionId,
@@ -171,7 +181,7 @@ impl InternalSession {
         self.stream.read_exact(&mut length)?;
         let length = u32::from_be_bytes(length) as usize;
         if length > MAX_REPLY_BYTES {
-            return Err(io::Error::other("invalid response length"));
+            return Err(io::Error::other(format!("a reply has {length} bytes, but the limit is {MAX_REPLY_BYTES}")));
         }
         let mut payload = vec![0; length];
         self.stream.read_exact(&mut payload)?;

@@ -35,7 +35,9 @@ impl LockFile {
     pub(crate) fn finish(self) {
         if let Some(mut is_finished) = self.is_finished.try_lock_for(INTERVAL) {
             *is_finished = true;
-            let _ = Heartbeat::open(&self.data_dir).and_then(|file| record_shutdown(&file));
+            if let Err(error) = Heartbeat::open(&self.data_dir).and_then(|file| record_shutdown(&file)) {
+                debug!(%error, "cannot record the shutdown in the lock file");
+            }
         }
     }
 }
@@ -79,10 +81,12 @@ fn heartbeat_loop(file: &File, executors: &Executors, is_finished: &Mutex<bool>,
             if *is_finished {
                 return;
             }
+            let heartbeat =
+                Heartbeat { at, serving: serving && !was_paused, applied: Checkpoint { zxid, digest }, defers_fsync };
             // After a failed write, the backup reports that the heartbeat is old.
-            let _ =
-                Heartbeat { at, serving: serving && !was_paused, applied: Checkpoint { zxid, digest }, defers_fsync }
-                    .write(file);
+            if let Err(error) = heartbeat.write(file) {
+                debug!(%error, "cannot write a heartbeat to the lock file");
+            }
         }
         thread::sleep(if serving { INTERVAL } else { SHORT_INTERVAL });
     }

@@ -23,7 +23,7 @@ pub(crate) async fn recover(settings: StorageSettings, clock: Clock) -> Result<(
     let log_disk =
         if storage_dirs.is_single_directory() { Arc::clone(&data) } else { FsDisk::open(&storage_dirs.log)? };
     let dirs = Dirs { log: Arc::clone(&log_disk) as _, data };
-    storage_dirs.claim(&dirs)?;
+    storage_dirs.adopt_or_discard_contents(&dirs)?;
     record_owner(&settings)?;
     let recover =
         if storage_dirs.on_corruption == OnCorruption::Standalone { recover_or_discard } else { recover_for_ensemble };

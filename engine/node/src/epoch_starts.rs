@@ -21,6 +21,8 @@ const WORD_BYTES: usize = size_of::<u64>();
 /// Interval at which the file is brought up to date without a new snapshot: a learner inherits its leader's
 /// fingerprints.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of consecutive failed writes at which one warning is logged. The file is optional, so a delay is harmless.
+const WARN_AT_FAILED_WRITES: u32 = 3;
 
 /// Content of the file. It is one block of rows of three little-endian words: a header (version, ensemble ID, count),
 /// and a row for each fingerprint. The block ends with a CRC-32C.
@@ -91,11 +93,24 @@ pub(crate) struct EpochStarts {
     /// Time of the last check, and the newest snapshot then.
     checked_at: Instant,
     checked_snapshot: Zxid,
+    /// Number of consecutive writes that have failed.
+    failed_writes: u32,
+}
+
+impl EpochStarts {
+    /// Makes the next check write the file again, and warns once if the failure persists.
+    fn on_write_failed(&mut self, error: &str) {
+        self.stored = None;
+        self.failed_writes = self.failed_writes.saturating_add(1);
+        if self.failed_writes == WARN_AT_FAILED_WRITES {
+            tracing::warn!(file = FILE_NAME, error, "cannot store the fingerprints of earlier epochs; retrying");
+        }
+    }
 }
 
 impl ReplicaIo {
     /// Rewrites the file in the background if its content is out of date. Does nothing without a snapshot, or in
-    /// quarantine. A failed write is retried, and not logged.
+    /// quarantine. A failed write is retried.
     pub(crate) fn store_epoch_starts(&mut self) {
         inject_bug!(self.replica.defects(), EpochStartsNotStored => return);
         // A running snapshot counts already, because the log may be purged as soon as it is complete.
@@ -106,9 +121,10 @@ impl ReplicaIo {
         }
         if let Some(job) = &file.job {
             let Some(result) = job.take() else { return };
-            // The log reports a disk that is full or fails. Here it is enough to try again.
-            if !matches!(result, Ok(Ok(()))) {
-                file.stored = None;
+            match result {
+                Ok(Ok(())) => file.failed_writes = 0,
+                Ok(Err(error)) => file.on_write_failed(&error.to_string()),
+                Err(reason) => file.on_write_failed(&reason),
             }
         }
         file.job = None;

@@ -17,7 +17,11 @@ pub(crate) const MAX_FAILED_STARTS: u8 = 20;
 pub(crate) fn record_failure(disk: &dyn Disk) -> u8 {
     let mut block = [0; BLOCK];
     // A missing or unreadable file counts as no failed starts, which errs towards keeping the data.
-    let _ = disk.open(FILE_NAME).and_then(|file| file.read_at(0, &mut block));
+    if let Err(error) = disk.open(FILE_NAME).and_then(|file| file.read_at(0, &mut block))
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        tracing::warn!(file = disk.describe(FILE_NAME), %error, "cannot read the count of failed starts");
+    }
     block[0] = block[0].saturating_add(1);
     if let Err(error) = disk.create(FILE_NAME).and_then(|file| file.write_at(0, &block)) {
         tracing::warn!(file = disk.describe(FILE_NAME), %error, "cannot count this failed start");
@@ -28,7 +32,11 @@ pub(crate) fn record_failure(disk: &dyn Disk) -> u8 {
 /// Resets the count, after the stored data could be read.
 pub(crate) fn reset(disk: &dyn Disk) {
     // The file usually does not exist. If it stays, the next successful start tries again.
-    let _ = disk.remove(FILE_NAME);
+    if let Err(error) = disk.remove(FILE_NAME)
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        tracing::warn!(file = disk.describe(FILE_NAME), %error, "cannot reset the count of failed starts");
+    }
 }
 
 /// Converts the error into an I/O error, which is not treated as corruption.

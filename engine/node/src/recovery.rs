@@ -31,7 +31,7 @@ pub enum OnCorruption {
 /// does not vote.
 ///
 /// # Errors
-/// If the error [is corruption](OpenError::is_corruption), the corrupt data was not, or could not be, discarded. A read
+/// If the error reports [unusable data](OpenError::is_data_unusable), it was not, or could not be, discarded. A read
 /// error is returned as `OpenError::Io`, since it may be transient. With `Discard`, it counts as corruption once it has
 /// failed more than `MAX_FAILED_STARTS` starts in a row.
 pub fn recover_or_discard(
@@ -74,7 +74,7 @@ pub fn recover_or_discard(
         let is_confirmed = previous_finding.as_ref() == Some(&finding);
         match outcome {
             Err((error, _))
-                if !error.is_corruption() || on_corruption != OnCorruption::Discard || attempt > MAX_ATTEMPTS =>
+                if !error.is_data_unusable() || on_corruption != OnCorruption::Discard || attempt > MAX_ATTEMPTS =>
             {
                 return Err(error);
             }
@@ -148,7 +148,10 @@ fn accept_loss(recovery: Recovery, recovered: &Recovered, on_corruption: OnCorru
 fn discard_everything(dirs: &Dirs, corruption: OpenError) -> Result<(), OpenError> {
     match start_over(dirs) {
         Ok(_) => Ok(()),
-        Err(OpenError::Rejected(_)) => Err(corruption),
+        Err(OpenError::NotAllowed(reason)) => {
+            tracing::warn!(why = reason, "cannot discard the stored data");
+            Err(corruption)
+        }
         Err(error) => Err(error),
     }
 }
@@ -158,7 +161,7 @@ fn discard_corrupt_tail(recovery: Recovery) -> Result<bool, OpenError> {
     let Some(good_through) = recovery.corrupt_range().map(|range| range.good_through) else { return Ok(false) };
     match recovery.discard_after(good_through) {
         Ok(_) => Ok(true),
-        Err(OpenError::Rejected(reason)) => {
+        Err(OpenError::NotAllowed(reason)) => {
             tracing::warn!(why = reason, "cannot keep the data that precedes the corruption");
             Ok(false)
         }
@@ -257,7 +260,7 @@ mod tests {
             match start(&disk) {
                 Ok(finding) => assert_eq!(finding, (TRANSACTIONS, true), "read {read}"),
                 Err(error) => {
-                    assert!(!error.is_corruption(), "read {read}: {error}");
+                    assert!(!error.is_data_unusable(), "read {read}: {error}");
                     failed += 1;
                 }
             }

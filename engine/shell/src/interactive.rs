@@ -6,7 +6,8 @@ use crate::tokenize::is_blank_or_comment;
 use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 use rustyline::{CompletionType, Config, Editor, ExternalPrinter};
-use std::path::PathBuf;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
 
 /// Number of lines that the history file keeps.
 const MAX_HISTORY_LINES: usize = 1000;
@@ -39,9 +40,9 @@ pub(crate) fn run(shell: &mut Shell) -> u8 {
     println!("`help` lists the commands, Tab completes commands and paths, Ctrl-D exits.");
     let file = prepare_history_file();
     if let Some(file) = &file {
-        // The file does not exist the first time.
-        let _ = editor.load_history(file);
+        load_history(&mut editor, file, shell);
     }
+    let mut has_reported_save_error = false;
     let mut last_status = 0;
     loop {
         let line = match editor.readline(&shell.prompt()) {
@@ -56,7 +57,14 @@ pub(crate) fn run(shell: &mut Shell) -> u8 {
         if is_blank_or_comment(&line) {
             continue;
         }
-        add_to_history(&mut editor, &line, file.as_ref());
+        if add_to_history(&mut editor, &line)
+            && let Some(file) = &file
+            && let Err(error) = editor.append_history(file)
+            && !has_reported_save_error
+        {
+            shell.screen.print_notice(&format!("cannot save the history to {}: {error}", file.display()));
+            has_reported_save_error = true;
+        }
         let (next, status) = shell.execute_line(&line);
         last_status = status;
         if next == Next::Quit {
@@ -78,17 +86,22 @@ fn create_editor(shell: &Shell) -> rustyline::Result<LineEditor> {
     Ok(editor)
 }
 
-/// Adds a line to the editor's history and its file, unless it begins with whitespace or `addauth`. The latter has a
-/// password, and the next append would write it to the file. The list of the `history` command still has it.
-fn add_to_history(editor: &mut LineEditor, line: &str, file: Option<&PathBuf>) {
-    let has_password = line.split_whitespace().next() == Some("addauth");
-    let added = !has_password && editor.add_history_entry(line).unwrap_or(false);
-    if let Some(file) = file
-        && added
-    {
-        // The shell continues if the history cannot be saved.
-        let _ = editor.append_history(file);
+/// Loads the history of earlier runs. A failure only prints a notice.
+fn load_history(editor: &mut LineEditor, file: &Path, shell: &Shell) {
+    match editor.load_history(file) {
+        Ok(()) => {}
+        // The file does not exist the first time.
+        Err(ReadlineError::Io(error)) if error.kind() == ErrorKind::NotFound => {}
+        Err(error) => shell.screen.print_notice(&format!("cannot load the history from {}: {error}", file.display())),
     }
+}
+
+/// Adds a line to the editor's history, unless it is a repeat or begins with whitespace or `addauth`. The latter has a
+/// password, and the next append would write it to the file. The list of the `history` command still has it.
+/// Returns true if the line was added.
+fn add_to_history(editor: &mut LineEditor, line: &str) -> bool {
+    let has_password = line.split_whitespace().next() == Some("addauth");
+    !has_password && editor.add_history_entry(line).unwrap_or(false)
 }
 
 /// Returns the path of the history file in the XDG state directory, which it creates. If that fails, the shell works

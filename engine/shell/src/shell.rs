@@ -40,7 +40,7 @@ pub(crate) struct Shell {
     /// True if events of the session itself are printed.
     prints_session_events: bool,
     /// True if this shell has created an ephemeral znode, in this session or an earlier one.
-    has_ephemerals: bool,
+    has_created_ephemerals: bool,
     /// True once the session has the identity in the settings.
     is_authenticated: Cell<bool>,
 }
@@ -54,7 +54,7 @@ impl Shell {
             history: History::default(),
             print_watches: Arc::new(AtomicBool::new(true)),
             prints_session_events: settings.format == Format::ZkCli,
-            has_ephemerals: false,
+            has_created_ephemerals: false,
             is_authenticated: Cell::new(false),
         }
     }
@@ -200,7 +200,7 @@ impl Shell {
             }
             other => {
                 let result = self.execute_on_session(other);
-                self.has_ephemerals |= result.is_ok() && creates_ephemeral(other);
+                self.has_created_ephemerals |= result.is_ok() && creates_ephemeral(other);
                 return self.apply_zkcli_leniency(other, result);
             }
         }
@@ -235,7 +235,7 @@ impl Shell {
     /// script: they stay until it times out, so that the next script finds them.
     pub(crate) fn detach_session(&self) {
         self.print_watches.store(false, Ordering::Relaxed);
-        if self.has_ephemerals {
+        if self.has_created_ephemerals {
             // Dropping the client would close the session.
             std::mem::forget(self.session.replace(None));
         }

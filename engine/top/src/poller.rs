@@ -31,7 +31,8 @@ pub(crate) struct Poller {
 }
 
 impl Poller {
-    /// Starts polling the server with this index in the model.
+    /// Starts polling the server with this index in the model. If its thread cannot start, that error is the server's
+    /// only poll result.
     pub(crate) fn start(&self, index: usize, address: &str) {
         let Poller { tls, started_at, interval, updates } = self.clone();
         let address = address.to_owned();
@@ -49,8 +50,11 @@ impl Poller {
                 std::thread::sleep(next_poll_at.saturating_duration_since(Instant::now()));
             }
         };
-        // If the thread cannot start, the server is shown as "connecting".
-        let _ = std::thread::Builder::new().name("poll".into()).spawn(poll_loop);
+        if let Err(error) = std::thread::Builder::new().name("poll".into()).spawn(poll_loop) {
+            let result = PollResult::Unreachable(format!("top cannot start a polling thread: {error}"));
+            // Sending fails only if the view has been closed.
+            let _ = self.updates.send(Update::Polled { server: index, at: self.started_at.elapsed(), result });
+        }
     }
 
     /// Starts to look for changes of the ensemble's members, which are found through the known servers.

@@ -1,9 +1,12 @@
 //! Names of the znodes that loadgen creates.
 //!
-//! ```text PREFIX/keys-00003/k00000342      the key space: made by `fill` or before a `run`
-//! PREFIX/new-5f3a9c01-00007-000/n000000012                                  made by the creates of a run: run,
-//! connection, block PREFIX/own-5f3a9c01-00007-000000003                                  ephemeral: run, connection
-//! ``` Parents are sharded, because the list of a parent's children must be small enough to send. Cleanup selects the
+//! ```text
+//! PREFIX/keys-00003/k00000342                 the key space: made by `fill` or before a `run`
+//! PREFIX/new-5f3a9c01-00007-000/n000000012    made by the creates of a run: run, connection, block
+//! PREFIX/own-5f3a9c01-00007-000000003         ephemeral: run, connection
+//! ```
+//!
+//! Parents are sharded, because the list of a parent's children must be small enough to send. Cleanup selects the
 //! prefix's children by these names, and removes them with their children.
 
 use crate::op_kind::OpKind;
@@ -85,7 +88,7 @@ impl KeySpace {
     }
 
     /// Returns true if this child of the prefix is named like one of loadgen's, whoever created it.
-    pub fn is_loadgen_node(name: &str) -> bool {
+    pub fn is_loadgen_name(name: &str) -> bool {
         let digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-');
         [KEYS_PREFIX, CREATED_PREFIX, EPHEMERAL_PREFIX]
             .iter()
@@ -218,11 +221,11 @@ mod tests {
         assert_eq!(path, "/a/b/keys-00003/k00000342");
         assert_eq!(space.parents(), 11);
         assert_eq!(space.ancestry(), ["/a", "/a/b"]);
-        assert!(KeySpace::is_loadgen_node("keys-00003") && KeySpace::is_loadgen_node("new-5f3a9c01-00007-000"));
+        assert!(KeySpace::is_loadgen_name("keys-00003") && KeySpace::is_loadgen_name("new-5f3a9c01-00007-000"));
         assert!(
-            !KeySpace::is_loadgen_node("keys-")
-                && !KeySpace::is_loadgen_node("keys-of-mine!")
-                && !KeySpace::is_loadgen_node("old-1")
+            !KeySpace::is_loadgen_name("keys-")
+                && !KeySpace::is_loadgen_name("keys-of-mine!")
+                && !KeySpace::is_loadgen_name("old-1")
         );
     }
 
@@ -261,7 +264,7 @@ mod tests {
             steps,
             [(OpKind::Ephemeral, first.into()), (OpKind::Release, first.into()), (OpKind::Ephemeral, second.into())]
         );
-        assert!(KeySpace::is_loadgen_node(&first[3..]));
+        assert!(KeySpace::is_loadgen_name(&first[3..]));
     }
 
     #[test]

@@ -127,8 +127,10 @@ impl EffectWatch {
     /// Waits for one last poll. Fails unless an effect on the target, or an election, was seen.
     pub fn finish(self) -> Result<()> {
         drop(self.stop_sender);
-        // A thread that panicked has printed its message, and has confirmed no effect.
-        if self.thread.join().unwrap_or(false) {
+        let Ok(saw_effect) = self.thread.join() else {
+            bail!("the effect of the fault is unknown: the thread that polled {} panicked", self.target);
+        };
+        if saw_effect {
             return Ok(());
         }
         bail!(

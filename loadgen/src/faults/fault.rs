@@ -133,9 +133,10 @@ impl Drop for Fault {
         if self.is_injected
             && self.args.kind() == Kind::Pause
             && let Some(pid) = self.pid
+            && let Err(error) = process::signal(pid, Signal::CONT)
+            && !process::has_exited(pid)
         {
-            // If the process is gone, there is nothing to resume.
-            let _ = process::signal(pid, Signal::CONT);
+            eprintln!("loadgen: {} may still be paused: {error}", self.server.address);
         }
     }
 }

@@ -112,8 +112,7 @@ fn zeroed_file(dir: &Path) -> io::Result<NamedTempFile> {
 
 /// Measures `writes` writes by each method to a temporary file in `dir`; fewer if `TIME_LIMIT` passes or `stop` is set.
 pub fn measure(dir: &Path, writes: u32, stop: &Stop) -> Result<DiskResults> {
-    let error_context = || format!("cannot write in {}", dir.display());
-    let scratch = zeroed_file(dir).with_context(error_context)?;
+    let scratch = zeroed_file(dir).with_context(|| format!("cannot write in {}", dir.display()))?;
     let mut writers: Vec<(WriteMethod, io::Result<Writer>)> =
         WRITE_METHODS.into_iter().map(|method| (method, Writer::open(method, scratch.path()))).collect();
     let deadline = Instant::now() + TIME_LIMIT;
@@ -123,7 +122,9 @@ pub fn measure(dir: &Path, writes: u32, stop: &Stop) -> Result<DiskResults> {
         let (from, to) = (writes_before(round), writes_before(round + 1));
         // Unavailable methods are skipped here; the results include their errors.
         for writer in writers.iter_mut().filter_map(|(_, writer)| writer.as_mut().ok()) {
-            writer.measure_round((to - from) as u32, from, stop, deadline).with_context(error_context)?;
+            writer.measure_round((to - from) as u32, from, stop, deadline).with_context(|| {
+                format!("cannot write durably to {} with {}", scratch.path().display(), writer.method.name)
+            })?;
         }
     }
     let methods = writers.into_iter().map(|(method, writer)| {

@@ -25,7 +25,10 @@ pub struct WakeResults {
 }
 
 /// Measures each kind of wake-up `trips` times. A kind that cannot be measured does not fail the others.
+///
+/// `trips` must be at most `u32::MAX / 2`, because each takes two sequence numbers.
 pub fn measure(trips: u32, stop: &Stop) -> WakeResults {
+    debug_assert!(trips <= FINISHED / 2, "too many round trips: {trips}");
     let cores = allowed_cores();
     let first = cores.first().copied();
     WakeResults {

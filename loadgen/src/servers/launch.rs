@@ -24,13 +24,13 @@ const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetr
 const MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 
 /// Creates the directory `NAME-PID` in `parent`, replacing one that exists. Returns its absolute path.
-pub fn create_empty_dir(parent: &Path, name: &str) -> Result<PathBuf> {
+pub fn recreate_dir(parent: &Path, name: &str) -> Result<PathBuf> {
     let dir = parent.join(format!("{name}-{}", std::process::id()));
     if dir.exists() {
         fs::remove_dir_all(&dir).with_context(|| format!("cannot empty {}", dir.display()))?;
     }
     fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    fs::canonicalize(&dir).with_context(|| format!("cannot create {}", dir.display()))
+    fs::canonicalize(&dir).with_context(|| format!("cannot resolve {}", dir.display()))
 }
 
 /// The prepared start of an ensemble. Dropping it deletes `dir` and `log_dirs` with all their contents.
@@ -118,7 +118,7 @@ impl Plan {
         if let Some(parent) = variant.settings.0.get("dataLogDir") {
             // Each server and each repetition needs an empty directory, and the user's own files there must stay.
             let name = format!("{}-log{id}", self.dir.file_name().unwrap_or_default().to_string_lossy());
-            let log_dir = create_empty_dir(Path::new(parent), &name).context("dataLogDir")?;
+            let log_dir = recreate_dir(Path::new(parent), &name).context("dataLogDir")?;
             set("dataLogDir", log_dir.display().to_string());
             self.log_dirs.push(log_dir);
         }

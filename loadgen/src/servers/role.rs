@@ -90,7 +90,7 @@ pub fn query_role(server: SocketAddr, security: &Security) -> Role {
     }
 }
 
-/// Waits until all servers serve and exactly one leads. Returns the index of the leader. `timeout` and `stop` are
+/// Waits until all servers are serving and exactly one leads. Returns the index of the leader. `timeout` and `stop` are
 /// checked only after each round of queries. A TLS rejection is not retried.
 pub fn await_leader(servers: &[Server], timeout: Duration, stop: &Stop) -> Result<usize> {
     let started_at = Instant::now();

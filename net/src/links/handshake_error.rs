@@ -64,6 +64,8 @@ pub(crate) enum HandshakeError {
     RejectedByPeer(&'static str),
     #[error("timed out waiting for the peer's handshake")]
     HelloTimeout,
+    #[error("too many handshakes are in progress, and this one was the oldest")]
+    Evicted,
     #[error(
         "the peer does not use TLS, which this server requires: set sslQuorum=true on the peer, or \
          portUnification=true on this server during the migration to TLS"
@@ -126,7 +128,8 @@ impl HandshakeError {
             HandshakeError::ForeignProtocol(_)
             | HandshakeError::ClosedWithoutHello
             | HandshakeError::Checksum
-            | HandshakeError::HelloTimeout => NO_REJECTION,
+            | HandshakeError::HelloTimeout
+            | HandshakeError::Evicted => NO_REJECTION,
             HandshakeError::RejectedByPeer(_)
             | HandshakeError::PeerShouldDial
             | HandshakeError::EarlyMessage

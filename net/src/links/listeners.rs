@@ -2,7 +2,7 @@
 
 use crate::accept::{Accepted, EXHAUSTED_PAUSE, SocketOptions, Warnings, accept};
 use crate::links::log_target;
-use crate::readiness::Readiness;
+use crate::readiness::{FIRST_LEVEL_TRIGGERED, Readiness};
 use std::cell::RefCell;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -10,7 +10,7 @@ use std::os::fd::AsFd;
 use std::time::Instant;
 
 /// Token of the first listener in the readiness set; the others follow. Connections count from 0.
-pub(crate) const LISTENER_TOKEN: u64 = 1 << 63;
+pub(crate) const LISTENER_TOKEN: u64 = FIRST_LEVEL_TRIGGERED;
 
 #[derive(Default)]
 pub(crate) struct Listeners(RefCell<Vec<Listener>>);
@@ -67,9 +67,41 @@ impl Listeners {
         for listener in self.0.borrow_mut().iter_mut() {
             if listener.paused_until.is_some_and(|until| until <= now) {
                 let added = readiness.add_level_triggered(listener.socket.as_fd(), listener.token);
+                if let Err(error) = &added {
+                    tracing::debug!(target: log_target::INBOUND, %error, "cannot resume accepting: retrying");
+                }
                 // Registering fails while resources are still exhausted, so it is retried after another pause.
                 listener.paused_until = added.is_err().then(|| now + EXHAUSTED_PAUSE);
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringkeeper_runtime::Executor;
+    use std::net::TcpStream;
+
+    /// Returns `has_more` after the event of a listener whose connection is not accepted.
+    async fn has_more_with_backlog() -> bool {
+        let readiness = Readiness::new().expect("an epoll set");
+        let listeners = Listeners::default();
+        listeners.add(TcpListener::bind("127.0.0.1:0").expect("a port"), &readiness).expect("a listener");
+        let _waiting = TcpStream::connect(listeners.addresses()[0]).expect("a connection");
+        let mut tokens = Vec::new();
+        while tokens.is_empty() {
+            readiness.poll_events(|event| tokens.push(event.token)).expect("events");
+        }
+        assert_eq!(tokens, [LISTENER_TOKEN]);
+        readiness.has_more()
+    }
+
+    #[test]
+    fn a_listener_with_a_backlog_is_polled_again() {
+        for runtime in crate::available::runtimes("a listener's backlog") {
+            let executor = Executor::start(runtime, "test", has_more_with_backlog).expect("an executor");
+            assert!(executor.join().expect("no panic"), "{runtime:?}");
         }
     }
 }

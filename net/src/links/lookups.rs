@@ -1,5 +1,6 @@
 //! Checks on threads whether host names resolve to an address: the system's resolver may block for many seconds.
 
+use crate::links::log_target;
 use crate::wake::ThreadWaker;
 use crossbeam::queue::SegQueue;
 use std::collections::BTreeMap;
@@ -24,7 +25,14 @@ struct Query {
 impl Query {
     /// Resolves the names, which may block. A name that cannot be resolved proves nothing, so it does not match.
     fn run(&self) -> Lookup {
-        let mut resolved = self.names.iter().filter_map(|name| (name.as_str(), 0).to_socket_addrs().ok()).flatten();
+        let resolve = |name: &String| match (name.as_str(), 0).to_socket_addrs() {
+            Ok(addresses) => Some(addresses),
+            Err(error) => {
+                tracing::debug!(target: log_target::ADMISSION, ?name, %error, "cannot resolve a peer's host name");
+                None
+            }
+        };
+        let mut resolved = self.names.iter().filter_map(resolve).flatten();
         let is_match = resolved.any(|found| found.ip().to_canonical() == self.address);
         if is_match { Lookup::Match } else { Lookup::NoMatch }
     }
@@ -91,7 +99,8 @@ impl Lookups {
             waker.wake();
         };
         // Spawning fails only for lack of resources. The peer is rejected for now, and will retry.
-        if ringkeeper_runtime::spawn_thread("resolver", work).is_err() {
+        if let Err(error) = ringkeeper_runtime::spawn_thread("resolver", work) {
+            tracing::debug!(target: log_target::ADMISSION, %error, "cannot start a resolver thread");
             return Lookup::Busy;
         }
         self.running.push(query);

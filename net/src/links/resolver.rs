@@ -37,7 +37,7 @@ impl Resolver {
         let work = move || resolver.finish(resolve(peer, query));
         if let Err(error) = ringkeeper_runtime::spawn_thread("resolver", work) {
             let query = address.clone();
-            let failure = Some(error.to_string());
+            let failure = Some(format!("cannot start a resolver thread: {error}"));
             self.finish(Resolved { peer, query, addresses: Vec::new(), failure });
         }
     }

@@ -42,10 +42,10 @@ impl Log {
     /// If one is being made already, the log is just being reset, or the job cannot start.
     pub fn begin_snapshot(&mut self, head: SnapshotHead, origin: Origin) -> Result<(), OpenError> {
         if self.is_snapshot_in_progress() {
-            return Err(OpenError::Rejected("a snapshot is already in progress".into()));
+            return Err(OpenError::NotAllowed("a snapshot is already in progress".into()));
         }
         if self.writer.is_resetting() {
-            return Err(OpenError::Rejected("the transaction log is still being truncated or restarted".into()));
+            return Err(OpenError::NotAllowed("the transaction log is still being truncated or restarted".into()));
         }
         match origin {
             Origin::Local => assert!(head.zxid <= self.writer.appended(), "the snapshot is ahead of the log"),

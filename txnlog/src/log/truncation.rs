@@ -23,10 +23,10 @@ impl Log {
         let has_base = self.snapshots.iter().any(|&snapshot| snapshot <= to)
             || self.writer.segments.reaches_back_to() == Some(Zxid::ZERO);
         if !has_base {
-            return Err(OpenError::Rejected(format!("no snapshot or log segment reaches back to {to}")));
+            return Err(OpenError::NotAllowed(format!("no snapshot or log segment reaches back to {to}")));
         }
         if self.is_publishing_installed_snapshot() {
-            return Err(OpenError::Rejected(
+            return Err(OpenError::NotAllowed(
                 "the transaction log is being restarted from an installed snapshot".into(),
             ));
         }

@@ -75,16 +75,16 @@ impl Recovery {
     /// reported, or at least the server is not a member.
     ///
     /// # Errors
-    /// [`OpenError::Rejected`], with nothing changed, if there is no such corruption, if the server belongs to no
+    /// [`OpenError::NotAllowed`], with nothing changed, if there is no such corruption, if the server belongs to no
     /// ensemble, or if the part before the corruption is not enough to start from: then only
     /// [`start_over`](super::start_over) remains. Also any I/O error.
     pub fn discard_after(self, good_through: Zxid) -> Result<Epochs, OpenError> {
         let Some(range) = self.corrupt_range.clone().filter(|range| range.good_through == good_through) else {
-            return Err(OpenError::Rejected(format!("no known corruption begins after {good_through}")));
+            return Err(OpenError::NotAllowed(format!("no known corruption begins after {good_through}")));
         };
         let epochs = self.epochs();
         if epochs.ensemble == 0 && !epochs.has_lost_data() {
-            return Err(OpenError::Rejected(
+            return Err(OpenError::NotAllowed(
                 "a standalone server has no peer from which to fetch the lost data".into(),
             ));
         }
@@ -111,7 +111,7 @@ impl Recovery {
     fn check_base_remains(&self, range: &CorruptRange) -> Result<(), OpenError> {
         let LogPosition { index, expected } = range.at;
         let no_base =
-            |reason: String| Err(OpenError::Rejected(format!("{reason}: this server must discard all its data")));
+            |reason: String| Err(OpenError::NotAllowed(format!("{reason}: this server must discard all its data")));
         if expected.last > self.valid_through(index) {
             return no_base("the truncation marker that ends the history before the corruption would be lost".into());
         }

@@ -125,10 +125,9 @@ impl Recovery {
         let end = outcome.end.as_ref().map_or(0, |end| end.index + 1);
         // With a torn tail there may be remains of unacknowledged batches in these, too.
         let clean = outcome.summary.torn.is_none();
-        let keep = self
-            .segments
-            .get(end)
-            .filter(|segment| clean && !segment.rebuilt && segment.header.len == self.log_config.segment_bytes);
+        let keep = self.segments.get(end).filter(|segment| {
+            clean && segment.header_fault.is_none() && segment.header.len == self.log_config.segment_bytes
+        });
         let keep = keep.map(|segment| segment.header.len);
         let first_deleted = end + usize::from(keep.is_some());
         let disk = &*self.dirs.log;
@@ -142,7 +141,7 @@ impl Recovery {
 
     /// Rewrites headers that were corrupt.
     fn repair_headers(&self) -> Result<(), OpenError> {
-        for segment in self.segments.iter().filter(|segment| segment.rebuilt) {
+        for segment in self.segments.iter().filter(|segment| segment.header_fault.is_some()) {
             let synced = segment.file().and_then(|file| {
                 file.write_at(0, &segment.header.encode())?;
                 sync_file(&*file, self.log_config.bug)

@@ -15,14 +15,14 @@ const LOG_TARGET: &str = "ringkeeper_txnlog::recovery::damage";
 
 /// Resets the server to an empty state: segments, snapshots and a corrupt or unreadable epoch record are moved aside as
 /// `*.damaged`. The server is then marked as having lost data, but an intact record keeps its accepted epoch. This is
-/// for a member of an ensemble whose [`Recovery`](super::Recovery) has failed with an error that [is
-/// corruption](OpenError::is_corruption). The caller must first rule out a transient read error, and afterwards open
+/// for a member of an ensemble whose [`Recovery`](super::Recovery) has failed because of [unusable
+/// data](OpenError::is_data_unusable). The caller must first rule out a transient read error, and afterwards open
 /// the directories again. A member's `*.damaged` files are deleted before its data is moved aside, including an epoch
 /// record that this call has just moved. Interrupted anywhere, it leaves directories in which the corruption is still
 /// reported, or which are not those of a member.
 ///
 /// # Errors
-/// [`OpenError::Rejected`], with nothing changed, if an intact record marks the server as standalone: no peer could
+/// [`OpenError::NotAllowed`], with nothing changed, if an intact record marks the server as standalone: no peer could
 /// give it its data back. The same if only the record's copy does, but then the record has been moved aside. Also any
 /// I/O error.
 pub fn start_over(dirs: &Dirs) -> Result<Epochs, OpenError> {
@@ -38,7 +38,7 @@ pub fn start_over(dirs: &Dirs) -> Result<Epochs, OpenError> {
         Err(e) => return Err(e),
     };
     if before.is_some_and(|before| before.ensemble == 0 && !before.has_lost_data()) {
-        return Err(OpenError::Rejected("a standalone server would lose all its data".into()));
+        return Err(OpenError::NotAllowed("a standalone server would lose all its data".into()));
     }
     // The current epoch describes the history, so it is reset with it.
     let before = before.unwrap_or_default();

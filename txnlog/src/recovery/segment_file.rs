@@ -16,8 +16,8 @@ pub(crate) struct Segment {
     handle: Handle,
     /// The header of its first batch, if there is one.
     pub(crate) first_batch: Option<BatchHeader>,
-    /// The stored header was unusable: `header` is reconstructed from the name, the length and any first batch.
-    pub(crate) rebuilt: bool,
+    /// Why the stored header was unusable, if so. `header` is then rebuilt from the name, length and any first batch.
+    pub(crate) header_fault: Option<Corruption>,
 }
 
 enum Handle {
@@ -35,8 +35,8 @@ impl Segment {
     }
 
     /// Opens a segment and reads its first two blocks. A header that is corrupt, is unreadable or states a length other
-    /// than `len` is rebuilt if the first batch's header, which repeats the generation, is intact. So a truncated file
-    /// is not an error here.
+    /// than `len` is rebuilt if the first batch's header, which repeats the generation, is intact. `header_fault` then
+    /// holds the cause.
     pub(crate) fn open(disk: &dyn Disk, sequence: u64, len: u64) -> Result<Segment, OpenError> {
         let name = segment_name(sequence);
         let file = disk.open(&name).context(|| format!("opening {}", disk.describe(&name)))?;
@@ -57,12 +57,18 @@ impl Segment {
         match parsed {
             Ok(header) => {
                 let first = parse_first(&|block| BatchHeader::parse(block, header.generation));
-                Ok(Segment { name, header, handle: Handle::Open(file), first_batch: first, rebuilt: false })
+                Ok(Segment { name, header, handle: Handle::Open(file), first_batch: first, header_fault: None })
             }
             Err(OpenError::Corrupt(corruption)) => {
                 let Some(first) = parse_first(&BatchHeader::parse_any) else { return Err(corruption.into()) };
                 let header = SegmentHeader { generation: first.generation, sequence, len };
-                Ok(Segment { name, header, handle: Handle::Open(file), first_batch: Some(first), rebuilt: true })
+                Ok(Segment {
+                    name,
+                    header,
+                    handle: Handle::Open(file),
+                    first_batch: Some(first),
+                    header_fault: Some(corruption),
+                })
             }
             Err(other) => Err(other),
         }
@@ -71,7 +77,7 @@ impl Segment {
     /// Opens a segment with a corrupt header as an unused one, provided that it has no batch newer than the first one
     /// of `before`. Batches from an earlier use of the file are ignored. Returns `None` also after a read error, which
     /// could hide a newer batch.
-    fn open_unused(disk: &dyn Disk, sequence: u64, len: u64, before: &Segment) -> Option<Segment> {
+    fn open_unused(disk: &dyn Disk, sequence: u64, len: u64, before: &Segment, fault: &Corruption) -> Option<Segment> {
         let newest = before.first_batch.as_ref()?.sequence;
         let name = segment_name(sequence);
         let file = disk.open(&name).ok()?;
@@ -87,7 +93,7 @@ impl Segment {
         }
         // The generation must differ from that of the stale batches. If there are none, any value will do.
         let header = SegmentHeader { generation: !stale_generation.unwrap_or_default(), sequence, len };
-        Some(Segment { name, header, handle: Handle::Open(file), first_batch: None, rebuilt: true })
+        Some(Segment { name, header, handle: Handle::Open(file), first_batch: None, header_fault: Some(fault.clone()) })
     }
 
     pub(crate) fn sequence(&self) -> u64 {
@@ -110,12 +116,13 @@ pub(super) fn open_segments(
             _ => true,
         };
         let segment = match (Segment::open(disk, sequence, entry.len), segments.last()) {
-            // The header was rebuilt from a stale batch of a recycled file, which must not become valid.
-            (Ok(segment), Some(before)) if segment.rebuilt && !is_newer(&segment, before) => {
-                Ok(Segment::open_unused(disk, sequence, entry.len, before).unwrap_or(segment))
+            // If the header was rebuilt from a stale batch of a recycled file, that batch must not become valid.
+            (Ok(segment), Some(before)) if !is_newer(&segment, before) => {
+                let open_unused = |fault| Segment::open_unused(disk, sequence, entry.len, before, fault);
+                Ok(segment.header_fault.as_ref().and_then(open_unused).unwrap_or(segment))
             }
             (Err(OpenError::Corrupt(corruption)), Some(before)) => {
-                Segment::open_unused(disk, sequence, entry.len, before).ok_or(corruption.into())
+                Segment::open_unused(disk, sequence, entry.len, before, &corruption).ok_or(corruption.into())
             }
             (opened, _) => opened,
         };
@@ -126,11 +133,13 @@ pub(super) fn open_segments(
             }
             (segment, _) => segment?,
         };
-        if segment.rebuilt {
+        if let Some(fault) = &segment.header_fault {
             tracing::warn!(
                 target: LOG_TARGET,
                 file = disk.describe(&segment.name),
-                "the header of this transaction log file is corrupt; rewriting it, no data is lost"
+                cause = fault.description,
+                "the header of this transaction log file is corrupt, unreadable or does not match the file; rebuilding \
+                 it. If the file was truncated, transactions may be missing"
             );
         }
         segments.push(Segment { handle: Handle::Closed(Arc::clone(shared)), ..segment });
@@ -176,7 +185,8 @@ mod tests {
         write(&disk, 2, 8, 3);
         write(&disk, 3, 9, 11);
         let before = Segment::open(&disk, 1, LEN).unwrap();
-        assert_ne!(Segment::open_unused(&disk, 2, LEN, &before).unwrap().header.generation, 8);
-        assert!(Segment::open_unused(&disk, 3, LEN, &before).is_none(), "it has a newer batch");
+        let fault = Corruption::new("segment", 0, "not a segment header");
+        assert_ne!(Segment::open_unused(&disk, 2, LEN, &before, &fault).unwrap().header.generation, 8);
+        assert!(Segment::open_unused(&disk, 3, LEN, &before, &fault).is_none(), "it has a newer batch");
     }
 }

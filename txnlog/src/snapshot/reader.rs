@@ -154,7 +154,7 @@ mod tests {
             assert!(matches!(read(usize::MAX), (len, Ok(crc)) if len == state.len() && crc == crc32c::crc32c(&state)));
             assert!(matches!(read(0), (len, Err(OpenError::Rejected(_))) if len == config.chunk_bytes()));
             disk.flip(&name, 3 << 20, 0);
-            assert!(matches!(read(usize::MAX), (len, Err(error)) if len < 3 << 20 && error.is_corruption()));
+            assert!(matches!(read(usize::MAX), (len, Err(error)) if len < 3 << 20 && error.is_data_unusable()));
         }
     }
 
@@ -181,7 +181,7 @@ mod tests {
 
         let (mut received, sender, mut sent) = receiving();
         sender.send(sent.read_stored(1).unwrap()[..1000].into()).unwrap();
-        assert!(received.read_state(1, &Serial, &mut chunk).unwrap_err().is_corruption());
+        assert!(received.read_state(1, &Serial, &mut chunk).unwrap_err().is_data_unusable());
     }
 
     #[test]
@@ -190,7 +190,7 @@ mod tests {
         verify_copy(&*disk, &name).unwrap();
         for offset in (BLOCK as u64..4 << 20).step_by(250_000) {
             disk.flip(&name, offset, 3);
-            assert!(verify_copy(&*disk, &name).unwrap_err().is_corruption(), "at {offset}");
+            assert!(verify_copy(&*disk, &name).unwrap_err().is_data_unusable(), "at {offset}");
             disk.flip(&name, offset, 3);
         }
     }

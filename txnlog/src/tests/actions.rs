@@ -180,7 +180,7 @@ impl World {
         let writes_mark = to < life.log.writer().written();
         match life.log.truncate(to) {
             Ok(()) => {}
-            Err(OpenError::Rejected(_)) => return Ok(()),
+            Err(OpenError::NotAllowed(_)) => return Ok(()),
             Err(_) => return Err(if self.disk.has_crashed() { End::Crashed } else { End::Failed }),
         }
         trace!(self, "cut to {to}, written: {writes_mark}");

@@ -282,7 +282,7 @@ fn damage_a_batch(world: &mut World, disk: &SimDisk) -> Option<Option<CorruptRan
     }
     let mut recovery = world.open(disk).ok()?;
     let error = recovery.replay(&mut world::State::default()).err()?;
-    assert!(error.is_corruption(), "{error}");
+    assert!(error.is_data_unusable(), "{error}");
     let Some(damage) = recovery.corrupt_range().cloned() else { return Some(None) };
     assert!(damage.good_through <= batch.header.prev, "{damage:?}, but {:?} is hit", batch.header);
     if let Some((after, through)) = damage.next_intact {
@@ -311,7 +311,7 @@ impl World {
                 state.entries.len()
             }
             Err(e) => {
-                assert!(e.is_corruption() && !done, "{e}");
+                assert!(e.is_data_unusable() && !done, "{e}");
                 self.note("crash: still reported");
                 0
             }
@@ -327,7 +327,7 @@ impl World {
             let names = trial.names();
             trial.crash_after(step);
             let result = recovery.discard_after(damage.good_through);
-            if matches!(result, Err(OpenError::Rejected(_))) && !trial.has_crashed() {
+            if matches!(result, Err(OpenError::NotAllowed(_))) && !trial.has_crashed() {
                 trial.heal();
                 self.note("too little left");
                 assert_eq!(trial.names(), names);
@@ -426,7 +426,7 @@ fn server_that_lost_its_files_restarts_as_a_non_member() {
             _ => lost(&|n| n != EPOCHS),
         }
         let error = world.open(&disk).map(drop).expect_err("something is missing");
-        assert!(error.is_corruption(), "{error}");
+        assert!(error.is_data_unusable(), "{error}");
         world.start_over(&disk, epochs);
         add(&mut seen, world.seen);
     }
@@ -534,9 +534,9 @@ fn standalone_server_never_discards_corrupt_data() {
         let mut recovery = world.open(&disk).unwrap();
         recovery.replay(&mut world::State::default()).unwrap_err();
         let result = recovery.discard_after(damage.good_through);
-        assert!(matches!(result, Err(OpenError::Rejected(_))), "{result:?}");
+        assert!(matches!(result, Err(OpenError::NotAllowed(_))), "{result:?}");
         let result = start_over(&Dirs::one(Arc::new(disk.clone())));
-        assert!(matches!(result, Err(OpenError::Rejected(_))), "{result:?}");
+        assert!(matches!(result, Err(OpenError::NotAllowed(_))), "{result:?}");
         assert_eq!(disk.names(), names);
         refused += 1;
     }

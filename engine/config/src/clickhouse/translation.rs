@@ -120,7 +120,7 @@ fn translate_whitelist(keeper_server: &Node<'_>, output: &mut Output) {
             None if word == "*" => {
                 // Keeper's `*` includes the words with side effects.
                 allowed.push("*");
-                allowed.extend(Word::ALL.into_iter().filter(|word| word.has_side_effects()).map(Word::name));
+                allowed.extend(Word::ALL.into_iter().filter(|word| word.is_excluded_from_wildcard()).map(Word::name));
             }
             None => {
                 let is_word = word.len() == 4 && word.bytes().all(|byte| byte.is_ascii_alphabetic());

@@ -74,8 +74,8 @@ impl Word {
     }
 
     /// Returns true for the words that take a snapshot or move the leadership. They must be whitelisted by name, since
-    /// anyone who reaches the port can send them. Resetting statistics or setting the trace mask does not count.
-    pub const fn has_side_effects(self) -> bool {
+    /// anyone who reaches the port can send them.
+    pub const fn is_excluded_from_wildcard(self) -> bool {
         matches!(self, Word::Csnp | Word::Rqld | Word::Ydld)
     }
 }

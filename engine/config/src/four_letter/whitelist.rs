@@ -19,7 +19,7 @@ impl Whitelist {
             match Word::named(name) {
                 Some(word) => whitelist = whitelist.with(word),
                 None if name == "*" => {
-                    for word in Word::ALL.into_iter().filter(|word| !word.has_side_effects()) {
+                    for word in Word::ALL.into_iter().filter(|word| !word.is_excluded_from_wildcard()) {
                         whitelist.admitted |= bit(word);
                     }
                 }
@@ -60,7 +60,7 @@ mod tests {
             |list| Word::ALL.into_iter().filter(|word| Whitelist::parse(list).admits(*word)).collect::<Vec<_>>();
         assert_eq!(admitted(""), [Word::Srvr]);
         assert_eq!(admitted("ruok, mntr,,nope"), [Word::Mntr, Word::Ruok, Word::Srvr]);
-        let harmless: Vec<Word> = Word::ALL.into_iter().filter(|word| !word.has_side_effects()).collect();
+        let harmless: Vec<Word> = Word::ALL.into_iter().filter(|word| !word.is_excluded_from_wildcard()).collect();
         assert_eq!((admitted("*"), admitted("stat, *")), (harmless.clone(), harmless));
         assert_eq!(admitted("*,ydld,rqld,csnp"), Word::ALL);
     }

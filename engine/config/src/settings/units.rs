@@ -1,5 +1,6 @@
 //! Parses the numbers in settings. A size or a duration may have a unit, as in `2G` or `10ms`.
 
+use std::num::IntErrorKind;
 use std::time::Duration;
 
 const NANOS_PER_MICRO: u128 = 1_000;
@@ -101,7 +102,10 @@ fn parse_fraction(value: &str, suffixes: Suffixes, default_suffix: Option<&str>)
     if !suffix.starts_with(char::is_alphabetic) {
         return Err(invalid());
     }
-    let digits = format!("{whole}{decimals}").parse::<u64>().map_err(|_| invalid())?;
+    let digits = format!("{whole}{decimals}").parse::<u64>().map_err(|error| match error.kind() {
+        IntErrorKind::PosOverflow => "has too many digits".to_owned(),
+        _ => invalid(),
+    })?;
     let Some((_, factor)) = suffixes.iter().find(|(names, _)| names.contains(&suffix.as_str())) else {
         let names: Vec<&str> = suffixes.iter().map(|(names, _)| names[0]).collect();
         return Err(format!("has an unknown unit (use one of {})", names.join(", ")));

@@ -10,6 +10,8 @@ use std::path::Path;
 
 /// An error message quotes at most this much of an invalid `myid`.
 const MAX_QUOTED_CHARS: usize = 20;
+/// Hint for a `myid` that contains no server ID.
+const CONTENT_HINT: &str = "the file must contain only the N of this server's server.N entry";
 
 /// Returns this server's ID, and records the one in `myid` as a setting. If the ID is unknown, or `myid` is unusable or
 /// contradicts it, reports an error and returns `None`. Without `data`, returns the given ID and reports nothing. The
@@ -86,8 +88,7 @@ fn read_myid(path: &Path) -> Result<Option<u8>, Problem> {
         Problem::at(source, "", reason, hint).with_status(Status::Identity)
     };
     let text = match std::fs::read(path) {
-        // Decoding fails only for a NUL byte, which the message below then shows as the invalid content.
-        Ok(bytes) => properties::decode(&bytes).map_or_else(|_| String::from("\0"), |decoded| decoded.text),
+        Ok(bytes) => properties::decode(&bytes).map_err(|error| problem(error.to_string(), CONTENT_HINT))?.text,
         // If a file is in the place of the data directory, the check of that directory reports it.
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
             return Ok(None);
@@ -101,10 +102,6 @@ fn read_myid(path: &Path) -> Result<Option<u8>, Problem> {
     let line = text.trim().lines().next().unwrap_or_default().trim();
     let reason =
         || format!("{:?} is not an integer from 0 to 255", line.chars().take(MAX_QUOTED_CHARS).collect::<String>());
-    let hint = if is_large_id(line) {
-        RENUMBER_HINT
-    } else {
-        "the file must contain only the N of this server's server.N entry"
-    };
+    let hint = if is_large_id(line) { RENUMBER_HINT } else { CONTENT_HINT };
     parse_server_id(line).map(Some).ok_or_else(|| problem(reason(), hint))
 }

@@ -19,8 +19,8 @@ impl Connection {
         load_stores(self.tls_files(|view| view.admin_stores.as_ref())?)
     }
 
-    /// Returns true if `--tls-ca` is on the command line. Its variable and the other TLS flags do not count.
-    pub fn has_tls_flag(&self) -> bool {
+    /// Returns true if `--tls-ca` is on the command line. Its environment variable does not count.
+    pub fn has_tls_ca_flag(&self) -> bool {
         self.flags.tls_ca.is_some()
     }
 
@@ -32,7 +32,7 @@ impl Connection {
     /// means plaintext. Without `--tls-ca`, client properties that enable TLS supply all files, so `--tls-cert` and
     /// `--tls-key` are then ignored.
     fn tls_files(&self, port: fn(&ClientView) -> Option<&PortStores>) -> Result<Option<ClientTls>, String> {
-        if !self.has_tls_flag()
+        if !self.has_tls_ca_flag()
             && let Some(files) = ClientTls::from_properties(|name| self.properties.get(name))?
         {
             return Ok(Some(files));
@@ -40,7 +40,7 @@ impl Connection {
         let view = self.config_file().map(|(_, view)| view);
         let stores = view.and_then(port);
         // `RINGKEEPER_TLS_CA` may be meant for another ensemble, so it is ignored if the file configures no TLS.
-        let may_use_tls = self.has_tls_flag() || view.is_none() || stores.is_some();
+        let may_use_tls = self.has_tls_ca_flag() || view.is_none() || stores.is_some();
         let ca = self.resolve_store("--tls-ca", &self.flags.tls_ca, TLS_CA);
         let has_identity_flag = self.flags.tls_cert.is_some() || self.flags.tls_key.is_some();
         let trust_stores = match (ca, stores) {

@@ -21,8 +21,14 @@ pub(super) fn stop_service(Call { caller, context, .. }: Call<'_>) -> Result<(),
         );
         let ended = InternalSession::open(&context.server.progress).and_then(|mut session| session.end_service());
         // Stopping the service may close the session before the reply arrives, so only a rejection is an error.
-        if let Err(InternalSessionError::Rejected { operation, code }) = ended {
-            return Err(Rejection::new(Status::SERVICE_UNAVAILABLE, format!("{operation}: {code:?}")));
+        match ended {
+            Ok(_) => {}
+            Err(InternalSessionError::Rejected { operation, code }) => {
+                return Err(Rejection::new(Status::SERVICE_UNAVAILABLE, format!("{operation}: {code:?}")));
+            }
+            Err(error @ InternalSessionError::Lost(_)) => {
+                tracing::debug!(target: LOG_TARGET, %error, "the request to stop the service was not confirmed");
+            }
         }
     }
     Ok(())

@@ -71,8 +71,12 @@ fn request_and_wait(context: &AdminContext) -> Result<Zxid, Rejection> {
         if let Some(zxid) = covering_snapshot(&at_request, &current) {
             return Ok(zxid);
         }
-        if current.storage.snapshot_failures > at_request.storage.snapshot_failures || started.elapsed() > TIMEOUT {
+        if current.storage.snapshot_failures > at_request.storage.snapshot_failures {
             let reason = "cannot take a snapshot: see the server log for the cause";
+            return Err(Rejection::new(Status::INTERNAL_SERVER_ERROR, reason));
+        }
+        if started.elapsed() > TIMEOUT {
+            let reason = format!("cannot take a snapshot: timed out after {} s", TIMEOUT.as_secs());
             return Err(Rejection::new(Status::INTERNAL_SERVER_ERROR, reason));
         }
         std::thread::sleep(POLL_INTERVAL);

@@ -14,9 +14,13 @@ impl TempDirectory {
     /// Creates an empty directory. Remains of a server that was killed are removed first.
     pub(super) fn create(data_dir: &Path, name: &str) -> io::Result<TempDirectory> {
         let path = data_dir.join(name);
-        // Usually there is nothing to remove. After any other failure, `create_dir` fails, too.
-        let _ = fs::remove_dir_all(&path);
-        fs::create_dir(&path)?;
+        let removed = fs::remove_dir_all(&path);
+        fs::create_dir(&path).map_err(|error| match removed {
+            Err(cause) if error.kind() == io::ErrorKind::AlreadyExists => {
+                io::Error::new(error.kind(), format!("it exists, and cannot be removed: {cause}"))
+            }
+            _ => error,
+        })?;
         Ok(TempDirectory(path))
     }
 

@@ -42,7 +42,9 @@ impl AuditFile {
             }
             // A line that is longer than the limit gets a file of its own.
             let end = if fitting_bytes > 0 { fitting_bytes } else { rest.find('\n').map_or(rest.len(), |end| end + 1) };
-            self.file.write_all(&rest.as_bytes()[..end])?;
+            self.file
+                .write_all(&rest.as_bytes()[..end])
+                .map_err(|error| with_context(&error, "writing", &self.path))?;
             self.bytes += end as u64;
             rest = &rest[end..];
         }
@@ -55,7 +57,7 @@ impl AuditFile {
         Ok(match fs::metadata(&self.path) {
             Ok(at_path) => (at_path.dev(), at_path.ino()) != (opened.dev(), opened.ino()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => true,
-            Err(error) => return Err(error),
+            Err(error) => return Err(with_context(&error, "reading the metadata of", &self.path)),
         })
     }
 
@@ -67,13 +69,15 @@ impl AuditFile {
         };
         for number in (1..self.max_rotated).rev() {
             match fs::rename(numbered(number), numbered(number + 1)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    return Err(with_context(&error, "renaming", &numbered(number)));
+                }
                 _ => {}
             }
         }
         match self.max_rotated {
-            0 => fs::remove_file(&self.path)?,
-            _ => fs::rename(&self.path, numbered(1))?,
+            0 => fs::remove_file(&self.path).map_err(|error| with_context(&error, "removing", &self.path))?,
+            _ => fs::rename(&self.path, numbered(1)).map_err(|error| with_context(&error, "renaming", &self.path))?,
         }
         self.file = open_for_append(&self.path)?;
         self.bytes = 0;
@@ -83,7 +87,16 @@ impl AuditFile {
 
 /// A new file is readable only by the server's user and group. An existing one keeps its mode.
 fn open_for_append(path: &Path) -> io::Result<File> {
-    OpenOptions::new().create(true).append(true).mode(0o640).open(path)
+    OpenOptions::new()
+        .create(true)
+        .append(true)
+        .mode(0o640)
+        .open(path)
+        .map_err(|error| with_context(&error, "opening", path))
+}
+
+fn with_context(error: &io::Error, operation: &str, path: &Path) -> io::Error {
+    io::Error::new(error.kind(), format!("{error} while {operation} {}", path.display()))
 }
 
 #[cfg(test)]

@@ -64,7 +64,11 @@ impl StorageDirs {
             Pairing::Empty if !initialize => {
                 self.unmounted_disk().map_or(Ok(pairing), |at| Err(PairMismatch::NotMounted(at)))
             }
-            Pairing::Unverified if !self.is_single_directory() => self.verify_files_match().map(|()| pairing),
+            // The files of a running server change while they are read. A starting server runs the trial before it
+            // takes the lock.
+            Pairing::Unverified if !self.is_single_directory() && !self.is_locked() => {
+                self.run_trial_recovery().map(|()| pairing)
+            }
             _ => Ok(pairing),
         });
         match pairing {
@@ -92,19 +96,20 @@ impl StorageDirs {
         }
     }
 
-    /// Checks that files without identity records fit together. Recovery handles all other errors later. The check is
-    /// skipped while the data directory is locked, even by this process, as in `claim`.
-    fn verify_files_match(&self) -> Result<(), PairMismatch> {
-        // The files of a running server change while they are read.
-        if Directories::new(&self.data, Some(&self.log)).in_use() {
-            return Ok(());
-        }
+    /// Returns true if any process, including this one, has locked the data directory.
+    fn is_locked(&self) -> bool {
+        Directories::new(&self.data, Some(&self.log)).in_use()
+    }
+
+    /// Replays the log read-only, to check that files without identity records fit together. Fails if data is missing.
+    fn run_trial_recovery(&self) -> Result<(), PairMismatch> {
         let dirs = Dirs { log: ViewDisk::new(&self.log), data: ViewDisk::new(&self.data) };
         let opened = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default());
         match opened.and_then(|mut recovery| recovery.replay(&mut Ignore)) {
             Err(OpenError::Incomplete(reason)) => Err(PairMismatch::Inconsistent(reason)),
             Ok(Summary { loss: Some(loss), .. }) => Err(PairMismatch::Inconsistent(loss.to_string())),
-            _ => Ok(()),
+            // Other errors say nothing about the pairing. The real recovery reports or repairs them.
+            Ok(_) | Err(_) => Ok(()),
         }
     }
 
@@ -114,17 +119,8 @@ impl StorageDirs {
     /// # Errors
     /// The directories have changed since they were examined, the data to discard is that of a standalone server, or an
     /// I/O operation fails. A full disk during the update of the identity records is only logged.
-    pub(crate) fn claim(&self, dirs: &Dirs) -> Result<(), OpenError> {
-        let open_error = |dir: &Path, source| OpenError::Io { operation: format!("opening {}", dir.display()), source };
-        let contents =
-            |dir: &Path| Contents::read(dir).map_err(|diagnosis| open_error(dir, io::Error::other(diagnosis.reason)));
-        let data = contents(&self.data)?;
-        let log = if self.is_single_directory() { None } else { Some(contents(&self.log)?) };
-        let changed = |mismatch| {
-            let reason = format!("the contents of the directories changed during startup: {mismatch}");
-            open_error(&self.data, io::Error::other(reason))
-        };
-        let before = match self.choose_start_mode(&data, log.as_ref()).map_err(changed)? {
+    pub(crate) fn adopt_or_discard_contents(&self, dirs: &Dirs) -> Result<(), OpenError> {
+        let before = match self.recheck_start_mode()? {
             StartMode::Existing(Pairing::Matching(identity)) => Some(identity),
             StartMode::Existing(_) => None,
             StartMode::FromScratch => {
@@ -143,15 +139,44 @@ impl StorageDirs {
             Err(error) if is_full(&error) => {
                 tracing::warn!(target: LOG_TARGET, %error, "cannot record this start in the identity files")
             }
-            recorded => recorded.map_err(|error| open_error(&self.data, error))?,
+            // The error names the file.
+            Err(source) => return Err(OpenError::Io { operation: "updating the identity files".to_owned(), source }),
+            Ok(()) => {}
         }
-        // The file was for this start only.
+        self.remove_initialize_files()
+    }
+
+    /// Chooses the start mode again, because the directories may have changed before this process locked them.
+    fn recheck_start_mode(&self) -> Result<StartMode, OpenError> {
+        let data = read_contents(&self.data)?;
+        let log = if self.is_single_directory() { None } else { Some(read_contents(&self.log)?) };
+        self.choose_start_mode(&data, log.as_ref()).map_err(|mismatch| OpenError::Io {
+            operation: format!(
+                "checking the data in {} against the log in {}",
+                self.data.display(),
+                self.log.display()
+            ),
+            source: io::Error::other(format!("the contents of the directories changed during startup: {mismatch}")),
+        })
+    }
+
+    /// Removes the [`INITIALIZE`] files, which apply to one start only.
+    fn remove_initialize_files(&self) -> Result<(), OpenError> {
         for dir in [&self.data, &self.log] {
-            match fs::remove_file(dir.join(INITIALIZE)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(open_error(dir, error)),
-                _ => {}
+            let path = dir.join(INITIALIZE);
+            if let Err(source) = fs::remove_file(&path)
+                && source.kind() != io::ErrorKind::NotFound
+            {
+                return Err(OpenError::Io { operation: format!("removing {}", path.display()), source });
             }
         }
         Ok(())
     }
+}
+
+fn read_contents(dir: &Path) -> Result<Contents, OpenError> {
+    Contents::read(dir).map_err(|diagnosis| OpenError::Io {
+        operation: format!("reading {}", dir.display()),
+        source: io::Error::other(diagnosis.reason),
+    })
 }

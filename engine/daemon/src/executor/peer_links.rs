@@ -235,7 +235,9 @@ impl PeerLinks for Peers {
     fn record_addresses(&self) {
         let Some(addresses) = self.addresses.take() else { return };
         // Without the record, the next start waits for its peers again.
-        let _ = ringkeeper_runtime::spawn_thread("addresses", move || addresses.record());
+        if let Err(error) = ringkeeper_runtime::spawn_thread("addresses", move || addresses.record()) {
+            warn!("cannot start a thread to record the server addresses: {error}");
+        }
     }
 
     fn reject(&self, peer: ServerId) {

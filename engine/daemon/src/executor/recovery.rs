@@ -44,7 +44,7 @@ pub(super) async fn recover_server(
     let report = StartReport::begin(settings.progress(), Arc::clone(context), listeners);
     let report = report.map_err(failed("the thread that reports the start"))?;
     let recovered = storage::recover(settings, clock).await;
-    let (mut recovered, log) = recovered.map_err(|error| match error.is_corruption() {
+    let (mut recovered, log) = recovered.map_err(|error| match error.is_data_unusable() {
         true => ServerFailed::Damaged { error, advice },
         false => ServerFailed::Storage(error),
     })?;

@@ -45,7 +45,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of queued queries; further ones are dropped.
 const MAX_QUEUED_QUERIES: usize = 32;
 
-/// Longest JSON of a report, query or response that is read. A longer one is dropped silently.
+/// Longest JSON of a report, query or response that is read.
 const MAX_MESSAGE_BYTES: usize = 256 << 10;
 
 /// Newest reports of all servers, and the history of their load.
@@ -168,6 +168,7 @@ impl PeerReports for Reports {
 
     fn receive(&self, from: ServerId, kind: ConsoleMessage, json: &[u8]) {
         if json.len() > MAX_MESSAGE_BYTES {
+            debug!(peer = from.0, bytes = json.len(), "dropping a peer's console message: it is too long");
             return;
         }
         let parsed = match kind {
@@ -180,6 +181,8 @@ impl PeerReports for Reports {
                     if let Some(thread) = self.responder.get() {
                         thread.unpark();
                     }
+                } else {
+                    debug!(peer = from.0, "dropping a peer's console query: the queue is full");
                 }
             }),
             ConsoleMessage::Response => serde_json::from_slice(json).map(|response: PeerResponse| {
@@ -192,7 +195,7 @@ impl PeerReports for Reports {
         };
         self.cache.lock().unresponsive.remove(&from.0);
         if let Err(error) = parsed {
-            debug!(peer = from.0, %error, "cannot parse a peer's status report");
+            debug!(peer = from.0, %error, "cannot parse a peer's console message");
         }
     }
 

@@ -22,7 +22,7 @@ const DAY_MS: i64 = 86_400_000;
 pub(crate) struct Report {
     pub(crate) server: u8,
     pub(crate) version: String,
-    /// ZooKeeper's name of the role; empty while the server serves no reads.
+    /// ZooKeeper's name of the role; empty while the server is serving no reads.
     pub(crate) role: String,
     /// Reason for not serving; empty while it serves, or if the reason is unknown.
     pub(crate) why: String,

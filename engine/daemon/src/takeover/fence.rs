@@ -96,11 +96,11 @@ impl OldServer {
             "{} has no {EPOCH_FILE} file: it is not a ZooKeeper data directory",
             version_dir.display()
         );
-        let lock = File::open(&config.data).with_context(|| config.data.display().to_string())?;
+        let lock = File::open(&config.data).with_context(|| format!("opening {}", config.data.display()))?;
         // Any other error means that locks are unavailable here, which must not prevent a takeover.
         if let Err(fs::TryLockError::WouldBlock) = lock.try_lock() {
             eprintln!("waiting for another takeover command on this server");
-            lock.lock().with_context(|| config.data.display().to_string())?;
+            lock.lock().with_context(|| format!("locking {}", config.data.display()))?;
         }
         Ok(OldServer { config, version_dir, _lock: lock })
     }
@@ -146,9 +146,9 @@ impl OldServer {
     pub fn read_fence(&self) -> anyhow::Result<Option<Fence>> {
         let path = self.version_dir.join(BLOCKING_DIR).join(RECORD_FILE);
         match fs::read(&path) {
-            Ok(text) => Ok(Some(serde_json::from_slice(&text).with_context(|| path.display().to_string())?)),
+            Ok(text) => Ok(Some(serde_json::from_slice(&text).with_context(|| format!("parsing {}", path.display()))?)),
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
-            Err(error) => Err(error).with_context(|| path.display().to_string()),
+            Err(error) => Err(error).with_context(|| format!("reading {}", path.display())),
         }
     }
 
@@ -164,7 +164,7 @@ impl OldServer {
         let epoch = self.version_dir.join(EPOCH_FILE);
         let backup = self.version_dir.join(EPOCH_BACKUP_FILE);
         let blocking_dir = self.version_dir.join(BLOCKING_DIR);
-        let text = fs::read_to_string(&epoch).with_context(|| epoch.display().to_string())?;
+        let text = fs::read_to_string(&epoch).with_context(|| format!("reading {}", epoch.display()))?;
         // A file without a number is fenced already.
         if text.trim().parse::<u32>().is_ok() {
             // This overwrites the backup of an earlier fence, with whose epoch the server would not start after an
@@ -173,9 +173,9 @@ impl OldServer {
             self.write(&epoch, format!("taken over by Ringkeeper, fence {}\n", fence.name).as_bytes())?;
         }
         if blocking_dir.is_file() {
-            fs::remove_file(&blocking_dir).with_context(|| blocking_dir.display().to_string())?;
+            fs::remove_file(&blocking_dir).with_context(|| format!("removing {}", blocking_dir.display()))?;
         }
-        fs::create_dir_all(&blocking_dir).with_context(|| blocking_dir.display().to_string())?;
+        fs::create_dir_all(&blocking_dir).with_context(|| format!("creating {}", blocking_dir.display()))?;
         self.write(&blocking_dir.join(RECORD_FILE), format!("{}\n", serde_json::to_string_pretty(fence)?).as_bytes())?;
         sync_dir(&self.version_dir)
     }
@@ -186,12 +186,12 @@ impl OldServer {
         let backup = self.version_dir.join(EPOCH_BACKUP_FILE);
         let blocking_dir = self.version_dir.join(BLOCKING_DIR);
         if backup.exists() {
-            fs::rename(&backup, &epoch).with_context(|| epoch.display().to_string())?;
+            fs::rename(&backup, &epoch).with_context(|| format!("restoring {}", epoch.display()))?;
             sync_dir(&self.version_dir)?;
         }
         // The record is removed last, because it lists the servers that must agree to an undo.
         if blocking_dir.is_dir() {
-            fs::remove_dir_all(&blocking_dir).with_context(|| blocking_dir.display().to_string())?;
+            fs::remove_dir_all(&blocking_dir).with_context(|| format!("removing {}", blocking_dir.display()))?;
         }
         sync_dir(&self.version_dir)
     }
@@ -199,7 +199,7 @@ impl OldServer {
     /// Returns the metadata of `currentEpoch`, whose owner new files get.
     pub(super) fn epoch_file_metadata(&self) -> anyhow::Result<fs::Metadata> {
         let path = self.version_dir.join(EPOCH_FILE);
-        fs::metadata(&path).with_context(|| path.display().to_string())
+        fs::metadata(&path).with_context(|| format!("reading the metadata of {}", path.display()))
     }
 
     /// Replaces a file as a whole, durably, with the owner and the permissions of the old epoch: the server must be
@@ -223,11 +223,13 @@ impl OldServer {
     pub fn epochs(&self) -> anyhow::Result<(i64, i64)> {
         let read = |name: &str| -> anyhow::Result<i64> {
             let path = self.version_dir.join(name);
-            let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
+            let text = fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
             text.trim().parse().with_context(|| format!("{} does not contain a valid epoch", path.display()))
         };
-        // A fenced server has its epoch in the backup. If both fail, the error names the regular file.
-        Ok((read(EPOCH_FILE).or_else(|error| read(EPOCH_BACKUP_FILE).map_err(|_| error))?, read("acceptedEpoch")?))
+        // A fenced server has its epoch in the backup.
+        let current = read(EPOCH_FILE)
+            .or_else(|error| read(EPOCH_BACKUP_FILE).with_context(|| format!("{error:#}; no usable backup")))?;
+        Ok((current, read("acceptedEpoch")?))
     }
 
     pub fn dirs(&self) -> anyhow::Result<ZooKeeperDirs> {
@@ -237,7 +239,7 @@ impl OldServer {
     /// Returns the time at which the server last wrote a transaction log; `None` if no log has a readable time.
     pub fn last_written(&self) -> anyhow::Result<Option<SystemTime>> {
         let logs = self.config.log.as_ref().map_or(self.version_dir.clone(), |log| log.join(VERSION_DIR));
-        let entries = fs::read_dir(&logs).with_context(|| logs.display().to_string())?.flatten();
+        let entries = fs::read_dir(&logs).with_context(|| format!("listing {}", logs.display()))?.flatten();
         let logs = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("log."));
         Ok(logs.filter_map(|entry| entry.metadata().ok()?.modified().ok()).max())
     }

@@ -86,7 +86,7 @@ impl Takeover {
         let disk = record.disk;
         shared.receipts.set_members(OldMembers::parse(&record.membership));
         self.store(&mut shared, record).map_err(|error| io::Error::other(format!("{error:#}")))?;
-        receipt_files::recover(&self.dir, disk, &mut shared.receipts);
+        receipt_files::load_and_prune(&self.dir, disk, &mut shared.receipts);
         shared.initial_sessions = sessions;
         drop(shared);
         let this = Arc::clone(self);

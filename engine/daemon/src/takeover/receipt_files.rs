@@ -5,7 +5,7 @@ use super::receipt::Receipt;
 use super::sync_dir;
 use ringkeeper_offline::files::{names, write_atomically};
 use std::fs;
-use std::io::Write as _;
+use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
 /// Prefix of a receipt's file name; the ID of the fenced server follows.
@@ -17,17 +17,21 @@ pub(super) fn write(dir: &Path, server: i64, bytes: &[u8]) -> anyhow::Result<()>
     sync_dir(dir)
 }
 
-/// Adds the stored receipts for the data directory ID `disk` to `receipts`, and deletes all other receipt files,
-/// including those that cannot be read at the moment.
-pub(super) fn recover(dir: &Path, disk: u64, receipts: &mut Receipts) {
+/// Adds the stored receipts for the data directory ID `disk` to `receipts`. Deletes stale and unreadable receipt
+/// files, which a repeated `takeover fence` replaces.
+pub(super) fn load_and_prune(dir: &Path, disk: u64, receipts: &mut Receipts) {
     for path in list(dir) {
         let read = || Receipt::decode(&fs::read(&path)?);
         match read() {
             Ok((receipt, log)) if receipt.disk == disk => {
                 receipts.insert(receipt, log);
             }
-            // It is unreadable, incomplete, or for a former data directory. A repeated `takeover fence` replaces it.
-            _ => remove(&path),
+            // It is for a former data directory.
+            Ok(_) => remove(&path),
+            Err(error) => {
+                warn!(path = %path.display(), "discarding an unreadable fence receipt: {error:#}");
+                remove(&path);
+            }
         }
     }
 }
@@ -38,11 +42,18 @@ pub(super) fn remove_all(dir: &Path) {
 
 fn list(dir: &Path) -> Vec<PathBuf> {
     // If the directory cannot be listed, the receipts count as missing, which only delays the takeover.
-    let names = names(dir).unwrap_or_default();
+    let names = names(dir).unwrap_or_else(|error| {
+        warn!(dir = %dir.display(), %error, "cannot list the fence receipts");
+        Vec::new()
+    });
     names.iter().filter(|name| name.starts_with(RECEIPT_PREFIX)).map(|name| dir.join(name)).collect()
 }
 
 fn remove(path: &Path) {
     // Best effort: the next start examines any file that remains.
-    let _ = fs::remove_file(path);
+    if let Err(error) = fs::remove_file(path)
+        && error.kind() != ErrorKind::NotFound
+    {
+        warn!(path = %path.display(), %error, "cannot remove a fence receipt");
+    }
 }

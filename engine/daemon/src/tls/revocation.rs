@@ -12,7 +12,7 @@ use ureq::Agent;
 
 const MAX_OCSP_RESPONSE_BYTES: u64 = 1 << 20;
 const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Limit on the lists in one download. Further ones are ignored silently.
+/// Maximum number of lists that are used from one download.
 const MAX_LISTS: usize = 16;
 
 /// Fetches in the background, with at most one thread at a time.
@@ -108,6 +108,9 @@ fn download_and_store(url: &str, revocations: &Revocations) -> Result<Duration, 
     let bytes =
         response.body_mut().with_config().limit(MAX_CRL_BYTES).read_to_vec().map_err(|error| error.to_string())?;
     let lists = split_into_der(&bytes).map_err(|error| error.to_string())?;
+    if lists.len() > MAX_LISTS {
+        warn!(place = url, "a download contains {} CRLs: only the first {MAX_LISTS} are used", lists.len());
+    }
     let provider = crypto_provider();
     let results = lists.iter().take(MAX_LISTS).map(|der| revocations.add_downloaded(der, unix_seconds(), &provider));
     let next_update = results.reduce(Result::or).expect("there is at least one list")?;

@@ -13,7 +13,6 @@ use ringkeeper_host::clock::Clock;
 use ringkeeper_node::Clock as _;
 use ringkeeper_txnlog::config::{DriverKind, LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::epochs::Epochs;
-use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::recovery::{Ignore, Recovery};
 use ringkeeper_txnlog::snapshot::{Chunk, Origin, SnapshotHead, snapshot_name};
 use ringkeeper_txnlog::{Log, LogEvent};
@@ -29,8 +28,8 @@ const SEGMENT_BYTES: u64 = 64 << 10;
 pub fn bootstrap(directories: &Directories, tree: &mut Tree, epoch: Epoch) -> anyhow::Result<()> {
     tree.forget_ensemble();
     let unfinished = Unfinished::begin(directories)?;
-    let written = write(&unfinished.staging, tree, epoch, Clock::start().wall()).map_err(anyhow::Error::from);
-    let complete = written.and_then(|()| Ok(unfinished.complete()?));
+    let written = write(&unfinished.staging, tree, epoch, Clock::start().wall());
+    let complete = written.and_then(|()| unfinished.complete());
     complete.with_context(|| {
         format!("{} is incomplete, and no server will start on it: run this command again", directories.data.display())
     })
@@ -52,7 +51,7 @@ pub fn epoch_after_restore(known: Epoch) -> Epoch {
     Epoch(known.0.saturating_add(UNKNOWN_ELECTIONS).min(MAX_EPOCH)).max(known)
 }
 
-fn write(directories: &Directories, tree: &mut Tree, epoch: Epoch, wall: WallMs) -> Result<(), OpenError> {
+fn write(directories: &Directories, tree: &mut Tree, epoch: Epoch, wall: WallMs) -> anyhow::Result<()> {
     let clock = Clock::start();
     let (dirs, log_disk) = directories.open_locked()?;
     let log_config = LogConfig { segment_bytes: SEGMENT_BYTES, ..LogConfig::default() };
@@ -72,11 +71,10 @@ fn write(directories: &Directories, tree: &mut Tree, epoch: Epoch, wall: WallMs)
     });
     poll_until(&mut log, clock, |_| false, |event| matches!(event, LogEvent::EpochsSaved(_)))?;
     install_snapshot(&mut log, tree, wall, clock)?;
-    let failed = |failure: ringkeeper_txnlog::error::LogFailed| OpenError::Rejected(failure.to_string());
-    pollster::block_on(log.close(|| clock.now())).map_err(failed)
+    pollster::block_on(log.close(|| clock.now())).context("closing the new transaction log")
 }
 
-fn install_snapshot(log: &mut Log, tree: &mut Tree, wall: WallMs, clock: Clock) -> Result<(), OpenError> {
+fn install_snapshot(log: &mut Log, tree: &mut Tree, wall: WallMs, clock: Clock) -> anyhow::Result<()> {
     let head = tree.snapshot_begin();
     let (zxid, digest) = (head.zxid, head.digest);
     let head = SnapshotHead { zxid, digest, nodes: head.nodes, sessions: head.sessions, wall };
@@ -101,15 +99,15 @@ fn poll_until(
     clock: Clock,
     mut submit_work: impl FnMut(&mut Log) -> bool,
     is_done: impl Fn(&LogEvent) -> bool,
-) -> Result<(), OpenError> {
+) -> anyhow::Result<()> {
     let mut events = Vec::new();
     loop {
         log.poll(clock.now(), &mut events);
         for event in events.drain(..) {
             match event {
-                LogEvent::SnapshotFailed { reason, .. } => return Err(OpenError::Rejected(reason.to_string())),
-                LogEvent::Failed(failure) => return Err(OpenError::Rejected(failure.to_string())),
-                LogEvent::SpaceAvailable(false) => return Err(OpenError::Rejected("the disk is full".into())),
+                LogEvent::SnapshotFailed { reason, .. } => return Err(reason).context("writing the snapshot"),
+                LogEvent::Failed(failure) => return Err(failure.into()),
+                LogEvent::SpaceAvailable(false) => anyhow::bail!("the disk is full"),
                 event if is_done(&event) => return Ok(()),
                 _ => {}
             }

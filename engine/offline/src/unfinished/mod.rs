@@ -15,7 +15,7 @@ use ringkeeper_txnlog::disk::{LOCK, PROBE};
 use ringkeeper_txnlog::epochs::EPOCHS;
 use ringkeeper_txnlog::recovery::Dirs;
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::path::Path;
 
 /// Prefix of the staging directories; the marker's ID follows.
@@ -112,22 +112,29 @@ impl Unfinished {
     }
 
     /// Moves all files to their final place, so that servers start on them. The files must be closed and synced.
-    pub(super) fn complete(self) -> io::Result<()> {
+    pub(super) fn complete(self) -> anyhow::Result<()> {
+        let sync_dir = |dir: &Path| sync(dir).with_context(|| format!("syncing {}", dir.display()));
         for (from, to) in [(&self.staging.log, &self.to.log), (&self.staging.data, &self.to.data)] {
             let is_state = |name: &str| name.starts_with("segment.") || name.starts_with("snap.");
-            for name in names(from)?.iter().filter(|name| is_state(name) && !name.ends_with(".tmp")) {
-                fs::rename(from.join(name), to.join(name))?;
+            let staged = names(from).with_context(|| format!("reading {}", from.display()))?;
+            for name in staged.iter().filter(|name| is_state(name) && !name.ends_with(".tmp")) {
+                move_file(name, from, to)?;
             }
-            sync(to)?;
+            sync_dir(to)?;
         }
-        fs::rename(self.staging.data.join(EPOCHS), self.to.data.join(EPOCHS))?;
-        sync(&self.to.data)?;
+        move_file(EPOCHS, &self.staging.data, &self.to.data)?;
+        sync_dir(&self.to.data)?;
         // The staging directories are no longer needed. One that cannot be removed does no harm.
         for dir in self.staging.each() {
             let _ = fs::remove_dir_all(dir);
         }
         Ok(())
     }
+}
+
+fn move_file(name: &str, from_dir: &Path, to_dir: &Path) -> anyhow::Result<()> {
+    let (from, to) = (from_dir.join(name), to_dir.join(name));
+    fs::rename(&from, &to).with_context(|| format!("moving {} to {}", from.display(), to.display()))
 }
 
 /// Removes the remains of an interrupted run, except the record and the locks. The staging directory goes last, since

@@ -93,12 +93,12 @@ pub(super) fn measure(
             Err(RecvTimeoutError::Disconnected) => break,
             Err(RecvTimeoutError::Timeout) => {
                 let (dir, seconds) = (dir.display(), STALL_TIMEOUT.as_secs());
-                bail!("a write to {dir} did not complete within {seconds} s: the disk is not responding")
+                bail!("the write latency test in {dir} reported no progress for {seconds} s: the disk is slow or hung")
             }
         }
     }
     match thread.join() {
-        Ok(result) => Ok(result?),
+        Ok(result) => result.context("running the write latency test"),
         // The panic hook has already printed the cause.
         Err(_) => bail!("the write latency test in {} panicked", dir.display()),
     }

@@ -140,7 +140,7 @@ impl<T: SessionHandler> ReconnectingSession<T> {
     }
 
     /// Forgets the session without closing it. The pool's next pass starts a new one.
-    pub fn reset(&mut self) {
+    pub fn forget_session(&mut self) {
         self.connection = None;
         self.reconnector.resume(Identity::default());
         self.reconnector.restart_at(self.server());

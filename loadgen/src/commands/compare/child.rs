@@ -49,6 +49,8 @@ pub fn run(
             Outcome::Measured(read_result(Path::new(context.json))?)
         }
         _ if stop.is_set() => Outcome::Interrupted,
+        // A killed child has printed no cause, so the last line of its log would mislead.
+        None => Outcome::Failed(format!("the loadgen child process was killed ({status})")),
         // An unreadable log must not abort the comparison.
         _ => Outcome::Failed(match fs::read_to_string(&log_path) {
             Ok(output) => error_line(&output),

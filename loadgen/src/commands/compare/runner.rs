@@ -16,7 +16,7 @@ use crate::results::metric::{self, Metric};
 use crate::results::status::Status;
 use crate::results::verdict;
 use crate::servers::ensemble::{self, Ensemble};
-use crate::servers::launch::{Plan, create_empty_dir};
+use crate::servers::launch::{Plan, recreate_dir};
 use crate::servers::rotation::rotation;
 use crate::servers::variant::{System, Variant, file_name};
 use crate::units::duration;
@@ -86,7 +86,7 @@ impl ComparisonRun<'_> {
         let on_disk = disk.map_or_else(String::new, |us| format!("-fsync-{us}us"));
         let name = format!("{}{on_disk}-{repetition}", file_name(&variant.name));
         ensemble::check_addresses_free(variant)?;
-        let dir = create_empty_dir(&self.args.dir, &name)?;
+        let dir = recreate_dir(&self.args.dir, &name)?;
         let log = self.args.output.join("logs").join(&name);
         let plan = Plan::prepare(variant, variant.servers(definition.servers), &dir, &log)?;
         let ensemble = Ensemble::start(variant, plan, definition.credentials_for(variant), self.stop)?;

@@ -36,11 +36,11 @@ impl Control {
     }
 }
 
-/// A running network. Dropping it stops the forwarding. An error of its thread is printed only then.
+/// A running network. Dropping it stops the forwarding.
 #[derive(Debug)]
 pub struct Network {
     control: Arc<Control>,
-    thread: Option<JoinHandle<Result<()>>>,
+    thread: Option<JoinHandle<()>>,
 }
 
 impl Network {
@@ -49,7 +49,7 @@ impl Network {
     /// arrive.
     pub fn partition(&self, region: usize) -> Result<()> {
         self.control.partitioned.store(region, Ordering::Release);
-        self.control.waker.wake().context("the emulated network")
+        self.control.waker.wake().context("cannot wake the thread of the emulated network")
     }
 
     /// Reconnects all regions. The proxy delivers the data that it held as if it had been sent now. With `--packets`
@@ -62,12 +62,12 @@ impl Network {
 impl Drop for Network {
     fn drop(&mut self) {
         self.control.stopped.store(true, Ordering::Release);
-        let woken = self.control.waker.wake();
-        // Joining a thread that was not woken could block forever. A panic has printed its message already.
-        if let (Ok(()), Some(thread)) = (woken, self.thread.take())
-            && let Ok(Err(error)) = thread.join()
-        {
-            eprintln!("loadgen: the emulated network failed: {error:#}");
+        if let Err(error) = self.control.waker.wake() {
+            // Joining a thread that was not woken could block forever.
+            eprintln!("loadgen: cannot stop the emulated network: {error}");
+        } else if let Some(thread) = self.thread.take() {
+            // A panic has printed its message already.
+            let _ = thread.join();
         }
     }
 }
@@ -84,18 +84,23 @@ pub struct EventLoop {
 
 impl EventLoop {
     pub fn new(properties: LinkProperties, clock: Clock, seed: u64) -> Result<EventLoop> {
-        let poll = Poll::new().context("epoll")?;
-        let timer = Timer::new(poll.registry(), TIMER).context("timer")?;
-        let waker = Waker::new(poll.registry(), WAKER).context("epoll")?;
+        let poll = Poll::new().context("cannot create an epoll instance")?;
+        let timer = Timer::new(poll.registry(), TIMER).context("cannot create a timer")?;
+        let waker = Waker::new(poll.registry(), WAKER).context("cannot create an eventfd")?;
         let control =
             Arc::new(Control { partitioned: AtomicUsize::new(NO_PARTITION), stopped: AtomicBool::new(false), waker });
         Ok(EventLoop { poll, timer, clock, properties, control, random: Random::new(seed) })
     }
 
-    /// Starts the network's thread. `forward` must return when [`Control::is_stopped`] is true.
+    /// Starts the network's thread. `forward` must return when [`Control::is_stopped`] is true. If it fails, the
+    /// thread prints the error and exits.
     pub fn start(self, forward: impl FnOnce(EventLoop) -> Result<()> + Send + 'static) -> Result<Network> {
         let control = Arc::clone(&self.control);
-        let thread = std::thread::Builder::new().name("network".into()).spawn(move || forward(self));
+        let thread = std::thread::Builder::new().name("network".into()).spawn(move || {
+            if let Err(error) = forward(self) {
+                eprintln!("loadgen: the emulated network failed: {error:#}");
+            }
+        });
         Ok(Network { control, thread: Some(thread.context("cannot start a thread")?) })
     }
 
@@ -103,11 +108,11 @@ impl EventLoop {
     /// are no events.
     pub fn wait(&mut self, events: &mut Events, wake_at: Nanos) -> Result<()> {
         if wake_at != Nanos::MAX {
-            self.timer.set(self.clock.now(), wake_at).context("timer")?;
+            self.timer.set(self.clock.now(), wake_at).context("cannot set the timer")?;
         }
         match self.poll.poll(events, None) {
             Err(error) if error.kind() == ErrorKind::Interrupted => Ok(()),
-            other => other.context("epoll"),
+            other => other.context("cannot wait for epoll events"),
         }
     }
 }

@@ -23,7 +23,9 @@ pub fn start(device: File, properties: LinkProperties, clock: Clock, seed: u64) 
     let regions = properties.topology.regions.len();
     let event_loop = EventLoop::new(properties, clock, seed)?;
     let registry = event_loop.poll.registry();
-    registry.register(&mut SourceFd(&device.as_raw_fd()), Token(0), Interest::READABLE).context("epoll")?;
+    registry
+        .register(&mut SourceFd(&device.as_raw_fd()), Token(0), Interest::READABLE)
+        .context("cannot register the TUN device with epoll")?;
     let in_transit = DelayQueues { regions, queues: vec![VecDeque::new(); regions * regions] };
     event_loop.start(|event_loop| Forwarder { event_loop, device, in_transit }.forward())
 }

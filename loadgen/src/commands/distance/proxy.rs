@@ -27,7 +27,8 @@ pub fn start(mut routes: Routes, properties: LinkProperties, clock: Clock, seed:
     let event_loop = EventLoop::new(properties, clock, seed)?;
     // The listening sockets have the first tokens.
     for (index, route) in routes.0.iter_mut().enumerate() {
-        event_loop.poll.registry().register(&mut route.listener, Token(index), Interest::READABLE).context("epoll")?;
+        let registered = event_loop.poll.registry().register(&mut route.listener, Token(index), Interest::READABLE);
+        registered.context("cannot register a proxy port with epoll")?;
     }
     let connections = BTreeMap::new();
     let scratch = vec![0; READ_BUFFER_BYTES];
@@ -55,7 +56,7 @@ impl Routes {
     pub fn add(&mut self, from: usize, to: usize, port: u16) -> Result<u16> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0).into())
             .context("cannot open a proxy port between two servers")?;
-        let proxy_port = listener.local_addr().context("cannot open a proxy port between two servers")?.port();
+        let proxy_port = listener.local_addr().context("cannot read the address of a proxy port")?.port();
         self.0.push(Route { from, to, proxy_port, port, listener });
         Ok(proxy_port)
     }
@@ -215,12 +216,12 @@ impl Forwarder {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
                 // The client closed the connection before it was accepted.
                 Err(error) if error.kind() == ErrorKind::ConnectionAborted => continue,
-                Err(error) => return Err(error).context("proxied connection between two servers"),
+                Err(error) => return Err(error).context("cannot accept a proxied connection between two servers"),
             };
             let token = *next_token;
             *next_token += 2;
             let client = Endpoint::new(socket, self.event_loop.poll.registry(), Token(token));
-            let client = client.context("proxied connection between two servers")?;
+            let client = client.context("cannot set up a proxied connection between two servers")?;
             let Route { from, to, .. } = self.routes.0[route];
             let connect_at = self.event_loop.clock.now()
                 + self.event_loop.properties.topology.round_trip(from, to) / 2 * HANDSHAKE_LEGS;

@@ -18,7 +18,7 @@ use crate::measurement::prepare::TreeSetup;
 use crate::measurement::scheduled::Observations;
 use crate::measurement::setup::check_interrupt;
 use crate::servers::ensemble::Ensemble;
-use crate::servers::launch::{Plan, create_empty_dir};
+use crate::servers::launch::{Plan, recreate_dir};
 use crate::servers::role::await_leader;
 use crate::servers::variant::{Variant, file_name};
 use anyhow::{Result, bail};
@@ -43,7 +43,7 @@ pub fn run(
     let clock = Clock::start();
     let regions = topology.regions.len();
     let name = format!("{}-{repetition}", file_name(&variant.name));
-    let dir = create_empty_dir(&args.dir, &name)?;
+    let dir = recreate_dir(&args.dir, &name)?;
     let log = args.logs.as_ref().unwrap_or(&dir).join(&name);
     let properties = LinkProperties { topology: topology.clone(), jitter: args.jitter.clone(), loss: args.loss };
     let (plan, network) = if args.packets {

@@ -20,6 +20,15 @@ pub const POLL_INTERVAL: Nanos = SECOND / 100;
 /// as the server needs to send them.
 const LISTING_PREFIX_BYTES: usize = 128;
 
+/// A request that keeps the pipeline of a session full. Its error replies are counted and do not fail the call, and
+/// the copies that are lost with a connection are not sent again.
+struct RepeatedRequest {
+    step: Step,
+    /// Time from which no more copies are sent.
+    until: Nanos,
+    succeeded: u64,
+}
+
 /// The request pipeline of one session.
 #[derive(Default)]
 struct Client {
@@ -27,15 +36,13 @@ struct Client {
     depth: usize,
     queue: VecDeque<Step>,
     in_flight: VecDeque<Step>,
-    /// Request that keeps the pipeline full, and the time at which it stops.
-    repeat: Option<(Step, Nanos)>,
-    /// Repeated requests that succeeded.
-    completed: u64,
+    /// Set only for the duration of [`Clients::repeat`]. At other times, requests come from `queue`.
+    repeated: Option<RepeatedRequest>,
     /// Earliest time at which the server may expire the session.
     expires_at: Nanos,
 }
 
-/// What the sessions of a pool have received.
+/// What the sessions of a pool have received since they were opened.
 #[derive(Default)]
 pub struct Replies {
     /// Latency of the repeated requests that succeeded.
@@ -57,8 +64,9 @@ impl SessionHandler for Client {
 
     fn send_requests(&mut self, connection: &mut Connection, now: Nanos, _: &mut Replies) {
         while self.in_flight.len() < self.depth {
-            let repeated = || self.repeat.as_ref().filter(|(_, until)| now < *until).map(|(step, _)| step.clone());
-            let Some(step) = self.queue.pop_front().or_else(repeated) else { break };
+            let next_copy =
+                || self.repeated.as_ref().filter(|request| now < request.until).map(|request| request.step.clone());
+            let Some(step) = self.queue.pop_front().or_else(next_copy) else { break };
             if matches!(step, Step::List { .. }) {
                 connection.truncate_replies(LISTING_PREFIX_BYTES);
             }
@@ -78,7 +86,7 @@ impl SessionHandler for Client {
         replies.last_reply_at = now;
         match step.error_code(err, body)? {
             0 => {}
-            code if self.repeat.is_some() => {
+            code if self.repeated.is_some() => {
                 *replies.errors.entry(code).or_default() += 1;
                 return Ok(());
             }
@@ -106,8 +114,8 @@ impl SessionHandler for Client {
             }
             _ => {}
         }
-        if self.repeat.is_some() {
-            self.completed += 1;
+        if let Some(request) = &mut self.repeated {
+            request.succeeded += 1;
             replies.latency.record(now - op.sent);
         }
         Ok(())
@@ -115,7 +123,7 @@ impl SessionHandler for Client {
 
     fn on_lost(&mut self, _: &Connection, _: &Failure, _: Nanos, replies: &mut Replies) {
         replies.connections_lost += 1;
-        if self.repeat.is_none() {
+        if self.repeated.is_none() {
             // The requests that were in flight are sent again, ahead of the queued ones.
             self.in_flight.append(&mut self.queue);
             std::mem::swap(&mut self.in_flight, &mut self.queue);
@@ -125,6 +133,8 @@ impl SessionHandler for Client {
 }
 
 /// Sessions on the calling thread. Dropping this closes them.
+///
+/// A method that fails may leave requests in flight, so the sessions must not be used after an error.
 pub struct Clients<'a> {
     target: Target<'a>,
     pool: SessionPool<Client>,
@@ -154,13 +164,19 @@ impl<'a> Clients<'a> {
     pub fn repeat(&mut self, step: &Step, depth: usize, until: Nanos) -> Result<Vec<u64>> {
         for client in &mut self.pool.clients {
             client.handler.depth = depth;
-            client.handler.repeat = Some((step.clone(), until));
+            client.handler.repeated = Some(RepeatedRequest { step: step.clone(), until, succeeded: 0 });
         }
+        let outcome = self.poll_until(until).and_then(|()| self.drain());
+        let ended = self.pool.clients.iter_mut().filter_map(|client| client.handler.repeated.take());
+        let succeeded: Vec<u64> = ended.map(|request| request.succeeded).collect();
+        outcome.map(|()| succeeded)
+    }
+
+    fn poll_until(&mut self, until: Nanos) -> Result<()> {
         while self.pool.now() < until {
             self.poll(POLL_INTERVAL)?;
         }
-        self.drain()?;
-        Ok(self.pool.clients.iter().map(|client| client.handler.completed).collect())
+        Ok(())
     }
 
     /// Waits for all replies. Fails if a request that is not repeated is rejected, on an interrupt, or if no session

@@ -107,11 +107,8 @@ impl Worker {
                 drop(self.process.stdin.take());
             }
             let limit = if stop.is_set() { REPORT_TIMEOUT_AFTER_STOP } else { REPORT_TIMEOUT };
-            ensure!(
-                started_at.elapsed() < limit,
-                "no response for {} s; it must not ask for a password",
-                limit.as_secs()
-            );
+            let hint = if self.has_reported { "" } else { "; it must not ask for a password" };
+            ensure!(started_at.elapsed() < limit, "no response for {} s{hint}", limit.as_secs());
             match self.reports.recv_timeout(POLL_INTERVAL) {
                 // Other lines are from the remote shell's startup files.
                 Ok(line) if line.starts_with("{\"") => {

@@ -103,7 +103,7 @@ impl NullServerProcess {
             .context("cannot start the null server")?;
         let mut line = String::new();
         if let Some(stdout) = process.stdout.take() {
-            BufReader::new(stdout).read_line(&mut line)?;
+            BufReader::new(stdout).read_line(&mut line).context("cannot read the address of the null server")?;
         }
         // A server that failed has printed the cause to the inherited standard error.
         let Ok(address) = line.trim().parse() else { bail!("the null server did not start") };

@@ -84,7 +84,7 @@ pub fn run_load(
 /// is closed opens a new one instead.
 fn dispatch_step(client: &mut ReconnectingSession<Client>, depth: usize, now: Nanos) {
     if client.is_closed() {
-        client.reset();
+        client.forget_session();
     } else if !client.is_closing() && client.handler.unfinished() < depth {
         client.handler.queue_next_step(now);
     }

@@ -90,13 +90,7 @@ impl Preparation<'_> {
         path: impl Fn(u64, &mut String),
         accepted: &[i32],
     ) -> Result<()> {
-        let check = |number, err, _: &[u8]| {
-            let mut rejected = String::new();
-            describe_unexpected(accepted, err, || {
-                path(number, &mut rejected);
-                format!("{} {rejected}", kind.name())
-            })
-        };
+        let check = |number, err, _: &[u8]| describe_unexpected(accepted, err, || request_text(kind, number, &path));
         self.run_batch(kind, total, title, &path, None, check)
     }
 
@@ -155,6 +149,7 @@ impl Preparation<'_> {
     /// Returns the missing keys, and the keys whose size is not among `sizes`.
     fn find_missing_and_missized(&mut self, sizes: &Sizes) -> Result<(Vec<u32>, Vec<u32>)> {
         let keys = self.setup.keys;
+        let path = |number: u64, path: &mut String| keys.key(number, path);
         let (mut missing, mut missized) = (Vec::new(), Vec::new());
         let check = |number, err, body: &[u8]| {
             match Response::decode(OpCode::Exists, body) {
@@ -162,9 +157,9 @@ impl Preparation<'_> {
                 Ok(Response::Stat(stat)) if !sizes.contains(stat.data_length as usize) => missized.push(number as u32),
                 _ => {}
             }
-            describe_unexpected(&[NO_NODE], err, || "exists".into())
+            describe_unexpected(&[NO_NODE], err, || request_text(OpKind::Exists, number, path))
         };
-        self.run_batch(OpKind::Exists, keys.keys(), None, |number, path| keys.key(number, path), None, check)?;
+        self.run_batch(OpKind::Exists, keys.keys(), None, path, None, check)?;
         Ok((missing, missized))
     }
 
@@ -173,16 +168,17 @@ impl Preparation<'_> {
         let keys = self.setup.keys;
         let path = |number: u64, path: &mut String| keys.key(u64::from(key_numbers[number as usize]), path);
         // `NodeExists` is accepted: the server that reported the key as missing may have been lagging.
-        let check = |_, err, _: &[u8]| describe_unexpected(&[NODE_EXISTS], err, || format!("{} a key", kind.name()));
+        let check =
+            |number, err, _: &[u8]| describe_unexpected(&[NODE_EXISTS], err, || request_text(kind, number, path));
         self.run_batch(kind, key_numbers.len() as u64, Some(title), path, Some((values, random)), check)
     }
 
     /// Runs `remove_children` for all names that loadgen uses, including those of other runs, and returns its count.
     /// Then removes the prefix if it is empty.
     pub fn remove_all(&mut self) -> Result<u64> {
-        let removed = self.remove_children(KeySpace::is_loadgen_node)?;
+        let attempted = self.remove_children(KeySpace::is_loadgen_name)?;
         self.remove(&[self.setup.keys.prefix().to_owned()])?;
-        Ok(removed)
+        Ok(attempted)
     }
 
     /// Removes the children of the prefix with the given names, and their children. Deeper znodes stay, and so do their
@@ -192,17 +188,17 @@ impl Preparation<'_> {
         let is_selected = |path: &String| path.rsplit('/').next().is_some_and(&matches_name);
         let parents: Vec<String> = self.list(std::slice::from_ref(&prefix))?.into_iter().filter(is_selected).collect();
         let mut progress = Progress::without_total("deleting znodes", self.setup.quiet);
-        let mut removed = 0;
+        let mut attempted = 0;
         for chunk in parents.chunks(PARENTS_PER_BATCH) {
             let children = self.list(chunk)?;
             self.remove(&children)?;
             self.remove(chunk)?;
             let step = (children.len() + chunk.len()) as u64;
-            removed += step;
+            attempted += step;
             progress.advance(step);
         }
         progress.finish();
-        Ok(removed)
+        Ok(attempted)
     }
 
     /// Returns the paths of all children of the given znodes.
@@ -225,6 +221,13 @@ impl Preparation<'_> {
 /// Returns the function that writes the paths of a batch from a list.
 fn paths_from(paths: &[String]) -> impl Fn(u64, &mut String) {
     |number, path| path.clone_from(&paths[number as usize])
+}
+
+/// Returns the operation and the path of request `number` of a batch, for an error message.
+fn request_text(kind: OpKind, number: u64, write_path: impl Fn(u64, &mut String)) -> String {
+    let mut path = String::new();
+    write_path(number, &mut path);
+    format!("{} {path}", kind.name())
 }
 
 /// Returns a description of the rejected request, unless the error code is accepted.

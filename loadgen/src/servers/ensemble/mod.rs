@@ -103,8 +103,8 @@ impl<'a> Ensemble<'a> {
         &self.plan.addresses
     }
 
-    /// Fails unless each server serves or does not allow `srvr`. Queries are retried for [`CHECK_TIMEOUT`] in total, to
-    /// allow for an election or a busy server.
+    /// Fails unless each server is serving or does not allow `srvr`. Queries are retried for [`CHECK_TIMEOUT`] in
+    /// total, to allow for an election or a busy server.
     pub fn await_healthy(&self) -> Result<()> {
         let started_at = Instant::now();
         for server in &self.servers {
@@ -160,9 +160,12 @@ impl Drop for Ensemble<'_> {
     fn drop(&mut self) {
         for command in &self.plan.stop_commands {
             let result = Command::new("sh").args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::null()).status();
-            if !result.is_ok_and(|status| status.success()) {
-                eprintln!("loadgen: {}: the stop command failed: {command}", self.variant.name);
-            }
+            let cause = match result {
+                Ok(status) if status.success() => continue,
+                Ok(status) => status.to_string(),
+                Err(error) => format!("cannot run sh: {error}"),
+            };
+            eprintln!("loadgen: {}: the stop command failed: {command} ({cause})", self.variant.name);
         }
         let started_at = Instant::now();
         // A stopped process handles no other signal before SIGCONT.

@@ -32,18 +32,18 @@ impl LaunchCommand {
     /// Reads from `/proc` how a running process was started.
     pub fn read(pid: u32) -> Result<LaunchCommand> {
         let proc_path = |entry: &str| format!("/proc/{pid}/{entry}");
-        let unreadable = || format!("cannot read how process {pid} was started");
-        let program = fs::read_link(proc_path("exe")).with_context(unreadable)?;
+        let unreadable = |entry: &str| format!("cannot read how process {pid} was started: {}", proc_path(entry));
+        let program = fs::read_link(proc_path("exe")).with_context(|| unreadable("exe"))?;
         if program.to_string_lossy().ends_with(" (deleted)") {
             bail!("the executable of process {pid} was replaced after it started: {}", program.display());
         }
-        let arguments = fs::read(proc_path("cmdline")).with_context(unreadable)?;
-        let environment = fs::read(proc_path("environ")).with_context(unreadable)?;
+        let arguments = fs::read(proc_path("cmdline")).with_context(|| unreadable("cmdline"))?;
+        let environment = fs::read(proc_path("environ")).with_context(|| unreadable("environ"))?;
         Ok(LaunchCommand {
             program,
             arguments: split_at_nul(&arguments),
             environment: split_at_nul(&environment).into_iter().filter_map(parse_variable).collect(),
-            directory: fs::read_link(proc_path("cwd")).with_context(unreadable)?,
+            directory: fs::read_link(proc_path("cwd")).with_context(|| unreadable("cwd"))?,
             stdout: open_log_file(pid, libc::STDOUT_FILENO),
             stderr: open_log_file(pid, libc::STDERR_FILENO),
             supervisor: supervisor(pid),
@@ -84,7 +84,9 @@ impl LaunchCommand {
         command.env_clear().envs(self.environment.iter().map(|(name, value)| (name, value)));
         command.current_dir(&self.directory).process_group(0);
         command.stdin(Stdio::null()).stdout(output(&self.stdout)).stderr(output(&self.stderr));
-        command.spawn().with_context(|| format!("cannot start {}", self.program.display()))
+        command
+            .spawn()
+            .with_context(|| format!("cannot start {} in {}", self.program.display(), self.directory.display()))
     }
 }
 

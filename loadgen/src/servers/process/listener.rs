@@ -10,8 +10,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 pub fn listening_on(server: SocketAddr) -> Result<u32> {
     // Only addresses of this machine can be bound. Without this check, a local process that listens on the same port of
     // all addresses would be taken for the server of another machine.
-    if UdpSocket::bind((server.ip(), 0)).is_err() {
-        bail!("{server} is not on this machine");
+    match UdpSocket::bind((server.ip(), 0)) {
+        Ok(_) => {}
+        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => bail!("{server} is not on this machine"),
+        Err(error) => bail!("cannot bind a socket to check that {server} is on this machine: {error}"),
     }
     let mut inodes = BTreeSet::new();
     let mut read_error = None;
@@ -62,7 +64,7 @@ fn parse_address(hex: &str) -> Option<IpAddr> {
 }
 
 fn processes() -> Result<Vec<u32>> {
-    let entries = fs::read_dir("/proc").context("/proc")?;
+    let entries = fs::read_dir("/proc").context("cannot list /proc")?;
     Ok(entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).collect())
 }
 

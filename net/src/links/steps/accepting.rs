@@ -50,7 +50,7 @@ impl Links {
         }
         let pending = self.connections.matching(|link| link.origin == Origin::Accepted && link.stage() < Stage::Up);
         if pending.len() >= MAX_PENDING {
-            self.close(&pending[0], CloseReason::Handshake(HandshakeError::HelloTimeout));
+            self.close(&pending[0], CloseReason::Handshake(HandshakeError::Evicted));
         }
         let timeout = match self.security.tls() {
             Some(tls) if tls.accept != ListenerProtocol::Plain => tls.endpoint.handshake_timeout(),

@@ -52,10 +52,7 @@ impl Links {
         let Origin::Dialled(peer) = link.origin else {
             return;
         };
-        if !self.begin_tls(link, peer) {
-            self.await_hello(link);
-            self.send_first_hello(link, peer);
-        }
+        self.begin_outbound_handshake(link, peer);
     }
 
     /// Adds a new connection to the table and to the readiness set.

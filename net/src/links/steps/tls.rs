@@ -24,11 +24,12 @@ use std::time::Instant;
 const WIRE_BYTES: usize = SCRATCH_BYTES - RECORD_BYTES;
 
 impl Links {
-    /// Begins TLS on a connection that this server has made. Returns false if outgoing connections do not use TLS. On
-    /// an error it closes the connection, and still returns true.
-    pub(super) fn begin_tls(&self, link: &Rc<Link>, peer: ServerId) -> bool {
+    /// Begins the handshake on a connection that this server has made: with TLS if outgoing connections use it, and
+    /// otherwise with the hello. An error closes the connection.
+    pub(super) fn begin_outbound_handshake(&self, link: &Rc<Link>, peer: ServerId) {
         let Some(tls) = self.security.tls().filter(|tls| tls.dial) else {
-            return false;
+            self.await_hello(link);
+            return self.send_first_hello(link, peer);
         };
         let listed_name = self.peers.get(peer).and_then(|peer| peer.entry()?.names().first().cloned());
         let name = listed_name.unwrap_or_else(|| ServerName::from(link.remote.ip()));
@@ -37,7 +38,6 @@ impl Links {
         if let Err(error) = link.send_tls() {
             self.close(link, CloseReason::Down(error.into()));
         }
-        true
     }
 
     /// Receives once from a connection that speaks TLS, or may turn out to.

@@ -277,7 +277,7 @@ fn installed_snapshot_cannot_be_undone_once_it_may_be_renamed() {
     let mut bench = Bench::with(10);
     bench.hand_over(50, Origin::Installed);
     bench.step_job("snapshot");
-    assert!(matches!(bench.log.truncate(Zxid(5)), Err(OpenError::Rejected(_))));
+    assert!(matches!(bench.log.truncate(Zxid(5)), Err(OpenError::NotAllowed(_))));
     bench.disk.inject(Fault::SyncDir, 0);
     bench.step_job("snapshot");
     bench.poll();
@@ -603,7 +603,7 @@ fn only_corruption_of_data_needed_at_startup_fails_recovery() {
                 }
                 // The last batch may pass for one that was torn.
                 Ok(found) => assert!(needed && found.1 >= Zxid(38), "{name}, block {block}: {found:?}"),
-                Err(error) => assert!(needed && error.is_corruption(), "{name}, block {block}: {error}"),
+                Err(error) => assert!(needed && error.is_data_unusable(), "{name}, block {block}: {error}"),
             }
         }
     }

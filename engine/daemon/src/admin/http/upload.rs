@@ -97,7 +97,9 @@ impl<'a> Upload<'a> {
         self.protect_connection();
         let (runtime, mut pace) = (Handle::current(), Pace::new(self.timeout));
         while let Some(chunk) = runtime.block_on(self.body.next(&mut pace))? {
-            to.write_all(&chunk)?;
+            to.write_all(&chunk).map_err(|error| {
+                io::Error::new(error.kind(), format!("the server cannot store the upload: {error}"))
+            })?;
         }
         Ok(())
     }

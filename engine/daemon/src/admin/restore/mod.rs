@@ -87,7 +87,7 @@ fn replace(tree: Tree, context: &AdminContext) -> Result<Value, Rejection> {
     let snapshot = tree.last_zxid();
     let nodes_digest = format!("{:016x}", tree.nodes_digest());
     let mut session = InternalSession::open(&context.server.progress).map_err(nothing_replaced)?;
-    let mut staging = Staging::begin(&mut session).map_err(nothing_replaced)?;
+    let mut staging = Staging::clear_and_begin(&mut session).map_err(nothing_replaced)?;
     // Half of the request size limit leaves ample space for the path and the ACL of a chunk.
     if let Err(error) = staging.upload(tree, CHUNK_BYTES.min(max_buffer / 2)) {
         return Err(abort(staging, error));

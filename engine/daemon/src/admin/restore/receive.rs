@@ -22,15 +22,15 @@ const ZOOKEEPER_MAGIC: &[u8] = b"ZKSN";
 pub(super) fn receive_snapshot(upload: &mut Upload<'_>, data_dir: &Path) -> Result<Tree, Rejection> {
     let bad_request = |reason: String| Rejection::new(Status::BAD_REQUEST, reason);
     let temp_path = data_dir.join(TEMP_DIR);
-    let io_error =
-        |error: io::Error| Rejection::new(Status::INTERNAL_SERVER_ERROR, format!("{}: {error}", temp_path.display()));
-    let temp_dir = TempDirectory::create(data_dir, TEMP_DIR).map_err(io_error)?;
+    let temp_dir = TempDirectory::create(data_dir, TEMP_DIR).map_err(file_error("create", &temp_path))?;
     let path = temp_dir.path().join("received");
-    let mut file = File::create(&path).map_err(io_error)?;
+    let mut file = File::create(&path).map_err(file_error("create", &path))?;
     upload.save(&mut file).map_err(|error| bad_request(format!("cannot receive the snapshot: {error}")))?;
     drop(file);
     let mut header = Vec::new();
-    File::open(&path).and_then(|file| file.take(HEADER_BYTES as u64).read_to_end(&mut header)).map_err(io_error)?;
+    File::open(&path)
+        .and_then(|file| file.take(HEADER_BYTES as u64).read_to_end(&mut header))
+        .map_err(file_error("read", &path))?;
     let zxid = zxid_of_file(&header).ok_or_else(|| {
         let from_zookeeper = "this is a ZooKeeper snapshot, which is fuzzy and needs its transaction logs: create a \
             data directory from both with `ringkeeper import`, and send the snapshot from that directory";
@@ -40,10 +40,16 @@ pub(super) fn receive_snapshot(upload: &mut Upload<'_>, data_dir: &Path) -> Resu
     })?;
     // A snapshot file is read under the name that its zxid gives it.
     let named = temp_dir.path().join(snapshot_name(zxid));
-    fs::rename(&path, &named).map_err(io_error)?;
+    fs::rename(&path, &named).map_err(file_error("rename", &path))?;
     let tree = read_snapshot(&named, &mut || {}).map_err(|error| bad_request(describe_read_error(&error)))?;
     tree.check_zxids().map_err(|error| bad_request(format!("the snapshot is corrupt: {error}")))?;
     Ok(tree)
+}
+
+fn file_error(operation: &str, path: &Path) -> impl FnOnce(io::Error) -> Rejection {
+    move |error| {
+        Rejection::new(Status::INTERNAL_SERVER_ERROR, format!("cannot {operation} {}: {error}", path.display()))
+    }
 }
 
 fn describe_read_error(error: &anyhow::Error) -> String {
@@ -53,6 +59,9 @@ fn describe_read_error(error: &anyhow::Error) -> String {
                 "the snapshot has format version {version}, but this server supports {known}: it may come from a newer \
                  release"
             )
+        }
+        Some(OpenError::Io { source, .. }) if source.raw_os_error().is_some() => {
+            format!("the server cannot read its copy of the snapshot: {error:#}")
         }
         _ => format!("the snapshot is corrupt: {error:#}"),
     }

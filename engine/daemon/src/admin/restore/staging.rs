@@ -40,7 +40,7 @@ pub(super) struct Staging<'a> {
 impl<'a> Staging<'a> {
     /// Removes the chunks of all other restores, including one in progress on another server, and creates the node for
     /// the chunks.
-    pub(super) fn begin(session: &'a mut InternalSession) -> Result<Staging<'a>, InternalSessionError> {
+    pub(super) fn clear_and_begin(session: &'a mut InternalSession) -> Result<Staging<'a>, InternalSessionError> {
         deny_clients(session, RESTORE_PATH)?;
         for name in session.children(RESTORE_PATH)? {
             remove(session, &format!("{RESTORE_PATH}/{name}"))?;
@@ -233,7 +233,7 @@ mod tests {
         let server = Server { nodes: remaining.into(), made: Vec::new() };
         let server = std::thread::spawn(move || server.serve(theirs));
         let mut session = InternalSession::over(ours, 7);
-        let mut staging = Staging::begin(&mut session).unwrap();
+        let mut staging = Staging::clear_and_begin(&mut session).unwrap();
         staging.upload(tree(), 300).unwrap();
         staging.abort().unwrap();
         drop(session);

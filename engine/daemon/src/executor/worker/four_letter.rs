@@ -70,7 +70,7 @@ impl Worker {
             request.response(context, None)
         } else if let Some(lane) = Lane::of(Needs::of(word), command) {
             // Without a last chunk, the connection is only closed.
-            self.stream(conn, request, lane).await.unwrap_or_default()
+            self.send_full_chunks(conn, request, lane).await.unwrap_or_default()
         } else {
             let server = self.executors.query(Needs::of(word), command).response().await;
             let server = server.map(|server| context.add_process_status(server, Needs::of(word)));
@@ -88,7 +88,7 @@ impl Worker {
 
     /// Has a thread build the response, and sends all of it but the last chunk, which is returned. Returns `None` if
     /// nothing is left after the full chunks, the thread cannot be started, or the client has left or does not read.
-    async fn stream(&self, conn: ConnId, request: Request, lane: Lane) -> Option<Vec<u8>> {
+    async fn send_full_chunks(&self, conn: ConnId, request: Request, lane: Lane) -> Option<Vec<u8>> {
         let permit = self.while_open(conn, self.executors.acquire_lane(lane)).await?;
         let (sender, mut chunks) = mpsc::channel(1);
         let context = Arc::clone(&self.context);

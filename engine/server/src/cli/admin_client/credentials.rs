@@ -26,7 +26,7 @@ impl AdminCredentials {
         Ok(AdminCredentials {
             authorization: connection.load_admin_auth().map_err(anyhow::Error::msg)?.map(authorization).transpose()?,
             tls: connection.load_admin_tls().map_err(anyhow::Error::msg)?,
-            requires_https: connection.has_tls_flag(),
+            requires_https: connection.has_tls_ca_flag(),
         })
     }
 }

@@ -133,10 +133,15 @@ fn tls_hint(error: &anyhow::Error) -> Option<&'static str> {
     })
 }
 
+/// Prefixes an error with the operation that failed, and keeps its kind.
+fn with_operation(operation: &str, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{operation}: {error}"))
+}
+
 fn send_body(mut body: impl Read, to: &mut dyn Write, progress: &mut dyn FnMut(u64)) -> io::Result<()> {
     let (mut chunk, mut transferred) = (vec![0; CHUNK_BYTES], 0);
     loop {
-        let read = body.read(&mut chunk)?;
+        let read = body.read(&mut chunk).map_err(|error| with_operation("reading the file to upload", &error))?;
         if read == 0 {
             return Ok(());
         }

@@ -1,6 +1,6 @@
 //! Reads the HTTP response of an admin server.
 
-use super::{CHUNK_BYTES, Stream};
+use super::{CHUNK_BYTES, Stream, with_operation};
 use anyhow::Context as _;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::text::ErrorPhrase;
@@ -56,6 +56,7 @@ pub(super) fn read_head(mut stream: Box<dyn Stream>) -> anyhow::Result<HttpRespo
 impl HttpResponse {
     /// Returns the value of a header. `name` must be lowercase.
     pub(in crate::cli) fn header(&self, name: &str) -> Option<&str> {
+        debug_assert_eq!(name, name.to_ascii_lowercase(), "header names are stored in lowercase");
         self.headers.iter().find(|header| header.name == name).map(|header| header.value.as_str())
     }
 
@@ -65,8 +66,8 @@ impl HttpResponse {
         parsed.and_then(Result::ok).map(Zxid).context("the response has no valid last_zxid header")
     }
 
-    /// Writes the body to `to` and returns its length. Fails without a `Content-Length` header (chunked encoding is not
-    /// supported), if the connection closes too early, or on an I/O error.
+    /// Writes the body to `to` and returns its length. Call it only once: it consumes the stream. Fails without a
+    /// `Content-Length` header (chunked encoding is not supported), if the connection closes early, or on an I/O error.
     pub(in crate::cli) fn save(&mut self, to: &mut impl Write, progress: &mut dyn FnMut(u64)) -> anyhow::Result<u64> {
         let length: u64 = self
             .header("content-length")
@@ -76,7 +77,8 @@ impl HttpResponse {
         to.write_all(&self.buffered_body)?;
         let mut chunk = vec![0; CHUNK_BYTES];
         while transferred < length {
-            let read = self.stream.read(&mut chunk)?;
+            let read =
+                self.stream.read(&mut chunk).map_err(|error| with_operation("receiving the response", &error))?;
             anyhow::ensure!(read > 0, "the connection was closed after {transferred} of {length} bytes");
             to.write_all(&chunk[..read])?;
             transferred += read as u64;

@@ -83,11 +83,11 @@ impl Fleet {
             if !self.servers.iter().any(Server::is_running_or_restarting) {
                 return Ok(if self.has_failed { Status::Failed.into() } else { ExitCode::SUCCESS });
             }
-            self.restart()?;
+            self.restart_due_servers()?;
             self.probe();
             match self.signals.recv_timeout(self.time_until_next_task()) {
                 Ok(SIGCHLD) => {}
-                Ok(_) => self.stop()?,
+                Ok(_) => self.stop_or_kill()?,
                 Err(RecvTimeoutError::Timeout) => self.kill_if_overdue()?,
                 Err(RecvTimeoutError::Disconnected) => anyhow::bail!("the signal handling thread has exited"),
             }
@@ -100,7 +100,7 @@ impl Fleet {
         for index in 0..self.servers.len() {
             let State::Running { child, .. } = &mut self.servers[index].state else { continue };
             let pid = child.id();
-            if let Some(status) = child.try_wait()? {
+            if let Some(status) = child.try_wait().with_context(|| format!("cannot wait for process {pid}"))? {
                 self.handle_exit(index, pid, status)?;
             }
         }
@@ -135,10 +135,10 @@ impl Fleet {
             Err(error) => print_line(&format!("cannot read {}: {error}", log.display())),
         }
         self.has_failed = true;
-        self.stop()
+        self.stop_or_kill()
     }
 
-    fn restart(&mut self) -> anyhow::Result<()> {
+    fn restart_due_servers(&mut self) -> anyhow::Result<()> {
         let now = Instant::now();
         for server in &mut self.servers {
             if matches!(server.state, State::Dead { restart_at: Some(at) } if at <= now) {
@@ -199,7 +199,7 @@ impl Fleet {
     }
 
     /// Asks all servers to stop. The second call kills them.
-    fn stop(&mut self) -> anyhow::Result<()> {
+    fn stop_or_kill(&mut self) -> anyhow::Result<()> {
         if self.kill_at.is_some() {
             self.kill_at = Some(Instant::now());
             return self.kill_if_overdue();
@@ -210,7 +210,8 @@ impl Fleet {
         self.kill_at = Some(Instant::now() + STOP_TIMEOUT);
         for server in &mut self.servers {
             match &server.state {
-                State::Running { child, .. } => kill_process(Pid::from_child(child), Signal::TERM)?,
+                State::Running { child, .. } => kill_process(Pid::from_child(child), Signal::TERM)
+                    .with_context(|| format!("cannot send SIGTERM to server {}", server.id))?,
                 State::Dead { .. } => server.state = State::Dead { restart_at: None },
             }
         }
@@ -221,7 +222,7 @@ impl Fleet {
         if self.kill_at.is_some_and(|at| at <= Instant::now()) {
             for server in &mut self.servers {
                 if let State::Running { child, .. } = &mut server.state {
-                    child.kill()?;
+                    child.kill().with_context(|| format!("cannot kill server {}", server.id))?;
                 }
             }
             // Move the deadline so that the loop does not spin while it waits for SIGCHLD.

@@ -24,7 +24,10 @@ pub(super) fn spawn(plan: &Plan, id: u8) -> anyhow::Result<Child> {
     command.stderr(if plan.show_logs { Stdio::piped() } else { Stdio::from(file.try_clone()?) });
     let mut child = command.spawn().with_context(|| format!("server {id} cannot be started"))?;
     if let Some(messages) = child.stderr.take() {
-        thread::Builder::new().name(format!("messages-{id}")).spawn(move || forward_log(id, messages, file))?;
+        thread::Builder::new()
+            .name(format!("messages-{id}"))
+            .spawn(move || forward_log(id, messages, file))
+            .with_context(|| format!("cannot start the thread that copies the log of server {id}"))?;
     }
     Ok(child)
 }

@@ -41,7 +41,7 @@ impl Server {
             || self.poll_result.as_ref().and_then(PollResult::cause) == Some(Cause::LeaderOnly)
     }
 
-    /// Returns true if the server serves as leader, follower or observer, or has no poll result. A leader with
+    /// Returns true if the server is serving as leader, follower or observer, or has no poll result. A leader with
     /// `leaderServes=no` does not count.
     pub(super) fn counts_for_quorum(&self) -> bool {
         self.poll_result.is_none() || matches!(self.role(), Some("leader" | "follower" | "observer"))

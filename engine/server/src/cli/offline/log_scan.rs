@@ -84,8 +84,8 @@ pub(super) fn read_log(location: &Location, visit: Visitor<'_>) -> anyhow::Resul
         names.retain(|name| log_zxid(name).is_some());
         names.sort_by_key(|name| log_zxid(name));
         for name in names {
-            read_zookeeper_log(&name, dirs.open(&name)?, &mut scan, visit)
-                .with_context(|| dirs.describe_with_ignored())?;
+            let file = dirs.open(&name).with_context(|| format!("opening the log {name} of {}", path.display()))?;
+            read_zookeeper_log(&name, file, &mut scan, visit).with_context(|| dirs.describe_with_ignored())?;
         }
     } else {
         read_ringkeeper_log(&location.directories(), &mut scan, visit)?;

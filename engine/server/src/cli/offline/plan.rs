@@ -80,7 +80,7 @@ impl fmt::Display for Plan {
 
 /// Prints the plan, and fails unless the user confirms it. Succeeds without asking if `skip_prompt` is set, or if
 /// standard input or standard error is not a terminal.
-pub(super) fn confirm(plan: &Plan, skip_prompt: bool) -> anyhow::Result<()> {
+pub(super) fn print_and_confirm(plan: &Plan, skip_prompt: bool) -> anyhow::Result<()> {
     eprintln!("{plan}");
     if skip_prompt || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(());

@@ -2,7 +2,7 @@
 
 use super::download::{MIB, RemoteSource, TOO_MANY_REQUESTS, receive};
 use super::output::print_result;
-use super::plan::{Difference, Plan, confirm};
+use super::plan::{Difference, Plan, print_and_confirm};
 use super::restore::{Arguments, print_restore_warnings};
 use super::snapshot_file::save_snapshot;
 use crate::cli::admin_client::{self, Address, Body};
@@ -50,7 +50,7 @@ pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -
         Snapshot { path: from.to_owned(), written_at: None }
     };
     let plan = save_state_and_plan(server, &snapshot, from, arguments)?;
-    confirm(&plan, arguments.yes)?;
+    print_and_confirm(&plan, arguments.yes)?;
     let response = upload(server, &snapshot)?;
     print_result([json!({"restored": from.display().to_string()}), response], arguments.json)
 }
@@ -58,13 +58,15 @@ pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -
 /// Sends the snapshot, and waits until it has replaced the tree. Returns the fields of the response that are printed.
 fn upload(server: &Address, snapshot: &Snapshot) -> anyhow::Result<Value> {
     let mut progress = StatusLine::new();
-    let file = File::open(&snapshot.path).with_context(|| snapshot.path.display().to_string())?;
-    let size = file.metadata()?.len();
+    let reading = || format!("reading {}", snapshot.path.display());
+    let file = File::open(&snapshot.path).with_context(reading)?;
+    let size = file.metadata().with_context(reading)?.len();
+    let body = Body::file(file).with_context(reading)?;
     let mut show_progress = |done: u64| {
         let text = if done < size { "sent" } else { "the tree is being replaced; sent" };
         progress.show(&format!("{text} {} of {} MiB", done / MIB, size / MIB));
     };
-    let response = admin_client::request(server, "POST", "restore", Some(Body::file(file)?), &mut show_progress)?;
+    let response = admin_client::request(server, "POST", "restore", Some(body), &mut show_progress)?;
     let mut fields: Value = response.error_for_status()?.json()?;
     drop(progress);
     let fields = fields.as_object_mut().context("the response is not a JSON object")?;
@@ -147,7 +149,8 @@ fn save_safety_copy(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
         let copy = path_for(extend_backup(server, from)?);
         let scratch = create_scratch_dir("ringkeeper-present")?;
         let snapshot = build_snapshot(from, Target::Newest, scratch.path())?;
-        save_snapshot(&copy, directories.as_ref(), |file| Ok(std::io::copy(&mut File::open(snapshot.path)?, file)?))?;
+        let mut source = File::open(&snapshot.path).with_context(|| format!("opening {}", snapshot.path.display()))?;
+        save_snapshot(&copy, directories.as_ref(), |file| Ok(std::io::copy(&mut source, file)?))?;
         return Ok(copy);
     }
     let mut response = response.error_for_status()?;

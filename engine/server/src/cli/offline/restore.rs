@@ -4,7 +4,7 @@ use super::flags::{JSON_HELP, TARGET_HELP, TARGET_LOG_HELP, parse_zxid};
 use super::inspect_backup::{list, verify, warn_of_corrupt_files};
 use super::locate;
 use super::output::{print_result, written_directories};
-use super::plan::{Difference, Plan, confirm};
+use super::plan::{Difference, Plan, print_and_confirm};
 use super::remote;
 use super::salvage::salvage;
 use super::server_flags::Remote;
@@ -155,7 +155,7 @@ fn restore_backup(from: &BackupDir, target: Target, arguments: &Arguments) -> an
     let mut restored = with_progress("reading:", |step| backup::rebuild(from, target, step))?;
     print_restore_warnings(&restored);
     if target != Target::Newest {
-        confirm(&build_plan(from, &restored), arguments.yes)?;
+        print_and_confirm(&build_plan(from, &restored), arguments.yes)?;
     }
     bootstrap(&to, &mut restored.tree, epoch_after_restore(restored.reached.epoch()))?;
     let summary = json!({
@@ -206,11 +206,15 @@ pub(super) fn print_restore_warnings(restored: &Restored) {
 /// Compares a restored state with the newest one of its backup. The comparison is omitted if it fails: corruption in
 /// later files must not prevent the restore of an earlier state.
 fn build_plan(from: &BackupDir, restored: &Restored) -> Plan {
-    let newest = with_progress("comparing:", |step| backup::rebuild(from, Target::Newest, step)).ok();
+    let newest = with_progress("comparing:", |step| backup::rebuild(from, Target::Newest, step))
+        .inspect_err(|error| eprintln!("note: the plan omits the comparison with the newest state: {error:#}"))
+        .ok();
+    let undone = backup::count_after(from, restored.tree.last_zxid())
+        .inspect_err(|error| eprintln!("note: the plan omits the number of later transactions: {error:#}"));
     Plan {
         zxid: restored.tree.last_zxid(),
         written_at: restored.wall,
-        undone: backup::count_after(from, restored.tree.last_zxid()).ok().flatten(),
+        undone: undone.ok().flatten(),
         newest: newest.map(|newest| (newest.tree.last_zxid(), Difference::between(&newest.tree, &restored.tree))),
     }
 }

@@ -30,6 +30,7 @@ pub(super) fn save_snapshot<T>(
     let result = result.with_context(|| format!("{} is not complete", partial.display()))?;
     drop(file);
     check_snapshot(&partial)?;
-    let renamed = fs::rename(&partial, to).and_then(|()| sync_directory(&to.with_file_name(".")));
-    renamed.with_context(|| to.display().to_string()).map(|()| result)
+    fs::rename(&partial, to).with_context(|| format!("renaming {} to {}", partial.display(), to.display()))?;
+    sync_directory(&to.with_file_name(".")).with_context(|| format!("syncing the directory of {}", to.display()))?;
+    Ok(result)
 }

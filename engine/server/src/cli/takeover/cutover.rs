@@ -42,7 +42,7 @@ impl<'a> Cutover<'a> {
     }
 
     /// Runs until Ringkeeper serves, or until it is clear that other ZooKeeper servers must be fenced first. Both count
-    /// as success. Fails if too few copies can be completed, or if no server serves after `SERVE_TIMEOUT`.
+    /// as success. Fails if too few copies can be completed, or if no server is serving after `SERVE_TIMEOUT`.
     pub(super) fn run(&mut self) -> anyhow::Result<()> {
         let started_at = Instant::now();
         let mut serving_since = None;

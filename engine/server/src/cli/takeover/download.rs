@@ -30,10 +30,12 @@ fn download_tree(from: &Address, command: &str) -> anyhow::Result<Tree> {
     let mut response = from.get(command)?.error_for_status()?;
     let path = scratch.path().join(snapshot_name(response.last_zxid()?));
     let mut file = File::create(&path).with_context(|| format!("creating {}", path.display()))?;
-    response.save(&mut file, &mut |_| {})?;
+    response
+        .save(&mut file, &mut |_| {})
+        .with_context(|| format!("downloading the tree from {} to {}", from.authority, path.display()))?;
     let mut tree = read_snapshot(&path, &mut || ())?;
     if tree.get(ENDED_PATH).is_some() {
-        delete_stop_marker(&mut tree)?;
+        delete_stop_marker(&mut tree).with_context(|| format!("deleting {ENDED_PATH} from the downloaded tree"))?;
     }
     Ok(tree)
 }

@@ -64,7 +64,7 @@ fn resume_and_close(call: &ConsoleRequest<'_>, id: SessionId) -> JsonResult {
     // Without a password, the attempt fails as for any session that has ended.
     let password = call.reader("console: session").session_password(id).ok_or(StatusError::Unresponsive)?;
     let close = || {
-        let session = InternalSession::connect(&call.context.server.progress, changes::TIMEOUT, id, &password)?;
+        let session = InternalSession::open_or_resume(&call.context.server.progress, changes::TIMEOUT, id, &password)?;
         session.map(InternalSession::close).transpose()
     };
     // A client that reconnects at once may take its session back before it is closed.
