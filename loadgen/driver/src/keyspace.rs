@@ -19,6 +19,8 @@ const EPHEMERAL_PREFIX: &str = "/own-";
 // Numbers in names are padded with zeros to these widths.
 const PARENT_DIGITS: usize = 5;
 const KEY_DIGITS: usize = 8;
+const RUN_HEX_DIGITS: usize = 8;
+const CONNECTION_DIGITS: usize = 5;
 const BLOCK_DIGITS: usize = 3;
 const SEQUENCE_DIGITS: usize = 9;
 
@@ -84,16 +86,32 @@ impl KeySpace {
 
     /// Returns true if the create operations of this run made this child of the prefix.
     pub fn is_created_by(name: &str, run: u32) -> bool {
-        name.starts_with(&format!("{}{run:08x}-", &CREATED_PREFIX[1..]))
+        name.starts_with(&format!("{}{run:0RUN_HEX_DIGITS$x}-", &CREATED_PREFIX[1..]))
     }
 
-    /// Returns true if this child of the prefix is named like one of loadgen's, whoever created it.
+    /// Returns true if the name of this child of the prefix has one of the formats in the module's documentation.
     pub fn is_loadgen_name(name: &str) -> bool {
-        let digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-');
-        [KEYS_PREFIX, CREATED_PREFIX, EPHEMERAL_PREFIX]
-            .iter()
-            .any(|start| name.strip_prefix(&start[1..]).is_some_and(digits))
+        let after = |prefix: &str| name.strip_prefix(&prefix[1..]);
+        after(KEYS_PREFIX).is_some_and(|parent| is_padded_number(parent, PARENT_DIGITS))
+            || after(CREATED_PREFIX).is_some_and(|suffix| is_run_suffix(suffix, BLOCK_DIGITS))
+            || after(EPHEMERAL_PREFIX).is_some_and(|suffix| is_run_suffix(suffix, SEQUENCE_DIGITS))
     }
+}
+
+/// Returns true for `RUN-CONNECTION-COUNTER`, with the counter padded to `counter_width`.
+fn is_run_suffix(suffix: &str, counter_width: usize) -> bool {
+    let fields: Vec<&str> = suffix.split('-').collect();
+    let [run, connection, counter] = fields[..] else { return false };
+    run.len() == RUN_HEX_DIGITS
+        && run.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+        && is_padded_number(connection, CONNECTION_DIGITS)
+        && is_padded_number(counter, counter_width)
+}
+
+/// Returns true for a decimal number that is padded with zeros to `width`, or has outgrown that width.
+fn is_padded_number(text: &str, width: usize) -> bool {
+    let has_valid_width = text.len() == width || (text.len() > width && !text.starts_with('0'));
+    has_valid_width && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Nodes that a connection's create operations make and its deletes remove, oldest first.
@@ -113,7 +131,7 @@ impl CreatedNodes {
     /// Names the nodes of connection `connection` of the run `run`.
     pub fn new(prefix: &str, run: u32, connection: usize) -> CreatedNodes {
         CreatedNodes {
-            block_prefix: format!("{prefix}{CREATED_PREFIX}{run:08x}-{connection:05}-"),
+            block_prefix: format!("{prefix}{CREATED_PREFIX}{run:0RUN_HEX_DIGITS$x}-{connection:0CONNECTION_DIGITS$}-"),
             created: 0,
             deleted: 0,
         }
@@ -161,7 +179,7 @@ impl EphemeralNodes {
     /// Names the nodes of connection `connection` of the run `run`.
     pub fn new(prefix: &str, run: u32, connection: usize) -> EphemeralNodes {
         EphemeralNodes {
-            prefix: format!("{prefix}{EPHEMERAL_PREFIX}{run:08x}-{connection:05}-"),
+            prefix: format!("{prefix}{EPHEMERAL_PREFIX}{run:0RUN_HEX_DIGITS$x}-{connection:0CONNECTION_DIGITS$}-"),
             created: 0,
             exists: false,
         }
@@ -227,6 +245,17 @@ mod tests {
                 && !KeySpace::is_loadgen_name("keys-of-mine!")
                 && !KeySpace::is_loadgen_name("old-1")
         );
+    }
+
+    #[test]
+    fn cleanup_matches_only_generated_names() {
+        for name in ["keys-00000", "keys-100000", "new-5f3a9c01-100000-1000", "own-5f3a9c01-00007-000000003"] {
+            assert!(KeySpace::is_loadgen_name(name), "{name}");
+        }
+        for name in ["new-feed", "new-2024-01-01", "keys-1", "keys-faded", "keys-0000000001", "own-5f3a9c01-00007-000"]
+        {
+            assert!(!KeySpace::is_loadgen_name(name), "{name}");
+        }
     }
 
     #[test]

@@ -8,7 +8,7 @@ use crate::servers::process::{self, LaunchCommand};
 use crate::servers::role::query_role;
 use anyhow::{Context, Result, anyhow, bail};
 use loadgen_driver::engine::Stop;
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process_group};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::thread::spawn;
@@ -56,7 +56,7 @@ impl Fault {
     }
 
     /// Injects the fault. The task waits until the signalled process or the fault command has exited; for a pause it
-    /// ends at once. After the timeout it fails, and leaves the process running.
+    /// ends at once. After the timeout it fails: a fault command is then killed, but a signalled server is not.
     pub fn inject(&mut self) -> Result<Task<()>> {
         self.is_injected = true;
         let (kind, timeout) = (self.args.kind(), self.args.timeout);
@@ -160,6 +160,14 @@ fn spawn_shell(command: &str, stderr: Stdio) -> Result<Child> {
     sh.spawn().with_context(|| format!("cannot run {command:?}"))
 }
 
+/// Kills a running child of [`spawn_shell`] with its process group, and reaps it.
+fn kill_shell(child: &mut Child) -> std::io::Result<()> {
+    kill_process_group(Pid::from_child(child), Signal::KILL)?;
+    // That succeeds if any member got the signal. Waiting is safe only if the child itself can be killed.
+    child.kill()?;
+    child.wait().map(drop)
+}
+
 fn run_to_completion(command: &str, timeout: Duration) -> Result<()> {
     let mut child = spawn_shell(command, Stdio::inherit())?;
     let deadline = Instant::now() + timeout;
@@ -167,7 +175,11 @@ fn run_to_completion(command: &str, timeout: Duration) -> Result<()> {
         match child.try_wait().with_context(|| format!("cannot wait for {command:?}"))? {
             Some(status) if status.success() => return Ok(()),
             Some(status) => bail!("{command:?} failed with {status}"),
-            None if Instant::now() > deadline => bail!("{command:?} is still running after {} s", timeout.as_secs()),
+            None if Instant::now() > deadline => {
+                let message = format!("{command:?} timed out after {} s", timeout.as_secs());
+                kill_shell(&mut child).with_context(|| format!("{message} and cannot be killed"))?;
+                bail!("{message} and was killed");
+            }
             None => std::thread::sleep(POLL_INTERVAL),
         }
     }

@@ -1,7 +1,7 @@
 //! Writes text to standard output or to a file.
 
 use anyhow::{Context, Result};
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::Path;
 
 /// Writes a text to a file, or to standard output if the path is `-`.
@@ -12,8 +12,13 @@ pub fn write_output(path: &Path, text: &str) -> Result<()> {
     std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Prints a line, and ignores all write errors. A reader such as `head` may have closed the pipe, which must not keep
-/// the results from their files.
+/// Prints a line, unless a reader such as `head` has closed the pipe. Other write errors are reported on standard
+/// error. They are not returned, because the result files must still be written.
 pub fn print_unless_closed(line: &str) {
-    let _ = writeln!(std::io::stdout(), "{line}");
+    if let Err(error) = writeln!(std::io::stdout(), "{line}")
+        && error.kind() != ErrorKind::BrokenPipe
+    {
+        // `eprintln!` would panic if standard error is on the same full disk.
+        let _ = writeln!(std::io::stderr(), "loadgen: cannot write to standard output: {error}");
+    }
 }

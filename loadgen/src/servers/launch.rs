@@ -3,7 +3,9 @@
 use super::metrics::Source;
 use super::ports::free_ports;
 use super::settings::Settings;
-use super::variant::{CONFIG_PLACEHOLDER, Commands, SETTINGS_PLACEHOLDER, System, Variant, split_at_placeholder};
+use super::variant::{
+    CONFIG_PLACEHOLDER, Commands, DIR_PLACEHOLDER, SETTINGS_PLACEHOLDER, System, Variant, split_at_placeholder,
+};
 use anyhow::{Context, Result};
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -20,8 +22,8 @@ const DEFAULT_SETTINGS: [(&str, &str); 5] = [
 ];
 /// ZooKeeper's admin server has a fixed port, which several servers on one machine cannot share.
 const ZOOKEEPER_SETTINGS: [(&str, &str); 1] = [("admin.enableServer", "false")];
-const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
-const MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
+const PROMETHEUS_PROVIDER_CLASS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
+const ZOOKEEPER_MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 
 /// Creates the directory `NAME-PID` in `parent`, replacing one that exists. Returns its absolute path.
 pub fn recreate_dir(parent: &Path, name: &str) -> Result<PathBuf> {
@@ -89,13 +91,13 @@ impl Plan {
         }
         // Each server has four ports: for clients, metrics, the quorum and elections.
         let ports = free_ports(4 * servers)?;
-        let (clients, others) = ports.split_at(servers);
-        let (metrics, peers) = others.split_at(servers);
-        for (index, (client_port, metrics)) in clients.iter().zip(metrics).enumerate() {
-            let mut settings = plan.add_server(variant, index + 1, *client_port, *metrics)?;
+        let (client_ports, other_ports) = ports.split_at(servers);
+        let (metrics_ports, peer_ports) = other_ports.split_at(servers);
+        for (index, (client_port, metrics_port)) in client_ports.iter().zip(metrics_ports).enumerate() {
+            let mut settings = plan.add_server(variant, index + 1, *client_port, *metrics_port)?;
             // A standalone server has no `server.N` entries.
-            let peers = if servers > 1 { peers } else { &[] };
-            for (peer, pair) in peers.chunks(2).enumerate() {
+            let peer_ports = if servers > 1 { peer_ports } else { &[] };
+            for (peer, pair) in peer_ports.chunks(2).enumerate() {
                 let [quorum, election] = [route(index, peer, pair[0])?, route(index, peer, pair[1])?];
                 settings.0.insert(format!("server.{}", peer + 1), format!("{quorum}:{}", election.port()));
             }
@@ -108,7 +110,7 @@ impl Plan {
     }
 
     /// Creates the directories of a server on this machine. Returns its settings, without the `server.N` entries.
-    fn add_server(&mut self, variant: &Variant, id: usize, client_port: u16, metrics: u16) -> Result<Settings> {
+    fn add_server(&mut self, variant: &Variant, id: usize, client_port: u16, metrics_port: u16) -> Result<Settings> {
         let mut settings = settings_with_defaults(variant);
         let mut set = |key: &str, value: String| settings.0.insert(key.into(), value);
         let data = self.dir.join(format!("data{id}"));
@@ -127,10 +129,10 @@ impl Plan {
         self.addresses.push(format!("127.0.0.1:{client_port}"));
         let has_custom_provider = variant.settings.0.contains_key("metricsProvider.className");
         if matches!(variant.system, System::Ringkeeper { .. }) && !has_custom_provider {
-            set("metricsProvider.className", PROMETHEUS.into());
+            set("metricsProvider.className", PROMETHEUS_PROVIDER_CLASS.into());
             set("metricsProvider.httpHost", "127.0.0.1".into());
-            set("metricsProvider.httpPort", metrics.to_string());
-            self.metrics.push(Source::Http(format!("http://127.0.0.1:{metrics}/metrics")));
+            set("metricsProvider.httpPort", metrics_port.to_string());
+            self.metrics.push(Source::Http(format!("http://127.0.0.1:{metrics_port}/metrics")));
         }
         Ok(settings)
     }
@@ -151,8 +153,7 @@ impl Plan {
         let (start_each, stop_each) = (per_server(&commands.start_each)?, per_server(&commands.stop_each)?);
         // The settings are inserted last, so that nothing in their values is taken for a placeholder.
         let expand = |command: &String| {
-            let with_config =
-                split_at_placeholder(&self.expand_placeholders(command), CONFIG_PLACEHOLDER).join(&config);
+            let with_config = split_at_placeholder(&self.expand_dir(command), CONFIG_PLACEHOLDER).join(&config);
             split_at_placeholder(&with_config, SETTINGS_PLACEHOLDER).join(&flags)
         };
         let starts: Vec<String> = commands.start.iter().chain(&start_each).map(expand).collect();
@@ -165,9 +166,9 @@ impl Plan {
         Ok(())
     }
 
-    /// Replaces `{dir}` in a user's command. The path is not quoted for the shell.
-    pub fn expand_placeholders(&self, command: &str) -> String {
-        command.replace("{dir}", &self.dir.display().to_string())
+    /// Replaces `{dir}`, but not `${dir}`, in a user's command. The path is not quoted for the shell.
+    pub fn expand_dir(&self, command: &str) -> String {
+        split_at_placeholder(command, DIR_PLACEHOLDER).join(&self.dir.display().to_string())
     }
 }
 
@@ -190,8 +191,8 @@ fn log_path(log_prefix: &Path, name: &str) -> PathBuf {
 }
 
 fn settings_with_defaults(variant: &Variant) -> Settings {
-    let zookeeper = matches!(variant.system, System::ZooKeeper { .. });
-    let specific: &[_] = if zookeeper { &ZOOKEEPER_SETTINGS } else { &[] };
+    let is_zookeeper = matches!(variant.system, System::ZooKeeper { .. });
+    let specific: &[_] = if is_zookeeper { &ZOOKEEPER_SETTINGS } else { &[] };
     let defaults = DEFAULT_SETTINGS.iter().chain(specific);
     Settings(defaults.map(|(key, value)| ((*key).into(), (*value).into())).collect()).with(&variant.settings)
 }
@@ -204,7 +205,7 @@ fn command_line(system: &System, config: String) -> Vec<String> {
             let mut line = vec![java.display().to_string()];
             line.extend(jvm.iter().cloned());
             line.extend(["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn".into(), "-cp".into(), class_path.clone()]);
-            line.extend([MAIN_CLASS.into(), config]);
+            line.extend([ZOOKEEPER_MAIN_CLASS.into(), config]);
             line
         }
         System::Command(_) => Vec::new(),

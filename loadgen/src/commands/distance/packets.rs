@@ -91,6 +91,10 @@ impl Forwarder {
             };
             let packet = &mut packet[..length];
             let Some((from, to)) = redirect(packet) else { continue };
+            // An address can name a region that this topology does not have.
+            if from.max(to) >= self.in_transit.regions {
+                continue;
+            }
             let is_partitioned = partitioned.is_some_and(|region| [from, to].contains(&region));
             if !is_partitioned && !properties.draw_loss(random) {
                 let arrival = clock.now() + properties.draw_delay(from, to, random);

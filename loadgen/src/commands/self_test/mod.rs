@@ -63,7 +63,7 @@ fn self_test(args: &SelfTestArgs, stop: &Stop) -> Result<Exit> {
         totals.latency_series().into_iter().map(move |(name, times)| (format!("{run}.{name}"), times))
     });
     document.publish(&args.output.files, &summary(results), started, &named.collect::<Vec<_>>())?;
-    Ok(args.limits.check(results.half.as_ref().unwrap_or(&results.maximum).status, results))
+    Ok(args.limits.check(results.status(), results))
 }
 
 /// Runs the measurements. Returns the results, and the totals of each measurement.

@@ -2,6 +2,7 @@
 
 use crate::results::measured::Measured;
 use crate::results::metric::{Metric, Unit};
+use crate::results::status::Status;
 use crate::results::threshold::Metrics;
 use loadgen_driver::times::Times;
 use serde::Serialize;
@@ -16,6 +17,13 @@ pub struct SelfTestResults {
     /// Baseline latencies of the machine; `None` without the second measurement.
     #[serde(rename = "floor")]
     pub baseline: Option<BaselineLatency>,
+}
+
+impl SelfTestResults {
+    /// Returns the status of the last measurement that ran.
+    pub fn status(&self) -> Status {
+        self.half.as_ref().unwrap_or(&self.maximum).status
+    }
 }
 
 /// Latencies of the machine, measured without loadgen's event loop and without load.

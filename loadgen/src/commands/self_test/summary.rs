@@ -1,7 +1,6 @@
 //! The text summary of `self-test`.
 
 use super::results::{BaselineLatency, SelfTestResults};
-use crate::results::status::Status;
 use crate::results::summary::footer;
 use crate::units::count;
 use loadgen_driver::times::Times;
@@ -33,5 +32,5 @@ pub fn summary(results: &SelfTestResults) -> String {
         }
     }
     let failures = [&results.maximum].into_iter().chain(&results.half).flat_map(|measured| measured.failures.clone());
-    text + &footer(Status::Complete, &failures.collect::<Vec<_>>())
+    text + &footer(results.status(), &failures.collect::<Vec<_>>())
 }

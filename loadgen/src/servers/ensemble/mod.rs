@@ -22,7 +22,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 const START_TIMEOUT: Duration = Duration::from_secs(90);
-/// Time for servers to exit before they are killed.
+/// Timeout for each wait of a shutdown: after SIGTERM, after SIGKILL, and for the addresses to become free.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for all servers to be serving in [`Ensemble::await_healthy`].
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -167,21 +167,19 @@ impl Drop for Ensemble<'_> {
             };
             eprintln!("loadgen: {}: the stop command failed: {command} ({cause})", self.variant.name);
         }
-        let started_at = Instant::now();
         // A stopped process handles no other signal before SIGCONT.
         self.signal_all(Signal::CONT);
         self.signal_all(Signal::TERM);
-        wait_while(started_at + STOP_TIMEOUT, || self.poll_running());
+        wait_while(STOP_TIMEOUT, || self.poll_running());
         self.signal_all(Signal::KILL);
-        wait_while(started_at + 2 * STOP_TIMEOUT, || self.poll_running());
+        wait_while(STOP_TIMEOUT, || self.poll_running());
         // A stop command may return before its server has exited.
-        wait_while(started_at + STOP_TIMEOUT, || {
-            !self.plan.stop_commands.is_empty() && check_addresses_free(self.variant).is_err()
-        });
+        wait_while(STOP_TIMEOUT, || !self.plan.stop_commands.is_empty() && check_addresses_free(self.variant).is_err());
     }
 }
 
-fn wait_while(deadline: Instant, mut condition: impl FnMut() -> bool) {
+fn wait_while(timeout: Duration, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + timeout;
     while condition() && Instant::now() < deadline {
         std::thread::sleep(POLL_INTERVAL);
     }

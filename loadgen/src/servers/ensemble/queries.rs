@@ -16,7 +16,7 @@ impl Ensemble<'_> {
     /// for CPU and memory statistics, so the list is empty if they cannot be determined.
     pub fn find_pids(&self) -> Vec<u32> {
         if let System::Command(Commands { pids: Some(command), .. }) = &self.variant.system {
-            let command = self.plan.expand_placeholders(command);
+            let command = self.plan.expand_dir(command);
             let printed = Command::new("sh").args(["-c", &command]).stdin(Stdio::null()).stderr(Stdio::null()).output();
             let text = printed.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default();
             return text.split_ascii_whitespace().filter_map(|word| word.parse().ok()).collect();

@@ -15,8 +15,8 @@ use ureq::unversioned::transport::{Connector, TcpConnector};
 
 /// Timeout for connecting and for each read, not for the whole request.
 const HTTP_TIMEOUT: Duration = Duration::from_secs(5);
-/// A longer HTTP body is silently truncated. `mntr` has the limits of `send_command`.
-const MAX_RESPONSE_BYTES: u64 = 8 << 20;
+/// A longer HTTP body is an error. `mntr` has the limits of `send_command`.
+const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 
 /// Sends `mntr`. A port that gets no load may be plaintext even if the load uses TLS, so plaintext is tried first
 /// there. That is safe, because the request contains no secret.
@@ -51,7 +51,8 @@ pub(super) fn http_get(url: &str, security: &Security) -> Result<String> {
     })?;
     ensure!(response.status() == StatusCode::OK, "{:?} {}", response.version(), response.status());
     let mut body = Vec::new();
-    response.into_body().into_reader().take(MAX_RESPONSE_BYTES).read_to_end(&mut body)?;
+    response.into_body().into_reader().take(MAX_RESPONSE_BYTES + 1).read_to_end(&mut body)?;
+    ensure!(body.len() as u64 <= MAX_RESPONSE_BYTES, "the response exceeds {MAX_RESPONSE_BYTES} bytes");
     Ok(String::from_utf8_lossy(&body).into_owned())
 }
 

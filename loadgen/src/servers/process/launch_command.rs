@@ -60,11 +60,12 @@ impl LaunchCommand {
         self.stderr.as_ref().and_then(|log| log.metadata().ok()).map_or(0, |metadata| metadata.len())
     }
 
-    /// Returns the last line within [`MAX_LOG_BYTES`] after `offset` in the server log. It only adds detail to an error
-    /// message, so a missing or unreadable log gives `None`.
+    /// Returns the last non-empty line after `offset` in the server log, from its last [`MAX_LOG_BYTES`]. It only adds
+    /// detail to an error message, so a missing or unreadable log gives `None`.
     pub fn last_log_line_since(&self, offset: u64) -> Option<String> {
         let mut log = self.stderr.as_ref()?.try_clone().ok()?;
-        log.seek(SeekFrom::Start(offset)).ok()?;
+        let tail_start = self.log_len().saturating_sub(MAX_LOG_BYTES);
+        log.seek(SeekFrom::Start(offset.max(tail_start))).ok()?;
         let mut text = Vec::new();
         log.take(MAX_LOG_BYTES).read_to_end(&mut text).ok()?;
         let text = String::from_utf8_lossy(&text);

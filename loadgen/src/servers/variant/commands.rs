@@ -33,6 +33,8 @@ pub struct Commands {
 pub const SETTINGS_PLACEHOLDER: &str = "{settings}";
 /// Placeholder for the path of a `zoo.cfg` with those settings.
 pub const CONFIG_PLACEHOLDER: &str = "{config}";
+/// Placeholder for the directory that loadgen creates for the servers.
+pub const DIR_PLACEHOLDER: &str = "{dir}";
 
 /// Splits a command at a placeholder. `${name}` belongs to the shell.
 pub fn split_at_placeholder<'c>(command: &'c str, placeholder: &str) -> Vec<&'c str> {

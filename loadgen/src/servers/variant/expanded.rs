@@ -1,5 +1,6 @@
 //! A variant that is ready to run, with one value for each setting.
 
+use super::commands::{DIR_PLACEHOLDER, split_at_placeholder};
 use super::system::System;
 use crate::servers::settings::Settings;
 use anyhow::{Context, Result};
@@ -22,10 +23,14 @@ pub struct Variant {
 
 impl Variant {
     /// Returns true if the servers keep their data below `--dir`. A command variant is assumed to do so if its start
-    /// command contains `{dir}`.
+    /// command contains the placeholder `{dir}`.
     pub fn uses_local_disk(&self) -> bool {
         let System::Command(commands) = &self.system else { return true };
-        commands.start.iter().chain(&commands.start_each).any(|command| command.contains("{dir}"))
+        commands
+            .start
+            .iter()
+            .chain(&commands.start_each)
+            .any(|command| split_at_placeholder(command, DIR_PLACEHOLDER).len() > 1)
     }
 
     /// Returns the number of servers: `default_count`, unless a command's addresses determine it.
@@ -45,8 +50,8 @@ impl Variant {
 /// Converts the name of a variant or a workload to a safe part of a file name. Different names can give the same
 /// result.
 pub fn file_name(name: &str) -> String {
-    let plain = |c: char| if c.is_alphanumeric() || c == '.' || c == '=' { c } else { '-' };
-    name.chars().map(plain).collect::<String>().trim_matches(['-', '.']).to_lowercase()
+    let sanitize = |c: char| if c.is_alphanumeric() || c == '.' || c == '=' { c } else { '-' };
+    name.chars().map(sanitize).collect::<String>().trim_matches(['-', '.']).to_lowercase()
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ mod expanded;
 mod software;
 mod system;
 
-pub use commands::{CONFIG_PLACEHOLDER, Commands, SETTINGS_PLACEHOLDER, split_at_placeholder};
+pub use commands::{CONFIG_PLACEHOLDER, Commands, DIR_PLACEHOLDER, SETTINGS_PLACEHOLDER, split_at_placeholder};
 pub use definition::{VariantFile, expand};
 pub use expanded::{Variant, file_name};
 pub use software::Software;
