@@ -57,6 +57,8 @@ impl Sockets {
         let Some((token, listening)) = found else { return Ok(()) };
         self.readiness.add_level_triggered(socket.as_fd(), token)?;
         listening.socket = socket;
+        // The new socket is in the readiness set already, so an attempt to resume it would fail.
+        self.paused_listeners.borrow_mut().retain(|(_, paused)| *paused != token);
         Ok(())
     }
 

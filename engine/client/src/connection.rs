@@ -38,7 +38,7 @@ pub(crate) enum Opened {
 
 impl Connection {
     /// Connects and requests the session of `request`. The response must arrive within `timeout` of the call. A failure
-    /// can take longer, because the TCP connect, each read of the TLS handshake and each write get the full `timeout`.
+    /// can take longer, because each write gets the full `timeout`.
     pub(crate) fn open(
         (host, address): (&str, SocketAddr),
         request: &ConnectRequest<'_>,
@@ -49,7 +49,7 @@ impl Connection {
         let stream = TcpStream::connect_timeout(&address, timeout)?;
         stream.set_nodelay(true)?;
         stream.set_write_timeout(Some(timeout))?;
-        let stream = Stream::establish(stream, options.tls.as_ref(), host, timeout)?;
+        let stream = Stream::establish(stream, options.tls.as_ref(), host, deadline)?;
         let mut connection = Connection { stream, buffer: Vec::new() };
         let mut out = Vec::new();
         append_connect_request(&mut out, request);

@@ -3,10 +3,10 @@
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection};
 use std::fmt;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// TLS settings of a client: its trusted CAs and its certificate. The configuration's verifier checks the server's
 /// certificate against the host in the connect string.
@@ -47,19 +47,14 @@ pub(crate) struct TlsStream {
 }
 
 impl Stream {
-    /// Wraps a connection to `host`, and completes the TLS handshake if `tls` is given. `timeout` applies to each read.
-    pub(crate) fn establish(
-        mut tcp: TcpStream,
-        tls: Option<&Tls>,
-        host: &str,
-        timeout: Duration,
-    ) -> io::Result<Stream> {
+    /// Wraps a connection to `host`, and completes the TLS handshake by `deadline` if `tls` is given. Writes use the
+    /// write timeout of `tcp`.
+    pub(crate) fn establish(tcp: TcpStream, tls: Option<&Tls>, host: &str, deadline: Instant) -> io::Result<Stream> {
         let Some(Tls(config)) = tls else { return Ok(Stream::Plain(Arc::new(tcp))) };
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| io::Error::new(ErrorKind::InvalidInput, format!("{host} is not a valid TLS server name")))?;
         let mut session = ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
-        tcp.set_read_timeout(Some(timeout))?;
-        session.complete_io(&mut tcp).map_err(|error| match error.kind() {
+        session.complete_io(&mut HandshakeSocket { tcp: &tcp, deadline }).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock | ErrorKind::TimedOut => io::Error::new(
                 ErrorKind::TimedOut,
                 "server accepts connections but does not respond to the TLS handshake",
@@ -104,6 +99,42 @@ impl Stream {
             Stream::Plain(tcp) => tcp,
             Stream::Tls(stream) => &stream.tcp,
         }
+    }
+}
+
+/// A socket with one deadline for all reads, so that a slow server cannot prolong the TLS handshake.
+struct HandshakeSocket<'a> {
+    tcp: &'a TcpStream,
+    deadline: Instant,
+}
+
+impl Read for HandshakeSocket<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let remaining = self.deadline.saturating_duration_since(Instant::now());
+        if remaining.is_zero() {
+            return Err(ErrorKind::TimedOut.into());
+        }
+        self.tcp.set_read_timeout(Some(remaining))?;
+        match self.tcp.read(buffer) {
+            // Linux reports a read timeout as `WouldBlock`, which to rustls means a non-blocking socket.
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Err(ErrorKind::TimedOut.into()),
+            result => result,
+        }
+    }
+}
+
+impl Write for HandshakeSocket<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.tcp.write(bytes)
+    }
+
+    // The default writes only the first record, which could lose the alert of a failed handshake.
+    fn write_vectored(&mut self, records: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.tcp.write_vectored(records)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.tcp.flush()
     }
 }
 

@@ -7,8 +7,9 @@ use p12_keystore::Pkcs12Archive;
 use pkcs8::{EncryptedPrivateKeyInfoRef, SecretDocument};
 use ringkeeper_config::{CONVERT_HINT, Password, Store, UnusablePath};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use std::fs;
+use std::io::{self, Read};
 use std::path::Path;
-use std::{fs, io};
 
 /// First byte of ASN.1, and so of PKCS12.
 const SEQUENCE: u8 = 0x30;
@@ -242,12 +243,16 @@ fn to_der(certificate: &p12_keystore::Certificate) -> CertificateDer<'static> {
     CertificateDer::from(certificate.as_der().to_vec())
 }
 
-/// Reads a file, unless its metadata reports more than `max_bytes`. This does not bound a pipe or a device.
+/// Reads a file, pipe or device. It is an error if it has more than `max_bytes`.
 pub fn read_bounded(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
+    let too_large = || io::Error::other("the file is too large");
     if fs::metadata(path)?.len() > max_bytes {
-        return Err(io::Error::other("the file is too large"));
+        return Err(too_large());
     }
-    fs::read(path)
+    // A pipe or a device reports a length of 0, so the read needs the limit too.
+    let mut bytes = Vec::new();
+    fs::File::open(path)?.take(max_bytes.saturating_add(1)).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > max_bytes { Err(too_large()) } else { Ok(bytes) }
 }
 
 #[cfg(test)]
@@ -305,6 +310,21 @@ mod tests {
         }
         assert!(Fixture::new(JKS, Password::None).owner().unwrap_err().contains("set its password"));
         assert!(Fixture::new(JKS, is("changeit")).trusted().unwrap_err().contains("contains no certificates"));
+    }
+
+    #[test]
+    fn size_limit_applies_to_a_pipe() {
+        use std::io::Write;
+        use std::os::fd::AsRawFd;
+
+        let read_pipe = |max_bytes| {
+            let (reader, mut writer) = io::pipe().unwrap();
+            writer.write_all(b"1234").unwrap();
+            drop(writer);
+            read_bounded(Path::new(&format!("/proc/self/fd/{}", reader.as_raw_fd())), max_bytes)
+        };
+        assert_eq!(read_pipe(4).unwrap(), b"1234");
+        assert_eq!(read_pipe(3).unwrap_err().to_string(), "the file is too large");
     }
 
     #[test]

@@ -41,10 +41,22 @@ impl History {
 }
 
 fn is_redo(line: &str) -> bool {
-    line.split_whitespace().next() == Some("redo")
+    tokenize::command_name(line) == Some("redo")
 }
 
 /// Returns the number in `redo NUMBER`; `None` for any other line.
 fn redo_number(line: &str) -> Option<usize> {
     if is_redo(line) { tokenize::split(line).ok()?.get(1)?.parse().ok() } else { None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quoted_redo_cannot_be_redone() {
+        let mut history = History::default();
+        history.push("'redo' 0");
+        assert!(history.line_to_redo(0).is_err());
+    }
 }

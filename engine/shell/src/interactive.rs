@@ -2,7 +2,7 @@
 
 use crate::completion::Completion;
 use crate::shell::{Next, Shell};
-use crate::tokenize::is_blank_or_comment;
+use crate::tokenize::{command_name, is_blank_or_comment};
 use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 use rustyline::{CompletionType, Config, Editor, ExternalPrinter};
@@ -100,7 +100,7 @@ fn load_history(editor: &mut LineEditor, file: &Path, shell: &Shell) {
 /// password, and the next append would write it to the file. The list of the `history` command still has it.
 /// Returns true if the line was added.
 fn add_to_history(editor: &mut LineEditor, line: &str) -> bool {
-    let has_password = line.split_whitespace().next() == Some("addauth");
+    let has_password = command_name(line) == Some("addauth");
     !has_password && editor.add_history_entry(line).unwrap_or(false)
 }
 

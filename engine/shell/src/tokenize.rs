@@ -40,6 +40,11 @@ pub fn quote(word: &str) -> String {
     }
 }
 
+/// Returns the command of a line without its quotes. Unlike [`split`], it accepts an unterminated quote.
+pub(crate) fn command_name(line: &str) -> Option<&str> {
+    line.split(|c: char| c.is_whitespace() || matches!(c, '"' | '\'')).find(|word| !word.is_empty())
+}
+
 /// Returns true if a line is empty or a comment.
 pub(crate) fn is_blank_or_comment(line: &str) -> bool {
     line.trim().is_empty() || line.trim_start().starts_with('#')
@@ -80,5 +85,13 @@ mod tests {
         for word in ["/a", "", "x y", "it's mine", "'", "\"x\"", "a'b"] {
             assert_eq!(words(&quote(word)), [word], "{word}");
         }
+    }
+
+    #[test]
+    fn command_name_ignores_quotes() {
+        for line in ["addauth digest u:p", " 'addauth' digest u:p", "\"addauth\"digest u:p", "addauth digest 'u:p"] {
+            assert_eq!(command_name(line), Some("addauth"), "{line}");
+        }
+        assert_eq!(command_name(" "), None);
     }
 }

@@ -107,6 +107,10 @@ impl Model {
     /// Sets the servers to show. Returns those that the model has never had, with their indexes.
     pub fn set_servers(&mut self, servers: &[String]) -> Vec<(usize, String)> {
         for server in &mut self.servers {
+            if server.removed {
+                // A removed server is not polled, so its results would be stale if it is added again.
+                (server.last, server.previous) = (None, None);
+            }
             server.removed = !servers.contains(&server.name);
         }
         let known = self.servers.len();
@@ -285,6 +289,16 @@ mod tests {
         assert_eq!(model.summary().leader.as_deref(), Some("c"));
         assert_eq!(model.set_servers(&names(&["a", "b"])), []);
         assert_eq!((current_servers(&model), model.summary().leader), (names(&["a", "b"]), None));
+    }
+
+    #[test]
+    fn server_that_is_added_again_has_no_stale_sample() {
+        let servers = ["a".to_owned()];
+        let mut model = Model::new(&servers);
+        model.record(0, Duration::from_secs(1), serving("leader", 1, 1));
+        model.set_servers(&[]);
+        model.set_servers(&servers);
+        assert_eq!(model.rows()[0].sample, None);
     }
 
     fn serving(role: &str, zxid: u64, received: u64) -> PollResult {

@@ -5,6 +5,7 @@ use crate::model::PollResult;
 use crate::sample::poll;
 use ringkeeper_client::{HostList, Tls};
 use std::sync::mpsc::Sender;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Interval between checks for membership changes.
@@ -20,28 +21,41 @@ pub(crate) enum Update {
     Servers(Vec<String>),
 }
 
-/// Polls servers in background threads. A thread stops only when it sends an update and the receiver is gone, so a
-/// removed server is still polled.
+/// Polls servers in background threads. The thread of a removed server is idle until that server is added again. A
+/// thread stops once the view is gone.
 #[derive(Clone)]
 pub(crate) struct Poller {
     pub(crate) tls: Option<Tls>,
     pub(crate) started_at: Instant,
     pub(crate) interval: Duration,
     pub(crate) updates: Sender<Update>,
+    /// Addresses of the servers to poll.
+    pub(crate) servers: Arc<Mutex<Vec<String>>>,
 }
 
 impl Poller {
+    /// Sets the servers to poll. One that has never been polled also needs [`Poller::start`].
+    pub(crate) fn set_servers(&self, servers: &[String]) {
+        *self.servers.lock().unwrap_or_else(PoisonError::into_inner) = servers.to_vec();
+    }
+
     /// Starts polling the server with this index in the model. If its thread cannot start, that error is the server's
     /// only poll result.
     pub(crate) fn start(&self, index: usize, address: &str) {
-        let Poller { tls, started_at, interval, updates } = self.clone();
+        let Poller { tls, started_at, interval, updates, servers } = self.clone();
+        // A weak reference lets an idle thread notice that the view is gone.
+        let servers = Arc::downgrade(&servers);
         let address = address.to_owned();
         let poll_loop = move || {
             let mut next_poll_at = started_at;
-            loop {
-                let result = poll(&address, tls.as_ref(), interval.max(MIN_POLL_TIMEOUT));
-                if updates.send(Update::Polled { server: index, at: started_at.elapsed(), result }).is_err() {
-                    return;
+            while let Some(is_listed) =
+                servers.upgrade().map(|list| list.lock().unwrap_or_else(PoisonError::into_inner).contains(&address))
+            {
+                if is_listed {
+                    let result = poll(&address, tls.as_ref(), interval.max(MIN_POLL_TIMEOUT));
+                    if updates.send(Update::Polled { server: index, at: started_at.elapsed(), result }).is_err() {
+                        return;
+                    }
                 }
                 // A slow server is polled at the next full interval, not at once.
                 while next_poll_at <= Instant::now() {

@@ -10,6 +10,7 @@ use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers
 use ringkeeper_client::HostList;
 use std::io::{self, IsTerminal, Write};
 use std::sync::mpsc::{Receiver, channel};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// Longest wait for a key before the view is drawn again.
@@ -42,6 +43,7 @@ pub fn run(options: &Options) -> io::Result<bool> {
         started_at: Instant::now(),
         interval: options.interval,
         updates: sender,
+        servers: Arc::new(Mutex::new(servers.clone())),
     };
     for (index, server) in servers.iter().enumerate() {
         poller.start(index, server);
@@ -78,6 +80,7 @@ impl View {
             match update {
                 Update::Polled { server, at, result } => self.model.record(server, at, result),
                 Update::Servers(servers) => {
+                    self.poller.set_servers(&servers);
                     for (index, server) in self.model.set_servers(&servers) {
                         self.poller.start(index, &server);
                     }

@@ -34,8 +34,8 @@ pub fn send_command(server: SocketAddr, command: &str, timeout: Duration) -> io:
     send_command_tls(None, ("", server), command, timeout)
 }
 
-/// Like [`send_command`], but over TLS if `tls` is given. The server's certificate must be valid for `host`. A slow
-/// handshake can exceed `timeout`, which applies to each of its reads and writes separately.
+/// Like [`send_command`], but over TLS if `tls` is given. The server's certificate must be valid for `host`. `timeout`
+/// includes the TLS handshake.
 ///
 /// # Errors
 /// Those of [`send_command`] and of the TLS handshake.
@@ -48,7 +48,7 @@ pub fn send_command_tls(
     let deadline = Instant::now() + timeout;
     let tcp = TcpStream::connect_timeout(&server, timeout)?;
     tcp.set_write_timeout(Some(timeout))?;
-    let mut stream = DeadlineStream { stream: Stream::establish(tcp, tls, host, timeout)?, deadline, received: 0 };
+    let mut stream = DeadlineStream { stream: Stream::establish(tcp, tls, host, deadline)?, deadline, received: 0 };
     // `DeadlineStream` enforces the size limit, with an error instead of truncation.
     send_command_on(&mut stream, command, u64::MAX)
 }

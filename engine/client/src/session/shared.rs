@@ -84,11 +84,12 @@ impl Shared {
     ) -> io::Result<()> {
         let mut out = Vec::new();
         for (scheme, auth) in &self.identities {
-            self.auth_waiters.push_back(None);
             append_auth(&mut out, scheme, auth);
         }
         append_watches(&mut out, &self.watches, self.last_zxid);
         writer.write_all(&out)?;
+        // Only after the write: entries left by a failed attempt would consume the next connection's responses.
+        self.auth_waiters.extend(self.identities.iter().map(|_| None));
         self.state = if granted.read_only { State::ConnectedReadOnly } else { State::Connected };
         self.server = Some(address);
         self.session_id = granted.session_id;

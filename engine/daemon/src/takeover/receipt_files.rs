@@ -17,12 +17,18 @@ pub(super) fn write(dir: &Path, server: i64, bytes: &[u8]) -> anyhow::Result<()>
     sync_dir(dir)
 }
 
-/// Adds the stored receipts for the data directory ID `disk` to `receipts`. Deletes stale and unreadable receipt
-/// files, which a repeated `takeover fence` replaces.
+/// Adds the stored receipts for the data directory ID `disk` to `receipts`. Deletes stale and invalid receipt files,
+/// which a repeated `takeover fence` replaces. A file that cannot be read is kept for the next start.
 pub(super) fn load_and_prune(dir: &Path, disk: u64, receipts: &mut Receipts) {
     for path in list(dir) {
-        let read = || Receipt::decode(&fs::read(&path)?);
-        match read() {
+        let bytes = match fs::read(&path) {
+            Ok(bytes) => bytes,
+            Err(error) => {
+                warn!(path = %path.display(), %error, "cannot read a fence receipt");
+                continue;
+            }
+        };
+        match Receipt::decode(&bytes) {
             Ok((receipt, log)) if receipt.disk == disk => {
                 receipts.insert(receipt, log);
             }

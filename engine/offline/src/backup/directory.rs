@@ -191,8 +191,8 @@ impl BackupDir {
         Ok(file_info)
     }
 
-    /// Verifies every checksum of a file and a snapshot's digest, and records the result for later runs. Any error
-    /// marks the file as corrupt, even a transient read error.
+    /// Verifies every checksum of a file and a snapshot's digest, and records the result for later runs. Denied access
+    /// leaves the record as it is. Other read errors count as corruption, so that a file on a bad sector is replaced.
     pub(super) fn verify_and_mark(&self, file: DataFile, progress: &mut dyn FnMut()) -> anyhow::Result<()> {
         let name = file.name();
         let checked = self.check_length(file).and_then(|_| match file {
@@ -202,8 +202,15 @@ impl BackupDir {
                 Ok(true)
             }),
         });
-        self.set_corrupt_marker(&name, checked.is_err());
+        if checked.is_ok() || !self.is_access_denied(file) {
+            self.set_corrupt_marker(&name, checked.is_err());
+        }
         checked
+    }
+
+    /// Returns true if this process lacks the permission to read a file.
+    pub(super) fn is_access_denied(&self, file: DataFile) -> bool {
+        File::open(self.path.join(file.name())).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
     }
 
     /// Records whether a file has failed a verification. Errors are ignored, because the backup may be read-only.

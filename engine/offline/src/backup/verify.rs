@@ -25,9 +25,8 @@ pub struct Verified {
 }
 
 /// Compares every checksum, replays every transaction, and compares the digests with those of the later snapshots and
-/// with the one that the server has reported. Marks corrupt and unreadable files, so that the next run skips or
-/// replaces them. If intact files fail to replay, it marks the whole backup, and runs fail until it passes a
-/// verification.
+/// with the one that the server has reported. Marks corrupt files, so that the next run skips or replaces them. If
+/// intact files fail to replay, it marks the whole backup, and runs fail until it passes a verification.
 ///
 /// # Errors
 /// A file is corrupt, unreadable or missing, a digest differs, or the backup is empty.

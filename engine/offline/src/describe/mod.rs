@@ -14,6 +14,9 @@ use ringkeeper_core::tree::{Kind, Node};
 use serde_json::{Map, Value, json};
 use std::time::{Duration, UNIX_EPOCH};
 
+/// Last millisecond of the year 9999: RFC 3339 has four-digit years.
+const MAX_RFC3339_MS: u64 = 253_402_300_799_999;
+
 /// JSON object whose fields keep their order.
 pub type Object = Map<String, Value>;
 
@@ -28,9 +31,9 @@ pub fn zxid(zxid: impl Into<i128>) -> Value {
     format!("0x{:x}", zxid.into()).into()
 }
 
-/// Formats a time in UTC, to the millisecond. Times before 1970 appear as its start.
+/// Formats a time in UTC, to the millisecond. Times before 1970 appear as its start, and those after 9999 as its end.
 pub fn moment(at: WallMs) -> String {
-    let since = Duration::from_millis(u64::try_from(at.0).unwrap_or(0));
+    let since = Duration::from_millis(u64::try_from(at.0).unwrap_or(0).min(MAX_RFC3339_MS));
     UNIX_EPOCH.checked_add(since).map_or_else(String::new, |at| humantime::format_rfc3339_millis(at).to_string())
 }
 

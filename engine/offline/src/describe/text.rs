@@ -57,4 +57,10 @@ mod tests {
         assert_eq!(line(&fields), format!("0x1a multi [delete /a] data=\"{}...\"", "x".repeat(60)));
         assert_eq!(moment(WallMs(1_700_000_000_123)), "2023-11-14T22:13:20.123Z");
     }
+
+    #[test]
+    fn times_out_of_range_are_clamped() {
+        assert_eq!(moment(WallMs(i64::MIN)), "1970-01-01T00:00:00.000Z");
+        assert_eq!(moment(WallMs(i64::MAX)), "9999-12-31T23:59:59.999Z");
+    }
 }

@@ -33,7 +33,10 @@ fn reflow(help: &str) -> String {
 fn wrap_command(line: &str) -> String {
     let is_command = line.starts_with("    ") && line.len() > COMMAND_WIDTH;
     match line.get(..COMMAND_WIDTH).and_then(|start| start.rfind(" --")) {
-        Some(at) if is_command => format!("{} \\\n{}", &line[..at], wrap_command(&format!("       {}", &line[at..]))),
+        // A break before the line's first word would not shorten it.
+        Some(at) if is_command && !line[..at].trim().is_empty() => {
+            format!("{} \\\n{}", &line[..at], wrap_command(&format!("       {}", &line[at..])))
+        }
         _ => line.to_owned(),
     }
 }
@@ -57,5 +60,11 @@ mod tests {
         let too_long = |line: &&str| line.starts_with("    ") && line.len() > COMMAND_WIDTH + 2;
         let long: Vec<&str> = help.iter().flat_map(|help| help.lines()).filter(too_long).collect();
         assert!(help.len() > 12 && long.is_empty(), "{long:#?}");
+    }
+
+    #[test]
+    fn flag_wider_than_a_line_is_wrapped_once() {
+        let flag = format!("--servers {}", "x".repeat(COMMAND_WIDTH));
+        assert_eq!(wrap_command(&format!("    ringkeeper {flag}")), format!("    ringkeeper \\\n        {flag}"));
     }
 }

@@ -94,17 +94,23 @@ impl<'a> Staging<'a> {
         })
     }
 
-    /// Tries to remove the chunks from the tree. Unread replies to chunks are taken for those of the deletes, so after
-    /// a failed upload, chunks may remain despite `Ok`. The next restore removes them.
-    pub(super) fn abort(self) -> Result<(), InternalSessionError> {
+    /// Removes the chunks from the tree. If that fails, the next restore removes them.
+    pub(super) fn abort(mut self) -> Result<(), InternalSessionError> {
+        // Replies arrive in order, so those that a failed upload has left unread precede those of the deletes.
+        while self.in_flight > 0 {
+            if let Err(lost @ InternalSessionError::Lost(_)) = self.await_replies(0) {
+                return Err(lost);
+            }
+        }
         remove(self.session, &self.path)
     }
 
     fn create(&mut self, path: &str, data: &[u8]) -> Result<(), InternalSessionError> {
         let (path, acl) = (Some(Cow::Borrowed(path)), Some(DENY_ALL));
         let create = Create { op: OpCode::Create, path, data: Some(data), acl, flags: 0, ttl: None };
+        self.session.send(&jute::Request::Create(create))?;
         self.in_flight += 1;
-        self.session.send(&jute::Request::Create(create))
+        Ok(())
     }
 
     /// Waits until at most `max_in_flight` requests are unanswered.
@@ -222,6 +228,21 @@ mod tests {
         let root = builder.node(0, &node("", &[])).unwrap();
         builder.node(root, &node("secret", &[7; 1000])).unwrap();
         builder.finish(Zxid(1)).unwrap()
+    }
+
+    #[test]
+    fn abort_removes_chunks_whose_replies_are_unread() {
+        let (ours, theirs) = UnixStream::pair().unwrap();
+        let server = std::thread::spawn(move || Server::default().serve(theirs));
+        let mut session = InternalSession::over(ours, 7);
+        let mut staging = Staging::clear_and_begin(&mut session).unwrap();
+        // The server rejects the duplicate.
+        for name in ["a", "a", "b"] {
+            staging.create(&format!("{}/{name}", staging.path), &[]).unwrap();
+        }
+        staging.abort().unwrap();
+        drop(session);
+        assert_eq!(server.join().unwrap().nodes, [RESTORE_PATH.to_owned()].into());
     }
 
     #[test]

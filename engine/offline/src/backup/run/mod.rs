@@ -226,9 +226,16 @@ impl Run<'_> {
     }
 
     /// Verifies every checksum of these files. Stops at the first corrupt or unreadable one, and marks it for the next
-    /// run.
+    /// run unless access to it is denied.
     fn verify_and_mark_files(&self, mut files: impl Iterator<Item = DataFile>) -> anyhow::Result<()> {
-        let checked = files.try_for_each(|file| self.dir.verify_and_mark(file, &mut || ()));
-        checked.context("a backup file is corrupt; the next run continues without it")
+        files.try_for_each(|file| {
+            self.dir.verify_and_mark(file, &mut || ()).with_context(|| {
+                if self.dir.is_access_denied(file) {
+                    "cannot read a backup file; check its owner and permissions"
+                } else {
+                    "a backup file is corrupt; the next run continues without it"
+                }
+            })
+        })
     }
 }

@@ -12,7 +12,7 @@ use clap::{Args, value_parser};
 use fleet::Fleet;
 use messages::print_line;
 use plan::Plan;
-use ports::{BasePorts, allocate_ports, can_bind};
+use ports::{BasePorts, allocate_ports, try_bind};
 use ringkeeper_host::scratch::{TempDir, private_dir};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -67,7 +67,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
         arguments.servers.parse().expect("clap allows only numbers"),
         bases,
         std::process::id(),
-        &can_bind,
+        &try_bind,
     )?;
     let (dir, scratch) = create_directory(arguments)?;
     let plan = Plan {
@@ -105,12 +105,17 @@ mod tests {
     use super::messages::welcome_message;
     use super::*;
     use ringkeeper_config::{Config, Inputs};
+    use std::io::{self, ErrorKind};
+
+    fn bind_result(is_free: bool) -> io::Result<()> {
+        if is_free { Ok(()) } else { Err(ErrorKind::AddrInUse.into()) }
+    }
 
     fn plan(servers: u8) -> Plan {
         Plan {
             program: "ringkeeper".into(),
             dir: "/dev/x".into(),
-            ports: allocate_ports(servers, clients_from(2181), 0, &|_| true).unwrap(),
+            ports: allocate_ports(servers, clients_from(2181), 0, &|_| Ok(())).unwrap(),
             restart: true,
             show_logs: false,
             arguments: vec!["--logging-level".into(), "debug".into()],
@@ -124,23 +129,23 @@ mod tests {
     #[test]
     fn ports_are_free_and_different() {
         let taken = [10_001, 10_002];
-        let found = allocate_ports(3, BasePorts::default(), 0, &|port| !taken.contains(&port)).unwrap();
+        let found = allocate_ports(3, BasePorts::default(), 0, &|port| bind_result(!taken.contains(&port))).unwrap();
         let all: Vec<u16> = found.iter().flat_map(|ports| [ports.client, ports.peer, ports.admin]).collect();
         assert_eq!(all, [10_000, 10_003, 10_004, 10_005, 10_006, 10_007, 10_008, 10_009, 10_010]);
         assert_eq!(plan(3).connection_string(), "127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183");
         for seed in [1, 21_999, u32::MAX] {
-            let found = allocate_ports(7, BasePorts::default(), seed, &|_| true).unwrap();
+            let found = allocate_ports(7, BasePorts::default(), seed, &|_| Ok(())).unwrap();
             assert!(found.iter().all(|ports| (10_000..32_000).contains(&ports.peer)));
         }
         // The peers' ports avoid a base within the range.
-        let found = allocate_ports(3, BasePorts { client: Some(10_000), admin: Some(10_004) }, 0, &|_| true).unwrap();
+        let found = allocate_ports(3, BasePorts { client: Some(10_000), admin: Some(10_004) }, 0, &|_| Ok(())).unwrap();
         assert_eq!(found.iter().map(|ports| ports.peer).collect::<Vec<_>>(), [10_003, 10_007, 10_008]);
         assert_eq!(found.iter().map(|ports| ports.admin).collect::<Vec<_>>(), [10_004, 10_005, 10_006]);
     }
 
     #[test]
     fn unavailable_or_overlapping_ports_are_reported() {
-        let message = |bases, free: bool| allocate_ports(3, bases, 0, &|_| free).unwrap_err().to_string();
+        let message = |bases, free: bool| allocate_ports(3, bases, 0, &|_| bind_result(free)).unwrap_err().to_string();
         let taken = "port 2181 on 127.0.0.1 is in use; choose another --client-port, or omit the flag";
         assert_eq!(message(clients_from(2181), false), taken);
         assert_eq!(
@@ -199,5 +204,11 @@ mod tests {
             !welcome_message(&plan, &[messages::ReadyServer { pid: 71, mode: "standalone" }])
                 .contains("after a second")
         );
+    }
+
+    #[test]
+    fn bind_errors_name_their_cause() {
+        let error = allocate_ports(1, clients_from(80), 0, &|_| Err(ErrorKind::PermissionDenied.into())).unwrap_err();
+        assert!(error.to_string().starts_with("port 80 on 127.0.0.1 cannot be bound: permission denied;"), "{error}");
     }
 }

@@ -1,6 +1,7 @@
 //! Chooses free loopback ports for the servers.
 
 use anyhow::bail;
+use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, TcpListener};
 
 /// First port of the range that is searched for free ones. The range lies below Linux's default ephemeral ports.
@@ -25,22 +26,23 @@ pub(super) struct BasePorts {
 }
 
 /// Selects the ports of all servers: client and admin ports from their bases on, otherwise free ones. `seed` determines
-/// where the search for free ports begins. Fails if a port of the user's choice is in use. No port is reserved, so
-/// another process may still take one.
+/// where the search for free ports begins. Fails if a port of the user's choice cannot be bound. No port is reserved,
+/// so another process may still take one.
 pub(super) fn allocate_ports(
     servers: u8,
     bases: BasePorts,
     seed: u32,
-    can_bind: &dyn Fn(u16) -> bool,
+    try_bind: &dyn Fn(u16) -> io::Result<()>,
 ) -> anyhow::Result<Vec<Ports>> {
-    let clients = consecutive_ports(servers, "--client-port", bases.client, can_bind)?;
-    let admins = consecutive_ports(servers, "--admin-port", bases.admin, can_bind)?;
+    let clients = consecutive_ports(servers, "--client-port", bases.client, try_bind)?;
+    let admins = consecutive_ports(servers, "--admin-port", bases.admin, try_bind)?;
     if let Some(port) = clients.iter().find(|port| admins.contains(port)) {
         bail!("port {port} would be both a client port and an admin port; choose base ports at least {servers} apart");
     }
     let start = seed.wrapping_mul(SEED_STRIDE) % u32::from(PORT_COUNT);
     let candidates = (0..PORT_COUNT).map(|n| FIRST_PORT + ((start + u32::from(n)) % u32::from(PORT_COUNT)) as u16);
-    let mut free = candidates.filter(|port| !clients.contains(port) && !admins.contains(port) && can_bind(*port));
+    let mut free =
+        candidates.filter(|port| !clients.contains(port) && !admins.contains(port) && try_bind(*port).is_ok());
     let mut ports = Vec::new();
     for n in 0..usize::from(servers) {
         let client = clients.get(n).copied().or_else(|| free.next());
@@ -59,19 +61,24 @@ fn consecutive_ports(
     servers: u8,
     flag: &str,
     base: Option<u16>,
-    can_bind: &dyn Fn(u16) -> bool,
+    try_bind: &dyn Fn(u16) -> io::Result<()>,
 ) -> anyhow::Result<Vec<u16>> {
     let Some(base) = base else { return Ok(Vec::new()) };
     let Some(last) = base.checked_add(u16::from(servers) - 1) else {
         bail!("{flag} {base} is too high: {servers} consecutive ports would exceed 65535");
     };
-    match (base..=last).find(|port| !can_bind(*port)) {
-        Some(port) => bail!("port {port} on 127.0.0.1 is in use; choose another {flag}, or omit the flag"),
-        None => Ok((base..=last).collect()),
+    for port in base..=last {
+        let problem = match try_bind(port) {
+            Ok(()) => continue,
+            Err(error) if error.kind() == ErrorKind::AddrInUse => "is in use".to_owned(),
+            Err(error) => format!("cannot be bound: {error}"),
+        };
+        bail!("port {port} on 127.0.0.1 {problem}; choose another {flag}, or omit the flag");
     }
+    Ok((base..=last).collect())
 }
 
-/// Returns true if the port can be bound on loopback.
-pub(super) fn can_bind(port: u16) -> bool {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+/// Binds the port on loopback, and releases it at once.
+pub(super) fn try_bind(port: u16) -> io::Result<()> {
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map(drop)
 }

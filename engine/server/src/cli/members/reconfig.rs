@@ -9,7 +9,7 @@ use super::{Report, checks, errors, retry_while};
 use ringkeeper_client::{self as client, Client, Error, code};
 use ringkeeper_core::membership::Membership;
 
-/// Plans, checks and commits a change. Then polls for a serving leader, and succeeds even if that times out. `force`
+/// Plans, checks and commits a change. Then polls for a leader, and succeeds even if that times out. `force`
 /// skips the preflight checks.
 pub(super) fn change_members(connector: &Connector, requested: RequestedChange, force: bool) -> Result<Report, String> {
     let describe = |error: Error| errors::describe(&error);
@@ -34,7 +34,7 @@ pub(super) fn change_members(connector: &Connector, requested: RequestedChange, 
     let remaining_servers: Option<String> = survey.resolve_remaining_servers(&change.leaving, &connector.servers);
     // A new voter set may have to elect a leader first.
     let survey: Survey =
-        retry_while(connector, || Survey::collect(connector, &result), |survey| !survey.has_serving_leader());
+        retry_while(connector, || Survey::collect(connector, &result), |survey| survey.leader().is_none());
     let undo = undo_commands(&before, &survey.members_by_id());
     Ok(Report { survey, undo, remaining_servers, connections: None })
 }

@@ -41,10 +41,9 @@ impl Server {
             || self.poll_result.as_ref().and_then(PollResult::cause) == Some(Cause::LeaderOnly)
     }
 
-    /// Returns true if the server is serving as leader, follower or observer, or has no poll result. A leader with
-    /// `leaderServes=no` does not count.
+    /// Returns true if the server leads, is serving as follower or observer, or has no poll result.
     pub(super) fn counts_for_quorum(&self) -> bool {
-        self.poll_result.is_none() || matches!(self.role(), Some("leader" | "follower" | "observer"))
+        self.poll_result.is_none() || self.is_leader() || matches!(self.role(), Some("follower" | "observer"))
     }
 
     pub(super) fn configured_role(&self) -> Option<&'static str> {

@@ -79,11 +79,6 @@ impl Survey {
         self.servers.iter().filter_map(entry).collect()
     }
 
-    /// Returns true if a member is the leader and serves clients.
-    pub(super) fn has_serving_leader(&self) -> bool {
-        self.servers.iter().any(|server| server.member.is_some() && server.role() == Some("leader"))
-    }
-
     /// Returns the ID of the leader, even if it does not serve clients.
     pub(super) fn leader(&self) -> Option<u8> {
         self.servers.iter().find(|server| server.member.is_some() && server.is_leader()).map(|server| server.id)

@@ -155,10 +155,11 @@ fn client_warnings(tree: &Tree, members: &OldMembers, max_buffer: usize) -> Vec<
     warnings
 }
 
-/// Counts ACL entries by scheme, ignoring open ACLs and every path with the prefix `/zookeeper`.
+/// Counts ACL entries by scheme, ignoring open ACLs and the `/zookeeper` subtree.
 fn count_acl_schemes(tree: &Tree) -> BTreeMap<Box<str>, u64> {
     let mut schemes = BTreeMap::new();
-    for (_, node) in nodes(tree).filter(|(path, _)| !path.starts_with("/zookeeper")) {
+    let is_reserved = |path: &str| path == "/zookeeper" || path.starts_with("/zookeeper/");
+    for (_, node) in nodes(tree).filter(|(path, _)| !is_reserved(path)) {
         let list = node.acl();
         for entry in list.as_deref().unwrap_or_default() {
             *schemes.entry(entry.scheme.clone()).or_default() += 1;

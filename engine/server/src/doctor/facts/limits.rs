@@ -24,8 +24,8 @@ pub(in crate::doctor) struct Limits {
 pub(in crate::doctor) struct Unit {
     /// Its files, in the order in which they are read.
     pub files: Vec<String>,
-    /// Settings of its section `[Service]`. Of repeated settings only the last is kept, even where systemd combines
-    /// them, as for `SystemCallFilter`. Continuation lines are not joined.
+    /// Settings of its section `[Service]`. Of repeated settings only the last is kept, except that those of
+    /// `SystemCallFilter` are combined. Continuation lines are not joined.
     pub settings: BTreeMap<String, String>,
 }
 
@@ -83,7 +83,12 @@ impl Unit {
             } else if let Some((key, value)) = line.split_once('=')
                 && in_service
             {
-                self.settings.insert(key.trim().to_owned(), value.trim().to_owned());
+                let (key, value) = (key.trim(), value.trim());
+                let value = match self.settings.get(key) {
+                    Some(earlier) if key == "SystemCallFilter" => merge_syscall_filters(earlier, value),
+                    _ => value.to_owned(),
+                };
+                self.settings.insert(key.to_owned(), value);
             }
         }
     }
@@ -107,6 +112,25 @@ impl Unit {
         let number: u64 = digits.parse().ok()?;
         Some(UnitLimit::Finite(number.saturating_mul(1 << shift)))
     }
+}
+
+/// Combines two values of `SystemCallFilter`. The earlier one decides between an allow list and a deny list (`~`). A
+/// later list of the same kind adds names, one of the other kind removes them, and an empty value resets the filter.
+/// Groups such as `@aio` are compared by name, not expanded.
+fn merge_syscall_filters(earlier: &str, later: &str) -> String {
+    if earlier.is_empty() || later.is_empty() {
+        return later.to_owned();
+    }
+    let is_deny_list = earlier.starts_with('~');
+    let mut names: Vec<&str> = earlier.trim_start_matches('~').split_whitespace().collect();
+    let later_names: Vec<&str> = later.trim_start_matches('~').split_whitespace().collect();
+    if later.starts_with('~') == is_deny_list {
+        names.extend(later_names);
+    } else {
+        names.retain(|name| !later_names.contains(name));
+    }
+    let prefix = if is_deny_list { "~" } else { "" };
+    format!("{prefix}{}", names.join(" "))
 }
 
 #[cfg(test)]
@@ -148,5 +172,21 @@ mod tests {
             ]
         });
         assert_eq!(limit("7 files"), None);
+    }
+
+    #[test]
+    fn repeated_syscall_filters_are_combined() {
+        for (earlier, later, expected) in [
+            ("read", "write", "read write"),
+            ("read write", "~write @mount", "read"),
+            ("~read", "~write", "~read write"),
+            ("~read write", "read", "~write"),
+            ("read", "", ""),
+            ("", "~read", "~read"),
+        ] {
+            let mut unit = Unit::default();
+            unit.merge_file(&format!("[Service]\nSystemCallFilter={earlier}\nSystemCallFilter={later}\n"));
+            assert_eq!(unit.settings["SystemCallFilter"], expected, "{earlier}, then {later}");
+        }
     }
 }
