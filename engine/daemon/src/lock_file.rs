@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use std::{io, thread};
 
-/// Interval while the server is starting or has no leader, so that a backup need not wait long after that.
+/// Interval while the server is not serving, so that a backup notices promptly when it is.
 const SHORT_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval of checks for the end of startup. It is short, because a backup cannot recognize a crash before the first
 /// heartbeat.
@@ -24,28 +24,33 @@ const START_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Handle of the heartbeat thread.
-pub(crate) struct LockFile {
+pub(crate) struct HeartbeatThread {
     data_dir: PathBuf,
     /// True after the shutdown. It is locked during each write, so that no heartbeat overwrites the shutdown record.
     is_finished: Arc<Mutex<bool>>,
 }
 
-impl LockFile {
+impl HeartbeatThread {
     /// Ends the heartbeats after a graceful shutdown. If that fails, a backup takes the shutdown for a crash.
-    pub(crate) fn finish(self) {
-        if let Some(mut is_finished) = self.is_finished.try_lock_for(INTERVAL) {
-            *is_finished = true;
-            if let Err(error) = Heartbeat::open(&self.data_dir).and_then(|file| record_shutdown(&file)) {
-                debug!(%error, "cannot record the shutdown in the lock file");
-            }
+    pub(crate) fn stop_and_record_shutdown(self) {
+        let Some(mut is_finished) = self.is_finished.try_lock_for(INTERVAL) else {
+            return warn!("cannot record the shutdown in the lock file: a write to it is blocked");
+        };
+        *is_finished = true;
+        if let Err(error) = Heartbeat::open(&self.data_dir).and_then(|file| record_shutdown(&file)) {
+            debug!(%error, "cannot record the shutdown in the lock file");
         }
     }
 }
 
 /// Starts the heartbeat thread. `defers_fsync` is true if writes may be acknowledged before they are durable.
-pub(crate) fn start(context: Arc<ServerContext>, executors: Executors, defers_fsync: bool) -> io::Result<LockFile> {
+pub(crate) fn start(
+    context: Arc<ServerContext>,
+    executors: Executors,
+    defers_fsync: bool,
+) -> io::Result<HeartbeatThread> {
     let is_finished = Arc::<Mutex<bool>>::default();
-    let lock_file = LockFile { data_dir: context.data.dir.clone(), is_finished: Arc::clone(&is_finished) };
+    let handle = HeartbeatThread { data_dir: context.data.dir.clone(), is_finished: Arc::clone(&is_finished) };
     thread::Builder::new().name("lock-file".to_owned()).spawn(move || {
         // Until startup is complete, the directory may belong to another process.
         while !context.progress.is_started() {
@@ -56,7 +61,7 @@ pub(crate) fn start(context: Arc<ServerContext>, executors: Executors, defers_fs
             Err(error) => warn!(%error, "cannot open the lock file: a backup cannot tell if this server is current"),
         }
     })?;
-    Ok(lock_file)
+    Ok(handle)
 }
 
 /// Writes heartbeats until the shutdown. Each round also passes on a snapshot request, if a backup has made a new one.

@@ -2,7 +2,7 @@
 //! replace the server's data by a snapshot. Only the file's existence counts: a full disk may take no content.
 
 use ringkeeper_core::replica::Replica;
-use ringkeeper_core::text::CHOOSE_A_SIDE;
+use ringkeeper_core::text::DIVERGENCE_ADVICE;
 use ringkeeper_txnlog::Log;
 use ringkeeper_txnlog::disk::Disk;
 use ringkeeper_txnlog::format::BLOCK;
@@ -61,7 +61,7 @@ fn log_and_write(disk: &dyn Disk, reason: &str) {
     tracing::error!(
         reason,
         file,
-        "this server has diverged from its ensemble, and neither serves nor votes: {CHOOSE_A_SIDE}"
+        "this server has diverged from its ensemble, and neither serves nor votes: {DIVERGENCE_ADVICE}"
     );
     let mut block = format!("{reason}\n").into_bytes();
     block.resize(BLOCK, b' ');

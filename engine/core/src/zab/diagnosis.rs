@@ -3,7 +3,7 @@
 use super::election::{Electorate, Statuses};
 use super::{Quorum, Role, RoleStatus, Status, Voters, VotingRights, Zab};
 use crate::ids::{ServerId, Zxid};
-use crate::text::{AWAITS_DISK, Cause, LAGS, LEAVE_FLAG, NEEDS_ALL_VOTERS, NO_QUORUM};
+use crate::text::{Cause, LAGS, LEAVE_FLAG, NEEDS_ALL_VOTERS, NO_QUORUM, SLOW_DISK_PREFIX};
 use crate::voters::{ServerSet, VoterSets};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -114,7 +114,7 @@ impl Zab {
             None => shared.storage.progress_if_busy().map(|_| shared.id()).into_iter().collect(),
         };
         Some(match (broken_link, leader) {
-            _ if !disks.is_empty() => format!("{AWAITS_DISK} {}: check its fsync latency", list(&disks)),
+            _ if !disks.is_empty() => format!("{SLOW_DISK_PREFIX} {}: check its fsync latency", list(&disks)),
             (Some(link), _) => link,
             (None, Some(leader)) if leader != shared.id() => {
                 format!("waiting for server {}, which is elected: its log has the reason", leader.0)
@@ -270,7 +270,7 @@ impl View<'_> {
             self.seed_conflict(),
             self.barred(),
             self.changing(),
-            self.delay.clone().filter(|delay| delay.starts_with(AWAITS_DISK)),
+            self.delay.clone().filter(|delay| delay.starts_with(SLOW_DISK_PREFIX)),
         ];
         let reasons: Vec<String> = reasons.into_iter().flatten().collect();
         let reasons: Vec<&str> = self.contradictions.iter().chain(&reasons).map(String::as_str).collect();

@@ -3,7 +3,7 @@
 
 use super::RoleChange;
 use crate::ids::{Instant, ServerId, Zxid};
-use crate::text::CHOOSE_A_SIDE;
+use crate::text::DIVERGENCE_ADVICE;
 use crate::voters::VoterSet;
 use core::time::Duration;
 use thiserror::Error;
@@ -168,7 +168,7 @@ pub enum Notice {
          own, restart this server once with --leave {ensemble:016x}", .peer.0
     )]
     JoinsCopy { peer: ServerId, ensemble: u64 },
-    #[error("another server has different data than this one: server {}; {CHOOSE_A_SIDE}", .peer.0)]
+    #[error("another server has different data than this one: server {}; {DIVERGENCE_ADVICE}", .peer.0)]
     DataDiffers { peer: ServerId },
     #[error("digest mismatch: at zxid {zxid}, the tree of server {} differs from this server's", .peer.0)]
     DigestMismatch { peer: ServerId, zxid: Zxid },

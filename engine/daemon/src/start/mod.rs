@@ -135,7 +135,7 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     serve_http(admin, admin_tls, metrics_tls, ruok_address(&config).as_ref())?;
     reports::start(reports, Arc::clone(&context), executors.clone()).map_err(failed("the status reporting thread"))?;
     let defers_fsync = config.log.durability != Durability::Always;
-    let lock_file = lock_file::start(Arc::clone(&context), executors.clone(), defers_fsync)
+    let heartbeat = lock_file::start(Arc::clone(&context), executors.clone(), defers_fsync)
         .map_err(failed("the lock file thread"))?;
 
     let sockets = sockets_config(&config, limiter, endpoint);
@@ -163,7 +163,7 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     if let Some(audit) = audit {
         audit.close(wall());
     }
-    result.inspect(|()| lock_file.finish())
+    result.inspect(|()| heartbeat.stop_and_record_shutdown())
 }
 
 /// Returns a function that wraps the error of the startup step with this name.

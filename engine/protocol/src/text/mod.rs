@@ -13,7 +13,9 @@ mod tests;
 
 pub use error_phrase::ErrorPhrase;
 pub use member_ids::MemberIds;
-pub use not_serving::{AWAITS_DISK, CHOOSE_A_SIDE, Cause, LAGS, LEAVE_FLAG, NEEDS_ALL_VOTERS, NO_QUORUM, NotServing};
+pub use not_serving::{
+    Cause, DIVERGENCE_ADVICE, LAGS, LEAVE_FLAG, NEEDS_ALL_VOTERS, NO_QUORUM, NotServing, SLOW_DISK_PREFIX,
+};
 pub use notice::Notice;
 pub use risk::Risk;
 

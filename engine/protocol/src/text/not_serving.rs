@@ -12,10 +12,10 @@ pub const NEEDS_ALL_VOTERS: &str = "bootstrapping a new ensemble requires all of
 /// Beginning of the reason of a server that has a leader, and does not keep up with it.
 pub const LAGS: &str = "this server lags behind the committed transactions";
 /// Beginning of the advice of a server whose quorum is running, and is storing the result of an election.
-pub const AWAITS_DISK: &str = "waiting for a slow disk on";
+pub const SLOW_DISK_PREFIX: &str = "waiting for a slow disk on";
 
 /// Advice where servers have different data.
-pub const CHOOSE_A_SIDE: &str = "keep the directories of all servers, since each may have the only copy of acknowledged \
+pub const DIVERGENCE_ADVICE: &str = "keep the directories of all servers, since each may have the only copy of acknowledged \
     writes, and see docs/guides/backup-and-recovery.md#servers-have-diverged";
 
 const MOVED_PREFIX: &str = "this server's data last ran at another address, so it may be a copy: ";
@@ -63,7 +63,8 @@ impl fmt::Display for NotServing<'_> {
     }
 }
 
-/// Reason why a server has no leader for its clients.
+/// Details after the "no leader" prefix, which is also sent by a lagging follower, by a leader with `leaderServes=no`,
+/// and during a takeover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cause<'a> {
     /// It is the leader, with `leaderServes=no`.
@@ -72,7 +73,7 @@ pub enum Cause<'a> {
     Copying,
     /// Its takeover was rolled back.
     HandedBack,
-    /// It waits for its former peers at a new address; with the advice for that.
+    /// Its address has changed, and it waits for its former peers. Holds the advice.
     Moved(&'a str),
     /// It looks for a leader. `unreachable` is `None` if it reaches all voters.
     Election { reachable: &'a str, unreachable: Option<&'a str>, advice: &'a str },
@@ -87,7 +88,7 @@ impl<'a> Cause<'a> {
             let (unreachable, advice) = rest.split_once("; ")?;
             Some(Cause::Election { reachable, unreachable: Some(unreachable).filter(|list| *list != "none"), advice })
         };
-        // Release 0.1.0 has other words around these names of settings and commands.
+        // Match only the name of the setting or command: release 0.1.0 words these messages differently.
         match text.strip_prefix(MOVED_PREFIX) {
             Some(advice) => Cause::Moved(advice),
             None if text.contains("leaderServes=no") => Cause::LeaderOnly,
@@ -98,7 +99,7 @@ impl<'a> Cause<'a> {
     }
 
     /// Returns the advice of an election, unless the only problem is that other voters are unreachable.
-    pub fn special_advice(self) -> Option<&'a str> {
+    pub fn non_quorum_advice(self) -> Option<&'a str> {
         let Cause::Election { advice, .. } = self else { return None };
         Some(advice).filter(|advice| ![NO_QUORUM, NEEDS_ALL_VOTERS].contains(advice))
     }
@@ -117,11 +118,12 @@ impl<'a> Cause<'a> {
 
     /// Returns true if an election waits for a slow disk.
     pub fn awaits_disk(self) -> bool {
-        self.mentions(AWAITS_DISK)
+        self.mentions(SLOW_DISK_PREFIX)
     }
 
     /// Returns true if the advice has a command that leaves the ensemble.
     pub fn suggests_leaving(self) -> bool {
+        // The space matches `--leave ID`, but not `(or --leave)`.
         self.mentions(&format!("{LEAVE_FLAG} "))
     }
 

@@ -79,7 +79,7 @@ fn not_serving_reasons_of_release_0_1_and_zookeeper_are_parsed() {
 fn election_advice_shows_bootstrapping_and_leaving() {
     let facts = |advice| {
         let cause = Cause::Election { reachable: "", unreachable: None, advice };
-        (cause.special_advice().is_some(), cause.is_bootstrapping(), cause.suggests_leaving())
+        (cause.non_quorum_advice().is_some(), cause.is_bootstrapping(), cause.suggests_leaving())
     };
     let longer = format!("{NEEDS_ALL_VOTERS}. If the ensemble is new, restart server 1");
     assert_eq!(facts(NO_QUORUM), (false, false, false));

@@ -6,7 +6,7 @@ use super::summary::{
 use crate::discovery::is_same_address;
 use crate::model::{MAX_CLOCK_SKEW_MS, PollResult};
 use ringkeeper_client::ProbeError;
-use ringkeeper_protocol::text::{CHOOSE_A_SIDE, Cause, NotServing};
+use ringkeeper_protocol::text::{Cause, DIVERGENCE_ADVICE, NotServing};
 
 /// Returns the next steps for an ensemble. Those for a possible split brain come first.
 pub(super) fn next_steps(servers: &[(String, PollResult)]) -> Vec<String> {
@@ -59,7 +59,7 @@ fn quorum_recovery_steps(servers: &[(String, PollResult)]) -> Vec<String> {
             (PollResult::Unreachable(_), _) => stopped.push(name.as_str()),
             (_, Some(cause)) if has_no_leader(result) && !cause.suggests_leaving() => {
                 // Several servers often give the same advice.
-                steps.extend(cause.special_advice().map(str::to_owned).filter(|advice| !steps.contains(advice)));
+                steps.extend(cause.non_quorum_advice().map(str::to_owned).filter(|advice| !steps.contains(advice)));
             }
             _ => steps.extend(next_step(name, result)),
         }
@@ -103,7 +103,7 @@ pub fn next_step(name: &str, result: &PollResult) -> Option<String> {
         }
         PollResult::Unavailable(ProbeError::NotServing(reason)) => match NotServing::parse(reason) {
             NotServing::DiskFull => format!("free up disk space on {name}; the server then resumes automatically"),
-            NotServing::Diverged(_) => format!("{name} has diverged: {CHOOSE_A_SIDE}"),
+            NotServing::Diverged(_) => format!("{name} has diverged: {DIVERGENCE_ADVICE}"),
             NotServing::CatchingUp(_) | NotServing::Starting(_) => {
                 format!("wait for {name}: it serves when it has its data, and a restart would only delay that")
             }
@@ -119,7 +119,7 @@ pub fn next_step(name: &str, result: &PollResult) -> Option<String> {
                 "run `ringkeeper takeover status` for the progress of the takeover (takeover.from)".to_owned()
             }
             NotServing::NoLeader(Cause::HandedBack) => format!("stop {name}: its data was handed back to ZooKeeper"),
-            NotServing::NoLeader(cause) if let Some(advice) = cause.special_advice() => format!("{name}: {advice}"),
+            NotServing::NoLeader(cause) if let Some(advice) = cause.non_quorum_advice() => format!("{name}: {advice}"),
             NotServing::NoLeader(_) | NotServing::Unknown(_) => format!(
                 "check that {name} can reach a majority of the voters (counting itself) on the quorum ports \
                  (server.N in zoo.cfg); its log lists the unreachable servers"

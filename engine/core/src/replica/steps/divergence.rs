@@ -13,7 +13,7 @@ use crate::frame::Fingerprint;
 use crate::ids::{Instant, ServerId, Zxid};
 use crate::replica::iteration::Iteration;
 use crate::replica::state::{DigestMessage, Round};
-use crate::text::CHOOSE_A_SIDE;
+use crate::text::DIVERGENCE_ADVICE;
 use crate::tree::ApplyError;
 use crate::zab::{Defects, Effect, Fingerprints, Notice, Quorum, RoleChange};
 use core::time::Duration;
@@ -95,7 +95,7 @@ impl Replica {
         } else {
             format!("server {} has different data than this server", self.zab.differing_peers().iter().next()?.0)
         };
-        Some(format!("{how} (ensemble ID {:016x}); {CHOOSE_A_SIDE}", self.ensemble_id()))
+        Some(format!("{how} (ensemble ID {:016x}); {DIVERGENCE_ADVICE}", self.ensemble_id()))
     }
 
     /// Returns true if a role may begin: a learner first compares its tree with the leader's.
