@@ -83,7 +83,7 @@ impl LocalSource<'_> {
 }
 
 impl Source for LocalSource<'_> {
-    /// Blocks while a running server is not serving, until [`SERVING_TIMEOUT`] has passed.
+    /// Blocks while a running server is not serving, until `SERVING_TIMEOUT` has passed.
     fn state(&mut self) -> anyhow::Result<ServerState> {
         let is_member = with_log(self.from, |recovery| Ok(recovery.epochs().shared))?;
         let started_at = Instant::now();
