@@ -230,16 +230,19 @@ const LITTLE: MemoryLimits = MemoryLimits { input: 256 << 10, input_per_tick: 64
 fn frames_that_exceed_the_memory_limit_together_are_received_sequentially() {
     for protocol in [ListenerProtocol::Plain, ListenerProtocol::Tls] {
         let place = Place::limited(protocol, LITTLE, |terms| terms);
-        std::thread::scope(|scope| {
-            for _ in 0..12 {
-                scope.spawn(|| {
-                    let mut stream = place.connect();
-                    for size in [200_000, 5, 3_000, 30_000, 2_044, 70_000] {
-                        echoes(&mut *stream, &vec![size as u8; size]);
-                    }
-                });
-            }
-        });
+        // On a busy machine, the clients of one round may happen to run one after the other.
+        for _ in (0..20).take_while(|_| place.server.stats().held_back == 0) {
+            std::thread::scope(|scope| {
+                for _ in 0..12 {
+                    scope.spawn(|| {
+                        let mut stream = place.connect();
+                        for size in [200_000, 5, 3_000, 30_000, 2_044, 70_000] {
+                            echoes(&mut *stream, &vec![size as u8; size]);
+                        }
+                    });
+                }
+            });
+        }
         wait_until_counted(&place.server, |stats| stats.held_back > 0 && stats.too_slow == 0);
     }
 }
