@@ -8,9 +8,11 @@ use anyhow::Context as _;
 use ringkeeper_txnlog::disk::{Disk, FsDisk, LOCK, ViewDisk};
 use ringkeeper_txnlog::epochs::{EPOCHS, Epochs};
 use ringkeeper_txnlog::error::OpenError;
+use ringkeeper_txnlog::format::{BLOCK, SegmentHeader, segment_sequence};
 use ringkeeper_txnlog::recovery::{Dirs, Loss};
 use ringkeeper_zookeeper_files::Finding;
 use std::fs::{File, TryLockError};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,7 +84,24 @@ impl Directories {
                     .to_owned(),
             )
         });
-        loss.into_iter().chain(recovering).collect()
+        loss.into_iter().chain(recovering).chain(self.corrupt_segment_headers()).collect()
+    }
+
+    /// Finds the segments that are truncated, or have a corrupt header. Recovery accepts both with a warning, and
+    /// reports read errors itself. A running server is not checked, because it rewrites the headers of old segments.
+    fn corrupt_segment_headers(&self) -> Vec<Finding> {
+        if self.in_use() {
+            return Vec::new();
+        }
+        let check = |name: &String| {
+            let file = File::open(self.log.join(name)).ok()?;
+            let mut block = [0; BLOCK];
+            file.read_exact_at(&mut block, 0).ok()?;
+            let error = SegmentHeader::parse(&block, name, file.metadata().ok()?.len()).err()?;
+            Some(Finding::defect(format!("{error}: if the file is truncated, transactions may be missing")))
+        };
+        let names = names(&self.log).unwrap_or_default();
+        names.iter().filter(|name| segment_sequence(name).is_some()).filter_map(check).collect()
     }
 
     /// Returns true if the log's directory can be listed, and has a segment.
