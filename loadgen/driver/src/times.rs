@@ -71,10 +71,11 @@ impl Percentiles {
         })
     }
 
-    /// Returns a value by its name, such as `p99.9`, in nanoseconds; `None` for `min` and for unknown names.
+    /// Returns a value by its name, such as `p99.9`, in nanoseconds; `None` for an unknown name.
     pub fn at(&self, name: &str) -> Option<f64> {
         let us = match name {
             "mean" => self.mean,
+            "min" => self.min,
             "p50" => self.p50,
             "p90" => self.p90,
             "p99" => self.p99,

@@ -3,8 +3,10 @@
 pub mod addresses;
 pub mod child_credentials;
 pub mod credentials;
+pub mod fault_clients;
 pub mod output;
 pub mod parse_error;
+pub mod placeholder;
 pub mod serialize;
 pub mod server_list;
 pub mod target;

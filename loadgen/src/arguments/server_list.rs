@@ -2,6 +2,7 @@
 
 use super::addresses::resolve_one;
 use super::credentials::{Credentials, DEFAULT_SERVER, HEADING, Variables};
+use super::placeholder;
 use anyhow::Result;
 use clap::{Arg, Args};
 use loadgen_driver::security::Security;
@@ -63,8 +64,8 @@ pub fn with_default_server(option: Arg) -> Arg {
 /// One server of an ensemble, with the settings for connecting to it.
 #[derive(Clone, Debug)]
 pub struct Server {
-    /// Name that the user gave the server, for use in commands.
-    pub id: String,
+    /// Name of the server in commands: the user's, or that from [`with_default_ids`].
+    id: Option<String>,
     /// Host as the user wrote it.
     pub host: String,
     pub address: SocketAddr,
@@ -72,30 +73,31 @@ pub struct Server {
 }
 
 impl Server {
-    /// Replaces the placeholders of a command by the server's values. They are not quoted for the shell. Without a
-    /// `pid`, `{pid}` is removed.
+    /// Replaces the placeholders of a command or a URL by the server's values, verbatim. A placeholder without a value
+    /// expands to nothing, as an unset shell variable does.
     pub fn expand_placeholders(&self, template: &str, pid: Option<u32>) -> String {
-        let pid = pid.map_or_else(String::new, |pid| pid.to_string());
-        template
-            .replace("{id}", &self.id)
-            .replace("{host}", &self.host)
-            .replace("{port}", &self.address.port().to_string())
-            .replace("{server}", &self.address.to_string())
-            .replace("{pid}", &pid)
+        let values = [
+            ("{id}", self.id.clone().unwrap_or_default()),
+            ("{host}", self.host.clone()),
+            ("{port}", self.address.port().to_string()),
+            ("{server}", self.address.to_string()),
+            ("{pid}", pid.map_or_else(String::new, |pid| pid.to_string())),
+        ];
+        values.iter().fold(template.to_owned(), |text, (name, value)| placeholder::replace(&text, name, value))
     }
 }
 
 impl FromStr for Server {
     type Err = String;
 
-    /// Parses `HOST:PORT` or `ID=HOST:PORT`, and resolves the host, which may block on DNS. A missing ID stays empty
-    /// until [`with_default_ids`].
+    /// Parses `HOST:PORT` or `ID=HOST:PORT`, and resolves the host, which may block on DNS.
     fn from_str(text: &str) -> Result<Server, String> {
         let (id, name) = text.trim().split_once('=').unwrap_or(("", text.trim()));
         let address = resolve_one(name).map_err(|error| format!("{error:#}"))?;
         let port = format!(":{}", address.port());
         let host = name.strip_suffix(&port).unwrap_or(name).trim_matches(['[', ']']);
-        Ok(Server { id: id.to_owned(), host: host.to_owned(), address, security: Security::default() })
+        let id = (!id.is_empty()).then(|| id.to_owned());
+        Ok(Server { id, host: host.to_owned(), address, security: Security::default() })
     }
 }
 
@@ -113,8 +115,11 @@ impl Serialize for Server {
 
 /// Names servers without an id by their position in the list, from 1 on.
 pub fn with_default_ids(servers: &[Server]) -> Vec<Server> {
-    let id = |index: usize, id: &str| if id.is_empty() { (index + 1).to_string() } else { id.to_owned() };
-    servers.iter().enumerate().map(|(index, server)| Server { id: id(index, &server.id), ..server.clone() }).collect()
+    let mut servers = servers.to_vec();
+    for (index, server) in servers.iter_mut().enumerate() {
+        server.id.get_or_insert_with(|| (index + 1).to_string());
+    }
+    servers
 }
 
 pub fn addresses(servers: &[Server]) -> Vec<SocketAddr> {
@@ -134,12 +139,15 @@ mod tests {
     fn servers_have_ids_hosts_and_addresses() {
         // 127.1 goes to the resolver like a name, but needs no /etc/hosts.
         let named: Server = "a=127.1:99".parse().unwrap();
-        assert_eq!((named.id.as_str(), named.host.as_str(), named.address.port()), ("a", "127.1", 99));
+        assert_eq!((named.id.as_deref(), named.host.as_str(), named.address.port()), (Some("a"), "127.1", 99));
         let plain: Server = "127.0.0.1".parse().unwrap();
         assert_eq!((plain.host.as_str(), plain.to_string().as_str()), ("127.0.0.1", "127.0.0.1:2181"));
         let six: Server = "[::1]:99".parse().unwrap();
         assert_eq!(six.host, "::1");
-        assert_eq!(with_default_ids(&[plain, named]).iter().map(|s| s.id.as_str()).collect::<Vec<_>>(), ["1", "a"]);
+        assert_eq!(
+            with_default_ids(&[plain, named]).iter().filter_map(|s| s.id.as_deref()).collect::<Vec<_>>(),
+            ["1", "a"]
+        );
         assert!("127.0.0.1:x".parse::<Server>().is_err());
     }
 
@@ -148,5 +156,6 @@ mod tests {
         let server: Server = "7=127.1:99".parse().unwrap();
         let filled = server.expand_placeholders("ssh {host} kill {pid} # {id} {port} {server} {other}", Some(5));
         assert!(filled.starts_with("ssh 127.1 kill 5 # 7 99 ") && filled.ends_with(":99 {other}"), "{filled}");
+        assert_eq!(server.expand_placeholders("port={port}; echo ${port}", None), "port=99; echo ${port}");
     }
 }

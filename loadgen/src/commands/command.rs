@@ -9,7 +9,7 @@ use loadgen_driver::engine::Stop;
 /// is reported as an invalid command line, with exit status 2.
 pub trait Command {
     /// Replaces the servers and credentials in the flags by the effective ones. This may read files and environment
-    /// variables, and block on DNS.
+    /// variables, and block on DNS. `run` also merges its workload file here, because that can name the servers.
     fn resolve_connection(&mut self, _variables: Variables) -> Result<(), String> {
         Ok(())
     }

@@ -3,6 +3,7 @@
 use super::args::FaultArgs;
 use super::choice::Kind;
 use super::task::Task;
+use crate::arguments::placeholder;
 use crate::arguments::server_list::Server;
 use crate::servers::process::{self, LaunchCommand};
 use crate::servers::role::query_role;
@@ -49,7 +50,12 @@ impl Fault {
                 launch =
                     Some(LaunchCommand::read(listener).map_err(|error| anyhow!("{error:#}; use --start-command"))?);
             }
-        } else if args.fault_command.iter().chain(&args.start_command).any(|command| command.contains("{pid}")) {
+        } else if args
+            .fault_command
+            .iter()
+            .chain(&args.start_command)
+            .any(|command| placeholder::contains(command, "{pid}"))
+        {
             pid = Some(process::listening_on(server.address).context("{pid} needs a server on this machine")?);
         }
         Ok(Fault { args: args.clone(), server: server.clone(), pid, launch, is_injected: false })

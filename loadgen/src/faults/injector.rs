@@ -6,7 +6,7 @@ use super::fault::{Fault, POLL_INTERVAL};
 use super::task::{Task, join};
 use crate::arguments::server_list::Server;
 use crate::servers::role::{HEALTH_CHECK_TIMEOUT, await_leader};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use loadgen_driver::engine::{Clock, Nanos, Stop, nanos};
 use loadgen_driver::random::Random;
 
@@ -69,15 +69,23 @@ impl FaultInjector {
         }
         let effect = watch.map_or(Ok(()), EffectWatch::finish);
         // A fault that failed is undone, too: it may have had an effect.
-        if let Some(mut process) = join(fault.undo(self.stop.clone())?)? {
-            // The server may outlive loadgen. This thread reaps it if a later fault kills it.
-            std::thread::spawn(move || process.wait());
+        match (injected, self.undo(fault)) {
+            (Err(injecting), Err(undoing)) => bail!("{injecting:#}; undoing it failed, too: {undoing:#}"),
+            (injected, undone) => injected.and(undone)?,
         }
-        injected?;
         // An interrupt may have ended the fault before it had an effect.
         if !self.stop.is_set() {
             effect?;
         }
         Ok(InjectedFault { target, was_leader: target == leader, at, recovered_at: self.clock.now() })
+    }
+
+    /// Undoes the fault, and waits until the server is serving again.
+    fn undo(&self, fault: Fault) -> Result<()> {
+        if let Some(mut process) = join(fault.undo(self.stop.clone())?)? {
+            // The server may outlive loadgen. This thread reaps it if a later fault kills it.
+            std::thread::spawn(move || process.wait());
+        }
+        Ok(())
     }
 }

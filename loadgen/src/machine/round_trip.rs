@@ -30,11 +30,10 @@ pub struct ServerRoundTrip {
 
 /// Measures round trips between two threads that wait in the kernel, by TCP over loopback.
 pub fn over_loopback(trips: u32, stop: &Stop) -> Result<RoundTripLatency> {
-    let listener = TcpListener::bind("127.0.0.1:0").context("loopback")?;
-    let mut client = TcpStream::connect(listener.local_addr().context("loopback")?).context("loopback")?;
-    let (mut server, _) = listener.accept().context("loopback")?;
-    client.set_nodelay(true)?;
-    server.set_nodelay(true)?;
+    let listener = TcpListener::bind("127.0.0.1:0").context("cannot listen on loopback")?;
+    let mut client = listener.local_addr().and_then(TcpStream::connect).context("cannot connect over loopback")?;
+    let (mut server, _) = listener.accept().context("cannot accept a connection over loopback")?;
+    client.set_nodelay(true).and_then(|()| server.set_nodelay(true)).context("cannot set TCP_NODELAY")?;
     let echo = std::thread::spawn(move || -> io::Result<()> {
         let mut message = [0; MESSAGE_BYTES];
         // The loop ends when the other side closes the connection.
@@ -47,7 +46,10 @@ pub fn over_loopback(trips: u32, stop: &Stop) -> Result<RoundTripLatency> {
     let mut times = Times::default();
     for _ in (0..trips).take_while(|_| !stop.is_set()) {
         let start = Instant::now();
-        client.write_all(&message).and_then(|()| client.read_exact(&mut message)).context("loopback")?;
+        client
+            .write_all(&message)
+            .and_then(|()| client.read_exact(&mut message))
+            .context("round trip over loopback")?;
         times.record(nanos(start.elapsed()));
     }
     drop(client);

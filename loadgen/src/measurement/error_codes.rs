@@ -1,13 +1,18 @@
 //! ZooKeeper's error codes, and their names in results and messages.
 
 use crate::units::count;
+use ringkeeper_protocol::error_code::ErrorCode;
 use std::collections::BTreeMap;
 
-pub const NO_NODE: i32 = -101;
-pub const NODE_EXISTS: i32 = -110;
-pub const NOT_EMPTY: i32 = -111;
+pub const NO_NODE: i32 = ErrorCode::NoNode as i32;
+pub const NODE_EXISTS: i32 = ErrorCode::NodeExists as i32;
+pub const NOT_EMPTY: i32 = ErrorCode::NotEmpty as i32;
 
 /// Returns the name and number of an error code (`KeeperException.Code`).
+///
+/// These texts are keys in result files, so they must not change. [`ringkeeper_client::code_message`] cannot supply
+/// them, because it has Java's messages: "Directory not empty" for `NotEmpty`. [`ErrorCode`] lacks the codes that only
+/// other servers send.
 pub fn error_name(code: i32) -> String {
     let name = match code {
         0 => "OK",

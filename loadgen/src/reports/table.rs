@@ -61,18 +61,25 @@ fn cell(metric: &Metric, spread: Option<Spread>) -> String {
 
 /// Returns the metrics of each kind of operation, from the median repetition of each system.
 pub fn kinds(format: Format, section: &Section) -> String {
-    let mut header = vec![String::new(), "operation".to_owned()];
-    let mut rows = Vec::new();
+    let mut kinds = Vec::new();
     for system in &section.systems {
-        for (kind, metrics) in system.median_repetition().into_iter().flat_map(|measurement| &measurement.kinds) {
-            if rows.is_empty() {
-                header.extend(metrics.iter().map(|series| series.metric.label.clone()));
-            }
-            let mut row = vec![system.label.clone(), kind.clone()];
-            row.extend(metrics.iter().map(|series| cell(&series.metric, Spread::of(series.values.clone()))));
-            row.resize(header.len(), "–".into());
-            rows.push(row);
+        for (kind, series) in system.median_repetition().into_iter().flat_map(|measurement| &measurement.kinds) {
+            kinds.push((&system.label, kind, series));
         }
+    }
+    // A kind without a successful operation has no latencies, so the columns come from all kinds.
+    let all_series = kinds.iter().flat_map(|&(_, _, series)| series);
+    let metrics = all_series.map(|series| &series.metric).unique_by(|metric| &metric.key).collect_vec();
+    let mut header = vec![String::new(), "operation".to_owned()];
+    header.extend(metrics.iter().map(|metric| metric.label.clone()));
+    let mut rows = Vec::new();
+    for (label, kind, series) in kinds {
+        let mut row = vec![label.clone(), kind.clone()];
+        for metric in &metrics {
+            let measured = series.iter().find(|series| series.metric.key == metric.key);
+            row.push(cell(metric, measured.and_then(|series| Spread::of(series.values.clone()))));
+        }
+        rows.push(row);
     }
     format.table("By operation type, from the median repetition", &header, &rows)
 }
@@ -94,4 +101,22 @@ pub fn phases(format: Format, section: &Section) -> String {
     }
     let header = ["", "phase", "p50", "p90", "max"].map(str::to_owned);
     format.table("Phases of the write downtime, as the new leader reports them", &header, &rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reports::model::{Measurement, Series};
+
+    #[test]
+    fn kind_without_latencies_does_not_hide_those_of_others() {
+        let series = |key: &str| Series { metric: Metric::new(key, "", Unit::Count), values: vec![1.0] };
+        let measured =
+            vec![("create".into(), vec![series("rate")]), ("get".into(), vec![series("rate"), series("p50")])];
+        let measurements = vec![Measurement { kinds: measured, ..Measurement::default() }];
+        let mut section = Section::of_title("run", "load");
+        section.systems.push(System { label: "a".into(), style: 0, measurements });
+        let table = kinds(Format::Markdown, &section);
+        assert!(table.contains("| a | create | 1 | – |\n| a | get | 1 | 1 |"), "{table}");
+    }
 }

@@ -3,9 +3,8 @@
 use super::metrics::Source;
 use super::ports::free_ports;
 use super::settings::Settings;
-use super::variant::{
-    CONFIG_PLACEHOLDER, Commands, DIR_PLACEHOLDER, SETTINGS_PLACEHOLDER, System, Variant, split_at_placeholder,
-};
+use super::variant::{CONFIG_PLACEHOLDER, Commands, DIR_PLACEHOLDER, SETTINGS_PLACEHOLDER, System, Variant};
+use crate::arguments::placeholder;
 use anyhow::{Context, Result};
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -153,8 +152,8 @@ impl Plan {
         let (start_each, stop_each) = (per_server(&commands.start_each)?, per_server(&commands.stop_each)?);
         // The settings are inserted last, so that nothing in their values is taken for a placeholder.
         let expand = |command: &String| {
-            let with_config = split_at_placeholder(&self.expand_dir(command), CONFIG_PLACEHOLDER).join(&config);
-            split_at_placeholder(&with_config, SETTINGS_PLACEHOLDER).join(&flags)
+            let with_config = placeholder::replace(&self.expand_dir(command), CONFIG_PLACEHOLDER, &config);
+            placeholder::replace(&with_config, SETTINGS_PLACEHOLDER, &flags)
         };
         let starts: Vec<String> = commands.start.iter().chain(&start_each).map(expand).collect();
         self.stop_commands = stop_each.iter().chain(&commands.stop).map(expand).collect();
@@ -166,9 +165,9 @@ impl Plan {
         Ok(())
     }
 
-    /// Replaces `{dir}`, but not `${dir}`, in a user's command. The path is not quoted for the shell.
+    /// Replaces `{dir}` in a user's command; see [`placeholder::replace_with_path`] for its quoting.
     pub fn expand_dir(&self, command: &str) -> String {
-        split_at_placeholder(command, DIR_PLACEHOLDER).join(&self.dir.display().to_string())
+        placeholder::replace_with_path(command, DIR_PLACEHOLDER, &self.dir.display().to_string())
     }
 }
 
@@ -197,7 +196,7 @@ fn settings_with_defaults(variant: &Variant) -> Settings {
     Settings(defaults.map(|(key, value)| ((*key).into(), (*value).into())).collect()).with(&variant.settings)
 }
 
-/// Returns the command line of one server; empty for a system that the user's commands start.
+/// Returns the command line of a server that loadgen configures itself.
 fn command_line(system: &System, config: String) -> Vec<String> {
     match system {
         System::Ringkeeper { binary } => vec![binary.display().to_string(), "serve".into(), config],
@@ -208,6 +207,6 @@ fn command_line(system: &System, config: String) -> Vec<String> {
             line.extend([ZOOKEEPER_MAIN_CLASS.into(), config]);
             line
         }
-        System::Command(_) => Vec::new(),
+        System::Command(_) => unreachable!("`add_commands` plans a command variant"),
     }
 }

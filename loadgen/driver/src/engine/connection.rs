@@ -403,7 +403,7 @@ impl Connection {
         let response = ConnectResponse::decode(payload)
             .map_err(|_| self.protocol_violation(format!("connect response of {} bytes", payload.len())))?;
         if response.timeout_ms <= 0 || response.session_id == 0 {
-            return Err(Failure::SessionExpired { server: self.server.to_string(), session: response.session_id });
+            return Err(Failure::SessionExpired { server: self.server.to_string(), session: self.identity.session });
         }
         self.identity.session = response.session_id;
         self.identity.passwd = response.passwd.to_vec();

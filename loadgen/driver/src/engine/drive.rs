@@ -3,6 +3,7 @@
 use super::clock::{Nanos, SECOND};
 use super::connection::{Connection, ConnectionEvent, InFlight, State};
 use super::pacer::Pacer;
+use super::reply_code::reply_code;
 use super::{CheckResult, Counters, Engine, Job, Next, OpKind, Result, Stop};
 use crate::recorder::{LoadEnd, Recorder};
 
@@ -182,8 +183,8 @@ fn handle_event(
         _ => {}
     }
     match (recorder, event) {
-        (Some(recorder), ConnectionEvent::Reply { op, err, .. }) => {
-            recorder.record(op.kind, op.intended, op.sent, now, err)
+        (Some(recorder), ConnectionEvent::Reply { op, err, body, .. }) => {
+            recorder.record(op.kind, op.intended, op.sent, now, reply_code(op.kind, err, body))
         }
         (Some(recorder), ConnectionEvent::Pong { sent }) => recorder.record(OpKind::Ping, sent, sent, now, 0),
         (Some(recorder), ConnectionEvent::Event { .. }) => recorder.record_event(),

@@ -14,6 +14,7 @@ mod job;
 mod pacer;
 pub mod pool;
 mod reconnect_policy;
+mod reply_code;
 mod session;
 mod stop;
 mod stream;

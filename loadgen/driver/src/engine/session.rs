@@ -106,7 +106,7 @@ impl<T: SessionHandler> ReconnectingSession<T> {
     pub fn pin_to_home(&mut self) {
         self.reconnector.pin(Some(self.home));
         if !(self.is_connected() && self.server() == self.home) {
-            debug_assert_eq!(self.in_flight(), 0, "a client moves when it has all answers");
+            debug_assert_eq!(self.in_flight(), 0, "a session must not move with operations in flight");
             if let Some(connection) = self.connection.take_if(|connection| connection.state == State::Ready) {
                 self.reconnector.resume(connection.identity().clone());
             }

@@ -159,8 +159,8 @@ fn create_with<'a>(flags: i32, path: Cow<'a, str>, data: &'a [u8]) -> Request<'a
     Request::Create(Create { op: OpCode::Create, path: Some(path), data: Some(data), acl, flags, ttl: None })
 }
 
-/// Checks that the body of a reply fits the kind of operation. Error replies always pass, and the results inside a
-/// multi are not checked for errors.
+/// Checks that the body of a reply fits the kind of operation. An error reply or a failed multi passes, because it
+/// does not violate the protocol.
 pub fn check_body(kind: OpKind, err: i32, body: &[u8]) -> CheckResult {
     if err != 0 {
         return Ok(());

@@ -104,7 +104,7 @@ fn parse_range(text: &str) -> Result<SizeRange, String> {
     let (sizes, weight) = text.split_once('=').unwrap_or((text, "1"));
     let weight: f64 = weight.trim().parse().map_err(|_| format!("weight {weight:?} is not a number"))?;
     if !(weight.is_finite() && weight >= 0.0) {
-        return Err(format!("weight {weight}: it must not be negative"));
+        return Err(format!("weight {weight}: it must be finite and not negative"));
     }
     let (min, max) = sizes.split_once("..").unwrap_or((sizes, sizes));
     let (min, max) = (value_size(min.trim())?, value_size(max.trim())?);

@@ -132,7 +132,7 @@ impl Workload {
         workload.estimated_duration = estimated_duration + SETUP_TIME;
         workload.injects_faults = injects_faults;
         if let WorkloadCommand::Run(args) = &parsed {
-            let plan = args.load_plan().map_err(anyhow::Error::msg)?;
+            let plan = args.plan().map_err(anyhow::Error::msg)?;
             workload.is_open_loop = plan.rate.is_some();
             workload.threads = plan.all_threads();
             workload.is_single_client = !workload.is_open_loop && plan.connections * plan.depth == 1;

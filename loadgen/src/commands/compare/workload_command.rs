@@ -54,11 +54,11 @@ pub struct Requirements {
     pub injects_faults: bool,
 }
 
-/// Validates the options of a command, and returns its requirements. Reads the workload file of `run`.
+/// Validates the options of a command, and returns its requirements. Its connection must have been resolved.
 pub fn requirements(command: &WorkloadCommand) -> Result<Requirements> {
     Ok(match command {
         WorkloadCommand::Run(args) => {
-            let plan = args.load_plan().map_err(anyhow::Error::msg)?;
+            let plan = args.plan().map_err(anyhow::Error::msg)?;
             Requirements {
                 servers: plan.target.servers.len(),
                 estimated_duration: plan.warmup + plan.duration,

@@ -108,7 +108,10 @@ impl Experiment<'_> {
         self.run_for(self.args.warmup)?;
         // Without a warm-up there may be no reply yet, and so no epoch.
         let deadline = self.clock.now() + nanos(self.args.timeout);
-        self.clients.run_until(deadline, self.stop, |observations, _| observations.epoch > 0)?;
+        if !self.clients.run_until(deadline, self.stop, |observations, _| observations.epoch > 0)? {
+            check_interrupt(self.stop)?;
+            bail!("no client request succeeded within {} s after the warm-up", self.args.timeout.as_secs());
+        }
         let started_at = self.clock.now();
         let epoch = self.clients.pool.observations.epoch;
         self.run_for(self.args.duration)?;

@@ -1,10 +1,11 @@
 //! The command line of `failover`.
 
 use super::results::FailoverResults;
+use crate::arguments::fault_clients::{TimeoutArgs, ZnodeArgs};
 use crate::arguments::output::SummaryArgs;
 use crate::arguments::serialize::seconds;
 use crate::arguments::server_list::ServerList;
-use crate::arguments::values::{count_in_range, prefix, rate};
+use crate::arguments::values::{count_in_range, rate};
 use crate::faults::args::FaultArgs;
 use crate::results::threshold::Thresholds;
 use crate::units::{parse_duration, value_size};
@@ -75,12 +76,18 @@ return-gap (while the server rejoined); survivor-gap and displaced-gap (a client
 server, and of the failed server); back (server recovery time). Counts: survivor-losses,
 survivor-unknown, losses, unknown, expired, errors.";
 
+const CONNECT_TIMEOUT_HELP: &str = "\
+Timeout for a connection attempt, after which the next server is tried. Client libraries use longer timeouts \
+(Java: the session timeout divided by the number of servers) and back off between attempts; loadgen does not, so \
+that it measures the servers";
+
 /// Measures failover: how a server crash, pause or network partition affects clients
 ///
 /// It finds the leader, injects the fault, restarts the server, and repeats this for the given number of rounds. It
 /// needs only the client protocol and the four-letter command srvr; with mntr it also reports the phases of a failover.
 #[derive(Clone, Debug, Args, Serialize)]
 #[command(after_long_help = EXAMPLES, after_help = "See `loadgen failover --help` for examples.")]
+#[command(mut_arg("connect_timeout", |option| option.help(CONNECT_TIMEOUT_HELP)))]
 pub struct FailoverArgs {
     #[command(flatten)]
     #[serde(flatten)]
@@ -108,25 +115,15 @@ pub struct FailoverArgs {
     #[arg(long, default_value = "1s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub settle: Duration,
-    /// Session timeout to request; the server may negotiate a different one.
-    #[arg(long, default_value = "6s", value_parser = parse_duration, value_name = "TIME")]
-    #[serde(serialize_with = "seconds")]
-    pub session_timeout: Duration,
-    /// Timeout for a connection attempt, after which the next server is tried. Client libraries use longer timeouts
-    /// (Java: the session timeout divided by the number of servers) and back off between attempts; loadgen does not, so
-    /// that it measures the servers.
-    #[arg(long, default_value = "500ms", value_parser = parse_duration, value_name = "TIME")]
-    #[serde(serialize_with = "seconds")]
-    pub connect_timeout: Duration,
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub timeouts: TimeoutArgs,
     /// Minimum size of each value in bytes; a value also has to hold the ID of its write. 4k is 4096.
     #[arg(short, long, default_value = "100", value_parser = value_size, value_name = "BYTES")]
     pub value_size: usize,
-    /// Path under which all znodes are created.
-    #[arg(long, default_value = "/loadgen", value_parser = prefix, value_name = "PATH")]
-    pub prefix: String,
-    /// Do not delete the znodes at the end.
-    #[arg(long)]
-    pub keep: bool,
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub znodes: ZnodeArgs,
     /// Random seed for the timing of the faults. [default: from the clock, reported]
     #[arg(long, value_name = "N")]
     #[serde(skip)]

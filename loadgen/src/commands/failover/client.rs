@@ -2,7 +2,7 @@
 
 use super::history::{WriteHistory, WriteId, WriteOutcome};
 use super::recording::{ErrorReply, Loss, Recording, Sample};
-use crate::measurement::error_codes::error_name;
+use crate::measurement::error_codes::{NO_NODE, error_name};
 use loadgen_driver::engine::pool::SessionHandler;
 use loadgen_driver::engine::{CheckResult, Connection, ConnectionEvent, Failure, InFlight, Nanos, OpKind, State};
 use loadgen_driver::workload::{check_body, create};
@@ -69,10 +69,12 @@ impl FailoverClient {
                     self.last_acknowledged = Some(AcknowledgedWrite { number: op.tag, sent_at: op.sent });
                 }
             }
+            // Other errors, such as throttling, reveal nothing about the znode.
+            _ if err != 0 && err != NO_NODE => {}
             _ if op.tag != NO_WRITE && !observations.history.has_written_value(id, err, body) => {
                 let number = id.number;
-                let code = error_name(err);
-                recording.stale_reads.push(format!("client {client} could not read its own write {number}: {code}"));
+                let reason = if err == 0 { "the value differs".into() } else { error_name(err) };
+                recording.stale_reads.push(format!("client {client} could not read its own write {number}: {reason}"));
             }
             _ => {}
         }
@@ -137,5 +139,23 @@ impl SessionHandler for FailoverClient {
 
     fn on_expired(&mut self, _: Nanos, observations: &mut Observations) {
         observations.recording.expired.push(self.number);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringkeeper_protocol::error_code::ErrorCode;
+
+    #[test]
+    fn a_throttled_read_is_an_error_reply_but_not_stale() {
+        let history = WriteHistory::new("/loadgen", 1, 1, 10);
+        let mut observations = Observations { history, recording: Recording::default() };
+        for err in [ErrorCode::ThrottledOp.wire(), NO_NODE] {
+            let read = InFlight { intended: 0, sent: 0, tag: 0, kind: OpKind::Get };
+            FailoverClient::new(0).handle_reply(read, err, &[], 1, &mut observations);
+        }
+        assert_eq!(observations.recording.error_replies.len(), 2);
+        assert_eq!(observations.recording.stale_reads, ["client 0 could not read its own write 0: NoNode (-101)"]);
     }
 }

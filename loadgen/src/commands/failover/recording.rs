@@ -37,8 +37,8 @@ pub struct Recording {
     pub error_replies: Vec<ErrorReply>,
     /// Clients whose session had expired, with one entry for each time.
     pub expired: Vec<usize>,
-    /// Reads that did not find a value that was acknowledged to the same client before. Any error reply to such a read
-    /// counts.
+    /// Reads that did not find a value that was acknowledged to the same client before. The znode was missing, or had
+    /// another value.
     pub stale_reads: Vec<String>,
     /// Longest delay from the intended time of an operation until it was handed to its client: loadgen's own lateness.
     pub max_lateness: Nanos,

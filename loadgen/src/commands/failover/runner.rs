@@ -50,15 +50,16 @@ impl<'a> FailoverRun<'a> {
     /// Checks the ensemble and creates the znodes.
     pub fn set_up(args: &'a FailoverArgs, run_id: u32, seed: u64, stop: &'a Stop) -> Result<FailoverRun<'a>> {
         let servers = server_list::with_default_ids(&args.servers);
-        let keys = KeySpace::new(&args.prefix, 1, 1)?;
+        let keys = KeySpace::new(&args.znodes.prefix, 1, 1)?;
         // A fault that cannot be injected is reported before anything is written.
         let leader = check_injectable(&servers, &args.faults, stop)?;
         let clock = Clock::start();
         let clients = args.clients * servers.len();
-        let history = WriteHistory::new(&args.prefix, run_id, clients, args.value_size);
+        let history = WriteHistory::new(&args.znodes.prefix, run_id, clients, args.value_size);
         let addresses = server_list::addresses(&servers);
         let credentials = args.servers.credentials().clone();
-        let target = TargetArgs::new(&addresses, credentials, args.session_timeout.max(SETUP_TIMEOUT), SETUP_TIMEOUT);
+        let target =
+            TargetArgs::new(&addresses, credentials, args.timeouts.session_timeout.max(SETUP_TIMEOUT), SETUP_TIMEOUT);
         let leader = &[servers[leader].address];
         let setup = TreeSetup { target: &target, servers: leader, keys: &keys, clock, quiet: args.output.quiet };
         setup.prepare(&Stop::default(), |tree| {
@@ -66,8 +67,12 @@ impl<'a> FailoverRun<'a> {
             tree.create(&[history.root().to_owned()])?;
             tree.create(&history.parents())
         })?;
-        let connect_options =
-            ConnectOptions::new(addresses, args.servers.security(), args.session_timeout, args.connect_timeout);
+        let connect_options = ConnectOptions::new(
+            addresses,
+            args.servers.security(),
+            args.timeouts.session_timeout,
+            args.timeouts.connect_timeout,
+        );
         let client = |number: usize| {
             ReconnectingSession::new(
                 FailoverClient::new(number),
@@ -122,8 +127,7 @@ impl<'a> FailoverRun<'a> {
         Ok(())
     }
 
-    /// Verifies all writes, and returns the results. Deletes the znodes unless `--keep` is set, or a round or the
-    /// verification failed.
+    /// Verifies all writes, and returns the results. Deletes the znodes unless `--keep` is set, or the run failed.
     pub fn finish(mut self, mut failures: Vec<String>) -> FailoverResults {
         let interrupted = self.stop.is_set();
 
@@ -134,16 +138,15 @@ impl<'a> FailoverRun<'a> {
         let history = &self.fleet.pool.observations.history;
         let verification = self.verify(history, &mut failures);
         report_restarted_servers(&self.servers);
-        // After a failure the znodes stay, for inspection. Stale reads alone do not keep them: `conclude` adds those to
-        // the failures later.
-        let succeeded =
-            failures.is_empty() && verification.as_ref().is_some_and(|verification| verification.breaches.is_empty());
-        if self.args.keep || !succeeded {
+        let results =
+            std::mem::take(&mut self.accumulator).conclude(failures, interrupted, verification, loadgen_cores);
+        // After a failure the znodes stay, for inspection.
+        if self.args.znodes.keep || !results.failures.is_empty() {
             eprintln!("loadgen: the znodes under {} were not deleted", history.root());
         } else if let Err(failure) = self.delete_znodes(history) {
             eprintln!("loadgen: deleting znodes: {failure}");
         }
-        self.accumulator.conclude(failures, interrupted, verification, loadgen_cores)
+        results
     }
 
     /// Reads every write back from every server; `None` if no server could be read.

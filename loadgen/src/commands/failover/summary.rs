@@ -40,7 +40,7 @@ fn title(args: &FailoverArgs) -> String {
     let servers = names(&args.servers);
     let clients = args.clients * args.servers.len();
     let (writes, reads) = (count(args.write_rate), count(args.read_rate));
-    let timeout = duration(args.session_timeout.as_secs_f64() * 1e9);
+    let timeout = duration(args.timeouts.session_timeout.as_secs_f64() * 1e9);
     format!(
         "{fault}: {target} of {servers}; {clients} clients, {writes} writes and {reads} reads per second offered; session timeout {timeout}"
     )

@@ -32,7 +32,7 @@ use loadgen_driver::engine::{Clock, Stop};
 use loadgen_driver::keyspace::KeySpace;
 use loadgen_driver::random::Random;
 use plan::Plan;
-use runner::Run;
+use runner::{Run, RunOutput};
 use serde::Serialize;
 use std::time::SystemTime;
 
@@ -46,11 +46,11 @@ struct Settings<'a> {
 
 impl Command for RunArgs {
     fn resolve_connection(&mut self, variables: Variables) -> Result<(), String> {
-        self.resolve_servers_and_credentials(variables)
+        self.load_workload_and_credentials(variables)
     }
 
     fn check(&self) -> Result<(), String> {
-        self.load_plan().map(drop)
+        self.plan().map(drop)
     }
 
     fn run(&self, stop: &Stop) -> Result<Exit> {
@@ -60,7 +60,7 @@ impl Command for RunArgs {
 
 fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
-    let plan = args.load_plan().map_err(anyhow::Error::msg)?;
+    let plan = args.plan().map_err(anyhow::Error::msg)?;
     let quiet = plan.output.quiet;
     let seed = plan.seed.unwrap_or_else(|| seed_from(started));
     let keys = KeySpace::new(&plan.prefix, plan.keys, plan.keys_per_parent)?;
@@ -78,20 +78,7 @@ fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     let live = LiveLine::new(quiet, plan.output.report_every).start_tracking_leader(&servers, security);
     let id = (seed_from(started) >> 8) as u32;
     let mut run = Run { plan: &plan, setup: &setup, seed, id, stop, live };
-    // A search starts at a rate that is too low to warm anything up.
-    let warm_up_rate = if plan.run_options.until_saturated.is_some() { None } else { plan.rate };
-    let warm_up =
-        plan.run_options.steady_warmup.map(|minimum| steady::warm_up(&mut run, warm_up_rate, minimum)).transpose();
-    let (mut output, warm_up) = match (warm_up, &plan.run_options.until_saturated) {
-        (Err(error), _) => (run.aborted_output(&error), None),
-        (Ok(warm_up), Some(bound)) => (search::saturate(&mut run, bound), warm_up),
-        (Ok(warm_up), None) => (run.measure(plan.rate, 0), warm_up),
-    };
-    if let Some(WarmUp { steady: false, seconds, basis, .. }) = &warm_up {
-        let warning = format!("{} was still falling after a warm-up of {seconds:.0} s", basis.name());
-        output.measured.warnings.push(warning);
-    }
-    output.measured.warm_up = warm_up;
+    let output = warm_up_and_measure(&mut run);
     let document = Document::new("run", started, Settings { plan: &plan, seed }, output.measured);
     let mut exit = publish_load(&plan.title(), &plan.output, &plan.run_options.limits, &document, &output.totals)?;
     let no_rate_held = document.result.saturation.as_ref().is_some_and(|saturation| saturation.rate.is_none());
@@ -110,6 +97,25 @@ fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
         );
     }
     Ok(exit)
+}
+
+/// Runs `--steady-warmup` if it is given, then the measurement or the search.
+fn warm_up_and_measure(run: &mut Run<'_>) -> RunOutput {
+    let plan = run.plan;
+    // A search starts at a rate that is too low to warm anything up.
+    let warm_up_rate = if plan.run_options.until_saturated.is_some() { None } else { plan.rate };
+    let warm_up = plan.run_options.steady_warmup.map(|minimum| steady::warm_up(run, warm_up_rate, minimum)).transpose();
+    let (mut output, warm_up) = match (warm_up, &plan.run_options.until_saturated) {
+        (Err(error), _) => (run.aborted_output(&error), None),
+        (Ok(warm_up), Some(bound)) => (search::saturate(run, bound), warm_up),
+        (Ok(warm_up), None) => (run.measure(plan.rate, 0), warm_up),
+    };
+    if let Some(WarmUp { steady: false, seconds, basis, .. }) = &warm_up {
+        let warning = format!("{} was still falling after a warm-up of {seconds:.0} s", basis.name());
+        output.measured.warnings.push(warning);
+    }
+    output.measured.warm_up = warm_up;
+    output
 }
 
 /// Removes the keys and created znodes under the prefix, including those of other runs, unless this run failed. A

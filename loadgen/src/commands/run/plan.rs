@@ -62,25 +62,21 @@ pub struct Plan {
 }
 
 impl RunArgs {
-    /// See [`Credentials::load_with_servers`]. The servers of a workload file override `RINGKEEPER_SERVERS`.
-    pub fn resolve_servers_and_credentials(&mut self, variables: Variables) -> Result<(), String> {
-        let servers = self.read_settings()?.servers.unwrap_or_default();
-        self.settings.servers = Some(self.credentials.load_with_servers(&servers, Some(DEFAULT_SERVER), variables)?);
+    /// Completes the flags from the workload file, then loads the credentials: see [`Credentials::load_with_servers`].
+    /// The servers of the file override `RINGKEEPER_SERVERS`. Only this method reads the file, so it may be a pipe.
+    pub fn load_workload_and_credentials(&mut self, variables: Variables) -> Result<(), String> {
+        if let Some(path) = &self.run_options.workload {
+            let file = WorkloadSettings::read(path).map_err(|error| format!("{error:#}"))?;
+            self.settings = std::mem::take(&mut self.settings).or(file);
+        }
+        let servers = self.settings.servers.as_deref().unwrap_or_default();
+        self.settings.servers = Some(self.credentials.load_with_servers(servers, Some(DEFAULT_SERVER), variables)?);
         Ok(())
     }
 
-    /// Reads the workload file, if there is one, and overrides its settings with the flags.
-    fn read_settings(&self) -> Result<WorkloadSettings, String> {
-        let file = match &self.run_options.workload {
-            Some(path) => WorkloadSettings::read(path).map_err(|error| format!("{error:#}"))?,
-            None => WorkloadSettings::default(),
-        };
-        Ok(self.settings.clone().or(file))
-    }
-
-    /// Reads the workload file, combines it with the flags and defaults, and validates the result.
-    pub fn load_plan(&self) -> Result<Plan, String> {
-        let mut plan = Plan::new(self.read_settings()?, self.run_options.clone(), self.output.clone())?;
+    /// Applies the defaults, and validates the result. Call [`RunArgs::load_workload_and_credentials`] first.
+    pub fn plan(&self) -> Result<Plan, String> {
+        let mut plan = Plan::new(self.settings.clone(), self.run_options.clone(), self.output.clone())?;
         plan.target.credentials = self.credentials.clone();
         let (threads, connections) = (plan.all_threads(), plan.connections);
         if threads > connections {
@@ -193,4 +189,23 @@ impl Plan {
 
 fn serialize_display<S: Serializer>(value: &impl Display, s: S) -> Result<S::Ok, S::Error> {
     s.collect_str(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::{Args, FromArgMatches};
+
+    #[test]
+    fn the_workload_file_is_read_only_once() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "connections = 7\ndepth = 9\n").unwrap();
+        let line = ["run", "--depth", "3", "--workload", file.path().to_str().unwrap()];
+        let matches = RunArgs::augment_args(clap::Command::new("run")).try_get_matches_from(line).unwrap();
+        let mut args = RunArgs::from_arg_matches(&matches).unwrap();
+        args.load_workload_and_credentials(Variables::Ignore).unwrap();
+        file.close().unwrap();
+        let plan = args.plan().unwrap();
+        assert_eq!((plan.connections, plan.depth), (7, 3));
+    }
 }

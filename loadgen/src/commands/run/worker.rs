@@ -55,10 +55,10 @@ fn run_assignment(stop: &Stop) -> Result<()> {
     let mut options = Options::try_parse_from(options)
         .map_err(|error| anyhow!("{}", crate::arguments::parse_error::error_message(&error)))?;
     // Kerberos is configured while there is only one thread.
-    options.run.resolve_servers_and_credentials(Variables::Ignore).map_err(anyhow::Error::msg)?;
+    options.run.load_workload_and_credentials(Variables::Ignore).map_err(anyhow::Error::msg)?;
     let closed = stop.clone();
     let input = &spawn_line_reader(std::io::stdin(), move || closed.set());
-    let mut plan = options.run.load_plan().map_err(anyhow::Error::msg)?;
+    let mut plan = options.run.plan().map_err(anyhow::Error::msg)?;
     plan.threads = workers;
     raise_open_file_limit(plan.connections.div_ceil(workers))?;
     let keys = KeySpace::new(&plan.prefix, plan.keys, plan.keys_per_parent)?;

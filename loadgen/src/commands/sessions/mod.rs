@@ -166,7 +166,13 @@ fn measure_reconnect(
     let injection = injector.spawn(Random::new(1));
     while !injection.is_finished() {
         let were_all_connected = pool.all(ReconnectingSession::is_connected);
-        pool.run_once(pool.now() + POLL_INTERVAL)?;
+        if let Err(failure) = pool.run_once(pool.now() + POLL_INTERVAL) {
+            // Without this wait, loadgen could exit while a server is still paused or down.
+            if let Err(error) = task::join(injection) {
+                bail!("{failure}; {error:#}");
+            }
+            return Err(failure.into());
+        }
         if !were_all_connected && pool.all(ReconnectingSession::is_connected) {
             all_connected_at = pool.now();
         }

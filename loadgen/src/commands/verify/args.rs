@@ -1,10 +1,11 @@
 //! The command line of `verify`.
 
 use super::script::Load;
+use crate::arguments::fault_clients::{TimeoutArgs, ZnodeArgs};
 use crate::arguments::output::SummaryArgs;
 use crate::arguments::serialize::seconds;
 use crate::arguments::server_list::ServerList;
-use crate::arguments::values::{count_in_range, prefix, rate};
+use crate::arguments::values::{count_in_range, rate};
 use crate::faults::args::FaultArgs;
 use crate::units::parse_duration;
 use clap::Args;
@@ -98,20 +99,12 @@ pub struct VerifyArgs {
     #[arg(long, default_value = "3s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub fault_every: Duration,
-    /// Session timeout to request; the server may negotiate a different one.
-    #[arg(long, default_value = "6s", value_parser = parse_duration, value_name = "TIME")]
-    #[serde(serialize_with = "seconds")]
-    pub session_timeout: Duration,
-    /// Timeout for a connection attempt, after which the next server is tried.
-    #[arg(long, default_value = "500ms", value_parser = parse_duration, value_name = "TIME")]
-    #[serde(serialize_with = "seconds")]
-    pub connect_timeout: Duration,
-    /// Path under which all znodes are created.
-    #[arg(long, default_value = "/loadgen", value_parser = prefix, value_name = "PATH")]
-    pub prefix: String,
-    /// Do not delete the znodes at the end.
-    #[arg(long)]
-    pub keep: bool,
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub timeouts: TimeoutArgs,
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub znodes: ZnodeArgs,
     /// Random seed for the operations and the timing of the faults. [default: from the clock, reported]
     #[arg(long, value_name = "N")]
     #[serde(skip)]

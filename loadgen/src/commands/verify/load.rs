@@ -76,7 +76,11 @@ pub fn run_load(
                 }
             }
         }
-        pool.run_once(pacer.next().min(now + POLL_INTERVAL))?;
+        if let Err(failure) = pool.run_once(pacer.next().min(now + POLL_INTERVAL)) {
+            // Without this wait, loadgen could exit while a server is still paused or down.
+            injected.extend(active_fault.map(task::join));
+            return Err(failure.into());
+        }
     }
 }
 

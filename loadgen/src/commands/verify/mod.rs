@@ -10,6 +10,7 @@ mod history;
 mod load;
 mod pool;
 mod results;
+mod root;
 mod runner;
 mod script;
 mod storage;
@@ -56,7 +57,7 @@ fn verify(args: &VerifyArgs, stop: &Stop) -> Result<Exit> {
     let seed = args.seed.unwrap_or_else(|| seed_from(started));
     let results = match &args.check {
         Some(path) => evaluate(args, &read_history(path)?),
-        None => Run::prepare(args, started, seed, stop)?.execute()?,
+        None => Run::prepare(args, started, seed, stop)?.execute(),
     };
     let document = Document::new("verify", started, Settings { args, fault: args.faults.chosen(), seed }, results);
     let results = &document.result;

@@ -2,14 +2,15 @@
 
 use super::args::VerifyArgs;
 use super::client::Client;
-use super::history::{ANY_VERSION, Entry, OpRequest};
+use super::history::{ANY_VERSION, OpRequest};
 use super::load::run_load;
 use super::pool::{await_responses, run_clients};
 use super::results::{FaultRecord, VerifyResults, evaluate};
+use super::root::{check_created, check_deleted, cleanup_requests};
 use super::script::{Load, Script};
 use super::storage::History;
 use crate::arguments::server_list::{self, Server};
-use crate::faults::injector::FaultInjector;
+use crate::faults::injector::{FaultInjector, InjectedFault};
 use crate::faults::restarted::report_restarted_servers;
 use crate::measurement::seed::seed_from;
 use crate::results::status::Status;
@@ -41,6 +42,20 @@ pub struct Run<'a> {
     history: History,
 }
 
+/// What the history does not record about the load.
+struct FinishedLoad {
+    started_at: Nanos,
+    /// Length of the load, without the wait for its last responses.
+    seconds: f64,
+    injected: Vec<Result<InjectedFault>>,
+}
+
+impl FinishedLoad {
+    fn seconds_until(&self, at: Nanos) -> f64 {
+        at.saturating_sub(self.started_at) as f64 / 1e9
+    }
+}
+
 impl<'a> Run<'a> {
     /// Checks the servers, and creates the history file and the root znodes.
     pub fn prepare(args: &'a VerifyArgs, started: SystemTime, seed: u64, stop: &'a Stop) -> Result<Run<'a>> {
@@ -50,87 +65,91 @@ impl<'a> Run<'a> {
         let connect_options = ConnectOptions::new(
             server_list::addresses(&servers),
             args.servers.security(),
-            args.session_timeout,
-            args.connect_timeout,
+            args.timeouts.session_timeout,
+            args.timeouts.connect_timeout,
         );
         let mut history = History::create(args.history.as_deref())?;
-        let root = format!("{}/verify-{:08x}", args.prefix, (seed_from(started) >> 8) as u32);
-        let keys = KeySpace::new(&args.prefix, 1, 1)?;
+        let root = format!("{}/verify-{:08x}", args.znodes.prefix, (seed_from(started) >> 8) as u32);
+        let keys = KeySpace::new(&args.znodes.prefix, 1, 1)?;
         let ancestors = keys.ancestry().into_iter().map(|path| OpRequest::create(path, String::new())).collect();
-        // The prefix may exist already, so it is not part of the history.
-        for (requests, history) in [(ancestors, &mut History::default()), (Script::setup_requests(&root), &mut history)]
-        {
-            let client = Client::with_requests(0, 0, requests);
-            run_clients(&connect_options, [client], clock, history, |pool| {
-                await_responses(pool, nanos(HEALTH_CHECK_TIMEOUT), stop)
-            })?;
-        }
+        let send = |requests, history: &mut History| {
+            let work = |pool: &mut _| await_responses(pool, nanos(HEALTH_CHECK_TIMEOUT), stop);
+            run_clients(&connect_options, [Client::with_requests(0, 0, requests)], clock, history, work)
+        };
+        // The prefix may exist already, so it is not part of the checked history.
+        let mut prefix_history = History::default();
+        send(ancestors, &mut prefix_history)?;
+        let creates = Script::setup_requests(&root);
+        send(creates.clone(), &mut history)?;
+        check_created(&creates, history.entries(), prefix_history.entries())?;
         Ok(Run { args, servers, injector, connect_options, root, seed, clock, stop, history })
     }
 
     /// Runs the load, reads all znodes back, checks the history, and cleans up.
-    pub fn execute(mut self) -> Result<VerifyResults> {
-        let Run { args, seed, .. } = self;
-        let servers = self.connect_options.servers.len();
+    pub fn execute(mut self) -> VerifyResults {
         let mut failures = Vec::new();
-        let mut injected = Vec::new();
-        let mut seconds = 0.0;
-        let start = self.clock.now();
-        let new_client = |index: usize| {
+        let load = self.generate_load(&mut failures);
+        failures.extend(self.read_back().err().map(|error| format!("cannot read back: {error:#}")));
+        let interrupted = self.stop.is_set();
+        let faults = self.fault_records(&load);
+        // An interrupted fault is not a failure of the servers.
+        if !interrupted {
+            failures.extend(load.injected.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")));
+            if self.injector.is_some() && faults.is_empty() && failures.is_empty() {
+                failures.push("the run ended before the first fault: raise --duration, or lower --fault-every".into());
+            }
+        }
+        // The check uses the entries in memory, so it is valid even if the file is incomplete.
+        if let Err(error) = self.history.close_file() {
+            // Printed at once, because a full disk may also keep the results from being published.
+            eprintln!("loadgen: {error:#}");
+            failures.push(format!("{error:#}"));
+        }
+        let checked = evaluate(self.args, self.history.entries());
+        failures.extend(checked.failures);
+        let status = Status::of(&failures, interrupted);
+        // After a failure the nodes stay, for inspection.
+        if self.args.znodes.keep || status == Status::Failed {
+            eprintln!("loadgen: the znodes under {} were not deleted", self.root);
+        } else if let Err(error) = self.clean_up() {
+            eprintln!("loadgen: deleting znodes: {error:#}");
+        }
+        report_restarted_servers(&self.servers);
+        VerifyResults { status, failures, seconds: Some(load.seconds), faults, ..checked }
+    }
+
+    /// Runs the scripted clients and the faults. Errors of the clients are appended to `failures`, because the history
+    /// up to an error is still worth checking.
+    fn generate_load(&mut self, failures: &mut Vec<String>) -> FinishedLoad {
+        let Run { args, seed, .. } = *self;
+        let servers = self.connect_options.servers.len();
+        let clients = (0..args.clients).map(|index| {
             let number = index as u32 + 1;
             let random = |salt| Random::stream(seed ^ salt, u64::from(number));
             let script = Script::new(args.load, &self.root, args.keys as u64, number, random(SCRIPT_SALT));
             Client::with_script(number, index % servers, script, random(RECONNECT_SALT))
-        };
-        let finished = run_clients(
-            &self.connect_options,
-            (0..args.clients).map(new_client),
-            self.clock,
-            &mut self.history,
-            |pool| {
-                let outcome = run_load(pool, args, seed, self.injector.as_ref(), &mut injected, self.stop);
-                failures.extend(outcome.err().map(|error| format!("{error:#}")));
-                seconds = (pool.now() - start) as f64 / 1e9;
-                Ok(())
-            },
-        );
+        });
+        let mut load = FinishedLoad { started_at: self.clock.now(), seconds: 0.0, injected: Vec::new() };
+        let finished = run_clients(&self.connect_options, clients, self.clock, &mut self.history, |pool| {
+            let outcome = run_load(pool, args, seed, self.injector.as_ref(), &mut load.injected, self.stop);
+            // Returning this error would leave the operations in flight out of the history.
+            failures.extend(outcome.err().map(|error| format!("{error:#}")));
+            load.seconds = load.seconds_until(pool.now());
+            Ok(())
+        });
         failures.extend(finished.err().map(|error| format!("{error:#}")));
-        failures.extend(self.read_back().err().map(|error| format!("cannot read back: {error:#}")));
-        let interrupted = self.stop.is_set();
-        let mut faults = Vec::new();
-        let seconds_since_start = |at: Nanos| at.saturating_sub(start) as f64 / 1e9;
-        for fault in injected {
-            match fault {
-                Ok(fault) => {
-                    let server = self.servers[fault.target].to_string();
-                    faults.push(FaultRecord {
-                        server,
-                        led: fault.was_leader,
-                        at_s: seconds_since_start(fault.at),
-                        back_s: seconds_since_start(fault.recovered_at),
-                    });
-                }
-                // An interrupted step is not a failure of the servers.
-                Err(_) if interrupted => {}
-                Err(error) => failures.push(format!("{error:#}")),
-            }
-        }
-        if self.injector.is_some() && faults.is_empty() && failures.is_empty() && !interrupted {
-            failures.push("the run ended before the first fault: raise --duration, or lower --fault-every".into());
-        }
-        let entries = std::mem::take(&mut self.history).finish()?;
-        let checked = evaluate(args, &entries);
-        failures.extend(checked.failures);
-        let status = Status::of(&failures, interrupted);
-        let results = VerifyResults { status, failures, seconds: Some(seconds), faults, ..checked };
-        // After a failure the nodes stay, for inspection.
-        if args.keep || results.status == Status::Failed {
-            eprintln!("loadgen: the znodes under {} were not deleted", self.root);
-        } else if let Err(error) = self.clean_up(&entries) {
-            eprintln!("loadgen: deleting znodes: {error:#}");
-        }
-        report_restarted_servers(&self.servers);
-        Ok(results)
+        load
+    }
+
+    /// Describes the faults that were injected and undone without an error.
+    fn fault_records(&self, load: &FinishedLoad) -> Vec<FaultRecord> {
+        let record = |fault: &InjectedFault| FaultRecord {
+            server: self.servers[fault.target].to_string(),
+            led: fault.was_leader,
+            at_s: load.seconds_until(fault.at),
+            back_s: load.seconds_until(fault.recovered_at),
+        };
+        load.injected.iter().flatten().map(record).collect()
     }
 
     /// Reads all nodes from every server.
@@ -158,26 +177,14 @@ impl<'a> Run<'a> {
         run_clients(&self.connect_options, readers, self.clock, &mut self.history, work)
     }
 
-    fn clean_up(&self, entries: &[Entry]) -> Result<()> {
-        let mut requests = cleanup_requests(entries, &self.root);
+    fn clean_up(&self) -> Result<()> {
+        let mut requests = cleanup_requests(self.history.entries(), &self.root);
         // The server rejects this if the prefix has other nodes.
-        requests.push(OpRequest::Delete { path: self.args.prefix.clone(), version: ANY_VERSION });
+        requests.push(OpRequest::Delete { path: self.args.znodes.prefix.clone(), version: ANY_VERSION });
         let work = |pool: &mut _| await_responses(pool, READ_BACK_TIMEOUT, &Stop::default()).context("cleanup");
         let client = Client::with_requests(0, 0, requests);
-        run_clients(&self.connect_options, [client], self.clock, &mut History::default(), work)
+        let mut deletes = History::default();
+        run_clients(&self.connect_options, [client], self.clock, &mut deletes, work)?;
+        check_deleted(&self.root, deletes.entries())
     }
-}
-
-/// Returns the deletes of the root and of all nodes whose data a client read or may have read, children before their
-/// parents.
-fn cleanup_requests(entries: &[Entry], root: &str) -> Vec<OpRequest> {
-    let mut paths = BTreeSet::from([root.to_owned()]);
-    for entry in entries {
-        if let Entry::Op(op) = entry
-            && let (OpRequest::Get { path, .. }, 0) = (&op.request, op.err)
-        {
-            paths.insert(path.clone());
-        }
-    }
-    paths.into_iter().rev().map(|path| OpRequest::Delete { path, version: ANY_VERSION }).collect()
 }

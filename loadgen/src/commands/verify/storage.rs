@@ -39,7 +39,7 @@ impl History {
         self.entries.iter().filter_map(created).collect()
     }
 
-    /// Appends an entry. A write error is deferred until [`History::finish`], so that it does not disturb the load.
+    /// Appends an entry. A write error is deferred until [`History::close_file`], so that the load continues.
     pub fn record(&mut self, entry: Entry) {
         if let Some(file) = &mut self.file
             && file.error.is_none()
@@ -50,12 +50,16 @@ impl History {
         self.entries.push(entry);
     }
 
-    pub fn finish(self) -> Result<Vec<Entry>> {
-        if let Some(HistoryFile { path, mut writer, error }) = self.file {
-            let flushed = writer.flush();
-            error.map_or(flushed, Err).with_context(|| format!("cannot write the history to {}", path.display()))?;
-        }
-        Ok(self.entries)
+    /// Returns all entries, including those that could not be written to the file.
+    pub fn entries(&self) -> &[Entry] {
+        &self.entries
+    }
+
+    /// Flushes and closes the file, if there is one. Returns the first error in writing it.
+    pub fn close_file(&mut self) -> Result<()> {
+        let Some(HistoryFile { path, mut writer, error }) = self.file.take() else { return Ok(()) };
+        let flushed = writer.flush();
+        error.map_or(flushed, Err).with_context(|| format!("cannot write the history to {}", path.display()))
     }
 }
 
@@ -73,4 +77,17 @@ pub fn read_history(path: &Path) -> Result<Vec<Entry>> {
     }
     anyhow::ensure!(!entries.is_empty(), "{name} contains no history: it is empty");
     Ok(entries)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entries_outlast_a_write_error() {
+        let mut history = History::create(Some(Path::new("/dev/full"))).unwrap();
+        history.record(Entry::Expired { client: 1, session: 2, at: 3 });
+        assert_eq!(history.close_file().unwrap_err().to_string(), "cannot write the history to /dev/full");
+        assert_eq!(history.entries().len(), 1);
+    }
 }

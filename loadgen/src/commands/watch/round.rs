@@ -54,11 +54,8 @@ fn await_all(
         check_interrupt(stop)?;
         let waiting = pool.clients.iter().filter(|client| !condition(client)).count();
         let reason = pool.clients.iter().find_map(ReconnectingSession::last_error);
-        bail!(
-            "{phase}: {waiting} sessions are still waiting after {} s {}",
-            PHASE_TIMEOUT / SECOND,
-            reason.unwrap_or("")
-        );
+        let reason = reason.map_or_else(String::new, |reason| format!(": {reason}"));
+        bail!("{phase}: {waiting} sessions are still waiting after {} s{reason}", PHASE_TIMEOUT / SECOND);
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! A load thread, which drives its share of the connections.
 
 use super::spec::{LoadSpec, Span};
-use crate::measurement::catch_up::CatchUp;
+use crate::measurement::catch_up::catch_up;
 use loadgen_driver::engine::{Drive, EndCondition, Engine, Failure, Job, Nanos, Pacer};
 use loadgen_driver::random::Random;
 use loadgen_driver::recorder::{Interval, Message, Recorder, Window};
@@ -69,7 +69,7 @@ impl LoadSpec {
         let servers = &self.servers[connections.clone()];
         let mut engine = Engine::open(servers, self.options.clone(), self.clock, self.stop.clone(), opened)?;
         if let Some(path) = &self.catch_up {
-            engine.drive(Drive::all(&mut CatchUp::new(servers.len(), path)), None)?;
+            catch_up(&mut engine, servers.len(), path)?;
         }
         let mut job = job(number, connections);
         report(Message::Ready);

@@ -44,7 +44,8 @@ where
             OpKind::Set => Request::SetData(SetData { path, data: Some(data), version: -1 }),
             OpKind::Delete => Request::Delete { path, version: -1 },
             OpKind::Exists => Request::Exists { path, watch: false },
-            _ => Request::GetChildren { path, watch: false },
+            OpKind::Children => Request::GetChildren { path, watch: false },
+            other => unreachable!("a batch cannot send {other:?}"),
         };
         append_request(out, xid, &request);
         Next::Request(self.kind, number as u32)

@@ -4,7 +4,7 @@ mod batch;
 
 use crate::arguments::addresses::round_robin;
 use crate::arguments::target::TargetArgs;
-use crate::measurement::catch_up::CatchUp;
+use crate::measurement::catch_up::catch_up;
 use crate::measurement::error_codes::{NO_NODE, NODE_EXISTS, NOT_EMPTY, error_name};
 use crate::measurement::progress::Progress;
 use batch::Batch;
@@ -131,10 +131,9 @@ impl Preparation<'_> {
         )
     }
 
-    /// Sends `sync` on every session, so that its server catches up with the leader. It also returns `Ok` after an
-    /// error reply or an interrupt.
+    /// Sends `sync` on every session, so that its server catches up with the leader; see [`catch_up`].
     pub fn sync(&mut self, path: &str) -> Result<()> {
-        self.engine.drive(Drive::all(&mut CatchUp::new(self.sessions, path)), None).map(drop)
+        catch_up(self.engine, self.sessions, path)
     }
 
     /// Creates all missing keys, and writes a new value to keys whose size is not among `sizes`.

@@ -3,7 +3,7 @@
 use crate::reports::draw::{Anchor, Axis, Chart, ChartBuilder, NARROW_WIDTH, ellipsize, fill_class, text_width};
 use crate::reports::sections::{Section, System, primary_series};
 use crate::results::metric::{Better, Metric};
-use crate::results::verdict::{Finding, Outcome, format_ratio};
+use crate::results::verdict::{Outcome, format_ratio};
 use itertools::Itertools;
 
 const ROW_HEIGHT: f64 = 19.0;
@@ -137,8 +137,7 @@ impl<'m> Bars<'m> {
             if self.with_verdicts
                 && let Some(ratio) = ratio
             {
-                // The outcome depends only on the metric and the ratio, not on the values.
-                let outcome = Finding { metric: self.metric, values: [0.0; 2], ratio: Some(ratio) }.outcome();
+                let outcome = Outcome::of(self.metric, ratio);
                 let class = if matches!(outcome, Outcome::Better | Outcome::Worse) { "strong" } else { "soft" };
                 let text = format!("{}×, {}", format_ratio(ratio.estimate), outcome.name());
                 svg.canvas.text(

@@ -66,7 +66,7 @@ fn lower_median<T>(sorted: &[T]) -> &T {
 }
 
 /// Maximum number of rounds that are drawn in addition to the median one, per system. Those with the longest downtimes
-/// are left out.
+/// are left out; the charts of [`draw_gaps`] show the downtimes of all rounds.
 const MAX_FAINT_ROUNDS: usize = 30;
 
 /// Draws the rounds; the median one of each system is highlighted. `None` if the documents have no timelines.

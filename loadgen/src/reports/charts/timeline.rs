@@ -4,6 +4,7 @@ use crate::reports::draw::{Axis, Canvas, Chart, ChartBuilder, Panel};
 use crate::reports::model::Point;
 use crate::reports::sections::{Section, System};
 use crate::results::metric::Unit;
+use crate::results::spread::Spread;
 use itertools::Itertools;
 
 /// Minimum length of a timeline, in intervals. A shorter one shows no trend.
@@ -69,9 +70,9 @@ fn draw_rate(canvas: &mut Canvas, panel: &Panel, system: &System, timeline: &[Po
 
 fn describe_timeline(system: &System, timeline: &[Point]) -> String {
     let rates = timeline.iter().filter(|interval| !interval.is_warmup()).map(|interval| interval.rate);
-    let (low, high) = rates.fold((f64::MAX, 0.0_f64), |(low, high), rate| (low.min(rate), high.max(rate)));
     let errors: u64 = timeline.iter().map(|interval| interval.errors).fold(0, u64::saturating_add);
-    // If the timeline has only the warm-up, `low` is still `f64::MAX`.
-    let (low, high) = (Unit::Rate.show(if low <= high { low } else { high }), Unit::Rate.show(high));
-    format!("{}: between {low} and {high}, {errors} errors.", system.label)
+    let Some(Spread { min, max, .. }) = Spread::of(rates) else {
+        return format!("{}: ended during the warm-up, {errors} errors.", system.label);
+    };
+    format!("{}: between {} and {}, {errors} errors.", system.label, Unit::Rate.show(min), Unit::Rate.show(max))
 }

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Further metrics are silently dropped: a table with more columns is unreadable.
+/// A report shows only this many metrics, which already fill several tables. The result file has all of them.
 const MAX_METRICS: usize = 40;
 
 pub fn from_any_result(result: &Value) -> Measurement {

@@ -23,6 +23,19 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// Returns the outcome for a variant whose metric has this ratio to another variant's.
+    pub fn of(metric: &Metric, ratio: Ratio) -> Outcome {
+        match ratio.verdict() {
+            Verdict::Different => Outcome::direction(metric, ratio),
+            Verdict::Equivalent => Outcome::Equivalent,
+            Verdict::Undecided => Outcome::CannotTell,
+        }
+    }
+
+    fn direction(metric: &Metric, ratio: Ratio) -> Outcome {
+        if (ratio.estimate > 1.0) == (metric.better == Better::More) { Outcome::Better } else { Outcome::Worse }
+    }
+
     pub fn name(self) -> &'static str {
         match self {
             Outcome::Better => "better",
@@ -70,21 +83,12 @@ pub struct Finding<'m> {
 
 impl Finding<'_> {
     pub fn outcome(&self) -> Outcome {
-        match self.ratio.map(|ratio| (ratio, ratio.verdict())) {
-            Some((ratio, Verdict::Different)) => self.direction(ratio),
-            Some((_, Verdict::Equivalent)) => Outcome::Equivalent,
-            Some((_, Verdict::Undecided)) => Outcome::CannotTell,
-            None => Outcome::Unknown,
-        }
+        self.ratio.map_or(Outcome::Unknown, |ratio| Outcome::of(self.metric, ratio))
     }
 
     /// Returns better or worse, if the ratio is at least likely to be a difference.
     pub fn likely(&self) -> Option<Outcome> {
-        self.ratio.filter(|ratio| ratio.is_likely_different).map(|ratio| self.direction(ratio))
-    }
-
-    fn direction(&self, ratio: Ratio) -> Outcome {
-        if (ratio.estimate > 1.0) == (self.metric.better == Better::More) { Outcome::Better } else { Outcome::Worse }
+        self.ratio.filter(|ratio| ratio.is_likely_different).map(|ratio| Outcome::direction(self.metric, ratio))
     }
 
     /// Formats the ratio and its interval, in parentheses after a space; empty if a value is 0.

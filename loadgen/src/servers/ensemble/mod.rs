@@ -173,6 +173,9 @@ impl Drop for Ensemble<'_> {
         wait_while(STOP_TIMEOUT, || self.poll_running());
         self.signal_all(Signal::KILL);
         wait_while(STOP_TIMEOUT, || self.poll_running());
+        if self.poll_running() {
+            eprintln!("loadgen: {}: a server is still running after SIGKILL", self.variant.name);
+        }
         // A stop command may return before its server has exited.
         wait_while(STOP_TIMEOUT, || !self.plan.stop_commands.is_empty() && check_addresses_free(self.variant).is_err());
     }

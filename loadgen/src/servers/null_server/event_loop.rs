@@ -51,15 +51,18 @@ impl EventLoop {
         }
     }
 
-    /// Serves clients until `stop` is set. An I/O error closes the affected connections without a message: the client
-    /// is loadgen, which reports the loss.
+    /// Serves clients until `stop` is set. An I/O error on a connection closes it without a message: the client is
+    /// loadgen, which reports the loss.
     pub fn serve(mut self, mut poll: Poll, listener: &TcpListener, stop: &AtomicBool) {
         let mut events = Events::with_capacity(MAX_EVENTS);
         let mut scratch = vec![0; READ_BUFFER_BYTES];
         while !stop.load(Ordering::Relaxed) {
             match poll.poll(&mut events, None) {
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
-                Err(_) => return,
+                Err(e) => {
+                    eprintln!("loadgen: the null server cannot wait for events: {e}");
+                    return;
+                }
                 Ok(()) => {}
             }
             for event in &events {

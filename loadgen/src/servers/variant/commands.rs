@@ -2,6 +2,7 @@
 
 use super::software::Software;
 use crate::arguments::addresses::resolve;
+use crate::arguments::placeholder;
 use crate::servers::metrics::{Source, url_without_credentials};
 use anyhow::{Context, Result, ensure};
 use itertools::Itertools;
@@ -36,24 +37,10 @@ pub const CONFIG_PLACEHOLDER: &str = "{config}";
 /// Placeholder for the directory that loadgen creates for the servers.
 pub const DIR_PLACEHOLDER: &str = "{dir}";
 
-/// Splits a command at a placeholder. `${name}` belongs to the shell.
-pub fn split_at_placeholder<'c>(command: &'c str, placeholder: &str) -> Vec<&'c str> {
-    let mut parts = Vec::new();
-    let mut from = 0;
-    for (start, _) in command.match_indices(placeholder) {
-        if !command[..start].ends_with('$') {
-            parts.push(&command[from..start]);
-            from = start + placeholder.len();
-        }
-    }
-    parts.push(&command[from..]);
-    parts
-}
-
 impl Commands {
     pub(super) fn takes_settings(&self) -> bool {
         let has_placeholder = |command: &String| {
-            [SETTINGS_PLACEHOLDER, CONFIG_PLACEHOLDER].iter().any(|name| split_at_placeholder(command, name).len() > 1)
+            [SETTINGS_PLACEHOLDER, CONFIG_PLACEHOLDER].iter().any(|name| placeholder::contains(command, name))
         };
         self.start.iter().chain(&self.start_each).any(has_placeholder)
     }

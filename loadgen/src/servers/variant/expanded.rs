@@ -1,7 +1,8 @@
 //! A variant that is ready to run, with one value for each setting.
 
-use super::commands::{DIR_PLACEHOLDER, split_at_placeholder};
+use super::commands::DIR_PLACEHOLDER;
 use super::system::System;
+use crate::arguments::placeholder;
 use crate::servers::settings::Settings;
 use anyhow::{Context, Result};
 use serde::Serialize;
@@ -26,11 +27,7 @@ impl Variant {
     /// command contains the placeholder `{dir}`.
     pub fn uses_local_disk(&self) -> bool {
         let System::Command(commands) = &self.system else { return true };
-        commands
-            .start
-            .iter()
-            .chain(&commands.start_each)
-            .any(|command| split_at_placeholder(command, DIR_PLACEHOLDER).len() > 1)
+        commands.start.iter().chain(&commands.start_each).any(|command| placeholder::contains(command, DIR_PLACEHOLDER))
     }
 
     /// Returns the number of servers: `default_count`, unless a command's addresses determine it.
@@ -44,23 +41,5 @@ impl Variant {
     /// Checks that the programs exist, or that the commands and addresses are complete.
     pub fn check(&self) -> Result<()> {
         self.system.check().with_context(|| format!("variant {:?}", self.name))
-    }
-}
-
-/// Converts the name of a variant or a workload to a safe part of a file name. Different names can give the same
-/// result.
-pub fn file_name(name: &str) -> String {
-    let sanitize = |c: char| if c.is_alphanumeric() || c == '.' || c == '=' { c } else { '-' };
-    name.chars().map(sanitize).collect::<String>().trim_matches(['-', '.']).to_lowercase()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn file_names_are_sanitized() {
-        assert_eq!(file_name("Writes 64 x 64"), "writes-64-x-64");
-        assert_eq!(file_name("../a log.driver=thread"), "a-log.driver=thread");
     }
 }

@@ -3,11 +3,13 @@
 mod commands;
 mod definition;
 mod expanded;
+mod file_names;
 mod software;
 mod system;
 
-pub use commands::{CONFIG_PLACEHOLDER, Commands, DIR_PLACEHOLDER, SETTINGS_PLACEHOLDER, split_at_placeholder};
+pub use commands::{CONFIG_PLACEHOLDER, Commands, DIR_PLACEHOLDER, SETTINGS_PLACEHOLDER};
 pub use definition::{VariantFile, expand};
-pub use expanded::{Variant, file_name};
+pub use expanded::Variant;
+pub use file_names::file_name;
 pub use software::Software;
 pub use system::{System, check_program_exists, default_binary};

@@ -45,7 +45,7 @@ impl<'h> Model<'h> {
             .filter(|(op, zxid)| op.returned.is_none() && zxid.is_some())
             .count() as u64;
         model.add_known_changes(history, &observed_paths);
-        model.add_uncertain_changes(history, &observed_paths);
+        model.add_uncertain_changes(history);
         for path in model.paths.values_mut() {
             path.changes.sort_by_key(|change| (change.zxid, change.part));
             path.fill_in_unacknowledged_sets();
@@ -162,7 +162,7 @@ impl<'h> Model<'h> {
     }
 
     /// Adds the changes that may have happened.
-    fn add_uncertain_changes(&mut self, history: &IndexedHistory<'h>, observed_paths: &HashMap<usize, &'h str>) {
+    fn add_uncertain_changes(&mut self, history: &IndexedHistory<'h>) {
         // Zxid of the session's next acknowledged write, which comes after all its earlier operations.
         let mut next_zxid: HashMap<i64, i64> = HashMap::new();
         for (index, op) in history.ops.iter().enumerate().rev() {
@@ -176,7 +176,7 @@ impl<'h> Model<'h> {
             let candidate = UncertainChange { low: history.lower_bound(index), high };
             for request in op.request.parts() {
                 match request {
-                    OpRequest::Create { path, sequential: true, .. } if !observed_paths.contains_key(&index) => {
+                    OpRequest::Create { path, sequential: true, .. } => {
                         self.unresolved_sequentials.insert(path, index);
                     }
                     OpRequest::Create { path, .. } | OpRequest::Set { path, .. } | OpRequest::Delete { path, .. } => {

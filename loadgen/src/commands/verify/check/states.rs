@@ -65,7 +65,7 @@ fn check_writes(
         // The preceding state must be known. The removal of an ephemeral node by a close has no precondition.
         if !is_uncertain && op.request != OpRequest::Close {
             let old = before.and_then(|before| before.after);
-            if let Some(violation) = write_conflict(op, path, change, old) {
+            if let Some(violation) = write_conflict(op, change, old) {
                 report.add_violation(WRITE_GUARANTEE, || {
                     format!("{op}: {path} {violation}; {}", history.describe_previous(before))
                 });
@@ -104,7 +104,7 @@ fn check_writes(
 }
 
 /// Returns the reason why a change is impossible for a node in this state.
-fn write_conflict(op: &Op, path: &str, change: &Change, old: Option<Node>) -> Option<String> {
+fn write_conflict(op: &Op, change: &Change, old: Option<Node>) -> Option<String> {
     match op.request.parts().get(change.part)? {
         OpRequest::Create { .. } => old.map(|_| "already existed".into()),
         OpRequest::Set { version, .. } => {
@@ -113,9 +113,7 @@ fn write_conflict(op: &Op, path: &str, change: &Change, old: Option<Node>) -> Op
             match (old.version, new.version) {
                 (Some(old), _) if *version >= 0 && old != *version => Some(format!("was at version {old}")),
                 (Some(old), Some(new)) if new != old + 1 => Some(format!("went from version {old} to {new}")),
-                _ if known_to_differ(old.czxid, new.czxid) => {
-                    Some(format!("{path} was a different znode with the same path"))
-                }
+                _ if known_to_differ(old.czxid, new.czxid) => Some("was a different znode with the same path".into()),
                 _ => None,
             }
         }
