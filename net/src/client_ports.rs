@@ -11,18 +11,23 @@ use std::time::Instant;
 impl Sockets {
     /// Starts to accept connections from `listeners`, and distributes them round-robin over this executor and
     /// `other_executors`. Executors that each accepted for themselves would end up with unequal shares.
+    ///
+    /// # Panics
+    /// If there are more listeners than epoll tokens are reserved for.
     pub fn accept_from(&self, mut listeners: Vec<Listening>, other_executors: Vec<Arc<Handover>>) -> io::Result<()> {
+        assert!(listeners.len() as u64 <= HANDOVER_TOKEN - LISTENER_TOKEN, "too many listening sockets");
         for (token, Listening { socket, .. }) in (LISTENER_TOKEN..HANDOVER_TOKEN).zip(&listeners) {
             socket.set_nonblocking(true)?;
             self.readiness.add_level_triggered(socket.as_fd(), token)?;
         }
         for Listening { accepted, protocol, .. } in &mut listeners {
             for stream in accepted.drain(..) {
-                let peer = prepare_accepted(stream.as_fd(), self.config.options).and_then(|()| stream.peer_addr());
-                // An error means that the client has disconnected while it waited.
-                if let Ok(peer) = peer
-                    && self.try_admit(peer)
-                {
+                // This fails if the client has disconnected while it waited.
+                let Ok(peer) = stream.peer_addr() else { continue };
+                if let Err(error) = prepare_accepted(stream.as_fd(), self.config.options) {
+                    tracing::debug!(%peer, %error, "cannot set socket options");
+                }
+                if self.try_admit(peer) {
                     self.handover.push(Admitted { peer: Some(peer), fd: stream.into(), protocol: *protocol });
                 }
             }
@@ -39,12 +44,12 @@ impl Sockets {
         plain.socket.local_addr().ok().map(|address| address.port())
     }
 
-    /// Replaces the listening socket for plaintext connections. If there is none, closes `socket` and returns `Ok`.
+    /// Replaces the listening socket for plaintext connections. Fails if this executor has none.
     pub fn replace_plain_listener(&self, socket: TcpListener) -> io::Result<()> {
         self.replace_listener(socket, |protocol| protocol != ListenerProtocol::Tls)
     }
 
-    /// Replaces the TLS-only listening socket. If there is none, closes `socket` and returns `Ok`.
+    /// Replaces the TLS-only listening socket. Fails if this executor has none.
     pub fn replace_secure_listener(&self, socket: TcpListener) -> io::Result<()> {
         self.replace_listener(socket, |protocol| protocol == ListenerProtocol::Tls)
     }
@@ -54,7 +59,9 @@ impl Sockets {
         let mut listeners = self.listeners.borrow_mut();
         let mut all = (LISTENER_TOKEN..).zip(&mut *listeners);
         let found = all.find(|(_, listening)| is_match(listening.protocol));
-        let Some((token, listening)) = found else { return Ok(()) };
+        let Some((token, listening)) = found else {
+            return Err(io::Error::new(io::ErrorKind::NotFound, "there is no listening socket to replace"));
+        };
         self.readiness.add_level_triggered(socket.as_fd(), token)?;
         listening.socket = socket;
         // The new socket is in the readiness set already, so an attempt to resume it would fail.

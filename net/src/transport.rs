@@ -18,7 +18,7 @@ pub(crate) enum Received {
         plain_len: usize,
         /// Bytes read from the socket.
         wire_len: usize,
-        /// The peer has closed its TLS session, or the session takes no more input.
+        /// The peer has closed its TLS session.
         is_eof: bool,
     },
     WouldBlock,
@@ -108,12 +108,13 @@ impl Sockets {
     }
 
     /// Decrypts the `wire_len` received bytes in the scratch buffer. Reports a completed handshake to the service. A
-    /// TLS error closes the connection and counts as a failed handshake, even after the handshake.
+    /// TLS error closes the connection.
     fn decrypt_input(&self, conn: &Rc<Connection>, scratch: &mut Scratch, wire_len: usize) -> Received {
         // The service may send from within its callback, and closing sends too: nothing may be borrowed from here on.
         let Ok(Decrypted { input, handshake }) = self.process_records(conn, scratch, wire_len) else {
             return Received::Lost;
         };
+        let ends_handshake = handshake.is_some();
         let error = match (input, handshake) {
             (Err(error), _) => error,
             (Ok(_), Some(HandshakeOutcome::AddressMismatch)) => TlsError::AddressMismatch,
@@ -124,7 +125,10 @@ impl Sockets {
                 return Received::Bytes { plain_len: bytes, wire_len, is_eof: ended };
             }
         };
-        self.update_stats(|stats| stats.handshakes_failed += 1);
+        // The handshake has failed unless an earlier read has reported it to the service.
+        if ends_handshake || is_handshaking(conn) {
+            self.update_stats(|stats| stats.handshakes_failed += 1);
+        }
         self.log_rejection(conn, &error);
         self.close(conn);
         Received::Closing

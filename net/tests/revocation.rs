@@ -49,7 +49,7 @@ fn a_downloaded_crl_is_stored_only_if_its_ca_has_signed_it_and_it_is_not_postdat
     assert!(checker.download(&Cert { key: root.key.clone(), ..Cert::ca("other") }.crl(NEWER, &[])).is_err());
     assert!(checker.download(&root.crl(FUTURE, &[])).unwrap_err().contains("future"));
     assert!(checker.download(b"0 no list").is_err());
-    assert!(checker.revocations.is_empty());
+    assert!(!checker.revocations.has_crls());
 
     assert!(checker.download(&root.crl(PAST, &[&leaf])).unwrap_err().contains("expired"));
     assert_eq!(checker.check(&leaf, &[]), REVOKED, "an expired list still revokes");

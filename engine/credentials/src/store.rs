@@ -95,7 +95,11 @@ impl StoreReader<'_> {
                 let hint = format!("{CONVERT_HINT} -srcstoretype JCEKS");
                 Err(self.store_error("is in a format that only Java reads (JCEKS)", &hint))
             }
-            Some(&SEQUENCE) => self.parse_pkcs12(&bytes).map(Contents::Pkcs12),
+            Some(&SEQUENCE) => match self.parse_pkcs12(&bytes) {
+                Ok(archive) => Ok(Contents::Pkcs12(archive)),
+                // This byte is also the digit 0, with which the text before a PEM block may begin.
+                Err(error) => Pem::read(&bytes).map(Contents::Pem).ok_or(error),
+            },
             _ => Pem::read(&bytes).map(Contents::Pem).ok_or_else(|| {
                 self.store_error("is neither PEM nor PKCS12 nor JKS", "provide a file in one of these formats")
             }),
@@ -375,7 +379,8 @@ mod tests {
     fn pem_is_read_despite_encodings_line_endings_and_extra_text() {
         let ((own, key), (other, _)) = (pem("own"), pem("other"));
         let utf16 = |text: &str| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let files: [(&str, Vec<u8>); 8] = [
+        let files: [(&str, Vec<u8>); 9] = [
+            ("text that begins like ASN.1", format!("0: Certificate\n{own}1: Pkey\n{key}").into()),
             ("line ends of Windows", format!("{own}{key}").replace('\n', "\r\n").into()),
             ("a byte order mark", format!("\u{feff}{own}{key}").into()),
             ("UTF-16", utf16(&format!("{own}{key}").replace('\n', "\r\n"))),

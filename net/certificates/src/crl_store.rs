@@ -243,8 +243,9 @@ impl ConfiguredCrl {
         if let Some(known) = signers.get(key) {
             return *known;
         }
-        if signers.len() == MAX_ISSUERS {
-            signers.clear();
+        if signers.len() >= MAX_ISSUERS {
+            // Only failed keys are forgotten, because `CrlStore::in_use` needs the one that has signed.
+            signers.retain(|_, has_signed| *has_signed);
         }
         let is_signer = Signed::read(&self.der).is_some_and(|signed| signed.verify(key, algorithms).is_ok());
         signers.insert(key.to_vec(), is_signer);

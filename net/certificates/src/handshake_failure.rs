@@ -12,13 +12,14 @@ pub enum HandshakeFailure {
     MissingClientCertificate,
     ClientCertificateExpired,
     UntrustedClient,
+    /// The server has sent an alert that does not point to the client's certificate.
+    Aborted,
     /// The port does not accept TLS.
     Plaintext,
 }
 
 impl HandshakeFailure {
-    /// Returns `None` unless the error was caused by a rejected certificate, a TLS alert or an invalid TLS message. Any
-    /// alert without a variant of its own counts as `UntrustedClient`.
+    /// Returns `None` unless the error was caused by a rejected certificate, a TLS alert or an invalid TLS message.
     pub fn of(error: &io::Error) -> Option<HandshakeFailure> {
         let mut cause: &(dyn std::error::Error + 'static) = error.get_ref()?;
         while !cause.is::<Error>() {
@@ -37,7 +38,16 @@ impl HandshakeFailure {
             Error::InvalidCertificate(_) => Self::UntrustedServer,
             Error::AlertReceived(AlertDescription::CertificateRequired) => Self::MissingClientCertificate,
             Error::AlertReceived(AlertDescription::CertificateExpired) => Self::ClientCertificateExpired,
-            Error::AlertReceived(_) => Self::UntrustedClient,
+            Error::AlertReceived(
+                AlertDescription::AccessDenied
+                | AlertDescription::BadCertificate
+                | AlertDescription::CertificateRevoked
+                | AlertDescription::CertificateUnknown
+                | AlertDescription::DecryptError
+                | AlertDescription::UnknownCA
+                | AlertDescription::UnsupportedCertificate,
+            ) => Self::UntrustedClient,
+            Error::AlertReceived(_) => Self::Aborted,
             Error::InvalidMessage(_) => Self::Plaintext,
             _ => return None,
         })
@@ -63,7 +73,24 @@ impl HandshakeFailure {
                 "pass a client certificate that the server accepts with --tls-cert FILE (RINGKEEPER_TLS_CERT); the \
                  server log has the reason for the rejection"
             }
+            // TLS 1.2 has no alert for a missing client certificate.
+            Self::Aborted => {
+                "the server log has the reason; check its ssl.enabledProtocols and ssl.ciphersuites, and whether it \
+                 requires a client certificate (--tls-cert FILE)"
+            }
             Self::Plaintext => "name the server's TLS port, or connect without --tls-ca (RINGKEEPER_TLS_CA)",
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_certificate_alerts_blame_the_client_certificate() {
+        let classify = |alert| HandshakeFailure::of(&io::Error::other(Error::AlertReceived(alert)));
+        assert_eq!(classify(AlertDescription::UnknownCA), Some(HandshakeFailure::UntrustedClient));
+        assert_eq!(classify(AlertDescription::ProtocolVersion), Some(HandshakeFailure::Aborted));
     }
 }

@@ -64,7 +64,8 @@ impl PathValidator {
         PathValidator { normalized_anchors: Vec::new(), anchors: Vec::new(), algorithms, revocations }
     }
 
-    /// Adds a trust anchor, unless its name constraints are malformed.
+    /// Adds a trust anchor, unless its name constraints are malformed. They could not be enforced then, so its
+    /// certificates are rejected as having an unknown issuer, while the other CAs of the store remain usable.
     pub(super) fn add_anchor(&mut self, anchor: &TrustAnchor<'_>, signs_crls: bool) {
         let Some((copy, constraints)) = normalize::anchor(anchor) else { return };
         let [name, key] =

@@ -146,9 +146,9 @@ impl Revocations {
         self.lists.inherit_downloads(&previous.lists);
     }
 
-    /// Returns true if there are no CRLs, whether or not there are OCSP responses.
-    pub fn is_empty(&self) -> bool {
-        self.lists.len() == 0
+    /// Returns true if a CRL is configured or has been downloaded.
+    pub fn has_crls(&self) -> bool {
+        self.lists.len() > 0
     }
 
     /// Removes and returns the requested URLs: those of lists that a handshake found missing or expired, and those from

@@ -53,6 +53,29 @@ pub fn authority_verifier(roots: Arc<RootCertStore>, provider: &CryptoProvider) 
     Trust::from_anchors(&roots, provider).peer_verifier()
 }
 
+/// Implements the two methods that both verifier traits declare, for a type with a `trust` field.
+macro_rules! handshake_signature_methods {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            self.trust.verify_handshake(ProtocolVersion::TLSv1_2, message, certificate, signature)
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            self.trust.verify_handshake(ProtocolVersion::TLSv1_3, message, certificate, signature)
+        }
+    };
+}
+
 #[derive(Debug)]
 struct ServerVerifier {
     trust: Arc<Trust>,
@@ -78,23 +101,7 @@ impl ServerCertVerifier for ServerVerifier {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.verify_handshake(ProtocolVersion::TLSv1_2, message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.verify_handshake(ProtocolVersion::TLSv1_3, message, certificate, signature)
-    }
+    handshake_signature_methods!();
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.trust.supported_schemes()
@@ -127,25 +134,10 @@ impl ClientCertVerifier for ClientVerifier {
         Ok(ClientCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.verify_handshake(ProtocolVersion::TLSv1_2, message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.verify_handshake(ProtocolVersion::TLSv1_3, message, certificate, signature)
-    }
+    handshake_signature_methods!();
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        // Only clients are offered these schemes: a Ringkeeper server cannot load a key of type RSASSA-PSS.
         let mut schemes = self.trust.supported_schemes();
         schemes.extend(PSS_KEY_SCHEMES.map(|(scheme, _)| scheme));
         schemes

@@ -61,14 +61,16 @@ fn listen_with(addr: SocketAddr, options: ListenOptions) -> io::Result<TcpListen
 /// Opens a listening socket on the first of these addresses that works.
 ///
 /// # Errors
-/// The error of the last address; `AddrNotAvailable` if there is none.
+/// `AddrInUse` if the port is taken at any address, since callers may wait for it. Otherwise the error of the last
+/// address, or `AddrNotAvailable` if there is none.
 pub fn listen_on_first(addresses: Vec<SocketAddr>, options: ListenOptions) -> io::Result<TcpListener> {
-    let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);
+    let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for address in addresses {
         match listen_with(address, options) {
             Ok(listener) => return Ok(listener),
-            Err(error) => last_error = error,
+            Err(_) if failure.kind() == io::ErrorKind::AddrInUse => {}
+            Err(error) => failure = error,
         }
     }
-    Err(last_error)
+    Err(failure)
 }

@@ -48,7 +48,12 @@ pub(crate) fn accept(listener: &TcpListener, options: SocketOptions, warnings: &
         }
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Accepted::WouldBlock,
         Err(error) if is_out_of_resources(&error) => {
-            warnings.warn(|| tracing::warn!(%error, "cannot accept connections: raise the open file limit"));
+            warnings.warn(|| match error.raw_os_error() {
+                Some(libc::EMFILE | libc::ENFILE) => {
+                    tracing::warn!(%error, "cannot accept connections: raise the open file limit")
+                }
+                _ => tracing::warn!(%error, "cannot accept connections: the kernel has no memory for another socket"),
+            });
             Accepted::Exhausted
         }
         Err(error) => {
@@ -66,6 +71,7 @@ pub(crate) fn log_limit_exceeded(warnings: &mut Warnings, peer: SocketAddr, limi
     });
 }
 
-fn is_out_of_resources(error: &io::Error) -> bool {
+/// Returns true if the process or the machine is out of file descriptors or memory.
+pub(crate) fn is_out_of_resources(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOBUFS | libc::ENOMEM))
 }

@@ -1,5 +1,6 @@
 //! Reasons why a connection between servers is closed.
 
+use crate::accept::is_out_of_resources;
 use crate::links::envelope::LinkFault;
 use crate::links::handshake_error::HandshakeError;
 use std::io;
@@ -14,6 +15,9 @@ pub enum LinkDown {
     /// The connection failed: reset, timed out, unreachable.
     #[error("connection failed: {0}")]
     Failed(io::ErrorKind),
+    /// This server is out of file descriptors or memory. Most of these error numbers have no [`io::ErrorKind`].
+    #[error("connection failed: {}", io::Error::from_raw_os_error(*.0))]
+    OutOfResources(i32),
     /// Nothing came from the peer for too long.
     #[error("timed out: no data received")]
     Silent,
@@ -40,9 +44,19 @@ pub enum LinkDown {
     Stopped,
 }
 
+impl LinkDown {
+    /// Returns true if the peer has closed or reset the connection.
+    pub(crate) fn is_closed_by_peer(&self) -> bool {
+        matches!(self, LinkDown::Closed | LinkDown::Failed(io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe))
+    }
+}
+
 impl From<io::Error> for LinkDown {
     fn from(error: io::Error) -> LinkDown {
-        LinkDown::Failed(error.kind())
+        match error.raw_os_error() {
+            Some(errno) if is_out_of_resources(&error) => LinkDown::OutOfResources(errno),
+            _ => LinkDown::Failed(error.kind()),
+        }
     }
 }
 
@@ -77,5 +91,18 @@ impl std::fmt::Display for CloseReason {
             CloseReason::Handshake(error) => error.fmt(f),
             CloseReason::ConnectTimeout => f.write_str("connection attempt timed out"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn socket_errors_keep_their_cause() {
+        let down = |errno| LinkDown::from(io::Error::from_raw_os_error(errno));
+        assert!(down(libc::EMFILE).to_string().contains("os error 24"));
+        assert!(down(libc::ECONNRESET).is_closed_by_peer());
+        assert!(!down(libc::ETIMEDOUT).is_closed_by_peer());
     }
 }

@@ -133,7 +133,7 @@ mod tests {
         let mut params = CertificateParams::new(hosts.iter().map(ToString::to_string).collect::<Vec<_>>()).unwrap();
         params.extended_key_usages = usages.to_vec();
         let der = params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().to_vec();
-        Credentials { certificate: Some(PeerCertificate::parse(der)), ..Credentials::default() }
+        Credentials { certificate: Some(PeerCertificate::parse(der).unwrap()), ..Credentials::default() }
     }
 
     fn rules(pattern: Option<&str>) -> AdmissionRules {

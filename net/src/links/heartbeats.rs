@@ -45,7 +45,8 @@ impl Heartbeats {
         let readable = unsafe { libc::poll(sockets.as_mut_ptr(), sockets.len() as libc::nfds_t, 0) };
         // The executor sets the flag before it drains the sockets, so input that the poll has missed shows in the flag.
         // `SeqCst` keeps both sides in that order.
-        readable > 0 || self.is_reading.load(Ordering::SeqCst)
+        // After a failed poll, which returns -1, input cannot be ruled out.
+        readable != 0 || self.is_reading.load(Ordering::SeqCst)
     }
 
     pub(crate) fn set_reading(&self, is_reading: bool) {

@@ -28,8 +28,8 @@ pub(crate) enum Origin {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct AcceptedPeer {
     pub(crate) peer: ServerId,
-    /// Port on which it listens; 0 before protocol version 4.
-    pub(crate) port: u16,
+    /// Port on which it listens; `None` before protocol version 4.
+    pub(crate) port: Option<u16>,
     pub(crate) incarnation: u64,
     /// The version of the link protocol that both speak.
     pub(crate) version: u16,
@@ -82,7 +82,7 @@ impl Identity {
             .check(&hello, origin, check_membership)
             .map_err(|error| RejectedHello { error, sender: Some(hello.sender) })?;
         let Hello { sender: peer, port, incarnation, uses_sasl, .. } = hello;
-        Ok(AcceptedPeer { peer, port, incarnation, version, uses_sasl })
+        Ok(AcceptedPeer { peer, port: (port != 0).then_some(port), incarnation, version, uses_sasl })
     }
 
     /// Returns the protocol version to use. The most helpful error comes first: a wrong ensemble explains a wrong ID,
@@ -172,9 +172,9 @@ mod tests {
 
     #[test]
     fn valid_peer_handshake_is_accepted() {
-        let three = AcceptedPeer { peer: ServerId(3), port: 2888, incarnation: 33, version: 8, uses_sasl: false };
+        let three = AcceptedPeer { peer: ServerId(3), port: Some(2888), incarnation: 33, version: 8, uses_sasl: false };
         assert_eq!(validate(&from(3, "a", 2, 0), Origin::Accepted), Ok(three));
-        let one = AcceptedPeer { peer: ServerId(1), port: 2888, incarnation: 11, version: 8, uses_sasl: false };
+        let one = AcceptedPeer { peer: ServerId(1), port: Some(2888), incarnation: 11, version: 8, uses_sasl: false };
         assert_eq!(validate(&from(1, "a", 2, 0), Origin::Dialled(ServerId(1))), Ok(one));
     }
 

@@ -67,8 +67,8 @@ pub(crate) struct Link {
     /// Number of idle checks since the last input.
     idle_checks: Cell<u8>,
     last_input_at: Cell<Instant>,
-    /// Port on which the peer listens, by its hello. Protocol versions before 4 send 0.
-    pub(crate) peer_port: Cell<u16>,
+    /// Port on which the peer listens, if its hello has named one.
+    pub(crate) peer_port: Cell<Option<u16>>,
     /// The link was reported up, so it has to be reported down.
     pub(crate) was_up: Cell<bool>,
     pub(crate) close_reason: RefCell<Option<CloseReason>>,

@@ -89,13 +89,14 @@ impl Peer {
     }
 
     /// Returns true if this server has dialled a listed address, or the connection is with a listed host whose process
-    /// listens on the listed port. A `port` of 0 matches any. Behind NAT, the result may be false for the right server.
-    pub(crate) fn is_at_listed_address(&self, link: &Link, port: u16) -> bool {
+    /// listens on the listed port, if `port` is known. Behind NAT, the result may be false for the right server.
+    pub(crate) fn is_at_listed_address(&self, link: &Link, port: Option<u16>) -> bool {
         if link.origin != Origin::Accepted && link.hinted_incarnation.get().is_none() {
             return true;
         }
         let is_match = |listed: &SocketAddr| {
-            listed.ip().to_canonical() == link.remote.ip().to_canonical() && [0, listed.port()].contains(&port)
+            listed.ip().to_canonical() == link.remote.ip().to_canonical()
+                && port.is_none_or(|port| port == listed.port())
         };
         self.entry().is_some_and(|entry| entry.resolved_addresses().iter().any(is_match))
     }

@@ -24,34 +24,30 @@ pub(crate) struct PeerCertificate {
 }
 
 impl PeerCertificate {
-    /// Parses a certificate. The handshake has run the same parser on it, so a failure is not expected. It would yield
-    /// a certificate without names or usage, which passes no check of names.
-    pub(crate) fn parse(der: Vec<u8>) -> PeerCertificate {
-        let mut subject = String::new();
+    /// Parses a certificate in DER; `None` if it is malformed.
+    pub(crate) fn parse(der: Vec<u8>) -> Option<PeerCertificate> {
+        let (_, certificate) = parse_x509_certificate(&der).ok()?;
         let mut hosts = Vec::new();
         let mut uris = Vec::new();
-        let mut has_server_auth = false;
-        if let Ok((_, certificate)) = parse_x509_certificate(&der) {
-            // A malformed extension contributes no names, and allows no usage.
-            let alternatives = certificate.subject_alternative_name().ok().flatten();
-            for name in alternatives.iter().flat_map(|names| &names.value.general_names) {
-                match *name {
-                    GeneralName::DNSName(host) => hosts.push(host.to_owned()),
-                    GeneralName::IPAddress(bytes) => hosts.extend(ip_address(bytes).map(|ip| ip.to_string())),
-                    GeneralName::URI(uri) => uris.push(uri.to_owned()),
-                    _ => {}
-                }
+        // A malformed extension contributes no names, and allows no usage.
+        let alternatives = certificate.subject_alternative_name().ok().flatten();
+        for name in alternatives.iter().flat_map(|names| &names.value.general_names) {
+            match *name {
+                GeneralName::DNSName(host) => hosts.push(host.to_owned()),
+                GeneralName::IPAddress(bytes) => hosts.extend(ip_address(bytes).map(|ip| ip.to_string())),
+                GeneralName::URI(uri) => uris.push(uri.to_owned()),
+                _ => {}
             }
-            let common_name = certificate.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
-            if hosts.is_empty() {
-                hosts.extend(common_name.map(str::to_owned));
-            }
-            subject = escape_for_log(&certificate.subject().to_string());
-            let usage = certificate.extended_key_usage();
-            has_server_auth =
-                usage.is_ok_and(|usage| usage.is_none_or(|usage| usage.value.server_auth || usage.value.any));
         }
-        PeerCertificate { der: der.into(), subject, hosts, uris, has_server_auth }
+        let common_name = certificate.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
+        if hosts.is_empty() {
+            hosts.extend(common_name.map(str::to_owned));
+        }
+        let subject = escape_for_log(&certificate.subject().to_string());
+        let usage = certificate.extended_key_usage();
+        let has_server_auth =
+            usage.is_ok_and(|usage| usage.is_none_or(|usage| usage.value.server_auth || usage.value.any));
+        Some(PeerCertificate { der: der.into(), subject, hosts, uris, has_server_auth })
     }
 
     /// Returns true if one of its names matches the pattern. A CA's constraints on DNS names cover neither URIs nor
@@ -74,7 +70,7 @@ impl PeerCertificate {
 
 /// Returns true if a certificate in DER has a name that matches the pattern for the names of servers.
 pub fn certificate_matches(certificate: &[u8], pattern: &Regex) -> bool {
-    PeerCertificate::parse(certificate.to_vec()).matches(pattern)
+    PeerCertificate::parse(certificate.to_vec()).is_some_and(|certificate| certificate.matches(pattern))
 }
 
 fn ip_address(bytes: &[u8]) -> Option<IpAddr> {

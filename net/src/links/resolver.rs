@@ -18,9 +18,10 @@ pub(crate) struct Resolved {
     pub(crate) peer: ServerId,
     /// The address that was resolved, as in the list.
     pub(crate) query: PeerAddress,
-    /// Resolved addresses; they include the literal ones, unless the thread could not be started.
+    /// Resolved addresses, including the literal ones. Empty if the thread could not be started, so that the dialler
+    /// keeps those that it knows.
     pub(crate) addresses: Vec<SocketAddr>,
-    /// Error of the last name that could not be resolved, or of starting the thread.
+    /// Errors of the names that could not be resolved, or of starting the thread.
     pub(crate) failure: Option<String>,
 }
 
@@ -54,7 +55,7 @@ impl Resolver {
 
 fn resolve(peer: ServerId, query: PeerAddress) -> Resolved {
     let mut found = Vec::new();
-    let mut failure = None;
+    let mut errors = Vec::new();
     for host in query.hosts() {
         match host.to_socket_addrs() {
             Ok(addresses) => {
@@ -64,8 +65,9 @@ fn resolve(peer: ServerId, query: PeerAddress) -> Resolved {
                     }
                 }
             }
-            Err(error) => failure = Some(format!("{host}: {error}")),
+            Err(error) => errors.push(format!("{host}: {error}")),
         }
     }
+    let failure = (!errors.is_empty()).then(|| errors.join("; "));
     Resolved { peer, query, addresses: found, failure }
 }

@@ -19,7 +19,7 @@ pub struct SocketStats {
     pub plain_local: u64,
     /// Connections without TLS from any other address, if the server has TLS.
     pub plain_remote: u64,
-    /// TLS handshakes that failed, timed out or were abandoned, plus TLS errors on established connections.
+    /// TLS handshakes that failed, timed out or were abandoned.
     pub handshakes_failed: u64,
     /// Connections closed because there were too many handshakes in progress.
     pub handshakes_exceeded: u64,

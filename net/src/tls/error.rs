@@ -12,6 +12,9 @@ pub(crate) enum TlsError {
     /// The client's certificate is not for its IP address.
     #[error("the client's certificate does not match its source address (ssl.clientHostnameVerification)")]
     AddressMismatch,
+    /// A message does not fit into the buffer of rustls, which takes 64 KiB during the handshake.
+    #[error("a TLS message is too long: {0}")]
+    MessageTooLong(std::io::Error),
     #[error("{}", explain(.0))]
     Tls(#[from] rustls::Error),
 }

@@ -73,8 +73,8 @@ impl Session {
         assert!(plain.len() >= wire.len() + RECORD_BYTES, "the buffer can hold all decrypted bytes");
         let mut plaintext = Plaintext { bytes: 0, ended: false };
         while !wire.is_empty() && !plaintext.ended {
-            // This fails only if a buffer of rustls is full. Unless processing then yields plaintext, the input ends.
-            let taken = self.conn.read_tls(&mut wire).unwrap_or(0);
+            // Each round drains the plaintext, so this fails only if an incomplete message fills the input buffer.
+            let taken = self.conn.read_tls(&mut wire).map_err(TlsError::MessageTooLong)?;
             let state = self.conn.process_new_packets()?;
             let readable = state.plaintext_bytes_to_read();
             plaintext.ended = state.peer_has_closed() || (taken == 0 && readable == 0);

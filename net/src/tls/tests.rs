@@ -209,6 +209,16 @@ fn plaintext_and_untrusted_clients_are_rejected_with_a_reason() {
 }
 
 #[test]
+fn an_overlong_handshake_message_is_an_error() {
+    // A ClientHello of 65,535 bytes, in four records of 16 KiB.
+    let mut wire = [&[0x16, 3, 1, 0x40, 0][..], &[0; 16 << 10]].concat().repeat(4);
+    wire[5..9].copy_from_slice(&[1, 0, 0xFF, 0xFF]);
+    let mut server = TlsEndpoint::new(Pki::new().config()).accept().unwrap();
+    let result = server.decrypt(&wire, &mut vec![0; wire.len() + RECORD_BYTES]);
+    assert!(result.is_err(), "{result:?}");
+}
+
+#[test]
 fn garbage_of_any_length_never_panics() {
     let pki = Pki::new();
     let acceptor = TlsEndpoint::new(pki.config());

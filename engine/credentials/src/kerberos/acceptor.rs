@@ -20,6 +20,7 @@ impl Kerberos {
     /// # Errors
     /// The library or the key is missing.
     pub fn open(principal: &str, keytab: &Path) -> Result<Kerberos, String> {
+        gss::ensure_loaded().map_err(|error| format!("no key for {principal} can be read: {error}"))?;
         let key = Credential::acquire(Some(principal), &Store::ServerKey(keytab)).map_err(|error| {
             let (file, user) = (keytab.display(), rustix::process::geteuid().as_raw());
             format!(

@@ -21,6 +21,11 @@ fn library() -> Result<&'static Gss, String> {
     GSS.as_ref().map_err(String::clone)
 }
 
+/// Loads the library, unless that has been tried before. Fails if it is not installed.
+pub(super) fn ensure_loaded() -> Result<(), String> {
+    library().map(|_| ())
+}
+
 impl Gss {
     /// Returns the status of a call, or the error that it reports. `call` gets the pointer for the minor status.
     fn check(&self, call: impl FnOnce(*mut u32) -> u32) -> Result<u32, String> {
@@ -268,7 +273,7 @@ impl Context {
             )
         });
         let reply = gss.take_buffer(reply);
-        let client = if status? == CONTINUE_NEEDED { None } else { Some(client.text()?) };
+        let client = if status? & CONTINUE_NEEDED != 0 { None } else { Some(client.text()?) };
         Ok(AcceptOutput { reply, client })
     }
 
@@ -301,7 +306,7 @@ impl Context {
             )
         });
         let reply = gss.take_buffer(reply);
-        Ok(InitiateOutput { reply, is_complete: status? != CONTINUE_NEEDED })
+        Ok(InitiateOutput { reply, is_complete: status? & CONTINUE_NEEDED == 0 })
     }
 
     pub(super) fn unwrap_message(&mut self, token: &[u8]) -> Result<Vec<u8>, String> {

@@ -19,7 +19,7 @@ pub(crate) const STATUS_REJECTED: u8 = 2;
 
 /// A received frame.
 pub(crate) struct SaslFrame {
-    /// One of the `STATUS_` constants. An initiator treats any other value as a rejection; an acceptor ignores it.
+    /// One of the `STATUS_` constants. Only the acceptor decides the outcome, so it ignores the initiator's status.
     pub(crate) status: u8,
     pub(crate) token: Vec<u8>,
 }

@@ -72,7 +72,7 @@ impl SaslSession {
                 })
             }
         };
-        spawned.map_err(|error| error.to_string())
+        spawned.map_err(|error| format!("cannot start a thread: {error}"))
     }
 
     /// Consumes bytes of the chunk, and returns the next frame once it is complete.

@@ -21,8 +21,6 @@ use std::time::{Duration, Instant};
 
 /// Time limit for resolving the names of an unlisted server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Matches every port of an entry.
-const ANY_PORT: u16 = 0;
 
 impl Links {
     /// Checks the credentials of peers by these rules, which replace the host name settings in the TLS config. Without
@@ -116,7 +114,7 @@ impl Links {
                 .map_err(|presented_names| wrong_host_error(id, entry, presented_names, link.origin))?;
         }
         // The peer's listening port may not be known yet.
-        let is_at_entry = peer.is_some_and(|peer| peer.is_at_listed_address(link, ANY_PORT));
+        let is_at_entry = peer.is_some_and(|peer| peer.is_at_listed_address(link, None));
         let verified_hosts = if is_at_entry { hosts.as_deref() } else { None };
         let usage = credentials.check_usage(&rules, verified_hosts);
         usage.and_then(|()| credentials.check_pattern(&rules)).map_err(HandshakeError::NotAServer)

@@ -36,7 +36,8 @@ impl Links {
             let Some(entry) = peer.entry().filter(|entry| *entry.address() == resolved.query) else { continue };
             if let Some(failure) = resolved.failure {
                 peer.warn_unreachable(|| {
-                    tracing::warn!(target: log_target::DIALLER, server = peer.id().0, problem = failure, "cannot resolve the address of a server: still trying");
+                    tracing::warn!(target: log_target::DIALLER, server = peer.id().0, problem = failure,
+                        "cannot resolve the address of a server: still trying");
                 });
                 peer.set_last_error(failure);
             }

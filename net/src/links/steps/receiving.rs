@@ -59,12 +59,12 @@ impl Links {
         self.rearm(link);
     }
 
-    /// Closes a lost connection. If this server has made it and the other side has sent no hello yet, the reason names
-    /// the step at which the other side hung up.
+    /// Closes a lost connection. If this server has made it and the other side has hung up before its hello, the reason
+    /// names the step of the handshake.
     fn close_lost(&self, link: &Rc<Link>, down: LinkDown) {
         let has_sent_nothing = link.hello.borrow().len == 0;
         let reason = match link.stage() {
-            _ if link.origin == Origin::Accepted => CloseReason::Down(down),
+            _ if link.origin == Origin::Accepted || !down.is_closed_by_peer() => CloseReason::Down(down),
             Stage::TlsHandshake => CloseReason::Handshake(HandshakeError::ClosedDuringTls),
             Stage::Hello if has_sent_nothing => CloseReason::Handshake(HandshakeError::ClosedWithoutHello),
             _ => CloseReason::Down(down),

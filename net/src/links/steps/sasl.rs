@@ -130,7 +130,8 @@ impl Links {
                 drop(session);
                 match status {
                     STATUS_CONTINUE => self.start_sasl_step(link, token),
-                    _ => self.close(link, CloseReason::Handshake(HandshakeError::SaslRejected)),
+                    STATUS_REJECTED => self.close(link, CloseReason::Handshake(HandshakeError::SaslRejected)),
+                    _ => self.fail_sasl(link, format!("the peer sent the unexpected status {status}")),
                 }
             }
         }

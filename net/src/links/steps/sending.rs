@@ -65,11 +65,10 @@ impl Links {
     /// overflows, which closes the link.
     fn queue(&self, to: ServerId, push: impl FnOnce(&mut Outbound, u16)) -> bool {
         let Some(peer) = self.peers.get(to) else { return false };
-        let Some(link) = peer.link() else { return false };
+        let (Some(link), Some(up)) = (peer.link(), peer.up_link()) else { return false };
         let queued = {
             let outbound = &mut link.stream.lock().outbound;
-            // `Peer::attach` sets the link and its properties together, so the default is never used.
-            push(outbound, peer.up_link().map_or(0, |up| up.version));
+            push(outbound, up.version);
             outbound.len()
         };
         self.connections.mark_unflushed(&link);

@@ -103,7 +103,13 @@ impl Links {
         if let Some(outcome) = completed {
             // With admission rules, the outcome always has the peer's certificate, if it sent one. Without them, it has
             // none if its names do not match the source address; `check_tls_identity` still checks a member's names.
-            link.credentials.borrow_mut().certificate = outcome.into_certificate().map(PeerCertificate::parse);
+            if let Some(der) = outcome.into_certificate() {
+                let Some(certificate) = PeerCertificate::parse(der) else {
+                    let error = HandshakeError::Tls("the peer's certificate is malformed".to_owned());
+                    return self.close(link, CloseReason::Handshake(error));
+                };
+                link.credentials.borrow_mut().certificate = Some(certificate);
+            }
             self.on_tls_established(link);
         }
         if link.stage() < Stage::Closed {
