@@ -9,7 +9,7 @@ use std::task::{Wake, Waker};
 use std::thread::Thread;
 use std::time::Instant;
 
-const UNLIMITED_RATE: u64 = 0;
+pub(crate) const UNLIMITED_RATE: u64 = 0;
 
 /// Runs the log's jobs alongside its writes, such as saving the epoch record, making snapshots and reading back.
 pub trait Background {

@@ -170,7 +170,8 @@ fn write_temporary(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug) -> io::Res
 
 /// Creates the reserve file if it is missing and there is space for it.
 fn ensure_reserve(disk: &dyn Disk) {
-    if disk.open(RESERVE).is_ok() {
+    let is_missing = disk.open(RESERVE).is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+    if !is_missing {
         return;
     }
     let made =

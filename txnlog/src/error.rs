@@ -68,6 +68,13 @@ pub enum OpenError {
     /// skipped.
     #[error("stored data is incomplete: {0}")]
     Incomplete(String),
+    /// [`Recovery::frames`](crate::recovery::Recovery::frames): the log ends before the requested transaction.
+    #[error("stored data is incomplete: {0}")]
+    LogBehind(String),
+    /// [`Recovery::frames`](crate::recovery::Recovery::frames): the log lacks the requested transaction, but has later
+    /// ones.
+    #[error("stored data is incomplete: {0}")]
+    LogDiverged(String),
     #[error(
         "{file} has format version {version}, but this release reads version {known}: use the release that wrote it"
     )]
@@ -93,8 +100,7 @@ impl OpenError {
         matches!(self, OpenError::Corrupt(_) | OpenError::Incomplete(_))
     }
 
-    /// Returns true for a `Corrupt` error that a failed read has caused: the next attempt may succeed. It is false for
-    /// `Io`, and for an `Incomplete` that an unreadable snapshot has caused.
+    /// Returns true for a `Corrupt` error that a failed read has caused: the next attempt may succeed.
     pub fn is_read_error(&self) -> bool {
         matches!(self, OpenError::Corrupt(corruption) if corruption.unreadable)
     }

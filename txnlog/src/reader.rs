@@ -10,9 +10,9 @@ use crate::disk::Disk;
 use crate::driver::Completion;
 use crate::error::{Corruption, OpenError};
 use crate::format::{BLOCK, BatchHeader};
-use crate::recovery::BatchFrames;
 use crate::recovery::scan::{Expected, Found, Scanner};
 use crate::recovery::segment_file::Segment;
+use crate::recovery::{BatchFrames, Slot};
 use crate::writer::ValidSegment;
 use ringkeeper_protocol::frame::{Fingerprint, Frame, FrameBatch, FrameBuf};
 use ringkeeper_protocol::ids::Zxid;
@@ -197,6 +197,7 @@ impl ReadJob {
                 let name = crate::format::segment_name(sequence);
                 let corruption = match e {
                     OpenError::Corrupt(corruption) => corruption,
+                    OpenError::Io { source, .. } => Corruption::unreadable(name, 0, &source),
                     other => Corruption::new(name, 0, other.to_string()),
                 };
                 Err(self.gone_or_corrupt(index, None, corruption))
@@ -230,7 +231,9 @@ impl ReadJob {
                     return Ok(());
                 }
                 Found::NoBatch(slot, reason) => {
-                    return Err(self.read_failure(*index, segment, *expected, &format!("{slot:?} {reason}")));
+                    let mut corruption = self.corruption_at(segment, *expected, &format!("{slot:?} {reason}"));
+                    corruption.unreadable = slot == Slot::Unreadable;
+                    return Err(self.gone_or_corrupt(*index, Some(segment), corruption));
                 }
             };
             match self.collect_frames(&header, payload, limit, collected) {
@@ -238,7 +241,10 @@ impl ReadJob {
                 Ok(()) if collected.full => return Ok(()),
                 Ok(()) => {}
                 Err(FrameMismatch::Diverged(before)) => return Err(ReadOutcome::Diverged(before)),
-                Err(FrameMismatch::Bad(reason)) => return Err(self.read_failure(*index, segment, *expected, &reason)),
+                Err(FrameMismatch::Bad(reason)) => {
+                    let corruption = self.corruption_at(segment, *expected, &reason);
+                    return Err(self.gone_or_corrupt(*index, Some(segment), corruption));
+                }
             }
             expected.offset += header.padded_len();
             expected.sequence = header.sequence + 1;
@@ -291,10 +297,9 @@ impl ReadJob {
         Ok(())
     }
 
-    fn read_failure(&self, index: usize, segment: &Segment, expected: Expected, reason: &str) -> ReadOutcome {
+    fn corruption_at(&self, segment: &Segment, expected: Expected, reason: &str) -> Corruption {
         let description = format!("cannot read transactions that were durable: {reason}");
-        let corruption = Corruption::new(&segment.name, expected.offset, description);
-        self.gone_or_corrupt(index, Some(segment), corruption.between(Some(expected.last), Some(self.through)))
+        Corruption::new(&segment.name, expected.offset, description).between(Some(expected.last), Some(self.through))
     }
 
     /// Distinguishes a corrupt segment from a recycled one, which is renamed before its contents change.

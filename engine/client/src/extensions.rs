@@ -24,13 +24,13 @@ pub struct Child {
 }
 
 impl Client {
-    /// Queries the connected server for its extensions; ZooKeeper has none.
-    fn fetch_features(&self) -> Result<Features, Error> {
+    /// Queries the connected server for its extensions; ZooKeeper has none. Errors name `path`, the caller's znode.
+    fn fetch_features(&self, path: &str) -> Result<Features, Error> {
         // Without the watch flag the server would take this client for ClickHouse, and send it Keeper's error codes.
-        match self.call(&Request::GetData { path: FEATURE_FLAGS.into(), watch: true }, Some(FEATURE_FLAGS), None) {
+        match self.call(&Request::GetData { path: FEATURE_FLAGS.into(), watch: true }, Some(path), None) {
             Ok(reply) => Ok(Features::read(&operations::decode_data(&reply)?.0.unwrap_or_default())),
-            // A server without extensions does not have the znode. Any other error code also counts as no extensions.
-            Err(Error::Refused { .. }) => Ok(Features::default()),
+            // A server without extensions lacks the znode, or has an application's znode of that name.
+            Err(Error::Refused { code: code::NO_NODE | code::NO_AUTH, .. }) => Ok(Features::default()),
             Err(error) => Err(error),
         }
     }
@@ -38,7 +38,11 @@ impl Client {
     /// Fails unless the server has a feature: it would close the connection on a request that it does not know.
     fn require(&self, feature: Feature, path: &str) -> Result<(), Error> {
         path::validate(path)?;
-        if self.fetch_features()?.has(feature) { Ok(()) } else { Err(Error::refused(code::UNIMPLEMENTED, Some(path))) }
+        if self.fetch_features(path)?.has(feature) {
+            Ok(())
+        } else {
+            Err(Error::refused(code::UNIMPLEMENTED, Some(path)))
+        }
     }
 
     /// Returns the children of a node with their stats and data, sorted by name. The result is atomic if the server has
@@ -48,7 +52,7 @@ impl Client {
     /// `NoAuth` if the client may not read one of them, or another [`Error`].
     pub fn children_with_data(&self, path: &str) -> Result<Vec<Child>, Error> {
         path::validate(path)?;
-        let mut children = match self.fetch_features()?.has(Feature::ListWithStatsAndData) {
+        let mut children = match self.fetch_features(path)?.has(Feature::ListWithStatsAndData) {
             true => self.list_atomically(path)?,
             false => self.list_one_by_one(path)?,
         };
@@ -62,6 +66,9 @@ impl Client {
         let list = ListChildren { path: self.to_server(path).into(), watch: false, filter: 0, with };
         let reply = self.call(&Request::ListChildren(list), Some(path), None)?;
         let Response::Listing(listing) = reply.response()? else { return Err(Error::Mismatch) };
+        if listing.stats.len() != listing.names.len() || listing.data.len() != listing.names.len() {
+            return Err(Error::Mismatch);
+        }
         let details = listing.stats.iter().zip(listing.data.iter());
         let child = |(name, (stat, data)): (Cow<'_, str>, (Stat, Option<&[u8]>))| Child {
             name: name.into_owned(),

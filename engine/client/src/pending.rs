@@ -84,9 +84,9 @@ impl PendingRequests {
     }
 
     /// Passes a response to the oldest request, and notes the watch that the request has left. Returns an error if the
-    /// response does not belong to that request.
+    /// response does not belong to that request, which then stays pending.
     pub(crate) fn complete(&mut self, xid: i32, code: i32, body: &[u8], watches: &mut Watches) -> Result<(), Error> {
-        let waiter = self.waiters.pop_front().filter(|waiter| waiter.xid == xid).ok_or(Error::Mismatch)?;
+        let waiter = self.waiters.pop_front_if(|waiter| waiter.xid == xid).ok_or(Error::Mismatch)?;
         if let Some(Registration { path, watch, watches_missing_node }) = &waiter.registration {
             match code {
                 0 => watches.add(*watch, path),

@@ -45,33 +45,42 @@ impl ProbeError {
     /// reached or does not respond in time. It may connect twice, each time with the full `timeout`.
     pub fn probe(server: SocketAddr, timeout: Duration) -> Option<ProbeError> {
         match four_letter::send_command(server, "srvr", timeout) {
-            Ok(response) if response.is_empty() => Some(ProbeError::from_empty_response(server, timeout)),
+            Ok(response) if response.is_empty() => ProbeError::probe_without_request(server, timeout),
             Ok(response) => ProbeError::from_srvr(&response),
             Err(error) => ProbeError::from_io_error(&error, server, timeout),
         }
     }
 
     /// Classifies the error of a four-letter word, which may take another connection. Returns `None` unless the server
-    /// had reset the connection.
+    /// had reset the connection, and is still reachable.
     pub fn from_io_error(error: &std::io::Error, server: SocketAddr, timeout: Duration) -> Option<ProbeError> {
         // The kernel resets a connection that is closed with unread input.
-        matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe)
-            .then(|| ProbeError::from_empty_response(server, timeout))
+        match error.kind() {
+            ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => ProbeError::probe_without_request(server, timeout),
+            _ => None,
+        }
     }
 
-    /// Connects again to find out why there was no response. A server with too many connections closes a new one before
-    /// any request; other programs wait for one. If the connection cannot be opened, the result is also `Foreign`.
+    /// Connects again to find out why there was no response: `TooManyConnections` if the server closes that connection
+    /// at once, and otherwise `Foreign`. Use [`ProbeError::probe`] to distinguish a server that has stopped meanwhile.
     pub fn from_empty_response(server: SocketAddr, timeout: Duration) -> ProbeError {
-        let connect_and_read = || {
-            let mut stream = TcpStream::connect_timeout(&server, timeout)?;
-            stream.set_read_timeout(Some(CLOSE_TIMEOUT))?;
-            stream.read(&mut [0])
+        ProbeError::probe_without_request(server, timeout).unwrap_or(ProbeError::Foreign)
+    }
+
+    /// Connects and sends nothing. A server with too many connections closes a new one before any request; other
+    /// programs wait for one. Returns `None` if the connection cannot be opened.
+    fn probe_without_request(server: SocketAddr, timeout: Duration) -> Option<ProbeError> {
+        let mut stream = match TcpStream::connect_timeout(&server, timeout) {
+            Ok(stream) => stream,
+            Err(error) if error.kind() == ErrorKind::ConnectionReset => return Some(ProbeError::TooManyConnections),
+            Err(_) => return None,
         };
-        match connect_and_read() {
+        stream.set_read_timeout(Some(CLOSE_TIMEOUT)).ok()?;
+        Some(match stream.read(&mut [0]) {
             Ok(0) => ProbeError::TooManyConnections,
             Err(error) if error.kind() == ErrorKind::ConnectionReset => ProbeError::TooManyConnections,
             _ => ProbeError::Foreign,
-        }
+        })
     }
 
     /// Returns the reason in a few words, for a table.
@@ -178,5 +187,15 @@ mod tests {
         };
         assert_eq!(of(false), Some(ProbeError::TooManyConnections));
         assert_eq!(of(true), Some(ProbeError::Foreign));
+    }
+
+    #[test]
+    fn stopped_server_is_not_reported_as_another_program() {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        // The local end of this connection reserves a port on which nothing listens.
+        let connection = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let stopped = connection.local_addr().unwrap();
+        let reset = ErrorKind::ConnectionReset.into();
+        assert_eq!(ProbeError::from_io_error(&reset, stopped, Duration::from_secs(5)), None);
     }
 }

@@ -1,6 +1,7 @@
 //! SASL authentication on a new connection.
 
 use crate::connection::{Connection, protocol_error};
+use crate::error::code_message;
 use ringkeeper_protocol::jute::{Reader, ReplyHeader, Request, append_request};
 use ringkeeper_protocol::sasl::Initiator;
 use std::fmt;
@@ -64,7 +65,10 @@ impl Connection {
                 .ok_or_else(|| io::Error::new(ErrorKind::TimedOut, "server does not respond to SASL authentication"))?;
             let (header, body) = ReplyHeader::decode(&frame).map_err(protocol_error)?;
             if header.err != 0 {
-                return Ok(SaslOutcome::Failed("wrong user name, password or ticket".to_owned()));
+                return Ok(SaslOutcome::Failed(format!(
+                    "the server rejected the authentication: {}",
+                    code_message(header.err)
+                )));
             }
             let token = Reader::new(body).buffer().map_err(protocol_error)?;
             if initiator.has_said_all() {

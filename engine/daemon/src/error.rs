@@ -88,6 +88,8 @@ impl ServerFailed {
             ServerFailed::Storage(error) => match error {
                 OpenError::Corrupt(_)
                 | OpenError::Incomplete(_)
+                | OpenError::LogBehind(_)
+                | OpenError::LogDiverged(_)
                 | OpenError::Rejected(_)
                 | OpenError::NotAllowed(_) => Status::Damaged,
                 OpenError::Version { .. } => Status::Newer,

@@ -20,8 +20,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(600);
 const SESSION_TIMEOUT_MS: i32 = 60_000;
 /// Maximum length of a reply.
 const MAX_REPLY_BYTES: usize = 32 << 20;
-/// Password in the request for a new session.
-const NO_PASSWORD: [u8; 16] = [0; 16];
+/// What a client sends if it has no session password.
+pub(crate) const NO_PASSWORD: [u8; 16] = [0; 16];
 
 #[derive(Debug, Error)]
 pub(crate) enum InternalSessionError {

@@ -31,6 +31,7 @@ mod audit;
 #[cfg(test)]
 #[path = "../../../engine/runtime/tests/available/mod.rs"]
 mod available;
+mod blocked_signals;
 pub mod directory;
 pub mod error;
 pub mod executor;

@@ -18,6 +18,8 @@ const FILE_NAME: &str = "epoch-starts";
 const TEMP_FILE_NAME: &str = "epoch-starts.tmp";
 const FORMAT_VERSION: u64 = 1;
 const WORD_BYTES: usize = size_of::<u64>();
+/// Length of the block without its checksum.
+const CONTENT_BYTES: usize = BLOCK - size_of::<u32>();
 /// Interval at which the file is brought up to date without a new snapshot: a learner inherits its leader's
 /// fingerprints.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,7 +39,8 @@ impl Record {
         let starts = self.starts.iter().flat_map(|start| [start.prev.0, start.zxid.0, start.origin]);
         let words = [FORMAT_VERSION, self.ensemble_id, self.starts.len() as u64].into_iter().chain(starts);
         let mut block: Vec<u8> = words.flat_map(u64::to_le_bytes).collect();
-        block.resize(BLOCK - size_of::<u32>(), 0);
+        debug_assert!(block.len() <= CONTENT_BYTES, "the replica remembers only as many epochs as fit into a block");
+        block.resize(CONTENT_BYTES, 0);
         block.extend(crc32c(&block).to_le_bytes());
         block
     }

@@ -65,7 +65,7 @@ impl ReplicaIo {
         if let Err(error) = self.log().begin_snapshot(head, Origin::Local) {
             tracing::error!(zxid = %head.zxid, %error, "cannot start a snapshot");
             self.snapshot_failures += 1;
-            self.disconnect_waiting_learners();
+            self.back_off_after_failed_snapshot();
             tree.snapshot_abort();
             self.inputs.push(Input::SnapshotEnded);
             return;
@@ -151,7 +151,7 @@ impl ReplicaIo {
             Some(_) if self.install.is_some() => tracing::info!(%zxid, "snapshot cancelled: the leader's replaces it"),
             Some(reason) => {
                 self.snapshot_failures += 1;
-                self.disconnect_waiting_learners();
+                self.back_off_after_failed_snapshot();
                 tracing::error!(%zxid, ms, reason, "snapshot failed; its transactions remain in the transaction log")
             }
         }

@@ -46,7 +46,8 @@ impl SaveState {
 impl ReplicaIo {
     /// Starts a save. The replica gets its outcome as [`Input::LostWritesSaved`].
     pub(crate) fn save_lost_writes(&mut self, lost: LostWrites) {
-        inject_bug!(self.replica.defects(), AnyLossAccepted => return self.inputs.push(Input::LostWritesSaved(LossOutcome::Saved)));
+        inject_bug!(self.replica.defects(), AnyLossAccepted =>
+            return self.inputs.push(Input::LostWritesSaved(LossOutcome::Saved)));
         let log = self.log();
         let segment_bytes = log.config().segment_bytes;
         let max_span = match log.config().durability {
@@ -81,8 +82,12 @@ impl ReplicaIo {
             && let Some(outcome) = job.take()
         {
             self.lost_writes = None;
-            // An error means that no thread could be started. The next attempt to follow a leader tries again.
-            self.inputs.push(Input::LostWritesSaved(outcome.unwrap_or(LossOutcome::Failed)));
+            // After a failure, the next attempt to follow a leader tries again.
+            let outcome = outcome.unwrap_or_else(|error| {
+                tracing::error!(%error, "cannot save the transactions that the other servers have lost: trying again");
+                LossOutcome::Failed
+            });
+            self.inputs.push(Input::LostWritesSaved(outcome));
         }
     }
 

@@ -388,7 +388,7 @@ mod tests {
         let (mut trees, _) = two();
         iterate(&mut trees, &create(1, "/a"));
         for wanted in [0, 1, 1, 0] {
-            let (tree, copy) = trees.write_copy(Some(wanted)).unwrap().unwrap();
+            let (tree, copy) = trees.write_copy(wanted).unwrap().unwrap();
             assert_eq!((copy, tree.last_zxid()), (wanted, Zxid(1)));
             drop(tree);
             assert_eq!(trees.read().last_zxid(), Zxid(1));

@@ -6,6 +6,7 @@ use ringkeeper_core::text::DIVERGENCE_ADVICE;
 use ringkeeper_txnlog::Log;
 use ringkeeper_txnlog::disk::Disk;
 use ringkeeper_txnlog::format::BLOCK;
+use std::io::ErrorKind;
 
 const FILE_NAME: &str = "diverged";
 
@@ -22,11 +23,15 @@ pub(crate) fn resume(disk: &dyn Disk, replica: &mut Replica) {
     }
 }
 
-/// Returns true if the directory lists the file. Recovery has just listed it, so an error is unlikely; it is logged,
-/// and counts as no file.
+/// Returns true if the directory lists the file or, if it cannot be listed, the file can be opened. If both fail, the
+/// error is logged and counts as no file: a quarantine needs the operator, so an I/O error alone must not cause one.
 fn exists(disk: &dyn Disk) -> bool {
-    match disk.list() {
-        Ok(entries) => entries.iter().any(|entry| entry.name == FILE_NAME),
+    if let Ok(entries) = disk.list() {
+        return entries.iter().any(|entry| entry.name == FILE_NAME);
+    }
+    match disk.open(FILE_NAME) {
+        Ok(_) => true,
+        Err(error) if error.kind() == ErrorKind::NotFound => false,
         Err(error) => {
             let file = disk.describe(FILE_NAME);
             tracing::warn!(file, %error, "cannot check for the quarantine file: assuming that there is none");
@@ -45,15 +50,19 @@ fn read_reason(disk: &dyn Disk) -> String {
     reason.to_owned()
 }
 
-/// Logs the divergence and writes the file: in the background, unless the process `halts` and would not wait for that.
-pub(crate) fn record(log: &Log, reason: String, halts: bool) {
-    let disk = log.data_dir();
-    if halts {
-        log_and_write(&*disk, &reason);
-    } else {
-        // The job logs its own errors, so nothing waits for its result.
-        log.run_job("diverged", move || log_and_write(&*disk, &reason));
+/// Logs the divergence and writes the file. That happens in the background, unless the process `halts` and would not
+/// wait for it, or no thread can be started.
+pub(crate) fn record(log: &Log, reason: &str, halts: bool) {
+    if halts || !start_background_write(log, reason.to_owned()) {
+        log_and_write(&*log.data_dir(), reason);
     }
+}
+
+/// Returns false if the job could not be started, which is known at once. A running job logs its own errors.
+fn start_background_write(log: &Log, reason: String) -> bool {
+    let disk = log.data_dir();
+    let job = log.run_job("diverged", move || log_and_write(&*disk, &reason));
+    !matches!(job.take(), Some(Err(_)))
 }
 
 fn log_and_write(disk: &dyn Disk, reason: &str) {

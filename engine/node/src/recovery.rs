@@ -5,7 +5,7 @@ use crate::read_errors;
 use crate::replay::{Recovered, recover};
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::error::OpenError;
-use ringkeeper_txnlog::recovery::{Dirs, Recovery, Summary, discard_all, finish_discard, start_over};
+use ringkeeper_txnlog::recovery::{Dirs, Recovery, discard_all, finish_discard, start_over};
 
 /// Number of recovery attempts after which corruption is returned as an error. One corruption can hide another, and
 /// each takes two attempts: to find it, and to confirm it. If the last attempt confirms one, it discards everything.
@@ -41,64 +41,68 @@ pub fn recover_or_discard(
     on_corruption: OnCorruption,
 ) -> Result<(Recovery, Recovered), OpenError> {
     finish_discard(dirs)?;
-    let open = if on_corruption == OnCorruption::Standalone { Recovery::open_standalone } else { Recovery::open };
+    let may_discard = on_corruption == OnCorruption::Discard;
     let mut previous_finding = None;
     let mut attempt = 0;
     loop {
         attempt += 1;
-        // An error comes with the recovery if the directories could be opened: it knows where the corruption begins.
-        let outcome = match open(dirs.clone(), log.clone(), snapshots.clone()) {
-            Ok(mut recovery) => match recover(&mut recovery) {
-                Ok(recovered) => Ok((recovery, recovered)),
-                Err(error) => Err((error, Some(recovery))),
-            },
-            Err(error) => Err((error, None)),
-        };
-        let finding = match &outcome {
-            Ok((_, Recovered { summary: Summary { loss: Some(loss), .. }, .. })) => loss.to_string(),
-            Ok(_) => {
-                read_errors::reset(&*dirs.data);
-                return outcome.map_err(|(error, _)| error);
-            }
-            Err((error, _)) if error.is_read_error() => {
-                if on_corruption != OnCorruption::Discard
-                    || read_errors::record_failure(&*dirs.data) <= read_errors::MAX_FAILED_STARTS
-                {
-                    return Err(read_errors::to_transient(error));
-                }
-                error.to_string()
-            }
-            Err((error, _)) => error.to_string(),
-        };
-        // The same finding must occur twice: data that was corrupted in transit from the disk is intact on a reread.
-        let is_confirmed = previous_finding.as_ref() == Some(&finding);
-        match outcome {
-            Err((error, _))
-                if !error.is_data_unusable() || on_corruption != OnCorruption::Discard || attempt > MAX_ATTEMPTS =>
-            {
-                return Err(error);
-            }
-            _ if !is_confirmed => {
-                tracing::warn!(damage = finding, "stored data appears to be corrupt: reading it again");
-                previous_finding = Some(finding);
-            }
-            Ok((recovery, recovered)) => accept_loss(recovery, &recovered, on_corruption)?,
-            Err((error, recovery)) => {
-                tracing::error!(
-                    damage = %error,
-                    "stored data is corrupt: discarding it, to fetch it again from the other servers"
-                );
-                let is_repaired = match recovery {
-                    Some(recovery) if attempt < MAX_ATTEMPTS => discard_corrupt_tail(recovery)?,
-                    _ => false,
+        match attempt_recovery(dirs, log, snapshots, on_corruption) {
+            Attempt::Replayed(recovery, recovered) => {
+                let Some(loss) = &recovered.summary.loss else {
+                    read_errors::reset(&*dirs.data);
+                    return Ok((recovery, *recovered));
                 };
-                if !is_repaired {
-                    discard_everything(dirs, error)?;
+                if confirm_finding(&mut previous_finding, loss.to_string()) {
+                    accept_loss(recovery, &recovered, on_corruption)?;
                 }
-                tracing::error!("this server cannot vote until it has caught up with a leader");
+            }
+            Attempt::Failed(error, recovery) => {
+                if error.is_read_error()
+                    && (!may_discard || read_errors::record_failure(&*dirs.data) <= read_errors::MAX_FAILED_STARTS)
+                {
+                    return Err(read_errors::to_transient(&error));
+                }
+                if !error.is_data_unusable() || !may_discard || attempt > MAX_ATTEMPTS {
+                    return Err(error);
+                }
+                if confirm_finding(&mut previous_finding, error.to_string()) {
+                    let recovery = if attempt < MAX_ATTEMPTS { recovery } else { None };
+                    discard_corrupt_data(dirs, recovery, error)?;
+                }
             }
         }
     }
+}
+
+/// Result of reading the stored data once.
+enum Attempt {
+    /// The state is consistent, but its summary may report a loss.
+    Replayed(Recovery, Box<Recovered>),
+    /// The error comes with the recovery if the directories could be opened: it knows where the corruption begins.
+    Failed(OpenError, Option<Recovery>),
+}
+
+fn attempt_recovery(dirs: &Dirs, log: &LogConfig, snapshots: &SnapshotConfig, on_corruption: OnCorruption) -> Attempt {
+    let open = if on_corruption == OnCorruption::Standalone { Recovery::open_standalone } else { Recovery::open };
+    let mut recovery = match open(dirs.clone(), log.clone(), snapshots.clone()) {
+        Ok(recovery) => recovery,
+        Err(error) => return Attempt::Failed(error, None),
+    };
+    match recover(&mut recovery) {
+        Ok(recovered) => Attempt::Replayed(recovery, Box::new(recovered)),
+        Err(error) => Attempt::Failed(error, Some(recovery)),
+    }
+}
+
+/// Returns true if the previous attempt has found the same; otherwise logs and remembers the finding. Nothing is
+/// discarded at the first sight, because data that was corrupted in transit from the disk is intact on a reread.
+fn confirm_finding(previous: &mut Option<String>, finding: String) -> bool {
+    if previous.as_ref() == Some(&finding) {
+        return true;
+    }
+    tracing::warn!(damage = finding, "stored data appears to be corrupt: reading it again");
+    *previous = Some(finding);
+    false
 }
 
 /// Like [`recover_or_discard`], for a server whose configuration has other voters. If it has only run standalone, and
@@ -141,6 +145,23 @@ fn accept_loss(recovery: Recovery, recovered: &Recovered, on_corruption: OnCorru
         ),
         false => tracing::error!(loss, %through, "continuing with the remaining data"),
     }
+    Ok(())
+}
+
+/// Discards the corrupt end of the data if `recovery` can do that, and otherwise everything.
+fn discard_corrupt_data(dirs: &Dirs, recovery: Option<Recovery>, corruption: OpenError) -> Result<(), OpenError> {
+    tracing::error!(
+        damage = %corruption,
+        "stored data is corrupt: discarding it, to fetch it again from the other servers"
+    );
+    let is_repaired = match recovery {
+        Some(recovery) => discard_corrupt_tail(recovery)?,
+        None => false,
+    };
+    if !is_repaired {
+        discard_everything(dirs, corruption)?;
+    }
+    tracing::error!("this server cannot vote until it has caught up with a leader");
     Ok(())
 }
 

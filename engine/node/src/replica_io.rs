@@ -271,7 +271,7 @@ impl ReplicaIo {
                     }
                 }
                 Effect::SaveLostWrites(lost) => self.save_lost_writes(lost),
-                Effect::Quarantine(reason) => quarantine_file::record(self.log(), reason, halts),
+                Effect::Quarantine(reason) => quarantine_file::record(self.log(), &reason, halts),
                 Effect::Halt(reason) => return Err(Halted(reason)),
             }
         }

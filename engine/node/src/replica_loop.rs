@@ -69,7 +69,8 @@ impl ReplicaLoop {
     /// Injects a fault into the tree of a server without client loops.
     #[doc(hidden)]
     pub fn corrupt(&mut self, path: &str, how: Corruption) {
-        let (mut tree, _) = self.trees.write().ok().flatten().expect("no reader holds the tree");
+        let (mut tree, _) =
+            self.trees.write().expect("a single copy cannot diverge").expect("no reader holds the tree");
         tree.corrupt(path, how);
     }
 
@@ -234,8 +235,8 @@ impl ReplicaLoop {
         let walked = self.io.walked_copy();
         // The slice stays overdue unless its copy of the tree is free now.
         self.is_slice_overdue = walked.is_some();
-        if self.is_slice_overdue
-            && let Some((mut tree, _)) = self.trees.write_copy(walked)?
+        if let Some(copy) = walked
+            && let Some((mut tree, _)) = self.trees.write_copy(copy)?
         {
             self.is_slice_overdue = false;
             self.io.continue_snapshot(&mut tree, clock);
@@ -245,7 +246,13 @@ impl ReplicaLoop {
 
     /// Adds the stages of their transactions to slow requests.
     pub(crate) fn with_stages(&self, requests: Vec<SlowRequest>) -> Vec<(SlowRequest, Option<Stages>)> {
-        requests.into_iter().map(|request| (request.clone(), self.io.stages_of(&request))).collect()
+        requests
+            .into_iter()
+            .map(|request| {
+                let stages = self.io.stages_of(&request);
+                (request, stages)
+            })
+            .collect()
     }
 
     pub(crate) fn take_slow(&mut self) -> Vec<(SlowRequest, Option<Stages>)> {

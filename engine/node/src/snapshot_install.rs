@@ -14,7 +14,8 @@ use ringkeeper_core::progress::{Progress, Stage};
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zab::SnapshotChunk;
-use ringkeeper_txnlog::error::SnapshotError;
+use ringkeeper_txnlog::Log;
+use ringkeeper_txnlog::error::{OpenError, SnapshotError};
 use ringkeeper_txnlog::snapshot::{Chunk, Origin, SnapshotHead};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -42,6 +43,8 @@ pub(crate) struct Install {
     reported_at: Instant,
     /// Time until which the verification of the complete file counts as progress.
     verifies_until: Instant,
+    /// Keeps the retries of [`Install::begin_writing`] from flooding the server log.
+    has_logged_start_failure: bool,
 }
 
 /// The steps in their order.
@@ -76,6 +79,51 @@ impl Install {
     pub(crate) fn replaces_tree(&self) -> bool {
         matches!(self.step, Step::Durable | Step::Loaded(_))
     }
+
+    /// Makes the log start the snapshot's file, once a chunk has arrived. If it cannot, the next iteration retries.
+    fn begin_writing(&mut self, log: &mut Log) {
+        let Step::Receiving { chunks, is_writing } = &mut self.step else { return };
+        if *is_writing || chunks.is_empty() {
+            return;
+        }
+        match log.begin_snapshot(self.head, Origin::Installed) {
+            Ok(()) => *is_writing = true,
+            // The log is busy with another snapshot or a reset.
+            Err(OpenError::NotAllowed(_)) => {}
+            Err(error) => {
+                if !std::mem::replace(&mut self.has_logged_start_failure, true) {
+                    tracing::warn!(%error, "cannot begin to store the leader's snapshot: trying again");
+                }
+            }
+        }
+    }
+
+    /// Passes on as many chunks as the log and the early load accept, and reports each to the replica.
+    fn write_chunks(&mut self, log: &mut Log, now: Instant, inputs: &mut Vec<Input>) {
+        let Step::Receiving { chunks, is_writing: true } = &mut self.step else { return };
+        while log.poll_snapshot_ready()
+            && let Some(SnapshotChunk { bytes, last, file_bytes }) =
+                chunks.pop_front_if(|chunk| self.early_load.as_ref().is_none_or(|load| load.offer(&chunk.bytes)))
+        {
+            self.bytes_done += bytes.len() as u64;
+            inputs.push(Input::SnapshotChunkStored { bytes: bytes.len() as u64 });
+            let chunk = if file_bytes.is_some() { Chunk::Stored(bytes) } else { Chunk::State(bytes.to_vec()) };
+            log.push_snapshot_chunk(chunk, last);
+            if last {
+                self.verifies_until = now.plus(Duration::from_millis(self.bytes_done / MIN_VERIFIED_BYTES_PER_MS));
+            }
+        }
+    }
+
+    /// Continues the early load, or abandons it after an error. It is only a shortcut: the stored file is then loaded
+    /// instead, which reports a lasting error.
+    fn advance_early_load(&mut self, log: &Log) {
+        let Some(Err(error)) = self.early_load.as_mut().map(|load| load.advance(log)) else { return };
+        tracing::info!(%error, "cannot load the leader's snapshot while it arrives: storing it first");
+        if let Some(failed) = self.early_load.take() {
+            failed.abandon(log);
+        }
+    }
 }
 
 impl ReplicaIo {
@@ -87,7 +135,7 @@ impl ReplicaIo {
 
     /// Returns true if the leader's snapshot did not fit on this server's disk at the last attempt.
     pub fn lacks_space_to_install(&self) -> bool {
-        self.log.as_ref().is_some_and(ringkeeper_txnlog::Log::lacks_space_to_install)
+        self.log.as_ref().is_some_and(Log::lacks_space_to_install)
     }
 
     /// Returns a warning if this server has rejected a leader's snapshot as unloadable, and has had no leader since.
@@ -125,6 +173,7 @@ impl ReplicaIo {
             total_bytes: None,
             reported_at: began_at,
             verifies_until: began_at,
+            has_logged_start_failure: false,
         });
     }
 
@@ -219,29 +268,10 @@ impl ReplicaIo {
         let Some(install) = &mut self.install else { return Ok(()) };
         let log = self.log.as_mut().expect("iterations end before the log is closed");
         match &mut install.step {
-            Step::Receiving { chunks, is_writing } => {
-                if !*is_writing && !chunks.is_empty() {
-                    // This fails while the log is busy with another snapshot or a reset. The next iteration retries.
-                    *is_writing = log.begin_snapshot(install.head, Origin::Installed).is_ok();
-                }
-                while *is_writing
-                    && log.poll_snapshot_ready()
-                    && let Some(SnapshotChunk { bytes, last, file_bytes }) = chunks
-                        .pop_front_if(|chunk| install.early_load.as_ref().is_none_or(|load| load.offer(&chunk.bytes)))
-                {
-                    install.bytes_done += bytes.len() as u64;
-                    self.inputs.push(Input::SnapshotChunkStored { bytes: bytes.len() as u64 });
-                    let chunk = if file_bytes.is_some() { Chunk::Stored(bytes) } else { Chunk::State(bytes.to_vec()) };
-                    log.push_snapshot_chunk(chunk, last);
-                    if last {
-                        install.verifies_until =
-                            self.now.plus(Duration::from_millis(install.bytes_done / MIN_VERIFIED_BYTES_PER_MS));
-                    }
-                }
-                // The early load is only a shortcut. The stored file is loaded instead, which reports a lasting error.
-                if let Some(failed) = install.early_load.take_if(|load| load.advance(log).is_err()) {
-                    failed.abandon(log);
-                }
+            Step::Receiving { .. } => {
+                install.begin_writing(log);
+                install.write_chunks(log, self.now, &mut self.inputs);
+                install.advance_early_load(log);
             }
             Step::Loading(load) => {
                 load.advance(log).map_err(|error| cannot_load(install.head.zxid, &error))?;

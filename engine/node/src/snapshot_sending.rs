@@ -137,7 +137,7 @@ impl ReplicaIo {
 
     /// After a failed snapshot, delays the next one, and makes the learners that wait for it join again: the log may
     /// suffice for them.
-    pub(crate) fn disconnect_waiting_learners(&mut self) {
+    pub(crate) fn back_off_after_failed_snapshot(&mut self) {
         self.senders.snapshot_retry_at = self.now.plus(SNAPSHOT_RETRY_DELAY);
         for to in std::mem::take(&mut self.senders.waiting_learners).into_keys() {
             self.disconnect_learner(to);

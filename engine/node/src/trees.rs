@@ -124,11 +124,11 @@ impl Trees {
         }
     }
 
-    /// Returns the tree as [`Trees::write`] does, but of the wanted copy, if any. If that is the published one, the
+    /// Returns the tree as [`Trees::write`] does, but of the wanted copy. If that is the published one, the
     /// copies swap roles.
-    pub(crate) fn write_copy(&mut self, wanted: Option<usize>) -> Result<Option<(TreeMut<'_>, usize)>, Halted> {
+    pub(crate) fn write_copy(&mut self, wanted: usize) -> Result<Option<(TreeMut<'_>, usize)>, Halted> {
         if let Trees::Two(publisher) = self
-            && wanted.is_some_and(|copy| copy != publisher.write_index())
+            && wanted != publisher.write_index()
         {
             if publisher.write()?.is_none() {
                 return Ok(None);

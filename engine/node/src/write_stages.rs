@@ -50,8 +50,13 @@ struct StageTimes {
     seen_at: Instant,
     appended_at: Instant,
     durable_at: Option<Instant>,
-    committed_at: Option<Instant>,
-    /// Valid only once `committed_at` is set.
+    commit: Option<CommitTimes>,
+}
+
+/// Start and end of the step that has applied a batch.
+#[derive(Clone, Copy, Debug)]
+struct CommitTimes {
+    committed_at: Instant,
     applied_at: Instant,
 }
 
@@ -82,16 +87,7 @@ impl Timeline {
         let first = batch.first();
         let last = batch.last();
         let frames = batch.count();
-        let times = StageTimes {
-            first,
-            last,
-            frames,
-            seen_at: now,
-            appended_at: now,
-            durable_at: None,
-            committed_at: None,
-            applied_at: now,
-        };
+        let times = StageTimes { first, last, frames, seen_at: now, appended_at: now, durable_at: None, commit: None };
         self.batches.push_back(times);
         self.new_batches += 1;
     }
@@ -138,8 +134,7 @@ impl Timeline {
         self.new_batches = 0;
         while let Some(batch) = self.batches.get_mut(self.applied_batches).filter(|batch| batch.last <= applied) {
             let frames = u64::from(batch.frames);
-            batch.committed_at = Some(now);
-            batch.applied_at = end;
+            batch.commit = Some(CommitTimes { committed_at: now, applied_at: end });
             self.stats.quorum.record_many(nanos_since(now, batch.appended_at), frames);
             self.stats.apply.record_many(nanos_since(end, now), frames);
             self.applied_batches += 1;
@@ -175,14 +170,14 @@ impl Timeline {
     pub(crate) fn stages(&self, zxid: Zxid, received_at: Instant, responded_at: Instant) -> Option<Stages> {
         let at = self.batches.partition_point(|batch| batch.last < zxid);
         let batch = self.batches.get(at).filter(|batch| batch.first <= zxid)?;
-        let committed_at = batch.committed_at?;
+        let CommitTimes { committed_at, applied_at } = batch.commit?;
         Some(Stages {
             queue: batch.seen_at.since(received_at),
             prepare: batch.appended_at.since(batch.seen_at),
             log: batch.durable_at.map(|durable_at| durable_at.since(batch.appended_at)),
             quorum: committed_at.since(batch.appended_at),
-            apply: batch.applied_at.since(committed_at),
-            reply: responded_at.since(batch.applied_at),
+            apply: applied_at.since(committed_at),
+            reply: responded_at.since(applied_at),
         })
     }
 

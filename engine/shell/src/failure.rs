@@ -18,19 +18,29 @@ pub struct Failure {
     pub code: Option<i32>,
     /// Exit status for this failure, before any conversion to that of `zkCli.sh`.
     pub status: u8,
+    pub kind: FailureKind,
+}
+
+/// Distinguishes the failures that the shell does not always report as errors.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FailureKind {
+    /// Standard output has no reader any more.
+    BrokenPipe,
+    SessionClosed,
+    Other,
 }
 
 impl Failure {
     /// Creates a failure without a ZooKeeper error code.
     pub fn new(status: u8, message: impl Into<String>, hint: Option<&str>) -> Failure {
-        Failure { message: message.into(), hint: hint.map(str::to_owned), code: None, status }
+        Failure { message: message.into(), hint: hint.map(str::to_owned), code: None, status, kind: FailureKind::Other }
     }
 }
 
 impl From<ParseError> for Failure {
     fn from(error: ParseError) -> Failure {
         let status = if matches!(error, ParseError::Unknown(_)) { status::UNKNOWN_COMMAND } else { status::USAGE };
-        Failure { message: error.to_string(), hint: Some(error.hint()), code: None, status }
+        Failure { message: error.to_string(), hint: Some(error.hint()), code: None, status, kind: FailureKind::Other }
     }
 }
 
@@ -47,7 +57,8 @@ impl From<Error> for Failure {
             None if matches!(error, Error::Path(_) | Error::Address(_)) => status::USAGE,
             _ => status::FAILED,
         };
-        Failure { message: message(&error), hint: hint(&error), code: error.code(), status }
+        let kind = if error == Error::Closed { FailureKind::SessionClosed } else { FailureKind::Other };
+        Failure { message: message(&error), hint: hint(&error), code: error.code(), status, kind }
     }
 }
 

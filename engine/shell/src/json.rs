@@ -57,7 +57,7 @@ pub fn render(output: &Output) -> Value {
 }
 
 pub fn render_failure(failure: &Failure) -> Value {
-    let Failure { message, hint, code, status } = failure;
+    let Failure { message, hint, code, status, .. } = failure;
     json!({ "error": { "message": message, "hint": hint, "code": code, "status": status } })
 }
 

@@ -21,7 +21,7 @@ pub(crate) fn list(client: &Client, path: &str, emit: Sink<'_>) -> Result<(), Fa
 }
 
 /// Sets one limit, and creates the quota if there is none. Fails if a descendant, or an ancestor other than `/`, has a
-/// quota. The steps are not atomic, so a concurrent change of another limit can be overwritten.
+/// quota.
 pub(crate) fn set(client: &Client, path: &str, limit: Limit, value: i64, emit: Sink<'_>) -> Result<(), Failure> {
     let failure = |message: String| Failure::new(status::FAILED, message, None);
     if path == QUOTA_ROOT || path.starts_with(&format!("{QUOTA_ROOT}/")) {
@@ -38,21 +38,16 @@ pub(crate) fn set(client: &Client, path: &str, limit: Limit, value: i64, emit: S
     }
     let node = create_quota_path(client, path)?;
     let (limits_path, stats_path) = (path::child(&node, LIMITS_NODE), path::child(&node, STATS_NODE));
-    let exists = client.exists(&limits_path, false)?.is_some();
-    let mut limits = if exists { read_quota(client, &limits_path)? } else { Quota::unlimited() };
-    limits.set(limit, value);
-    let text = limits.to_string();
-    if exists {
-        client.set_data(&limits_path, text.as_bytes(), ANY_VERSION)?;
+    let limits = if client.exists(&limits_path, false)?.is_some() {
+        update_limit(client, &limits_path, limit, value)?
     } else {
-        client.create(&limits_path, Some(text.as_bytes()), &[Acl::open()], CreateMode::Persistent)?;
-        client.create(
-            &stats_path,
-            Some(Quota::new(0, 0).to_string().as_bytes()),
-            &[Acl::open()],
-            CreateMode::Persistent,
-        )?;
-    }
+        let mut limits = Quota::unlimited();
+        limits.set(limit, value);
+        for (node, quota) in [(&limits_path, &limits), (&stats_path, &Quota::new(0, 0))] {
+            client.create(node, Some(quota.to_string().as_bytes()), &[Acl::open()], CreateMode::Persistent)?;
+        }
+        limits
+    };
     let used = read_quota(client, &stats_path)?;
     limits
         .exceeded(&used)
@@ -69,15 +64,26 @@ pub(crate) fn delete(client: &Client, path: &str, limit: Option<Limit>, emit: Si
         return emit(Output::NoQuota { path: path.to_owned() });
     }
     if let Some(limit) = limit {
-        let mut limits = read_quota(client, &limits_path)?;
-        limits.set(limit, UNLIMITED);
-        client.set_data(&limits_path, limits.to_string().as_bytes(), ANY_VERSION)?;
+        update_limit(client, &limits_path, limit, UNLIMITED)?;
         return Ok(());
     }
     for name in [LIMITS_NODE, STATS_NODE] {
         client.delete(&path::child(&node, name), ANY_VERSION).or_else(ignore_no_node)?;
     }
     delete_empty_ancestors(client, &node)
+}
+
+/// Changes one limit without overwriting a concurrent change of another. Returns all limits.
+fn update_limit(client: &Client, limits_path: &str, limit: Limit, value: i64) -> Result<Quota, Error> {
+    loop {
+        let (data, stat) = client.get_data(limits_path, false)?;
+        let mut limits = Quota::parse(&String::from_utf8_lossy(&data.unwrap_or_default()));
+        limits.set(limit, value);
+        match client.set_data(limits_path, limits.to_string().as_bytes(), stat.version) {
+            Err(Error::Refused { code: code::BAD_VERSION, .. }) => {}
+            result => return result.map(|_| limits),
+        }
+    }
 }
 
 /// Deletes `node` and then its ancestors below the quota root, up to the first one that has children.

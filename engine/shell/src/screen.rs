@@ -1,7 +1,7 @@
 //! Prints results to standard output, and errors and notices to standard error. With `--json`, errors go to standard
 //! output too. With `--zkcli`, the result of `create` goes to standard error.
 
-use crate::failure::Failure;
+use crate::failure::{Failure, FailureKind};
 use crate::json;
 use crate::output::Output;
 use crate::status;
@@ -67,8 +67,10 @@ impl Screen {
 
     /// Prints bytes to standard output.
     pub(crate) fn print(&self, bytes: &[u8]) -> Result<(), Failure> {
-        self.write(bytes)
-            .map_err(|error| Failure::new(status::FAILED, format!("cannot write the output: {error}"), None))
+        self.write(bytes).map_err(|error| {
+            let kind = if error.kind() == ErrorKind::BrokenPipe { FailureKind::BrokenPipe } else { FailureKind::Other };
+            Failure { kind, ..Failure::new(status::FAILED, format!("cannot write the output: {error}"), None) }
+        })
     }
 
     pub(crate) fn print_failure(&self, failure: &Failure) {

@@ -1,7 +1,7 @@
 //! A running shell: its session, and the dispatch of its commands. Those that need a server go to [`execute`].
 
 use crate::command::Command;
-use crate::failure::Failure;
+use crate::failure::{Failure, FailureKind};
 use crate::history::History;
 use crate::output::Output;
 use crate::parse::{self, ExtraArguments, ParseError, ParsedCommand};
@@ -223,7 +223,7 @@ impl Shell {
         match result {
             Ok(()) => Ok(Next::Continue),
             Err(failure) if self.settings.format != Format::ZkCli => Err(failure),
-            Err(failure) if failure == Error::Closed.into() => self.emit(Output::Text(failure.message)),
+            Err(failure) if failure.kind == FailureKind::SessionClosed => self.emit(Output::Text(failure.message)),
             Err(failure) if is_listquota && failure.status == status::NO_NODE => {
                 self.emit(Output::Notice(failure.message))
             }
@@ -252,7 +252,7 @@ impl Shell {
         match result {
             Ok(next) => (next, 0),
             // A reader that has gone away, such as `| head`, is no failure.
-            Err(_) if self.screen.is_closed() => (Next::Quit, 0),
+            Err(failure) if failure.kind == FailureKind::BrokenPipe => (Next::Quit, 0),
             Err(failure) => {
                 self.screen.print_failure(&failure);
                 (Next::Continue, failure.status)

@@ -78,10 +78,10 @@ const STORIES: [Story; 6] = [
     },
     Story {
         title: "A write",
-        about: "A client of server 1 creates a znode; server 3 is the leader. Server 1 responds after it has applied \
-                the transaction itself.",
+        about: "Server 3, the leader, proposes a client's pipelined creates as one batch. The client's server responds \
+                after it has applied the transactions itself.",
         make: |_| (),
-        from: ("Payload", 2),
+        from: (" create /queue", 1),
         to: ("Ack", 2),
         shows: Shows::NoStatus,
     },

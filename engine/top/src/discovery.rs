@@ -29,8 +29,8 @@ pub(crate) struct Discovery {
     members: BTreeMap<u64, String>,
     /// IDs in the configuration, with or without an address.
     pub(crate) ids: Vec<u64>,
-    /// Number of voters in the configuration; 0 if it was not read.
-    pub(crate) voters: usize,
+    /// Number of voters in the configuration; `None` if it was not read.
+    pub(crate) voters: Option<usize>,
     /// True if the servers did not let this caller read the configuration.
     pub(crate) is_denied: bool,
 }
@@ -106,7 +106,7 @@ impl Discovery {
 
     /// Sets the members from a configuration, which the server on `port` has reported.
     fn set_members(&mut self, config: &str, port: u16, known: &HostList, uses_tls: bool) {
-        self.voters = entries(config).filter(|(_, entry)| !entry.has_observer_role()).count();
+        self.voters = Some(entries(config).filter(|(_, entry)| !entry.has_observer_role()).count());
         self.ids = entries(config).map(|(id, _)| id).collect();
         self.members = client_addresses_by_id(config, port);
         // If no entry has a port that the user named, the entries list plaintext ports. All hosts then probably use the

@@ -91,8 +91,9 @@ fn complete_from_follower_counts(
 ) -> Vec<(String, PollResult)> {
     let mut counts = polled.iter().filter_map(|(_, result)| result.sample()?.followers);
     // The counts exclude the leader itself.
-    let all_follow = counts
-        .any(|count| count.synced + 1 == discovery.voters as u64 && count.learners + 1 == discovery.ids.len() as u64);
+    let all_follow = counts.any(|count| {
+        discovery.voters == Some(count.synced as usize + 1) && count.learners + 1 == discovery.ids.len() as u64
+    });
     let listed: Option<Vec<u64>> = polled.iter().map(|(target, _)| target.id).collect();
     let mut servers: Vec<_> = polled.into_iter().map(|(target, result)| (target.address, result)).collect();
     // A polled server with an unknown ID could be any member, so none is added then.

@@ -4,6 +4,7 @@ use crate::discovery::{Credentials, Discovery};
 use crate::model::PollResult;
 use crate::sample::poll;
 use ringkeeper_client::{HostList, Tls};
+use std::io;
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -58,9 +59,7 @@ impl Poller {
                     }
                 }
                 // A slow server is polled at the next full interval, not at once.
-                while next_poll_at <= Instant::now() {
-                    next_poll_at += interval;
-                }
+                next_poll_at = next_tick(next_poll_at, interval, Instant::now());
                 std::thread::sleep(next_poll_at.saturating_duration_since(Instant::now()));
             }
         };
@@ -71,8 +70,9 @@ impl Poller {
         }
     }
 
-    /// Starts to look for changes of the ensemble's members, which are found through the known servers.
-    pub(crate) fn follow_members(&self, known: &HostList, credentials: Credentials) {
+    /// Starts to look for changes of the ensemble's members, which are found through the known servers. Fails if
+    /// the thread cannot start.
+    pub(crate) fn follow_members(&self, known: &HostList, credentials: Credentials) -> io::Result<()> {
         let (known, updates) = (known.clone(), self.updates.clone());
         let discovery_loop = move || {
             loop {
@@ -84,7 +84,28 @@ impl Poller {
                 }
             }
         };
-        // Without a thread the view keeps the servers that it has.
-        let _ = std::thread::Builder::new().name("members".into()).spawn(discovery_loop);
+        std::thread::Builder::new().name("members".into()).spawn(discovery_loop).map(drop)
+    }
+}
+
+/// Returns the first time after `now` in the schedule that begins at `tick`. Missed ticks are skipped, so that a pause
+/// of the process is not followed by a burst. `interval` must not be zero.
+pub(crate) fn next_tick(mut tick: Instant, interval: Duration, now: Instant) -> Instant {
+    while tick <= now {
+        tick += interval;
+    }
+    tick
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn missed_ticks_are_skipped() {
+        let start = Instant::now();
+        let at = |ms| start + Duration::from_millis(ms);
+        let ticks = [0, 999, 5_500].map(|now| next_tick(start, Duration::from_secs(1), at(now)));
+        assert_eq!(ticks, [1_000, 1_000, 6_000].map(at));
     }
 }

@@ -3,7 +3,7 @@
 use crate::discovery::{Credentials, Discovery};
 use crate::model::Model;
 use crate::output::{json, text};
-use crate::poller::{Poller, Update};
+use crate::poller::{Poller, Update, next_tick};
 use crate::screen::{self, ViewState};
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers};
@@ -21,6 +21,7 @@ pub struct Options {
     pub servers: HostList,
     /// True if the other servers of the ensemble are looked up in its configuration.
     pub discover: bool,
+    /// Time between two polls; it must not be zero.
     pub interval: Duration,
     /// True for one JSON object a line. Otherwise the view is drawn on the terminal, or printed as text without one.
     pub json: bool,
@@ -48,8 +49,8 @@ pub fn run(options: &Options) -> io::Result<bool> {
     for (index, server) in servers.iter().enumerate() {
         poller.start(index, server);
     }
-    if discover {
-        poller.follow_members(&options.servers, options.credentials.clone());
+    if discover && let Err(error) = poller.follow_members(&options.servers, options.credentials.clone()) {
+        writeln!(io::stderr(), "warning: membership changes will not be shown: cannot start a thread: {error}")?;
     }
     let view = View { model: Model::new(&servers), updates, poller };
     if options.json || options.once || !io::stdout().is_terminal() {
@@ -107,7 +108,7 @@ fn print_loop(mut view: View, options: &Options) -> io::Result<bool> {
         if options.once {
             return Ok(serves);
         }
-        interval_ends_at += options.interval;
+        interval_ends_at = next_tick(interval_ends_at, options.interval, Instant::now());
     }
 }
 
@@ -120,13 +121,16 @@ fn event_loop(terminal: &mut DefaultTerminal, mut view: View, options: &Options)
         view.collect(Instant::now());
         if Instant::now() >= interval_ends_at {
             view.model.end_interval();
-            interval_ends_at += options.interval;
+            interval_ends_at = next_tick(interval_ends_at, options.interval, Instant::now());
         }
         if !view_state.paused {
             displayed = view.model.clone();
         }
+        let servers = displayed.rows().len();
+        // The selected server may have been removed from the ensemble.
+        view_state.selected = view_state.selected.min(servers.saturating_sub(1));
         terminal.draw(|frame| screen::draw(frame, &displayed, &view_state))?;
-        if event::poll(KEY_POLL_INTERVAL)? && handle_key(&event::read()?, &mut view_state, displayed.rows().len()) {
+        if event::poll(KEY_POLL_INTERVAL)? && handle_key(&event::read()?, &mut view_state, servers) {
             return Ok(displayed.summary().serving > 0);
         }
     }

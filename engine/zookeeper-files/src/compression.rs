@@ -21,7 +21,7 @@ pub fn decompressed<'a>(name: &str, file: impl Read + 'a) -> Box<dyn BufRead + '
 /// The only version of the stream format.
 const SNAPPY_VERSION: u32 = 1;
 const SNAPPY_MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
-/// Largest accepted chunk. Java's library writes chunks of 32 KiB, unless its buffer is configured.
+/// Largest accepted chunk after decompression. Java's library writes chunks of 32 KiB, unless its buffer is configured.
 const MAX_CHUNK_BYTES: usize = 64 << 20;
 
 /// The stream format of Java's Snappy library: a header of 16 bytes (magic, version, oldest version that reads it),
@@ -39,8 +39,8 @@ impl<R: BufRead> Snappy<R> {
         Snappy { from, has_read_header: false, chunk: Cursor::default() }
     }
 
-    /// Reads the next chunk; it is empty at the end of the stream.
-    fn read_chunk(&mut self) -> io::Result<()> {
+    /// Reads the next chunk, which may be empty. Returns false at the end of the stream.
+    fn read_chunk(&mut self) -> io::Result<bool> {
         if !self.has_read_header {
             let mut header = [0; 16];
             self.from.read_exact(&mut header)?;
@@ -51,7 +51,7 @@ impl<R: BufRead> Snappy<R> {
         }
         self.chunk = Cursor::default();
         if self.from.fill_buf()?.is_empty() {
-            return Ok(());
+            return Ok(false);
         }
         let mut len = [0; 4];
         self.from.read_exact(&mut len)?;
@@ -66,15 +66,34 @@ impl<R: BufRead> Snappy<R> {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid chunk length"));
         }
         self.chunk = Cursor::new(snap::raw::Decoder::new().decompress_vec(&compressed).map_err(invalid_data)?);
-        Ok(())
+        Ok(true)
     }
 }
 
 impl<R: BufRead> Read for Snappy<R> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        if self.chunk.fill_buf()?.is_empty() {
-            self.read_chunk()?;
+        while self.chunk.fill_buf()?.is_empty() {
+            if !self.read_chunk()? {
+                return Ok(0);
+            }
         }
         self.chunk.read(buf)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_snappy_chunk_does_not_end_the_stream() {
+        let version = SNAPPY_VERSION.to_be_bytes();
+        let mut file = [&SNAPPY_MAGIC[..], &version, &version].concat();
+        for chunk in ["ab", "", "c"] {
+            let compressed = snap::raw::Encoder::new().compress_vec(chunk.as_bytes()).unwrap();
+            file.extend((compressed.len() as u32).to_be_bytes());
+            file.extend(compressed);
+        }
+        assert_eq!(io::read_to_string(decompressed("snapshot.1.snappy", &file[..])).unwrap(), "abc");
     }
 }

@@ -35,6 +35,8 @@ pub enum Error {
     Lost(#[from] io::Error),
     #[error("{0}")]
     Protocol(String),
+    /// A transaction or snapshot cannot be decoded. That includes a snapshot whose transfer was interrupted: the leader
+    /// has spent work on it, so the caller should back off.
     #[error(transparent)]
     Data(#[from] FileError),
     /// The ensemble does not have the learner's last transaction any more.

@@ -99,7 +99,10 @@ fn create_dir_durably(dir: &Path) -> io::Result<()> {
         Some(p) if !p.as_os_str().is_empty() => p,
         _ => Path::new("."),
     };
-    create_dir_durably(parent)?;
+    // "." stands in as its own parent, and fails the check above if the working directory is inaccessible.
+    if parent != dir {
+        create_dir_durably(parent)?;
+    }
     match std::fs::create_dir(dir) {
         Err(e) if e.kind() != io::ErrorKind::AlreadyExists => return Err(e),
         _ => {}

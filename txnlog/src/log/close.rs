@@ -78,9 +78,11 @@ impl Log {
                 progress_at = time;
             }
             if time.since(progress_at) >= CLOSE_TIMEOUT {
-                let (operation, error) =
-                    ("closing the transaction log".into(), "the disk has stopped responding".into());
-                let failure = LogFailed { operation, error, durable: self.writer.durable() };
+                let failure = LogFailed {
+                    operation: "closing the transaction log".into(),
+                    error: "the disk has stopped responding".into(),
+                    durable: self.writer.durable(),
+                };
                 // The device's threads wait for the disk, and dropping the device would wait for them.
                 std::mem::forget(self);
                 return Err(failure);
@@ -101,6 +103,6 @@ fn wake_periodically(completions: &Arc<Completions>) {
         }
     };
     if let Err(error) = ringkeeper_runtime::spawn_thread("log-close", wake) {
-        tracing::debug!(target: LOG_TARGET, %error, "the log is closed without a limit of time");
+        tracing::warn!(target: LOG_TARGET, %error, "cannot start a thread: closing the log without a timeout");
     }
 }

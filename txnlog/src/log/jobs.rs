@@ -8,11 +8,12 @@ use crate::driver::Completion;
 use crate::error::OpenError;
 use crate::snapshot::{SnapshotReader, snapshot_name};
 use ringkeeper_protocol::ids::Zxid;
+use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 /// The result of a job that may still run. Dropping it discards the result.
-pub struct Pending<T>(Receiver<T>);
+pub struct Pending<T>(Receiver<io::Result<T>>);
 
 impl<T> Pending<T> {
     /// Returns the result, once. [`Log::ready`] completes when it is there. An error means that the job could not run
@@ -20,7 +21,8 @@ impl<T> Pending<T> {
     pub fn take(&self) -> Option<Result<T, String>> {
         match self.0.try_recv() {
             Err(TryRecvError::Empty) => None,
-            result => Some(result.map_err(|_| "cannot start a thread".to_owned())),
+            Err(TryRecvError::Disconnected) => Some(Err("the background job ended without a result".to_owned())),
+            Ok(result) => Some(result.map_err(|error| format!("cannot start a thread: {error}"))),
         }
     }
 }
@@ -60,6 +62,7 @@ impl Log {
         bytes: fn(&T) -> u64,
     ) -> Pending<T> {
         let (sender, receiver) = channel();
+        let error_sender = sender.clone();
         let mut work = Some(work);
         let mut result = None;
         let step = move || {
@@ -68,13 +71,13 @@ impl Log {
             }
             // The owner may have dropped its `Pending`.
             if let Some(result) = result.take() {
-                let _ = sender.send(result);
+                let _ = sender.send(Ok(result));
             }
             Step::Done(Completion::Ready)
         };
         let job = Job::new(name, self.snapshot_config.rate, Box::new(step), Arc::clone(&self.completions));
-        // A job that cannot start drops its sender, which `Pending::take` reports as an error.
-        if self.background.start(job).is_err() {
+        if let Err(error) = self.background.start(job) {
+            error_sender.send(Err(error)).expect("the receiver is still in scope");
             self.completions.push(Completion::Ready);
         }
         Pending(receiver)

@@ -1,7 +1,7 @@
 //! Starts background reads of the running log, and reports their results.
 
 use super::{Log, LogEvent};
-use crate::background::Job;
+use crate::background::{Job, UNLIMITED_RATE};
 use crate::driver::Completion;
 use crate::reader::{LogReader, ReadJob, ReadOutcome, ReadTicket};
 use ringkeeper_protocol::ids::Zxid;
@@ -51,7 +51,7 @@ impl Log {
             max_bytes,
             progress: None,
         };
-        let job = Job::new("read", 0, Box::new(move || reading.step()), Arc::clone(&self.completions));
+        let job = Job::new("read", UNLIMITED_RATE, Box::new(move || reading.step()), Arc::clone(&self.completions));
         if let Err(error) = self.background.start(job) {
             // The caller can still send a snapshot, or ask again.
             tracing::warn!(target: LOG_TARGET, %error, "starting a thread to read the transaction log");

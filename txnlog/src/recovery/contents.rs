@@ -17,7 +17,8 @@ impl Recovery {
     /// Returns `None` if the log is empty, begins later than `after`, or is superseded by an installed snapshot.
     ///
     /// # Errors
-    /// If the log is corrupt or unreadable, if it does not contain `after`, or if `sink` fails.
+    /// If the log is corrupt or unreadable, or if `sink` fails. [`OpenError::LogBehind`] or [`OpenError::LogDiverged`]
+    /// if the log does not contain `after`.
     pub fn frames(
         &self,
         after: Option<Zxid>,
@@ -39,10 +40,14 @@ impl Recovery {
         let base = after.unwrap_or(first.prev);
         let mut outcome = Outcome::default();
         let mut committed = FrameSink(|frame: &Frame<'_>| sink(frame, true));
-        let ReplayedLog { contains_base, pending } = self.read_log(start, base, &mut committed, &mut outcome)?;
+        let ReplayedLog { contains_base, pending } = match self.read_log(start, base, &mut committed, &mut outcome) {
+            // The caller has chosen the base, so its absence is not a fault of the stored data.
+            Err(OpenError::Incomplete(reason)) => return Err(OpenError::LogDiverged(reason)),
+            read => read?,
+        };
         let last = outcome.summary.last;
         if last < base || !contains_base && last != base {
-            return Err(OpenError::Incomplete(format!("{base} {} {last}", ErrorPhrase::LogBehind)));
+            return Err(OpenError::LogBehind(format!("{base} {} {last}", ErrorPhrase::LogBehind)));
         }
         for batch in pending.into_batches() {
             batch.frames().try_for_each(|frame| sink(&frame, false)).map_err(OpenError::Rejected)?;

@@ -148,10 +148,10 @@ struct Outcome {
     kind: BatchKind,
     /// An installed snapshot waits for the log to be restarted at it.
     restart_at: Option<Zxid>,
-    /// Files of snapshots that were found corrupt, or could not be opened when they were listed.
+    /// Files of snapshots that were found corrupt.
     corrupt: Vec<String>,
-    /// Files of snapshots that could not be read.
-    unreadable: Vec<String>,
+    /// Errors of the snapshots that could not be opened or read, newest first.
+    unreadable: Vec<Corruption>,
     /// Position at which reading the valid part of the log has failed.
     failed_at: Option<LogPosition>,
 }

@@ -65,7 +65,7 @@ impl Recovery {
         let usable = |candidate: &&super::Candidate| {
             !candidate.is_invalidated
                 && !outcome.corrupt.contains(&candidate.name)
-                && !outcome.unreadable.contains(&candidate.name)
+                && outcome.unreadable.iter().all(|error| error.file != candidate.name)
         };
         let mut snapshots: Vec<Zxid> = self.snapshots.iter().filter(usable).map(|candidate| candidate.zxid).collect();
         let purge = purge::plan(&snapshots, self.snapshot_config.keep);

@@ -19,22 +19,40 @@ pub(super) struct ReplayedLog {
     pub(super) pending: Pending,
 }
 
+impl Outcome {
+    /// Attributes missing or corrupt data to an unreadable snapshot, if one was skipped. That data may not be needed
+    /// once the snapshot can be read again, so the error must not justify discarding anything.
+    fn root_cause(&self, error: OpenError) -> OpenError {
+        match self.unreadable.first() {
+            Some(snapshot) if error.is_data_unusable() => {
+                let description = format!("{}; without this snapshot, {error}", snapshot.description);
+                Corruption { description, ..snapshot.clone() }.into()
+            }
+            _ => error,
+        }
+    }
+}
+
 impl Recovery {
     /// Rebuilds the state: the newest usable snapshot, then every transaction after it that is known to be committed.
     /// The others are left for [`take_tail`](Self::take_tail).
+    ///
+    /// # Errors
+    /// If the state cannot be rebuilt after an unreadable snapshot was skipped, the error is a
+    /// [read error](OpenError::is_read_error).
     pub fn replay(&mut self, state: &mut impl Rebuild) -> Result<Summary, OpenError> {
         let mut outcome = Outcome::default();
         if self.record_corruption.is_some() || !self.skipped.is_empty() {
             let (epochs, skipped) = (self.record_corruption.clone(), self.skipped.clone());
             outcome.summary.loss = Some(Loss { log: None, epochs, skipped });
         }
-        let base = self.load_snapshot(state, &mut outcome)?;
+        let base = self.load_snapshot(state, &mut outcome).map_err(|error| outcome.root_cause(error))?;
         outcome.summary.committed = base.zxid;
         let replayed = self.replay_log(base, state, &mut outcome);
         if let (Err(OpenError::Corrupt(corruption)), Some(at)) = (&replayed, outcome.failed_at) {
             self.corrupt_range = Some(self.locate_corruption(corruption.clone(), at));
         }
-        self.tail = replayed?.into_batches();
+        self.tail = replayed.map_err(|error| outcome.root_cause(error))?.into_batches();
         self.check_epochs(outcome.summary.last)?;
         let summary = outcome.summary.clone();
         self.outcome = Some(outcome);
@@ -122,6 +140,7 @@ impl Recovery {
     }
 
     /// Reads the log from the segment of this index to its end. Committed transactions after `base` go to `state`.
+    /// The error is `Incomplete` only if the log passes `base` without containing it.
     pub(super) fn read_log(
         &self,
         start: usize,

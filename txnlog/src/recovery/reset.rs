@@ -17,34 +17,32 @@ const LOG_TARGET: &str = "ringkeeper_txnlog::recovery::damage";
 /// `*.damaged`. The server is then marked as having lost data, but an intact record keeps its accepted epoch. This is
 /// for a member of an ensemble whose [`Recovery`](super::Recovery) has failed because of [unusable
 /// data](OpenError::is_data_unusable). The caller must first rule out a transient read error, and afterwards open
-/// the directories again. A member's `*.damaged` files are deleted before its data is moved aside, including an epoch
-/// record that this call has just moved. Interrupted anywhere, it leaves directories in which the corruption is still
-/// reported, or which are not those of a member.
+/// the directories again. A member first deletes the `*.damaged` files of earlier repairs. Interrupted anywhere, it
+/// leaves directories in which the corruption is still reported, or which are not those of a member.
 ///
 /// # Errors
-/// [`OpenError::NotAllowed`], with nothing changed, if an intact record marks the server as standalone: no peer could
-/// give it its data back. The same if only the record's copy does, but then the record has been moved aside. Also any
-/// I/O error.
+/// [`OpenError::NotAllowed`], with nothing changed, if the record, or the copy of a corrupt one, marks the server as
+/// standalone: no peer could give it its data back. Also any I/O error.
 pub fn start_over(dirs: &Dirs) -> Result<Epochs, OpenError> {
     let bug = InjectedBug::default();
     let Dirs { log, data } = dirs;
-    let before = match epochs::load(&**data) {
-        Ok(epochs) => epochs,
-        Err(OpenError::Corrupt(corruption)) => {
-            tracing::error!(target: LOG_TARGET, %corruption, "the epoch record is corrupt: moving it aside");
-            move_aside(&**data, [EPOCHS], bug)?;
-            epochs::load_copy(&**data)
-        }
+    let (before, record_corruption) = match epochs::load(&**data) {
+        Ok(epochs) => (epochs, None),
+        Err(OpenError::Corrupt(corruption)) => (epochs::load_copy(&**data), Some(corruption)),
         Err(e) => return Err(e),
     };
     if before.is_some_and(|before| before.ensemble == 0 && !before.has_lost_data()) {
         return Err(OpenError::NotAllowed("a standalone server would lose all its data".into()));
     }
-    // The current epoch describes the history, so it is reset with it.
     let before = before.unwrap_or_default();
     if before.is_member() {
         delete_old_damaged_files(dirs)?;
     }
+    if let Some(corruption) = record_corruption {
+        tracing::error!(target: LOG_TARGET, %corruption, "the epoch record is corrupt: moving it aside");
+        move_aside(&**data, [EPOCHS], bug)?;
+    }
+    // The current epoch describes the history, so it is reset with it.
     let epochs = Epochs { current: Epoch(0), standing: Standing::LostData, ..before };
     epochs::save(&**data, epochs, bug).context(|| format!("saving {}", data.describe(EPOCHS)))?;
     inventory::remove(&**data)?;
@@ -74,5 +72,29 @@ mod tests {
         }
         let kept = disk.names().into_iter().filter(|file| file.starts_with(&name));
         assert_eq!(kept.map(|file| disk.content(&file).unwrap()[0]).collect::<Vec<_>>(), [2, 1]);
+    }
+
+    fn disk_with_corrupt_record(epochs: Epochs) -> SimDisk {
+        let disk = SimDisk::new(0);
+        epochs::save(&disk, epochs, InjectedBug::default()).unwrap();
+        disk.flip(EPOCHS, 100, 0);
+        disk
+    }
+
+    #[test]
+    fn a_rejected_reset_leaves_a_corrupt_record_in_place() {
+        let disk = disk_with_corrupt_record(Epochs::default());
+        let names = disk.names();
+        let result = start_over(&Dirs::one(std::sync::Arc::new(disk.clone())));
+        assert!(matches!(result, Err(OpenError::NotAllowed(_))), "{result:?}");
+        assert_eq!(disk.names(), names);
+    }
+
+    #[test]
+    fn a_members_corrupt_record_is_kept_for_inspection() {
+        let disk = disk_with_corrupt_record(Epochs { ensemble: 7, standing: Standing::Member, ..Epochs::default() });
+        let corrupt = disk.content(EPOCHS);
+        start_over(&Dirs::one(std::sync::Arc::new(disk.clone()))).unwrap();
+        assert_eq!(disk.content("epochs.damaged"), corrupt);
     }
 }

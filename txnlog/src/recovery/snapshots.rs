@@ -2,7 +2,7 @@
 
 use super::{Base, Outcome, Purpose, Rebuild, Recovery};
 use crate::disk::Disk;
-use crate::error::{IoContext, OpenError};
+use crate::error::{Corruption, IoContext, OpenError};
 use crate::format::BatchKind;
 use crate::snapshot::{FileHead, Origin, SnapshotReader, snapshot_zxid};
 use ringkeeper_base::progress::Stage;
@@ -68,7 +68,7 @@ impl Recovery {
     }
 
     /// Loads the newest snapshot that is intact and that the log reaches back to. Without one, it starts from the empty
-    /// state if the log is complete, and otherwise fails with `Incomplete`, even if the cause is a read error.
+    /// state if the log is complete, and otherwise fails with `Incomplete`. Skipped snapshots are noted in `outcome`.
     pub(super) fn load_snapshot(&self, state: &mut impl Rebuild, outcome: &mut Outcome) -> Result<Base, OpenError> {
         for candidate in self.snapshots.iter().rev().filter(|candidate| !candidate.is_invalidated) {
             match self.try_load(candidate, state) {
@@ -84,13 +84,14 @@ impl Recovery {
                     outcome.summary.unusable_snapshots.push(format!("{}: {e}", candidate.name));
                     outcome.corrupt.push(candidate.name.clone());
                 }
-                Err(UnusableSnapshot::Unreadable(e)) => {
+                Err(UnusableSnapshot::Unreadable(read_error)) => {
+                    let e = OpenError::from(read_error.clone());
                     tracing::warn!(
                         target: LOG_TARGET, snapshot = %candidate.name, error = %e,
                         "snapshot cannot be read, trying an older one"
                     );
                     outcome.summary.unusable_snapshots.push(format!("{}: {e}", candidate.name));
-                    outcome.unreadable.push(candidate.name.clone());
+                    outcome.unreadable.push(read_error);
                 }
                 Err(UnusableSnapshot::OlderThanLog) => outcome
                     .summary
@@ -121,7 +122,7 @@ impl Recovery {
                 let (file, version, known) = (file.clone(), *version, *known);
                 return Err(UnusableSnapshot::Fatal(OpenError::Version { file, version, known }));
             }
-            Err(e) => return Err(UnusableSnapshot::from(e)),
+            Err(e) => return Err(UnusableSnapshot::classify(candidate, e)),
         };
         let installed = head.origin == Origin::Installed;
         let base = Base { zxid: candidate.zxid, installed, log_batch: head.log_batch };
@@ -131,15 +132,16 @@ impl Recovery {
             return Err(UnusableSnapshot::OlderThanLog);
         }
         let reader = SnapshotReader::open(&*self.dirs.data, &candidate.name).map_err(|e| match e {
+            // The file could be opened when it was listed, so the next attempt is likely to succeed.
             OpenError::Io { .. } => UnusableSnapshot::Fatal(e),
-            _ => UnusableSnapshot::from(&e),
+            _ => UnusableSnapshot::classify(candidate, &e),
         })?;
         state.begin(reader.head());
         let read = reader.read_in_parallel(&self.snapshot_config, |chunk, position| {
             self.snapshot_config.recovery_progress.set(Stage::LoadingSnapshot, position);
             state.chunk(chunk)
         });
-        let crc = read.map_err(|e| UnusableSnapshot::from(&e))?;
+        let crc = read.map_err(|e| UnusableSnapshot::classify(candidate, &e))?;
         state.end(crc).map_err(UnusableSnapshot::Corrupt)?;
         Ok(base)
     }
@@ -148,15 +150,22 @@ impl Recovery {
 /// Reason why a snapshot is not the one to start from.
 enum UnusableSnapshot {
     Corrupt(String),
-    /// The file is not moved aside, because the read error may be transient. A purge may still delete it.
-    Unreadable(String),
+    /// The file is not moved aside, because the read error may be transient. If the state is rebuilt without it, it is
+    /// redundant, and the next purge deletes it.
+    Unreadable(Corruption),
     OlderThanLog,
     Fatal(OpenError),
 }
 
-impl From<&OpenError> for UnusableSnapshot {
-    fn from(error: &OpenError) -> UnusableSnapshot {
-        let text = error.to_string();
-        if error.is_read_error() { UnusableSnapshot::Unreadable(text) } else { UnusableSnapshot::Corrupt(text) }
+impl UnusableSnapshot {
+    /// Distinguishes a failed I/O operation, which proves nothing about the file's content, from corruption.
+    fn classify(candidate: &Candidate, error: &OpenError) -> UnusableSnapshot {
+        match error {
+            OpenError::Corrupt(corruption) if corruption.unreadable => UnusableSnapshot::Unreadable(corruption.clone()),
+            OpenError::Io { source, .. } => {
+                UnusableSnapshot::Unreadable(Corruption::unreadable(&candidate.name, 0, source))
+            }
+            _ => UnusableSnapshot::Corrupt(error.to_string()),
+        }
     }
 }

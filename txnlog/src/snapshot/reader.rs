@@ -36,17 +36,21 @@ impl SnapshotReader {
     }
 
     /// Returns true if the file ends with the last block of a snapshot. It reads only that, and so detects a truncation
-    /// cheaply. An unreadable end counts as missing; [`verify`] reports the cause.
-    pub fn has_end(&self) -> bool {
+    /// cheaply.
+    pub fn has_end(&self) -> Result<bool, OpenError> {
+        if !self.len.is_multiple_of(BLOCK as u64) {
+            return Ok(false);
+        }
         // The block is followed by padding, and can cross a boundary.
         let mut tail = zeros(2 * BLOCK);
-        let read = self.file.read_at(self.len.saturating_sub(2 * BLOCK as u64), &mut tail);
+        let offset = self.len.saturating_sub(2 * BLOCK as u64);
+        self.file.read_at(offset, &mut tail).map_err(|e| Corruption::unreadable(&self.name, offset, &e))?;
         let is_end = |block: &[u8]| {
             let (header, stored) = block.split_at(BLOCK_HEADER);
             BlockHeader::parse(header).is_some_and(|header| header.codec == Codec::End)
                 && BlockHeader::checksum_matches(header, self.head.head.zxid, stored)
         };
-        self.len.is_multiple_of(BLOCK as u64) && read.is_ok() && tail.windows(BLOCK_HEADER + TOTALS_BYTES).any(is_end)
+        Ok(tail.windows(BLOCK_HEADER + TOTALS_BYTES).any(is_end))
     }
 
     /// Reads everything into `sink`, in the calling thread.
@@ -193,5 +197,14 @@ mod tests {
             assert!(verify_copy(&*disk, &name).unwrap_err().is_data_unusable(), "at {offset}");
             disk.flip(&name, offset, 3);
         }
+    }
+
+    #[test]
+    fn an_unreadable_end_is_not_reported_as_a_truncation() {
+        let (_, disk, name) = written(&SnapshotConfig::default());
+        let reader = SnapshotReader::open(&*disk, &name).unwrap();
+        assert!(reader.has_end().unwrap());
+        disk.make_unreadable(&name, reader.len - 1);
+        assert!(reader.has_end().unwrap_err().is_read_error());
     }
 }

@@ -19,17 +19,18 @@ pub(super) fn diagnose_failure(options: &Options, address: SocketAddr, error: &i
         return io_error_message(error);
     }
     // The probes only refine the message, so their errors are not reported.
-    match ProbeError::probe(address, PROBE_TIMEOUT) {
-        Some(reason) => reason.to_string(),
-        None if error.kind() == ErrorKind::UnexpectedEof
-            && four_letter::send_command(address, "srvr", PROBE_TIMEOUT)
-                .is_ok_and(|response| Fields::from_srvr(&response).mode() == Some("read-only")) =>
-        {
+    if let Some(reason) = ProbeError::probe(address, PROBE_TIMEOUT) {
+        return reason.to_string();
+    }
+    if error.kind() != ErrorKind::UnexpectedEof {
+        return io_error_message(error);
+    }
+    match four_letter::send_command(address, "srvr", PROBE_TIMEOUT) {
+        Ok(response) if Fields::from_srvr(&response).mode() == Some("read-only") => {
             "server has no leader and accepts only read-only clients (-r)".to_owned()
         }
-        None if error.kind() == ErrorKind::UnexpectedEof => {
-            "server is rejecting new sessions: it is under memory pressure or at its session limit".to_owned()
-        }
-        None => io_error_message(error),
+        Ok(_) => "server is rejecting new sessions: it is under memory pressure or at its session limit".to_owned(),
+        // The server may have closed the connection because it was stopping.
+        Err(_) => io_error_message(error),
     }
 }

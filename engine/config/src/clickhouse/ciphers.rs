@@ -50,6 +50,11 @@ pub(super) fn take_suites(server: &Node<'_>, versions: &[&str], output: &mut Out
     suites.extend(TLS12_SUITES.iter().filter(|(name, _)| allows_all || list.contains(name)).map(|(_, java)| *java));
     let version = |suite: &str| if TLS13_SUITES.contains(&suite) { "TLSv1.3" } else { "TLSv1.2" };
     let is_usable = suites.iter().any(|suite| versions.contains(&version(suite)));
+    if !is_usable && !versions.contains(&"TLSv1.2") {
+        let message = "has no TLS 1.3 suite that Ringkeeper supports: list one with AES-GCM or ChaCha20";
+        output.record_loss(Loss::Ciphers, "openSSL.server.cipherSuites", message);
+        return None;
+    }
     if !is_usable || !list.iter().all(is_understood) {
         let message =
             "cannot be translated: list ECDHE suites with AES-GCM or ChaCha20 by name, or set ssl.ciphersuites";

@@ -5,7 +5,7 @@ use super::source::Source;
 use super::tls;
 use crate::address::{bare_host, is_wildcard};
 use crate::settings::keys;
-use crate::typed::admin::PROMETHEUS;
+use crate::settings::values::PROMETHEUS;
 use std::net::IpAddr;
 use std::path::Path;
 

@@ -24,7 +24,7 @@ impl Substituter<'_> {
     pub fn resolve(&mut self, element: &mut Element, depth: usize) -> Result<(), String> {
         // Included content can bring a new substitution attribute with it. The budget ends a cycle.
         let mut depth = depth;
-        while self.fetch(element, depth)? {
+        while self.substitute_once(element, depth)? {
             depth += 1;
         }
         if element.attributes.remove("encrypted_by").is_some() {
@@ -49,7 +49,8 @@ impl Substituter<'_> {
     }
 
     /// Applies the element's own substitution attribute. Returns true if that added content.
-    fn fetch(&mut self, element: &mut Element, depth: usize) -> Result<bool, String> {
+    fn substitute_once(&mut self, element: &mut Element, depth: usize) -> Result<bool, String> {
+        let is_from_env = element.has("from_env");
         let given = SUBSTITUTIONS.map(|name| element.attributes.remove(name));
         let content = match given {
             [None, None, None] => return Ok(false),
@@ -75,8 +76,8 @@ impl Substituter<'_> {
             }
         };
         self.budget.charge_tree(depth, &content)?;
-        // An environment variable, which has no element name, always overrides a default.
-        if element.attributes.remove("replace").is_some() || content.name.is_empty() {
+        // An environment variable always overrides a default.
+        if element.attributes.remove("replace").is_some() || is_from_env {
             element.clear();
         }
         element.text.push_str(&content.text);
@@ -94,6 +95,5 @@ impl Substituter<'_> {
 /// Reads the value of an environment variable. ClickHouse parses it as XML content; anything else is taken as text.
 fn content_of(value: &str) -> Element {
     let parsed = xml::parse(&format!("<value>{value}</value>"), &mut Budget::new());
-    let content = parsed.unwrap_or_else(|_| Element { text: value.to_owned(), ..Element::default() });
-    Element { name: String::new(), ..content }
+    parsed.unwrap_or_else(|_| Element { text: value.to_owned(), ..Element::default() })
 }

@@ -12,6 +12,8 @@ pub struct Problem {
     pub source: Source,
     /// Name and value of the setting, or empty.
     pub subject: String,
+    /// Name of the setting as it was given; `None` if the problem is not about one, or the name may be a secret.
+    pub setting_name: Option<String>,
     /// Description of the problem; it continues the sentence that begins with the subject.
     pub reason: String,
     /// Advice for the user, or empty.
@@ -29,12 +31,25 @@ impl Problem {
         let has_secret = redact_value(&given.value) != given.value.as_str();
         let safe = |text: String| if has_secret { redact_value(&text).into_owned() } else { text };
         Problem::at(given.source.clone(), &given.printable(), safe(reason.into()), safe(hint.into()))
+            .with_setting_name(given)
     }
 
     /// Describes a problem whose subject is not a single setting. Nothing is redacted.
     pub fn at(source: Source, subject: &str, reason: impl Into<String>, hint: impl Into<String>) -> Problem {
         let (subject, reason, hint) = (subject.to_owned(), reason.into(), hint.into());
-        Problem { source, subject, reason, hint, status: Status::Configuration, depends_on_jaas: false }
+        Problem {
+            source,
+            subject,
+            setting_name: None,
+            reason,
+            hint,
+            status: Status::Configuration,
+            depends_on_jaas: false,
+        }
+    }
+
+    pub(crate) fn with_setting_name(self, given: &Setting) -> Problem {
+        Problem { setting_name: given.printable_name().map(str::to_owned), ..self }
     }
 
     /// Replaces the exit status, which is otherwise that of a wrong configuration.

@@ -77,7 +77,7 @@ pub fn interpret(given: &Setting, key: &Key) -> Option<EffectiveValue> {
 
 /// Returns true if ZooKeeper would start despite this invalid value. It is then ignored with a warning, so a value of
 /// lower precedence or the default applies.
-pub(super) fn zookeeper_starts_with(given: &Setting, key: &Key) -> bool {
+pub(super) fn is_tolerated_by_zookeeper(given: &Setting, key: &Key) -> bool {
     /// With a lower limit, ZooKeeper cannot even open a session.
     const MIN_BUFFER_BYTES: i32 = 129;
     if !has_zookeeper_syntax(given) {

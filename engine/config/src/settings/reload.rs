@@ -17,29 +17,37 @@ pub struct Change {
 }
 
 /// Compares the settings of a running server with reloaded ones. Changes in `restart_groups` need a restart even if
-/// their settings are live. With dynamic reconfiguration the server manages the members, so they are not compared.
-/// Families other than `server.N`, such as `group.N` and `superUser.N`, are never compared.
+/// their settings are live.
 pub fn changes(running: &Settings, reloaded: &Settings, restart_groups: &[Group]) -> Vec<Change> {
+    // With dynamic reconfiguration the server rewrites the membership settings itself, so they are not compared.
     let reconfig = running.is_on(&keys::RECONFIG) && reloaded.is_on(&keys::RECONFIG);
-    let is_dynamic_file = |key: &Key| key.name == keys::DYNAMIC_CONFIG_FILE.name;
-    let exact = keys::SUPPORTED.iter().filter(|key| !key.family && running.value(key) != reloaded.value(key));
-    let exact = exact.filter(|key| !(reconfig && is_dynamic_file(key)));
-    let exact = exact.map(|key| {
-        let (before, after) = (running.masked_value(key), reloaded.masked_value(key));
-        Change { name: key.name.to_owned(), before, after, live: is_live(key, restart_groups) }
+    let compared = keys::SUPPORTED.iter().copied().filter(|key| !(reconfig && defines_membership(key)));
+    let (families, exact): (Vec<&Key>, Vec<&Key>) = compared.partition(|key| key.family);
+    let exact = exact.into_iter().filter(|key| running.value(key) != reloaded.value(key)).map(|key| Change {
+        name: key.name.to_owned(),
+        before: running.masked_value(key),
+        after: reloaded.masked_value(key),
+        live: is_live(key, restart_groups),
     });
-    let servers: BTreeSet<&str> = [running, reloaded]
-        .into_iter()
-        .flat_map(|all| all.members(&keys::SERVER))
-        .filter_map(Setting::printable_name)
-        .collect();
-    let members = servers.into_iter().map(|name| {
+    exact.chain(families.into_iter().flat_map(|family| family_changes(running, reloaded, family))).collect()
+}
+
+fn defines_membership(key: &Key) -> bool {
+    [keys::DYNAMIC_CONFIG_FILE.name, keys::SERVER.name, keys::GROUP.name, keys::WEIGHT.name].contains(&key.name)
+}
+
+/// Returns the added, removed and changed entries of a family such as `server.N`. All of them need a restart. An entry
+/// whose name may be part of a secret is left out, because the changes are logged.
+fn family_changes(running: &Settings, reloaded: &Settings, family: &Key) -> Vec<Change> {
+    let names: BTreeSet<&str> =
+        running.members(family).chain(reloaded.members(family)).filter_map(Setting::printable_name).collect();
+    let entries = names.into_iter().map(|name| {
         let value = |all: &Settings| {
             all.members.get(name).and_then(Setting::masked).map_or("(none)".to_owned(), |member| member.value)
         };
         Change { name: name.to_owned(), before: value(running), after: value(reloaded), live: false }
     });
-    exact.chain(members.filter(|change| !reconfig && change.before != change.after)).collect()
+    entries.filter(|change| change.before != change.after).collect()
 }
 
 impl Settings {
@@ -117,5 +125,16 @@ mod tests {
         let (one, two) = (with("D/InIHSb7yEEbrWz8b9l71RjZJU="), with("AAAAAAAAAAAAAAAAAAAAAAAAAAA="));
         let found = changes(&one, &two, &[]);
         assert_eq!((found.len(), found[0].after.as_str()), (1, "(set, not shown)"));
+    }
+
+    #[test]
+    fn changed_super_users_and_weights_need_a_restart() {
+        let names = |common: &str| {
+            let running = settings(&format!("{common}superUser.2=backup\nweight.1=1"));
+            let found = changes(&running, &settings(&format!("{common}weight.1=2")), &[]);
+            found.into_iter().filter(|change| !change.live).map(|change| change.name).collect::<Vec<_>>()
+        };
+        assert_eq!(names(""), ["superUser.2", "weight.1"]);
+        assert_eq!(names("reconfigEnabled=true\n"), ["superUser.2"]);
     }
 }

@@ -22,11 +22,12 @@ impl Settings {
 
     /// ZooKeeper does not read the settings of an HTTP server that is off, so invalid ones in its file only warn.
     fn downgrade_errors_of_disabled_ports(&self, problems: &mut Problems) {
-        let admin = self.is(&keys::ADMIN_ENABLE, "false").then_some("admin.");
-        let metrics = self.given(&keys::METRICS_PROVIDER).is_none().then_some("metricsProvider.httpPort");
+        let is_admin_off = self.is(&keys::ADMIN_ENABLE, "false");
+        let is_metrics_off = self.given(&keys::METRICS_PROVIDER).is_none();
         let is_unused = |error: &mut Problem| {
-            let mut prefixes = admin.into_iter().chain(metrics);
-            matches!(error.source, Source::File { .. }) && prefixes.any(|prefix| error.subject.starts_with(prefix))
+            let (Source::File { .. }, Some(name)) = (&error.source, &error.setting_name) else { return false };
+            (is_admin_off && name.starts_with("admin."))
+                || (is_metrics_off && name.starts_with(keys::METRICS_PORT.name))
         };
         let ignored = |error: Problem| Problem { reason: format!("is ignored, because it {}", error.reason), ..error };
         problems.warnings.extend(problems.errors.extract_if(.., is_unused).map(ignored));

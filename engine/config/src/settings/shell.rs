@@ -1,8 +1,11 @@
 //! Finds the variables that a shell script such as `java.env` sets, without running it.
 //!
 //! Evaluates assignments, with quotes and variables, as `zkEnv.sh` does when it sources such a file. Parts that need a
-//! shell (the output of a command, the result of a condition) are not guessed but marked as unknown. Other commands,
-//! including `source` and `unset`, are skipped, and the default in `${NAME:-default}` is taken literally.
+//! shell (the output of a command, the result of a condition) are not guessed but marked as unknown.
+//!
+//! Only a subset of the syntax is recognized. Other commands, including `source` and `unset`, are skipped. The default
+//! in `${NAME:-default}` is taken literally. `&&` and `||` make only the next statement on their line conditional, and
+//! braces do not group statements. Extending the subset would change the settings of existing servers on an upgrade.
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;

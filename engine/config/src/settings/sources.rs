@@ -86,12 +86,8 @@ pub(crate) fn from_dynamic_file(
             "server" | "group" | "weight" => return true,
             _ => ("is not allowed in dynamicConfigFile", "move it to the configuration file"),
         };
-        problems.reject(Problem::at(
-            entry.source.clone(),
-            entry.printable_name().unwrap_or("this entry"),
-            reason,
-            hint,
-        ));
+        let subject = entry.printable_name().unwrap_or("this entry");
+        problems.reject(Problem::at(entry.source.clone(), subject, reason, hint).with_setting_name(entry));
         false
     });
     entries

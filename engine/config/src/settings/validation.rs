@@ -43,7 +43,7 @@ pub(super) fn normalize_value(given: Setting, key: &Key, problems: &mut Problems
         // A trailing comment or quotes are the likely cause, so they are reported instead.
         let (reason, hint) =
             comment_or_quotes.unwrap_or((if given.value.is_empty() { "is empty" } else { &reason }, &hint));
-        if reading::zookeeper_starts_with(&given, key) {
+        if reading::is_tolerated_by_zookeeper(&given, key) {
             problems.warn(Problem::new(&given, format!("is ignored, because it {reason}"), hint));
         } else {
             problems.reject(Problem::new(&given, reason, hint));

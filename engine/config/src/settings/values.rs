@@ -14,6 +14,8 @@ use std::time::Duration;
 
 const MAX_FSYNC_INTERVAL_MS: i64 = 60_000;
 const MAX_ENSEMBLE_NAME_LEN: usize = 64;
+/// The value of `metricsProvider.className` that opens the metrics port.
+pub(crate) const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 
 /// Describes the guarantee for an acknowledged write, for the startup log message.
 pub fn describe_durability(durability: Durability) -> String {

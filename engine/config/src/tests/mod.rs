@@ -414,3 +414,30 @@ fn the_files_of_packages_images_and_charts_are_taken_as_they_are() {
     }
     assert!(tried > 10, "{tried}");
 }
+
+#[test]
+fn a_misspelled_flag_does_not_hide_the_missing_data_directory() {
+    let problems = load("", &[("dataDirs", "/d")]).unwrap_err();
+    assert!(problems.to_string().contains("dataDir is not set"), "{problems}");
+}
+
+#[test]
+fn an_unreadable_variable_file_is_reported_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let missing = dir.path().join("missing");
+    let env = [("ZOO_ENABLE_QUORUM_AUTH_FILE", missing.to_str().unwrap())];
+    let problems = load_with(None, &env, &[("dataDir", "/d")]).unwrap_err();
+    assert_eq!(problems.errors.len(), 1, "{problems}");
+}
+
+#[test]
+fn a_removed_server_reports_its_corrupt_address_record() {
+    let dir = tempfile::tempdir().unwrap();
+    let dynamic = dir.path().join("zoo.cfg.dynamic");
+    std::fs::write(&dynamic, "server.1=a:1:2\nserver.2=b:1:2\n").unwrap();
+    std::fs::write(dir.path().join(address_record::FILE), [0]).unwrap();
+    let text = format!("reconfigEnabled=true\ndynamicConfigFile={}", dynamic.display());
+    let problems = load(&text, &[("dataDir", dir.path().to_str().unwrap()), ("server.id", "3")]).unwrap_err();
+    assert!(problems.to_string().contains("addresses is corrupt"), "{problems}");
+    assert_eq!(problems.status(), exit::Status::Identity);
+}

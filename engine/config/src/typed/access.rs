@@ -118,11 +118,10 @@ fn required_schemes(settings: &Settings, has_sasl: bool, problems: &mut Problems
     }
     if !has_sasl && schemes.iter().any(|scheme| scheme == "sasl") {
         let hint = "set java.security.auth.login.config to a JAAS file that defines the users";
-        problems.reject(settings.problem(
-            key,
-            "would reject every client, because SASL authentication is not configured",
-            hint,
-        ));
+        let is_only_scheme = schemes.iter().all(|scheme| scheme == "sasl");
+        let clients = if is_only_scheme { "every client" } else { "every client that relies on SASL" };
+        let reason = format!("would reject {clients}, because SASL authentication is not configured");
+        problems.reject(settings.problem(key, reason, hint));
     }
     Some(schemes)
 }

@@ -3,11 +3,10 @@
 use super::tls::{self, PeerKind, Tls};
 use crate::address::Address;
 use crate::settings::problem::Problems;
-use crate::settings::values::list;
+use crate::settings::values::{PROMETHEUS, list};
 use crate::settings::{Settings, keys};
 use std::time::Duration;
 
-pub(crate) const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 /// ZooKeeper's providers that serve no metrics over HTTP: the default one and the null provider.
 const NON_HTTP_PROVIDERS: [&str; 2] = [
     "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider",

@@ -72,7 +72,7 @@ fn build_data(settings: &mut Settings, problems: &mut Problems) -> Option<Data> 
     let Some(dir) = settings.text(&keys::DATA_DIR).map(PathBuf::from) else {
         let name = keys::DATA_DIR.name;
         // An invalid value has been reported already.
-        if !problems.errors.iter().any(|problem| problem.subject.starts_with(name)) {
+        if !problems.errors.iter().any(|problem| problem.setting_name.as_deref() == Some(name)) {
             let hint = "pass --data-dir DIR, or set dataDir=DIR in the configuration file";
             problems.reject(Problem::at(Source::Default, name, "is not set", hint));
         }

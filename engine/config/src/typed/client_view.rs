@@ -2,7 +2,7 @@
 //! be ZooKeeper's, or that of another machine.
 
 use super::client_address::{apply_client_address, tls_address};
-use super::server_id::resolve_server_id;
+use super::server_id::{parse_server_id, resolve_server_id};
 use super::store::{self, Store};
 use crate::address::{Address, address, bare_host, is_wildcard};
 use crate::settings::problem::Problems;
@@ -57,7 +57,7 @@ impl ClientView {
             Some(PortStores { key_store: store_named(name)?, trust_stores, is_tls_only, needs_client_certificate })
         };
         let secure = settings.given(&keys::SECURE_CLIENT_PORT).map(|_| entries.secure(&settings));
-        let needs_certificate = keys::find("ssl.clientAuth").is_some_and(|key| settings.is(key, "need"));
+        let needs_certificate = settings.is(&keys::SSL_CLIENT_AUTH, "need");
         let is_https_only = settings.is_on(&keys::ADMIN_FORCE_HTTPS);
         let clients_use_tls = secure.is_some() || settings.is_on(&keys::CLIENT_PORT_UNIFICATION);
         let admin_uses_tls = is_https_only || settings.is_on(&keys::ADMIN_PORT_UNIFICATION);
@@ -107,15 +107,15 @@ impl Entries {
     fn read_and_apply(settings: &mut Settings) -> Entries {
         let ignored = &mut Problems::default();
         let data = settings.text(&keys::DATA_DIR).map(PathBuf::from);
-        let local_key =
-            resolve_server_id(settings, data.as_deref(), ignored).map(|id| format!("{}{id}", keys::SERVER.name));
+        let local_id = resolve_server_id(settings, data.as_deref(), ignored);
         let entry = |line: &Setting| {
             // ZooKeeper allows IDs and entries that a member cannot have.
             let raw = RawLine::split(&line.value);
             let host = |text: &str| Some(bare_host(text).to_owned()).filter(|host| !host.is_empty());
             let client = raw.client_address().map(|(text, port)| Address { host: host(text), port });
+            let id = line.name.strip_prefix(keys::SERVER.name).and_then(parse_server_id);
             Some(Entry {
-                is_local: local_key.as_ref() == Some(&line.name),
+                is_local: id.is_some() && id == local_id,
                 line: line.clone(),
                 host: host(raw.host())?,
                 client,
@@ -229,5 +229,12 @@ mod tests {
         assert!(found().is_err_and(|error| error.starts_with("dynamicConfigFile=")));
         std::fs::write(&dynamic, "server.1=a:1:2:participant;0.0.0.0:7001\nserver.2=b:1:2:participant;7002\n").unwrap();
         assert_eq!(found().unwrap().addresses(false), ["a:7001", "b:7002"]);
+    }
+
+    #[test]
+    fn an_entry_with_a_leading_zero_is_local() {
+        let (mut config, _) = crate::tests::valid("dataDir=/d\nserver.id=2\nserver.01=a:1:2\nserver.02=b:1:2");
+        let entries = super::Entries::read_and_apply(&mut config.settings);
+        assert_eq!(entries.all.iter().map(|entry| entry.is_local).collect::<Vec<_>>(), [false, true]);
     }
 }

@@ -80,10 +80,12 @@ impl Groups {
     /// Returns true if this set of voters, one bit each, is a quorum in ZooKeeper: it has more than half of the weight
     /// in more than half of the groups that have any (`QuorumHierarchical.containsQuorum`).
     fn is_quorum(&self, set: u32) -> bool {
-        let mut groups: BTreeMap<i64, (i64, i64)> = BTreeMap::new();
+        // The weights are not validated, so their sums may exceed 64 bits.
+        let mut groups: BTreeMap<i64, (i128, i128)> = BTreeMap::new();
         for (at, Voter { group, weight }) in self.0.iter().enumerate() {
             let (present, total) = groups.entry(*group).or_default();
-            *present += if set >> at & 1 == 1 { *weight } else { 0 };
+            let weight = i128::from(*weight);
+            *present += if set >> at & 1 == 1 { weight } else { 0 };
             *total += weight;
         }
         let weighted = groups.values().filter(|(_, total)| *total != 0);
@@ -127,5 +129,11 @@ mod tests {
                 "{lines}: {warnings:?}"
             );
         }
+    }
+
+    #[test]
+    fn huge_weights_do_not_overflow() {
+        let lines: String = (1..=5).map(|n| format!("weight.{n}={}\n", i64::MAX)).collect();
+        assert_eq!(warnings(&lines), Vec::<String>::new());
     }
 }

@@ -222,8 +222,8 @@ pub struct Audit {
 }
 
 impl Config {
-    /// Returns the client and HTTP listeners: the setting of the host, a description for messages, and the address. If
-    /// metrics have both an HTTP and an HTTPS port, only the HTTP one is returned.
+    /// Returns one client or HTTP listener for each host setting in use, so that the hosts can be checked: the setting,
+    /// a description for messages, and the address. The two metrics ports share a host, so one stands for both.
     pub fn listeners(&self) -> impl Iterator<Item = (&'static Key, &'static str, &Address)> {
         let Admin { listen, metrics, secure_metrics, .. } = &self.admin;
         let all = [

@@ -6,6 +6,7 @@ use super::jaas_source::{jaas_source, read_section};
 use crate::Key;
 use crate::settings::problem::{Problem, Problems};
 use crate::settings::{Settings, keys};
+use std::fmt::Display;
 
 /// SASL settings of an ensemble whose servers authenticate each other.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,51 +49,59 @@ pub fn build(settings: &Settings, problems: &mut Problems) -> Option<PeerSasl> {
 }
 
 fn read_credentials(settings: &Settings, problems: &mut Problems) -> Option<PeerSasl> {
-    let reject = |problems: &mut Problems, reason: String, hint: &str| {
-        let problem = settings.problem(&keys::QUORUM_SASL, reason, hint);
-        problems.reject(problem.map(|problem| Problem { depends_on_jaas: true, ..problem }));
-    };
     let Some((_, source)) = jaas_source(settings) else {
         let hint = "set java.security.auth.login.config to a file with the sections QuorumServer and QuorumLearner";
-        reject(problems, "requires a JAAS file with the servers' credentials".to_owned(), hint);
+        problems.reject(jaas_problem(settings, "requires a JAAS file with the servers' credentials", hint));
         return None;
     };
-    let mut read = |key: &Key| {
-        let name = settings.text(key).unwrap_or_default();
-        let (reason, hint) = match read_section(settings, name, problems) {
-            Ok(Some(section)) => return Some((name, section)),
-            Ok(None) => (format!("is missing in {source}"), "add it"),
-            Err(JaasError { reason, hint }) => (format!("cannot be loaded: {source} {reason}"), hint),
-        };
-        reject(problems, format!("requires the JAAS section {name}, which {reason}"), hint);
-        None
-    };
-    let (server, learner) = (read(&keys::QUORUM_SERVER_SECTION), read(&keys::QUORUM_LEARNER_SECTION));
-    let ((server_name, server), (learner_name, learner)) = (server?, learner?);
+    let server_name = settings.text(&keys::QUORUM_SERVER_SECTION).unwrap_or_default();
+    let learner_name = settings.text(&keys::QUORUM_LEARNER_SECTION).unwrap_or_default();
+    // Both sections are read first, so that both are reported if they are missing.
+    let server = read_required_section(settings, server_name, &source, problems);
+    let learner = read_required_section(settings, learner_name, &source, problems);
+    let (server, learner) = server.zip(learner)?;
+
     let service = settings.text(&keys::QUORUM_SERVICE).unwrap_or_default();
-    let incomplete = |name, reason| (format!("requires the JAAS section {name}, which {reason}"), "fix that section");
-    let (reason, hint) = match (accepted_credentials(server), learner_credentials(learner, service)) {
-        (Err(reason), _) => incomplete(server_name, reason),
-        (_, Err(reason)) => incomplete(learner_name, reason),
-        (Ok(servers), Ok(local))
-            if matches!(servers, Logins::Passwords(_)) == matches!(local, OwnCredentials::Password { .. }) =>
-        {
-            let servers = remove_client_users(servers, &local, settings, problems);
-            return Some(PeerSasl {
-                servers,
-                own: local,
-                dial: settings.is_on(&keys::QUORUM_LEARNER_REQUIRE_SASL),
-                required: settings.is_on(&keys::QUORUM_SERVER_REQUIRE_SASL),
-            });
-        }
-        _ => {
-            let reason =
-                format!("cannot mix passwords and Kerberos in the JAAS sections {server_name} and {learner_name}");
-            (reason, "use the same mechanism in both")
-        }
+    let mut reject =
+        |name: &str, reason: &str| problems.reject(section_problem(settings, name, reason, "fix that section"));
+    let servers = accepted_credentials(server).inspect_err(|reason| reject(server_name, reason)).ok()?;
+    let local = learner_credentials(learner, service).inspect_err(|reason| reject(learner_name, reason)).ok()?;
+    if matches!(servers, Logins::Passwords(_)) != matches!(local, OwnCredentials::Password { .. }) {
+        let reason = format!("cannot mix passwords and Kerberos in the JAAS sections {server_name} and {learner_name}");
+        problems.reject(jaas_problem(settings, &reason, "use the same mechanism in both"));
+        return None;
+    }
+    Some(PeerSasl {
+        servers: remove_client_users(servers, &local, settings, problems),
+        own: local,
+        dial: settings.is_on(&keys::QUORUM_LEARNER_REQUIRE_SASL),
+        required: settings.is_on(&keys::QUORUM_SERVER_REQUIRE_SASL),
+    })
+}
+
+/// Reads a section, or reports why that fails. `source` names the JAAS configuration in messages.
+fn read_required_section(
+    settings: &Settings,
+    name: &str,
+    source: &impl Display,
+    problems: &mut Problems,
+) -> Option<JaasSection> {
+    let (reason, hint) = match read_section(settings, name, problems) {
+        Ok(Some(section)) => return Some(section),
+        Ok(None) => (format!("is missing in {source}"), "add it"),
+        Err(JaasError { reason, hint }) => (format!("cannot be loaded: {source} {reason}"), hint),
     };
-    reject(problems, reason, hint);
+    problems.reject(section_problem(settings, name, &reason, hint));
     None
+}
+
+fn section_problem(settings: &Settings, name: &str, reason: &str, hint: &str) -> Option<Problem> {
+    jaas_problem(settings, &format!("requires the JAAS section {name}, which {reason}"), hint)
+}
+
+/// Describes a problem with `quorum.auth.enableSasl` that a change to the JAAS configuration could fix.
+fn jaas_problem(settings: &Settings, reason: &str, hint: &str) -> Option<Problem> {
+    settings.problem(&keys::QUORUM_SASL, reason, hint).map(|problem| Problem { depends_on_jaas: true, ..problem })
 }
 
 /// Warns about users with the same name and password in the clients' section, and removes them, except for this

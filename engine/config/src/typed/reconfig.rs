@@ -39,7 +39,12 @@ impl Reconfig {
 
 /// Returns the entry that this server last ran with, if its dynamic file lists only other servers. It was then removed
 /// from the ensemble, and can follow as a non-member at its former address.
-pub(crate) fn read_entry_of_removed_server(settings: &Settings, data: &Path, given: &[Setting]) -> Option<Setting> {
+pub(crate) fn read_entry_of_removed_server(
+    settings: &Settings,
+    data: &Path,
+    given: &[Setting],
+    problems: &mut Problems,
+) -> Option<Setting> {
     if given.is_empty() || settings.given(&keys::DYNAMIC_CONFIG_FILE).is_none() {
         return None;
     }
@@ -48,8 +53,15 @@ pub(crate) fn read_entry_of_removed_server(settings: &Settings, data: &Path, giv
     if given.iter().any(|line| Member::parse(&line.name, &line.value).is_ok_and(|member| member.id == id)) {
         return None;
     }
-    // Without a usable record, the server is reported as having no entry.
-    let recorded = address_record::read(data).ok().flatten()?;
+    let recorded = match address_record::read(data) {
+        Ok(recorded) => recorded?,
+        Err(error) => {
+            // The caller reports the missing entry. This adds the cause.
+            let reason = format!("is not available: {error}");
+            problems.warn(Problem::at(Source::Default, "this server's former entry", reason, ""));
+            return None;
+        }
+    };
     let value = recorded.get(ServerId(id))?.to_string();
     let source = Source::Derived(data.join(address_record::FILE).display().to_string());
     Some(Setting { name: format!("{}{id}", keys::SERVER.name), value, source })

@@ -35,7 +35,7 @@ pub fn resolve_server_id(settings: &mut Settings, data: Option<&Path>, problems:
             return given_id;
         }
         Err(problem) => {
-            problems.reject(problem);
+            problems.reject(*problem);
             return None;
         }
     };
@@ -82,10 +82,10 @@ pub(super) fn parse_server_id(text: &str) -> Option<u8> {
 }
 
 /// Reads the ID in `myid`; `None` if there is no such file.
-fn read_myid(path: &Path) -> Result<Option<u8>, Problem> {
+fn read_myid(path: &Path) -> Result<Option<u8>, Box<Problem>> {
     let problem = |reason: String, hint| {
         let source = Source::File { path: path.to_owned(), line: 1 };
-        Problem::at(source, "", reason, hint).with_status(Status::Identity)
+        Box::new(Problem::at(source, "", reason, hint).with_status(Status::Identity))
     };
     let text = match std::fs::read(path) {
         Ok(bytes) => properties::decode(&bytes).map_err(|error| problem(error.to_string(), CONTENT_HINT))?.text,

@@ -1,5 +1,7 @@
 //! Decides how a command connects. The sources, highest precedence first, are flags, ZooKeeper's client properties,
 //! environment variables, and a server's configuration file. Stores and JAAS files are read only when needed.
+//!
+//! Client properties that enable TLS are taken as a whole, and only `--tls-ca` overrides them.
 
 mod auth;
 mod tls_sources;

@@ -35,7 +35,7 @@ impl Unit {
     }
 
     /// Returns the value of `--data-dir DIR` or `--set dataDir=DIR`, unless systemd has yet to expand it. A path is
-    /// truncated at its first space, because the command line is split at white space.
+    /// truncated at its first space, because `systemctl show` prints the arguments without their quotes.
     pub(super) fn flag(&self, key: &Key) -> Option<PathBuf> {
         let flag = format!("--{}", key.flag()?);
         let arguments = self.arguments();

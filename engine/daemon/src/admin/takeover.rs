@@ -7,9 +7,10 @@ use super::http::{Method, Response, Status, Upload};
 use super::rejection::Rejection;
 use super::{command_io, rollback};
 use crate::takeover::Takeover;
-use crate::takeover::decision::{DecisionState, Progress};
+use crate::takeover::decision::{DecisionState, Progress, Vote};
 use crate::takeover::receipt::{MAX_RECEIPT_BYTES, Receipt};
 use crate::takeover::record::Record;
+use crate::takeover::requests::RequestError;
 use ringkeeper_status::Needs;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -49,7 +50,7 @@ pub(super) fn handle(name: &str, call: Call<'_>, upload: &mut Upload<'_>) -> Res
 /// Returns the status for any caller. Errors may name a znode, so only callers with full access get all their text.
 fn visible_status(call: Call<'_>) -> Result<Value, Rejection> {
     let mut status = status(call.context)?;
-    // A failure to store the record names only a file.
+    // The message about a failure to store the copy names no znode.
     // `trouble` is the released name of the replication error; `contradiction` is the reason why the takeover is stuck.
     let fields: &[&str] =
         if status["cannot_store"] == true { &["contradiction"] } else { &["contradiction", "trouble"] };
@@ -66,13 +67,14 @@ fn status(context: &AdminContext) -> Result<Value, Rejection> {
     let mut status = match &context.takeover {
         Some(takeover) => takeover.status(server.consensus.ensemble_id),
         // The rollback needs the decision long after `takeover.from` was removed. This server does not vote any more.
-        None => match Record::read_or_warn(&context.server.data.dir) {
-            Some(record) => {
+        None => match Record::read(&context.server.data.dir) {
+            Ok(Some(record)) => {
                 let server = server.consensus.server_id;
                 let decision = DecisionState { server, voters: BTreeSet::new(), progress: Progress::default(), record };
                 json!({"state": "none", "decision": decision})
             }
-            None => json!({"state": "none"}),
+            Ok(None) => json!({"state": "none"}),
+            Err(error) => return Err(Rejection::new(Status::INTERNAL_SERVER_ERROR, error)),
         },
     };
     status["ensemble_id"] = server.consensus.ensemble_id.into();
@@ -99,12 +101,10 @@ fn receive_receipt(upload: &mut Upload<'_>, context: &AdminContext) -> Result<Va
         );
         return Err(Rejection::new(Status::PAYLOAD_TOO_LARGE, reason));
     }
-    let bad_request = |reason: String| Rejection::new(Status::BAD_REQUEST, reason);
     let mut bytes = Vec::new();
     upload.save(&mut bytes).map_err(|error| bad_request(format!("cannot receive the fence receipt: {error}")))?;
     if let Some(takeover) = &context.takeover {
-        let Receipt { server, epoch, last, .. } =
-            takeover.store_receipt(&bytes).map_err(|reason| bad_request(format!("{reason:#}")))?;
+        let Receipt { server, epoch, last, .. } = takeover.store_receipt(&bytes)?;
         info!(server, epoch, last = format!("0x{last:x}"), "a ZooKeeper server is fenced");
     }
     status(context)
@@ -127,16 +127,14 @@ fn probe(context: &AdminContext) -> Result<Value, Rejection> {
 /// Handles a request for this server's vote. `disk` is the ID of the takeover record that the caller expects here.
 fn vote(disk: &str, upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Rejection> {
     let takeover = require_takeover(context)?;
+    if upload.length.is_none_or(|length| length > MAX_VOTE_BYTES) {
+        return Err(bad_request("the vote is missing or too long"));
+    }
     let mut bytes = Vec::new();
-    let mut cast = || {
-        anyhow::ensure!(
-            upload.length.is_some_and(|length| length <= MAX_VOTE_BYTES),
-            "the vote is missing or too long"
-        );
-        upload.save(&mut bytes)?;
-        takeover.vote(disk.parse()?, &serde_json::from_slice(&bytes)?)
-    };
-    let is_granted = cast().map_err(|reason| Rejection::new(Status::BAD_REQUEST, format!("{reason:#}")))?;
+    upload.save(&mut bytes).map_err(bad_request)?;
+    let disk: u64 = disk.parse().map_err(bad_request)?;
+    let vote: Vote = serde_json::from_slice(&bytes).map_err(bad_request)?;
+    let is_granted = takeover.vote(disk, &vote)?;
     let mut status = status(context)?;
     status["granted"] = is_granted.into();
     Ok(status)
@@ -150,4 +148,17 @@ fn check_undo(fence: &str, context: &AdminContext) -> Result<Value, Rejection> {
         return Err(Rejection::new(Status::CONFLICT, reason));
     }
     status(context)
+}
+
+fn bad_request(reason: impl ToString) -> Rejection {
+    Rejection::new(Status::BAD_REQUEST, reason)
+}
+
+impl From<RequestError> for Rejection {
+    fn from(error: RequestError) -> Rejection {
+        match error {
+            RequestError::InvalidReceipt(_) | RequestError::OtherDirectory => bad_request(error),
+            RequestError::Storage(_) => Rejection::new(Status::INTERNAL_SERVER_ERROR, error),
+        }
+    }
 }

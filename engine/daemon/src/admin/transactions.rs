@@ -63,7 +63,8 @@ pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Re
 }
 
 /// Copies the transactions after `after` to a file in `temp_dir`, and returns the header of that file. Stops early at
-/// half of the available disk space. A corrupt log gets status 410, like a purged one.
+/// half of the available disk space. A corrupt log gets status 410, like a purged one, because the caller must
+/// continue from a snapshot in both cases.
 fn extract(server_dirs: &Directories, temp_dir: &Path, after: Zxid) -> Result<FramesHeader, Rejection> {
     let LogExport { ensemble, header } = backup::export_log_after(server_dirs, temp_dir, after);
     let rejection = match header {

@@ -26,9 +26,7 @@ impl AuditFile {
 
     /// Writes whole lines, and rotates the file between them when it is full.
     pub(super) fn write(&mut self, lines: &str) -> io::Result<()> {
-        if self.was_moved()? {
-            *self = AuditFile::open(&self.path, self.max_bytes, self.max_rotated)?;
-        }
+        self.follow_external_rotation()?;
         let mut rest = lines;
         while !rest.is_empty() {
             let free_bytes = usize::try_from(self.max_bytes.saturating_sub(self.bytes)).unwrap_or(usize::MAX);
@@ -51,14 +49,17 @@ impl AuditFile {
         Ok(())
     }
 
-    /// Returns true if another program, such as logrotate, has renamed or removed the file.
-    fn was_moved(&self) -> io::Result<bool> {
-        let opened = self.file.metadata()?;
-        Ok(match fs::metadata(&self.path) {
-            Ok(at_path) => (at_path.dev(), at_path.ino()) != (opened.dev(), opened.ino()),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => true,
-            Err(error) => return Err(with_context(&error, "reading the metadata of", &self.path)),
-        })
+    /// Reopens the file if another program, such as logrotate, has renamed or removed it. Otherwise reads its size
+    /// again, because it may have been truncated.
+    fn follow_external_rotation(&mut self) -> io::Result<()> {
+        let failed = |error| with_context(&error, "reading the metadata of", &self.path);
+        let opened = self.file.metadata().map_err(failed)?;
+        match fs::metadata(&self.path) {
+            Ok(at_path) if (at_path.dev(), at_path.ino()) == (opened.dev(), opened.ino()) => self.bytes = opened.len(),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
+            _ => *self = AuditFile::open(&self.path, self.max_bytes, self.max_rotated)?,
+        }
+        Ok(())
     }
 
     fn rotate(&mut self) -> io::Result<()> {
@@ -145,5 +146,16 @@ mod tests {
         file.write("three\n").unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "three\n");
         assert_eq!(fs::read_to_string(dir.path().join("old")).unwrap(), "one\n");
+    }
+
+    #[test]
+    fn a_truncated_file_is_not_rotated_early() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("audit.log");
+        let mut file = AuditFile::open(&path, 10, 2).unwrap();
+        file.write("one\ntwo\n").unwrap();
+        fs::write(&path, "").unwrap();
+        file.write("three\n").unwrap();
+        assert_eq!(names(dir.path()), ["audit.log"]);
     }
 }

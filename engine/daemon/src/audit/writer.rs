@@ -52,13 +52,10 @@ impl Writer {
             let first = match batches.recv_timeout(REPORT_INTERVAL) {
                 Ok(first) => first,
                 Err(RecvTimeoutError::Timeout) => {
-                    self.report_losses();
+                    self.report_losses_if_due();
                     continue;
                 }
-                // A time one interval ahead forces the final report, even if it is not due yet.
-                Err(RecvTimeoutError::Disconnected) => {
-                    return self.shared.failures.report(Instant::now() + REPORT_INTERVAL);
-                }
+                Err(RecvTimeoutError::Disconnected) => break,
             };
             std::thread::sleep(BATCH_DELAY);
             let (mut lines, mut count) = (String::new(), 0);
@@ -76,8 +73,11 @@ impl Writer {
                 self.shared.recent.add(now, records);
             }
             self.flush(&mut lines, &mut count);
-            self.report_losses();
+            self.report_losses_if_due();
         }
+        self.report_losses();
+        // A time one interval ahead forces the final report, even if it is not due yet.
+        self.shared.failures.report(Instant::now() + REPORT_INTERVAL);
     }
 
     /// Writes the lines of `count` records, and clears both. After an error, all of them count as lost.
@@ -89,17 +89,20 @@ impl Writer {
         if let Err(error) = result {
             self.shared.lost.fetch_add(*count as u64, Ordering::Relaxed);
             self.error = Some(error);
-            self.report_losses();
+            self.report_losses_if_due();
         }
         self.shared.waiting_records.fetch_sub(std::mem::take(count), Ordering::Relaxed);
         lines.clear();
     }
 
-    /// Logs how many records were lost, if any were, and the reason; at most once per `LOSS_REPORT_INTERVAL`.
-    fn report_losses(&mut self) {
-        if self.loss_reported_at.is_some_and(|at| at.elapsed() < LOSS_REPORT_INTERVAL) {
-            return;
+    fn report_losses_if_due(&mut self) {
+        if self.loss_reported_at.is_none_or(|at| at.elapsed() >= LOSS_REPORT_INTERVAL) {
+            self.report_losses();
         }
+    }
+
+    /// Logs how many records were lost since the last report, if any were, and the reason.
+    fn report_losses(&mut self) {
         let lost = self.shared.lost.swap(0, Ordering::Relaxed);
         if lost > 0 {
             self.loss_reported_at = Some(Instant::now());

@@ -65,7 +65,8 @@ impl Contents {
         // Recovery loads the epoch record again, and handles one that is unreadable, corrupt or of a newer format.
         let epochs = epochs::load(&*ViewDisk::new(dir)).ok().flatten();
         contents.has_history |= epochs.is_some_and(|epochs| epochs.current.0 > 0);
-        // ZooKeeper's subdirectory usually does not exist. One that cannot be listed counts as empty.
+        // ZooKeeper's subdirectory usually does not exist. One that cannot be listed must not prevent a start:
+        // after a migration it may still belong to ZooKeeper's user, and the server never changes it.
         let zookeeper_files = fs::read_dir(dir.join(ZOOKEEPER_DIR)).into_iter().flatten().flatten();
         contents.has_zookeeper_files = zookeeper_files.map(|entry| entry.file_name()).any(|name| {
             let name = name.to_string_lossy();

@@ -2,7 +2,6 @@
 //! they hold.
 
 pub(crate) mod addresses;
-mod blocked_signals;
 mod contents;
 mod diagnosis;
 mod identity;

@@ -27,7 +27,7 @@ impl Owner {
 
     /// Writes the record, durably, if there is none. The caller must have locked the directory.
     pub fn record(&self, dir: &Path) -> io::Result<()> {
-        if dir.join(FILE).exists() {
+        if dir.join(FILE).try_exists()? {
             return Ok(());
         }
         let text = format!(

@@ -1,7 +1,7 @@
 //! Waits for a disk that is mounted after the server has started. Nothing is written meanwhile.
 
-use super::blocked_signals::BlockedSignals;
 use super::check_directories;
+use crate::blocked_signals::{BlockedSignals, CONTROL_SIGNALS};
 use ringkeeper_config::{Config, Problems, UnusablePath};
 use sd_notify::NotifyState;
 use std::time::{Duration, Instant};
@@ -26,7 +26,7 @@ pub(crate) fn wait_until_usable(
     reload: &dyn Fn() -> Result<(Config, Problems), Vec<String>>,
 ) -> Result<Option<Config>, UnusablePath> {
     let Some(mut failure) = transient_failure(&config)? else { return Ok(Some(config)) };
-    let signals = BlockedSignals::block(&[libc::SIGTERM, libc::SIGINT, libc::SIGHUP]);
+    let signals = BlockedSignals::block(&CONTROL_SIGNALS);
     let mut last_logged: Option<(Instant, String)> = None;
     let mut poll_interval = MIN_POLL_INTERVAL;
     loop {

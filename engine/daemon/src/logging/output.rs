@@ -4,6 +4,7 @@
 //! prints to standard output, often the same pipe, when its flush times out.
 
 use super::line_buffer::LineBuffer;
+use crate::blocked_signals::{BlockedSignals, CONTROL_SIGNALS};
 use parking_lot::{Condvar, Mutex};
 use std::io::{self, Write};
 use std::time::Duration;
@@ -18,6 +19,9 @@ static STDERR: Output = Output::new();
 
 /// Starts the thread, and returns the writer that feeds it. Each write must be a whole line.
 pub(super) fn start() -> io::Result<impl Write + Copy> {
+    // The thread inherits this mask. A server that waits for its disk has no signal handlers yet, so a signal that was
+    // delivered to this thread would kill the process.
+    let _blocked = BlockedSignals::block(&CONTROL_SIGNALS);
     std::thread::Builder::new().name("server-log".to_owned()).spawn(|| {
         loop {
             let dropped = STDERR.write_next(&mut io::stderr());

@@ -30,7 +30,7 @@ pub(super) struct Writer {
     tls_settings: Vec<(&'static str, String)>,
     /// True once this server has been a member. Until then, its files are those with which the operator made it join.
     was_member: bool,
-    /// True once the reason for not updating the configuration file has been logged.
+    /// True once the reason for not updating the configuration file has been logged, until an update succeeds.
     has_logged_fallback: bool,
 }
 
@@ -87,7 +87,10 @@ impl Writer {
                     );
                 }
             } else {
-                let Err(error) = self.rewrite(config, members, version) else { return };
+                let Err(error) = self.rewrite(config, members, version) else {
+                    self.has_logged_fallback = false;
+                    return;
+                };
                 if !self.has_logged_fallback {
                     warn!("cannot update {config_path}: {error}; membership changes are written to {fallback_dir}");
                 }
@@ -138,7 +141,9 @@ impl Writer {
         let before: Vec<u8> = fs::read(config)?;
         let after: Vec<u8> = with_dynamic_file(&before, name, has_client_address)
             .and_then(|after| with_defaults(after, &self.tls_settings))
-            .ok_or_else(|| io::Error::other("it no longer contains server.N entries or dynamicConfigFile"))?;
+            .ok_or_else(|| {
+                io::Error::other("it no longer contains server.N entries or dynamicConfigFile, or cannot be parsed")
+            })?;
 
         let mut steps: Vec<Step> = self.steps_for_members(&path, members, version, Some(config));
         if after == before {

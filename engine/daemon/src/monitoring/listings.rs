@@ -121,15 +121,6 @@ impl Reader<'_> {
         self.list(SessionId(i64::MIN), |_, tree, from, budget| tree.list_sessions(from, budget), on_batch)
     }
 
-    /// Returns the password of a global or local session, or zeros if there is no such session. `None` means that the
-    /// executor has not responded.
-    pub(crate) fn session_password(self, session: SessionId) -> Option<[u8; 16]> {
-        self.read_at(REPLICA, move |view, _| {
-            let replica = view.event_loop.replica().expect("REPLICA runs the replica");
-            replica.io.replica.session_password(&replica.tree(), session).unwrap_or_default()
-        })
-    }
-
     /// Returns paths that a session watches, sorted. They are a sample if there are more than `limit`, or if they are
     /// too long for one read.
     pub(crate) fn watches_of(self, session: SessionId, limit: usize) -> Option<Vec<String>> {

@@ -53,9 +53,10 @@ impl MemoryMeter {
         self.last.lock().freed = bytes;
     }
 
-    /// Measures the memory in use. Without `/proc`, that counts as 0, so the limit is not enforced.
+    /// Measures the memory in use. If that fails, the last value stays, so that memory pressure does not end. Without
+    /// `/proc` it is always 0: the server then runs without a limit, which it has no means to enforce.
     pub(super) fn measure(&self) -> Measurement {
-        self.record(self.read_used_bytes().unwrap_or(0))
+        self.record(self.read_used_bytes().unwrap_or_else(|| self.last().used))
     }
 
     /// Returns the resident anonymous memory of this process in bytes. Swapped pages do not count.

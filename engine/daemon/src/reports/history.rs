@@ -21,8 +21,7 @@ impl Point {
         let leaders = reports.clone().filter(|report| matches!(&*report.role, "leader" | "standalone"));
         Point {
             at,
-            // A deposed leader may not know it yet: the newest epoch counts.
-            leader: leaders.max_by_key(|report| report.zxid).map(|report| report.server),
+            leader: leaders.max_by_key(|report| report.leader_rank()).map(|report| report.server),
             loads: reports.map(|report| (report.server, report.load.clone())).collect(),
         }
     }
@@ -76,5 +75,13 @@ mod tests {
         let point = Point::of(7, reports.iter());
         assert_eq!((point.leader, point.loads.len()), (Some(2), 3));
         assert_eq!(Point::of(7, reports[2..].iter()).leader, None);
+    }
+
+    #[test]
+    fn a_new_leader_counts_before_its_first_transaction() {
+        let leader = Report { role: "leader".to_owned(), zxid: (4, 9), ..Report::default() };
+        let reports =
+            [Report { server: 1, epoch: Some(5), ..leader.clone() }, Report { server: 2, epoch: Some(4), ..leader }];
+        assert_eq!(Point::of(7, reports.iter()).leader, Some(1));
     }
 }

@@ -65,6 +65,15 @@ pub(crate) struct Report {
     pub(crate) load: Load,
 }
 
+impl Report {
+    /// Returns a key that is greatest for the newest leader. A deposed leader may still report that role, and its
+    /// successor has no higher zxid before its first transaction.
+    pub(crate) fn leader_rank(&self) -> impl Ord + use<> {
+        let (zxid_epoch, _) = self.zxid;
+        (self.epoch.unwrap_or(zxid_epoch), self.zxid)
+    }
+}
+
 /// Transactions that a follower has not yet confirmed to have on disk.
 #[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[serde(default)]
@@ -110,7 +119,8 @@ pub(super) struct Reporter {
 }
 
 impl Reporter {
-    pub(super) fn report(
+    /// Stores a sample of the counters, from which later reports compute their load, and returns the current report.
+    pub(super) fn sample(
         &mut self,
         context: &ServerContext,
         server: &ServerStatus,

@@ -53,7 +53,7 @@ pub(crate) fn start(reports: Arc<Reports>, context: Arc<ServerContext>, executor
             sequences.warn(Instant::now(), &server.tree.highest_sequences);
             let disk = disk_usage(&context.data.log_dir);
             let now = Instant::now();
-            reports.publish(reporter.report(&context, &server, disk, now), now);
+            reports.publish(reporter.sample(&context, &server, disk, now), now);
             published += 1;
             if published.is_multiple_of(REPORTS_PER_POINT) {
                 reports.add_history_point(now);
@@ -85,7 +85,8 @@ fn rank_clients(reports: &Reports, ranking: &mut Ranking, executors: &Executors)
     }
 }
 
-/// Returns the usage of the file system of `dir`, without the blocks reserved for root; zero if it is unknown.
+/// Returns the usage of the file system of `dir`, without the blocks reserved for root. If it is unknown, the
+/// limit is 0, because earlier releases cannot parse a report in which the field is null.
 fn disk_usage(dir: &Path) -> Usage {
     let Ok(space) = statvfs(dir) else { return Usage::default() };
     let used_blocks = space.f_blocks - space.f_bfree;

@@ -8,10 +8,11 @@ mod links;
 mod listeners;
 mod replica;
 mod resources;
+mod security;
 
 pub use checks::{check_addresses, check_runtime};
 
-use crate::admin::{AdminContext, PortTls};
+use crate::admin::AdminContext;
 use crate::audit::AuditLog;
 use crate::error::ServerFailed;
 use crate::executor::{self, ClientPort, Executors, Plan, ServerContext};
@@ -19,30 +20,28 @@ use crate::monitoring::Monitor;
 use crate::read_policy::ReadPolicy;
 use crate::reload::{Current, Live, Operator, Reload, connection_limits};
 use crate::reports::Reports;
-use crate::sasl::{self, SaslPeerAuthenticator, SaslReloader};
 use crate::storage::StorageSettings;
 use crate::takeover::Takeover;
-use crate::takeover::ports::SharedPorts;
+use crate::takeover::ports::{Port, SharedPorts};
 use crate::takeover::record::Record;
-use crate::tls::{CertificateNames, TlsReloader};
+use crate::tls::CertificateNames;
 use crate::{directory, lock_file, logging, reports};
 use components::{frontend_config, sockets_config};
 use http::{ruok_address, serve_http};
 use links::links_config;
 use listeners::{Ports, bind_client_ports, bind_quorum_ports, client_port_options};
 use replica::{ReplicaInputs, replica_config};
-use ringkeeper_config::{Address, Config, PeerSasl};
+use ringkeeper_config::{Address, Config};
 use ringkeeper_core::frontend::FrontendConfig;
 use ringkeeper_core::replica::ReplicaConfig;
-use ringkeeper_core::sasl::Sasl;
 use ringkeeper_core::session::PasswordKey;
 use ringkeeper_host::clock::wall;
-use ringkeeper_net::links::{Admission, LinkSasl, PeerAuthenticator};
 use ringkeeper_net::{ConnectionLimiter, raise_fd_limit};
 use ringkeeper_offline::Directories;
 use ringkeeper_status::four_letter::Environment;
 use ringkeeper_status::version;
 use ringkeeper_txnlog::config::Durability;
+use security::{Reloaders, Security};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::sync::Arc;
@@ -68,94 +67,44 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
 
     let Some(config) = directory::wait_until_usable(config, &controls.reload)? else { return Ok(()) };
     directory::examine_access(&config)?;
-    let tls = TlsReloader::load(&config)?;
-    let sasl = open_sasl(&config)?;
-    let admission = crate::admission::rules(&config).map(Admission::new);
-    let (endpoint, peer_endpoint) = (tls.for_clients(), tls.for_peers());
-    let admin_tls = tls.for_admin().map(|endpoint| PortTls { endpoint, or_plain: config.admin.or_plain });
-    let metrics_tls = tls.for_metrics().map(|endpoint| PortTls { endpoint, or_plain: config.admin.metrics_or_plain });
+    let (security, reloaders) = security::load(&config)?;
+    let record = read_takeover_record(&config);
 
+    // Open the client ports.
     let shared_ports = Arc::new(SharedPorts::default());
-    shared_ports.share(Record::read_or_warn(&config.data.dir).into_iter().flat_map(|record| record.shared_ports));
+    shared_ports.share(record.iter().flat_map(|record| &record.shared_ports).copied());
     let (listeners, configured): (Vec<_>, Vec<_>) = bind_client_ports(&config, &shared_ports)?.into_iter().unzip();
-    let seed = RandomState::new().hash_one(std::process::id());
     let ports = Ports::announce(&listeners).map_err(failed("the listening socket"))?;
 
-    let max_connections = max_connections(&config, descriptors);
-    let limiter = ConnectionLimiter::new(connection_limits(&config.limits, max_connections));
-    let live = Arc::new(Live::new(Current { sasl: sasl.clients.clone(), ..Current::of(&config) }));
-    let RuntimeControls { reload, logging } = controls;
-    let oracle = config.ensemble.as_ref().and_then(|ensemble| ensemble.oracle.clone());
-    let operator = Operator {
-        live: Arc::clone(&live),
-        limiter: limiter.clone(),
-        max_connections,
-        reload,
-        logging,
-        tls,
-        sasl: sasl.reloader,
-        admission: admission.clone(),
-        oracle,
-    };
-    operator.start().map_err(failed("the configuration reload thread"))?;
-
-    let takeover = Takeover::of(&config, peer_endpoint.clone(), Arc::clone(&shared_ports)).map(Arc::new);
-    let environment = Environment::gather();
-    let reports = Arc::<Reports>::default();
-    let audit = open_audit_log(&config, &environment.user_name)?;
-    let advertised_plain = ports.plain.map(|open| advertised_port(open, &config.clients.address));
-    let access = &config.access;
-    let context = Arc::new(ServerContext {
-        live,
-        environment,
-        data: config.data.clone(),
-        quantile_window: parking_lot::Mutex::default(),
-        client_port: Arc::new(ClientPort::new(ports.plain, advertised_plain, client_port_options(&config))),
-        secure_client_port: ports
-            .secure
-            .zip(config.clients.secure.as_ref())
-            .map(|(open, at)| advertised_port(open, at)),
-        tls: endpoint.clone(),
-        certificate_names: CertificateNames::new(access.super_subject.as_deref(), access.alternative_name.as_ref()),
-        ensemble: config.ensemble.clone().map(Arc::new),
-        audit: audit.clone(),
-        takeover: takeover.clone().map(|takeover| takeover as _),
-        shared_ports: Arc::clone(&shared_ports) as _,
-        progress: Arc::default(),
-        read_policy: ReadPolicy::of(&config),
-        reports: Arc::clone(&reports) as _,
-        monitoring: Box::new(Monitor),
-    });
-    if takeover.is_some() || !shared_ports.shared().is_empty() {
-        shared_ports.start(configured, Arc::clone(&context.client_port)).map_err(failed("the client ports"))?;
-    }
-
+    // Start the threads around the executors.
+    let (live, limiter) = start_operator(&config, controls, &security, reloaders, descriptors)?;
+    let takeover = Takeover::of(&config, security.peer_tls.clone(), Arc::clone(&shared_ports)).map(Arc::new);
+    let features = Features { takeover, shared_ports, reports: Arc::default() };
+    let context = Arc::new(open_context(&config, live, &ports, &security, &features)?);
     let executors = Executors::new(u8::try_from(config.executors.client_cores).unwrap_or(u8::MAX));
-    let admin = AdminContext::new(&config, executors.clone(), Arc::clone(&context), takeover, Arc::clone(&reports));
-    serve_http(admin, admin_tls, metrics_tls, ruok_address(&config).as_ref())?;
-    reports::start(reports, Arc::clone(&context), executors.clone()).map_err(failed("the status reporting thread"))?;
+    features.start(&config, configured, &security, &context, &executors)?;
     let defers_fsync = config.log.durability != Durability::Always;
     let heartbeat = lock_file::start(Arc::clone(&context), executors.clone(), defers_fsync)
         .map_err(failed("the lock file thread"))?;
 
-    let sockets = sockets_config(&config, limiter, endpoint);
-    let replica = prepare_replica(&config, seed)?;
+    // Run the executors.
+    let seed = RandomState::new().hash_one(std::process::id());
+    let open_links = |ensemble| {
+        bind_quorum_ports(&config, ensemble).map(|listen| links_config(ensemble, listen, security.peer_tls, seed))
+    };
+    let audit = context.audit.clone();
+    let sockets = sockets_config(&config, limiter, security.client_tls);
+    let replica = prepare_replica(&config, seed, record.as_ref())?;
     let result = executor::run(Plan {
         runtime,
         placement: executor::Placement::reserve(&config),
         replica,
-        frontend: FrontendConfig { sasl: sasl.clients, ..frontend_config(&config, wall()) },
+        frontend: FrontendConfig { sasl: security.client_sasl, ..frontend_config(&config, wall()) },
         sockets,
         storage: StorageSettings::of(&config),
-        links: config
-            .ensemble
-            .as_ref()
-            .map(|ensemble| {
-                bind_quorum_ports(&config, ensemble).map(|listen| links_config(ensemble, listen, peer_endpoint, seed))
-            })
-            .transpose()?,
-        peer_sasl: sasl.peers,
-        admission,
+        links: config.ensemble.as_ref().map(open_links).transpose()?,
+        peer_sasl: security.peer_sasl,
+        admission: security.admission,
         context,
         executors,
         listeners,
@@ -166,32 +115,106 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     result.inspect(|()| heartbeat.stop_and_record_shutdown())
 }
 
+/// Returns the takeover record, if there is a readable one. An error is only logged, because a server that has taken
+/// over can serve without the record. One that still copies ZooKeeper reads it again after recovery, and fails then.
+fn read_takeover_record(config: &Config) -> Option<Record> {
+    Record::read(&config.data.dir).unwrap_or_else(|error| {
+        warn!("{error}");
+        None
+    })
+}
+
+/// Starts the thread that reloads the configuration. Returns the settings and the limiter that it updates.
+fn start_operator(
+    config: &Config,
+    controls: RuntimeControls,
+    security: &Security,
+    reloaders: Reloaders,
+    descriptors: u64,
+) -> Result<(Arc<Live>, ConnectionLimiter), ServerFailed> {
+    let max_connections = max_connections(config, descriptors);
+    let limiter = ConnectionLimiter::new(connection_limits(&config.limits, max_connections));
+    let live = Arc::new(Live::new(Current { sasl: security.client_sasl.clone(), ..Current::of(config) }));
+    let operator = Operator {
+        live: Arc::clone(&live),
+        limiter: limiter.clone(),
+        max_connections,
+        reload: controls.reload,
+        logging: controls.logging,
+        tls: reloaders.tls,
+        sasl: reloaders.sasl,
+        admission: security.admission.clone(),
+        oracle: config.ensemble.as_ref().and_then(|ensemble| ensemble.oracle.clone()),
+    };
+    operator.start().map_err(failed("the configuration reload thread"))?;
+    Ok((live, limiter))
+}
+
+/// The features that the executors know only through the traits in `executor::hooks`.
+struct Features {
+    takeover: Option<Arc<Takeover>>,
+    shared_ports: Arc<SharedPorts>,
+    reports: Arc<Reports>,
+}
+
+impl Features {
+    /// Starts the threads for shared client ports, HTTP and status reports.
+    fn start(
+        self,
+        config: &Config,
+        client_ports: Vec<Port>,
+        security: &Security,
+        context: &Arc<ServerContext>,
+        executors: &Executors,
+    ) -> Result<(), ServerFailed> {
+        let Features { takeover, shared_ports, reports } = self;
+        if takeover.is_some() || !shared_ports.shared().is_empty() {
+            shared_ports.start(client_ports, Arc::clone(&context.client_port)).map_err(failed("the client ports"))?;
+        }
+        let admin = AdminContext::new(config, executors.clone(), Arc::clone(context), takeover, Arc::clone(&reports));
+        serve_http(admin, security.admin_tls.clone(), security.metrics_tls.clone(), ruok_address(config).as_ref())?;
+        reports::start(reports, Arc::clone(context), executors.clone()).map_err(failed("the status reporting thread"))
+    }
+}
+
+/// Opens the audit log, and assembles the state that all threads share.
+fn open_context(
+    config: &Config,
+    live: Arc<Live>,
+    ports: &Ports,
+    security: &Security,
+    features: &Features,
+) -> Result<ServerContext, ServerFailed> {
+    let environment = Environment::gather();
+    let audit = open_audit_log(config, &environment.user_name)?;
+    let advertised_plain = ports.plain.map(|open| advertised_port(open, &config.clients.address));
+    let access = &config.access;
+    Ok(ServerContext {
+        live,
+        environment,
+        data: config.data.clone(),
+        quantile_window: parking_lot::Mutex::default(),
+        client_port: Arc::new(ClientPort::new(ports.plain, advertised_plain, client_port_options(config))),
+        secure_client_port: ports
+            .secure
+            .zip(config.clients.secure.as_ref())
+            .map(|(open, at)| advertised_port(open, at)),
+        tls: security.client_tls.clone(),
+        certificate_names: CertificateNames::new(access.super_subject.as_deref(), access.alternative_name.as_ref()),
+        ensemble: config.ensemble.clone().map(Arc::new),
+        audit,
+        takeover: features.takeover.clone().map(|takeover| takeover as _),
+        shared_ports: Arc::clone(&features.shared_ports) as _,
+        progress: Arc::default(),
+        read_policy: ReadPolicy::of(config),
+        reports: Arc::clone(&features.reports) as _,
+        monitoring: Box::new(Monitor),
+    })
+}
+
 /// Returns a function that wraps the error of the startup step with this name.
 fn failed(step: &'static str) -> impl Fn(io::Error) -> ServerFailed {
     move |source| ServerFailed::Start { what: step, source }
-}
-
-struct SaslSetup {
-    clients: Option<Arc<Sasl>>,
-    peers: Option<LinkSasl>,
-    reloader: SaslReloader,
-}
-
-fn open_sasl(config: &Config) -> Result<SaslSetup, ServerFailed> {
-    let sasl = sasl::for_clients(config)?;
-    if let Some(warning) = sasl.as_ref().and_then(|sasl| sasl::realm_warning(config, &sasl.names)) {
-        warn!("{warning}");
-    }
-    let peer_sasl = config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref());
-    let peer_authenticator = peer_sasl.map(SaslPeerAuthenticator::new).transpose()?;
-    let link_sasl = |(sasl, login): (&PeerSasl, &Arc<SaslPeerAuthenticator>)| LinkSasl {
-        authenticator: Arc::clone(login) as Arc<dyn PeerAuthenticator>,
-        dial: sasl.dial,
-        required: sasl.required,
-    };
-    let peer_sasl = peer_sasl.zip(peer_authenticator.as_ref()).map(link_sasl);
-    let sasl_reloader = SaslReloader::new(config, sasl.clone(), peer_authenticator);
-    Ok(SaslSetup { clients: sasl, peers: peer_sasl, reloader: sasl_reloader })
 }
 
 fn open_audit_log(config: &Config, user_name: &str) -> Result<Option<Arc<AuditLog>>, ServerFailed> {
@@ -213,14 +236,14 @@ fn advertised_port(open: u16, configured: &Address) -> u16 {
 }
 
 /// Configures the replica for this machine and data directory, with a new key for session passwords.
-fn prepare_replica(config: &Config, seed: u64) -> Result<ReplicaConfig, ServerFailed> {
+fn prepare_replica(config: &Config, seed: u64, record: Option<&Record>) -> Result<ReplicaConfig, ServerFailed> {
     let mut secret = [0; 32];
     getrandom::fill(&mut secret).map_err(io::Error::other).map_err(failed("the key for session passwords"))?;
     let inputs = ReplicaInputs {
         seed,
         memory: resources::memory_bound(config),
         log_disk_bytes: resources::log_disk_bytes(config),
-        took_over: Record::read_or_warn(&config.data.dir).is_some_and(|record| record.votes.decided.is_some()),
+        took_over: record.is_some_and(|record| record.votes.decided.is_some()),
         defects: defects::from_environment(),
     };
     Ok(ReplicaConfig { password_key: Some(PasswordKey::new(&secret)), ..replica_config(config, inputs) })

@@ -15,6 +15,7 @@ use ringkeeper_core::zab::CopyStep;
 use ringkeeper_zookeeper_files::{DataTree, Entry, into_tree};
 use ringkeeper_zookeeper_observer::{Error, Joined, LeaderEvent, Learner, Start};
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -65,23 +66,12 @@ impl Takeover {
         executors: Executors,
         sessions: Option<BTreeSet<i64>>,
     ) -> io::Result<()> {
-        let mut shared = self.shared.lock();
-        shared.record = Record::read_or_warn(&self.dir);
         let Some(sessions) = sessions else {
-            receipt_files::remove_all(&self.dir);
-            self.is_unused.store(shared.record.is_none(), Ordering::Relaxed);
-            if shared.record.is_some() {
-                info!("this server copies no more: takeover.from has no effect, and can be removed");
-            } else {
-                warn!(
-                    "this server already has its own data, and copies nothing. Until `ringkeeper members finalize`, \
-                     takeover.from keeps session passwords computable from session IDs: remove it, unless a rollback \
-                     to ZooKeeper must keep every session. For a new takeover, move its files to a safe place, and \
-                     restart with an empty data directory"
-                );
-            }
+            self.start_without_copying();
             return Ok(());
         };
+        let mut shared = self.shared.lock();
+        shared.record = Record::read(&self.dir)?;
         let record = Record { shared_ports: self.ports.shared(), ..shared.record.clone().unwrap_or_else(Record::new) };
         let disk = record.disk;
         shared.receipts.set_members(OldMembers::parse(&record.membership));
@@ -92,6 +82,29 @@ impl Takeover {
         let this = Arc::clone(self);
         let run = move || this.run(&executors);
         std::thread::Builder::new().name("takeover".to_owned()).spawn(run).map(drop)
+    }
+
+    /// Removes leftover receipts, loads the record for a rollback, and logs that `takeover.from` is not needed.
+    fn start_without_copying(&self) {
+        let mut shared = self.shared.lock();
+        receipt_files::remove_all(&self.dir);
+        match Record::read(&self.dir) {
+            Ok(Some(record)) => {
+                shared.record = Some(record);
+                info!("this server copies no more: takeover.from has no effect, and can be removed");
+            }
+            Ok(None) => {
+                self.is_unused.store(true, Ordering::Relaxed);
+                warn!(
+                    "this server already has its own data, and copies nothing. Until `ringkeeper members finalize`, \
+                     takeover.from keeps session passwords computable from session IDs: remove it, unless a rollback \
+                     to ZooKeeper must keep every session. For a new takeover, move its files to a safe place, and \
+                     restart with an empty data directory"
+                );
+            }
+            // The server can serve without the record, and does not write one that it has not loaded.
+            Err(error) => warn!("{error}; a rollback to ZooKeeper needs it"),
+        }
     }
 
     fn run(&self, executors: &Executors) {
@@ -105,25 +118,25 @@ impl Takeover {
                 && self.advance(executors) == ZooKeeperState::MayBeRunning
                 && retry.due_at <= Instant::now()
             {
-                let result = self.follow(executors, report.status.last, &mut retry);
+                let Err(error) = self.follow(executors, report.status.last, &mut retry);
                 let mut shared = self.shared.lock();
                 retry.wasted_snapshot |= shared.store_failure.is_some();
                 retry.schedule_next(shared.source.following_since.is_some());
-                let failure = shared.store_failure.clone().or(result.err().map(|error| format!("{error:#}")));
-                if failure.is_some() && failure != last_logged {
+                let failure = shared.store_failure.clone().unwrap_or_else(|| format!("{error:#}"));
+                if last_logged.as_ref() != Some(&failure) {
                     warn!(trouble = failure, "not replicating from the ZooKeeper ensemble");
                 }
-                last_logged.clone_from(&failure);
-                shared.source = Source { failure, ..Source::default() };
+                last_logged = Some(failure.clone());
+                shared.source = Source { failure: Some(failure), ..Source::default() };
             }
             self.wait(RETRY_DELAY);
         }
         receipt_files::remove_all(&self.dir);
     }
 
-    /// Follows the current leader until the connection ends, the members change or a step fails; never returns `Ok`.
+    /// Follows the current leader until the connection ends, the members change or a step fails.
     /// `last` is the last transaction of the copy.
-    fn follow(&self, executors: &Executors, last: Zxid, retry: &mut RetryState) -> anyhow::Result<()> {
+    fn follow(&self, executors: &Executors, last: Zxid, retry: &mut RetryState) -> anyhow::Result<Infallible> {
         let (leader, stream, socket) = self.old.connect_to_leader()?;
         info!(%leader, after = %last, "replicating from the ZooKeeper ensemble");
         self.shared.lock().source.leader = Some((leader.to_string(), socket));
@@ -148,19 +161,7 @@ impl Takeover {
         retry.has_diverged = false;
         info!(%leader, epoch, at = %last, "caught up with the ZooKeeper leader; following it");
         self.store_members_and_share_ports(membership.unwrap_or_default())?;
-        {
-            let mut shared = self.shared.lock();
-            shared.ready = None;
-            shared.probed_at = None;
-            let source = &mut shared.source;
-            source.epoch = epoch;
-            source.proposed = last.wire();
-            source.following_since = Some(Instant::now());
-            source.failure = None;
-            if let Some((_, stream)) = &source.leader {
-                stream.set_read_timeout(Some(READ_TIMEOUT))?;
-            }
-        }
+        self.record_caught_up(epoch, last)?;
         loop {
             match learner.next_event().with_context(|| format!("following {leader}"))? {
                 LeaderEvent::Transactions(entries) => last = self.submit_transactions(executors, &entries, last)?,
@@ -171,6 +172,22 @@ impl Takeover {
                 LeaderEvent::Proposed(zxid) => self.shared.lock().source.proposed = zxid,
             }
         }
+    }
+
+    /// Records that this server follows the leader, and replaces the long read timeout of the join.
+    fn record_caught_up(&self, epoch: i64, last: Zxid) -> io::Result<()> {
+        let mut shared = self.shared.lock();
+        shared.ready = None;
+        shared.probed_at = None;
+        let source = &mut shared.source;
+        source.epoch = epoch;
+        source.proposed = last.wire();
+        source.following_since = Some(Instant::now());
+        source.failure = None;
+        if let Some((_, stream)) = &source.leader {
+            stream.set_read_timeout(Some(READ_TIMEOUT))?;
+        }
+        Ok(())
     }
 
     /// Stores the members that the leader has sent, and leaves the client ports of those on this machine to them.

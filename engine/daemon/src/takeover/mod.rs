@@ -11,7 +11,7 @@
 //! | `ids` | IDs of fences, data directories and the new ensemble |
 //! | `ports` | client ports that ZooKeeper uses, too |
 //! | `old_ensemble`, `members`, `dial` | the ZooKeeper servers, their leader, and connections to them |
-//! | `zoo_cfg`, `fence`, `log_end`, `rollback` | the files of a ZooKeeper server, for the commands on its machine |
+//! | `old_server`, `zoo_cfg`, `fence`, `log_end`, `rollback` | a ZooKeeper server, for the commands on its machine |
 
 mod complete;
 mod continuation;
@@ -25,11 +25,12 @@ pub mod log_end;
 pub mod mark;
 pub mod members;
 pub mod old_ensemble;
+mod old_server;
 pub(crate) mod ports;
 pub mod receipt;
 mod receipt_files;
 pub mod record;
-mod requests;
+pub(crate) mod requests;
 mod rollback;
 pub mod status;
 pub mod zoo_cfg;
@@ -77,7 +78,7 @@ pub(crate) struct Takeover {
     ports: Arc<SharedPorts>,
     /// True once this server takes part in consensus. It is set while `shared` is locked, so `Relaxed` suffices.
     is_finished: AtomicBool,
-    /// True if the server started with data of its own and no readable takeover record.
+    /// True if the server started with data of its own and a missing or corrupt takeover record.
     is_unused: AtomicBool,
     shared: Mutex<Shared>,
     changed: Condvar,

@@ -69,6 +69,7 @@ impl SharedPorts {
                         clients.replace(listener, port.is_secure);
                         port.is_open = !port.is_open;
                     }
+                    // This is expected until the ZooKeeper process has exited, so it is not logged.
                     Err(error) if error.kind() == io::ErrorKind::AddrInUse => std::thread::sleep(IN_USE_RETRY_DELAY),
                     Err(error) => {
                         error!(%address, %error, "cannot listen on the client port");

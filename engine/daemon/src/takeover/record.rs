@@ -13,6 +13,12 @@ use std::path::Path;
 const FILE: &str = "takeover";
 const FORMAT: u32 = 1;
 
+/// The part of a [`Record`] that all formats have.
+#[derive(Deserialize)]
+struct Header {
+    format: u32,
+}
+
 /// The serialized form of [`Acceptor`].
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Acceptor")]
@@ -55,25 +61,39 @@ impl Record {
         }
     }
 
-    /// Returns the record in `dir`, if there is one. A record that is unreadable, corrupt or in another format is
-    /// logged, and treated like a lost disk, which the vote tolerates: its replacement gets another `disk` ID, so the
-    /// lost votes cannot be cast again.
-    pub fn read_or_warn(dir: &Path) -> Option<Record> {
+    /// Returns the record in `dir`, if there is one. A corrupt record is logged, and treated like a lost disk, which
+    /// the vote tolerates: its replacement gets another `disk` ID, so the lost votes cannot be cast again.
+    ///
+    /// # Errors
+    /// The file cannot be read, or has a newer format. Its votes may be intact, so it must not be replaced.
+    pub fn read(dir: &Path) -> io::Result<Option<Record>> {
         let path = dir.join(FILE);
-        Record::read(&path).unwrap_or_else(|error| {
-            warn!(file = %path.display(), %error, "cannot read the takeover record: ignoring it");
-            None
-        })
+        let unreadable = |cause: io::Error| {
+            io::Error::new(cause.kind(), format!("cannot read the takeover record {}: {cause}", path.display()))
+        };
+        let bytes = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            result => result.map_err(unreadable)?,
+        };
+        if let Ok(Header { format }) = serde_json::from_slice(&bytes)
+            && format > FORMAT
+        {
+            let cause = format!("it has format {format}, but this release reads {FORMAT}");
+            return Err(unreadable(io::Error::new(io::ErrorKind::Unsupported, cause)));
+        }
+        match Record::parse(&bytes) {
+            Ok(record) => Ok(Some(record)),
+            Err(error) => {
+                warn!(file = %path.display(), %error, "cannot read the takeover record: ignoring it");
+                Ok(None)
+            }
+        }
     }
 
-    fn read(path: &Path) -> anyhow::Result<Option<Record>> {
-        let bytes = match fs::read(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            result => result?,
-        };
-        let record: Record = serde_json::from_slice(&bytes)?;
-        anyhow::ensure!(record.format == FORMAT, "it has format {}, but this release reads {FORMAT}", record.format);
-        Ok(Some(record))
+    fn parse(bytes: &[u8]) -> anyhow::Result<Record> {
+        let record: Record = serde_json::from_slice(bytes)?;
+        anyhow::ensure!(record.format == FORMAT, "it has the invalid format {}", record.format);
+        Ok(record)
     }
 
     /// Replaces the record in `dir`, atomically and durably.
@@ -99,14 +119,24 @@ mod tests {
         let (dir, mut record) = (tempfile::tempdir().unwrap(), Record::new());
         record.votes.accept(1, &Proposal::Undo(u64::MAX));
         record.votes.accept(2, &Proposal::Complete([1, u64::MAX - 1].into()));
-        assert_eq!(Record::read(&dir.path().join(FILE)).unwrap(), None);
+        assert_eq!(Record::read(dir.path()).unwrap(), None);
         record.write(dir.path()).unwrap();
-        assert_eq!(Record::read_or_warn(dir.path()).as_ref(), Some(&record));
+        assert_eq!(Record::read(dir.path()).unwrap().as_ref(), Some(&record));
         let state = DecisionState { server: 1, voters: [1].into(), progress: Progress::default(), record };
         let sent: DecisionState = serde_json::from_value(serde_json::json!(state)).unwrap();
         assert_eq!(sent.reply(), state.reply());
         std::fs::write(dir.path().join(FILE), "{").unwrap();
-        assert!(Record::read(&dir.path().join(FILE)).is_err());
-        assert_eq!(Record::read_or_warn(dir.path()), None);
+        assert_eq!(Record::read(dir.path()).unwrap(), None);
+    }
+
+    #[test]
+    fn a_newer_or_unreadable_record_is_an_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(FILE);
+        fs::write(&path, r#"{"format": 2}"#).unwrap();
+        assert_eq!(Record::read(dir.path()).unwrap_err().kind(), io::ErrorKind::Unsupported);
+        fs::remove_file(&path).unwrap();
+        fs::create_dir(&path).unwrap();
+        assert_eq!(Record::read(dir.path()).unwrap_err().kind(), io::ErrorKind::IsADirectory);
     }
 }

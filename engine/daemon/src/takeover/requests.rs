@@ -4,9 +4,19 @@ use super::decision::Vote;
 use super::receipt::Receipt;
 use super::record::Record;
 use super::{Shared, Takeover, receipt_files};
-use anyhow::Context as _;
 use ringkeeper_core::takeover::Proposal;
 use std::sync::atomic::Ordering;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RequestError {
+    #[error("{0:#}")]
+    InvalidReceipt(anyhow::Error),
+    #[error("the request is for a former data directory of this server")]
+    OtherDirectory,
+    /// The request is valid, but its effect cannot be made durable.
+    #[error("{0:#}")]
+    Storage(anyhow::Error),
+}
 
 impl Takeover {
     /// Decodes and durably stores the receipt of a fenced server, with the end of its log. Once this server has stopped
@@ -14,14 +24,14 @@ impl Takeover {
     ///
     /// # Errors
     /// The bytes are not a valid receipt for this directory, or the write fails.
-    pub(crate) fn store_receipt(&self, bytes: &[u8]) -> anyhow::Result<Receipt> {
-        let (receipt, log) = Receipt::decode(bytes)?;
+    pub(crate) fn store_receipt(&self, bytes: &[u8]) -> Result<Receipt, RequestError> {
+        let (receipt, log) = Receipt::decode(bytes).map_err(RequestError::InvalidReceipt)?;
         let mut shared = self.shared.lock();
         if self.is_finished.load(Ordering::Relaxed) {
             return Ok(receipt);
         }
         record_for_disk(&shared, receipt.disk)?;
-        receipt_files::write(&self.dir, receipt.server, bytes)?;
+        receipt_files::write(&self.dir, receipt.server, bytes).map_err(RequestError::Storage)?;
         if shared.receipts.insert(receipt.clone(), log) {
             shared.ready = None;
             shared.probed_at = None;
@@ -36,7 +46,7 @@ impl Takeover {
     }
 
     /// Handles a vote request for the data directory `disk`. Returns true if it is granted; the vote is then durable.
-    pub(crate) fn vote(&self, disk: u64, vote: &Vote) -> anyhow::Result<bool> {
+    pub(crate) fn vote(&self, disk: u64, vote: &Vote) -> Result<bool, RequestError> {
         let mut shared = self.shared.lock();
         let mut record = record_for_disk(&shared, disk)?.clone();
         let is_granted = match vote {
@@ -51,7 +61,7 @@ impl Takeover {
             Vote::Undo(ballot, fence) => record.votes.accept(*ballot, &Proposal::Undo(*fence)),
         };
         shared.ready.take_if(|fences| !fences.iter().all(|fence| record.votes.counts(*fence)));
-        self.store(&mut shared, record)?;
+        self.store(&mut shared, record).map_err(RequestError::Storage)?;
         self.notify(shared);
         Ok(is_granted)
     }
@@ -65,7 +75,6 @@ impl Takeover {
     }
 }
 
-fn record_for_disk(shared: &Shared, disk: u64) -> anyhow::Result<&Record> {
-    let record = shared.record.as_ref().filter(|record| record.disk == disk);
-    record.context("the request is for a former data directory of this server")
+fn record_for_disk(shared: &Shared, disk: u64) -> Result<&Record, RequestError> {
+    shared.record.as_ref().filter(|record| record.disk == disk).ok_or(RequestError::OtherDirectory)
 }

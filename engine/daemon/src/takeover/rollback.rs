@@ -1,15 +1,15 @@
 //! The rollback to ZooKeeper: replaces the data of a fenced server, and keeps its former files in other directories.
 
-use super::fence::{OldServer, VERSION_DIR};
+use super::old_server::{OldServer, VERSION_DIR};
 use super::sync_dir;
 use anyhow::Context as _;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_host::scratch::private_dir;
 use ringkeeper_offline::zookeeper;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
-use std::fs;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 /// ZooKeeper reads a snapshot without a digest under all settings. With `digest.enabled=false`, which may be a flag of
 /// its JVM that no file shows, it does not start on one with a digest.
@@ -19,18 +19,9 @@ impl OldServer {
     /// Checks that [`OldServer::replace`] can work, by writing this tree to a temporary directory and exchanging that.
     pub fn rehearse(&self, tree: &Tree) -> anyhow::Result<()> {
         for dir in [&self.config.data].into_iter().chain(&self.config.log) {
-            let version_dir = dir.join(VERSION_DIR);
             let scratch = private_dir(dir, "takeover-rehearsal");
             let scratch = scratch.with_context(|| format!("cannot write to {}", dir.display()))?;
-            // The directory is missing if an earlier attempt has already moved the transaction logs away.
-            if let Ok(found) = fs::symlink_metadata(&version_dir) {
-                let parent = fs::metadata(dir).with_context(|| dir.display().to_string())?;
-                anyhow::ensure!(
-                    found.is_dir() && found.dev() == parent.dev(),
-                    "{} is a link or a mount point, so it cannot be exchanged: make it a directory",
-                    version_dir.display()
-                );
-            }
+            check_exchangeable(dir)?;
             if *dir == self.config.data {
                 let (new, other) = (scratch.path().join("new"), scratch.path().join("other"));
                 zookeeper::write(&new, tree, WITH_DIGEST)?;
@@ -48,13 +39,16 @@ impl OldServer {
         zookeeper::write(&new, tree, WITH_DIGEST)?;
         let template = self.epoch_file_metadata()?;
         let version_dir = new.join(VERSION_DIR);
-        let entries = fs::read_dir(&version_dir).with_context(|| version_dir.display().to_string())?;
-        for path in entries.flatten().map(|entry| entry.path()).chain([version_dir.clone()]) {
+        let entries: io::Result<Vec<_>> = fs::read_dir(&version_dir).and_then(Iterator::collect);
+        let entries = entries.with_context(|| version_dir.display().to_string())?;
+        for path in entries.iter().map(fs::DirEntry::path).chain([version_dir.clone()]) {
             // Only root may change the owner. Any other user is ZooKeeper's own, so a failure is harmless.
             let _ = chown(&path, Some(template.uid()), Some(template.gid()));
         }
         let mut kept = vec![new];
-        if let Some(log) = self.config.log.as_ref().filter(|log| log.join(VERSION_DIR).exists()) {
+        if let Some(log) = &self.config.log
+            && log.join(VERSION_DIR).try_exists().with_context(|| log.display().to_string())?
+        {
             // These logs end before the new state, and would only be in the way.
             let (logs, moved) = (log.join(VERSION_DIR), unused_path(log, "version-2.before-back"));
             fs::rename(&logs, &moved).with_context(|| format!("moving {} to {}", logs.display(), moved.display()))?;
@@ -66,6 +60,23 @@ impl OldServer {
         sync_dir(&self.config.data)?;
         Ok(kept)
     }
+}
+
+/// Fails if ZooKeeper's subdirectory of `dir` is a link or a mount point.
+fn check_exchangeable(dir: &Path) -> anyhow::Result<()> {
+    let version_dir = dir.join(VERSION_DIR);
+    let found = match fs::symlink_metadata(&version_dir) {
+        // An earlier attempt has already moved the transaction logs away.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        found => found.with_context(|| version_dir.display().to_string())?,
+    };
+    let parent = fs::metadata(dir).with_context(|| dir.display().to_string())?;
+    anyhow::ensure!(
+        found.is_dir() && found.dev() == parent.dev(),
+        "{} is a link or a mount point, so it cannot be exchanged: make it a directory",
+        version_dir.display()
+    );
+    Ok(())
 }
 
 fn exchange(one: &Path, other: &Path) -> anyhow::Result<()> {

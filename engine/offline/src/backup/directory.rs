@@ -154,7 +154,7 @@ impl BackupDir {
         if let DataFile::Snapshot(_) = file {
             let reader = SnapshotReader::open(&*ViewDisk::new(&self.path), &name)?;
             let (wall, length) = (reader.head().wall, fs::metadata(&path).with_context(display_path)?.len());
-            return Ok(FileInfo { wall, transactions: 0, length, is_complete: reader.has_end() });
+            return Ok(FileInfo { wall, transactions: 0, length, is_complete: reader.has_end()? });
         }
         let mut opened = File::open(&path).with_context(display_path)?;
         let header = read_head(&mut opened).with_context(display_path)?;

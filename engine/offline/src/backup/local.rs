@@ -96,14 +96,11 @@ impl Source for LocalSource<'_> {
                 Ok(Some(heartbeat)) if heartbeat.serving => {
                     return Ok(ServerState::Serving(Some(heartbeat.applied)));
                 }
-                Ok(Some(_)) => "is not serving (see `ringkeeper status`)",
-                // The heartbeat is outdated, partly written or unreadable.
-                Err(_) => {
-                    "is starting or does not respond (if it was rolled back to release 0.2.0, empty its file `lock`)"
-                }
+                Ok(Some(_)) => "is not serving (see `ringkeeper status`)".to_owned(),
+                Err(error) => describe_heartbeat_error(&error),
             };
             if started_at.elapsed() > SERVING_TIMEOUT {
-                return Ok(ServerState::Stale(reason.to_owned()));
+                return Ok(ServerState::Stale(reason));
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -134,10 +131,14 @@ impl Source for LocalSource<'_> {
             each(frame)
         };
         let LogRead { ensemble, reach: read } = read_log(self.from, after, &mut self.omitted, &mut counted);
-        if read.as_ref().is_err_and(is_corruption) && self.try_snapshot_past_corruption() {
+        if read.as_ref().is_err_and(is_corrupt_or_unreadable) && self.try_snapshot_past_corruption() {
             return Ok(Fetched { ensemble, reach: Reach::Gone });
         }
-        let reach = read.or_else(|error| Reach::of_error(&format!("{error:#}")).ok_or(error))?;
+        let reach = read.or_else(|error| match error.downcast_ref() {
+            Some(OpenError::LogBehind(_)) => Ok(Reach::Behind),
+            Some(OpenError::LogDiverged(_)) => Ok(Reach::Diverged),
+            _ => Err(error),
+        })?;
         Ok(Fetched { ensemble, reach })
     }
 
@@ -156,6 +157,17 @@ impl Source for LocalSource<'_> {
             }
         }
         Err(error)
+    }
+}
+
+/// Explains why a running server has no current heartbeat. The text follows the words "the server".
+fn describe_heartbeat_error(error: &io::Error) -> String {
+    match error.kind() {
+        // The heartbeat is outdated, partly written or absent.
+        io::ErrorKind::TimedOut | io::ErrorKind::InvalidData | io::ErrorKind::NotFound => {
+            "is starting or does not respond (if it was rolled back to release 0.2.0, empty its file `lock`)".to_owned()
+        }
+        _ => format!("has an unknown status (cannot read its file `lock`: {error})"),
     }
 }
 
@@ -184,13 +196,13 @@ pub fn export_log_after(from: &Directories, to: &Path, after: Zxid) -> LogExport
     let header = match read {
         Ok(Reach::Continues) => writer.finish(ensemble.expect("a log that was read has an epoch record")).map(Some),
         Ok(_) => Ok(None),
-        Err(error) if is_corruption(&error) => Ok(None),
+        Err(error) if is_corrupt_or_unreadable(&error) => Ok(None),
         Err(error) => Err(error),
     };
     LogExport { ensemble, header }
 }
 
-fn is_corruption(error: &anyhow::Error) -> bool {
+fn is_corrupt_or_unreadable(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(OpenError::Corrupt(_)))
 }
 
@@ -219,8 +231,7 @@ fn read_log(
     // What a serving server has applied is committed. An idle log records that only after an fsync, which may never
     // come. Without a readable heartbeat, only the commits that the files record count.
     let heartbeat = if from.in_use() { Heartbeat::wait_for_current(&from.data).ok().flatten() } else { None };
-    // `Zxid::ZERO` means that no server is known to be serving.
-    let applied = heartbeat.filter(|beat| beat.serving).map_or(Zxid::ZERO, |beat| beat.applied.zxid);
+    let applied = heartbeat.filter(|beat| beat.serving).map(|beat| beat.applied.zxid);
     // A repeated attempt continues after the transactions that `each` already has.
     let read = with_log(from, |recovery| {
         ensemble = Some(recovery.epochs().ensemble);
@@ -230,15 +241,16 @@ fn read_log(
             from.sync_log()?;
         }
         // A snapshot may include transactions whose commit the log has not recorded yet.
-        let newest_snapshot = recovery.snapshots().last().map_or(Zxid::ZERO, |(_, zxid)| zxid);
+        let newest_snapshot = recovery.snapshots().last().map(|(_, zxid)| zxid);
+        let committed_through = newest_snapshot.max(applied);
         let mut is_stopped = false;
         *omitted = None;
         let read = recovery.frames(Some(after), |frame, committed| {
             // Transactions that a leader may still truncate are left for the next backup.
-            if committed || is_all_committed || frame.zxid() <= newest_snapshot.max(applied) {
+            if committed || is_all_committed || committed_through.is_some_and(|through| frame.zxid() <= through) {
                 after = frame.zxid();
                 is_stopped = !each(frame);
-            } else if applied == Zxid::ZERO {
+            } else if applied.is_none() {
                 *omitted = Some(Uncommitted { after, through: frame.zxid() });
             }
             // An error is the only way to stop the iteration. It is discarded below.

@@ -13,7 +13,7 @@ pub(super) struct TxnBeforeTime {
     pub(super) contradicting: u64,
 }
 
-/// Finds the last transaction at or before a time, as `split_at_time` judges it; `None` if the time precedes the
+/// Finds the last transaction at or before a time, as `split_at_time` selects it; `None` if the time precedes the
 /// history. Keeps every transaction's time in memory. Corrupt and unreadable files are excluded from `contents`.
 pub(super) fn find_txn_at_time(
     from: &BackupDir,
@@ -31,6 +31,7 @@ pub(super) fn find_txn_at_time(
             Ok(true)
         });
         if let Err(error) = read {
+            // Excluding a file changes the ranges, so the search starts again.
             drop(states);
             contents.exclude(DataFile::Frames(span), error)?;
             return find_txn_at_time(from, contents, wanted, progress);

@@ -2,7 +2,7 @@
 
 use super::frames_file::read;
 use super::inventory::DataFile;
-use super::point_in_time::find_txn_at_time;
+use super::point_in_time::{TxnBeforeTime, find_txn_at_time};
 use super::{BackupDir, Chain, Checkpoint, Contents};
 use crate::describe;
 use crate::source::read_snapshot;
@@ -71,14 +71,7 @@ fn rebuild_from(
     progress: &mut dyn FnMut(),
 ) -> anyhow::Result<Restored> {
     let split = match target {
-        Target::Time(wanted) => Some(find_txn_at_time(from, &mut contents, wanted, progress)?.with_context(|| {
-            let has_full_history = contents.inventory.bases().next() == Some(None);
-            if has_full_history {
-                "at that time there was no transaction yet".to_owned()
-            } else {
-                describe_missing_state(&contents)
-            }
-        })?),
+        Target::Time(wanted) => Some(resolve_time(from, &mut contents, wanted, progress)?),
         _ => None,
     };
     let wanted = match target {
@@ -111,19 +104,41 @@ fn rebuild_from(
         restored = replay(from, &older, wanted, reported.as_slice(), progress);
     }
     let restored = restored?;
-    let zxid = restored.tree.last_zxid();
     if let Target::Time(wanted) = target
         && targets_chain_end
         && last_wall < wanted
     {
         return Err(BackupTooShort { last, at: describe::moment(last_wall) }.into());
     }
+    check_restored_zxid(restored.tree.last_zxid(), wanted)?;
+    Ok(Restored { contradicting: split.map_or(0, |split| split.contradicting), damaged, reached, ..restored })
+}
+
+/// As [`find_txn_at_time`], but a time before the backup's history is an error.
+fn resolve_time(
+    from: &BackupDir,
+    contents: &mut Contents,
+    time: WallMs,
+    progress: &mut dyn FnMut(),
+) -> anyhow::Result<TxnBeforeTime> {
+    find_txn_at_time(from, contents, time, progress)?.with_context(|| {
+        let has_full_history = contents.inventory.bases().next() == Some(None);
+        if has_full_history {
+            "at that time there was no transaction yet".to_owned()
+        } else {
+            describe_missing_state(contents)
+        }
+    })
+}
+
+/// Fails if a replay has ended with the empty state, or with a transaction other than the wanted one.
+fn check_restored_zxid(zxid: Zxid, wanted: Option<Zxid>) -> anyhow::Result<()> {
     if let Some(wanted) = wanted.filter(|wanted| *wanted != zxid) {
         anyhow::ensure!(zxid != Zxid::ZERO, "transaction {wanted} does not exist; there is no earlier one either");
         anyhow::bail!("transaction {wanted} does not exist; the one before it is {zxid}");
     }
     anyhow::ensure!(zxid != Zxid::ZERO, "the backup contains no transactions yet: start with an empty directory");
-    Ok(Restored { contradicting: split.map_or(0, |split| split.contradicting), damaged, reached, ..restored })
+    Ok(())
 }
 
 /// Formats the corrupt files for a sentence about a missing state.

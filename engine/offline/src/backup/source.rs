@@ -41,7 +41,7 @@ pub enum Reach {
 }
 
 impl Reach {
-    /// Recognizes the log's errors about an unknown zxid. Over HTTP, servers report them only as text.
+    /// Recognizes a remote server's errors about an unknown zxid, which arrive over HTTP only as text.
     pub fn of_error(text: &str) -> Option<Reach> {
         let reaches = [(ErrorPhrase::LogDiverged, Reach::Diverged), (ErrorPhrase::LogBehind, Reach::Behind)];
         reaches.into_iter().find_map(|(phrase, reach)| phrase.is_in(text).then_some(reach))

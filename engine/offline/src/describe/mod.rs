@@ -34,7 +34,7 @@ pub fn zxid(zxid: impl Into<i128>) -> Value {
 /// Formats a time in UTC, to the millisecond. Times before 1970 appear as its start, and those after 9999 as its end.
 pub fn moment(at: WallMs) -> String {
     let since = Duration::from_millis(u64::try_from(at.0).unwrap_or(0).min(MAX_RFC3339_MS));
-    UNIX_EPOCH.checked_add(since).map_or_else(String::new, |at| humantime::format_rfc3339_millis(at).to_string())
+    humantime::format_rfc3339_millis(UNIX_EPOCH + since).to_string()
 }
 
 /// Returns data as text if it is printable, else in base 64.

@@ -23,13 +23,13 @@
 //! ```
 //!
 //! Nothing in a frame depends on the server that stores it (no offsets, no segment generation).
-//!
-//! The module also defines the [`Fingerprint`] by which servers compare frames, and the [`FORMAT_LEVEL`] of stored
-//! data.
+//! [`FORMAT_LEVEL`] versions what frames and the other stored data may contain.
 
 mod batch;
+mod fingerprint;
 
 pub use batch::{BatchError, FrameBatch, Frames};
+pub use fingerprint::Fingerprint;
 
 use crate::checksum::{self, DERIVED_BYTES};
 use crate::ids::{SessionId, Tag, WallMs, Zxid};
@@ -90,6 +90,8 @@ pub enum FrameError {
     Short { have: usize, need: usize },
     #[error("invalid frame length {0}")]
     Length(u32),
+    #[error("invalid body length {body_len} in a frame of {len} bytes")]
+    BodyLength { body_len: u32, len: u32 },
     #[error("frame checksum mismatch: stored {stored:08x}, computed {computed:08x}")]
     Checksum { stored: u32, computed: u32 },
     #[error("unknown frame magic {magic:04x} or kind {kind}")]
@@ -132,8 +134,9 @@ impl<'a> Frame<'a> {
         if magic != MAGIC || kind != KIND_TXN {
             return Err(FrameError::Unknown { magic, kind });
         }
-        if u32_at(bytes, field::BODY_LEN.start) as usize > need - HEADER_LEN {
-            return Err(FrameError::Length(len));
+        let body_len = u32_at(bytes, field::BODY_LEN.start);
+        if body_len as usize > need - HEADER_LEN {
+            return Err(FrameError::BodyLength { body_len, len });
         }
         Ok(frame)
     }
@@ -208,32 +211,6 @@ impl<'a> Frame<'a> {
     #[inline]
     pub fn tag(&self) -> Tag {
         Tag(u64_at(self.bytes, field::TAG.start))
-    }
-
-    #[inline]
-    pub fn fingerprint(&self) -> Fingerprint {
-        let fields = [self.wall().0 as u64, self.session().0 as u64, self.cxid() as u64, self.tag().0];
-        // A multiplicative hash; the factor is 2^64 divided by the golden ratio.
-        let mix = |hash: u64, field: u64| (hash.rotate_left(29) ^ field).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-        Fingerprint { prev: self.prev_zxid(), zxid: self.zxid(), origin: fields.into_iter().fold(0, mix) }
-    }
-}
-
-/// Distinguishes a transaction from one that has the same zxid in another history.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Fingerprint {
-    pub prev: Zxid,
-    pub zxid: Zxid,
-    /// Hash of the time and the request. The frame's checksum would not do: in a takeover, each server encodes
-    /// ZooKeeper's transactions itself, and the result depends on the snapshot that it began with.
-    pub origin: u64,
-}
-
-impl Fingerprint {
-    /// Returns true if the two have the same zxid but different origins, so no history can have both. `prev` is not
-    /// compared.
-    pub fn contradicts(&self, other: &Fingerprint) -> bool {
-        self.zxid == other.zxid && self.origin != other.origin
     }
 }
 
@@ -372,5 +349,14 @@ mod tests {
         let batch = FrameBatch::new(buf);
         assert_eq!((batch.prev(), batch.first(), batch.last(), batch.count()), (Zxid(6), Zxid(7), Zxid(8), 2));
         assert_eq!(batch.frames().map(|f| f.body().len()).collect::<Vec<_>>(), [1, 2]);
+    }
+
+    #[test]
+    fn body_that_exceeds_its_frame_is_reported_with_its_length() {
+        let mut buf = one(7, b"a");
+        buf[field::BODY_LEN].copy_from_slice(&17u32.to_le_bytes());
+        let crc = checksum::crc32c(&buf[CHECKED_FROM..]);
+        buf[field::CRC].copy_from_slice(&crc.to_le_bytes());
+        assert_eq!(Frame::parse(&buf).unwrap_err(), FrameError::BodyLength { body_len: 17, len: 80 });
     }
 }

@@ -77,7 +77,7 @@ impl Exchange for ServerExchange {
 
 impl ServerExchange {
     fn verify_response(&self, token: &[u8]) -> Result<Answer, String> {
-        let response = Directives::parse(token)?;
+        let response = Directives::parse("response", token)?;
         response.check(&self.nonce)?;
         let user = response.text("username")?;
         // An unknown user takes as long as a wrong password, and gets the same error.
@@ -128,7 +128,7 @@ impl Initiator for DigestMd5Login {
             // The server sends the first challenge.
             return Ok(Vec::new());
         }
-        let challenge = Directives::parse(token)?;
+        let challenge = Directives::parse("server's challenge", token)?;
         let (nonce, realm) = (challenge.required("nonce")?, challenge.get("realm").unwrap_or_default());
         let quoted = [
             ("username", self.user.as_bytes()),
@@ -141,7 +141,8 @@ impl Initiator for DigestMd5Login {
         let directives = quoted.iter().map(|(name, value)| ((*name).to_owned(), value.to_vec()));
         let directives =
             directives.chain(unquoted.iter().map(|(name, value)| ((*name).to_owned(), value.as_bytes().to_vec())));
-        let proofs = Directives(directives.collect()).proofs(&self.user, &self.password)?;
+        let proofs =
+            Directives { message: "response", values: directives.collect() }.proofs(&self.user, &self.password)?;
         let mut response = Vec::new();
         for (name, value) in quoted {
             response.extend_from_slice(name.as_bytes());
@@ -165,7 +166,7 @@ impl Initiator for DigestMd5Login {
     }
 
     fn finish(&mut self, token: &[u8]) -> Result<(), String> {
-        let last = Directives::parse(token)?;
+        let last = Directives::parse("server's last token", token)?;
         match &self.server_proof {
             Some(expected) if constant_time_eq(expected.as_bytes(), last.required("rspauth")?) => Ok(()),
             _ => Err("the server did not prove that it knows the password".to_owned()),
@@ -174,7 +175,11 @@ impl Initiator for DigestMd5Login {
 }
 
 /// Directives of a client's response, or of a server's challenge.
-struct Directives(BTreeMap<String, Vec<u8>>);
+struct Directives {
+    /// What errors call the message that has these directives.
+    message: &'static str,
+    values: BTreeMap<String, Vec<u8>>,
+}
 
 /// Proof of each side that it knows the password.
 struct Proofs {
@@ -183,29 +188,29 @@ struct Proofs {
 }
 
 impl Directives {
-    fn parse(token: &[u8]) -> Result<Directives, String> {
+    fn parse(message: &'static str, token: &[u8]) -> Result<Directives, String> {
         if token.len() > MAX_RESPONSE_BYTES {
-            return Err(format!("the response has {} bytes, more than {MAX_RESPONSE_BYTES}", token.len()));
+            return Err(format!("the {message} has {} bytes, more than {MAX_RESPONSE_BYTES}", token.len()));
         }
         let mut directives = BTreeMap::new();
         let mut rest = skip_separators(token);
         while !rest.is_empty() {
-            let (name, value, remainder) =
-                parse_directive(rest).ok_or("the response is not a valid list of DIGEST-MD5 directives")?;
+            let (name, value, remainder) = parse_directive(rest)
+                .ok_or_else(|| format!("the {message} is not a valid list of DIGEST-MD5 directives"))?;
             if directives.insert(name.to_ascii_lowercase(), value).is_some() {
-                return Err(format!("the response has a duplicate directive {name:?}"));
+                return Err(format!("the {message} has a duplicate directive {name:?}"));
             }
             rest = skip_separators(remainder);
         }
-        Ok(Directives(directives))
+        Ok(Directives { message, values: directives })
     }
 
     fn get(&self, name: &str) -> Option<&[u8]> {
-        self.0.get(name).map(Vec::as_slice)
+        self.values.get(name).map(Vec::as_slice)
     }
 
     fn required(&self, name: &str) -> Result<&[u8], String> {
-        self.get(name).ok_or_else(|| format!("the response has no {name}"))
+        self.get(name).ok_or_else(|| format!("the {} has no {name}", self.message))
     }
 
     /// Returns the directive as text, in the encoding that the client states. A missing directive is empty.
@@ -418,5 +423,12 @@ mod tests {
     fn passwords_are_not_shown() {
         let exchange = challenged();
         assert!(!format!("{exchange:?}").contains("secret"));
+    }
+
+    #[test]
+    fn malformed_challenge_is_attributed_to_the_server() {
+        let mut client = DigestMd5Login::new("app", "secret", "c".to_owned());
+        client.answer(b"").unwrap();
+        assert_eq!(client.answer(b"realm=r").unwrap_err(), "the server's challenge has no nonce");
     }
 }

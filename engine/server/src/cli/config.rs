@@ -109,8 +109,11 @@ fn check(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCode, Failu
     eprint!("{problems}");
     findings.warnings.extend(findings.certificates.rejected.into_iter().chain(findings.certificates.expiring));
     findings.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-    if let Some((status, error)) = findings.errors.into_iter().next() {
-        return Err(Failure::new(status, error));
+    if let Some(&(status, _)) = findings.errors.first() {
+        let mut lines: Vec<String> = findings.errors.iter().map(|(_, error)| format!("error: {error}")).collect();
+        // Ports that share a key store report the same error.
+        lines.dedup();
+        return Err(Failure { status, lines });
     }
     if arguments.strict && !(problems.warnings.is_empty() && findings.warnings.is_empty()) {
         return Err(Failure::new(Status::Configuration, "there are warnings, and --strict treats them as errors"));

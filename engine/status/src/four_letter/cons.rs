@@ -29,8 +29,8 @@ pub(super) fn write_connections(server: &ServerStatus, detail: Detail, out: &mut
 fn write_session(session: &ConnectionSession, out: &mut String) {
     let ConnectionSession { id, last_operation, established, timeout_ms, .. } = session;
     let _ = write!(out, ",sid={id},lop={last_operation},est={},to={timeout_ms}", established.0);
-    if let Some(cxid) = session.last_cxid.filter(|cxid| *cxid >= 0) {
-        let _ = write!(out, ",lcxid=0x{cxid:x}");
+    if session.last_cxid >= 0 {
+        let _ = write!(out, ",lcxid=0x{:x}", session.last_cxid);
     }
     let latency = &session.latency;
     let _ = write!(

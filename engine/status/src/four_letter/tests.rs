@@ -37,7 +37,7 @@ fn session(id: SessionId, times: (i64, u64), timeout_ms: u32, cxid: i32, latency
         last_operation: "EXIS",
         established: WallMs(times.0),
         timeout_ms,
-        last_cxid: Some(cxid),
+        last_cxid: cxid,
         last_zxid: Zxid(6),
         last_response_ms: times.1,
         last_latency_us: 0,

@@ -46,6 +46,7 @@ pub fn resident_bytes() -> u64 {
 struct Process {
     cpu_seconds: f64,
     threads: f64,
+    /// Seconds since the Unix epoch. If only /proc/stat is hidden, seconds since boot, which still reveal a restart.
     start_seconds: f64,
     virtual_bytes: f64,
     resident_bytes: f64,

@@ -13,10 +13,13 @@ use ringkeeper_runtime::Runtime;
 pub fn families(server: &ServerStatus) -> Vec<Family> {
     let stats = &*server.measures;
     let mut all = state(server);
+    all.extend(tls_expiry(stats));
+    all.extend(clock_skew(stats));
     all.extend(disks(server));
     all.extend(ensemble(server));
     all.extend(super::leader_change::families(server.consensus.leader_change));
-    all.extend(clients(stats));
+    all.extend(traffic(stats));
+    all.extend(connections(stats));
     all.push(client_load(server));
     all.extend(limits(stats));
     all.extend(writes(stats));
@@ -31,23 +34,7 @@ const MODES: [Mode; 5] = [Mode::Standalone, Mode::Leader, Mode::Follower, Mode::
 fn state(server: &ServerStatus) -> Vec<Family> {
     // No runtime is named "ring". Its series stays, because it is part of the released interface.
     let runtimes = [Runtime::Glommio.name(), Runtime::Epoll.name(), "ring"];
-    let certificate = server.measures.certificate_expiry_seconds.map(|seconds| {
-        let help =
-            "Seconds until the earliest expiry of a TLS certificate that clients or peers need from this server, \
-             including intermediate CAs; negative once it has expired. Exported only if TLS is enabled.";
-        Family::gauge("ringkeeper_tls_certificate_expiry_seconds", help, seconds as f64)
-    });
-    let crl = server.measures.crl_expiry_seconds.into_iter().flat_map(|seconds| {
-        let expiry = "Seconds until the earliest expiry of a certificate revocation list (CRL); negative once it has \
-                      expired. Exported only if a CRL is in use.";
-        let overdue = "1 if a CRL has expired, or has less than 5% of its validity and less than 14 days left. \
-                       Exported only if a CRL is in use.";
-        [
-            Family::gauge("ringkeeper_tls_crl_expiry_seconds", expiry, seconds as f64),
-            Family::gauge("ringkeeper_tls_crl_overdue", overdue, server.measures.is_crl_overdue),
-        ]
-    });
-    let always = vec![
+    vec![
         Family::gauges(
             "ringkeeper_build_info",
             "Always 1; the label holds the version.",
@@ -95,12 +82,34 @@ fn state(server: &ServerStatus) -> Vec<Family> {
              znode from half of that on.",
             server.tree.highest_sequences.first().map_or(0, |(_, count)| *count),
         ),
-    ];
-    let clock = server.measures.clock_difference_ms.map(|ms| {
+    ]
+}
+
+fn tls_expiry(stats: &Measurements) -> Vec<Family> {
+    let certificate = stats.certificate_expiry_seconds.map(|seconds| {
+        let help =
+            "Seconds until the earliest expiry of a TLS certificate that clients or peers need from this server, \
+             including intermediate CAs; negative once it has expired. Exported only if TLS is enabled.";
+        Family::gauge("ringkeeper_tls_certificate_expiry_seconds", help, seconds as f64)
+    });
+    let crl = stats.crl_expiry_seconds.into_iter().flat_map(|seconds| {
+        let expiry = "Seconds until the earliest expiry of a certificate revocation list (CRL); negative once it has \
+                      expired. Exported only if a CRL is in use.";
+        let overdue = "1 if a CRL has expired, or has less than 5% of its validity and less than 14 days left. \
+                       Exported only if a CRL is in use.";
+        [
+            Family::gauge("ringkeeper_tls_crl_expiry_seconds", expiry, seconds as f64),
+            Family::gauge("ringkeeper_tls_crl_overdue", overdue, stats.is_crl_overdue),
+        ]
+    });
+    certificate.into_iter().chain(crl).collect()
+}
+
+fn clock_skew(stats: &Measurements) -> Option<Family> {
+    stats.clock_difference_ms.map(|ms| {
         let help = "Clock skew: seconds by which this server's clock is ahead of most servers. Only in an ensemble.";
         Family::gauge("ringkeeper_clock_difference_seconds", help, ms as f64 / 1_000.0)
-    });
-    always.into_iter().chain(certificate).chain(crl).chain(clock).collect()
+    })
 }
 
 fn disks(server: &ServerStatus) -> [Family; 3] {
@@ -188,11 +197,9 @@ fn ensemble(server: &ServerStatus) -> Vec<Family> {
     ]
 }
 
-fn clients(stats: &Measurements) -> Vec<Family> {
+fn traffic(stats: &Measurements) -> Vec<Family> {
     let frontend = &stats.frontend;
-    let sockets = &stats.sockets;
     let replica = &stats.io.replica;
-    let limits = &stats.limits;
     let requests = OpCode::ALL.into_iter().filter(|op| is_client_request(*op));
     let events = [
         ("created", EventType::NodeCreated),
@@ -243,6 +250,13 @@ fn clients(stats: &Measurements) -> Vec<Family> {
             "event",
             events.map(|(label, event)| (label, frontend.notified_of(event).sum() as u64)),
         ),
+    ]
+}
+
+fn connections(stats: &Measurements) -> Vec<Family> {
+    let Measurements { frontend, sockets, limits, .. } = stats;
+    let replica = &stats.io.replica;
+    vec![
         Family::counter(
             "ringkeeper_connections_accepted_total",
             "Client connections accepted, including those that were then rejected.",

@@ -35,8 +35,8 @@ pub struct ConnectionSession {
     /// Time at which the connection was made.
     pub established: WallMs,
     pub timeout_ms: u32,
-    /// Xid of the last request. Listings omit a negative one, such as that of a ping.
-    pub last_cxid: Option<i32>,
+    /// Xid of the last request. `cons` omits a negative one, such as that of a ping.
+    pub last_cxid: i32,
     /// Zxid of the last reply.
     pub last_zxid: Zxid,
     /// Time of the last reply, in milliseconds of the monotonic clock.
@@ -56,7 +56,7 @@ impl Connection {
             last_operation: OpCode::from_wire(info.last_op).map_or("NA", OpCode::short_name),
             established: clocks.wall_at(info.established),
             timeout_ms: u32::try_from(info.timeout_ms).unwrap_or(0),
-            last_cxid: Some(info.last_cxid),
+            last_cxid: info.last_cxid,
             last_zxid: Zxid(info.last_zxid.cast_unsigned()),
             last_response_ms: info.last_response.millis(),
             last_latency_us: info.last_latency_ns / 1000,

@@ -7,12 +7,15 @@ use crate::discovery::is_same_address;
 use crate::model::{MAX_CLOCK_SKEW_MS, PollResult};
 use ringkeeper_client::ProbeError;
 use ringkeeper_protocol::text::{Cause, DIVERGENCE_ADVICE, NotServing};
+use std::collections::HashSet;
 
 /// Returns the next steps for an ensemble. Those for a possible split brain come first.
 pub(super) fn next_steps(servers: &[(String, PollResult)]) -> Vec<String> {
     let mut steps = split_brain_steps(servers);
     steps.extend(if is_quorum_lost(servers) { quorum_recovery_steps(servers) } else { per_server_steps(servers) });
-    steps.dedup();
+    // Several servers often give the same advice.
+    let mut seen = HashSet::new();
+    steps.retain(|step| seen.insert(step.clone()));
     steps
 }
 
@@ -58,8 +61,7 @@ fn quorum_recovery_steps(servers: &[(String, PollResult)]) -> Vec<String> {
         match (result, result.cause()) {
             (PollResult::Unreachable(_), _) => stopped.push(name.as_str()),
             (_, Some(cause)) if has_no_leader(result) && !cause.suggests_leaving() => {
-                // Several servers often give the same advice.
-                steps.extend(cause.non_quorum_advice().map(str::to_owned).filter(|advice| !steps.contains(advice)));
+                steps.extend(cause.non_quorum_advice().map(str::to_owned));
             }
             _ => steps.extend(next_step(name, result)),
         }

@@ -111,9 +111,9 @@ impl Health {
         }
         // A leader that runs ZooKeeper or an earlier release does not name absent members, but counts its followers.
         let synced_voters = health.samples().find_map(|sample| Some(sample.followers?.synced + 1));
-        let voters = discovery.voters as u64;
         if let Some(synced) = synced_voters
-            && synced < voters
+            && let Some(voters) = discovery.voters
+            && synced < voters as u64
             && health.next.is_empty()
         {
             health.next.push(format!("only {synced} of {voters} voters are in the quorum: start the others"));
@@ -150,7 +150,7 @@ fn is_single_leader(servers: &[(String, PollResult)]) -> bool {
 /// Returns the advice for a list that seems to lack servers; `None` if its only server is the only voter.
 fn incomplete_list_step(servers: &[(String, PollResult)], discovery: &Discovery) -> Option<&'static str> {
     let has_one_member = servers.iter().filter_map(|(_, result)| member_ids(result)).any(|ids| ids.members.len() == 1);
-    if is_single_leader(servers) && (discovery.voters == 1 || has_one_member) {
+    if is_single_leader(servers) && (discovery.voters == Some(1) || has_one_member) {
         None
     } else if discovery.is_denied {
         Some(AUTHENTICATE_STEP)
@@ -161,8 +161,10 @@ fn incomplete_list_step(servers: &[(String, PollResult)], discovery: &Discovery)
 
 /// Returns a note if the ensemble may have more voters than the number of servers that were `checked`.
 fn unchecked_note(checked: usize, discovery: &Discovery) -> Option<String> {
-    if checked < discovery.voters {
-        Some(format!("only {checked} of {} voters were checked: specify the others too", discovery.voters))
+    if let Some(voters) = discovery.voters
+        && checked < voters
+    {
+        Some(format!("only {checked} of {voters} voters were checked: specify the others too"))
     } else if checked > 1 && discovery.is_denied {
         Some(UNKNOWN_MEMBERS_NOTE.to_owned())
     } else {
@@ -200,7 +202,8 @@ mod tests {
 
     #[test]
     fn members_that_could_not_be_checked_get_a_note() {
-        for (voters, is_denied, note) in [(2, false, None), (3, false, Some("only 2 of 3")), (0, true, Some("--login"))]
+        for (voters, is_denied, note) in
+            [(Some(2), false, None), (Some(3), false, Some("only 2 of 3")), (None, true, Some("--login"))]
         {
             let mut discovery = Discovery::default();
             (discovery.voters, discovery.is_denied) = (voters, is_denied);
@@ -217,7 +220,7 @@ mod tests {
             PollResult::Serving(Box::new(Sample { role: Some("leader".to_owned()), followers, ..Sample::default() }));
         for (voters, status) in [(2, HealthStatus::Healthy), (3, HealthStatus::Impaired)] {
             let mut discovery = Discovery::default();
-            discovery.voters = voters;
+            discovery.voters = Some(voters);
             let servers = health_of(&[leader.clone(), serving_as("follower")]).servers;
             assert_eq!(Health::from_membership(servers, &discovery).status, status);
         }
@@ -396,5 +399,12 @@ mod tests {
         let step =
             next_step("a:1", &not_serving("this server lags behind the committed transactions: its disk is slow"));
         assert!(step.is_some_and(|step| step.starts_with("check the disk")));
+    }
+
+    #[test]
+    fn the_same_advice_is_given_once() {
+        let rejected = || PollResult::Rejected(ringkeeper_certificates::HandshakeFailure::Plaintext, String::new());
+        let next = health_of(&[rejected(), PollResult::Unreachable(String::new()), rejected()]).next;
+        assert_eq!(next.len(), 2, "{next:?}");
     }
 }

@@ -9,8 +9,7 @@ use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
-/// Sends a four-letter word to the server at `host:port`. Only the host's first address is tried, and `timeout` does
-/// not cover the DNS lookup.
+/// Sends a four-letter word to the server at `host:port`. `timeout` does not cover the DNS lookup.
 pub fn send_command(server: &str, tls: Option<&Tls>, command: &str, timeout: Duration) -> io::Result<String> {
     four_letter::send_command_tls(tls, (host_of(server), resolve(server)?), command, timeout)
 }
@@ -19,33 +18,39 @@ fn host_of(server: &str) -> &str {
     server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']'])
 }
 
-/// Polls the server at `host:port`, using only the host's first address. A poll opens several connections one after
-/// another, and each gets the full `timeout`. After a TLS failure it may probe the port in plaintext.
+/// Polls the server at `host:port`. A poll opens several connections one after another, and each gets the full
+/// `timeout`. After a TLS failure it may probe the port in plaintext.
 pub fn poll(server: &str, tls: Option<&Tls>, timeout: Duration) -> PollResult {
-    match resolve(server).and_then(|address| fetch_responses(tls, (host_of(server), address), timeout)) {
-        Ok(responses) => match Sample::parse(&responses) {
-            Ok(sample) => PollResult::Serving(Box::new(sample)),
-            // The server closed the connection without a response. Another connection may reveal why.
-            Err(ProbeError::Foreign) if responses.srvr.is_empty() && tls.is_none() => PollResult::Unavailable(
-                resolve(server)
-                    .map_or(ProbeError::Foreign, |address| ProbeError::from_empty_response(address, timeout)),
-            ),
-            Err(ProbeError::Foreign) if responses.srvr.is_empty() => {
-                diagnose_tls_failure(server, &ErrorKind::UnexpectedEof.into(), timeout)
-            }
-            Err(reason) => PollResult::Unavailable(reason),
-        },
-        Err(error) if tls.is_some() => diagnose_tls_failure(server, &error, timeout),
+    // The name is resolved once, so that a failure is diagnosed at the address where it occurred.
+    match resolve(server) {
+        Ok(address) => poll_address(host_of(server), address, tls, timeout),
+        Err(error) => PollResult::Unreachable(io_error_message(&error)),
+    }
+}
+
+fn poll_address(host: &str, address: SocketAddr, tls: Option<&Tls>, timeout: Duration) -> PollResult {
+    let responses = match fetch_responses(tls, (host, address), timeout) {
+        Ok(responses) => responses,
+        Err(error) if tls.is_some() => return diagnose_tls_failure(host, address, &error, timeout),
         Err(error) => {
-            let reason = resolve(server).ok().and_then(|address| ProbeError::from_io_error(&error, address, timeout));
-            reason.map_or_else(|| PollResult::Unreachable(io_error_message(&error)), PollResult::Unavailable)
+            let reason = ProbeError::from_io_error(&error, address, timeout);
+            return reason.map_or_else(|| PollResult::Unreachable(io_error_message(&error)), PollResult::Unavailable);
         }
+    };
+    match Sample::parse(&responses) {
+        Ok(sample) => PollResult::Serving(Box::new(sample)),
+        // The server closed the connection without a response. Another connection may reveal why.
+        Err(ProbeError::Foreign) if responses.srvr.is_empty() => match tls {
+            Some(_) => diagnose_tls_failure(host, address, &ErrorKind::UnexpectedEof.into(), timeout),
+            None => PollResult::Unavailable(ProbeError::from_empty_response(address, timeout)),
+        },
+        Err(reason) => PollResult::Unavailable(reason),
     }
 }
 
 /// Classifies a failed TLS connection. A close without an alert has several causes, which a plaintext request
 /// distinguishes.
-fn diagnose_tls_failure(server: &str, error: &io::Error, timeout: Duration) -> PollResult {
+fn diagnose_tls_failure(host: &str, address: SocketAddr, error: &io::Error, timeout: Duration) -> PollResult {
     let reason = io_error_message(error);
     if let Some(failure) = HandshakeFailure::of(error) {
         return PollResult::Rejected(failure, reason);
@@ -53,7 +58,7 @@ fn diagnose_tls_failure(server: &str, error: &io::Error, timeout: Duration) -> P
     if !matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof) {
         return PollResult::Unreachable(reason);
     }
-    match poll(server, None, timeout) {
+    match poll_address(host, address, None, timeout) {
         PollResult::Unavailable(ProbeError::Tls | ProbeError::Foreign) => {
             PollResult::Rejected(HandshakeFailure::UntrustedClient, reason)
         }
@@ -84,6 +89,8 @@ fn fetch_responses(tls: Option<&Tls>, server: (&str, SocketAddr), timeout: Durat
     Ok(Responses { srvr, mntr, envi, hotp, hotc })
 }
 
+/// Returns the host's first address. The others are not tried: they may belong to other servers of the ensemble, whose
+/// response would hide that this one is down.
 fn resolve(server: &str) -> io::Result<SocketAddr> {
     let address = server.to_socket_addrs()?.next();
     address.ok_or_else(|| io::Error::other("the host name does not resolve to an address"))

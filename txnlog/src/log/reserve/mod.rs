@@ -32,8 +32,8 @@ enum Phase {
     Idle,
     /// From `overdue_at` on, segments are made without the result: a stalled data disk must not stop the log.
     Measuring { overdue_at: Instant },
-    /// Old snapshots are being removed. The segments through this number go next.
-    Releasing { through: u64, allows_segment: bool },
+    /// Old snapshots are being removed. The segments through this number, if any, go next.
+    Releasing { through: Option<u64>, allows_segment: bool },
 }
 
 #[derive(Debug, Default)]

@@ -65,8 +65,7 @@ impl Log {
             self.warn_of_shortage(now, shortage);
         }
 
-        // Segments are numbered from 1, so 0 deletes none.
-        let through = numbers[..release.segments].last().copied().unwrap_or(0);
+        let through = numbers[..release.segments].last().copied();
         if release.segments > spare || release.snapshots > 0 {
             self.reserve.dropped = self.snapshots.drain(..release.snapshots).collect();
             self.reserve.phase = Phase::Releasing { through, allows_segment };
@@ -128,8 +127,10 @@ impl Log {
         }
     }
 
-    fn delete_segments(&mut self, through: u64, allows_segment: bool) {
-        self.writer.segments.delete_through(through);
+    fn delete_segments(&mut self, through: Option<u64>, allows_segment: bool) {
+        if let Some(through) = through {
+            self.writer.segments.delete_through(through);
+        }
         if allows_segment {
             self.writer.segments.allow_next();
         }

@@ -536,7 +536,7 @@ fn all_transactions_are_listed_with_their_commit_status() {
     assert_eq!(frames(&bench, None).unwrap().unwrap(), seen);
     assert_eq!(numbers(&bench, Some(4)), [5, 6, 7, 8, 9, 10]);
     assert!(numbers(&bench, Some(10)).is_empty());
-    assert!(matches!(frames(&bench, Some(11)), Err(OpenError::Incomplete(_))), "it is not there");
+    assert!(matches!(frames(&bench, Some(11)), Err(OpenError::LogBehind(_))), "it is not there");
 }
 
 #[test]
@@ -556,7 +556,7 @@ fn transactions_superseded_by_a_snapshot_are_unavailable() {
     assert_eq!(frames(&bench, Some(12)).unwrap(), None, "of another history");
     assert_eq!(numbers(&bench, Some(99)), [100]);
     bench.append_after(100, 105);
-    assert!(matches!(frames(&bench, Some(103)), Err(OpenError::Incomplete(_))), "none of its transactions");
+    assert!(matches!(frames(&bench, Some(103)), Err(OpenError::LogDiverged(_))), "none of its transactions");
 }
 
 // Corruption at places that a start does not need.
@@ -568,6 +568,25 @@ fn taken_up(disk: &SimDisk) -> Result<(Option<Zxid>, Zxid), OpenError> {
     let summary = recovery.replay(&mut Count::default())?;
     recovery.repair(5)?;
     Ok((summary.snapshot, summary.last))
+}
+
+#[test]
+fn unreadable_snapshot_without_a_fallback_is_a_read_error() {
+    let mut bench = started();
+    bench.snapshot(99, Origin::Installed);
+    bench.append_after(99, 100);
+    let name = snapshot_name(Zxid(99));
+    for offset in [0, BLOCK as u64] {
+        let unreadable = bench.disk.copy();
+        unreadable.make_unreadable(&name, offset);
+        let error = taken_up(&unreadable).unwrap_err();
+        assert!(error.is_read_error(), "{error}");
+
+        let corrupt = bench.disk.copy();
+        corrupt.flip(&name, offset, 0);
+        let error = taken_up(&corrupt).unwrap_err();
+        assert!(matches!(error, OpenError::Incomplete(_)), "{error}");
+    }
 }
 
 #[test]

@@ -114,3 +114,10 @@ fn secrets_are_converted_but_never_in_a_message() {
     let error = yaml.unwrap_err().to_string();
     assert!(error.contains("client_password") && !error.contains("hunter2"), "{error}");
 }
+
+#[test]
+fn unsupported_tls_1_3_suites_are_reported_under_their_own_setting() {
+    let server = "<requireTLSv1_3>true</requireTLSv1_3><cipherSuites>TLS_AES_128_CCM_SHA256</cipherSuites>";
+    let error = rejection(&open_ssl(server, ""), SECURE_PORT);
+    assert!(error.starts_with("openSSL.server.cipherSuites "), "{error}");
+}

@@ -6,6 +6,7 @@ mod variables;
 
 use super::key_type::Kind;
 use super::problem::Problems;
+use super::values::PROMETHEUS;
 use super::{Inputs, Setting, keys};
 use variables::{env_value, image_default, read_variable, setting, unquoted};
 
@@ -59,7 +60,6 @@ const CLIENT_TLS_VARIABLES: &[(&str, &str)] = &[
     ("ZOO_TLS_CLIENT_TRUSTSTORE_PASSWORD", "ssl.trustStore.password"),
 ];
 const METRICS: &str = "ZOO_ENABLE_PROMETHEUS_METRICS";
-const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 /// Log levels. The second variable also names the appenders: `INFO,CONSOLE`.
 const LOG_LEVEL_VARIABLES: [&str; 2] = ["ZOO_LOG_LEVEL", "ZOO_LOG4J_PROP"];
 /// Prefix for any setting, with `_` for the dots in its name.

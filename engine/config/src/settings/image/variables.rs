@@ -29,7 +29,11 @@ pub(super) fn read_variable(env: &[(String, String)], variable: &str, problems: 
         Ok(text) => Some(text.trim().to_owned()).filter(|text| !text.is_empty()),
         Err(error) => {
             let hint = format!("correct the path, or set {variable} directly");
-            problems.reject(Problem::at(Source::Env(file_variable), path, format!("cannot be read: {error}"), hint));
+            let problem = Problem::at(Source::Env(file_variable), path, format!("cannot be read: {error}"), hint);
+            // A variable that affects several settings is read once for each.
+            if !problems.errors.contains(&problem) {
+                problems.reject(problem);
+            }
             None
         }
     }

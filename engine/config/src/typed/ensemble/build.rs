@@ -20,18 +20,8 @@ const READ_ONLY_GRACE: Duration = Duration::from_secs(2);
 /// Reads the `server.N` entries and the settings that depend on them. A client address in this server's entry becomes
 /// a setting. Returns `None` for a standalone server, or after reporting that this server's entry is unknown.
 pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Problems) -> Option<Ensemble> {
-    let mut given: Vec<Setting> = settings.members(&keys::SERVER).cloned().collect();
     let reconfig = Reconfig::from_settings(settings);
-    if reconfig.enabled {
-        reconfig::check_unfinished_reconfig(settings, problems);
-        let former = data.and_then(|data| reconfig::read_entry_of_removed_server(settings, data, &given));
-        given.extend(former);
-    }
-    if given.is_empty() && !reconfig.standalone && settings.given(&keys::DYNAMIC_CONFIG_FILE).is_some() {
-        let reason = "has no server entries, and standaloneEnabled=false";
-        let hint = "add the server.N entries to it, as `ringkeeper cli config` shows them on another server";
-        problems.reject(settings.problem(&keys::DYNAMIC_CONFIG_FILE, reason, hint));
-    }
+    let given = collect_entries(settings, data, reconfig, problems);
     let lines = entries::parse(&given, reconfig, problems);
     // With `standaloneEnabled=false`, a single entry is an ensemble of one server.
     if given.len() < 2 && (reconfig.standalone || given.is_empty()) {
@@ -40,15 +30,7 @@ pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Proble
     }
     entries::check_ids(&lines, problems);
     entries::check_addresses(&lines, problems);
-    let voters: Vec<u8> = lines.iter().filter(|(_, member)| member.votes).map(|(_, member)| member.id).collect();
-    // With reconfiguration the count may be off: a joining server lists itself before it is a member.
-    if !reconfig.enabled || voters.is_empty() {
-        entries::check_voter_count(settings, &lines, voters.len(), problems);
-    }
-    let groups = reconfig.enabled.then(|| groups::entries(settings, lines.iter().map(|(_, member)| member))).flatten();
-    if groups.is_none() {
-        groups::warn_if_ignored(settings, &voters, problems);
-    }
+    let groups = build_quorum_rule(settings, &lines, reconfig, problems);
     let id = server_id::resolve_server_id(settings, data, problems);
     let local = id.and_then(|id| find_local_entry(settings, id, &lines, reconfig, problems));
     if let Some((line, member)) = local {
@@ -85,6 +67,47 @@ pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Proble
         reconfig,
         listen_on_all: settings.is_on(&keys::QUORUM_LISTEN_ON_ALL) || has_alternatives,
     })
+}
+
+/// Returns the configured `server.N` entries, and this server's former one if it was removed from the ensemble.
+fn collect_entries(
+    settings: &Settings,
+    data: Option<&Path>,
+    reconfig: Reconfig,
+    problems: &mut Problems,
+) -> Vec<Setting> {
+    let mut given: Vec<Setting> = settings.members(&keys::SERVER).cloned().collect();
+    if reconfig.enabled {
+        reconfig::check_unfinished_reconfig(settings, problems);
+        let former = data.and_then(|data| reconfig::read_entry_of_removed_server(settings, data, &given, problems));
+        given.extend(former);
+    }
+    if given.is_empty() && !reconfig.standalone && settings.given(&keys::DYNAMIC_CONFIG_FILE).is_some() {
+        let reason = "has no server entries, and standaloneEnabled=false";
+        let hint = "add the server.N entries to it, as `ringkeeper cli config` shows them on another server";
+        problems.reject(settings.problem(&keys::DYNAMIC_CONFIG_FILE, reason, hint));
+    }
+    given
+}
+
+/// Checks the number of voters, and returns the `group.N` and `weight.N` entries that apply; `None` if a quorum is a
+/// simple majority.
+fn build_quorum_rule(
+    settings: &Settings,
+    lines: &[ServerEntry],
+    reconfig: Reconfig,
+    problems: &mut Problems,
+) -> Option<String> {
+    let voters: Vec<u8> = lines.iter().filter(|(_, member)| member.votes).map(|(_, member)| member.id).collect();
+    // With reconfiguration the count may be off: a joining server lists itself before it is a member.
+    if !reconfig.enabled || voters.is_empty() {
+        entries::check_voter_count(settings, lines, voters.len(), problems);
+    }
+    let groups = reconfig.enabled.then(|| groups::entries(settings, lines.iter().map(|(_, member)| member))).flatten();
+    if groups.is_none() {
+        groups::warn_if_ignored(settings, &voters, problems);
+    }
+    groups
 }
 
 fn find_local_entry<'a>(

@@ -6,6 +6,7 @@ use crate::settings::problem::{Problem, Problems};
 use crate::settings::values::list;
 use crate::settings::{Settings, keys, zookeeper};
 use crate::typed::membership::Member;
+use crate::typed::server_id::parse_server_id;
 use crate::typed::store;
 use ringkeeper_core::text::Risk;
 use std::path::PathBuf;
@@ -172,10 +173,10 @@ fn revocation(settings: &Settings, peer_kind: PeerKind) -> Option<Revocation> {
 
 /// Returns the hosts in this server's entry.
 fn local_hosts(settings: &Settings) -> Vec<String> {
-    let name = format!("{}{}", keys::SERVER.name, settings.text(&keys::SERVER_ID).unwrap_or_default());
-    let line = settings.members(&keys::SERVER).find(|line| line.name == name);
+    let id = settings.text(&keys::SERVER_ID).and_then(parse_server_id);
     // An invalid entry is reported where the ensemble is built.
-    let member = line.and_then(|line| Member::parse(&line.name, &line.value).ok());
+    let mut members = settings.members(&keys::SERVER).filter_map(|line| Member::parse(&line.name, &line.value).ok());
+    let member = members.find(|member| Some(member.id) == id);
     member.into_iter().flat_map(|member| member.peer).map(|(host, _)| host).collect()
 }
 
@@ -382,5 +383,11 @@ mod tests {
         assert!(trust.contains("ssl.quorum.trustStore.location"), "{trust}");
         let errors = refused(&format!("{ENSEMBLE}sslQuorum=true\nssl.quorum.context.supplier.class=x"));
         assert!(errors[0].contains("is not supported"), "{errors:?}");
+    }
+
+    #[test]
+    fn the_local_entry_is_found_despite_a_leading_zero() {
+        let (config, _) = valid("dataDir=/d\nserver.id=1\nserver.01=a:1:2\nserver.02=b:1:2");
+        assert_eq!(local_hosts(&config.settings), ["a"]);
     }
 }

@@ -65,7 +65,8 @@ struct Precondition<'a> {
 
 impl Precondition<'_> {
     /// The client protocol has no such condition for a write, so it is checked right before the write. A change between
-    /// the check and the write goes unnoticed.
+    /// the check and the write goes unnoticed, which is acceptable: the purpose is to detect a page that is out of
+    /// date, and the write itself still checks the version and the permissions.
     fn check(&self, session: &mut InternalSession) -> Result<(), Rejection> {
         if self.czxid.is_none() && self.aversion.is_none() {
             return Ok(());
@@ -74,15 +75,15 @@ impl Precondition<'_> {
         session.send(&Request::Exists { path: self.path.into(), watch: false })?;
         session.reply(|| "sync".to_owned())?;
         let reply = session.reply(|| "exists".to_owned())?;
-        match Response::decode(OpCode::Exists, &reply.body) {
-            Ok(Response::Stat(stat))
-                if self.czxid.is_none_or(|czxid| czxid == tree::zxid(stat.czxid))
-                    && self.aversion.is_none_or(|aversion| aversion == stat.aversion) =>
-            {
-                Ok(())
-            }
-            _ => Err(ErrorCode::BadVersion.into()),
-        }
+        let Ok(Response::Stat(stat)) = Response::decode(OpCode::Exists, &reply.body) else {
+            return Err(Rejection::new(
+                Status::INTERNAL_SERVER_ERROR,
+                "nothing was changed: invalid response to exists",
+            ));
+        };
+        let is_unchanged = self.czxid.is_none_or(|czxid| czxid == tree::zxid(stat.czxid))
+            && self.aversion.is_none_or(|aversion| aversion == stat.aversion);
+        if is_unchanged { Ok(()) } else { Err(ErrorCode::BadVersion.into()) }
     }
 }
 

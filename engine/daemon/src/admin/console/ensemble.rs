@@ -108,7 +108,7 @@ fn voters(members: &Members) -> VoterSet {
 /// this server while it serves.
 fn voters_up(local_id: u8, mode: Option<Mode>, servers: &[Server]) -> Vec<u8> {
     let reports = || servers.iter().filter_map(|server| server.report.as_ref());
-    let leader = reports().filter(|report| report.role == "leader").max_by_key(|report| report.zxid);
+    let leader = reports().filter(|report| report.role == "leader").max_by_key(|report| report.leader_rank());
     let is_up = |server: &&Server| match (&server.report, server.state, leader) {
         _ if server.id == local_id => mode.is_some_and(|mode| mode != Mode::ReadOnly),
         (Some(report), ..) => matches!(&*report.role, "leader" | "follower"),

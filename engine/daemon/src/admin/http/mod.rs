@@ -19,5 +19,5 @@ pub(super) use hyper::Method;
 pub(crate) use listener::{PortTls, serve};
 pub(super) use request::Request;
 pub(super) use response::{Body, Response, Status};
-pub(super) use upload::Upload;
+pub(super) use upload::{SaveError, Upload};
 pub(super) use workers::Pool;

@@ -66,6 +66,17 @@ fn to_io_error(error: &hyper::Error) -> io::Error {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+pub enum SaveError {
+    #[error("the Content-Length header is required")]
+    UnknownLength,
+    /// The connection has failed, or is too slow.
+    #[error(transparent)]
+    Receive(io::Error),
+    #[error("the server cannot store the upload: {0}")]
+    Store(io::Error),
+}
+
 /// A body that a handler reads on its worker thread, after it has checked that the caller may replace all data.
 pub struct Upload<'a> {
     body: PendingBody,
@@ -86,20 +97,16 @@ impl<'a> Upload<'a> {
         (self.protect)();
     }
 
-    /// Writes the whole body to `to`. The handler has checked [`Upload::length`] against its limit.
-    ///
-    /// # Errors
-    /// The length is unknown, the connection fails or is too slow, or `to` fails.
-    pub fn save(&mut self, to: &mut impl Write) -> io::Result<()> {
+    /// Protects the connection from eviction, and writes the whole body to `to`. The handler has checked
+    /// [`Upload::length`] against its limit.
+    pub fn save(&mut self, to: &mut impl Write) -> Result<(), SaveError> {
         if self.length.is_none() {
-            return Err(io::Error::other("the Content-Length header is required"));
+            return Err(SaveError::UnknownLength);
         }
         self.protect_connection();
         let (runtime, mut pace) = (Handle::current(), Pace::new(self.timeout));
-        while let Some(chunk) = runtime.block_on(self.body.next(&mut pace))? {
-            to.write_all(&chunk).map_err(|error| {
-                io::Error::new(error.kind(), format!("the server cannot store the upload: {error}"))
-            })?;
+        while let Some(chunk) = runtime.block_on(self.body.next(&mut pace)).map_err(SaveError::Receive)? {
+            to.write_all(&chunk).map_err(SaveError::Store)?;
         }
         Ok(())
     }

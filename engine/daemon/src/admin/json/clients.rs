@@ -40,7 +40,7 @@ fn session_fields(session: &ConnectionSession) -> Value {
         "last_operation": session.last_operation,
         "established": session.established.0,
         "session_timeout": session.timeout_ms,
-        "last_cxid": session.last_cxid.unwrap_or(-1),
+        "last_cxid": session.last_cxid,
         "last_zxid": session.last_zxid.wire(),
         "last_response_time": session.last_response_ms,
         "last_latency": session.last_latency_us / 1000,

@@ -9,7 +9,8 @@ use ringkeeper_offline::reserve::Reserve;
 use ringkeeper_status::MemoryUse;
 
 /// Checks that the disk of the data directory has space for twice the upload, which is stored as received and again in
-/// the transaction log. A separate log disk and the other servers are not checked.
+/// the transaction log. A separate log disk and the other servers need no check: they get the snapshot as ordinary
+/// writes, and the tree is replaced only after all of those have been committed.
 pub(super) fn check_disk_space(length: u64, server: &Directories) -> Result<(), Rejection> {
     let free = Reserve::minimum(server, &server.data).available();
     if length <= free / 2 {

@@ -1,6 +1,6 @@
 //! Saves an uploaded snapshot to a temporary file, and fully validates it before any state changes.
 
-use crate::admin::http::{Status, Upload};
+use crate::admin::http::{SaveError, Status, Upload};
 use crate::admin::rejection::Rejection;
 use crate::admin::temp_directory::TempDirectory;
 use ringkeeper_core::tree::Tree;
@@ -20,12 +20,16 @@ const ZOOKEEPER_MAGIC: &[u8] = b"ZKSN";
 
 /// Receives a snapshot and reads it.
 pub(super) fn receive_snapshot(upload: &mut Upload<'_>, data_dir: &Path) -> Result<Tree, Rejection> {
-    let bad_request = |reason: String| Rejection::new(Status::BAD_REQUEST, reason);
     let temp_path = data_dir.join(TEMP_DIR);
     let temp_dir = TempDirectory::create(data_dir, TEMP_DIR).map_err(file_error("create", &temp_path))?;
     let path = temp_dir.path().join("received");
     let mut file = File::create(&path).map_err(file_error("create", &path))?;
-    upload.save(&mut file).map_err(|error| bad_request(format!("cannot receive the snapshot: {error}")))?;
+    upload.save(&mut file).map_err(|error| match error {
+        SaveError::Store(cause) => file_error("write", &path)(cause),
+        SaveError::UnknownLength | SaveError::Receive(_) => {
+            bad_request(format!("cannot receive the snapshot: {error}"))
+        }
+    })?;
     drop(file);
     let mut header = Vec::new();
     File::open(&path)
@@ -41,7 +45,7 @@ pub(super) fn receive_snapshot(upload: &mut Upload<'_>, data_dir: &Path) -> Resu
     // A snapshot file is read under the name that its zxid gives it.
     let named = temp_dir.path().join(snapshot_name(zxid));
     fs::rename(&path, &named).map_err(file_error("rename", &path))?;
-    let tree = read_snapshot(&named, &mut || {}).map_err(|error| bad_request(describe_read_error(&error)))?;
+    let tree = read_snapshot(&named, &mut || {}).map_err(|error| read_error(&error))?;
     tree.check_zxids().map_err(|error| bad_request(format!("the snapshot is corrupt: {error}")))?;
     Ok(tree)
 }
@@ -52,17 +56,33 @@ fn file_error(operation: &str, path: &Path) -> impl FnOnce(io::Error) -> Rejecti
     }
 }
 
-fn describe_read_error(error: &anyhow::Error) -> String {
+fn bad_request(reason: String) -> Rejection {
+    Rejection::new(Status::BAD_REQUEST, reason)
+}
+
+fn read_error(error: &anyhow::Error) -> Rejection {
     match error.downcast_ref() {
-        Some(OpenError::Version { version, known, .. }) => {
-            format!(
-                "the snapshot has format version {version}, but this server supports {known}: it may come from a newer \
-                 release"
-            )
-        }
+        Some(OpenError::Version { version, known, .. }) => bad_request(format!(
+            "the snapshot has format version {version}, but this server supports {known}: it may come from a newer \
+             release"
+        )),
+        // An I/O error that does not come from the operating system is caused by the content.
         Some(OpenError::Io { source, .. }) if source.raw_os_error().is_some() => {
-            format!("the server cannot read its copy of the snapshot: {error:#}")
+            let reason = format!("the server cannot read its copy of the snapshot: {error:#}");
+            Rejection::new(Status::INTERNAL_SERVER_ERROR, reason)
         }
-        _ => format!("the snapshot is corrupt: {error:#}"),
+        _ => bad_request(format!("the snapshot is corrupt: {error:#}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_failure_is_a_server_error() {
+        let status = |source| read_error(&OpenError::Io { operation: "reading".to_owned(), source }.into()).status;
+        assert_eq!(status(io::Error::from_raw_os_error(libc::EIO)), Status::INTERNAL_SERVER_ERROR);
+        assert_eq!(status(io::ErrorKind::UnexpectedEof.into()), Status::BAD_REQUEST);
     }
 }

@@ -33,7 +33,7 @@ impl Run<'_> {
             });
             match read {
                 Ok(()) if self.anchor.is_some() => {}
-                Ok(()) => self.exclude(file, anyhow::anyhow!("a file has no transactions"))?,
+                Ok(()) => self.exclude(file, anyhow::anyhow!("{} has no transactions", file.name()))?,
                 Err(error) => self.exclude(file, error)?,
             }
         }

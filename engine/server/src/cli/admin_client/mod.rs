@@ -76,9 +76,12 @@ pub(super) fn request(
         head.push_str(&format!("Content-Length: {}\r\n", body.length));
     }
     head.push_str("Connection: close\r\n\r\n");
-    let sent = stream.write_all(head.as_bytes());
-    let sent = sent.and_then(|()| body.map_or(Ok(()), |body| send_body(body.reader, &mut stream, progress)));
-    let sent = sent.and_then(|()| stream.flush());
+    let sent = match send(&mut stream, &head, body, progress) {
+        Ok(()) => Ok(()),
+        // No response will come, because the server is still waiting for the rest of the body.
+        Err(SendError::Body(error)) => return Err(error).context("reading the file to upload"),
+        Err(SendError::Connection(error)) => Err(error),
+    };
     match (read_head(stream), sent) {
         // A server that rejects a request may respond before it has received the whole body.
         (Ok(response), _) => Ok(response),
@@ -138,15 +141,38 @@ fn with_operation(operation: &str, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{operation}: {error}"))
 }
 
-fn send_body(mut body: impl Read, to: &mut dyn Write, progress: &mut dyn FnMut(u64)) -> io::Result<()> {
-    let (mut chunk, mut transferred) = (vec![0; CHUNK_BYTES], 0);
-    loop {
-        let read = body.read(&mut chunk).map_err(|error| with_operation("reading the file to upload", &error))?;
-        if read == 0 {
-            return Ok(());
+enum SendError {
+    /// The body cannot be read, or is shorter than its announced length.
+    Body(io::Error),
+    Connection(io::Error),
+}
+
+fn send(to: &mut dyn Write, head: &str, body: Option<Body>, progress: &mut dyn FnMut(u64)) -> Result<(), SendError> {
+    to.write_all(head.as_bytes()).map_err(SendError::Connection)?;
+    if let Some(Body { length, mut reader }) = body {
+        let mut buffer = vec![0; CHUNK_BYTES];
+        let mut transferred = 0;
+        while transferred < length {
+            let chunk = &mut buffer[..(length - transferred).min(CHUNK_BYTES as u64) as usize];
+            reader.read_exact(chunk).map_err(SendError::Body)?;
+            to.write_all(chunk).map_err(SendError::Connection)?;
+            transferred += chunk.len() as u64;
+            progress(transferred);
         }
-        to.write_all(&chunk[..read])?;
-        transferred += read as u64;
-        progress(transferred);
+    }
+    to.flush().map_err(SendError::Connection)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn truncated_body_is_not_a_connection_error() {
+        let body = |length| Some(Body { length, ..Body::bytes(b"body".to_vec()) });
+        let mut sent = Vec::new();
+        assert!(send(&mut sent, "head ", body(4), &mut |_| {}).is_ok());
+        assert_eq!(sent, b"head body");
+        assert!(matches!(send(&mut sent, "", body(5), &mut |_| {}), Err(SendError::Body(_))));
     }
 }

@@ -24,7 +24,16 @@ struct FieldChange {
 /// Prints a line for each session or znode that is only in `left` (`-`) or only in `right` (`+`), and for each znode
 /// that has changed (`~`). Sessions are compared by ID only.
 pub(super) fn print_diff(left: &Tree, right: &Tree, json: bool) -> anyhow::Result<ExitCode> {
-    let mut out = BufWriter::new(io::stdout().lock());
+    let is_identical = match write_diff(&mut BufWriter::new(io::stdout().lock()), left, right, json) {
+        // The reader has exited, as `head` does. Only differences are written, so there is one.
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => false,
+        written => written?,
+    };
+    Ok(if is_identical { ExitCode::SUCCESS } else { ExitCode::from(EXIT_DIFFERENT) })
+}
+
+/// Writes the differences. Returns true if there are none.
+fn write_diff(out: &mut impl Write, left: &Tree, right: &Tree, json: bool) -> io::Result<bool> {
     let mut is_identical = true;
     let mut print_change = |sign: &str, path: &str, changes: Vec<FieldChange>| {
         is_identical = false;
@@ -55,7 +64,7 @@ pub(super) fn print_diff(left: &Tree, right: &Tree, json: bool) -> anyhow::Resul
         print_change("+", &path, Vec::new())?;
     }
     out.flush()?;
-    Ok(if is_identical { ExitCode::SUCCESS } else { ExitCode::from(EXIT_DIFFERENT) })
+    Ok(is_identical)
 }
 
 /// Returns the fields that differ, each with both values.

@@ -83,9 +83,11 @@ fn dump(input: &Input, from: u64, through: u64) -> anyhow::Result<ExitCode> {
         }
         describe::write(&mut out, describe(), input.json)
     });
-    // Transactions that were read before an error are printed, too.
-    out.flush()?;
-    for end in read?.torn {
+    // Transactions that were read before an error are printed, too. A broken pipe must not hide that error.
+    let flushed = out.flush();
+    let scan = read?;
+    flushed?;
+    for end in scan.torn {
         eprintln!("incomplete (torn) write at the end of the log: {end}");
     }
     Ok(ExitCode::SUCCESS)

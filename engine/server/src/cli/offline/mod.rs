@@ -3,6 +3,7 @@
 //! Only `backup` and `restore` can talk to a server, and only if one is given.
 
 mod backup;
+mod backup_snapshot;
 mod diff;
 mod download;
 mod export;
@@ -17,6 +18,7 @@ mod output;
 mod plan;
 mod remote;
 mod restore;
+mod safety_copy;
 mod salvage;
 mod server_flags;
 mod snapshot;
@@ -66,8 +68,8 @@ pub(super) fn run(tool: &Tool) -> Result<ExitCode, Failure> {
     };
     let is_broken_pipe =
         error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe);
-    // For `log` and `snapshot`, a broken pipe means that the reader has exited, as `head` does. The status is then
-    // success, even if an interrupted `snapshot check` or `diff` would have failed.
+    // For `log` and `snapshot`, a broken pipe means that the reader has exited, as `head` does. Commands whose
+    // exit status reports a finding (`check`, `diff`) handle it themselves.
     if matches!(tool, Tool::Log(_) | Tool::Snapshot(_)) && is_broken_pipe {
         return Ok(ExitCode::SUCCESS);
     }

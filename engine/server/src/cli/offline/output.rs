@@ -9,7 +9,8 @@ use std::process::ExitCode;
 
 pub(super) fn print_findings(findings: &[Finding]) {
     for finding in findings {
-        eprintln!("warning: {}", finding.text);
+        // After `2>&1 | head`, `eprintln!` would panic, and so replace the exit status of a check.
+        let _ = writeln!(io::stderr(), "warning: {}", finding.text);
     }
 }
 
@@ -26,10 +27,15 @@ pub(super) fn fail_on_defects(findings: Vec<Finding>) -> anyhow::Result<()> {
 /// names become spaces. Lines omit nulls, empty arrays, and array items that are not strings.
 pub(super) fn print_result<const N: usize>(summary: [Value; N], json: bool) -> anyhow::Result<ExitCode> {
     let summary: describe::Object = summary.into_iter().flat_map(describe::object).collect();
-    match write_fields(summary, json) {
-        // The work is done, whether or not anybody reads this.
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),
-        _ => Ok(ExitCode::SUCCESS),
+    ignore_broken_pipe(write_fields(summary, json))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Treats a reader that has exited, as `head` does, as success: the result of a command does not depend on it.
+pub(super) fn ignore_broken_pipe(written: io::Result<()>) -> io::Result<()> {
+    match written {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        written => written,
     }
 }
 

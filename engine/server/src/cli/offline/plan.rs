@@ -78,11 +78,15 @@ impl fmt::Display for Plan {
     }
 }
 
-/// Prints the plan, and fails unless the user confirms it. Succeeds without asking if `skip_prompt` is set, or if
-/// standard input or standard error is not a terminal.
+/// Returns true unless `skip_prompt` is set, or standard input or standard error is not a terminal.
+pub(super) fn needs_confirmation(skip_prompt: bool) -> bool {
+    !skip_prompt && io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+/// Prints the plan. If it [needs confirmation](needs_confirmation), fails unless the user gives it.
 pub(super) fn print_and_confirm(plan: &Plan, skip_prompt: bool) -> anyhow::Result<()> {
     eprintln!("{plan}");
-    if skip_prompt || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    if !needs_confirmation(skip_prompt) {
         return Ok(());
     }
     eprint!("restore this state? [y/N] ");

@@ -1,6 +1,6 @@
 //! `ringkeeper snapshot check`: verifies stored state.
 
-use super::output::fail_on_defects;
+use super::output::{fail_on_defects, ignore_broken_pipe};
 use crate::cli::progress::with_progress;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::files::names;
@@ -53,25 +53,23 @@ fn read_with_older_snapshots(dirs: &ZooKeeperDirs, progress: &mut dyn FnMut()) -
     Ok((converted.tree, converted.findings))
 }
 
-/// Prints the result of a check. Returns true if the state is intact.
+/// Prints the result of a check. Returns true if the state is intact, also if the output has no reader any more.
 fn print_check_result(path: &Path, read: anyhow::Result<Tree>, json: bool) -> io::Result<bool> {
-    let mut out = io::stdout().lock();
+    ignore_broken_pipe(writeln!(io::stdout(), "{}", format_check_result(path, &read, json)))?;
+    Ok(read.is_ok())
+}
+
+fn format_check_result(path: &Path, read: &anyhow::Result<Tree>, json: bool) -> String {
     let path = path.display().to_string();
-    let is_intact = read.is_ok();
-    match (read, json) {
-        (Ok(tree), true) => {
-            let (zxid, digest) = (tree.last_zxid().to_string(), format!("{:016x}", tree.digest()));
-            let nodes = tree.node_count();
-            writeln!(out, "{}", json!({"file": path, "intact": true, "zxid": zxid, "nodes": nodes, "digest": digest}))?;
-        }
-        (Ok(tree), false) => {
-            let (zxid, nodes, digest) = (tree.last_zxid(), tree.node_count(), tree.digest());
-            writeln!(out, "{path}: intact, zxid {zxid}, {nodes} nodes, digest {digest:016x}")?;
-        }
-        (Err(error), true) => {
-            writeln!(out, "{}", json!({"file": path, "intact": false, "error": format!("{error:#}")}))?
-        }
-        (Err(error), false) => writeln!(out, "{path}: NOT INTACT: {error:#}")?,
+    let tree = match read {
+        Ok(tree) => tree,
+        Err(error) if json => return json!({"file": path, "intact": false, "error": format!("{error:#}")}).to_string(),
+        Err(error) => return format!("{path}: NOT INTACT: {error:#}"),
+    };
+    let (zxid, nodes, digest) = (tree.last_zxid().to_string(), tree.node_count(), format!("{:016x}", tree.digest()));
+    if json {
+        json!({"file": path, "intact": true, "zxid": zxid, "nodes": nodes, "digest": digest}).to_string()
+    } else {
+        format!("{path}: intact, zxid {zxid}, {nodes} nodes, digest {digest}")
     }
-    Ok(is_intact)
 }

@@ -75,7 +75,7 @@ pub(super) fn collect_from_admin_server(
                 Err(error) => collected.record_missing(format!("{command} of {server}"), error),
             },
             Ok(text) => collected.add(&format!("{dir}/{command}.json"), text),
-            // ZooKeeper lacks some of these commands.
+            // ZooKeeper lacks some of these commands, and reports that only in the text of its response.
             Err(error) if ErrorPhrase::UnknownCommand.is_in(&error.to_string()) => {}
             Err(error) => collected.record_missing(format!("{command} of {server}"), error),
         }

@@ -15,7 +15,7 @@ pub(super) fn collect_from_server(name: &str, tls: Option<&Tls>, admin: &AdminOp
     let mut reported_port = None;
     let mut is_reachable = false;
     let dir = name.replace(['[', ']'], "").replace(':', "_");
-    for word in FOUR_LETTER_WORDS {
+    for (index, word) in FOUR_LETTER_WORDS.into_iter().enumerate() {
         let response = sample::send_command(name, tls, word, admin.timeout);
         is_reachable |= response.is_ok();
         match response {
@@ -27,7 +27,9 @@ pub(super) fn collect_from_server(name: &str, tls: Option<&Tls>, admin: &AdminOp
                 collected.add(&format!("{dir}/{word}.txt"), response);
             }
             Err(error) => {
-                collected.record_missing(format!("all four-letter words of {name}"), io_error_message(&error));
+                // The remaining words are skipped, because each could take the whole timeout.
+                let words = if index == 0 { "all four-letter words" } else { &FOUR_LETTER_WORDS[index..].join(", ") };
+                collected.record_missing(format!("{words} of {name}"), io_error_message(&error));
                 break;
             }
         }

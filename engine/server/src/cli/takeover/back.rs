@@ -64,7 +64,10 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let has_stopped =
         survey.servers.iter().any(|server| server.address.authority == source.authority && server.is_rolled_back());
     let tree = if has_stopped { download_final_tree(&source)? } else { download_current_tree(&source)? };
-    check_znode_sizes(&server, &tree, force)?;
+    let (zookeeper_epoch, _) = server.epochs()?;
+    if !force && let Some(oversized) = oversized_znode(&tree, Some(zookeeper_epoch)) {
+        anyhow::bail!("{oversized}, and add --force");
+    }
     // Once Ringkeeper has stopped, aborting the rollback would not save any session.
     if !has_stopped && !arguments.expire_sessions {
         let is_in_ensemble = |server: &&NewServer| decided.as_ref().is_none_or(|fences| server.is_successor(fences));
@@ -85,7 +88,12 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         // Free the rehearsal tree before the final one is loaded.
         drop(tree);
         let source = stop_writes(&mut survey, decided.as_ref())?;
-        download_final_tree(&source).context("Ringkeeper has stopped: run this command again")?
+        let tree = download_final_tree(&source).context("Ringkeeper has stopped: run this command again")?;
+        // A large znode may have been written since the rehearsal. Failing now would only prolong the downtime.
+        if !force && let Some(oversized) = oversized_znode(&tree, Some(zookeeper_epoch)) {
+            eprintln!("warning: {oversized}");
+        }
+        tree
     };
     println!("stopped    Ringkeeper accepts no more writes");
     replace_data(&server, &tree)?;
@@ -170,18 +178,6 @@ fn wait_for_server(
         sleep_with_jitter();
         survey.refresh()?;
     }
-}
-
-/// Fails if a znode may exceed ZooKeeper's `jute.maxbuffer`, unless `force` is set. It runs only on the first tree that
-/// is downloaded, so it misses writes between the rehearsal and the stop.
-fn check_znode_sizes(server: &OldServer, tree: &Tree, force: bool) -> anyhow::Result<()> {
-    let (epoch, _) = server.epochs()?;
-    if let Some(oversized) = oversized_znode(tree, Some(epoch))
-        && !force
-    {
-        anyhow::bail!("{oversized}, and add --force");
-    }
-    Ok(())
 }
 
 /// Checks that ZooKeeper will accept the passwords of all sessions, including those that are opened until the service

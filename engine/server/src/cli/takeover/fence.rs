@@ -52,16 +52,8 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     if arguments.undo {
         return undo::run(&server, &arguments.credentials, &arguments.to, arguments.force);
     }
-    let without: BTreeSet<i64> = arguments.without.iter().copied().collect();
-    // A takeover that an earlier release has started can still be completed.
-    if server.read_fence()?.is_none() {
-        server.config.members.check_ids()?;
-    }
-    preflight::check_lost_servers(&server, &without)?;
-    server.check_writable()?;
-    // Fail before anything is written if the epochs cannot be read.
-    server.epochs()?;
-    let mut survey = Survey::collect(arguments.credentials.addresses(&arguments.to)?)?;
+    check_old_server(&server, &arguments.without.iter().copied().collect())?;
+    let survey = Survey::collect(arguments.credentials.addresses(&arguments.to)?)?;
     let existing_fence = server.read_fence()?;
     let is_decided =
         existing_fence.as_ref().zip(survey.decided()).is_some_and(|(fence, fences)| fences.contains(&fence.id()));
@@ -87,13 +79,37 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     if arguments.dry_run {
         return dry_run(&server, &survey);
     }
-    preflight::wait_until_stopped(&server, &mut survey)?;
+    fence_and_cut_over(&server, existing_fence, ensemble, survey, arguments)
+}
+
+/// Runs the checks that need no new server.
+fn check_old_server(server: &OldServer, lost: &BTreeSet<i64>) -> anyhow::Result<()> {
+    // A takeover that an earlier release has started can still be completed.
+    if server.read_fence()?.is_none() {
+        server.config.members.check_ids()?;
+    }
+    preflight::check_lost_servers(server, lost)?;
+    server.check_writable()?;
+    // Fail before anything is written if the epochs cannot be read.
+    server.epochs()?;
+    Ok(())
+}
+
+/// Waits until ZooKeeper has stopped, writes the fence for the new `ensemble`, and runs the cutover with its receipt.
+fn fence_and_cut_over(
+    server: &OldServer,
+    existing_fence: Option<Fence>,
+    ensemble: String,
+    mut survey: Survey,
+    arguments: &Arguments,
+) -> anyhow::Result<ExitCode> {
+    preflight::wait_until_stopped(server, &mut survey)?;
     // The new servers have replicated more transactions while ZooKeeper was stopping.
     survey.refresh()?;
     let last_written_at = server.last_written()?;
-    let mut log = preflight::read_log_end(&server, &survey)?;
+    let mut log = preflight::read_log_end(server, &survey)?;
     let mut fence = match existing_fence {
-        Some(fence) if fence.is_undoing => finish_undo(&server, fence, &mut survey)?,
+        Some(fence) if fence.is_undoing => finish_undo(server, fence, &mut survey)?,
         Some(fence) => fence,
         None => Fence { after: survey.decided().map(ensemble_id), ..Fence::new(random(), ensemble) },
     };
@@ -101,9 +117,9 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     survey.record_disks(&mut fence);
     server.write_fence(&fence)?;
     // ZooKeeper may have been restarted, and may have extended its log, before the fence was written.
-    preflight::wait_until_stopped(&server, &mut survey).context("ZooKeeper was started again")?;
+    preflight::wait_until_stopped(server, &mut survey).context("ZooKeeper was started again")?;
     if server.last_written()? != last_written_at {
-        log = preflight::read_log_end(&server, &survey)?;
+        log = preflight::read_log_end(server, &survey)?;
     }
     let (epoch, accepted) = server.epochs()?;
     let members = &server.config.members;
@@ -117,12 +133,12 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         last: log.last,
         voters: members.voters(),
         version: members.version,
-        without,
+        without: arguments.without.iter().copied().collect(),
         copied: survey.servers.iter().map(NewServer::last_zxid).max().unwrap_or(0),
     };
     println!("fenced     server {} (epoch {epoch}, 0x{:x})", server.id(), log.last);
     print_directory(&server.config.data);
-    Cutover::new(&server, fence, receipt, log, survey).run()?;
+    Cutover::new(server, fence, receipt, log, survey).run()?;
     Ok(ExitCode::SUCCESS)
 }
 

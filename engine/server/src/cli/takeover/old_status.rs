@@ -29,15 +29,21 @@ pub(super) fn query_version(vote: &Vote, origin: &Origin) -> String {
 /// Sends a four-letter word to a server. Returns `None` if its client port is unknown or the request fails: the
 /// response only adds detail to the report.
 fn send_four_letter_word(origin: &Origin, members: &OldMembers, command: &str) -> Option<String> {
-    let has_ports = |address: &Origin| (address.quorum, address.election) == (origin.quorum, origin.election);
-    let port = members.servers.values().find(|member| member.addresses.iter().any(has_ports));
-    let port = port
-        .and_then(|member| member.client_port)
-        .or((origin.quorum == DEFAULT_QUORUM_PORT).then_some(DEFAULT_CLIENT_PORT))?;
+    let port = client_port(origin, members)?;
     (&*origin.host, port)
         .to_socket_addrs()
         .ok()?
         .find_map(|address| send_command(address, command, FOUR_LETTER_TIMEOUT).ok())
+}
+
+fn client_port(origin: &Origin, members: &OldMembers) -> Option<u16> {
+    let has_ports = |address: &Origin| (address.quorum, address.election) == (origin.quorum, origin.election);
+    let is_same = |address: &Origin| address.host == origin.host && has_ports(address);
+    let exact = members.servers.values().find(|member| member.addresses.iter().any(is_same));
+    // The `server.N` entry may have another name for the host.
+    let member = exact.or_else(|| members.servers.values().find(|member| member.addresses.iter().any(has_ports)));
+    let default = (origin.quorum == DEFAULT_QUORUM_PORT).then_some(DEFAULT_CLIENT_PORT);
+    member.and_then(|member| member.client_port).or(default)
 }
 
 #[cfg(test)]
@@ -63,5 +69,11 @@ mod tests {
     fn an_oversized_four_letter_response_is_dropped() {
         assert_eq!(accepted_length(1000), Some(1000));
         assert_eq!(accepted_length(65 << 20), None);
+    }
+
+    #[test]
+    fn client_port_comes_from_the_entry_with_the_same_host() {
+        let members = OldMembers::parse("server.1=a:2888:3888;2191\nserver.2=b:2888:3888;2192");
+        assert_eq!(client_port(&members.servers[&2].addresses[0], &members), Some(2192));
     }
 }

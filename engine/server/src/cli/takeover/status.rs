@@ -30,6 +30,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             let status = status.unwrap_or_else(|error| json!({"error": format!("{error:#}")}));
             println!("{}", json!({"server": server.authority, "takeover": status}));
         }
+        // Scripts find the errors in the output, so this succeeds even if no server has responded.
         return Ok(ExitCode::SUCCESS);
     }
     // The errors of the other servers are printed below.

@@ -77,7 +77,9 @@ impl Unit {
 
     fn merge_file(&mut self, text: &str) {
         let mut in_service = false;
-        for line in text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])) {
+        let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])).collect();
+        // A backslash continues a line, and the continuation may look like a section header.
+        for line in lines.join("\n").replace("\\\n", " ").lines() {
             if line.starts_with('[') {
                 in_service = line == "[Service]";
             } else if let Some((key, value)) = line.split_once('=')

@@ -73,8 +73,8 @@ impl Peer {
 }
 
 /// Returns the reachability and the median handshake time, in microseconds, of the first address that responds. A
-/// refused connection also takes one round trip. The reachability is that of the last attempt, so it can be
-/// `Unreachable` although there is a time.
+/// refused connection also takes one round trip. One failed attempt makes the peer `Unreachable` even after
+/// earlier ones have succeeded, because a link that fails within a few attempts is unfit for an ensemble.
 fn measure_round_trip(addresses: &[SocketAddr]) -> (Reachability, Option<f64>) {
     let mut outcome = Reachability::Unreachable("the host name resolves to no address".to_owned());
     for address in addresses {

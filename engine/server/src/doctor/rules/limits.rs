@@ -58,13 +58,16 @@ pub(super) fn unit(facts: &Facts) -> Vec<CheckResult> {
 
 fn check_syscall_filter(facts: &Facts, unit: &Unit) -> Option<CheckResult> {
     let filter = unit.settings.get("SystemCallFilter").filter(|filter| !filter.is_empty())?;
-    // A leading `~` makes it a deny list, which is assumed not to include io_uring.
-    let allows = filter.starts_with('~') || filter.contains("io_uring_setup");
-    (!allows).then(|| {
-        // Older releases of systemd have io_uring's calls in no group.
-        uring_unavailable(facts, format!("SystemCallFilter={filter} does not list the io_uring system calls"))
-            .with_fix("SystemCallFilter=@system-service io_uring_setup io_uring_enter io_uring_register")
-    })
+    // A leading `~` makes it a deny list. Groups are not expanded, because their members depend on systemd's release.
+    let is_listed = filter.contains("io_uring_setup");
+    let problem = match (filter.starts_with('~'), is_listed) {
+        (true, true) => "denies",
+        (false, false) => "does not list",
+        _ => return None,
+    };
+    let fix = "SystemCallFilter=@system-service io_uring_setup io_uring_enter io_uring_register";
+    let found = format!("SystemCallFilter={filter} {problem} the io_uring system calls");
+    Some(uring_unavailable(facts, found).with_fix(fix))
 }
 
 fn check_restart(unit: &Unit) -> Option<CheckResult> {

@@ -4,6 +4,7 @@ use crate::doctor::facts::Facts;
 use crate::doctor::finding::CheckResult;
 use crate::doctor::timing::{Percentiles, Timing};
 use crate::doctor::units::format_micros;
+use ringkeeper_config::{DriverKind, driver_name};
 
 /// Above this median, the disk dominates the latency of writes.
 const SLOW_P50_US: f64 = 5_000.0;
@@ -20,13 +21,7 @@ pub(in crate::doctor) fn fastest_driver(log: &[Timing]) -> Option<(&'static str,
 
 pub(super) fn log_writes(facts: &Facts) -> Vec<CheckResult> {
     let failed = facts.log.iter().filter_map(|timing| Some((timing.driver, timing.unavailable.as_ref()?)));
-    let mut results: Vec<CheckResult> = failed
-        .map(|(driver, reason)| {
-            CheckResult::note(format!("{driver} cannot be used: {reason}"))
-                .because("the server will not start with this driver; log.driver=auto falls back to the thread driver")
-                .with_fix("use log.driver=auto (the default)")
-        })
-        .collect();
+    let mut results: Vec<CheckResult> = failed.map(|(driver, reason)| describe_failed_driver(driver, reason)).collect();
     results.extend(facts.log_failure.as_ref().map(|reason| {
         CheckResult::error(reason.as_str())
             .because("a test write to a transaction log failed, and the server writes its log the same way")
@@ -37,6 +32,18 @@ pub(super) fn log_writes(facts: &Facts) -> Vec<CheckResult> {
         results.extend(check_flush_plausible(facts, times));
     }
     results
+}
+
+fn describe_failed_driver(driver: &str, reason: &str) -> CheckResult {
+    let found = format!("{driver} cannot be used: {reason}");
+    if driver == driver_name(DriverKind::Thread) {
+        return CheckResult::warning(found)
+            .because("this driver needs no special kernel support, so the disk is probably full or failing")
+            .with_fix("check the free space and the kernel log: df, dmesg | tail");
+    }
+    CheckResult::note(found)
+        .because("the server will not start with this driver; log.driver=auto falls back to the thread driver")
+        .with_fix("use log.driver=auto (the default)")
 }
 
 fn check_latency(facts: &Facts, driver: &str, times: Percentiles) -> CheckResult {

@@ -251,6 +251,8 @@ fn unavailable_driver_is_a_note_and_a_hung_disk_an_error() {
     let unavailable = Some("no direct I/O".to_owned());
     facts.log = vec![Timing { unavailable, latency_us: None, ..timed("uring-dsync", 1.0, 1.0, 1.0) }];
     assert_eq!(says(&facts, "log writes").0, Note);
+    facts.log[0].driver = "thread";
+    assert_eq!(says(&facts, "log writes").0, Warning, "there is no driver to fall back to");
     facts.log_failure = Some("the disk hangs".into());
     assert_eq!(says(&facts, "log writes").0, Error);
 }
@@ -342,6 +344,8 @@ fn systemd_unit_settings_are_checked() {
     assert_eq!(with("").0, Ok);
     assert_eq!(with("SystemCallFilter=@system-service").0, Note);
     assert_eq!(with("SystemCallFilter=@system-service io_uring_setup io_uring_enter io_uring_register").0, Ok);
+    assert_eq!(with("ExecReload=sh -c \\\n  [ -e x ]\nRestart=no").0, Warning, "a continued line starts no section");
+    assert_eq!(with("SystemCallFilter=~io_uring_setup").0, Note);
     assert_eq!(with("SystemCallFilter=~@mount").0, Ok, "what is not named is allowed");
     assert_eq!([with("Restart=no").0, with("Restart=always").0], [Warning, Ok]);
     assert_eq!([with("CPUQuota=200%").0, with("CPUQuota=").0], [Warning, Ok]);

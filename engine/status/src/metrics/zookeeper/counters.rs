@@ -2,21 +2,25 @@
 //! has the matching role, and 0 otherwise. So they jump when the role changes.
 
 use crate::metrics::Family;
-use crate::model::{Mode, ServerStatus};
+use crate::model::{AdminMetrics, Measurements, Mode, ServerStatus};
+
+/// The name, help text and value of a counter.
+type Counter = (&'static str, &'static str, u64);
 
 pub fn counters(server: &ServerStatus) -> Vec<Family> {
+    let stats = &*server.measures;
+    let groups = [replication(server), clients(stats), processing(stats), admin_server(&stats.admin)];
+    groups.into_iter().flatten().map(|(name, help, count)| Family::counter(name, help, count)).collect()
+}
+
+fn replication(server: &ServerStatus) -> Vec<Counter> {
     let io = &server.measures.io;
-    let frontend = &server.measures.frontend;
-    let sockets = &server.measures.sockets;
-    let limits = &server.measures.limits;
-    let admin = &server.measures.admin;
     let logged = io.log.batch_frames.sum() as u64;
-    let replica = &io.replica;
     let stages = &io.stages;
     let synced = io.learner_syncs;
     let if_leader = |count: u64| if matches!(server.mode, Mode::Leader | Mode::Standalone) { count } else { 0 };
     let if_learner = |count: u64| if matches!(server.mode, Mode::Follower | Mode::Observer) { count } else { 0 };
-    [
+    vec![
         ("diff_count", "Learner catch-ups in which this leader sent the missing transactions (DIFF).", synced.diff),
         ("snap_count", "Learner catch-ups in which this leader sent a snapshot (SNAP).", synced.snap),
         (
@@ -41,6 +45,13 @@ pub fn counters(server: &ServerStatus) -> Vec<Family> {
             "Transactions that this server has committed in any role. Reads 0 unless it is now a follower or observer.",
             if_learner(stages.quorum.count()),
         ),
+    ]
+}
+
+fn clients(stats: &Measurements) -> Vec<Counter> {
+    let Measurements { frontend, sockets, limits, .. } = stats;
+    let replica = &stats.io.replica;
+    vec![
         ("connection_request_count", "Requests to create or resume a session.", frontend.connect_requests),
         (
             "connection_rejected",
@@ -81,6 +92,14 @@ pub fn counters(server: &ServerStatus) -> Vec<Family> {
             frontend.sessionless_closed,
         ),
         ("stale_sessions_expired", "Sessions that expired while this server was the leader.", replica.sessions_expired),
+    ]
+}
+
+fn processing(stats: &Measurements) -> Vec<Counter> {
+    let frontend = &stats.frontend;
+    let replica = &stats.io.replica;
+    let logged = stats.io.log.batch_frames.sum() as u64;
+    vec![
         (
             "digest_mismatches_count",
             "Times that this server has found another one with a different tree or history.",
@@ -96,6 +115,11 @@ pub fn counters(server: &ServerStatus) -> Vec<Family> {
         ),
         ("sync_processor_request_queued", "Transactions that the transaction log has submitted to the disk.", logged),
         ("request_commit_queued", "Applied transactions.", replica.applied),
+    ]
+}
+
+fn admin_server(admin: &AdminMetrics) -> Vec<Counter> {
+    vec![
         ("snapshot_error_count", "Snapshots over HTTP that failed.", admin.snapshot_errors),
         (
             "snapshot_rate_limited_count",
@@ -110,6 +134,4 @@ pub fn counters(server: &ServerStatus) -> Vec<Family> {
         ),
         ("insecure_admin_count", "Plaintext connections to an admin port that also accepts TLS.", admin.without_tls),
     ]
-    .map(|(name, help, count)| Family::counter(name, help, count))
-    .into()
 }

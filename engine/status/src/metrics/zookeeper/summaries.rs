@@ -1,7 +1,7 @@
 //! ZooKeeper's summaries: distributions with quantiles.
 
 use crate::metrics::{DetailLevel, Family, Unit};
-use crate::model::{Measurements, Mode};
+use crate::model::{Loaded, Measurements, Mode};
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::watch::EventType;
 
@@ -19,25 +19,18 @@ pub const RARE_EVENTS: [&str; 9] = [
 ];
 
 pub fn summaries(mode: Mode, stats: &Measurements) -> Vec<Family> {
-    let io = &stats.io;
-    let frontend = &stats.frontend;
+    let mut all = latencies(stats);
+    all.extend(elections(mode, stats));
+    all.extend(write_stages(mode, stats));
+    all.extend(watches(stats));
+    all.extend(stats.loaded.into_iter().flat_map(startup));
+    all
+}
+
+fn latencies(stats: &Measurements) -> Vec<Family> {
+    let Measurements { io, frontend, .. } = stats;
     let log = &io.log;
-    let stages = &io.stages;
-    let created = frontend.notified_of(EventType::NodeCreated);
-    let deleted = frontend.notified_of(EventType::NodeDeleted);
-    let changed = frontend.notified_of(EventType::NodeDataChanged);
-    let children = frontend.notified_of(EventType::NodeChildrenChanged);
-    let leads = mode == Mode::Leader || mode == Mode::Standalone;
-    let observes = mode == Mode::Observer;
-    let empty = Histogram::default();
-    let quorum = if leads { &stages.quorum } else { &empty };
-    let basic =
-        |name, help, histogram: &Histogram| Family::summary(name, help, Unit::Millis, DetailLevel::Basic, histogram);
-    let advanced =
-        |name, help, histogram: &Histogram| Family::summary(name, help, Unit::Millis, DetailLevel::Advanced, histogram);
-    let plain =
-        |name, help, histogram: &Histogram| Family::summary(name, help, Unit::Plain, DetailLevel::Basic, histogram);
-    let mut all = vec![
+    vec![
         advanced("readlatency", "Read latency, in milliseconds.", &frontend.reads),
         advanced(
             "updatelatency",
@@ -51,6 +44,14 @@ pub fn summaries(mode: Mode, stats: &Measurements) -> Vec<Family> {
         ),
         basic("snapshottime", "Time to take a snapshot, in milliseconds.", &io.snapshots),
         basic("restore_time", "Duration of restores over HTTP, in milliseconds.", &stats.admin.restores),
+    ]
+}
+
+fn elections(mode: Mode, stats: &Measurements) -> Vec<Family> {
+    let io = &stats.io;
+    let observes = mode == Mode::Observer;
+    let empty = Histogram::default();
+    vec![
         basic(
             "unavailable_time",
             "Duration of periods without a leader, until this server had caught up with the new one, in milliseconds.",
@@ -73,6 +74,16 @@ pub fn summaries(mode: Mode, stats: &Measurements) -> Vec<Family> {
              observer.",
             if observes { &io.role.syncs } else { &empty },
         ),
+    ]
+}
+
+fn write_stages(mode: Mode, stats: &Measurements) -> Vec<Family> {
+    let io = &stats.io;
+    let log = &io.log;
+    let stages = &io.stages;
+    let empty = Histogram::default();
+    let quorum = if matches!(mode, Mode::Leader | Mode::Standalone) { &stages.quorum } else { &empty };
+    vec![
         advanced(
             "prep_processor_queue_time_ms",
             "Time from the arrival of a request until it is validated or forwarded to the leader, in milliseconds.",
@@ -105,21 +116,46 @@ pub fn summaries(mode: Mode, stats: &Measurements) -> Vec<Family> {
             &stages.apply,
         ),
         plain("sync_processor_batch_size", "Transactions per transaction log write.", &log.batch_frames),
+    ]
+}
+
+fn watches(stats: &Measurements) -> Vec<Family> {
+    let frontend = &stats.frontend;
+    let created = frontend.notified_of(EventType::NodeCreated);
+    let deleted = frontend.notified_of(EventType::NodeDeleted);
+    let changed = frontend.notified_of(EventType::NodeDataChanged);
+    let children = frontend.notified_of(EventType::NodeChildrenChanged);
+    vec![
         plain("node_created_watch_count", "Watchers notified of a created znode.", created),
         plain("node_deleted_watch_count", "Watchers notified of a deleted znode.", deleted),
         plain("node_changed_watch_count", "Watchers notified of changed data.", changed),
         plain("node_children_watch_count", "Watchers notified of changed children.", children),
-    ];
-    if let Some(loaded) = stats.loaded {
-        // A server loads its state once, but ZooKeeper's metrics are distributions.
-        let mut took = Histogram::default();
-        let mut transactions = Histogram::default();
-        took.record_time(loaded.took);
-        transactions.record(loaded.transactions);
-        let help = "Time to load the data from disk at startup, in milliseconds. Not cleared by a statistics reset.";
-        all.push(basic("dbinittime", help, &took));
-        let help = "Transactions read from the transaction log at startup. Not cleared by a statistics reset.";
-        all.push(plain("startup_txns_loaded", help, &transactions));
-    }
-    all
+    ]
+}
+
+fn startup(loaded: Loaded) -> [Family; 2] {
+    // A server loads its state once, but ZooKeeper's metrics are distributions.
+    let mut took = Histogram::default();
+    let mut transactions = Histogram::default();
+    took.record_time(loaded.took);
+    transactions.record(loaded.transactions);
+    let help = "Time to load the data from disk at startup, in milliseconds. Not cleared by a statistics reset.";
+    let load_time = basic("dbinittime", help, &took);
+    let help = "Transactions read from the transaction log at startup. Not cleared by a statistics reset.";
+    [load_time, plain("startup_txns_loaded", help, &transactions)]
+}
+
+/// Returns a summary of durations.
+fn basic(name: &'static str, help: &'static str, histogram: &Histogram) -> Family {
+    Family::summary(name, help, Unit::Millis, DetailLevel::Basic, histogram)
+}
+
+/// Returns a summary of durations, with the higher quantiles.
+fn advanced(name: &'static str, help: &'static str, histogram: &Histogram) -> Family {
+    Family::summary(name, help, Unit::Millis, DetailLevel::Advanced, histogram)
+}
+
+/// Returns a summary of numbers without a unit.
+fn plain(name: &'static str, help: &'static str, histogram: &Histogram) -> Family {
+    Family::summary(name, help, Unit::Plain, DetailLevel::Basic, histogram)
 }

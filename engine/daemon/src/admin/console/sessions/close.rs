@@ -5,12 +5,13 @@ use crate::admin::console::json::parse;
 use crate::admin::console::{ConsoleRequest, JsonResult, Rejection, changes};
 use crate::admin::context::StatusError;
 use crate::admin::http::Status;
-use crate::internal_session::{InternalSession, InternalSessionError};
+use crate::internal_session::{InternalSession, InternalSessionError, NO_PASSWORD};
 use crate::reports::user_names;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
 use ringkeeper_core::ids::SessionId;
 use ringkeeper_host::clock;
+use ringkeeper_node::REPLICA;
 use serde::Deserialize;
 use serde_json::json;
 use std::io::ErrorKind;
@@ -60,9 +61,18 @@ fn audit(call: &ConsoleRequest<'_>, session: SessionId, closed: &JsonResult) {
     log.write(now, vec![record]);
 }
 
+/// Returns the password of a global or local session; `None` if this server does not know the session.
+fn read_password(call: &ConsoleRequest<'_>, id: SessionId) -> Result<Option<[u8; 16]>, StatusError> {
+    let password = call.reader("console: session").read_at(REPLICA, move |view, _| {
+        let replica = view.event_loop.replica().expect("REPLICA runs the replica");
+        replica.io.replica.session_password(&replica.tree(), id)
+    });
+    password.ok_or(StatusError::Unresponsive)
+}
+
 fn resume_and_close(call: &ConsoleRequest<'_>, id: SessionId) -> JsonResult {
-    // Without a password, the attempt fails as for any session that has ended.
-    let password = call.reader("console: session").session_password(id).ok_or(StatusError::Unresponsive)?;
+    // An unknown session is tried anyway, so that a server without a leader does not report it as closed.
+    let password = read_password(call, id)?.unwrap_or(NO_PASSWORD);
     let close = || {
         let session = InternalSession::open_or_resume(&call.context.server.progress, changes::TIMEOUT, id, &password)?;
         session.map(InternalSession::close).transpose()

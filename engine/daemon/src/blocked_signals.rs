@@ -4,15 +4,19 @@ use libc::{c_int, sigset_t};
 use std::time::{Duration, Instant};
 use std::{io, mem, ptr};
 
-/// Blocks signals on the calling thread until it is dropped. A signal that arrives between two calls of `wait` is not
-/// lost; one that is still pending at the end takes its usual effect.
-pub(super) struct BlockedSignals {
+/// The signals that stop the server or reload its configuration.
+pub(crate) const CONTROL_SIGNALS: [c_int; 3] = [libc::SIGTERM, libc::SIGINT, libc::SIGHUP];
+
+/// Blocks signals on the calling thread until it is dropped; threads that it starts meanwhile keep them blocked. If all
+/// other threads block them too, a signal that arrives between two calls of `wait` stays pending. One that is still
+/// pending at the end takes its usual effect.
+pub(crate) struct BlockedSignals {
     blocked: sigset_t,
     previous_mask: sigset_t,
 }
 
 impl BlockedSignals {
-    pub(super) fn block(signals: &[c_int]) -> BlockedSignals {
+    pub(crate) fn block(signals: &[c_int]) -> BlockedSignals {
         let blocked = signal_set(signals);
         let mut previous_mask = signal_set(&[]);
         // SAFETY: both pointers refer to initialized sets. The call fails only for an invalid first argument.
@@ -21,7 +25,7 @@ impl BlockedSignals {
     }
 
     /// Returns the next signal, or `None` after the timeout.
-    pub(super) fn wait(&self, timeout: Duration) -> Option<c_int> {
+    pub(crate) fn wait(&self, timeout: Duration) -> Option<c_int> {
         let deadline = Instant::now() + timeout;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());

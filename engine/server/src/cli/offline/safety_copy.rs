@@ -1,0 +1,80 @@
+//! Saves the state of a running ensemble next to `from`, the source of a restore, so that the restore can be undone.
+//!
+//! The ensemble stays available during a restore, so no copy has the writes that arrive during the upload.
+
+use super::backup_snapshot::{build_snapshot, create_scratch_dir, extend_backup};
+use super::download::{RemoteSource, TOO_MANY_REQUESTS, receive};
+use super::snapshot_file::save_snapshot;
+use crate::cli::admin_client::Address;
+use anyhow::Context as _;
+use ringkeeper_core::ids::{WallMs, Zxid};
+use ringkeeper_core::tree::{Applied, Tree};
+use ringkeeper_offline::Directories;
+use ringkeeper_offline::backup::{Reach, ServerState, Source as _, Target};
+use ringkeeper_offline::files::directory_of;
+use ringkeeper_offline::source::write_snapshot;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+/// Saves the current state, and returns its file. If the snapshot download is rate-limited and `from` is a backup, it
+/// extends that backup and builds the file from it.
+pub(super) fn save(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
+    let directories = RemoteSource(server).directories();
+    let response = server.get("snapshot")?;
+    // Snapshot downloads are rate-limited, and a backup may just have made one. Transaction downloads are not.
+    if response.status == TOO_MANY_REQUESTS && from.is_dir() {
+        let copy = path_for(from, extend_backup(server, from)?);
+        let scratch = create_scratch_dir("ringkeeper-present")?;
+        let snapshot = build_snapshot(from, Target::Newest, scratch.path())?;
+        copy_snapshot(&snapshot.path, &copy, directories.as_ref())?;
+        return Ok(copy);
+    }
+    let mut response = response.error_for_status()?;
+    let copy = path_for(from, response.last_zxid()?);
+    save_snapshot(&copy, directories.as_ref(), |file| receive(&mut response, file))?;
+    Ok(copy)
+}
+
+/// Saves a second copy if the server has transactions after `saved`, the tree of the first. It is built from those
+/// transactions, because the rate limit would reject another snapshot download.
+pub(super) fn save_newer(server: &Address, from: &Path, mut saved: Tree) -> anyhow::Result<Option<PathBuf>> {
+    let Some(written_at) = catch_up(server, &mut saved)? else { return Ok(None) };
+    let scratch = create_scratch_dir("ringkeeper-present")?;
+    let snapshot = write_snapshot(&Directories::new(scratch.path(), None), &mut saved, written_at)?;
+    let copy = path_for(from, saved.last_zxid());
+    copy_snapshot(&snapshot, &copy, RemoteSource(server).directories().as_ref())?;
+    Ok(Some(copy))
+}
+
+/// Applies the server's newer transactions to the tree. Returns the time of the last one; `None` if there are none.
+fn catch_up(server: &Address, tree: &mut Tree) -> anyhow::Result<Option<WallMs>> {
+    let mut source = RemoteSource(server);
+    let ServerState::Serving(Some(newest)) = source.state()? else {
+        anyhow::bail!("the server does not report its last transaction");
+    };
+    let mut written_at = None;
+    let mut applied = Applied::default();
+    // A server that is short of disk space sends only some of the transactions at a time.
+    while tree.last_zxid() < newest.zxid {
+        let after = tree.last_zxid();
+        let mut result = Ok(());
+        let fetched = source.transactions(after, &mut |frame| {
+            result = tree.apply(frame, &mut applied).with_context(|| format!("transaction {}", frame.zxid()));
+            written_at = Some(frame.wall());
+            result.is_ok()
+        })?;
+        result?;
+        let has_advanced = fetched.reach == Reach::Continues && tree.last_zxid() > after;
+        anyhow::ensure!(has_advanced, "the server cannot send the transactions after {after}");
+    }
+    Ok(written_at)
+}
+
+fn path_for(from: &Path, zxid: Zxid) -> PathBuf {
+    directory_of(from).join(format!("before-restore.{:016x}", zxid.0))
+}
+
+fn copy_snapshot(snapshot: &Path, to: &Path, server_dirs: Option<&Directories>) -> anyhow::Result<()> {
+    let mut source = File::open(snapshot).with_context(|| format!("opening {}", snapshot.display()))?;
+    save_snapshot(to, server_dirs, |file| Ok(std::io::copy(&mut source, file).map(drop)?))
+}
