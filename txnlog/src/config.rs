@@ -14,7 +14,7 @@ use std::time::Duration;
 // Valid values of the settings.
 const SEGMENT_BYTES: RangeInclusive<u64> = (16 << 10)..=(1 << 40);
 const BATCH_BYTES: RangeInclusive<usize> = BLOCK..=(16 << 20);
-const WRITES_IN_FLIGHT: RangeInclusive<usize> = 1..=64;
+const WRITES_IN_FLIGHT: RangeInclusive<usize> = 1..=16;
 const ZSTD_LEVELS: RangeInclusive<i32> = -7..=19;
 const SNAPSHOT_BLOCK_BYTES: RangeInclusive<usize> = 256..=MAX_BLOCK;
 
@@ -68,8 +68,11 @@ settings! {
         pub batch_delay: Duration = Duration::ZERO,
         /// Time that the drivers add to every sync, to emulate a slower disk in benchmarks.
         pub sync_delay: Duration = Duration::ZERO,
-        /// Writes that may be in progress at once. Acknowledgements keep their order with any number.
-        pub writes_in_flight: usize = 1,
+        /// Limit on the writes in progress at once. Acknowledgements keep their order with any number.
+        pub writes_in_flight: usize = 4,
+        /// Writes overlap only where the disk gains from it. Crash tests turn this off, to overlap them at all times.
+        #[doc(hidden)]
+        pub paces_writes: bool = true,
         /// Segments no longer needed that are kept for reuse, or as many as the log filled between the last two
         /// snapshots if that is more. Fewer are kept if disk space is low.
         pub recycle: usize = 2,
@@ -107,7 +110,7 @@ impl LogConfig {
             return Err(format!("batch size {} is not a multiple of 4096 from 4 KiB to 16 MiB", self.batch_bytes));
         }
         if !WRITES_IN_FLIGHT.contains(&self.writes_in_flight) {
-            return Err(format!("{} writes in flight: must be from 1 to 64", self.writes_in_flight));
+            return Err(format!("{} writes in flight: must be from 1 to 16", self.writes_in_flight));
         }
         if matches!(self.durability, Durability::Interval(d) if d.is_zero()) {
             return Err("the fsync interval must not be zero: use durability `always` instead".into());

@@ -6,14 +6,16 @@
 //! `RINGKEEPER_KILL_ROUNDS` sets the number of rounds, `RINGKEEPER_SEED` the moments and the operations.
 
 use crate::support::client::{Client, Item, create_body, set_body};
-use crate::support::server::{Server, Settings, Target};
+use crate::support::http::get;
+use crate::support::server::{ADMIN, Server, Settings, Target};
 use crate::support::wire::{self, Dec, Enc, op, open_acl};
-use crate::support::{Rng, env_number, seed, wait_until};
+use crate::support::{Rng, TIMEOUT, env_number, seed, skipped, wait_until};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, ScopedJoinHandle};
+use std::time::{Duration, Instant};
 
 /// Number of sessions that write.
 const WRITERS: usize = 4;
@@ -248,6 +250,39 @@ fn acknowledged_writes_survive_kill_9() {
     for writer in writers {
         writer.client.close();
         assert!(witness.children(&format!("{}/e", writer.dir), false).expect("it is there").is_empty());
+    }
+}
+
+#[test]
+fn acknowledged_writes_survive_kill_9_while_writes_overlap() {
+    let mut server = Server::start(Target::Ringkeeper, &[ADMIN, ("log.sync.delay.us", "20000")]);
+    let output = server.output();
+    if output.contains("falling back to a thread") || output.contains("may not support synchronous writes") {
+        return skipped("kill -9 while writes overlap", "it needs io_uring and synchronous writes");
+    }
+    let overlapped = |server: &Server| -> u64 {
+        let metrics = get(server.admin(), "/metrics");
+        let count =
+            metrics.text().lines().find_map(|line| line.strip_prefix("ringkeeper_log_overlapped_writes_total "));
+        count.expect("the metric").parse().unwrap()
+    };
+    let mut writers: Vec<Writer> = (0..2).map(|n| Writer::begin(server.addr(), n, seed(9) + n as u64)).collect();
+    for round in 0..3 {
+        let acks = &AtomicU64::new(0);
+        let waiting: Vec<_> = thread::scope(|scope| {
+            let threads: Vec<_> = writers.iter_mut().map(|writer| scope.spawn(move || writer.run(acks))).collect();
+            // The writers stop only with the server, so a timeout must not panic here.
+            let deadline = Instant::now() + TIMEOUT;
+            while overlapped(&server) < 10 + round && Instant::now() < deadline {
+                thread::sleep(Duration::from_millis(30));
+            }
+            let count = overlapped(&server);
+            server.kill();
+            assert!(count > 0, "no writes have overlapped");
+            threads.into_iter().map(|thread| thread.join().expect("a writer has failed")).collect()
+        });
+        server.restart();
+        writers.iter_mut().zip(&waiting).for_each(|(writer, waiting)| writer.come_back(server.addr(), waiting));
     }
 }
 

@@ -38,6 +38,7 @@ pub fn prepare(settings: &Settings) -> Ensemble<Soak> {
         ("client.cores", settings.client_cores),
         ("memory.limit.bytes", settings.memory_mib * MIB),
         ("ensemble.history.bytes", settings.history_kib * KIB),
+        ("log.sync.delay.us", settings.sync_delay_us),
         ("snapCount", settings.snap_count),
         ("jute.maxbuffer", 4 * MIB),
         ("maxSessionTimeout", SESSION_TIMEOUT.as_millis() as usize),

@@ -19,6 +19,8 @@ pub struct Settings {
     pub observers: usize,
     pub runtime: &'static str,
     pub log_driver: &'static str,
+    /// With a delay, writes to the log overlap.
+    pub sync_delay_us: usize,
     pub client_cores: usize,
     pub tls: bool,
     pub memory_mib: usize,
@@ -125,6 +127,7 @@ impl Plan {
             // A brief stall must stay the first fault.
             faults.insert(usize::from(faults.first().is_some_and(|first| first.kind == FaultKind::BriefStall)), fault);
         }
+        settings.sync_delay_us = rng.pick(&[0, 0, 2_000]);
         Plan { settings, groups, faults }
     }
 }
@@ -137,6 +140,7 @@ impl Settings {
             observers: rng.pick(&[0, 0, 0, 1, 2]).min(5 - voters),
             runtime: rng.pick(&["auto", "auto", "auto", "ring", "epoll", "io_uring"]),
             log_driver: rng.pick(&["auto", "auto", "auto", "uring-dsync", "uring-fdatasync", "thread"]),
+            sync_delay_us: 0,
             client_cores: rng.pick(&[0, 0, 0, 1, 2, 2, 3]),
             tls: rng.percent(50),
             memory_mib: rng.pick(&[128, 128, 128, 256, 256, 1024]),

@@ -35,6 +35,11 @@ pub trait LogDevice {
     /// Takes a request, without waiting for its completion.
     fn submit(&mut self, op: LogOp);
 
+    /// Returns true if durable writes that are submitted together also reach the disk together.
+    fn can_overlap_writes(&self) -> bool {
+        false
+    }
+
     /// Continues the requests that have waited for one of the driver's threads.
     fn poll(&mut self) {}
 

@@ -15,11 +15,8 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Size of the submission queue. It can be small, because each request is submitted at once.
+/// Size of the submission queue. The completion queue is twice as large, and must hold all operations in flight.
 const SUBMISSION_ENTRIES: u32 = 16;
-
-/// Buffers of the usual size that are kept for the next writes. A single large transaction may need a longer one.
-const SPARE_BUFFERS: usize = 4;
 
 /// Interval at which the ring is polled while the process lacks the resources to wait for it.
 const FALLBACK_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -62,6 +59,7 @@ pub(super) struct Ring {
     uring: IoUring,
     /// Operations in flight, indexed by their entry's `user_data`.
     in_flight: ManuallyDrop<Vec<Option<Operation>>>,
+    /// Buffers of the usual size for the next writes. A single large transaction may need a longer one.
     spare: Vec<WriteBuffer>,
     completions: Arc<Completions>,
 }
@@ -173,8 +171,10 @@ impl Ring {
             Step::Write | Step::WriteThenSync => Done::Write { id, result: result.map_err(WriteError::from) },
             Step::Sync => Done::Sync { id, result: result.map_err(|e| e.to_string()) },
         };
-        if step != Step::Sync && self.spare.len() < SPARE_BUFFERS && requested <= DEFAULT_BUFFER_BYTES {
-            self.spare.push(operation.buf);
+        if step != Step::Sync && requested <= DEFAULT_BUFFER_BYTES {
+            // The last buffer is taken first, and should be the one on the huge page. Only small writes overlap.
+            let index = if operation.buf.is_on_huge_page() { self.spare.len() } else { 0 };
+            self.spare.insert(index, operation.buf);
         }
         self.completions.push(Completion::Log(done));
     }

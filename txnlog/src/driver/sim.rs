@@ -175,6 +175,10 @@ impl Inner {
 }
 
 impl LogDevice for SimDevice {
+    fn can_overlap_writes(&self) -> bool {
+        true
+    }
+
     fn submit(&mut self, op: LogOp) {
         let mut inner = self.inner();
         match op {

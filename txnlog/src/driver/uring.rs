@@ -112,6 +112,10 @@ impl LogDevice for UringDevice {
         }
     }
 
+    fn can_overlap_writes(&self) -> bool {
+        self.uses_dsync
+    }
+
     fn poll(&mut self) {
         if self.deferred.is_none() {
             return;

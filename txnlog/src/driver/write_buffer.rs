@@ -15,6 +15,7 @@ pub(super) struct WriteBuffer {
     mapping: Option<MmapMut>,
     /// Offset of the buffer in the mapping.
     start: usize,
+    is_on_huge_page: bool,
 }
 
 impl WriteBuffer {
@@ -27,13 +28,18 @@ impl WriteBuffer {
             // Touching the page allocates it now, instead of during the first commit.
             mapping[start] = 1;
         }
-        WriteBuffer { mapping: Some(mapping), start }
+        WriteBuffer { mapping: Some(mapping), start, is_on_huge_page: true }
+    }
+
+    /// Returns true if a huge page was requested for this buffer.
+    pub(super) fn is_on_huge_page(&self) -> bool {
+        self.is_on_huge_page
     }
 
     /// Returns `len` bytes, aligned to a page, with arbitrary contents.
     pub(super) fn bytes(&mut self, len: usize) -> &mut [u8] {
         if self.mapping.take_if(|mapping| mapping.len() < self.start + len).is_some() {
-            self.start = 0;
+            *self = WriteBuffer::default();
         }
         &mut self.mapping.get_or_insert_with(|| map(len.max(DEFAULT_BUFFER_BYTES)))[self.start..][..len]
     }

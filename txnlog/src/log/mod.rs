@@ -170,7 +170,10 @@ impl Log {
         salt: u64,
         now: Instant,
     ) -> Log {
-        let RecoveryParts { dirs, log_config, snapshot_config, epochs, recorded_segments } = recovery.into_parts();
+        let RecoveryParts { dirs, mut log_config, snapshot_config, epochs, recorded_segments } = recovery.into_parts();
+        if log_config.paces_writes && !device.can_overlap_writes() {
+            log_config.writes_in_flight = 1;
+        }
         let mut writer = LogWriter::new(log_config.clone(), repaired.tail, salt, now);
         if let Some(at) = repaired.restart_at {
             writer.restart_at(at);

@@ -77,7 +77,8 @@ const MUST_HAPPEN: &str = "\
     damage did not matter, damage reported, disk full, incompleteness reported, log failed, no room, \
     older snapshot used, oversize frame, read, read after a reset, read of what is gone, read of what is unknown, \
     read of what is not durable, restart finished by recovery, rotation, seal, segment removed, segment used again, \
-    snapshot, snapshot failed, snapshot installed, tail, torn tail, watermark alone";
+    snapshot, snapshot failed, snapshot installed, tail, torn tail, watermark alone, \
+    crash during overlapping writes";
 
 #[test]
 fn acknowledged_writes_survive_every_seed() {

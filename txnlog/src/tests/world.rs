@@ -99,6 +99,7 @@ impl World {
             batch_delay: Duration::from_millis(r.pick(&[0, 0, 1])),
             sync_delay: Duration::ZERO,
             writes_in_flight: r.pick(&[1, 1, 1, 2, 4]),
+            paces_writes: false,
             recycle: r.pick(&[0, 1, 2]),
             seal_after: r.pick(&[None, Some(Duration::from_millis(3))]),
             reserve_bytes: 8 << 10,
@@ -243,6 +244,10 @@ impl World {
         }
         for _ in 0..50 + self.rng.below(300) {
             if let Err(end) = self.action(life) {
+                let writes = life.device.waiting().iter().filter(|what| matches!(what, Waiting::Write { .. })).count();
+                if matches!(end, End::Crashed) && writes > 1 {
+                    self.note("crash during overlapping writes");
+                }
                 self.note(match end {
                     End::Crashed => "crash",
                     End::Failed => "log failed",

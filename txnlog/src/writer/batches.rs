@@ -1,5 +1,6 @@
 //! Forms the next write: decides when it is due, what its batch holds, and in which segment it goes.
 
+use super::pacing::MAX_OVERLAP_BYTES;
 use super::queue::TakenFrames;
 use super::{BatchWrite, FirstBatch, InFlight, LogOp, LogWriter, WriteOp};
 use crate::bug::inject_bug;
@@ -13,9 +14,9 @@ impl LogWriter {
         if self.retry_writes_at.is_some() {
             return self.poll_retry();
         }
-        let full = self.in_flight.len() >= self.config.writes_in_flight;
+        let may_start = self.in_flight.is_empty() || self.overlap_due_at().is_some_and(|at| self.now >= at);
         // Nothing may follow a truncation or restart marker until that is on stable storage.
-        if full || self.frozen || self.last_mark >= self.synced_before {
+        if !may_start || self.frozen || self.last_mark >= self.synced_before {
             return None;
         }
         if self.mark.is_some() {
@@ -44,6 +45,23 @@ impl LogWriter {
         let max_bytes = (self.config.batch_bytes as u64).min(self.segments.free_bytes()) as usize - BATCH_HEADER;
         let taken = self.queue.take(max_bytes);
         Some(self.start_batch(BatchKind::Frames, self.written, Some(taken)))
+    }
+
+    /// Returns the time from which the queued frames may be written although other writes are in flight; `None` if there
+    /// are no such frames, or they must wait for a completion.
+    pub(super) fn overlap_due_at(&self) -> Option<Instant> {
+        let limit = self.config.writes_in_flight;
+        // The first write to a segment recreates its file if that was deleted. No other may reach the old file.
+        if self.in_flight.front()?.op.is_first() || self.queue.is_empty() {
+            return None;
+        }
+        if !self.config.paces_writes {
+            return (self.in_flight.len() < limit).then_some(self.now);
+        }
+        let paced = self.pacing.next_start(self.in_flight.len(), limit)?;
+        let in_flight_bytes: usize = self.in_flight.iter().map(|write| write.op.batch.header.payload as usize).sum();
+        let is_small = in_flight_bytes + self.queue.bytes() <= MAX_OVERLAP_BYTES;
+        is_small.then(|| paced.max(self.queued_since.plus(self.config.batch_delay)))
     }
 
     /// Returns the next write to try again after the disk was full, in order, once it is time.
@@ -152,17 +170,27 @@ impl LogWriter {
         inject_bug!(self.config.bug, AckBeforeSync => sync = false);
         let SegmentHeader { sequence: segment, len: segment_len, .. } = current.header;
         let op = WriteOp { id, segment, segment_len, offset: current.offset, sync, batch };
-        let write = InFlight {
-            id,
+        self.track_write(op.clone(), synced);
+        LogOp::Write(op)
+    }
+
+    /// Adds a write to those in flight.
+    fn track_write(&mut self, op: WriteOp, synced: bool) {
+        let BatchHeader { sequence, last, payload, .. } = op.batch.header;
+        let overlaps = !self.in_flight.is_empty();
+        self.metrics.overlapped += u64::from(overlaps);
+        self.pacing.on_start(self.now, overlaps);
+        self.in_flight.push_back(InFlight {
+            id: op.id,
             sequence,
             last,
             synced,
             done: false,
             started_at: self.now,
-            op: op.clone(),
+            overlaps,
+            is_sample: payload as usize <= MAX_OVERLAP_BYTES,
+            op,
             hit_full_disk: false,
-        };
-        self.in_flight.push_back(write);
-        LogOp::Write(op)
+        });
     }
 }

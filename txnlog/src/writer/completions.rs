@@ -37,7 +37,10 @@ impl LogWriter {
         let write = self.in_flight_mut(id);
         assert!(!write.done, "a write completes once");
         write.done = true;
-        let InFlight { started_at, synced, last, .. } = *write;
+        let InFlight { started_at, synced, last, overlaps, is_sample, .. } = *write;
+        if is_sample {
+            self.pacing.on_completion(self.now.since(started_at), overlaps);
+        }
         self.metrics.record_latency(self.now, started_at, synced, self.config.slow_write);
         inject_bug!(self.config.bug, AckOutOfOrder => self.durable = self.durable.max(last));
         while self.in_flight.front().is_some_and(|write| write.done) {

@@ -19,6 +19,8 @@ pub struct LogMetrics {
     pub batch_bytes: Histogram,
     /// Writes and syncs that took longer than [`LogConfig::slow_write`](crate::config::LogConfig::slow_write).
     pub slow: u64,
+    /// Writes that started while another was in flight.
+    pub overlapped: u64,
 }
 
 impl LogMetrics {

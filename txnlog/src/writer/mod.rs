@@ -1,7 +1,8 @@
 //! State machine that writes the log: it places batches in segments, and decides when transactions are durable. It uses
 //! no files, threads or clocks. A device carries out its requests and returns completions.
 //!
-//! Group commit needs no timer: transactions that are appended while a write is in flight form the next write.
+//! Group commit needs no timer: transactions that are appended while a write is in flight form the next write. On a
+//! slow disk that works in parallel, that write starts before the first has completed: see `pacing`.
 //!
 //! Two kinds of batches hold no transactions. A *seal* proves to recovery that the batches before it were durable. A
 //! *mark* records that the log was truncated ([`BatchKind::Cut`]), or restarted at an installed snapshot.
@@ -11,9 +12,12 @@ mod commits;
 mod completions;
 mod metrics;
 mod ops;
+mod pacing;
 mod queue;
 mod segments;
 mod syncs;
+#[cfg(test)]
+mod tests;
 mod truncation;
 
 pub use metrics::LogMetrics;
@@ -23,6 +27,7 @@ pub use segments::{Chain, CurrentSegment, FirstBatch, SegmentStart, ValidSegment
 use crate::config::LogConfig;
 use crate::error::LogFailed;
 use crate::format::{BLOCK, BatchKind};
+use pacing::Pacing;
 use queue::Queue;
 use ringkeeper_protocol::frame::FrameBatch;
 use ringkeeper_protocol::ids::{Instant, Zxid};
@@ -59,6 +64,10 @@ struct InFlight {
     done: bool,
     /// Start of the measured time: that of the write, plus the stalls of the executor since then.
     started_at: Instant,
+    /// The write started while another was in flight.
+    overlaps: bool,
+    /// Its latency shows the speed of the disk: it is small, and the executor has not stalled meanwhile.
+    is_sample: bool,
     /// Request, kept to submit it again if the disk was full.
     op: WriteOp,
     /// The disk had no space for the write.
@@ -100,6 +109,7 @@ pub struct LogWriter {
     last_mark: u64,
     pub(crate) segments: Segments,
     in_flight: VecDeque<InFlight>,
+    pacing: Pacing,
     /// Time of the next attempt at writes for which the disk had no space.
     ///
     /// Invariant: it is set while one of them waits for that attempt.
@@ -219,7 +229,10 @@ impl LogWriter {
 
     /// Leaves this much time out of the measured duration of the writes and the sync in flight.
     pub fn discount_stall(&mut self, stall: Duration) {
-        self.in_flight.iter_mut().for_each(|write| write.started_at = write.started_at.plus(stall));
+        for write in &mut self.in_flight {
+            write.started_at = write.started_at.plus(stall);
+            write.is_sample = false;
+        }
         self.syncing.iter_mut().for_each(|syncing| syncing.stalled += stall);
     }
 
@@ -314,7 +327,8 @@ impl LogWriter {
     /// Returns true if appended transactions wait for space on a full disk, and no other write or sync is in flight.
     pub fn waits_for_space(&self) -> bool {
         let no_segment = self.segments.is_full() && self.waits_for_segment();
-        let hit_full_disk = !self.in_flight.is_empty() && self.in_flight.iter().all(|write| write.hit_full_disk);
+        let hit_full_disk =
+            !self.in_flight.is_empty() && self.in_flight.iter().all(|write| write.hit_full_disk || write.done);
         self.syncing.is_none() && (hit_full_disk || no_segment && self.in_flight.is_empty())
     }
 
@@ -371,6 +385,7 @@ impl LogWriter {
             (self.sync_due_at(), "periodic log fsync"),
             (self.seal_due_at(), "seal of an idle log"),
             (self.batch_delay_ends_at(), "log batch delay"),
+            (self.overlap_due_at(), "overlapping log write"),
         ];
         let coming = due.into_iter().filter_map(|(at, reason)| Some((at.filter(|at| *at > self.now)?, reason)));
         coming.min_by_key(|(at, _)| *at)

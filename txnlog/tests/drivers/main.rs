@@ -220,7 +220,8 @@ macro_rules! write_restart_read {
                 return;
             }
             let (durability, writes_in_flight) = ($durability, $writes_in_flight);
-            write_restart_read(Runtime::$runtime, $kind, LogConfig { durability, writes_in_flight, ..config() });
+            let config = LogConfig { durability, writes_in_flight, paces_writes: false, ..config() };
+            write_restart_read(Runtime::$runtime, $kind, config);
         }
     )*};
 }
@@ -283,7 +284,14 @@ fn no_completion_is_missed_with_several_operations_in_flight() {
         let dir = tmp.path().to_path_buf();
         on_executor(Runtime::Epoll, move || async move {
             let (segment_bytes, batch_bytes, sync_delay) = (4 << 20, 4096, Duration::from_micros(20));
-            let log_config = LogConfig { writes_in_flight: 4, segment_bytes, batch_bytes, sync_delay, ..config() };
+            let log_config = LogConfig {
+                writes_in_flight: 4,
+                paces_writes: false,
+                segment_bytes,
+                batch_bytes,
+                sync_delay,
+                ..config()
+            };
             let (recovery, disk, _, _) = recover(&dir, log_config);
             let mut log = Log::repair_and_start(recovery, &disk, DriverKind::UringFdatasync, now()).await.unwrap();
             let epochs = Epochs { accepted: EPOCH, current: EPOCH, ..Epochs::default() };

@@ -276,8 +276,10 @@ keys! {
         .help("Maximum size of a batch written to the transaction log in one operation (group commit). A single transaction may exceed it. Small values limit the writes per fsync, and so the throughput.");
     LOG_BATCH_MAX_DELAY = Key::int("log.batch.max.delay.us", Group::Log, 0, 100_000, "0").unit("µs")
         .help("Maximum time to wait for more transactions before a batch is written to the transaction log. It adds write latency. See docs/guides/tuning.md#fsync-and-batching.");
+    LOG_MAX_WRITES_IN_FLIGHT = Key::int("log.max.writes.in.flight", Group::Log, 1, 16, "4").unit("writes")
+        .help("Maximum number of transaction log writes in flight. They overlap only while that lowers the latency, and then use more IOPS. 1 disables overlap. See docs/guides/tuning.md#overlapping-writes.");
     LOG_SYNC_DELAY = Key::int("log.sync.delay.us", Group::Log, 0, 100_000, "0").unit("µs")
-        .help("For benchmarks only: emulates a slower disk by adding this time to every fsync of the transaction log, with any log.driver. It does not limit bandwidth, and does not delay snapshots.");
+        .help("For benchmarks only: emulates a slower disk by adding this time to every fsync of the transaction log, with any log.driver. It limits neither bandwidth nor IOPS, and does not delay snapshots.");
     LOG_SEGMENT_BYTES = Key::int("log.segment.bytes", Group::Log, MIB, 1024 * MIB, "67108864").unit("bytes")
         .help("Size of a transaction log segment file, rounded up to a multiple of 4096. Segments are preallocated and reused.");
     FSYNC_WARNING = Key::int("fsync.warningthresholdms", Group::Log, 1, I32_MAX, "1000").unit("ms")

@@ -20,6 +20,7 @@ pub struct Log {
     pub batch_max_bytes: u32,
     /// Maximum time that a batch waits for more transactions.
     pub batch_max_delay: Duration,
+    pub max_writes_in_flight: u32,
     /// Time that is added to every fsync, to emulate a slower disk.
     pub sync_delay: Duration,
     /// Size of a segment in bytes, a multiple of 4096.
@@ -63,6 +64,7 @@ pub(super) fn build(settings: &mut Settings, problems: &mut Problems) -> Log {
         durability: resolve_durability(settings, problems),
         batch_max_bytes: settings.count(&keys::LOG_BATCH_MAX_BYTES),
         batch_max_delay: Duration::from_micros(settings.size(&keys::LOG_BATCH_MAX_DELAY)),
+        max_writes_in_flight: settings.count(&keys::LOG_MAX_WRITES_IN_FLIGHT),
         segment_bytes: settings.size(&keys::LOG_SEGMENT_BYTES).next_multiple_of(BLOCK_BYTES),
         slow_write: settings.millis(&keys::FSYNC_WARNING),
     }

@@ -33,6 +33,7 @@ impl StorageSettings {
                 segment_bytes: log.segment_bytes,
                 batch_bytes: log.batch_max_bytes as usize,
                 batch_delay: log.batch_max_delay,
+                writes_in_flight: log.max_writes_in_flight as usize,
                 sync_delay: log.sync_delay,
                 slow_write: log.slow_write,
                 ..LogConfig::default()

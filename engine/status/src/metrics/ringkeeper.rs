@@ -384,6 +384,11 @@ fn log(stats: &Measurements) -> Vec<Family> {
             &log.batch_bytes,
         ),
         Family::counter(
+            "ringkeeper_log_overlapped_writes_total",
+            "Transaction log writes that started while another was in flight (log.max.writes.in.flight).",
+            log.overlapped,
+        ),
+        Family::counter(
             "ringkeeper_log_slow_writes_total",
             "Transaction log writes and fsyncs that took longer than fsync.warningthresholdms, excluding event loop \
              stalls.",

@@ -8,7 +8,7 @@ const LATER: Instant = Instant(60_000_000_000);
 #[test]
 fn write_on_a_full_disk_is_retried_in_order() {
     for writes_in_flight in [1, 3] {
-        let config = LogConfig { writes_in_flight, ..config(64 << 10) };
+        let config = LogConfig { writes_in_flight, paces_writes: false, ..config(64 << 10) };
         let mut bench = Bench::new(&config, 1);
         bench.append(1, 5, 100);
         bench.disk.copy_on_write(true);
