@@ -68,6 +68,15 @@ impl EventLoop {
         }
     }
 
+    /// Returns the time until which the loop needs no tick; `None` while work is in progress. Separate executors watch
+    /// each other's progress by their ticks, so only a combined loop is ever idle.
+    pub fn idle_until(&mut self) -> Option<Instant> {
+        match self {
+            EventLoop::Combined(replica, frontend) if frontend.stats().outstanding == 0 => replica.io.idle_until(),
+            _ => None,
+        }
+    }
+
     /// Returns the connections of this executor, if it has any.
     pub fn frontend(&mut self) -> Option<&mut Frontend> {
         match self {

@@ -149,6 +149,15 @@ impl ReplicaIo {
         self.log().next_deadline().map(|(at, _)| at)
     }
 
+    /// Returns the time until which neither the replica nor the log needs a tick; `None` while work is in progress.
+    pub(crate) fn idle_until(&mut self) -> Option<Instant> {
+        if self.snapshot.is_some() || self.install.is_some() || !self.senders.is_empty() {
+            return None;
+        }
+        let until = self.replica.idle_until()?;
+        Some(self.log_deadline().map_or(until, |at| at.min(until)))
+    }
+
     /// Takes the log, to close it after the last iteration.
     pub fn take_log(&mut self) -> Option<Log> {
         self.log.take()

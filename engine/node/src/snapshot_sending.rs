@@ -43,6 +43,13 @@ pub(crate) struct Senders {
     paused_until: Instant,
 }
 
+impl Senders {
+    /// Returns true if no transfer runs or waits.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.waiting_learners.is_empty() && self.idle.is_empty() && self.current_read.is_none()
+    }
+}
+
 struct Transfer {
     to: ServerId,
     zxid: Zxid,

@@ -36,6 +36,10 @@ pub struct Watchdog {
     is_hung: bool,
     /// End of work that is known to take long. The limit counts from then on.
     allowed_until: Instant,
+    /// Time by which a tick may be late before the loop counts as busy.
+    tick_tolerance: Duration,
+    /// Time of the loop's next tick, until which it may sleep.
+    next_tick_at: Instant,
 }
 
 /// Heartbeats that were sent on behalf of the loop since its previous iteration.
@@ -46,7 +50,8 @@ pub struct BusyPeriod {
 }
 
 impl Watchdog {
-    /// Creates the watchdog of server `server_id`, whose loop has an iteration every `tick` when it is idle.
+    /// Creates the watchdog of server `server_id`, whose loop has an iteration every `tick`, unless it
+    /// [announces](Self::expect_tick_at) a later one.
     pub fn new(
         server_id: ServerId,
         heartbeat: Duration,
@@ -55,7 +60,8 @@ impl Watchdog {
         now: Instant,
     ) -> Watchdog {
         // An idle loop must not look busy, as busy time extends timeouts. So a tick may be late by half its period.
-        let interval = heartbeat.max(tick * 3 / 2);
+        let tick_tolerance = tick / 2;
+        let interval = heartbeat.max(tick + tick_tolerance);
         Watchdog {
             server_id,
             interval,
@@ -64,6 +70,8 @@ impl Watchdog {
             heartbeats: Vec::new(),
             is_hung: false,
             allowed_until: now,
+            tick_tolerance,
+            next_tick_at: now,
         }
     }
 
@@ -74,6 +82,11 @@ impl Watchdog {
         self.is_hung = false;
         let was_busy = !self.heartbeats.is_empty();
         was_busy.then(|| BusyPeriod { server_id: self.server_id, heartbeats: std::mem::take(&mut self.heartbeats) })
+    }
+
+    /// Notes that the loop may sleep until this time.
+    pub fn expect_tick_at(&mut self, at: Instant) {
+        self.next_tick_at = at;
     }
 
     /// Notes that the next iterations may take `time` longer, all together.
@@ -101,13 +114,14 @@ impl Watchdog {
         now.since(self.iteration_began_at)
     }
 
-    /// Returns the time of the next check. Iterations only postpone it, so the loop never has to wake the watchdog.
+    /// Returns the time of the next check. Iterations only postpone it.
     pub fn next_check(&self, now: Instant) -> Instant {
         if self.is_hung { now.plus(self.interval) } else { self.next_heartbeat() }
     }
 
     fn next_heartbeat(&self) -> Instant {
-        self.heartbeats.last().unwrap_or(&self.iteration_began_at).plus(self.interval)
+        let last_sign_of_life = self.heartbeats.last().unwrap_or(&self.iteration_began_at);
+        last_sign_of_life.plus(self.interval).max(self.next_tick_at.plus(self.tick_tolerance))
     }
 }
 
@@ -141,6 +155,14 @@ mod tests {
             assert!(watchdog.next_check(ms(now)) > ms(now));
             assert!(now % 20 != 0 || watchdog.begin_iteration(ms(now)).is_none());
         }
+    }
+
+    #[test]
+    fn a_sleeping_loop_is_busy_only_when_its_tick_is_late() {
+        let mut watchdog = watchdog(40);
+        watchdog.expect_tick_at(ms(40));
+        assert_eq!(watchdog.check(ms(49)), WatchdogAction::None);
+        assert_eq!(watchdog.check(ms(50)), WatchdogAction::SendHeartbeat);
     }
 
     #[test]

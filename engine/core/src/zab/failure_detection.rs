@@ -82,6 +82,15 @@ impl Zab {
         }
     }
 
+    /// Returns the time until which neither heartbeats nor failure detection need a tick; `None` unless this server
+    /// leads or follows an established leader.
+    pub fn idle_until(&self) -> Option<Instant> {
+        let is_established = self.broadcast().is_some() || self.source().is_some();
+        // A longer sleep would count as a pause of this server.
+        let latest = self.shared.now.plus(self.usual_gap());
+        is_established.then(|| self.shared.peers.next_deadline(&self.shared.timing).map_or(latest, |at| at.min(latest)))
+    }
+
     /// Reports the gap in a peer's messages that ends now, if it was long enough for a failover.
     pub(super) fn report_silence(&mut self, peer: ServerId) {
         let shared = &self.shared;

@@ -70,6 +70,7 @@ pub use leader_change::{LeaderChange, LeaveLeader, Notice, RoleEnded, StepDown};
 pub use learner_sync::{LogOutcome, LogRead, Synchronised};
 pub use message::{HistoryProof, Message, SnapshotChunk, SyncStart};
 pub use output::{Effect, Output, RoleChange};
+pub use peers::PING_SLACK;
 pub use quorum::Quorum;
 pub use status::{Candidacy, Features, RoleStatus, Status, Voters};
 pub use takeover::{Completion, CopyStatus, CopyStep};

@@ -2,7 +2,7 @@
 
 use super::failure_detection::PeerLiveness;
 use super::status::LastSentStatus;
-use super::{Effect, LinkTraits, Message, Output, Shared, Status, Voters};
+use super::{Effect, LinkTraits, Message, Output, Shared, Status, Timing, Voters};
 use crate::defect::inject_bug;
 use crate::ids::{Instant, ServerId};
 use core::time::Duration;
@@ -10,6 +10,8 @@ use std::collections::BTreeMap;
 
 /// Largest number of heartbeat intervals between two pings over a spare link.
 const MAX_SPARE_PACE: u32 = 10;
+/// Time by which a ping may be early, so that a server that is awake anyway need not wake up again for it.
+pub const PING_SLACK: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Hash, Debug, Default)]
 pub(super) struct Peers {
@@ -31,6 +33,12 @@ struct Peer {
     pace: u32,
     /// `None` if the driver does not report them.
     traits: Option<LinkTraits>,
+}
+
+impl Peer {
+    fn ping_at(&self, heartbeat: Duration) -> Instant {
+        self.sent_at.plus(heartbeat * self.pace)
+    }
 }
 
 impl Peers {
@@ -94,10 +102,20 @@ impl Peers {
         }
     }
 
-    /// Returns the servers whose links have been idle for long enough to need a ping.
+    /// Returns the servers whose links need a ping. Once one does, those that would soon follow are included, so that
+    /// an idle server wakes up once for all of them.
     pub(super) fn due_for_ping(&self, now: Instant, heartbeat: Duration) -> Vec<ServerId> {
-        let due = self.links.iter().filter(|(_, peer)| now.since(peer.sent_at) >= heartbeat * peer.pace);
-        due.map(|(id, _)| *id).collect()
+        let due_within = |time| self.links.iter().filter(move |(_, peer)| peer.ping_at(heartbeat) <= now.plus(time));
+        if due_within(PING_SLACK.min(heartbeat / 4)).next().is_none() {
+            return Vec::new();
+        }
+        due_within(heartbeat / 2).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the first time at which a link needs a ping or a peer times out, which may have passed.
+    pub(super) fn next_deadline(&self, timing: &Timing) -> Option<Instant> {
+        let timeout_at = |peer: &Peer| peer.liveness.last_heard().plus(peer.liveness.timeout(timing));
+        self.links.values().map(|peer| peer.ping_at(timing.heartbeat).min(timeout_at(peer))).min()
     }
 
     /// Sets the time until the next ping. It grows in steps on a spare link: a peer tolerates a gap that is longer than

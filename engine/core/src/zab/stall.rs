@@ -87,7 +87,7 @@ impl Zab {
         self.stalls.own.heard(at, &self.shared.timing);
     }
 
-    fn usual_gap(&self) -> Duration {
+    pub(super) fn usual_gap(&self) -> Duration {
         self.shared.timing.heartbeat * 2
     }
 }

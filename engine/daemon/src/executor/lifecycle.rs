@@ -48,7 +48,7 @@ pub(super) async fn wait_until_established(stop: &StopRequest, worker: &Worker) 
 pub(super) async fn tick_until_stopped(stop: StopRequest, worker: &Worker) {
     let mut deadline = None;
     loop {
-        sleep(TICK).await;
+        worker.wait_for_tick().await;
         worker.tick();
         match deadline {
             None if stop.is_raised() => {

@@ -51,16 +51,12 @@ use ringkeeper_core::replica::ReplicaConfig;
 use ringkeeper_host::clock::Clock;
 use ringkeeper_net::links::{Admission, LinkSasl, LinksConfig};
 use ringkeeper_net::{Listening, SocketsConfig};
-use ringkeeper_node::{ClientLoop, Clock as _, Halted, REPLICA};
+use ringkeeper_node::{ClientLoop, Clock as _, Halted, REPLICA, TICK};
 use ringkeeper_runtime::{Executor, Runtime, Task, spawn_local};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 use stop_request::StopRequest;
 use worker::Worker;
-
-/// Time between ticks.
-const TICK: Duration = Duration::from_millis(20);
 
 /// Parameters of a server.
 pub(crate) struct Plan {

@@ -2,19 +2,24 @@
 
 use super::TICK;
 use parking_lot::Mutex;
-use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::ids::{Instant, ServerId};
 use ringkeeper_core::peer;
 use ringkeeper_core::zab::Message;
 use ringkeeper_host::clock::Clock;
 use ringkeeper_net::links::Heartbeats;
 use ringkeeper_node::{BusyPeriod, Clock as _, HUNG_AFTER, Watchdog, WatchdogAction};
+use rustix::time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
 use std::io;
+use std::os::fd::OwnedFd;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// The event loop's side of the thread, which exits after this is dropped.
 pub(super) struct WatchdogThread {
     watchdog: Arc<Mutex<Watchdog>>,
+    /// A timerfd on which the thread sleeps. The loop postpones it at every tick, so it expires only if the loop is
+    /// busy. It is set while `watchdog` is locked, so that an older deadline cannot replace a newer one.
+    timer: Arc<OwnedFd>,
     clock: Clock,
 }
 
@@ -22,14 +27,25 @@ impl WatchdogThread {
     pub(super) fn start(server_id: ServerId, heartbeat: Duration, links: Heartbeats, clock: Clock) -> io::Result<Self> {
         let watchdog = Arc::new(Mutex::new(Watchdog::new(server_id, heartbeat, TICK, HUNG_AFTER, clock.now())));
         let shared = Arc::downgrade(&watchdog);
-        std::thread::Builder::new().name("watchdog".to_owned()).spawn(move || run(&shared, &links, clock))?;
-        Ok(WatchdogThread { watchdog, clock })
+        let timer = Arc::new(time::timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)?);
+        let thread_timer = Arc::clone(&timer);
+        std::thread::Builder::new()
+            .name("watchdog".to_owned())
+            .spawn(move || run(&shared, &thread_timer, &links, clock))?;
+        Ok(WatchdogThread { watchdog, timer, clock })
     }
 
     /// See [`Watchdog::begin_iteration`].
     pub(super) fn begin_iteration(&self) -> Option<BusyPeriod> {
         let now = self.clock.now();
         self.watchdog.lock().begin_iteration(now)
+    }
+
+    /// See [`Watchdog::expect_tick_at`].
+    pub(super) fn expect_tick_at(&self, at: Instant) {
+        let mut watchdog = self.watchdog.lock();
+        watchdog.expect_tick_at(at);
+        schedule_check(&watchdog, &self.timer, self.clock.now());
     }
 
     /// See [`Watchdog::allow`].
@@ -39,13 +55,23 @@ impl WatchdogThread {
     }
 }
 
-fn run(shared: &Weak<Mutex<Watchdog>>, links: &Heartbeats, clock: Clock) {
+fn schedule_check(watchdog: &Watchdog, timer: &OwnedFd, now: Instant) {
+    // Zero would stop the timer.
+    let wait = watchdog.next_check(now).since(now).max(Duration::from_nanos(1));
+    let it_value = Timespec::try_from(wait).expect("the difference of two instants fits");
+    let once = Itimerspec { it_interval: Timespec::default(), it_value };
+    time::timerfd_settime(timer, TimerfdTimerFlags::empty(), &once).expect("the timer and the time are valid");
+}
+
+fn run(shared: &Weak<Mutex<Watchdog>>, timer: &OwnedFd, links: &Heartbeats, clock: Clock) {
     let (ping, _) = peer::encode(&Message::Ping);
     while let Some(watchdog) = shared.upgrade() {
         let now = clock.now();
-        let (action, next, busy_for) = {
+        let (action, busy_for) = {
             let mut watchdog = watchdog.lock();
-            (watchdog.check(now), watchdog.next_check(now), watchdog.busy_for(now))
+            let action = watchdog.check(now);
+            schedule_check(&watchdog, timer, now);
+            (action, watchdog.busy_for(now))
         };
         drop(watchdog);
         match action {
@@ -56,6 +82,7 @@ fn run(shared: &Weak<Mutex<Watchdog>>, links: &Heartbeats, clock: Clock) {
                 "the replica's event loop is hung: heartbeats stop, so that the other servers continue without this one"
             ),
         }
-        std::thread::sleep(next.since(clock.now()));
+        // A read that a signal interrupts only causes an early check.
+        let _ = rustix::io::read(timer, &mut [0; 8]);
     }
 }

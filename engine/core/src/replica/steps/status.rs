@@ -147,6 +147,11 @@ impl Replica {
         self.submitted.is_empty() && self.backlog.is_empty()
     }
 
+    /// Returns the time until which the replica needs no tick; `None` while it has work in progress.
+    pub fn idle_until(&self) -> Option<crate::ids::Instant> {
+        if self.is_idle() && !self.is_copying() { self.zab.idle_until() } else { None }
+    }
+
     /// Returns the servers that follow this one, while it leads.
     pub fn learners(&self) -> Vec<LearnerStatus> {
         self.zab.learners()

@@ -1,8 +1,8 @@
 //! Times the iterations of an event loop, and logs long ones with their CPU time and cause.
 //!
 //! An iteration is measured from the end of the previous one. So it includes all that ran between the two: socket
-//! reads, TLS handshakes, links to peers. It also includes idle time, but at most one [`TICK`], as every tick starts an
-//! iteration.
+//! reads, TLS handshakes, links to peers. It also includes idle time, but at most one [`TICK`]: every tick starts an
+//! iteration, and a longer sleep is left out.
 
 use crate::executor::TICK;
 use ringkeeper_core::ids::{Instant, SessionId};
@@ -101,8 +101,10 @@ pub(in crate::executor) struct Iterations {
     pub(in crate::executor) long_time: Duration,
     /// Ends of the phases of the current iteration, or of the last one.
     phase_ends: [Instant; Phase::ALL.len()],
-    /// End of the last iteration; `None` before the first.
+    /// End of the last iteration, plus any extra sleep once the next has begun; `None` before the first.
     last_ended_at: Option<Instant>,
+    /// Time by which the sleep after that iteration may exceed a [`TICK`].
+    extra_sleep: Duration,
     /// Time of the first request that was read since then.
     reading_since: Option<Instant>,
     /// Time and value of the last reading of the thread's CPU clock.
@@ -119,6 +121,11 @@ impl Iterations {
         ExecutorLoad { name, iterations, busy: thread_time(), long_iterations, long_time }
     }
 
+    /// Notes, after an iteration, that the loop may sleep until this time.
+    pub(in crate::executor) fn expect_tick_at(&mut self, at: Instant) {
+        self.extra_sleep = self.last_ended_at.map_or(Duration::ZERO, |ended_at| at.since(ended_at.plus(TICK)));
+    }
+
     /// Notes that requests are being read.
     pub(in crate::executor) fn note_reading(&mut self, now: Instant) {
         self.reading_since.get_or_insert(now);
@@ -132,8 +139,11 @@ impl Iterations {
         let began_at = std::mem::replace(&mut self.phase_ends[Phase::Input as usize], now);
         let reading_since = self.reading_since.take();
         let ended_at = self.last_ended_at?;
+        let awake_since = reading_since.unwrap_or(now);
+        let start = ended_at.plus(self.extra_sleep).min(awake_since);
+        self.last_ended_at = Some(start);
         // A tick would have ended an idle wait of this length.
-        let busy_since = if now.since(ended_at) > 2 * TICK { ended_at } else { reading_since.unwrap_or(now) };
+        let busy_since = if now.since(start) > 2 * TICK { start } else { awake_since };
         Some(ended_at.since(began_at) + now.since(busy_since)).filter(|busy| *busy >= STALL_THRESHOLD)
     }
 

@@ -7,6 +7,7 @@ mod role;
 mod service;
 mod status;
 mod tick;
+mod tick_timing;
 
 use super::TICK;
 use super::context::ServerContext;
@@ -36,6 +37,7 @@ use std::io;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
+use tick_timing::Ticks;
 
 /// Time between checks whether the links' executor has recovered from a stall.
 const STALLED_LINKS_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -56,6 +58,7 @@ pub(super) struct Worker {
     /// This executor's view of the settings and measurements that change at run time.
     live: LiveView,
     iterations: RefCell<Iterations>,
+    ticks: Ticks,
     /// True if another executor or a status query has woken this one.
     is_woken: Cell<bool>,
     /// True once the server is about to stop: no more requests are taken.
@@ -121,6 +124,7 @@ impl Worker {
             live: LiveView::new(Arc::clone(&context.live)),
             context,
             iterations: RefCell::default(),
+            ticks: Ticks::default(),
             is_woken: Cell::new(false),
             is_stopping: Cell::new(false),
             weak_self: weak_self.clone(),
@@ -210,6 +214,7 @@ impl Worker {
         if let Some(long) = long {
             long.log(&self.name());
         }
+        self.schedule_tick(event_loop, now);
         Ok(now)
     }
 

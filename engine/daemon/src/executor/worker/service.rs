@@ -39,6 +39,7 @@ impl Service for Worker {
         let event_loop = &mut *self.event_loop.borrow_mut();
         let now = self.clock.now();
         self.iterations.borrow_mut().note_reading(now);
+        self.ticks.on_activity();
         let mut next = frames.next();
         if let EventLoop::Clients(clients) = event_loop
             && next.as_deref().is_some_and(Frontend::may_hold)
@@ -70,10 +71,12 @@ impl Service for Worker {
     }
 
     fn on_activity(&self, conn: ConnId) {
+        self.ticks.on_activity();
         self.with_frontend(|frontend| frontend.heard(conn));
     }
 
     fn on_output_backlog(&self, conn: ConnId, bytes: usize) {
+        self.ticks.on_activity();
         self.with_frontend(|frontend| frontend.unsent(conn, bytes));
         self.due.raise();
     }

@@ -13,11 +13,12 @@ use ringkeeper_node::{Clock as _, ReplicaLoop};
 const MAX_DATA_BYTES: usize = ringkeeper_core::frame::MAX_LEN / 2;
 
 impl Worker {
-    /// Advances the time of sessions, connections and the log, and applies changed settings. Called every
-    /// [`super::TICK`].
+    /// Advances the time of sessions, connections and the log, and applies changed settings.
     pub(in crate::executor) fn tick(&self) {
         let event_loop = &mut *self.event_loop.borrow_mut();
-        event_loop.tick(self.clock.now());
+        let now = self.clock.now();
+        self.ticks.on_tick(now);
+        event_loop.tick(now);
         if let Some(replica) = event_loop.replica() {
             self.live.set_freed_memory(replica.tree().freed_memory());
             self.context.progress.set_loading(replica.io.loading());
