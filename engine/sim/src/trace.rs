@@ -58,7 +58,7 @@ const REQUIRED: &str = "\
     graceful shutdown, pause, power loss, read-only session, slow iteration, event loop hung, \
     reads of a read-only server, bit rot, session expired, session resumed, restores, synchronised by DIFF, \
     synchronised by SNAP, synchronised by TRUNC, torn tail, transaction log failed, watch events, \
-    watch events after a reconnect, writes rejected by a read-only server";
+    power loss during overlapping writes, watch events after a reconnect, writes rejected by a read-only server";
 
 impl Seen {
     pub fn note(&mut self, what: &'static str) {

@@ -64,7 +64,9 @@ pub(super) fn plan(seed: u64) -> Plan {
         keep: 3,
         segment_bytes: 128 << 10,
         batch_bytes: 16 << 10,
-        writes_in_flight: 1,
+        writes_in_flight: 4,
+        paces_writes: true,
+        has_parallel_disks: seed.is_multiple_of(2),
         hold: usual.hold_clients.as_nanos() as Time,
         // A write may wait for several fsyncs, and its client waits for two thirds of the timeout.
         session_timeout: (rng.pick(&[4, 10]) * SECOND).max(8 * degradation.fsync()),

@@ -227,6 +227,10 @@ pub struct Limits {
     pub segment_bytes: u64,
     pub batch_bytes: usize,
     pub writes_in_flight: usize,
+    /// True if writes overlap by the rule of a real server. Otherwise they overlap whenever they can.
+    pub paces_writes: bool,
+    /// True if a disk runs its syncs at the same time, and not one after the other.
+    pub has_parallel_disks: bool,
     pub keep: usize,
     /// True if consensus has the timeouts of a real server, and not those that follow from `silence`.
     pub has_default_timing: bool,
@@ -263,6 +267,8 @@ impl Limits {
             segment_bytes: rng.pick(&[16 << 10, 16 << 10, 32 << 10]),
             batch_bytes: rng.pick(&[4 << 10, 8 << 10]),
             writes_in_flight: rng.pick(&[1, 1, 2]),
+            paces_writes: false,
+            has_parallel_disks: false,
             keep: rng.pick(&[1, 2, 3]),
             has_default_timing: false,
             silence: rng.pick(&[60 * MS, 120 * MS, 250 * MS]),
@@ -285,9 +291,21 @@ impl Limits {
             0 => self.net_delay = distance,
             1 => self.far = Some((rng.below(self.servers() as u64) as usize, distance)),
             2 => self.sync_delay = rng.pick(&SLOW_SYNCS),
+            3 => self.use_network_volumes(true),
+            4 => self.use_network_volumes(false),
             _ => {}
         }
         self.fit();
+    }
+
+    /// Makes the disks so slow, and the clients so busy, that servers try to overlap their writes.
+    pub fn use_network_volumes(&mut self, are_parallel: bool) {
+        self.has_parallel_disks = are_parallel;
+        self.writes_in_flight = LogConfig::default().writes_in_flight;
+        self.paces_writes = true;
+        self.sync_delay = 12 * MS;
+        self.client_pause = 5 * MS;
+        self.segment_bytes = 64 << 10;
     }
 
     /// Sets the periods that an operator would choose for such distances and disks: a silence is longer than delays
@@ -354,6 +372,7 @@ impl Limits {
     pub fn log(&self) -> LogConfig {
         LogConfig {
             writes_in_flight: self.writes_in_flight,
+            paces_writes: self.paces_writes,
             seal_after: Some(Duration::from_millis(30)),
             ..log_config(self.segment_bytes, self.batch_bytes)
         }

@@ -1,4 +1,4 @@
-//! Iterations, ticks and disk operations of processes; their beginning and end.
+//! Iterations and ticks of processes; their beginning and end.
 
 use super::clients::Carried;
 use super::server::Server;
@@ -7,21 +7,16 @@ use crate::check::check_invariants;
 use crate::plan::{Mode, Permanent};
 use crate::server::Executor;
 use crate::trace::{MS, SECOND, Time, US};
-use ringkeeper_core::ids::Zxid;
+use ringkeeper_core::ids::{Instant, Zxid};
 use ringkeeper_core::zab::RoleChange;
 use ringkeeper_node::{Clock as _, EventLoop, REPLICA};
 use ringkeeper_txnlog::disk::is_full;
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::sim::{CrashStyle, SimDisk, Waiting};
 
-pub(super) const TICK: Time = 20 * MS;
+pub(super) const TICK: Time = ringkeeper_node::TICK.as_nanos() as Time;
 /// A process that has ended by itself is started again after this.
 const RESTART: Time = 40 * MS;
-
-/// Returns true if the operation ends with a sync that the server waits for.
-fn is_sync(waiting: &Waiting) -> bool {
-    matches!(waiting, Waiting::Write { written: true, .. } | Waiting::Sync { .. } | Waiting::Job("epochs"))
-}
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum End {
@@ -71,6 +66,7 @@ impl World {
         if executor == REPLICA {
             self.observe(at);
         }
+        let has_replied = !outputs.is_empty();
         self.send_replies(at, life, outputs);
         if executor == REPLICA {
             self.carry(at);
@@ -98,7 +94,34 @@ impl World {
             Err(halted) => return self.halted(at, &halted.0),
         }
         woken.into_iter().for_each(|other| self.wake_executor(at, other));
+        if executor == REPLICA {
+            self.update_timers(at, life, has_replied);
+        }
         self.schedule_disk(at, life);
+    }
+
+    /// Schedules the next tick and the log's next deadline, after an iteration of the replica.
+    fn update_timers(&mut self, at: usize, life: u32, has_served_clients: bool) {
+        let server = &mut self.servers[at];
+        let now = server.clock.read(self.now).now();
+        let Some(process) = server.process(life) else { return };
+        let world_time = |local: Instant| self.now + local.since(now).as_nanos() as Time + US;
+        let log_deadline = process.replica_loop_mut().io.log_deadline().map(world_time);
+        let state = &mut process.state;
+        if let Some(deadline) = log_deadline
+            && self.plan.limits.paces_writes
+            && deadline < self.now + TICK
+            && !(self.now + 1..=deadline).contains(&state.log_deadline_at)
+        {
+            state.log_deadline_at = deadline;
+            self.queue.at(deadline, Event::LogDeadline(at));
+        }
+        let event_loop = &mut process.executors[REPLICA].event_loop;
+        if state.ticks.update(now, || if has_served_clients { None } else { event_loop.idle_until() }) {
+            state.tick_at = world_time(state.ticks.next_tick_at());
+            self.queue.at(state.tick_at, Event::Tick(at, life));
+        }
+        state.watchdog.expect_tick_at(state.ticks.next_tick_at());
     }
 
     pub(super) fn tick(&mut self, at: usize, life: u32) {
@@ -106,77 +129,29 @@ impl World {
         let clock = server.clock.read(self.now);
         let resumed = server.paused_until;
         let Some(process) = server.process(life) else { return };
+        if process.state.tick_at != self.now {
+            return;
+        }
         if resumed > self.now {
+            process.state.tick_at = resumed;
             self.queue.at(resumed, Event::Tick(at, life));
             return;
         }
         process.tick(clock.now());
         let executors = process.executors.len();
-        self.queue.at(self.now + TICK, Event::Tick(at, life));
+        let state = &mut process.state;
+        state.ticks.on_tick(clock.now());
+        if executors > 1 {
+            // The other executors keep their ticks while the replica's is hung.
+            state.ticks.on_activity();
+        }
+        state.tick_at = self.now + state.ticks.next_tick_at().since(clock.now()).as_nanos() as Time;
+        self.queue.at(state.tick_at, Event::Tick(at, life));
         (0..executors).for_each(|executor| self.wake_executor(at, executor));
     }
 
-    /// Returns the longest sync of this server's disk, beside the delay of every step.
-    fn sync_delay(&self, at: usize) -> Time {
-        let (longer, until) = self.servers[at].slow_syncs;
-        self.plan.limits.sync_delay.max(if until > self.now { longer } else { 0 })
-    }
-
-    fn schedule_disk(&mut self, at: usize, life: u32) {
-        let delay = self.about(self.plan.limits.disk_delay);
-        let now = self.now;
-        let server = &mut self.servers[at];
-        let factor = if server.slow.1 > now { server.slow.0 } else { 1 };
-        let hung = server.hung_until;
-        let Some(process) = server.process(life) else { return };
-        if process.state.disk_scheduled || process.device.is_idle() {
-            return;
-        }
-        process.state.disk_scheduled = true;
-        self.queue.at((now + delay * factor).max(hung), Event::Disk(at, life));
-    }
-
-    pub(super) fn disk(&mut self, at: usize, life: u32) {
-        let choice = self.rng.next_u64();
-        let hung = self.servers[at].hung_until;
-        let sync_delay = self.sync_delay(at);
-        let Some(process) = self.servers[at].process(life) else { return };
-        if hung > self.now {
-            self.queue.at(hung, Event::Disk(at, life));
-            return;
-        }
-        process.state.disk_scheduled = false;
-        let waiting = process.device.waiting();
-        let begun = process.state.syncing.take().and_then(|sync| waiting.iter().position(|other| *other == sync));
-        if !waiting.is_empty() {
-            let index = begun.unwrap_or((choice % waiting.len() as u64) as usize);
-            if begun.is_none() && sync_delay > 0 && is_sync(&waiting[index]) {
-                process.state.syncing = Some(waiting[index].clone());
-                process.state.disk_scheduled = true;
-                let takes = sync_delay / 2 + self.rng.below(sync_delay / 2);
-                // The epoch record takes two fsyncs, which matters only if the timeouts are not fitted to the disk.
-                let is_double = self.plan.limits.has_default_timing && waiting[index] == Waiting::Job("epochs");
-                return self.queue.at(self.now + (takes << u8::from(is_double)), Event::Disk(at, life));
-            }
-            process.device.step(index);
-            let has_rung = process.device.take_wakeup();
-            self.trace.note(self.now, &[1, at as u64, waiting.len() as u64, index as u64]);
-            if self.servers[at].disk.has_crashed() {
-                self.seen.note("crash during a disk operation");
-                if waiting[index] == Waiting::Job("snapshot") {
-                    self.seen.note("crash while a snapshot is written");
-                }
-                return self.crashed(at);
-            }
-            if has_rung {
-                self.wake(at);
-            }
-        }
-        self.schedule_disk(at, life);
-    }
-
     /// Ends a server whose power failed in the middle of an operation.
-    fn crashed(&mut self, at: usize) {
+    pub(super) fn crashed(&mut self, at: usize) {
         let (style, down) = self.servers[at].crashes.take().expect("a crash was planned");
         self.restart(at, End::Power(style), down);
     }
@@ -210,6 +185,11 @@ impl World {
         let server = &mut self.servers[at];
         if server.process.as_ref().is_some_and(|process| process.replica().is_loading()) {
             self.seen.note("crash while a snapshot is loaded");
+        }
+        let is_write = |waiting: &Waiting| matches!(waiting, Waiting::Write { .. });
+        let writes = server.process.iter().flat_map(|process| process.device.waiting()).filter(is_write).count();
+        if writes > 1 && self.plan.limits.paces_writes && end != End::Process {
+            self.seen.note("power loss during overlapping writes");
         }
         let Some(role) = server.process.take().map(|process| process.state.role) else { return };
         if matches!(role, RoleChange::Leading { .. }) {
@@ -260,7 +240,9 @@ impl World {
                 let kept = accepted >= promised || !server.sound && !epochs.is_member();
                 assert!(kept, "server {at} has forgotten that it accepted {promised:?}");
                 server.promised = accepted;
-                self.queue.at(self.now + self.rng.below(TICK), Event::Tick(at, life));
+                let state = &mut server.process(life).expect("it has just started").state;
+                state.tick_at = self.now + self.rng.below(TICK);
+                self.queue.at(state.tick_at, Event::Tick(at, life));
                 self.wake(at);
             }
             Err(_) if self.servers[at].disk.has_crashed() => {

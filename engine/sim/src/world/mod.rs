@@ -3,6 +3,7 @@
 mod clients;
 mod damage;
 mod degraded;
+mod disks;
 mod inject;
 mod iterations;
 mod links;
@@ -116,6 +117,8 @@ impl World {
             Event::Watchdog(at, life) => self.watchdog(at, life),
             Event::ClientLoopResumes(at) => self.note_stalled_leader(at),
             Event::Disk(at, life) => self.disk(at, life),
+            Event::SyncEnds(at, life) => self.schedule_disk(at, life),
+            Event::LogDeadline(at) => self.wake(at),
             Event::Start(at) => self.start(at),
             Event::Found => self.found(),
             Event::Stopped(at, life) => self.stopped(at, life),
@@ -215,6 +218,10 @@ pub enum Event {
     ClientLoopResumes(usize),
     /// Its disk does a part of its requests.
     Disk(usize, u32),
+    /// One of the syncs that a parallel disk runs can complete.
+    SyncEnds(usize, u32),
+    /// The log may start a write that overlaps another.
+    LogDeadline(usize),
     Start(usize),
     /// The founder has been standalone for long enough: it founds an ensemble with the others.
     Found,

@@ -14,7 +14,7 @@ use ringkeeper_core::replica::{ReconfigConfig, ReplicaConfig};
 use ringkeeper_core::session::PasswordKey;
 use ringkeeper_core::voters::VoterSet;
 use ringkeeper_core::zab::{Quorum, RoleChange};
-use ringkeeper_node::{Clock as _, Watchdog};
+use ringkeeper_node::{Clock as _, TickSchedule, Watchdog};
 use ringkeeper_txnlog::epochs;
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::recovery::{Ignore, Recovery, Summary};
@@ -70,8 +70,15 @@ pub type Process = server::Process<ProcessState>;
 pub struct ProcessState {
     pub watchdog: Watchdog,
     pub disk_scheduled: bool,
-    /// Sync that the disk has begun.
+    /// Sync that a serial disk has begun.
     pub syncing: Option<Waiting>,
+    /// Syncs that a parallel disk has begun, and their ends.
+    pub parallel_syncs: Vec<(Waiting, Time)>,
+    pub ticks: TickSchedule,
+    /// Time of the next tick. Tick events of other times are outdated.
+    pub tick_at: Time,
+    /// Time of the last event that was queued for a deadline of the log.
+    pub log_deadline_at: Time,
     pub role: RoleChange,
     /// Last transaction on its disk, as the trace has told it.
     pub durable: Zxid,
@@ -166,6 +173,10 @@ impl Server {
             watchdog: Watchdog::new(id(self.at), limits.timing().heartbeat, tick, hung_after, now),
             disk_scheduled: false,
             syncing: None,
+            parallel_syncs: Vec::new(),
+            ticks: TickSchedule::default(),
+            tick_at: 0,
+            log_deadline_at: 0,
             role: RoleChange::Looking,
             durable: Zxid::ZERO,
             stopping: false,
