@@ -14,6 +14,8 @@ RESULTS = ROOT / "bench-results/results"
 OURS, THEIRS = "Ringkeeper", "ZooKeeper tuned"
 PIPELINED, UNPIPELINED, SINGLE = "writes, 64 clients x 64 in flight", "writes, 64 clients", "writes, 1 client"
 LOCKS, WATCH = "locks, 60 clients", "one change, 300 watchers"
+SHARED = "shared session, 1 client x 256 in flight"
+SLOW_DISK = "2 ms disk, without overlap"
 
 
 def load(name: str) -> Any:
@@ -129,18 +131,26 @@ def setup() -> str:
 
 
 def headline() -> str:
-    found, apps = Comparison("zookeeper"), Comparison("applications")
-    loads = [(one, name) for one in (found, apps, Comparison("tls")) for name in one.closed_loops()]
+    found, apps, slow = Comparison("zookeeper"), Comparison("applications"), Comparison("slow-disk")
+    # Every published throughput ratio. At an offered rate, the load generator sets the throughput.
+    loads = [(one, name) for one in (found, apps, Comparison("tls"), slow) for name in one.closed_loops()]
+
+    def throughput_row(label: str, comparison: Comparison, workload: str) -> list[str]:
+        disk = f", {SLOW_DISK}" if comparison is slow else ""
+        return comparison.row(f"{label}: {workload}{disk}", workload, "rate")
+
     (weak, weakest), *_, (strong, best) = sorted(loads, key=lambda load: load[0].against_zookeeper(load[1], "rate").estimate)
     rows = [
-        strong.row(f"Best throughput ratio: {best}", best, "rate"),
-        weak.row(f"Weakest throughput ratio: {weakest}", weakest, "rate"),
+        throughput_row("Best throughput ratio", strong, best),
+        throughput_row("Weakest throughput ratio", weak, weakest),
         found.row("Write throughput, 64 clients x 64 in flight", PIPELINED, "rate"),
         found.row("CPU per write under that load, all servers", PIPELINED, "cpu_us_per_op"),
         found.row("Write throughput, 64 clients, unpipelined", UNPIPELINED, "rate"),
         found.row("Write latency under that load, p99", UNPIPELINED, "p99_us"),
         found.row("Write latency of a single client, p50", SINGLE, "p50_us"),
         found.row("The same, p99", SINGLE, "p99_us"),
+        slow.row(f"{SLOW_DISK}: write throughput, 64 clients, unpipelined", UNPIPELINED, "rate"),
+        slow.row(f"{SLOW_DISK}: throughput of a shared session, 256 in flight", SHARED, "rate"),
         apps.row("Lock operations, 60 clients, unpipelined", LOCKS, "rate"),
         apps.row("Delay of a watch event, 300 watchers, p50", WATCH, "event_p50_us"),
         found.row("Failover after SIGKILL of the leader, median of 12", "leader killed", "write_gap_p50_ms"),
@@ -218,17 +228,23 @@ def failover() -> str:
 
 def fsync() -> str:
     found = Comparison("fsync")
+    workloads = {(name.split(", fsync ")[1], cell["load"]): name for (name, _), cell in found.cells.items()}
+    disks = dict.fromkeys(disk for disk, _ in workloads)
+    loads = dict.fromkeys(name for _, name in workloads)
+    saturated = "4,096 in flight"
 
-    def cells(cell: Any) -> list[str]:
-        workload, variant, key = cell["workload"], cell["label"], cell["primary_metric"]
-        return [found.plain(workload, variant, key), "" if variant == "default" else found.ratio(workload, [variant, "default"], key)]
+    def cells(disk: str, name: str, variant: str) -> list[str]:
+        workload, key = workloads[disk, name], "rate" if name == saturated else "p50_us"
+        ratio = "" if variant == "default" else found.ratio(workload, [variant, "default"], key)
+        return [found.plain(workload, variant, key), ratio]
 
     rows = [
-        [single.split("fsync ")[-1], variant, *cells(found.cells[single, variant]), *cells(found.cells[saturated, variant]),
-         found.plain(saturated, variant, "writes_per_fsync")]
-        for single, saturated in zip(found.workloads[::2], found.workloads[1::2], strict=True) for variant in found.variants
+        [disk, variant, *(cell for name in loads for cell in cells(disk, name, variant)),
+         found.plain(workloads[disk, saturated], variant, "writes_per_fsync")]
+        for disk in disks for variant in found.variants
     ]
-    head = ["fsync", "Setting", "1 client: p50", "Ratio", "4,096 in flight: throughput", "Ratio", "Writes per fsync"]
+    titles = (f"{name}: {'throughput' if name == saturated else 'p50'}" for name in loads)
+    head = ["fsync", "Setting", *(cell for title in titles for cell in (title, "Ratio")), "Writes per fsync"]
     return table(head, rows, labels=2)
 
 

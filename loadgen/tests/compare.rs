@@ -310,11 +310,48 @@ fn results_are_written_although_standard_output_is_closed() {
 }
 
 #[test]
-fn the_published_fsync_comparison_is_valid_and_planned_for_three_minutes_at_most() {
+fn a_report_that_failed_is_not_offered() {
+    let Some(_) = ringkeeper() else { return };
+    let comparison = Comparison::new();
+    fs::create_dir(comparison.path("out")).unwrap();
+    fs::write(comparison.path("out/pictures"), "not a directory").unwrap();
+    let definition = format!("servers = 1\nrepetitions = 1\nsteady_warmup = false\n[[variant]]\nname = 'r'\n{QUICK}");
+    let ran = comparison.compare(&definition).expect(0);
+    assert!(ran.stderr.contains("no report: ") && ran.stderr.contains("results are in "), "{ran:#?}");
+    assert!(!ran.stderr.contains("; open "), "{ran:#?}");
+}
+
+#[test]
+fn only_a_terminal_gets_a_summary_after_the_tables() {
+    let Some(_) = ringkeeper() else { return };
+    let definition = format!(
+        "servers = 1\nrepetitions = 1\nsteady_warmup = false\n[[variant]]\nname = 'a'\n[[variant]]\nname = 'b'\n{QUICK}"
+    );
+    let piped = Comparison::new();
+    let ran = piped.compare(&format!("sync_delays = ['0ms']\n{definition}")).expect(0);
+    assert!(ran.stdout.trim_end().ends_with(piped.page().trim_end()) && !ran.stdout.contains("best case"), "{ran:#?}");
+
+    let comparison = Comparison::new();
+    let arguments = comparison.arguments(&format!("sync_delays = ['0ms', '2ms']\n{definition}"));
+    let line = format!("{} {arguments}", env!("CARGO_BIN_EXE_loadgen"));
+    let Ok(ran) = std::process::Command::new("script").args(["-qec", &line, "/dev/null"]).output() else {
+        return skipped("the summary in a terminal", "util-linux's script is not installed");
+    };
+    assert!(ran.status.success(), "{ran:#?}");
+    let screen = String::from_utf8_lossy(&ran.stdout);
+    let (_, summary) = screen.rsplit_once('|').unwrap();
+    assert!(summary.contains("- w, fsync +0 ms: ") && summary.contains("- w, fsync +2 ms: "), "{summary}");
+    for text in [summary, &comparison.page(), &fs::read_to_string(comparison.path("out/report.html")).unwrap()] {
+        assert!(text.contains("best case for overlapping log writes"), "{text}");
+    }
+}
+
+#[test]
+fn the_published_fsync_comparison_is_valid_and_planned_for_four_minutes_at_most() {
     let Some(_) = ringkeeper() else { return };
     let ran =
         loadgen(concat!("compare -o x --plan ", env!("CARGO_MANIFEST_DIR"), "/../bench-results/fsync.toml")).expect(0);
-    assert!(["2", "3"].iter().any(|minutes| ran.stdout.contains(&format!("total time: {minutes} min"))), "{ran:#?}");
+    assert!(["3", "4"].iter().any(|minutes| ran.stdout.contains(&format!("total time: {minutes} min"))), "{ran:#?}");
 }
 
 #[test]

@@ -8,6 +8,7 @@ use super::overlap::overlap_warning;
 use super::sections::{Section, Source};
 use super::setup::{describe_setup, subtitle};
 use super::{findings, table};
+use crate::results::emulated_disk;
 use crate::results::verdict::RULE;
 use itertools::Itertools;
 
@@ -84,6 +85,9 @@ impl Page<'_> {
         if advice.is_none() && self.has_verdicts() {
             text += &(format.heading(3, "Verdicts") + &format.list(verdicts));
         }
+        let measurements = self.sources.iter().flat_map(|source| &source.measurements);
+        let disks = measurements.filter_map(|measurement| measurement.disk.as_deref());
+        text.extend(emulated_disk::caveat(disks).map(|caveat| format.paragraph("rule", caveat)));
         if self.conclusions.undecided.is_some() {
             text += &format.paragraph("rule", RULE);
         }

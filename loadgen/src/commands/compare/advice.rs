@@ -206,6 +206,7 @@ mod tests {
     use super::*;
     use crate::commands::compare::conclusions::tests::{measured, variant};
     use crate::commands::compare::workload::Workload;
+    use crate::commands::compare::{results::CompareResults, summary};
     use serde_json::json;
     use std::time::Duration;
 
@@ -271,6 +272,15 @@ mod tests {
                 "zoo.cfg | Keep the default settings:log.durability=always",
             ]
         );
+    }
+
+    #[test]
+    fn the_summary_for_a_terminal_has_the_advice_for_each_disk() {
+        let results = CompareResults { advice: Some(advice([3.0, 1.0, 1.0], true)), ..CompareResults::default() };
+        let text = summary::describe(&results);
+        assert!(text.starts_with("\nReal disk\n- Cost of durability"), "{text}");
+        assert!(text.contains("\n\nSlower disk (fsync +2 ms)\n- Cost of durability"), "{text}");
+        assert!(text.ends_with("- zoo.cfg: Keep the default settings:\n    log.durability=always"), "{text}");
     }
 
     #[test]

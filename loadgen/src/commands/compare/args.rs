@@ -9,7 +9,7 @@ use std::time::Duration;
 
 pub const EXAMPLES: &str = "\
 Examples:
-  fsync and batching settings on your disk and on a slower one, in about three minutes; then open
+  fsync and batching settings on your disk and on a slower one, in about four minutes; then open
   fsync/report.html:
       loadgen compare bench-results/fsync.toml -o fsync
 

@@ -17,6 +17,7 @@ mod results;
 mod runner;
 mod schedule;
 mod setup;
+mod summary;
 mod warm_up;
 mod workload;
 mod workload_command;
@@ -39,6 +40,7 @@ use results::CompareResults;
 use runner::ComparisonRun;
 use schedule::Progress;
 use std::fs;
+use std::io::{IsTerminal, stdout};
 use std::time::SystemTime;
 
 /// Name of the document in the directory that a comparison writes.
@@ -126,14 +128,18 @@ fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, res
     };
     // The results are complete without a report.
     let tables = write_report(&report).inspect_err(|error| eprintln!("loadgen: no report: {error:#}"));
+    let hint = if tables.is_ok() { format!("; open {}", html.display()) } else { String::new() };
     let page = tables.unwrap_or_default() + &setup::describe(definition, results, &document.environment);
     write_output(&args.output.join("compare.md"), &page)?;
     print_unless_closed(&page);
+    if stdout().is_terminal() {
+        print_unless_closed(&summary::describe(results));
+    }
     if !args.quiet {
         // These are repeated, because the tables have pushed them off the screen.
         results.warnings.iter().for_each(|warning| eprintln!("loadgen: warning: {warning}"));
         results.advice.iter().for_each(|advice| eprintln!("loadgen: {}", advice.recommendation));
-        eprintln!("loadgen: results are in {}; open {}", args.output.display(), html.display());
+        eprintln!("loadgen: results are in {}{hint}", args.output.display());
     }
     Ok(Exit::of(results.status, args.fail_if_worse && is_any_worse))
 }
