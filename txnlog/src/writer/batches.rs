@@ -47,8 +47,8 @@ impl LogWriter {
         Some(self.start_batch(BatchKind::Frames, self.written, Some(taken)))
     }
 
-    /// Returns the time from which the queued frames may be written although other writes are in flight; `None` if there
-    /// are no such frames, or they must wait for a completion.
+    /// Returns the time from which the queued frames may be written although other writes are in flight; `None` if
+    /// there are no such frames, or they must wait for a completion.
     pub(super) fn overlap_due_at(&self) -> Option<Instant> {
         let limit = self.config.writes_in_flight;
         // The first write to a segment recreates its file if that was deleted. No other may reach the old file.

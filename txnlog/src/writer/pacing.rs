@@ -15,10 +15,12 @@ use std::time::Duration;
 /// batches are cheaper.
 pub(super) const MAX_OVERLAP_BYTES: usize = 64 << 10;
 /// Shortest time between the starts of two overlapping writes. It bounds the IOPS and CPU time that overlap costs.
-const MIN_GAP: Duration = Duration::from_micros(750);
+const MIN_GAP: Duration = Duration::from_micros(500);
+/// A disk that takes less time gains too little from overlap.
+const MIN_LATENCY: Duration = Duration::from_micros(750);
 /// A disk that takes longer is degraded, and must not get a longer queue.
 const MAX_LATENCY: Duration = Duration::from_millis(250);
-/// Writes without overlap after one that was faster than [`MIN_GAP`] or slower than [`MAX_LATENCY`]. It keeps the
+/// Writes without overlap after one that was faster than [`MIN_LATENCY`] or slower than [`MAX_LATENCY`]. It keeps the
 /// occasional slow write of a fast disk from starting an overlap.
 const OUT_OF_RANGE_PAUSE: u32 = 64;
 /// Number of samples over which the baseline is averaged, and that are taken before the first overlap.
@@ -34,7 +36,7 @@ const PROVEN_CREDIT: i64 = 200;
 const MAX_CREDIT: i64 = 3_200;
 
 /// Writes without overlap after the first failure, the second, and so on. The first may have been a single hiccup.
-const FALLBACK_PAUSES: [u32; 4] = [256, 2_048, 8_192, 32_768];
+const FALLBACK_PAUSES: [u32; 3] = [1_024, 8_192, 32_768];
 /// Number of overlapping writes without a failure after which earlier failures are forgotten.
 const FORGIVING_WRITES: u32 = 1_024;
 
@@ -90,14 +92,14 @@ impl Pacing {
         } else if self.pause == 0 {
             self.update_credit(latency);
         }
-        if !(MIN_GAP..=MAX_LATENCY).contains(&latency) {
+        if !(MIN_LATENCY..=MAX_LATENCY).contains(&latency) {
             self.pause = self.pause.max(OUT_OF_RANGE_PAUSE);
         }
     }
 
     /// The baseline rises slowly and falls quickly: one that is too high would hide the queue of a serial disk.
     fn update_baseline(&mut self, latency: Duration) {
-        let latency = latency.max(MIN_GAP);
+        let latency = latency.max(MIN_LATENCY);
         let old = self.baseline.unwrap_or(latency).min(latency * 3 / 2);
         self.baseline = Some((old * (BASELINE_SAMPLES - 1) + latency.min(old * 2)) / BASELINE_SAMPLES);
     }

@@ -92,7 +92,8 @@ fn run(limit: usize, mut disk: Disk, load: Load) -> Outcome {
             }
             Event::Deadline => {}
         }
-        for index in latencies.len()..writer.durable().0 as usize {
+        while latencies.len() < writer.durable().0 as usize {
+            let index = latencies.len();
             latencies.push(now - appended_at[index]);
             if matches!(load, Load::Clients(_)) {
                 let serial = count + index as u64;
