@@ -125,6 +125,15 @@ pub const SCENARIOS: &[Scenario] = &[
             }
         },
     ),
+    force("the power fails while writes overlap", &["power loss during overlapping writes", "torn tail"], |plan| {
+        plan.limits.use_network_volumes(true);
+        plan.limits.disk_delay = 20_000;
+        plan.limits.fit();
+        for n in 0..3 {
+            let style = CrashStyle::ALL[(plan.seed + n) as usize % CrashStyle::ALL.len()];
+            at(plan, 450 + n * 450, Fault::Blackout(style, SOON));
+        }
+    }),
     force("a state that is sent whole is interrupted", &["synchronised by SNAP", "kill"], |plan| {
         // Neither memory nor the log reaches back.
         plan.limits.history_bytes = 1 << 10;

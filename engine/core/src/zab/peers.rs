@@ -177,3 +177,35 @@ impl Shared {
         reachable.map(|(id, status)| (id, Status { rights: self.effective_rights(id, status), ..*status })).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ms(n: u64) -> Instant {
+        Instant(n * 1_000_000)
+    }
+
+    /// Returns links to the servers 1, 2 and 3, which were last used at 0, 10 and 25 ms.
+    fn peers() -> Peers {
+        let mut peers = Peers::default();
+        [(1, 0), (2, 10), (3, 25)].into_iter().for_each(|(id, at)| peers.add(ServerId(id), ms(at)));
+        peers
+    }
+
+    #[test]
+    fn pings_that_are_nearly_due_are_sent_together() {
+        let due = |now| peers().due_for_ping(ms(now), Duration::from_millis(40));
+        assert_eq!(due(29), []);
+        assert_eq!(due(30), [ServerId(1), ServerId(2)]);
+    }
+
+    #[test]
+    fn an_idle_server_wakes_up_for_the_first_ping_or_timeout() {
+        let timing = Timing { silence_min: Duration::from_millis(170), ..Timing::default() };
+        let mut peers = peers();
+        assert_eq!(peers.next_deadline(&timing), Some(ms(40)));
+        peers.links.values_mut().for_each(|peer| peer.sent_at = ms(160));
+        assert_eq!(peers.next_deadline(&timing), Some(ms(170)));
+    }
+}

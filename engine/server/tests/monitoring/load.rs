@@ -94,6 +94,18 @@ fn metric(server: &Server, series: &str) -> Option<f64> {
     text.text().lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())
 }
 
+/// A busy machine can only lower the rate.
+#[test]
+fn an_idle_server_skips_ticks() {
+    let server = Server::start(Target::Ringkeeper, &[ADMIN, ("client.cores", "0")]);
+    let iterations = || metric(&server, "ringkeeper_executor_turns_total{executor=\"replica\"}").unwrap();
+    wait_until("a second with far fewer than 50 iterations", || {
+        let before = iterations();
+        std::thread::sleep(Duration::from_secs(1));
+        iterations() - before < 35.0
+    });
+}
+
 #[test]
 fn clients_are_ranked_by_server_time() {
     let server = Server::start(Target::Ringkeeper, &[ADMIN]);

@@ -160,7 +160,7 @@ fn a_payload_for_a_former_attempt_to_follow_is_dropped() {
 /// An observer has a committed transaction that its next source has not received yet.
 #[test]
 fn an_observer_that_is_ahead_is_not_truncated() {
-    tell_apart(Defect::ObserverAheadTruncated, 5, 0..1, |world| {
+    tell_apart(Defect::ObserverAheadTruncated, 5, 0..6, |world| {
         let leader = fed(world);
         let source = source_of(world, 3);
         let other = (0..3).find(|at| ![leader, source].contains(at)).expect("the third voter");

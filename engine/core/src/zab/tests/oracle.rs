@@ -97,6 +97,8 @@ fn divergence_is_reported_if_both_servers_continued_alone() {
     world.steps(2_000);
     assert_eq!(world.leader(), Some(0));
     world.idle = true;
+    // The writes in flight commit before the world forgets this history.
+    world.steps(200);
     // The world would notice at once that the second one lacks something.
     world.committed = world.nodes[1].disk.log.clone();
     world.leaders.clear();
