@@ -57,8 +57,8 @@ impl Sockets {
     fn replace_listener(&self, socket: TcpListener, is_match: fn(ListenerProtocol) -> bool) -> io::Result<()> {
         socket.set_nonblocking(true)?;
         let mut listeners = self.listeners.borrow_mut();
-        let mut all = (LISTENER_TOKEN..).zip(&mut *listeners);
-        let found = all.find(|(_, listening)| is_match(listening.protocol));
+        let mut with_tokens = (LISTENER_TOKEN..).zip(&mut *listeners);
+        let found = with_tokens.find(|(_, listening)| is_match(listening.protocol));
         let Some((token, listening)) = found else {
             return Err(io::Error::new(io::ErrorKind::NotFound, "there is no listening socket to replace"));
         };
@@ -87,6 +87,7 @@ impl Sockets {
             }
             let listeners = self.listeners.borrow();
             let index = usize::try_from(*token - LISTENER_TOKEN).unwrap_or(usize::MAX);
+            // `stop_accepting` may have closed the listener during its pause.
             let Some(listener) = listeners.get(index) else { return false };
             *until = now + EXHAUSTED_PAUSE;
             let added = self.readiness.add_level_triggered(listener.socket.as_fd(), *token);

@@ -48,7 +48,7 @@ pub(crate) struct InputState {
     /// Bytes of buffer beyond the reservation.
     pub(crate) read_ahead: usize,
     /// Bytes received since the last check that found progress.
-    pub(crate) progress: usize,
+    pub(crate) progress_bytes: usize,
     /// Consecutive checks without progress.
     pub(crate) idle_checks: u32,
     /// Waits for a reservation.
@@ -76,12 +76,12 @@ pub(crate) struct Connection {
     /// The last read filled its buffer, so more input is likely.
     pub(crate) is_streaming: Cell<bool>,
     /// The event that is pending while the connection is in the queue of bulk transfers.
-    pub(crate) queued: Cell<Option<Event>>,
+    pub(crate) queued_event: Cell<Option<Event>>,
     /// The connection counts towards the limits of the [`crate::ConnectionLimiter`].
     pub(crate) is_counted: Cell<bool>,
     fd: OwnedFd,
     /// Bytes discarded since input is ignored.
-    discarded: Cell<usize>,
+    discarded_bytes: Cell<usize>,
     phase: Cell<Phase>,
     /// `None` while all output is sent.
     unsent: RefCell<Option<Box<Unsent>>>,
@@ -99,10 +99,10 @@ impl Connection {
             is_in_paused_list: Cell::new(false),
             input: Cell::default(),
             is_streaming: Cell::new(false),
-            queued: Cell::new(None),
+            queued_event: Cell::new(None),
             is_counted: Cell::new(true),
             fd,
-            discarded: Cell::new(0),
+            discarded_bytes: Cell::new(0),
             phase: Cell::new(Phase::Open),
             unsent: RefCell::default(),
         }
@@ -129,8 +129,8 @@ impl Connection {
 
     /// Counts discarded input bytes; returns their total.
     pub(crate) fn count_discarded(&self, bytes: usize) -> usize {
-        self.discarded.set(self.discarded.get() + bytes);
-        self.discarded.get()
+        self.discarded_bytes.set(self.discarded_bytes.get() + bytes);
+        self.discarded_bytes.get()
     }
 
     pub(crate) fn is_tls(&self) -> bool {
@@ -155,7 +155,7 @@ impl Connection {
 
     /// Returns true if TLS records wait for the socket.
     pub(crate) fn has_unsent_records(&self) -> bool {
-        self.unsent.borrow().as_ref().is_some_and(|unsent| !unsent.ready.is_empty())
+        self.unsent.borrow().as_ref().is_some_and(|unsent| !unsent.sendable.is_empty())
     }
 
     /// Modifies the unsent output, whose state is allocated only while there is any.

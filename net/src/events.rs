@@ -67,7 +67,7 @@ impl Sockets {
         let Some(conn) = self.table.borrow().by_token(event.token) else {
             return;
         };
-        if let Some(earlier) = conn.queued.get() {
+        if let Some(earlier) = conn.queued_event.get() {
             event.readable |= earlier.readable;
             event.writable |= earlier.writable;
         } else if conn.is_streaming.get() || conn.unsent_bytes() > 0 || self.is_pass_exhausted() {
@@ -75,15 +75,21 @@ impl Sockets {
         } else {
             return self.handle(&conn, event);
         }
-        conn.queued.set(Some(event));
+        conn.queued_event.set(Some(event));
     }
 
     /// Schedules another read of the connection in a later pass.
     pub(crate) fn continue_reading(&self, conn: &Connection) {
         self.rearm(conn);
-        // The kernel knows nothing of frames that were already received. It reports no event while the socket is full.
-        if conn.has_complete_frame() && conn.queued.get().is_none() {
-            conn.queued.set(Some(Event { token: conn.token, readable: false, writable: false, peer_closed: false }));
+        // The kernel knows nothing of frames that were already received, and with a full send buffer it reports no
+        // writable event either. So the event is queued here.
+        if conn.has_complete_frame() && conn.queued_event.get().is_none() {
+            conn.queued_event.set(Some(Event {
+                token: conn.token,
+                readable: false,
+                writable: false,
+                peer_closed: false,
+            }));
             let bulk = &mut *self.bulk.borrow_mut();
             // The event loop sleeps only while this queue is empty.
             if bulk.is_empty() {
@@ -97,7 +103,7 @@ impl Sockets {
         while !self.is_pass_exhausted() {
             let Some(token) = self.bulk.borrow_mut().pop_front() else { return };
             let conn = self.table.borrow().by_token(token).expect("only its own event removes a connection");
-            let event = conn.queued.take().expect("a queued connection has an event");
+            let event = conn.queued_event.take().expect("a queued connection has an event");
             self.handle(&conn, event);
         }
     }

@@ -36,14 +36,14 @@ pub enum ForeignProtocol {
 }
 
 impl ForeignProtocol {
-    pub(crate) fn detect(first: [u8; PREFIX_LEN]) -> Option<ForeignProtocol> {
-        match first {
+    pub(crate) fn detect(prefix: [u8; PREFIX_LEN]) -> Option<ForeignProtocol> {
+        match prefix {
             // A handshake record of any version of TLS.
             [0x16, 3, ..] => Some(ForeignProtocol::Tls),
-            _ if HTTP_PREFIXES.contains(&&first) => Some(ForeignProtocol::Http),
-            _ if PROXY_PREFIXES.contains(&&first) => Some(ForeignProtocol::Proxy),
-            _ if first.iter().all(|byte| matches!(byte, b' '..=b'~' | b'\r' | b'\n')) => {
-                Some(ForeignProtocol::Text(first))
+            _ if HTTP_PREFIXES.contains(&&prefix) => Some(ForeignProtocol::Http),
+            _ if PROXY_PREFIXES.contains(&&prefix) => Some(ForeignProtocol::Proxy),
+            _ if prefix.iter().all(|byte| matches!(byte, b' '..=b'~' | b'\r' | b'\n')) => {
+                Some(ForeignProtocol::Text(prefix))
             }
             _ => None,
         }

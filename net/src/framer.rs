@@ -268,10 +268,10 @@ impl Frames<'_> {
         let Prefix::Frame(len) = self.parse_prefix(bytes)? else {
             return Some(Extent { len: PREFIX_LEN, payload_len: None });
         };
-        let trace = self.trace_len(bytes.get(PREFIX_LEN + len..)?)?;
+        let trace_len = self.trace_len(bytes.get(PREFIX_LEN + len..)?)?;
         self.framer.reserved = 0;
         self.framer.is_past_handshake = true;
-        Some(Extent { len: PREFIX_LEN + len + trace, payload_len: Some(len) })
+        Some(Extent { len: PREFIX_LEN + len + trace_len, payload_len: Some(len) })
     }
 
     /// As [`Framer::trace_len`]; a trace without an end is a fault.
@@ -297,26 +297,33 @@ impl Frames<'_> {
             };
             self.framer.is_protocol_checked = true;
         }
-        let len = i32::from_be_bytes(*prefix);
-        if self.outcome == Outcome::More {
-            self.outcome = match u32::try_from(len) {
-                Err(_) => Outcome::Fault(Fault::Negative(len)),
-                Ok(len) if len > self.rules.max_frame => {
-                    Outcome::Fault(Fault::TooLong { len, limit: self.rules.max_frame })
-                }
-                Ok(len) => {
-                    let len = len as usize;
-                    let uncounted = self.framer.uncounted_len(len, rest)?;
-                    if !self.framer.is_past_handshake
-                        && let Some(version) = rest.first_chunk()
-                    {
-                        self.framer.has_trace_contexts = clickhouse::has_traces(i32::from_be_bytes(*version));
-                    }
-                    return Some(Prefix::Frame(len + uncounted));
-                }
-            };
+        if self.outcome != Outcome::More {
+            return Some(Prefix::End);
         }
-        Some(Prefix::End)
+        let len = match self.check_length(i32::from_be_bytes(*prefix)) {
+            Ok(len) => len,
+            Err(fault) => {
+                self.outcome = Outcome::Fault(fault);
+                return Some(Prefix::End);
+            }
+        };
+        let uncounted = self.framer.uncounted_len(len, rest)?;
+        if !self.framer.is_past_handshake
+            && let Some(version) = rest.first_chunk()
+        {
+            self.framer.has_trace_contexts = clickhouse::has_traces(i32::from_be_bytes(*version));
+        }
+        Some(Prefix::Frame(len + uncounted))
+    }
+
+    /// Checks that an announced payload length is neither negative nor over the limit.
+    fn check_length(&self, announced: i32) -> Result<usize, Fault> {
+        let limit = self.rules.max_frame;
+        match u32::try_from(announced) {
+            Err(_) => Err(Fault::Negative(announced)),
+            Ok(len) if len > limit => Err(Fault::TooLong { len, limit }),
+            Ok(len) => Ok(len as usize),
+        }
     }
 }
 

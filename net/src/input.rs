@@ -5,6 +5,9 @@
 //! always get through, and longer ones wait in the kernel. A frame that needs several reads first reserves memory for
 //! its whole length: frames that have a reservation can always complete, so connections never wait for each other in a
 //! cycle.
+//!
+//! Short and long frames reserve from separate *pools*. The *allowance* is the number of bytes that the executor may
+//! still read in this tick; a connection that waits for the next allowance is *throttled*.
 
 use crate::connection::{Connection, InputState, Phase};
 use crate::sockets::{InputMemory, MemoryLimits, Pool, SCRATCH_BYTES, Sockets};
@@ -108,7 +111,7 @@ impl Sockets {
     pub(crate) fn record_received(&self, conn: &Connection, bytes: usize) {
         let input = &mut *self.input.borrow_mut();
         input.allowance = input.allowance.saturating_sub(bytes);
-        conn.update_input(|state| state.progress = state.progress.saturating_add(bytes));
+        conn.update_input(|state| state.progress_bytes = state.progress_bytes.saturating_add(bytes));
     }
 
     /// Continues later with a connection that may have more input; the other connections come first.
@@ -185,14 +188,15 @@ impl Sockets {
     /// Samples the progress of a partial frame. Returns the number of consecutive checks at which the peer had stalled
     /// while other connections waited for its reservation.
     pub(crate) fn sample_input_progress(&self, conn: &Connection) -> u32 {
-        let InputState { reserved, progress, .. } = conn.input.get();
+        let InputState { reserved, progress_bytes, .. } = conn.input.get();
         let is_needed = reserved > 0 && !self.input.borrow().pools[pool_index(reserved)].waiting.is_empty();
         // Unread input means that the delay is this server's, unless reading was paused because the peer does not read
         // its responses.
         let is_delayed_here = || !(conn.is_paused.get() && conn.is_output_idle()) && conn.has_input();
-        let is_idle = is_needed && progress < MIN_PROGRESS_BYTES && !is_delayed_here();
+        let is_idle = is_needed && progress_bytes < MIN_PROGRESS_BYTES && !is_delayed_here();
         conn.update_input(|state| {
-            (state.progress, state.idle_checks) = if is_idle { (progress, state.idle_checks + 1) } else { (0, 0) };
+            (state.progress_bytes, state.idle_checks) =
+                if is_idle { (progress_bytes, state.idle_checks + 1) } else { (0, 0) };
         });
         conn.input.get().idle_checks
     }
@@ -206,11 +210,11 @@ impl Sockets {
             return;
         }
         input.last_keep_alive_at = now;
-        let waits = |conn: &&Rc<Connection>| {
+        let is_blocked = |conn: &&Rc<Connection>| {
             let state = conn.input.get();
             (state.waiting || state.throttled) && !state.peer_closed
         };
-        self.table.borrow().iter().filter(waits).for_each(|conn| mark_alive(conn.id));
+        self.table.borrow().iter().filter(is_blocked).for_each(|conn| mark_alive(conn.id));
     }
 }
 
@@ -219,7 +223,7 @@ fn grant(conn: &Connection, pool: &mut Pool, bytes: usize) {
     // A new reservation passes the next check of progress, which may come at once.
     conn.update_input(|state| {
         state.reserved = bytes;
-        state.progress = MIN_PROGRESS_BYTES;
+        state.progress_bytes = MIN_PROGRESS_BYTES;
     });
 }
 

@@ -41,7 +41,7 @@ struct QueuedBody {
 /// The length of a body, and a checksum of its ends.
 type BodyKey = (usize, u32);
 
-fn key_of(body: &[u8]) -> BodyKey {
+fn body_key(body: &[u8]) -> BodyKey {
     let (first, last) = (&body[..SAMPLE_BYTES], &body[body.len() - SAMPLE_BYTES..]);
     (body.len(), crc32c::crc32c_append(crc32c::crc32c(first), last))
 }
@@ -59,7 +59,7 @@ impl OutputMemory {
     /// Returns a queued body that equals this one.
     fn find(&self, body: &[u8]) -> Option<Chunk> {
         let bodies = self.bodies.borrow();
-        let QueuedBody { buffer, start } = bodies.get(&key_of(body))?;
+        let QueuedBody { buffer, start } = bodies.get(&body_key(body))?;
         Some(Chunk { buffer: buffer.upgrade()?, range: *start..start + body.len() })
             .filter(|chunk| chunk.bytes() == body)
     }
@@ -131,8 +131,8 @@ impl Chunk {
 #[derive(Debug)]
 pub(crate) struct Unsent {
     /// Bytes for the socket.
-    pub(crate) ready: Chunks,
-    /// TLS only: bytes that follow `ready`. They are encrypted when the socket is writable.
+    pub(crate) sendable: Chunks,
+    /// TLS only: bytes that follow `sendable`. They are encrypted when the socket is writable.
     pub(crate) unencrypted: Chunks,
     last_sample: ProgressSample,
     /// Checks in a row at which the peer had received nothing.
@@ -153,7 +153,7 @@ struct ProgressSample {
 impl Unsent {
     pub(crate) fn new(memory: &Rc<OutputMemory>) -> Unsent {
         Unsent {
-            ready: Chunks::new(memory),
+            sendable: Chunks::new(memory),
             unencrypted: Chunks::new(memory),
             last_sample: ProgressSample::default(),
             idle_checks: 0,
@@ -162,19 +162,20 @@ impl Unsent {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.ready.len + self.unencrypted.len
+        self.sendable.len + self.unencrypted.len
     }
 
     /// Records a sample, and returns the number of consecutive checks at which the peer had received nothing.
     /// `in_kernel` is the number of bytes that it has not acknowledged. If that is 0, the peer is waiting for this
     /// server, and is not idle.
     pub(crate) fn sample_progress(&mut self, in_kernel: usize) -> u32 {
-        let sample = ProgressSample { sent: self.ready.consumed, in_kernel };
+        let sample = ProgressSample { sent: self.sendable.consumed, in_kernel };
         let is_idle = std::mem::replace(&mut self.last_sample, sample) == sample && in_kernel > 0;
         self.idle_checks = if is_idle { self.idle_checks + 1 } else { 0 };
         self.idle_checks
     }
 
+    /// Returns true if the peer had received nothing at the last check, although output was waiting.
     pub(crate) fn is_idle(&self) -> bool {
         self.idle_checks > 0
     }
@@ -221,7 +222,7 @@ impl Chunks {
         let chunk = Chunk::new(&self.memory, std::mem::take(frames), from);
         let entry = |body: Range<usize>| {
             let queued = QueuedBody { buffer: Rc::downgrade(&chunk.buffer), start: body.start };
-            (key_of(&chunk.buffer.bytes[body]), queued)
+            (body_key(&chunk.buffer.bytes[body]), queued)
         };
         self.memory.bodies.borrow_mut().extend(bodies.into_iter().map(entry));
         self.push(chunk);
@@ -344,9 +345,9 @@ mod tests {
     #[test]
     fn any_byte_that_reaches_the_peer_is_progress() {
         let mut unsent = Unsent::new(&Rc::default());
-        unsent.ready.append_copy(b"reply");
+        unsent.sendable.append_copy(b"reply");
         assert_eq!([9, 9, 9, 8, 8].map(|in_kernel| unsent.sample_progress(in_kernel)), [0, 1, 2, 0, 1]);
-        unsent.ready.consume(1);
+        unsent.sendable.consume(1);
         assert_eq!([8, 8, 0, 0].map(|in_kernel| unsent.sample_progress(in_kernel)), [0, 1, 0, 0]);
     }
 }

@@ -76,6 +76,7 @@ impl Sockets {
 
     fn register(&self, Admitted { peer, fd, protocol }: Admitted) {
         let id = peer.map_or_else(|| self.service.on_opened_internal(), |peer| self.service.on_opened(peer));
+        // Connections from within this process do not count towards the limits.
         let is_counted = peer.is_some();
         let peer = peer.unwrap_or(INTERNAL_PEER);
         let transport = if protocol == ListenerProtocol::Either { Transport::Undecided } else { Transport::Plain };

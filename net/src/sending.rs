@@ -33,7 +33,7 @@ impl Sockets {
         }
         if taken < frames.len() {
             conn.update_unsent(&self.output, |unsent| {
-                let queue = if is_tls { &mut unsent.unencrypted } else { &mut unsent.ready };
+                let queue = if is_tls { &mut unsent.unencrypted } else { &mut unsent.sendable };
                 queue.append_frames(frames, taken);
             });
             if is_writable {
@@ -53,23 +53,23 @@ impl Sockets {
             }
             let (is_writable, work) = conn.update_unsent(&self.output, |unsent| -> io::Result<(bool, Work)> {
                 let mut work = work::SEND;
-                if unsent.ready.is_empty() {
+                if unsent.sendable.is_empty() {
                     let Transport::Tls(session) = &mut *conn.transport.borrow_mut() else {
                         unreachable!("only TLS has unencrypted output")
                     };
                     let plain = unsent.unencrypted.front(ENCRYPT_CHUNK_BYTES);
                     let wire = &mut *self.wire.borrow_mut();
-                    let count = plain.len();
+                    let plain_len = plain.len();
                     session.encrypt(plain, wire);
-                    unsent.unencrypted.consume(count);
-                    unsent.ready.append_copy(wire);
+                    unsent.unencrypted.consume(plain_len);
+                    unsent.sendable.append_copy(wire);
                     wire.clear();
-                    work += work::bytes(count);
+                    work += work::bytes(plain_len);
                 }
-                let chunk = unsent.ready.front(MAX_SEND_BYTES);
+                let chunk = unsent.sendable.front(MAX_SEND_BYTES);
                 let offered = chunk.len();
                 let taken = nonblocking::send(conn.fd(), chunk)?;
-                unsent.ready.consume(taken);
+                unsent.sendable.consume(taken);
                 Ok((taken == offered, work + work::bytes(taken)))
             })?;
             self.charge_pass(work);
@@ -86,7 +86,7 @@ impl Sockets {
             if records.is_empty() || conn.has_unsent_records() { Ok(0) } else { nonblocking::send(conn.fd(), records) };
         let queued = sent.map(|taken| {
             if taken < records.len() {
-                conn.update_unsent(&self.output, |unsent| unsent.ready.append_copy(&records[taken..]));
+                conn.update_unsent(&self.output, |unsent| unsent.sendable.append_copy(&records[taken..]));
             }
         });
         records.clear();

@@ -61,24 +61,25 @@ mod tests {
     /// input.
     async fn iterations_until_input() -> usize {
         let (mut writer, reader) = UnixStream::pair().expect("sockets");
-        let (due, seen) = (Rc::new(Signal::default()), Rc::new(Cell::new(false)));
-        let (arrivals, raised, has_seen) = (AsyncFd::new(reader.into()).expect("a socket"), due.clone(), seen.clone());
+        let (signal, saw_input) = (Rc::new(Signal::default()), Rc::new(Cell::new(false)));
+        let input = AsyncFd::new(reader.into()).expect("a socket");
+        let (reader_signal, reader_saw_input) = (Rc::clone(&signal), Rc::clone(&saw_input));
         let reading = spawn_local(async move {
             yield_now().await;
-            raised.raise();
-            arrivals.wait().await.expect("input");
-            has_seen.set(true);
+            reader_signal.raise();
+            input.wait().await.expect("input");
+            reader_saw_input.set(true);
         });
         let working = spawn_local(async move {
-            due.wait().await;
-            writer.write_all(b"x").expect("room");
+            signal.wait().await;
+            writer.write_all(b"x").expect("the socket buffer has space");
             for iteration in 0.. {
-                if seen.get() {
+                if saw_input.get() {
                     return iteration;
                 }
-                due.raise();
+                signal.raise();
                 yield_to_io().await;
-                due.wait().await;
+                signal.wait().await;
             }
             unreachable!("the range has no end")
         });

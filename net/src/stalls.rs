@@ -1,5 +1,7 @@
-//! Closes connections whose peers have made no progress for seconds, while they hold memory that is needed, exceed the
-//! output limit, or are being closed. Receiving any output counts as progress, but a partial frame must grow by 16 KiB.
+//! Closes connections whose peers have made no progress for several seconds, if they hold memory that others need,
+//! exceed the output limit, or are being closed.
+//!
+//! Output makes progress when the peer takes any of it. Input makes progress when a partial frame grows by 16 KiB.
 
 use crate::connection::{Connection, Phase};
 use crate::sockets::Sockets;

@@ -51,7 +51,7 @@ impl Sockets {
                 None => return Received::WouldBlock,
             }
         }
-        let is_tls = match &*conn.transport.borrow() {
+        let must_decrypt = match &*conn.transport.borrow() {
             Transport::Plain | Transport::Undecided => false,
             Transport::Tls(session) => {
                 if conn.phase() == Phase::Open && session.is_handshaking() && !self.handshakes.try_step() {
@@ -62,8 +62,8 @@ impl Sockets {
                 conn.phase() == Phase::Open
             }
         };
-        let is_direct = !is_tls && conn.phase() == Phase::Open && conn.framer.borrow().receives_directly();
-        let received = if is_tls {
+        let is_direct = !must_decrypt && conn.phase() == Phase::Open && conn.framer.borrow().receives_directly();
+        let received = if must_decrypt {
             scratch.wire.resize(scratch.wire.len().max(wanted), 0);
             nonblocking::receive(conn.fd(), &mut scratch.wire[..wanted])
         } else if is_direct {
@@ -79,7 +79,7 @@ impl Sockets {
             Ok(Some(0)) | Err(_) => return Received::Lost,
             Ok(Some(wire_len)) => wire_len,
         };
-        if is_tls {
+        if must_decrypt {
             return self.decrypt_input(conn, scratch, wire_len);
         }
         Received::Bytes { plain_len: if is_direct { 0 } else { wire_len }, wire_len, is_eof: false }
@@ -87,8 +87,8 @@ impl Sockets {
 
     /// Begins a handshake. If that is not possible, closes the connection and returns false.
     pub(crate) fn begin_tls(&self, conn: &Rc<Connection>) -> bool {
-        let acceptor = self.config.tls.as_ref().expect("a TLS port has a TLS endpoint");
-        match acceptor.accept() {
+        let endpoint = self.config.tls.as_ref().expect("a TLS port has a TLS endpoint");
+        match endpoint.accept() {
             Ok(session) => {
                 let deadline = Instant::now() + session.handshake_timeout();
                 self.handshakes.add_deadline(deadline, conn);
@@ -118,11 +118,11 @@ impl Sockets {
         let error = match (input, handshake) {
             (Err(error), _) => error,
             (Ok(_), Some(HandshakeOutcome::AddressMismatch)) => TlsError::AddressMismatch,
-            (Ok(Plaintext { bytes, ended }), handshake) => {
+            (Ok(Plaintext { len, is_eof }), handshake) => {
                 if let Some(HandshakeOutcome::Accepted { certificate }) = handshake {
                     self.service.on_tls_established(conn.id, certificate.as_deref());
                 }
-                return Received::Bytes { plain_len: bytes, wire_len, is_eof: ended };
+                return Received::Bytes { plain_len: len, wire_len, is_eof };
             }
         };
         // The handshake has failed unless an earlier read has reported it to the service.

@@ -36,8 +36,8 @@ pub enum Step<E = ()> {
 pub struct Job {
     /// Name of the job's thread.
     pub(crate) name: &'static str,
-    /// Bytes per second that it should write at most; 0 for no bound.
-    rate: u64,
+    /// Bound on the rate of its writes, or `UNLIMITED_RATE`.
+    max_bytes_per_second: u64,
     /// Lifts that bound, once the job is woken. It guards no other data, so `Relaxed` is enough.
     pub(crate) is_urgent: Arc<AtomicBool>,
     /// Runs the next step. `None` after the last one.
@@ -48,11 +48,11 @@ pub struct Job {
 impl Job {
     pub(crate) fn new(
         name: &'static str,
-        rate: u64,
+        max_bytes_per_second: u64,
         task: Box<dyn FnMut() -> Step<Completion> + Send>,
         completions: Arc<Completions>,
     ) -> Job {
-        Job { name, rate, is_urgent: Arc::default(), task: Some(task), completions }
+        Job { name, max_bytes_per_second, is_urgent: Arc::default(), task: Some(task), completions }
     }
 
     /// Creates a job with a single step.
@@ -82,7 +82,7 @@ impl Job {
     }
 }
 
-/// Runs each job on a thread of its own. Few run at a time, and none of them may stop the executor or another job.
+/// Runs each job on a thread of its own. Few run at a time, and none of them may block the executor or another job.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Threads;
 
@@ -103,7 +103,7 @@ impl Wake for Unpark {
 
 fn run(mut job: Job) {
     let started = Instant::now();
-    let mut pacer = Pacer::new(job.rate);
+    let mut pacer = Pacer::new(job.max_bytes_per_second);
     loop {
         match job.step() {
             Step::More { written } => {

@@ -42,7 +42,7 @@ pub struct InjectedBug(Option<Bug>);
 
 impl InjectedBug {
     #[cfg(test)]
-    pub(crate) fn of(bug: Bug) -> InjectedBug {
+    pub(crate) fn new(bug: Bug) -> InjectedBug {
         InjectedBug(Some(bug))
     }
 

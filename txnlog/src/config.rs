@@ -58,7 +58,7 @@ settings! {
     #[derive(Clone, Debug)]
     pub struct LogConfig {
         pub durability: Durability = Durability::Always,
-        /// Bytes of a segment file; a multiple of 4 KiB, at least 16 KiB. A frame that does not fit gets a larger one.
+        /// Bytes of a segment file; a multiple of 4 KiB, at least 16 KiB. A frame that does not fit gets a larger file.
         pub segment_bytes: u64 = 64 << 20,
         /// Cap of one write, header and padding included; a single larger frame is still written in one piece. A write
         /// takes all that waits, up to this cap, so its size follows the backlog.
@@ -73,8 +73,8 @@ settings! {
         /// Writes overlap only where the disk gains from it. Crash tests turn this off, to overlap them at all times.
         #[doc(hidden)]
         pub paces_writes: bool = true,
-        /// Segments no longer needed that are kept for reuse, or as many as the log filled between the last two
-        /// snapshots if that is more. Fewer are kept if disk space is low.
+        /// Number of obsolete segments that are kept for reuse. If the log filled more between the last two snapshots,
+        /// that many are kept. Fewer are kept if disk space is low.
         pub recycle: usize = 2,
         /// An idle log gets a seal (an empty batch) after this long, so that corruption of its last transactions cannot
         /// be mistaken for a torn write. The seal waits until everything is synced. `None` disables it, except after a
@@ -165,7 +165,7 @@ impl SnapshotConfig {
             return Err(format!("zstd level {}: must be from -7 to 19", self.level));
         }
         if !SNAPSHOT_BLOCK_BYTES.contains(&self.block_bytes) {
-            return Err(format!("snapshot block of {} bytes: must be from 256 to {MAX_BLOCK}", self.block_bytes,));
+            return Err(format!("snapshot block of {} bytes: must be from 256 to {MAX_BLOCK}", self.block_bytes));
         }
         Ok(())
     }

@@ -16,13 +16,17 @@ pub const EPOCHS: &str = "epochs";
 /// Name of a new record while it is being written.
 pub const EPOCHS_TMP: &str = "epochs.tmp";
 
-/// Name of a copy of the record. The copy is not synced: an older one is of use, too.
+/// Name of a copy of the record. Recovery falls back on it if the record is corrupt or missing. It is not synced,
+/// because even an outdated copy is better than none.
 pub const COPY: &str = "epochs.copy";
 
 /// Name of a file that reserves a little space. It is deleted if a new record does not fit, so that a leader can be
 /// elected even on a full disk.
 const RESERVE: &str = "reserve";
 const RESERVE_BYTES: usize = 4 * BLOCK;
+
+/// Value of `Epochs::ensemble` while the server has no ensemble ID.
+pub(crate) const NO_ENSEMBLE: u64 = 0;
 
 const MAGIC: &[u8; 8] = b"RK-EPOCH";
 const VERSION: u32 = 1;
@@ -53,7 +57,8 @@ fn violation(epochs: &Epochs) -> Option<&'static str> {
     if epochs.current > epochs.accepted {
         return Some("the current epoch is greater than the accepted epoch");
     }
-    (epochs.is_member() && epochs.ensemble == 0).then_some("the server is marked as a member, but has no ensemble ID")
+    (epochs.is_member() && epochs.ensemble == NO_ENSEMBLE)
+        .then_some("the server is marked as a member, but has no ensemble ID")
 }
 
 /// Returns the invariant that a record violates, by itself or as the successor of `before`.
@@ -67,7 +72,7 @@ fn transition_violation(epochs: &Epochs, before: &Epochs) -> Option<&'static str
     // A member may leave its ensemble, or continue as a standalone server with a new ID. Neither passes off one
     // ensemble's data as another's.
     let becomes_standalone = epochs.is_member() && !epochs.shared;
-    let changes_ensemble = epochs.ensemble != before.ensemble && epochs.ensemble != 0;
+    let changes_ensemble = epochs.ensemble != before.ensemble && epochs.ensemble != NO_ENSEMBLE;
     (before.is_member() && changes_ensemble && !becomes_standalone).then_some("a member's data belongs to one ensemble")
 }
 
@@ -105,23 +110,26 @@ fn decode_standing(block: &[u8]) -> Result<Standing, &'static str> {
 }
 
 fn decode(block: &[u8]) -> Result<Epochs, OpenError> {
-    let bad = |description: &str| OpenError::Corrupt(Corruption::new(EPOCHS, 0, description));
+    let corrupt = |description: &str| OpenError::Corrupt(Corruption::new(EPOCHS, 0, description));
     if block.len() != BLOCK {
-        return Err(bad("the epoch record is not exactly one block long"));
+        return Err(corrupt("the epoch record is not exactly one block long"));
     }
-    let known = if u32_at(block, header_field::VERSION.start) == VERSION { VERSION } else { VERSION_WITH_GROUPS };
-    check_header(block, MAGIC, known, EPOCHS, "the epoch record fails its checksum")?;
-    let voter_sets = block[VOTER_SETS].first_chunk().zip(block[RULES].first_chunk()).expect("ranges of these lengths");
+    // Both versions are readable. Any other is reported as a mismatch with the newer one.
+    let expected_version =
+        if u32_at(block, header_field::VERSION.start) == VERSION { VERSION } else { VERSION_WITH_GROUPS };
+    check_header(block, MAGIC, expected_version, EPOCHS, "the epoch record fails its checksum")?;
+    let (set_bytes, rule_bytes) =
+        block[VOTER_SETS].first_chunk().zip(block[RULES].first_chunk()).expect("ranges of these lengths");
     let epochs = Epochs {
         accepted: Epoch(u32_at(block, field::ACCEPTED.start)),
         current: Epoch(u32_at(block, field::CURRENT.start)),
         ensemble: u64_at(block, field::ENSEMBLE.start),
-        standing: decode_standing(block).map_err(bad)?,
+        standing: decode_standing(block).map_err(corrupt)?,
         shared: block[field::SHARED] != 0,
-        voter_sets: VoterSets::from_bytes(voter_sets.0, voter_sets.1)
-            .ok_or_else(|| bad("the groups do not match the voter set"))?,
+        voter_sets: VoterSets::from_bytes(set_bytes, rule_bytes)
+            .ok_or_else(|| corrupt("the groups do not match the voter set"))?,
     };
-    violation(&epochs).map_or(Ok(epochs), |violation| Err(bad(violation)))
+    violation(&epochs).map_or(Ok(epochs), |violation| Err(corrupt(violation)))
 }
 
 /// Reason why a new record was not saved.
@@ -174,9 +182,9 @@ fn ensure_reserve(disk: &dyn Disk) {
     if !is_missing {
         return;
     }
-    let made =
+    let created =
         disk.create(RESERVE).and_then(|file| file.write_at(0, &zeros(RESERVE_BYTES)).and_then(|()| file.sync_data()));
-    if made.is_err() {
+    if created.is_err() {
         // The reserve is optional, and the next save tries again.
         let _ = disk.remove(RESERVE);
     }
@@ -270,9 +278,9 @@ mod tests {
         let lost_data = Epochs { standing: Standing::LostData, ..epochs(7) };
         assert_eq!(decode(&encode(lost_data)).unwrap(), lost_data);
         for bit in 0..BLOCK * 8 {
-            let mut bad = block.clone();
-            bad[bit / 8] ^= 1 << (bit % 8);
-            assert!(decode(&bad).is_err(), "bit {bit}");
+            let mut corrupt = block.clone();
+            corrupt[bit / 8] ^= 1 << (bit % 8);
+            assert!(decode(&corrupt).is_err(), "bit {bit}");
         }
         assert!(decode(&block[..100]).is_err());
     }
@@ -284,7 +292,7 @@ mod tests {
         assert_eq!(decode(&block).unwrap(), Epochs { accepted: Epoch(3), current: Epoch(2), ..Epochs::default() });
         block[field::MEMBER] = 1;
         let crc = crate::format::header_crc(&block, BLOCK);
-        block[12..16].copy_from_slice(&crc.to_le_bytes());
+        block[header_field::CRC].copy_from_slice(&crc.to_le_bytes());
         assert!(decode(&block).is_err(), "a member of no ensemble");
     }
 
@@ -294,7 +302,7 @@ mod tests {
         let member = epochs(5);
         let joining = Epochs { standing: Standing::Joining, ..member };
         assert!(!violation(Epochs::default(), joining) && !violation(joining, member) && !violation(member, epochs(6)));
-        assert!(!violation(member, joining), "a member can be put back");
+        assert!(!violation(member, joining), "a member may rejoin");
         assert!(violation(member, Epochs { accepted: Epoch(5), ..member }), "accepted falls");
         assert!(violation(member, Epochs { current: Epoch(4), ..member }), "current falls");
         assert!(violation(joining, Epochs { current: Epoch(7), ..joining }), "current above accepted");
@@ -320,7 +328,7 @@ mod tests {
             (block[field::MEMBER], block[field::LOST_DATA], block[field::LOST_TAIL]) =
                 (flags & 1, flags >> 1 & 1, flags >> 2);
             let crc = crate::format::header_crc(&block, BLOCK);
-            block[12..16].copy_from_slice(&crc.to_le_bytes());
+            block[header_field::CRC].copy_from_slice(&crc.to_le_bytes());
             match decode(&block) {
                 Ok(epochs) => assert_eq!(encode(epochs)[..], block[..], "flags {flags:03b}"),
                 Err(_) => assert!(![0b000, 0b001, 0b010, 0b110].contains(&flags), "flags {flags:03b}"),

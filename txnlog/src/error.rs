@@ -39,6 +39,7 @@ impl Corruption {
         if self.unreadable { "unreadable" } else { "corrupt" }
     }
 
+    /// Sets the range of affected transactions.
     pub(crate) fn between(mut self, after: Option<Zxid>, until: Option<Zxid>) -> Corruption {
         self.after = after;
         self.until = until;

@@ -5,24 +5,24 @@ use std::time::Duration;
 /// A rate limiter for background writes. The caller reads the clock and sleeps.
 #[derive(Clone, Copy, Debug)]
 pub struct Pacer {
-    /// Bytes per second; 0 for no bound.
-    rate: u64,
-    written: u64,
+    /// 0 means no limit.
+    bytes_per_second: u64,
+    written_bytes: u64,
 }
 
 impl Pacer {
-    pub fn new(rate: u64) -> Pacer {
-        Pacer { rate, written: 0 }
+    pub fn new(bytes_per_second: u64) -> Pacer {
+        Pacer { bytes_per_second, written_bytes: 0 }
     }
 
     /// Counts `bytes` as written and returns the pause that keeps the rate. `elapsed` is the time since the start.
     pub fn pause(&mut self, bytes: u64, elapsed: Duration) -> Duration {
-        self.written = self.written.saturating_add(bytes);
-        if self.rate == 0 {
+        self.written_bytes = self.written_bytes.saturating_add(bytes);
+        if self.bytes_per_second == 0 {
             return Duration::ZERO;
         }
-        let due = u128::from(self.written) * 1_000_000 / u128::from(self.rate);
-        Duration::from_micros(u64::try_from(due).unwrap_or(u64::MAX)).saturating_sub(elapsed)
+        let due_us = u128::from(self.written_bytes) * 1_000_000 / u128::from(self.bytes_per_second);
+        Duration::from_micros(u64::try_from(due_us).unwrap_or(u64::MAX)).saturating_sub(elapsed)
     }
 }
 

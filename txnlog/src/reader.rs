@@ -37,7 +37,7 @@ impl LogReader {
 
     /// Returns the fingerprint of the transaction before the last [`ReadOutcome::Frames`], if the read has seen it.
     pub fn fingerprint(&self) -> Option<Fingerprint> {
-        self.position.lock().unwrap_or_else(PoisonError::into_inner).and_then(|position| position.before)
+        self.position.lock().unwrap_or_else(PoisonError::into_inner).and_then(|position| position.prev_fingerprint)
     }
 }
 
@@ -72,7 +72,7 @@ struct ReadPosition {
     /// The next batch to read.
     expected: Expected,
     /// See [`LogReader::fingerprint`].
-    before: Option<Fingerprint>,
+    prev_fingerprint: Option<Fingerprint>,
 }
 
 /// The background job of one read: the transactions after `after`, at most through `through`.
@@ -105,9 +105,9 @@ struct Collected {
     bytes: FrameBuf,
     last: Zxid,
     /// The read has reached its size limit or its last transaction.
-    full: bool,
+    is_full: bool,
     /// The transaction before them.
-    before: Option<Fingerprint>,
+    prev_fingerprint: Option<Fingerprint>,
 }
 
 impl ReadJob {
@@ -144,7 +144,7 @@ impl ReadJob {
             segment_generation: segment.header.generation,
             segment_sequence: segment.sequence(),
             expected,
-            before: collected.before,
+            prev_fingerprint: collected.prev_fingerprint,
         };
         *self.reader.position.lock().unwrap_or_else(PoisonError::into_inner) = Some(position);
         Ok(ControlFlow::Break(FrameBatch::new(collected.bytes)))
@@ -152,7 +152,7 @@ impl ReadJob {
 
     /// Opens the next segment, unless there are enough frames.
     fn next_segment(&self, progress: &Progress) -> Result<Option<Segment>, ReadOutcome> {
-        if progress.collected.full { Ok(None) } else { self.open(progress.index + 1, None).map(Some) }
+        if progress.collected.is_full { Ok(None) } else { self.open(progress.index + 1, None).map(Some) }
     }
 
     fn begin(&self) -> Result<Progress, ReadOutcome> {
@@ -182,7 +182,7 @@ impl ReadJob {
     }
 
     /// Returns the last valid transaction of this segment, which a later one may have truncated.
-    fn limit(&self, index: usize) -> Zxid {
+    fn valid_through(&self, index: usize) -> Zxid {
         let truncations = self.segments[index + 1..].iter().map(|segment| segment.prev);
         truncations.min().unwrap_or(self.through).min(self.through)
     }
@@ -222,7 +222,7 @@ impl ReadJob {
     /// Reads a segment until enough is collected, or to its end.
     fn read_segment(&self, progress: &mut Progress) -> Result<(), ReadOutcome> {
         let Progress { index, segment, expected, collected } = progress;
-        let limit = self.limit(*index);
+        let valid_through = self.valid_through(*index);
         let mut scanner = Scanner::new(segment, self.bug);
         loop {
             let (header, payload) = match scanner.read(*expected) {
@@ -236,11 +236,11 @@ impl ReadJob {
                     return Err(self.gone_or_corrupt(*index, Some(segment), corruption));
                 }
             };
-            match self.collect_frames(&header, payload, limit, collected) {
+            match self.collect_frames(&header, payload, valid_through, collected) {
                 // The position stays at this batch, because it may have more frames for the next read.
-                Ok(()) if collected.full => return Ok(()),
+                Ok(()) if collected.is_full => return Ok(()),
                 Ok(()) => {}
-                Err(FrameMismatch::Diverged(before)) => return Err(ReadOutcome::Diverged(before)),
+                Err(FrameMismatch::Diverged(prev)) => return Err(ReadOutcome::Diverged(prev)),
                 Err(FrameMismatch::Bad(reason)) => {
                     let corruption = self.corruption_at(segment, *expected, &reason);
                     return Err(self.gone_or_corrupt(*index, Some(segment), corruption));
@@ -257,25 +257,25 @@ impl ReadJob {
         &self,
         header: &BatchHeader,
         payload: &[u8],
-        limit: Zxid,
+        valid_through: Zxid,
         collected: &mut Collected,
     ) -> Result<(), FrameMismatch> {
         for frame in BatchFrames::new(header, payload, self.bug) {
             let frame = frame.map_err(|bad| FrameMismatch::Bad(bad.reason))?;
-            if frame.zxid() > self.after && frame.zxid() <= limit {
-                self.add(&frame, collected)?;
-            } else if frame.zxid() == self.after && frame.zxid() <= limit {
-                collected.before = Some(frame.fingerprint());
+            if frame.zxid() > self.after && frame.zxid() <= valid_through {
+                self.collect_frame(&frame, collected)?;
+            } else if frame.zxid() == self.after && frame.zxid() <= valid_through {
+                collected.prev_fingerprint = Some(frame.fingerprint());
             }
-            if collected.full {
+            if collected.is_full {
                 break;
             }
         }
         Ok(())
     }
 
-    fn add(&self, frame: &Frame<'_>, collected: &mut Collected) -> Result<(), FrameMismatch> {
-        let Collected { bytes, last, full, .. } = collected;
+    fn collect_frame(&self, frame: &Frame<'_>, collected: &mut Collected) -> Result<(), FrameMismatch> {
+        let Collected { bytes, last, is_full, .. } = collected;
         if frame.prev_zxid() != *last {
             if bytes.is_empty() {
                 // The log does not have the transaction asked for: the first frame after it follows an older one.
@@ -288,12 +288,12 @@ impl ReadJob {
             )));
         }
         if !bytes.is_empty() && bytes.len() + frame.as_bytes().len() > self.max_bytes {
-            *full = true;
+            *is_full = true;
             return Ok(());
         }
         bytes.extend_from_slice(frame.as_bytes());
         *last = frame.zxid();
-        *full = *last >= self.through || bytes.len() >= self.max_bytes;
+        *is_full = *last >= self.through || bytes.len() >= self.max_bytes;
         Ok(())
     }
 
@@ -307,7 +307,7 @@ impl ReadJob {
         let ValidSegment { sequence, len, .. } = self.segments[index];
         match Segment::open(&*self.disk, sequence, len) {
             Err(OpenError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => ReadOutcome::Gone,
-            Ok(now) if read.is_some_and(|segment| segment.header.generation != now.header.generation) => {
+            Ok(reopened) if read.is_some_and(|segment| segment.header.generation != reopened.header.generation) => {
                 ReadOutcome::Gone
             }
             _ => ReadOutcome::Corrupt(corruption),

@@ -33,7 +33,7 @@ pub(crate) fn prepare(
     })
 }
 
-/// Largest number of files with bad blocks that are kept of one segment.
+/// Maximum number of quarantined files per segment number.
 const MAX_BAD_FILES: u32 = 4;
 
 /// Moves aside a file that could not be written, so that its bad blocks are not allocated to the next one. It is
@@ -41,9 +41,8 @@ const MAX_BAD_FILES: u32 = 4;
 fn quarantine(disk: &dyn Disk, op: &PrepareOp) {
     let (segment, tmp) = (op.segment, segment_tmp_name(op.segment));
     let has_space = disk.space().is_none_or(|space| space.free >= (RESERVE_SEGMENTS + 1) * op.len);
-    let names = (1..=MAX_BAD_FILES).map(|n| format!("{}.unusable.{n}.damaged", segment_name(segment)));
-    let unused_name =
-        names.into_iter().find(|name| disk.open(name).is_err_and(|e| e.kind() == io::ErrorKind::NotFound));
+    let mut names = (1..=MAX_BAD_FILES).map(|n| format!("{}.unusable.{n}.damaged", segment_name(segment)));
+    let unused_name = names.find(|name| disk.open(name).is_err_and(|e| e.kind() == io::ErrorKind::NotFound));
     // The caller reports the write error. If the temporary file stays, the next start removes it.
     let _ = match unused_name {
         Some(name) if has_space => disk.rename(&tmp, &name),

@@ -48,7 +48,7 @@ pub(crate) struct Release {
 }
 
 /// Chooses among the files that recovery does not need, oldest first, until they cover the shortage. `segments` has
-/// their lengths. A snapshot goes before the log that follows it, without which it is useless.
+/// their lengths. A snapshot is deleted before the log that follows it, without which it is useless.
 pub(crate) fn plan(shortage: Shortage, segments: &[u64], snapshots: impl Iterator<Item = OldSnapshot>) -> Release {
     let mut release = Release { shortage, ..Release::default() };
     let mut snapshots = snapshots.peekable();

@@ -30,7 +30,7 @@ macro_rules! numbered {
             /// All variants, in the order of declaration.
             pub const ALL: [$name; [$($number),*].len()] = [$($name::$variant),*];
 
-            /// Returns the number that is sent.
+            /// Returns the number that represents the variant on the wire.
             pub const fn wire(self) -> i32 {
                 self as i32
             }

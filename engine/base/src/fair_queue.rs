@@ -75,7 +75,7 @@ impl<G: Copy + Eq + Hash, M: Copy + Eq + Hash> FairQueue<G, M> {
         self.groups.charge(group, work);
     }
 
-    /// Forgets a member that is gone, and its group with the last one.
+    /// Forgets a member that is gone, and also its group if that has no other member.
     pub fn remove(&mut self, group: G, member: M) {
         let Some(members) = self.members.get_mut(&group) else { return };
         members.remove(member);
@@ -109,13 +109,15 @@ struct Account {
     served: Work,
     /// True from the time that it is new, or back from being idle, until it has caught up with the virtual time.
     is_newcomer: bool,
-    waiting: Option<Position>,
+    /// `None` unless it is waiting.
+    position: Option<Position>,
 }
 
 /// One level of the queue: all groups, or the members of one group.
 #[derive(Debug)]
 struct Level<K> {
-    /// Virtual time: the latest at which work was started, plus half a member's share of newcomers' work since.
+    /// Advances to the start time of each popped entry. When a newcomer overtakes others, it also advances by half of
+    /// what each entry would get if the newcomer's work were shared equally.
     virtual_time: Work,
     credit: Work,
     /// Number of pushes so far, which orders entries with the same virtual time.
@@ -134,11 +136,11 @@ impl<K> Level<K> {
 impl<K: Copy + Eq + Hash> Level<K> {
     fn push(&mut self, key: K, credit: Work) {
         let account = self.accounts.entry(key).or_default();
-        if account.waiting.is_none() {
+        if account.position.is_none() {
             account.is_newcomer |= account.served < self.virtual_time - credit;
             account.served = account.served.max(self.virtual_time - credit);
             self.arrivals += 1;
-            account.waiting = Some((account.served, self.arrivals));
+            account.position = Some((account.served, self.arrivals));
             self.waiting.insert((account.served, self.arrivals), key);
         }
     }
@@ -146,20 +148,22 @@ impl<K: Copy + Eq + Hash> Level<K> {
     fn pop(&mut self) -> Option<K> {
         let ((start, _), key) = self.waiting.pop_first()?;
         self.virtual_time = self.virtual_time.max(start);
-        self.accounts.get_mut(&key).expect("whoever waits has an account").waiting = None;
+        self.accounts.get_mut(&key).expect("a waiting entry has an account").position = None;
         Some(key)
     }
 
     fn charge(&mut self, key: K, work: Work) {
         let account = self.accounts.entry(key).or_default();
         let start = account.served.max(self.virtual_time - self.credit);
-        if account.is_newcomer && self.waiting.last_key_value().is_some_and(|((last, _), _)| *last > start) {
+        let overtakes_others =
+            || self.waiting.last_key_value().is_some_and(|((latest_start, _), _)| *latest_start > start);
+        if account.is_newcomer && overtakes_others() {
             // With a whole share, newcomers that stay would never catch up, and light members would wait behind them.
             self.virtual_time += work.div_ceil(2 * (self.waiting.len() as Work + 1));
         }
         account.served = start + work;
         account.is_newcomer &= account.served < self.virtual_time;
-        if let Some(position) = &mut account.waiting {
+        if let Some(position) = &mut account.position {
             self.waiting.remove(position);
             position.0 = account.served;
             self.waiting.insert(*position, key);
@@ -167,7 +171,7 @@ impl<K: Copy + Eq + Hash> Level<K> {
     }
 
     fn stop_waiting(&mut self, key: K) {
-        if let Some(position) = self.accounts.get_mut(&key).and_then(|account| account.waiting.take()) {
+        if let Some(position) = self.accounts.get_mut(&key).and_then(|account| account.position.take()) {
             self.waiting.remove(&position);
         }
     }

@@ -4,11 +4,12 @@
 use core::time::Duration;
 
 /// Buckets for each power of two.
-const SUB_BUCKETS: usize = 4;
+const SUB_BUCKETS: usize = 1 << SUB_BUCKET_BITS;
 const SUB_BUCKET_BITS: u32 = 2;
-/// Values from 2 to this power on (half an hour, in nanoseconds) are counted in the last bucket.
-const POWERS: usize = 41;
-const BUCKETS: usize = (POWERS - 1) * SUB_BUCKETS;
+/// Values with more bits than this (about 37 minutes, in nanoseconds) are counted in the last bucket.
+const VALUE_BITS: usize = 41;
+/// The values 0 to 3 take two bits but only one set of sub-buckets, hence the `- 1`.
+const BUCKETS: usize = (VALUE_BITS - 1) * SUB_BUCKETS;
 
 /// A distribution of integers. A quantile of it is at most a quarter too large, and is capped below 2^41.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,7 +29,7 @@ impl Default for Histogram {
     }
 }
 
-/// Returns the bucket of a value: below 4 each value has its own, above each power of two has four.
+/// Returns the bucket of a value. The values 0 to 3 have one each; from 4 on, there are four per power of two.
 #[inline]
 const fn bucket(value: u64) -> usize {
     if value < SUB_BUCKETS as u64 {

@@ -2,12 +2,12 @@
 
 /// Units by their power of 1024.
 const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
-const GIB: usize = 3;
-const TIB: usize = 4;
+const GIB_POWER: usize = 3;
+const TIB_POWER: usize = 4;
 
 /// Formats a size for a sentence, with a decimal only where it matters: `512 B`, `1.5 KiB`, `4 MiB`, `12 TiB`.
 pub fn bytes(count: u64) -> String {
-    let (value, power) = scale(count as f64, 1024.0, TIB);
+    let (value, power) = scale(count as f64, 1024.0, TIB_POWER);
     // A smaller fraction would be printed as ".0".
     let decimals = usize::from(value < 10.0 && power > 0 && value.fract() > 0.04);
     format!("{value:.decimals$} {}", UNITS[power])
@@ -15,22 +15,22 @@ pub fn bytes(count: u64) -> String {
 
 /// Formats a measurement, which may be negative, with fixed decimals: `512 B`, `1.5 KiB`, `4.0 MiB`, `12288.00 GiB`.
 pub fn bytes_precise(count: f64) -> String {
-    let (value, power) = scale(count, 1024.0, GIB);
+    let (value, power) = scale(count, 1024.0, GIB_POWER);
     let decimals = [0, 1, 1, 2][power];
     format!("{value:.decimals$} {}", UNITS[power])
 }
 
 /// Formats a size for a narrow column, rounded down to four digits where possible: `1536B`, `4096K`, `12288G`.
 pub fn bytes_compact(count: u64) -> String {
-    let (_, power) = scale(count as f64, 10_000.0, GIB);
+    let (_, power) = scale(count as f64, 10_000.0, GIB_POWER);
     format!("{}{}", count >> (10 * power), &UNITS[power][..1])
 }
 
-/// Divides by the smallest power of 1024, up to `largest`, that brings `count` below `limit`. Returns the quotient and
-/// the power.
-fn scale(count: f64, limit: f64, largest: usize) -> (f64, usize) {
+/// Divides by the smallest power of 1024, up to `max_power`, that brings `count` below `limit`. Returns the quotient
+/// and the power.
+fn scale(count: f64, limit: f64, max_power: usize) -> (f64, usize) {
     let divided = |power: usize| count / (1u64 << (10 * power)) as f64;
-    let power = (0..largest).find(|&power| divided(power).abs() < limit).unwrap_or(largest);
+    let power = (0..max_power).find(|&power| divided(power).abs() < limit).unwrap_or(max_power);
     (divided(power), power)
 }
 

@@ -24,5 +24,5 @@ impl Acl {
 }
 
 pub(crate) fn acl_items(acl: &[Acl]) -> Vec<AclItem<'_>> {
-    acl.iter().map(|acl| AclItem::new(acl.perms, &acl.scheme, &acl.id)).collect()
+    acl.iter().map(|entry| AclItem::new(entry.perms, &entry.scheme, &entry.id)).collect()
 }

@@ -33,7 +33,7 @@ impl HostList {
     /// Parses a connect string. A host without a port has the [`DEFAULT_PORT`].
     pub fn parse(text: &str) -> Result<HostList, AddressError> {
         let (hosts, chroot) = text.split_at(text.find('/').unwrap_or(text.len()));
-        // A root of "/" is the same as no root.
+        // A chroot of "/" is the same as no chroot.
         let chroot = if chroot == "/" { "" } else { chroot };
         if !chroot.is_empty() {
             path::validate(chroot)?;
@@ -60,12 +60,12 @@ impl HostList {
     /// Resolves the hosts. Returns their addresses in order, and the last DNS error if there was one. Nothing is
     /// cached, since a name's addresses may change.
     pub fn resolve(&self) -> (Vec<SocketAddr>, Option<String>) {
-        let (named, failure) = self.resolve_named();
-        (named.into_iter().map(|(_, address)| address).collect(), failure)
+        let (resolved, failure) = self.resolve_with_hosts();
+        (resolved.into_iter().map(|(_, address)| address).collect(), failure)
     }
 
     /// As [`HostList::resolve`], with the host of each address.
-    pub(crate) fn resolve_named(&self) -> (Vec<(&str, SocketAddr)>, Option<String>) {
+    pub(crate) fn resolve_with_hosts(&self) -> (Vec<(&str, SocketAddr)>, Option<String>) {
         let (mut addresses, mut failure) = (Vec::new(), None);
         for (host, port) in self.hosts() {
             match (host, port).to_socket_addrs() {

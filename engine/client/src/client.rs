@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// Time that a server has to confirm the end of a session before the connection is simply closed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A session.
+/// A ZooKeeper session. Threads may share it, and dropping it closes the session.
 pub struct Client {
     pub(crate) session: Arc<Session>,
 }
@@ -38,10 +38,10 @@ impl Client {
     /// Like [`Client::try_open`], but if the thread cannot be started, the session is closed and every request fails
     /// with an [`Error::NoServer`] that gives the cause.
     pub fn open(options: Options, listener: impl Fn(Event) + Send + Sync + 'static) -> Client {
-        Client::open_on(Builder::new(), options, Box::new(listener))
+        Client::open_with_thread(Builder::new(), options, Box::new(listener))
     }
 
-    fn open_on(thread: Builder, options: Options, listener: Listener) -> Client {
+    fn open_with_thread(thread: Builder, options: Options, listener: Listener) -> Client {
         let client = Client { session: Arc::new(Session::new(options, listener)) };
         if let Err(error) = client.spawn(thread) {
             client.session.lock().spawn_error = Some(format!("cannot start the session's thread: {error}"));
@@ -93,7 +93,7 @@ impl Client {
     fn lock_when_connected(&self, timeout: Duration, path: Option<&str>) -> Result<MutexGuard<'_, Shared>, Error> {
         let started = Instant::now();
         let mut shared = self.session.lock();
-        let rounds = shared.rounds;
+        let passes_at_start = shared.completed_passes;
         loop {
             if let Some(error) = shared.terminal_error() {
                 return Err(error);
@@ -102,7 +102,7 @@ impl Client {
                 return Ok(shared);
             }
             // The timeout applies only after the session's thread has finished a pass over the servers.
-            if shared.rounds > rounds && started.elapsed() >= timeout {
+            if shared.completed_passes > passes_at_start && started.elapsed() >= timeout {
                 return Err(Error::NoServer { path: path.map(str::to_owned), tried: shared.last_failure.clone() });
             }
             shared = self.session.wait(shared, RECHECK_INTERVAL);
@@ -185,7 +185,7 @@ mod tests {
     fn requests_report_that_the_thread_did_not_start() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let options = Options::new(HostList::parse(&listener.local_addr().unwrap().to_string()).unwrap());
-        let client = Client::open_on(Builder::new().stack_size(1 << 60), options, Box::new(|_| ()));
+        let client = Client::open_with_thread(Builder::new().stack_size(1 << 60), options, Box::new(|_| ()));
         let error = client.sync("/").unwrap_err();
         assert!(matches!(&error, Error::NoServer { tried, .. } if tried.starts_with("cannot start")), "{error:?}");
         assert_eq!(client.state(), State::Closed);

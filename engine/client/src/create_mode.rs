@@ -3,7 +3,7 @@
 use ringkeeper_protocol::jute::OpCode;
 use std::time::Duration;
 
-/// Kind of a node that is to be created.
+/// Kind of a znode that is to be created.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CreateMode {
     /// Stays until it is deleted.
@@ -14,7 +14,7 @@ pub enum CreateMode {
     Ephemeral,
     /// Deleted with the session; its name gets a sequence number.
     EphemeralSequential,
-    /// Deleted some time after its last child.
+    /// Deleted some time after its last child has been deleted.
     Container,
     /// Deleted when it has no children and was not changed for this time.
     Ttl(Duration),

@@ -38,8 +38,9 @@ impl Client {
     /// Changes the membership of the ensemble, if its configuration has this `version`; -1 for any. Returns the new
     /// configuration.
     pub fn reconfigure(&self, change: &Change<'_>, version: i64) -> Result<(Option<Vec<u8>>, Stat), Error> {
-        let text = |text: Option<&str>| text.map(|text| Cow::Owned(text.to_owned()));
-        let (joining, leaving, new_members) = (text(change.joining), text(change.leaving), text(change.members));
+        let to_owned = |text: Option<&str>| text.map(|text| Cow::Owned(text.to_owned()));
+        let (joining, leaving, new_members) =
+            (to_owned(change.joining), to_owned(change.leaving), to_owned(change.members));
         decode_data(&self.call(
             &Request::Reconfig(Reconfig { joining, leaving, new_members, config_id: version }),
             None,

@@ -166,8 +166,8 @@ mod tests {
 
     #[test]
     fn errors_are_formatted_as_in_zookeeper() {
-        let words = Error::refused(-121, Some("/a")).to_string();
-        assert_eq!(words, "KeeperErrorCode = No such watcher for /a");
+        let message = Error::refused(-121, Some("/a")).to_string();
+        assert_eq!(message, "KeeperErrorCode = No such watcher for /a");
         assert_eq!(Error::refused(code::UNIMPLEMENTED, None).to_string(), "KeeperErrorCode = Unimplemented");
         assert_eq!(
             Error::ConnectionLost { path: Some("/a".into()) }.to_string(),

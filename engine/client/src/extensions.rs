@@ -35,8 +35,9 @@ impl Client {
         }
     }
 
-    /// Fails unless the server has a feature: it would close the connection on a request that it does not know.
-    fn require(&self, feature: Feature, path: &str) -> Result<(), Error> {
+    /// Fails unless `path` is valid and the server has the feature. A server would close the connection on a request
+    /// that it does not know.
+    fn require_feature(&self, feature: Feature, path: &str) -> Result<(), Error> {
         path::validate(path)?;
         if self.fetch_features(path)?.has(feature) {
             Ok(())
@@ -106,10 +107,9 @@ impl Client {
     /// the client may not read are left out, with all below them.
     ///
     /// # Errors
-    /// `Unimplemented` if the server does not know the request: [`Client::subtree`] asks for each node. Or another
-    /// [`Error`].
+    /// `Unimplemented` if the server does not know the request (use [`Client::subtree`] then), or another [`Error`].
     pub fn list_recursive(&self, path: &str, limit: u32) -> Result<Vec<String>, Error> {
-        self.require(Feature::ListRecursive, path)?;
+        self.require_feature(Feature::ListRecursive, path)?;
         let request = Request::ListRecursive { path: self.to_server(path).into(), limit };
         match self.call(&request, Some(path), None)?.response()? {
             Response::Strings(paths) => Ok(paths.iter().map(|path| self.to_client(&path)).collect()),
@@ -121,10 +121,10 @@ impl Client {
     /// not exist.
     ///
     /// # Errors
-    /// `NotEmpty` if the nodes are more than `limit`; then none is deleted. `Unimplemented` if the
-    /// server does not know the request: [`Client::delete_subtree`] deletes in several steps. Or another [`Error`].
+    /// `NotEmpty` if there are more than `limit` nodes; then none is deleted. `Unimplemented` if the server does not
+    /// know the request (use [`Client::delete_subtree`] then), or another [`Error`].
     pub fn delete_recursive(&self, path: &str, limit: u32) -> Result<(), Error> {
-        self.require(Feature::RemoveRecursive, path)?;
+        self.require_feature(Feature::RemoveRecursive, path)?;
         let request = Request::RemoveRecursive { path: self.to_server(path).into(), limit };
         self.call(&request, Some(path), None).map(drop)
     }

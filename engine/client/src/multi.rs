@@ -122,12 +122,13 @@ impl Client {
         if ops.is_empty() {
             return Ok(Vec::new());
         }
+        // The encoded operations borrow their ACLs, so those are converted first.
         let mut acls = Vec::new();
         for (index, op) in ops.iter().enumerate() {
             op.validate().map_err(|error| MultiError::Operation { index, error: error.into() })?;
             acls.push(if let Op::Create { acl, .. } = op { acl_items(acl) } else { Vec::new() });
         }
-        let encoded: Vec<MultiOp<'_>> = ops.iter().zip(&acls).map(|(op, acl)| self.encode(op, acl)).collect();
+        let encoded: Vec<MultiOp<'_>> = ops.iter().zip(&acls).map(|(op, acl)| self.encode_op(op, acl)).collect();
         let reply = self.call(&Request::Multi(List::new(&encoded)), None, None)?;
         let Response::Multi(results) = reply.response().map_err(Error::from)? else {
             return Err(Error::Mismatch.into());
@@ -152,7 +153,7 @@ impl Client {
         if decoded.len() == ops.len() { Ok(decoded) } else { Err(Error::Mismatch.into()) }
     }
 
-    fn encode<'a>(&self, op: &Op<'a>, acl: &'a [AclItem<'a>]) -> MultiOp<'a> {
+    fn encode_op<'a>(&self, op: &Op<'a>, acl: &'a [AclItem<'a>]) -> MultiOp<'a> {
         let path = self.to_server(op.path()).into();
         match *op {
             Op::Create { data, mode, .. } => {

@@ -88,8 +88,9 @@ impl Client {
         path::validate(path)?;
         let reply = self.call(&Request::GetAcl { path: self.to_server(path).into() }, Some(path), None)?;
         let Response::Acl { acl, stat } = reply.response()? else { return Err(Error::Mismatch) };
-        let text = |text: Option<Cow<'_, str>>| text.unwrap_or_default().into_owned();
-        let acl = acl.iter().map(|item| Acl { perms: item.perms, scheme: text(item.scheme), id: text(item.id) });
+        let or_empty = |text: Option<Cow<'_, str>>| text.unwrap_or_default().into_owned();
+        let acl =
+            acl.iter().map(|item| Acl { perms: item.perms, scheme: or_empty(item.scheme), id: or_empty(item.id) });
         Ok((acl.collect(), stat))
     }
 
@@ -140,8 +141,8 @@ impl Client {
     /// Leaves a persistent watch on a node, and if `recursive` also on everything below it.
     pub fn add_watch(&self, path: &str, recursive: bool) -> Result<(), Error> {
         path::validate(path)?;
-        let watch = if recursive { Watch::PersistentRecursive } else { Watch::Persistent };
-        let (server_path, registration) = self.prepare_watch(path, watch, true);
+        let kind = if recursive { Watch::PersistentRecursive } else { Watch::Persistent };
+        let (server_path, registration) = self.prepare_watch(path, kind, true);
         let request = Request::AddWatch { path: server_path.into(), mode: i32::from(recursive) };
         self.call(&request, Some(path), registration).map(drop)
     }
@@ -175,9 +176,10 @@ impl Client {
     }
 
     /// Returns the server's path, and the watch to register if the request succeeds.
-    fn prepare_watch(&self, path: &str, watch: Watch, wanted: bool) -> (String, Option<Registration>) {
+    fn prepare_watch(&self, path: &str, kind: Watch, is_requested: bool) -> (String, Option<Registration>) {
         let path = self.to_server(path);
-        let registration = wanted.then(|| Registration { path: path.clone(), watch, watches_missing_node: false });
+        let registration =
+            is_requested.then(|| Registration { path: path.clone(), watch: kind, watches_missing_node: false });
         (path, registration)
     }
 }

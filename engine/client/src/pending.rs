@@ -28,7 +28,7 @@ pub(crate) struct Registration {
     pub path: String,
     /// Kind of the watch if the node exists.
     pub watch: Watch,
-    /// True if a missing node is watched as well, as by exists.
+    /// True if a missing node is watched as well, as `exists` does.
     pub watches_missing_node: bool,
 }
 
@@ -39,7 +39,7 @@ struct Waiter {
     op: OpCode,
     path: Option<String>,
     registration: Option<Registration>,
-    reply: SyncSender<Result<Reply, Error>>,
+    sender: SyncSender<Result<Reply, Error>>,
 }
 
 /// A response that has not arrived yet.
@@ -56,9 +56,9 @@ impl PendingReply {
         self.receiver.recv().unwrap_or(Err(Error::ConnectionLost { path: self.path }))
     }
 
-    /// Waits at most `time` for the response, and discards it.
-    pub(crate) fn wait_and_discard(self, time: Duration) {
-        let _ = self.receiver.recv_timeout(time);
+    /// Waits at most `timeout` for the response, and discards it.
+    pub(crate) fn wait_and_discard(self, timeout: Duration) {
+        let _ = self.receiver.recv_timeout(timeout);
     }
 }
 
@@ -77,9 +77,9 @@ impl PendingRequests {
         path: Option<&str>,
         registration: Option<Registration>,
     ) -> PendingReply {
-        let (reply, receiver) = sync_channel(1);
+        let (sender, receiver) = sync_channel(1);
         let path = path.map(str::to_owned);
-        self.waiters.push_back(Waiter { xid, op, path: path.clone(), registration, reply });
+        self.waiters.push_back(Waiter { xid, op, path: path.clone(), registration, sender });
         PendingReply { receiver, path }
     }
 
@@ -99,7 +99,7 @@ impl PendingRequests {
             code => Err(Error::Refused { code, path: waiter.path }),
         };
         // A caller that no longer waits does not need the response.
-        let _ = waiter.reply.send(reply);
+        let _ = waiter.sender.send(reply);
         Ok(())
     }
 
@@ -111,7 +111,7 @@ impl PendingRequests {
                 other => other.clone(),
             };
             // The caller may have stopped waiting.
-            let _ = waiter.reply.send(Err(error));
+            let _ = waiter.sender.send(Err(error));
         }
     }
 }

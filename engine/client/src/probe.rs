@@ -173,20 +173,20 @@ mod tests {
 
     #[test]
     fn immediate_close_is_reported_as_too_many_connections() {
-        let of = |greets: bool| {
+        let probe_mock = |sends_banner: bool| {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
             let server = listener.local_addr().unwrap();
             thread::spawn(move || {
                 for stream in listener.incoming() {
-                    if greets {
+                    if sends_banner {
                         let _ = stream.unwrap().write_all(b"220 hello\r\n");
                     }
                 }
             });
             ProbeError::probe(server, Duration::from_secs(5))
         };
-        assert_eq!(of(false), Some(ProbeError::TooManyConnections));
-        assert_eq!(of(true), Some(ProbeError::Foreign));
+        assert_eq!(probe_mock(false), Some(ProbeError::TooManyConnections));
+        assert_eq!(probe_mock(true), Some(ProbeError::Foreign));
     }
 
     #[test]

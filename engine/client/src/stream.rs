@@ -40,7 +40,7 @@ pub(crate) enum Stream {
 /// A TLS connection.
 pub(crate) struct TlsStream {
     tcp: TcpStream,
-    session: Mutex<ClientConnection>,
+    tls_state: Mutex<ClientConnection>,
     /// Held from encryption until the records are sent, so that they stay in order; never held while waiting to
     /// receive.
     sending: Mutex<()>,
@@ -53,8 +53,8 @@ impl Stream {
         let Some(Tls(config)) = tls else { return Ok(Stream::Plain(Arc::new(tcp))) };
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| io::Error::new(ErrorKind::InvalidInput, format!("{host} is not a valid TLS server name")))?;
-        let mut session = ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
-        session.complete_io(&mut HandshakeSocket { tcp: &tcp, deadline }).map_err(|error| match error.kind() {
+        let mut tls_state = ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
+        tls_state.complete_io(&mut HandshakeSocket { tcp: &tcp, deadline }).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock | ErrorKind::TimedOut => io::Error::new(
                 ErrorKind::TimedOut,
                 "server accepts connections but does not respond to the TLS handshake",
@@ -65,12 +65,12 @@ impl Stream {
             },
         })?;
         // `send` encrypts a whole request, which may exceed rustls' default limit, and then drains the buffer.
-        session.set_buffer_limit(None);
-        Ok(Stream::Tls(Arc::new(TlsStream { tcp, session: Mutex::new(session), sending: Mutex::new(()) })))
+        tls_state.set_buffer_limit(None);
+        Ok(Stream::Tls(Arc::new(TlsStream { tcp, tls_state: Mutex::new(tls_state), sending: Mutex::new(()) })))
     }
 
-    pub(crate) fn set_read_timeout(&self, time: Duration) -> io::Result<()> {
-        self.tcp().set_read_timeout(Some(time))
+    pub(crate) fn set_read_timeout(&self, timeout: Duration) -> io::Result<()> {
+        self.tcp().set_read_timeout(Some(timeout))
     }
 
     /// Ends the connection in both directions.
@@ -143,17 +143,17 @@ impl TlsStream {
         let _sending = self.sending.lock().unwrap_or_else(PoisonError::into_inner);
         let mut records = Vec::new();
         {
-            let mut session = self.session.lock().unwrap_or_else(PoisonError::into_inner);
-            session.writer().write_all(bytes)?;
-            while session.wants_write() {
-                session.write_tls(&mut records)?;
+            let mut tls_state = self.tls_state.lock().unwrap_or_else(PoisonError::into_inner);
+            tls_state.writer().write_all(bytes)?;
+            while tls_state.wants_write() {
+                tls_state.write_tls(&mut records)?;
             }
         }
         (&self.tcp).write_all(&records)
     }
 
     fn receive(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        let lock = || self.session.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.tls_state.lock().unwrap_or_else(PoisonError::into_inner);
         match lock().reader().read(buffer) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             result => return result,
@@ -161,17 +161,17 @@ impl TlsStream {
         // This is smaller than rustls' plaintext buffer, so one read cannot overflow that.
         let mut records = [0; 8 << 10];
         let received = (&self.tcp).read(&mut records)?;
-        let mut session = lock();
+        let mut tls_state = lock();
         let mut records = &records[..received];
         if received == 0 {
             return Ok(0);
         }
-        while !records.is_empty() && session.read_tls(&mut records)? > 0 {
-            session.process_new_packets().map_err(|error| io::Error::new(ErrorKind::InvalidData, TlsError(error)))?;
+        while !records.is_empty() && tls_state.read_tls(&mut records)? > 0 {
+            tls_state.process_new_packets().map_err(|error| io::Error::new(ErrorKind::InvalidData, TlsError(error)))?;
         }
-        let read = session.reader().read(buffer);
-        let wants_write = session.wants_write();
-        drop(session);
+        let read = tls_state.reader().read(buffer);
+        let wants_write = tls_state.wants_write();
+        drop(tls_state);
         if wants_write {
             // Flush the records that TLS itself has queued, such as a key update.
             self.send(&[])?;

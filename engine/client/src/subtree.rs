@@ -82,9 +82,9 @@ impl Client {
         let mut first_error = None;
         while !in_flight.is_empty() || (!remaining.is_empty() && first_error.is_none()) {
             while !remaining.is_empty() && first_error.is_none() && in_flight.len() < MAX_MULTIS_IN_FLIGHT {
-                // The leaves are at the end.
-                let batch = remaining.split_off(remaining.len() - batch_len(&remaining, chroot_len, batch));
-                let operations: Vec<MultiOp<'_>> = batch
+                // Parents come before their children, so the list is deleted from its end.
+                let paths = remaining.split_off(remaining.len() - batch_len(&remaining, chroot_len, batch));
+                let operations: Vec<MultiOp<'_>> = paths
                     .iter()
                     .rev()
                     .map(|path| MultiOp::Delete { path: self.to_server(path).into(), version: -1 })
@@ -105,8 +105,8 @@ impl Client {
     }
 }
 
-/// Returns how many of the last paths fit into one multi, at least one. Each path is `chroot_len` bytes longer on the
-/// server.
+/// Returns how many of the last paths fit into one multi, at least one. Each path is at most `chroot_len` bytes
+/// longer on the server.
 fn batch_len(paths: &[String], chroot_len: usize, max_nodes: usize) -> usize {
     let mut bytes = 0;
     let fits = |path: &&String| {
@@ -128,10 +128,6 @@ mod tests {
         assert_eq!(batch_len(&paths(10, 3), 1, 0), 1);
         let long = batch_len(&paths(1200, 5000), 1, 1000);
         assert!(long * (1200 + 1 + DELETE_OVERHEAD_BYTES) <= MAX_MULTI_BYTES && long > 100, "{long}");
-        assert_eq!(
-            batch_len(&paths(MAX_MULTI_BYTES, 2), 1, 1000),
-            1,
-            "a path that is longer than all of them goes alone"
-        );
+        assert_eq!(batch_len(&paths(MAX_MULTI_BYTES, 2), 1, 1000), 1, "an oversized path gets its own multi");
     }
 }

@@ -1,6 +1,6 @@
 //! Watches of a session, kept so that they can be set again on the next connection.
 //!
-//! All paths are the server's.
+//! All paths are the server's: they include the chroot.
 
 use crate::event::EventKind;
 use std::collections::BTreeSet;
@@ -20,7 +20,7 @@ pub enum Watch {
     PersistentRecursive,
 }
 
-/// Watches on a node that are to be removed.
+/// Watches on a node that are to be removed. The values are those of ZooKeeper's `WatcherType` on the wire.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(i32)]
 pub enum Removal {
@@ -109,14 +109,14 @@ impl Watches {
 
     /// Returns all watches, in batches of about `max` bytes of paths: a server limits the length of a request.
     pub fn batches(&self, max: usize) -> Vec<Batch> {
-        let (mut batches, mut free) = (Vec::new(), 0);
+        let (mut batches, mut free_bytes) = (Vec::new(), 0);
         for (path, watch) in &self.registered {
-            if free < path.len() || batches.is_empty() {
+            if free_bytes < path.len() || batches.is_empty() {
                 batches.push(Batch::default());
-                free = max;
+                free_bytes = max;
             }
             // Each path is sent with a length prefix of 4 bytes.
-            free = free.saturating_sub(path.len() + 4);
+            free_bytes = free_bytes.saturating_sub(path.len() + 4);
             let Some(batch) = batches.last_mut() else { continue };
             let list = match watch {
                 Watch::Data => &mut batch.data,
@@ -135,7 +135,7 @@ impl Watches {
 mod tests {
     use super::*;
 
-    fn some() -> Watches {
+    fn sample_watches() -> Watches {
         let mut watches = Watches::default();
         for watch in [Watch::Data, Watch::Exist, Watch::Children, Watch::Persistent, Watch::PersistentRecursive] {
             watches.add(watch, "/a");
@@ -146,25 +146,28 @@ mod tests {
 
     #[test]
     fn event_consumes_one_shot_watches_but_not_persistent_ones() {
-        let mut watches = some();
+        let mut watches = sample_watches();
         watches.fired(EventKind::NodeDataChanged, "/a");
         assert!(!watches.has(Removal::Data, "/a"));
         assert!(watches.has(Removal::Children, "/a") && watches.has(Removal::Data, "/b"));
         watches.fired(EventKind::NodeDeleted, "/a");
         assert!(!watches.has(Removal::Children, "/a"));
         assert!(watches.has(Removal::Persistent, "/a") && watches.has(Removal::PersistentRecursive, "/a"));
-        let mut watches = some();
+        let mut watches = sample_watches();
         watches.fired(EventKind::NodeChildrenChanged, "/a");
         assert!(!watches.has(Removal::Children, "/a") && watches.has(Removal::Data, "/a"));
         watches.fired(EventKind::NodeDeleted, "/a");
-        assert!(!watches.has(Removal::Data, "/a"), "neither of the node nor of its absence");
+        assert!(!watches.has(Removal::Data, "/a"), "a deletion consumes both data and exist watches");
     }
 
     #[test]
     fn watch_removal_yields_each_kind_of_event_once() {
         use EventKind::{ChildWatchRemoved, DataWatchRemoved, PersistentWatchRemoved};
-        assert_eq!(some().remove(Removal::Any, "/a"), [DataWatchRemoved, ChildWatchRemoved, PersistentWatchRemoved]);
-        let mut watches = some();
+        assert_eq!(
+            sample_watches().remove(Removal::Any, "/a"),
+            [DataWatchRemoved, ChildWatchRemoved, PersistentWatchRemoved]
+        );
+        let mut watches = sample_watches();
         assert_eq!(watches.remove(Removal::Children, "/a"), [ChildWatchRemoved]);
         assert_eq!(watches.remove(Removal::Children, "/a"), []);
         assert_eq!(watches.remove(Removal::Persistent, "/a"), [PersistentWatchRemoved]);
@@ -173,7 +176,7 @@ mod tests {
 
     #[test]
     fn batches_hold_every_watch_once_and_are_short() {
-        let mut watches = some();
+        let mut watches = sample_watches();
         assert_eq!(Watches::default().batches(100), []);
         let batch = &watches.batches(1000)[0];
         assert_eq!((batch.data.len(), batch.exist.len(), batch.recursive.len()), (2, 1, 1));

@@ -32,20 +32,20 @@ pub fn check(text: &str) -> Result<(), String> {
 /// Parses `host:2888:3888,...`. An item may also be a whole `server.N=` entry of `zoo.cfg`.
 pub fn parse(text: &str) -> Result<Vec<Origin>, String> {
     let servers = text.split([',', ' ', '\t', '\n']).filter(|server| !server.is_empty());
-    let servers: Vec<Origin> = servers.map(origin).collect::<Result<_, _>>()?;
+    let servers: Vec<Origin> = servers.map(parse_origin).collect::<Result<_, _>>()?;
     if servers.is_empty() { Err("lists no servers".to_owned()) } else { Ok(servers) }
 }
 
 /// Parses one server. Missing ports get their defaults; a role, a client address and further addresses are ignored.
-pub fn origin(text: &str) -> Result<Origin, String> {
+pub fn parse_origin(text: &str) -> Result<Origin, String> {
     let invalid = || format!("contains {text:?}, which is not of the form host:2888:3888");
-    let bare = text.rsplit_once('=').map_or(text, |(_, address)| address);
-    let bare = bare.split([';', '|']).next().unwrap_or_default();
-    let (host, ports) = match bare.strip_prefix('[') {
+    let value = text.rsplit_once('=').map_or(text, |(_, value)| value);
+    let first_address = value.split([';', '|']).next().unwrap_or_default();
+    let (host, ports) = match first_address.strip_prefix('[') {
         Some(rest) => {
             rest.split_once(']').map(|(host, ports)| (host, ports.trim_start_matches(':'))).ok_or_else(invalid)?
         }
-        None => bare.split_once(':').unwrap_or((bare, "")),
+        None => first_address.split_once(':').unwrap_or((first_address, "")),
     };
     let mut ports = ports.split(':').filter(|port| !port.is_empty());
     let mut port = |default: u16| match ports.next() {

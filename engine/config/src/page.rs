@@ -188,7 +188,7 @@ fn write_row(page: &mut String, key: &Key) {
         Effect::Supported | Effect::Rejected(_) if key.live => " *Live.*".to_owned(),
         Effect::Supported | Effect::Rejected(_) => String::new(),
     };
-    let link = details.map(|page| format!(" [Details](../{page}).")).unwrap_or_default();
+    let link = details.map(|path| format!(" [Details](../{path}).")).unwrap_or_default();
     let _ = writeln!(
         page,
         "| `{}` | {} | {}{unit} | {}{link} |",
@@ -209,7 +209,7 @@ fn default_cell(key: &Key) -> String {
     }
 }
 
-/// Escapes bars, which would end the cell of a table, and brackets that would begin a link or an HTML tag.
+/// Escapes pipes, which would end the cell of a table, and brackets that would begin a link or an HTML tag.
 fn escape_cell(text: &str) -> String {
     text.replace('|', "\\|").replace("](", "]\\(").replace('<', "\\<")
 }

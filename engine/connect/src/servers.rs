@@ -33,7 +33,7 @@ impl Servers {
     /// Reads a server's configuration file. Finding its directories may run `systemctl` or the image's script.
     pub fn read(path: &Path) -> Result<Servers, String> {
         let bytes = std::fs::read(path).map_err(|error| format!("cannot read it as a configuration file: {error}"))?;
-        // /dev/null stands for a server without a file, which takes the variables of ZooKeeper's images.
+        // An empty file, such as /dev/null, counts as no file, so the variables of ZooKeeper's images apply.
         let file = (!bytes.is_empty()).then(|| (path.to_owned(), bytes));
         let inputs = command_inputs(file, Vec::new())?;
         Ok(Servers::File(path.to_owned(), Arc::new(ClientView::read(&inputs)?)))

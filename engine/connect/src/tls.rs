@@ -52,12 +52,12 @@ impl ClientTls {
             // Few users may read a server's key, and the CAs are usually enough.
             Some(Err(_)) | None => Vec::new(),
         };
-        let local = trusted.first().cloned();
+        let local_certificate = trusted.first().cloned();
         for store in &self.trust_stores {
             trusted.extend(StoreReader(store).certificates()?);
         }
         let trust = Trust::new(trusted, &provider).map_err(|error| {
-            let local_store = self.local_server.as_ref().filter(|_| local.is_some());
+            let local_store = self.local_server.as_ref().filter(|_| local_certificate.is_some());
             let names: Vec<&str> = self.trust_stores.iter().chain(local_store).map(|store| &*store.setting).collect();
             format!("{} cannot be used: {error}; provide valid CA certificates", names.join(" or "))
         })?;
@@ -65,7 +65,7 @@ impl ClientTls {
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()?
             .dangerous()
-            .with_custom_certificate_verifier(trust.server_verifier_with_pinned(local));
+            .with_custom_certificate_verifier(trust.server_verifier_with_pinned(local_certificate));
         Ok(Arc::new(match &self.key_store {
             None => builder.with_no_client_auth(),
             Some(store) => {

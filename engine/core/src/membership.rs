@@ -332,7 +332,7 @@ fn member(value: &str) -> Result<Member, ErrorCode> {
         let is_out_of_range = numbers.any(|port| u16::try_from(port).is_err());
         if is_out_of_range { ErrorCode::MarshallingError } else { ErrorCode::BadArguments }
     })?;
-    if line.only_in_files {
+    if line.is_valid_only_in_files {
         return Err(ErrorCode::BadArguments);
     }
     let mut peers: Vec<QuorumAddress> = Vec::with_capacity(line.peers.len());

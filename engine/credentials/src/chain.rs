@@ -44,17 +44,18 @@ fn build_chain(
     certificates: &[CertificateDer<'static>],
     key: &Arc<dyn SigningKey>,
 ) -> Option<Vec<CertificateDer<'static>>> {
-    let public = key.public_key()?;
+    let public_key = key.public_key()?;
     // A certificate that cannot be parsed cannot be linked into the chain, so it is left out.
     let mut rest: Vec<_> = certificates
         .iter()
         .filter_map(|der| parse_x509_certificate(der).ok().map(|(_, certificate)| (der, certificate)))
         .collect();
-    let leaf = rest.iter().position(|(_, certificate)| certificate.public_key().raw == &*public)?;
+    let leaf = rest.iter().position(|(_, certificate)| certificate.public_key().raw == &*public_key)?;
     let mut chain = vec![rest.remove(leaf)];
+    // Breadth-first search for issuers, with `chain[next..]` as the queue.
     let mut next = 0;
-    while let Some((_, last)) = chain.get(next) {
-        let issuer = (!is_root(last)).then(|| last.issuer().as_raw().to_vec());
+    while let Some((_, current)) = chain.get(next) {
+        let issuer = (!is_root(current)).then(|| current.issuer().as_raw().to_vec());
         for found in rest.extract_if(.., |(_, other)| issuer.as_deref() == Some(other.subject().as_raw())) {
             if chain.iter().all(|(known, _)| *known != found.0) {
                 chain.push(found);

@@ -36,7 +36,8 @@ impl Pem {
         for line in text.lines().map(str::trim) {
             is_in_block |= line.starts_with(BEGIN);
             has_legacy_key |= is_in_block && line.starts_with("Proc-Type:") && line.ends_with("ENCRYPTED");
-            if is_in_block && !line.contains(':') {
+            let is_header = line.contains(':');
+            if is_in_block && !is_header {
                 let line = line.replace("X509 CERTIFICATE", "CERTIFICATE");
                 blocks.push_str(&line.replace("TRUSTED CERTIFICATE", "CERTIFICATE"));
                 blocks.push('\n');
@@ -67,8 +68,9 @@ impl Pem {
         }
     }
 
-    fn block(&self, name: &str) -> Option<&str> {
-        let (begin, end) = (format!("{BEGIN}{name}-----"), format!("-----END {name}-----"));
+    /// Returns the first block with this label, including its BEGIN and END lines.
+    fn block(&self, label: &str) -> Option<&str> {
+        let (begin, end) = (format!("{BEGIN}{label}-----"), format!("-----END {label}-----"));
         let from = self.text.find(&begin)?;
         let length = self.text[from..].find(&end)? + end.len();
         Some(&self.text[from..from + length])

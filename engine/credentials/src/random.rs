@@ -14,6 +14,6 @@ pub fn nonce() -> String {
 /// Returns bytes from the operating system's secure random number generator.
 pub fn random() -> [u8; 32] {
     let mut bytes = [0; 32];
-    getrandom::fill(&mut bytes).expect("Linux has random numbers");
+    getrandom::fill(&mut bytes).expect("the system's random number generator is available");
     bytes
 }

@@ -63,7 +63,7 @@ impl StoreReader<'_> {
 
     /// Reads the trusted certificates of a trust store. It is an error if there are none.
     pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, UnusablePath> {
-        let all = match self.read()? {
+        let trusted = match self.read()? {
             Contents::Pem(pem) => self.pem_certificates(&pem)?,
             Contents::Pkcs12(archive) => {
                 // OpenSSL marks no certificate as trusted, so all are trusted in a store that has neither marks nor
@@ -73,9 +73,9 @@ impl StoreReader<'_> {
             }
             Contents::Jks(jks) => jks.trusted,
         };
-        match all.is_empty() {
+        match trusted.is_empty() {
             true => Err(self.store_error("contains no certificates", "add the certificates of the trusted CAs")),
-            false => Ok(all),
+            false => Ok(trusted),
         }
     }
 
@@ -149,8 +149,8 @@ impl StoreReader<'_> {
         certificates: Vec<CertificateDer<'static>>,
     ) -> Result<Identity, UnusablePath> {
         let Some(key) = keys.next() else {
-            let needs = if matches!(self.0.password, Password::None) { ", and set its password" } else { "" };
-            let hint = format!("add the private key and certificate{needs}");
+            let suffix = if matches!(self.0.password, Password::None) { ", and set its password" } else { "" };
+            let hint = format!("add the private key and certificate{suffix}");
             return Err(self.store_error("contains no private key", &hint));
         };
         let key = PrivateKeyDer::try_from(key);
@@ -194,14 +194,14 @@ impl StoreReader<'_> {
 
     /// Reads the separate file with the private key.
     fn read_key_file(&self, path: &Path) -> Result<Pem, UnusablePath> {
-        let store_error = |problem: &str, hint| {
+        let key_file_error = |problem: &str, hint| {
             self.store_error(format!("has its private key in {}, which {problem}", path.display()), hint)
         };
         let bytes = read_bounded(path, MAX_FILE_BYTES).map_err(|error| {
-            store_error(&format!("cannot be read: {error}"), "correct its path, or make the file readable")
+            key_file_error(&format!("cannot be read: {error}"), "correct its path, or make the file readable")
         })?;
         let pem = Pem::read(&bytes).filter(|pem| !matches!(pem.key(), Ok(None)));
-        pem.ok_or_else(|| store_error("contains no private key in PEM format", "correct its path"))
+        pem.ok_or_else(|| key_file_error("contains no private key in PEM format", "correct its path"))
     }
 
     fn decrypt_key(&self, block: &str) -> Result<PrivateKeyDer<'static>, UnusablePath> {
@@ -298,22 +298,22 @@ mod tests {
         }
     }
 
-    fn is(password: &str) -> Password {
+    fn literal(password: &str) -> Password {
         Password::Literal(password.into())
     }
 
     #[test]
     fn jks_and_pkcs12_stores_are_read_regardless_of_file_name() {
         for (bytes, owner) in [(JKS, "CN=jks"), (PKCS12, "CN=pkcs12")] {
-            assert_eq!(Fixture::new(bytes, is("changeit")).owner().as_deref(), Ok(owner));
-            let problem = Fixture::new(bytes, is("wrong")).owner().unwrap_err();
+            assert_eq!(Fixture::new(bytes, literal("changeit")).owner().as_deref(), Ok(owner));
+            let problem = Fixture::new(bytes, literal("wrong")).owner().unwrap_err();
             assert!(problem.contains("correct its password") && !problem.contains("wrong;"), "{problem}");
         }
-        for password in [is("changeit"), Password::None] {
+        for password in [literal("changeit"), Password::None] {
             assert_eq!(Fixture::new(TRUSTED, password).trusted(), Ok(vec!["CN=jks".to_owned()]));
         }
         assert!(Fixture::new(JKS, Password::None).owner().unwrap_err().contains("set its password"));
-        assert!(Fixture::new(JKS, is("changeit")).trusted().unwrap_err().contains("contains no certificates"));
+        assert!(Fixture::new(JKS, literal("changeit")).trusted().unwrap_err().contains("contains no certificates"));
     }
 
     #[test]
@@ -336,7 +336,7 @@ mod tests {
         for at in 0..JKS.len() {
             let mut damaged = JKS.to_vec();
             damaged[at] ^= 0x41;
-            assert!(Fixture::new(&damaged, is("changeit")).owner().is_err(), "byte {at}");
+            assert!(Fixture::new(&damaged, literal("changeit")).owner().is_err(), "byte {at}");
             // Without a password the damage may go unnoticed, but must cause no panic.
             let _ = Jks::read(&damaged, None);
             let _ = Jks::read(&JKS[..at], None);
@@ -403,15 +403,20 @@ mod tests {
     #[test]
     fn keys_are_opened_however_openssl_has_encrypted_them() {
         let (own, _) = pem("own");
-        let with = |key: &str, password| Fixture::new(format!("{own}{key}").as_bytes(), password).owner().unwrap_err();
+        let load_error =
+            |key: &str, password| Fixture::new(format!("{own}{key}").as_bytes(), password).owner().unwrap_err();
         for key in [include_str!("fixtures/des3.pem"), include_str!("fixtures/sha1.pem")] {
             // The key is decrypted, and found to belong to another certificate.
-            let other = with(key, is("secret"));
+            let other = load_error(key, literal("secret"));
             assert!(other.contains("does not match its first certificate"), "{other}");
-            assert!(with(key, is("wrong")).contains("correct the password"));
-            assert!(with(key, Password::None).contains("no password is configured"));
+            assert!(load_error(key, literal("wrong")).contains("correct the password"));
+            assert!(load_error(key, Password::None).contains("no password is configured"));
         }
         let old = "-----BEGIN EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\nAA==\n-----END EC PRIVATE KEY-----\n";
-        assert!(with(old, is("secret")).contains("openssl pkcs8 -topk8"), "{}", with(old, is("secret")));
+        assert!(
+            load_error(old, literal("secret")).contains("openssl pkcs8 -topk8"),
+            "{}",
+            load_error(old, literal("secret"))
+        );
     }
 }

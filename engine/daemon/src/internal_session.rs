@@ -1,6 +1,6 @@
 //! An internal client session, through which admin commands and the console write to the tree.
 
-use crate::executor::Progress;
+use crate::executor::StartProgress;
 use ringkeeper_core::acl::Id;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::ids::SessionId;
@@ -65,22 +65,25 @@ pub(crate) struct InternalSession {
 
 impl InternalSession {
     /// Opens a session with the permissions of the server itself.
-    pub(crate) fn open(progress: &Progress) -> Result<InternalSession, InternalSessionError> {
-        let session = InternalSession::open_or_resume(progress, REPLY_TIMEOUT, SessionId::NONE, &NO_PASSWORD)?;
+    pub(crate) fn open(progress: &StartProgress) -> Result<InternalSession, InternalSessionError> {
+        InternalSession::open_with_timeout(progress, REPLY_TIMEOUT)
+    }
+
+    fn open_with_timeout(progress: &StartProgress, timeout: Duration) -> Result<InternalSession, InternalSessionError> {
+        let session = InternalSession::open_or_resume(progress, timeout, SessionId::NONE, &NO_PASSWORD)?;
         session.ok_or_else(|| io::Error::other("cannot open an internal session").into())
     }
 
     /// Opens a session in which the server acts for a client with this address and these identities, and has no other
     /// rights.
     pub(crate) fn open_for(
-        progress: &Progress,
+        progress: &StartProgress,
         timeout: Duration,
         client: SocketAddr,
         identities: &[Id],
     ) -> Result<InternalSession, InternalSessionError> {
-        let session = InternalSession::open_or_resume(progress, timeout, SessionId::NONE, &NO_PASSWORD)?;
-        let mut session = session.ok_or_else(|| io::Error::other("cannot open an internal session"))?;
-        session.write(|bytes, xid| append_act_for_request(bytes, xid, client, identities))?;
+        let mut session = InternalSession::open_with_timeout(progress, timeout)?;
+        session.send_with(|bytes, xid| append_act_for_request(bytes, xid, client, identities))?;
         session.reply(|| "acting on behalf of a client".to_owned())?;
         Ok(session)
     }
@@ -95,7 +98,7 @@ impl InternalSession {
     /// the password is wrong. `timeout` applies to each socket read and write. Dropping the result closes the session,
     /// even a client's.
     pub(crate) fn open_or_resume(
-        progress: &Progress,
+        progress: &StartProgress,
         timeout: Duration,
         session: SessionId,
         password: &[u8; 16],
@@ -130,11 +133,11 @@ impl InternalSession {
 
     /// Sends a request; [`InternalSession::reply`] returns the reply to the oldest one.
     pub(crate) fn send(&mut self, request: &jute::Request<'_>) -> Result<(), InternalSessionError> {
-        self.write(|bytes, xid| append_request(bytes, xid, request))
+        self.send_with(|bytes, xid| append_request(bytes, xid, request))
     }
 
     /// Sends what `append` encodes with the next xid.
-    fn write(&mut self, append: impl FnOnce(&mut Vec<u8>, i32)) -> Result<(), InternalSessionError> {
+    fn send_with(&mut self, append: impl FnOnce(&mut Vec<u8>, i32)) -> Result<(), InternalSessionError> {
         let mut bytes = Vec::new();
         self.xid += 1;
         append(&mut bytes, self.xid);
@@ -143,13 +146,13 @@ impl InternalSession {
 
     /// Replaces the tree by the snapshot whose chunks are below `path`.
     pub(crate) fn restore(&mut self, path: &str) -> Result<Reply, InternalSessionError> {
-        self.write(|bytes, xid| append_restore_request(bytes, xid, path))?;
+        self.send_with(|bytes, xid| append_restore_request(bytes, xid, path))?;
         self.reply(|| "replacing the tree".to_owned())
     }
 
     /// Permanently stops the ensemble's service.
     pub(crate) fn end_service(&mut self) -> Result<Reply, InternalSessionError> {
-        self.write(append_end_request)?;
+        self.send_with(append_end_request)?;
         self.reply(|| "permanently stopping the service".to_owned())
     }
 
@@ -163,7 +166,7 @@ impl InternalSession {
         }
     }
 
-    /// Returns the names of a node's children; none if there is no such node.
+    /// Returns the names of a znode's children; none if there is no such znode.
     pub(crate) fn children(&mut self, path: &str) -> Result<Vec<String>, InternalSessionError> {
         self.send(&jute::Request::GetChildren { path: path.into(), watch: false })?;
         let reply = match self.reply(|| path.to_owned()) {
@@ -191,7 +194,7 @@ impl InternalSession {
 
 impl Drop for InternalSession {
     /// Sends a close request without waiting, so that the session does not live until its timeout. This has no effect
-    /// if the session ended with the old tree, or if the server has stopped.
+    /// if a restore has already closed the session, or if the server has stopped.
     fn drop(&mut self) {
         let _ = self.send(&jute::Request::CloseSession);
     }

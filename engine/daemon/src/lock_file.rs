@@ -16,7 +16,7 @@ use std::time::{Duration, Instant, SystemTime};
 use std::{io, thread};
 
 /// Interval while the server is not serving, so that a backup notices promptly when it is.
-const SHORT_INTERVAL: Duration = Duration::from_millis(200);
+const NOT_SERVING_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval of checks for the end of startup. It is short, because a backup cannot recognize a crash before the first
 /// heartbeat.
 const START_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -66,7 +66,7 @@ pub(crate) fn start(
 
 /// Writes heartbeats until the shutdown. Each round also passes on a snapshot request, if a backup has made a new one.
 fn heartbeat_loop(file: &File, executors: &Executors, is_finished: &Mutex<bool>, defers_fsync: bool) {
-    let mut previous_at = Instant::now();
+    let mut last_query_at = Instant::now();
     let mut was_requested = false;
     loop {
         let at = SystemTime::now();
@@ -76,12 +76,12 @@ fn heartbeat_loop(file: &File, executors: &Executors, is_finished: &Mutex<bool>,
         if is_new_request {
             warn!("a backup has found corruption in the transaction log: taking a snapshot; check the disk");
         }
-        let server =
+        let status =
             executors.query(Needs::default(), is_new_request.then_some(AdminCommand::TakeSnapshot)).wait(QUERY_TIMEOUT);
         // A process that was suspended may still report that it is serving although it has fallen behind.
-        let was_paused = std::mem::replace(&mut previous_at, Instant::now()).elapsed() > 2 * INTERVAL;
-        let serving = server.as_ref().is_some_and(|server| server.serving);
-        if let Some(&(zxid, digest)) = server.as_ref().and_then(|server| server.tree.digests.last()) {
+        let was_paused = std::mem::replace(&mut last_query_at, Instant::now()).elapsed() > 2 * INTERVAL;
+        let serving = status.as_ref().is_some_and(|status| status.serving);
+        if let Some(&(zxid, digest)) = status.as_ref().and_then(|status| status.tree.digests.last()) {
             let is_finished = is_finished.lock();
             if *is_finished {
                 return;
@@ -93,6 +93,6 @@ fn heartbeat_loop(file: &File, executors: &Executors, is_finished: &Mutex<bool>,
                 debug!(%error, "cannot write a heartbeat to the lock file");
             }
         }
-        thread::sleep(if serving { INTERVAL } else { SHORT_INTERVAL });
+        thread::sleep(if serving { INTERVAL } else { NOT_SERVING_INTERVAL });
     }
 }

@@ -17,7 +17,7 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    pub(crate) const fn of(module_path: &str) -> Target {
+    pub(crate) const fn for_module(module_path: &str) -> Target {
         let below_crate = module_path.as_bytes().split_at(CRATE.len()).1;
         let mut target = Target { bytes: [0; _], len: PROGRAM.len() + below_crate.len() };
         let (program, rest) = target.bytes.split_at_mut(target.len).0.split_at_mut(PROGRAM.len());
@@ -37,7 +37,8 @@ impl Target {
 /// The log target of the calling module, as a constant.
 macro_rules! log_target {
     () => {{
-        const TARGET: &str = $crate::log_macros::Target::as_str(&$crate::log_macros::Target::of(module_path!()));
+        const TARGET: &str =
+            $crate::log_macros::Target::as_str(&$crate::log_macros::Target::for_module(module_path!()));
         TARGET
     }};
 }

@@ -14,7 +14,7 @@ pub(crate) struct ReadPolicy {
 }
 
 impl ReadPolicy {
-    pub(crate) fn of(config: &Config) -> ReadPolicy {
+    pub(crate) fn from_config(config: &Config) -> ReadPolicy {
         let access = &config.access;
         ReadPolicy {
             skip_acl: access.skip_acl,

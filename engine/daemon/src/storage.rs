@@ -25,9 +25,9 @@ pub(crate) async fn recover(settings: StorageSettings, clock: Clock) -> Result<(
     let dirs = Dirs { log: Arc::clone(&log_disk) as _, data };
     storage_dirs.adopt_or_discard_contents(&dirs)?;
     record_owner(&settings)?;
-    let recover =
+    let recover_state =
         if storage_dirs.on_corruption == OnCorruption::Standalone { recover_or_discard } else { recover_for_ensemble };
-    let (recovery, state) = recover(&dirs, &settings.log, &settings.snapshot, storage_dirs.on_corruption)?;
+    let (recovery, state) = recover_state(&dirs, &settings.log, &settings.snapshot, storage_dirs.on_corruption)?;
     let log = Log::repair_and_start(recovery, &log_disk, settings.driver, clock.now()).await?;
     log_summary(&state, started_at);
     if settings.bootstrap && state.epochs.shared {
@@ -43,8 +43,8 @@ pub(crate) async fn recover(settings: StorageSettings, clock: Clock) -> Result<(
 fn record_owner(settings: &StorageSettings) -> Result<(), OpenError> {
     let Some(owner) = &settings.owner else { return Ok(()) };
     for dir in [&settings.storage_dirs.data, &settings.storage_dirs.log] {
-        let what = || format!("writing the owner file in {}", dir.display());
-        owner.record(dir).map_err(|source| OpenError::Io { operation: what(), source })?;
+        let operation = || format!("writing the owner file in {}", dir.display());
+        owner.record(dir).map_err(|source| OpenError::Io { operation: operation(), source })?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Formats times, always in UTC. A time outside the supported range, even before it, is shown as the latest one.
+//! Formats times, always in UTC. A time that is too early or too late to represent is shown as `Timestamp::MAX`.
 
 use jiff::Timestamp;
 use ringkeeper_core::ids::WallMs;

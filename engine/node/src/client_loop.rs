@@ -51,7 +51,7 @@ impl ReplicaStall {
     }
 }
 
-/// Maximum time that one tick adds to a stall: when the whole process is paused, the replica is not to blame.
+/// Maximum time that one tick adds to a stall, so that a pause of the whole process does not count as one.
 const MAX_STALL_PER_TICK: Duration = Duration::from_millis(100);
 /// Length from which a stall is reported to the frontend, which disconnects clients before their sessions expire.
 const STALL_THRESHOLD: Duration = Duration::from_millis(500);
@@ -87,10 +87,10 @@ impl ClientLoop {
         // The count is read before the tree, so that the tree includes the effects of all these arrivals.
         let processed = self.queues.arrivals.processed();
         // If the replica is overdue, all reads are released.
-        let released = if self.stall.is_overdue(processed) { u64::MAX } else { processed };
+        let release_through = if self.stall.is_overdue(processed) { u64::MAX } else { processed };
         let (frontend, tree) = self.catch_up();
         let tree_version = tree.version();
-        frontend.release_reads(released, &tree);
+        frontend.release_reads(release_through, &tree);
         frontend.settle(&tree);
         drop(tree);
         self.queues.report_event_backlog(self.index, self.frontend.is_behind_with_events());
@@ -134,8 +134,8 @@ impl ClientLoop {
     pub(crate) fn detect_replica_stall(&mut self, now: Instant) {
         let before = &self.stall;
         let iterations = self.queues.iterations.load(Ordering::Relaxed);
-        let longer = before.duration + now.since(before.checked_at).min(MAX_STALL_PER_TICK);
-        let duration = if iterations == before.iterations { longer } else { Duration::ZERO };
+        let extended_stall = before.duration + now.since(before.checked_at).min(MAX_STALL_PER_TICK);
+        let duration = if iterations == before.iterations { extended_stall } else { Duration::ZERO };
         self.stall = ReplicaStall {
             iterations,
             checked_at: now,

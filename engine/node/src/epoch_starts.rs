@@ -76,7 +76,7 @@ impl Record {
     }
 }
 
-/// Returns the stored fingerprints through the snapshot that a start has loaded. There are none if the file is
+/// Returns the stored fingerprints through the snapshot loaded at startup. There are none if the file is
 /// missing, unreadable, or left over from another ensemble.
 pub(crate) fn load(disk: &dyn Disk, ensemble_id: u64, snapshot: Zxid) -> impl Iterator<Item = Fingerprint> + use<> {
     let record = Record::read(disk).unwrap_or_else(|error| {
@@ -118,25 +118,25 @@ impl ReplicaIo {
         inject_bug!(self.replica.defects(), EpochStartsNotStored => return);
         // A running snapshot counts already, because the log may be purged as soon as it is complete.
         let Some(snapshot) = self.snapshot.as_ref().map(LocalSnapshot::zxid).or(self.newest_snapshot()) else { return };
-        let file = &mut self.epoch_starts;
-        if file.checked_snapshot == snapshot && self.now.since(file.checked_at) < CHECK_INTERVAL {
+        let writer = &mut self.epoch_starts;
+        if writer.checked_snapshot == snapshot && self.now.since(writer.checked_at) < CHECK_INTERVAL {
             return;
         }
-        if let Some(job) = &file.job {
+        if let Some(job) = &writer.job {
             let Some(result) = job.take() else { return };
             match result {
-                Ok(Ok(())) => file.failed_writes = 0,
-                Ok(Err(error)) => file.on_write_failed(&error.to_string()),
-                Err(reason) => file.on_write_failed(&reason),
+                Ok(Ok(())) => writer.failed_writes = 0,
+                Ok(Err(error)) => writer.on_write_failed(&error.to_string()),
+                Err(reason) => writer.on_write_failed(&reason),
             }
         }
-        file.job = None;
-        file.checked_at = self.now;
-        file.checked_snapshot = snapshot;
+        writer.job = None;
+        writer.checked_at = self.now;
+        writer.checked_snapshot = snapshot;
         let record =
             Record { ensemble_id: self.replica.ensemble_id(), starts: self.replica.epoch_starts(snapshot).to_vec() };
-        if file.stored.as_ref() != Some(&record) && !self.replica.is_quarantined() {
-            file.stored = Some(record.clone());
+        if writer.stored.as_ref() != Some(&record) && !self.replica.is_quarantined() {
+            writer.stored = Some(record.clone());
             let disk = self.log().data_dir();
             self.epoch_starts.job = Some(self.log().run_job("epoch-starts", move || record.write(&*disk)));
         }

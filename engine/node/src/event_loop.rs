@@ -20,8 +20,8 @@ pub enum EventLoop {
 }
 
 impl EventLoop {
-    /// Processes everything that is ready: takes messages, decides, and starts the log's writes. Replies are sent after
-    /// it, so that sending and writing overlap; a reply exists only once the replica has released it.
+    /// Processes everything that is ready: takes messages, runs the replica's step, and starts the log's writes.
+    /// The driver then sends the replies that the replica has released, so that sending and writing overlap.
     ///
     /// # Errors
     /// The log has failed, or an invariant is broken. The process must exit.
@@ -47,14 +47,14 @@ impl EventLoop {
     /// # Errors
     /// The log has failed, or an invariant is broken. The process must exit.
     pub fn end_iteration(&mut self, clock: &dyn Clock) -> Result<bool, Halted> {
-        let due = match self {
+        let is_replica_due = match self {
             EventLoop::Combined(replica, _) | EventLoop::Replica(replica) => replica.end_iteration(clock)?,
             EventLoop::Clients(_) => false,
         };
         if let Some(frontend) = self.frontend() {
             frontend.end_iteration();
         }
-        Ok(due || self.frontend().is_some_and(|frontend| frontend.has_requests() || frontend.is_due()))
+        Ok(is_replica_due || self.frontend().is_some_and(|frontend| frontend.has_requests() || frontend.is_due()))
     }
 
     /// Notes that a few milliseconds have passed. An iteration must follow.

@@ -25,11 +25,17 @@ struct GapSeries {
     last_at: Instant,
 }
 
+impl GapSeries {
+    fn is_ongoing(&self, now: Instant) -> bool {
+        now.since(self.last_at) < SERIES_TIMEOUT
+    }
+}
+
 impl HeartbeatGaps {
     /// Counts a gap. Returns true if it should be logged: the 1st, 2nd, 4th, 8th and so on of a series are.
     pub(crate) fn record(&mut self, now: Instant, peer: ServerId, duration: Duration) -> bool {
         *self.counts.entry(peer).or_default() += 1;
-        self.series.retain(|_, series| now.since(series.last_at) < SERIES_TIMEOUT);
+        self.series.retain(|_, series| series.is_ongoing(now));
         let series = self.series.entry(peer).or_default();
         *series = GapSeries { gaps: series.gaps + 1, duration: series.duration + duration, last_at: now };
         series.gaps.is_power_of_two()
@@ -37,7 +43,7 @@ impl HeartbeatGaps {
 
     /// Returns a warning for each peer with a serious series of gaps that has not ended.
     pub(crate) fn warnings(&self, now: Instant) -> impl Iterator<Item = String> {
-        let current = self.series.iter().filter(move |(_, series)| now.since(series.last_at) < SERIES_TIMEOUT);
+        let current = self.series.iter().filter(move |(_, series)| series.is_ongoing(now));
         let is_serious =
             |series: &GapSeries| series.gaps >= WARNING_MIN_GAPS && series.duration >= WARNING_MIN_DURATION;
         current.filter(move |(_, series)| is_serious(series)).map(|(peer, series)| {

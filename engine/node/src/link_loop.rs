@@ -27,7 +27,7 @@ impl LinkLoop {
         LinkLoop { links, queues, numbers: LinkNumbers::default() }
     }
 
-    /// Passes on what the links have received, and sends the replica's messages. It is due when either has happened.
+    /// Passes on what the links have received, and sends the replica's messages. Call it when either is waiting.
     pub fn iterate(&mut self) {
         let pending_read = self.queues.executors.arrivals.pending_link_read();
         if pending_read.is_some() {
@@ -49,7 +49,7 @@ impl LinkLoop {
 
     /// Publishes the links' problems for the replica's status. The driver calls it every few milliseconds.
     pub fn tick(&self) {
-        let link_errors = self.links.contradictions();
+        let link_errors = self.links.link_errors();
         *self.queues.link_errors.lock().unwrap_or_else(PoisonError::into_inner) = link_errors;
     }
 
@@ -57,7 +57,7 @@ impl LinkLoop {
     fn pass_inputs(&mut self) -> bool {
         let mut inputs = Vec::new();
         self.links.deliver(&mut inputs);
-        self.queues.clock_correction.store(self.links.clock_correction(), Ordering::Relaxed);
+        self.queues.clock_correction.store(self.links.clock_correction_ms(), Ordering::Relaxed);
         if inputs.is_empty() {
             return false;
         }
@@ -74,6 +74,7 @@ impl LinkLoop {
 
     fn run(&self, command: Command) {
         match command {
+            // The link that the command was meant for has been replaced.
             Command::Link(peer, number, _) if number != self.numbers.current(peer) => {}
             Command::Link(peer, _, LinkCommand::Send(message)) => self.links.send(peer, &message),
             Command::Link(peer, _, LinkCommand::Unlink) => self.links.unlink(peer),
@@ -111,12 +112,12 @@ mod tests {
 
     /// Links that record their calls.
     #[derive(Clone, Default)]
-    struct Recorded {
+    struct RecordingLinks {
         arrived: Rc<RefCell<Vec<Input>>>,
         calls: Rc<RefCell<Vec<&'static str>>>,
     }
 
-    impl PeerLinks for Recorded {
+    impl PeerLinks for RecordingLinks {
         fn deliver(&self, inputs: &mut Vec<Input>) {
             inputs.append(&mut self.arrived.borrow_mut());
         }
@@ -133,14 +134,14 @@ mod tests {
     }
 
     struct Bench {
-        links: Recorded,
+        links: RecordingLinks,
         link_loop: LinkLoop,
         replica: QueuedLinks,
     }
 
     impl Bench {
         fn linked() -> Bench {
-            let (queues, links) = (LinkQueues::new(Queues::new(1, |_| {}), || {}), Recorded::default());
+            let (queues, links) = (LinkQueues::new(Queues::new(1, |_| {}), || {}), RecordingLinks::default());
             let link_loop = LinkLoop::new(Box::new(links.clone()), Arc::clone(&queues));
             let mut bench = Bench { links, link_loop, replica: QueuedLinks::new(queues) };
             bench.iterate([Input::LinkUp(PEER)]);

@@ -39,9 +39,9 @@ pub struct LinkQueues {
     pub(crate) inputs: SegQueue<(Vec<Input>, usize)>,
     /// Total size of `inputs`. It only steers backpressure, so relaxed accesses suffice.
     pub(crate) input_bytes: AtomicUsize,
-    /// The last result of [`crate::PeerLinks::contradictions`].
+    /// The last result of [`crate::PeerLinks::link_errors`].
     pub(crate) link_errors: Mutex<Vec<String>>,
-    /// The last result of [`crate::PeerLinks::clock_correction`], in milliseconds.
+    /// The last result of [`crate::PeerLinks::clock_correction_ms`].
     pub(crate) clock_correction: AtomicI64,
     pub(crate) executors: Arc<Queues>,
 }

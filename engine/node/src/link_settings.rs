@@ -10,7 +10,7 @@ use ringkeeper_core::zab::RoleChange;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum KnownMembers {
     /// This server has not followed any leader yet.
-    None,
+    Undetermined,
     /// The ensemble uses the static membership in the configuration files.
     Configured,
     /// The ensemble has agreed on them with this transaction.
@@ -71,24 +71,24 @@ impl ReplicaIo {
     pub(crate) fn update_link_members(&mut self) {
         // The replicated membership was dropped, so the configured one applies again.
         if matches!(self.link_settings.members, Some(KnownMembers::Agreed(_))) && self.replica.membership().is_none() {
-            self.link_settings.members = Some(KnownMembers::None);
+            self.link_settings.members = Some(KnownMembers::Undetermined);
             self.peers().use_configured_members();
         }
         let is_looking = self.replica.role() == RoleChange::Looking;
         let members = match self.replica.membership() {
             Some(current) => KnownMembers::Agreed(current.version),
-            None if is_looking => KnownMembers::None,
+            None if is_looking => KnownMembers::Undetermined,
             None => KnownMembers::Configured,
         };
         let may_be_catching_up = self.link_settings.members.is_some() && is_looking;
         if self.link_settings.members == Some(members) || may_be_catching_up {
             return;
         }
-        let is_first = self.link_settings.members.replace(members).is_none();
+        let is_first_iteration = self.link_settings.members.replace(members).is_none();
         let Some(peers) = &self.peers else { return };
         // This server is not joining if its stored data had a membership at startup, or if its leader uses the static
         // one.
-        if members == KnownMembers::Configured || (is_first && members != KnownMembers::None) {
+        if members == KnownMembers::Configured || (is_first_iteration && members != KnownMembers::Undetermined) {
             peers.mark_as_member();
         }
         if let Some(members) = self.replica.members_to_link() {

@@ -33,7 +33,7 @@ pub(crate) struct LocalSnapshot {
     copy: usize,
 }
 
-/// Recomputes the digest of a snapshot, before anything is deleted for it.
+/// Recomputes the digest of a snapshot, before the data that it supersedes is deleted.
 ///
 /// # Errors
 /// The file is corrupt or cannot be read. [`OpenError::Rejected`] means that the state in it is invalid.

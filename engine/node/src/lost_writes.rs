@@ -23,7 +23,7 @@ use std::time::Duration;
 pub const WRITE_BACK: Duration = Duration::from_secs(300);
 /// Longest time that an fsync is assumed to take.
 const MAX_FSYNC_TIME: Duration = Duration::from_secs(30);
-/// A server fsyncs each segment that it leaves, so it loses at most one. The same transactions may fill this many
+/// A server fsyncs each segment that it closes, so it loses at most one. The same transactions may fill this many
 /// segments here, if they were written in smaller batches.
 const MAX_SEGMENTS: u64 = 3;
 const TEMP_FILE_NAME: &str = "lost.tmp";
@@ -154,8 +154,8 @@ fn write_file(disk: &dyn Disk, name: &str, batch: &FrameBatch, ensemble: u64) ->
     let frames = batch.count().into();
     let bytes = batch.as_bytes().len() as u64;
     let wall = batch.last_frame().wall();
-    let head = FramesHeader { prev: batch.prev(), last: batch.last(), frames, bytes, ensemble, wall };
-    let mut content = [&head.encode()[..], batch.as_bytes()].concat();
+    let header = FramesHeader { prev: batch.prev(), last: batch.last(), frames, bytes, ensemble, wall };
+    let mut content = [&header.encode()[..], batch.as_bytes()].concat();
     content.resize(content.len().next_multiple_of(BLOCK), 0);
     replace_file(disk, (TEMP_FILE_NAME, name), &content)
 }

@@ -10,12 +10,12 @@ use ringkeeper_core::zab::Message;
 pub trait PeerLinks {
     /// Moves the messages that have arrived to the replica's inputs.
     fn deliver(&self, inputs: &mut Vec<Input>);
-    /// Reads what is in the sockets at once, for the next [`PeerLinks::deliver`]: the event loop has been busy.
+    /// Reads the sockets immediately, for the next [`PeerLinks::deliver`]. Call it after the event loop has been busy.
     fn receive_now(&self) {}
     /// Queues a message; [`PeerLinks::flush`] sends it. Without a link the message is dropped; the replica learns of
     /// that from [`Input::LinkDown`].
     fn send(&self, to: ServerId, message: &Message);
-    /// Ends the link to a server; it may come up again.
+    /// Closes the link to a server; it may come up again.
     fn unlink(&self, peer: ServerId);
     /// Sends the queued messages.
     fn flush(&self);
@@ -29,18 +29,18 @@ pub trait PeerLinks {
     fn set_idle_exempt(&self, _peers: ServerSet) {}
     /// Records the configured `server.N` entries in the data directory, so that the next start can detect a move.
     fn record_addresses(&self) {}
-    /// Ends the link to a server with a superseded disk, and rejects further connections of that process.
+    /// Closes the link to a server with a superseded disk, and rejects further connections of that process.
     fn reject(&self, peer: ServerId) {
         self.unlink(peer);
     }
     /// Reports that this server is one of the members, and not about to join them.
     fn mark_as_member(&self) {}
     /// Returns messages for operators about what prevents links, such as a peer with an unexpected identity.
-    fn contradictions(&self) -> Vec<String> {
+    fn link_errors(&self) -> Vec<String> {
         Vec::new()
     }
-    /// Returns the milliseconds to add to this server's wall clock, if most servers have another time.
-    fn clock_correction(&self) -> i64 {
+    /// Returns the milliseconds to add to this server's wall clock, if most servers disagree with it.
+    fn clock_correction_ms(&self) -> i64 {
         0
     }
 }

@@ -9,7 +9,7 @@ use ringkeeper_core::ids::Instant;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// A loop that works for a fifth of the time keeps its debt level.
+/// The debt of a loop that works for a fifth of the time stays constant.
 const WORK_FACTOR: u32 = 5;
 /// Time between two iterations that counts as work even without CPU time: an idle loop waits for a tick, which may be
 /// late. So a series of stalls below 200 ms is tolerated, as failure detection tolerates such pauses.
@@ -59,8 +59,8 @@ impl StallDetector {
         self.debt = self.debt.min(HUNG_AFTER);
         // The deadline of a stalling loop has always passed. Any other loop gets the full time, whatever its debt,
         // because the work of the current iteration is not known yet.
-        let at = if self.is_stalling { Instant(0) } else { now.plus(HUNG_AFTER) };
-        deadline.0.store(at.0, Ordering::Relaxed);
+        let stalling_from = if self.is_stalling { Instant(0) } else { now.plus(HUNG_AFTER) };
+        deadline.0.store(stalling_from.0, Ordering::Relaxed);
     }
 }
 

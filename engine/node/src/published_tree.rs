@@ -69,13 +69,13 @@ pub struct PublishedGuard<'a> {
 
 /// Wakes a waiting writer after the read lock has been released.
 struct WakeOnDrop<'a> {
-    copies: &'a Copies,
+    shared: &'a Copies,
     index: usize,
 }
 
 impl Drop for WakeOnDrop<'_> {
     fn drop(&mut self) {
-        self.copies.wake_writer(self.index);
+        self.shared.wake_writer(self.index);
     }
 }
 
@@ -90,7 +90,7 @@ impl Deref for PublishedGuard<'_> {
 
 impl PublishedGuard<'_> {
     pub(crate) fn version(&self) -> u64 {
-        self.wake_on_drop.copies.copies[self.wake_on_drop.index].version.load(Ordering::Relaxed)
+        self.wake_on_drop.shared.copies[self.wake_on_drop.index].version.load(Ordering::Relaxed)
     }
 }
 
@@ -121,7 +121,7 @@ impl PublishedTree {
             let guard = copies[index]
                 .tree
                 .try_read()
-                .map(|tree| PublishedGuard { tree, wake_on_drop: WakeOnDrop { copies: &self.0, index } });
+                .map(|tree| PublishedGuard { tree, wake_on_drop: WakeOnDrop { shared: &self.0, index } });
             if let Ok(guard) = guard
                 && published_index.load(Ordering::Acquire) == index
             {
@@ -190,6 +190,7 @@ impl Publisher {
         };
         let locked = lock().or_else(|| {
             copy.is_awaited.store(true, Ordering::Relaxed);
+            // Pairs with the fence in `wake_writer`. The last reader may have left before the flag was set.
             fence(Ordering::SeqCst);
             lock()
         });
@@ -269,7 +270,7 @@ mod tests {
         out
     }
 
-    fn two() -> (Trees, PublishedTree) {
+    fn two_copies() -> (Trees, PublishedTree) {
         let trees = Trees::new(Tree::new(), &Queues::new(1, |_| {}));
         let published = trees.published();
         (trees, published)
@@ -312,7 +313,7 @@ mod tests {
 
     #[test]
     fn a_long_value_is_stored_once() {
-        let (mut trees, published) = two();
+        let (mut trees, published) = two_copies();
         for frames in [create(1, "/a"), create(2, "/b"), set_both(3)] {
             iterate(&mut trees, &frames);
         }
@@ -322,16 +323,16 @@ mod tests {
 
     #[test]
     fn readers_see_whole_transactions_and_never_go_back() {
-        let (mut trees, published) = two();
+        let (mut trees, published) = two_copies();
         iterate(&mut trees, &create(1, "/a"));
         iterate(&mut trees, &create(2, "/b"));
-        let over = Arc::new(AtomicBool::new(false));
+        let is_done = Arc::new(AtomicBool::new(false));
         let readers: Vec<_> = (0..2)
             .map(|_| {
-                let (published, over) = (published.clone(), Arc::clone(&over));
+                let (published, is_done) = (published.clone(), Arc::clone(&is_done));
                 thread::spawn(move || {
                     let mut seen = Zxid::ZERO;
-                    while !over.load(Ordering::Relaxed) {
+                    while !is_done.load(Ordering::Relaxed) {
                         let tree = TreeRef::Published(published.read());
                         let (a, b) = (tree.get("/a").unwrap(), tree.get("/b").unwrap());
                         assert_eq!(a.data(), b.data(), "a multi appears whole");
@@ -345,7 +346,7 @@ mod tests {
         for zxid in 3..20_000 {
             iterate(&mut trees, &set_both(zxid));
         }
-        over.store(true, Ordering::Relaxed);
+        is_done.store(true, Ordering::Relaxed);
         for reader in readers {
             reader.join().unwrap();
         }
@@ -355,7 +356,7 @@ mod tests {
 
     #[test]
     fn replacing_one_copy_of_the_tree_replaces_the_other_too() {
-        let (mut trees, published) = two();
+        let (mut trees, published) = two_copies();
         iterate(&mut trees, &create(1, "/gone"));
         let mut other = Tree::new();
         for (zxid, path) in [(1, "/a"), (2, "/b")] {
@@ -385,7 +386,7 @@ mod tests {
 
     #[test]
     fn specific_copy_can_be_locked_for_writing_while_it_is_published() {
-        let (mut trees, _) = two();
+        let (mut trees, _) = two_copies();
         iterate(&mut trees, &create(1, "/a"));
         for wanted in [0, 1, 1, 0] {
             let (tree, copy) = trees.write_copy(wanted).unwrap().unwrap();

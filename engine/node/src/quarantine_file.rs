@@ -75,6 +75,7 @@ fn log_and_write(disk: &dyn Disk, reason: &str) {
     let mut block = format!("{reason}\n").into_bytes();
     block.resize(BLOCK, b' ');
     let written = disk.create(FILE_NAME).and_then(|file| {
+        // The name is made durable first: it quarantines the server even if the content cannot be written.
         disk.sync_dir()?;
         file.write_at(0, &block).and_then(|()| file.sync_data())
     });

@@ -106,11 +106,11 @@ impl PeerLinks for QueuedLinks {
         self.push(Command::MarkAsMember);
     }
 
-    fn contradictions(&self) -> Vec<String> {
+    fn link_errors(&self) -> Vec<String> {
         self.queues.link_errors.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn clock_correction(&self) -> i64 {
+    fn clock_correction_ms(&self) -> i64 {
         self.queues.clock_correction.load(Ordering::Relaxed)
     }
 }

@@ -66,6 +66,7 @@ pub fn recover_or_discard(
                     return Err(error);
                 }
                 if confirm_finding(&mut previous_finding, error.to_string()) {
+                    // The last attempt withholds the recovery, so that all data is discarded and not only the tail.
                     let recovery = if attempt < MAX_ATTEMPTS { recovery } else { None };
                     discard_corrupt_data(dirs, recovery, error)?;
                 }
@@ -95,7 +96,7 @@ fn attempt_recovery(dirs: &Dirs, log: &LogConfig, snapshots: &SnapshotConfig, on
 }
 
 /// Returns true if the previous attempt has found the same; otherwise logs and remembers the finding. Nothing is
-/// discarded at the first sight, because data that was corrupted in transit from the disk is intact on a reread.
+/// discarded after a single read, because data that was corrupted in transit from the disk is intact on a reread.
 fn confirm_finding(previous: &mut Option<String>, finding: String) -> bool {
     if previous.as_ref() == Some(&finding) {
         return true;
@@ -128,7 +129,7 @@ pub fn recover_for_ensemble(
 /// # Errors
 /// [`OpenError::Incomplete`] if not.
 fn accept_loss(recovery: Recovery, recovered: &Recovered, on_corruption: OnCorruption) -> Result<(), OpenError> {
-    let loss = recovered.summary.loss.as_ref().expect("something is lost");
+    let loss = recovered.summary.loss.as_ref().expect("the caller has found a loss");
     // A standalone server has no peer from which it could fetch a removed part of its log.
     let was_removed = loss.log.as_ref().is_some_and(|log| log.removed.is_some());
     if on_corruption == OnCorruption::Refuse || on_corruption == OnCorruption::Standalone && was_removed {
@@ -214,7 +215,7 @@ mod tests {
     }
 
     /// The disk of a server that has led an epoch: without voter sets, that of a standalone server.
-    fn member() -> SimDisk {
+    fn standalone_disk() -> SimDisk {
         let disk = SimDisk::new(1);
         let epoch = Epoch(1);
         let member =
@@ -257,13 +258,16 @@ mod tests {
         };
         for style in CrashStyle::ALL {
             for operations in 0.. {
-                let disk = member();
+                let disk = standalone_disk();
                 disk.crash_after(operations);
                 let _ = join(&disk);
                 let is_done = !disk.has_crashed();
                 disk.power_loss(style);
-                let alone = start(&disk.copy()).unwrap();
-                assert!([(TRANSACTIONS, true), (0, false)].contains(&alone), "{alone:?} after {operations}");
+                let as_standalone = start(&disk.copy()).unwrap();
+                assert!(
+                    [(TRANSACTIONS, true), (0, false)].contains(&as_standalone),
+                    "{as_standalone:?} after {operations}"
+                );
                 assert_eq!(join(&disk).unwrap(), (Epochs::default(), Zxid::ZERO), "after {operations}");
                 if is_done {
                     break;
@@ -276,7 +280,7 @@ mod tests {
     fn a_read_that_fails_costs_no_data() {
         let mut failed = 0;
         for read in 0.. {
-            let disk = member();
+            let disk = standalone_disk();
             disk.inject(Fault::Read, read);
             match start(&disk) {
                 Ok(finding) => assert_eq!(finding, (TRANSACTIONS, true), "read {read}"),
@@ -296,7 +300,7 @@ mod tests {
 
     #[test]
     fn unreadable_segment_is_discarded_after_repeated_failed_starts() {
-        let disk = member();
+        let disk = standalone_disk();
         disk.make_unreadable(&segment_name(1), BLOCK as u64);
         let failed = (0..).take_while(|_| start(&disk).is_err()).count();
         assert_eq!((failed, start(&disk).unwrap()), (20, (0, false)));

@@ -40,21 +40,22 @@ impl Recovered {
     /// Returns true for the data of a standalone server to which no client has written. Its first start may have been
     /// interrupted.
     pub(crate) fn is_unused_standalone(&self) -> bool {
-        let sessions = [TxnType::CreateSession, TxnType::MoveSession, TxnType::CloseSession].map(|kind| kind as i32);
+        let session_txn_types =
+            [TxnType::CreateSession, TxnType::MoveSession, TxnType::CloseSession].map(|kind| kind as i32);
         let mut tail = self.tail.iter().flat_map(|batch| batch.frames());
         let Epochs { standing, shared, voter_sets, .. } = self.epochs;
         let is_interrupted = standing == Standing::Joining && !shared && voter_sets.voters().len() == 1;
         (self.epochs.has_no_voters() || is_interrupted)
             && self.tree.is_unwritten()
-            && tail.all(|frame| sessions.contains(&frame.txn_type()))
+            && tail.all(|frame| session_txn_types.contains(&frame.txn_type()))
     }
 }
 
 /// Reads the newest snapshot and the log after it. After that the log can be prepared for new writes.
 pub fn recover(recovery: &mut Recovery) -> Result<Recovered, OpenError> {
-    let mut state = TreeRebuilder::new(recovery.snapshot_config().workers());
-    let summary = recovery.replay(&mut state)?;
-    let TreeRebuilder { tree, replay, mut fingerprints, .. } = state;
+    let mut rebuilder = TreeRebuilder::new(recovery.snapshot_config().workers());
+    let summary = recovery.replay(&mut rebuilder)?;
+    let TreeRebuilder { tree, replay, mut fingerprints, .. } = rebuilder;
     if let Some(snapshot) = summary.snapshot {
         for start in epoch_starts::load(recovery.data_dir(), recovery.epochs().ensemble, snapshot) {
             fingerprints.add_if_epoch_start(start);
@@ -104,10 +105,10 @@ impl Rebuild for TreeRebuilder {
     }
 
     fn frame(&mut self, frame: &Frame<'_>) -> Result<(), String> {
-        self.first_of(frame.as_bytes())
+        self.frame_with_lookahead(frame.as_bytes())
     }
 
-    fn first_of(&mut self, frames: &[u8]) -> Result<(), String> {
+    fn frame_with_lookahead(&mut self, frames: &[u8]) -> Result<(), String> {
         self.fingerprints.recovered(&Frame::trusted(frames));
         self.replay.apply_first(&mut self.tree, frames).map_err(|error| error.to_string())
     }

@@ -126,7 +126,7 @@ impl ReplicaIo {
         self.log.as_ref().and_then(Log::reaches_back_to).unwrap_or_default()
     }
 
-    /// Returns the disks of the log and of the snapshots, as last measured.
+    /// Returns the usage of the log's disk and of the snapshots' disk, as last measured.
     pub fn disks(&self) -> [Option<DiskUse>; 2] {
         self.log.as_ref().map(Log::disks).unwrap_or_default()
     }
@@ -178,21 +178,21 @@ impl ReplicaIo {
     }
 
     fn on_log_event(&mut self, now: Instant, event: LogEvent) -> Result<(), Halted> {
-        let is_install = self.install.as_ref().is_some_and(Install::is_being_written);
+        let is_writing_install = self.install.as_ref().is_some_and(Install::is_being_written);
         match event {
             LogEvent::Durable { through, generation } => {
                 self.timeline.record_durable(now, through);
                 self.inputs.push(Input::LogDurable { through, generation });
             }
-            LogEvent::SpaceAvailable(room) => self.inputs.push(Input::LogRoom(room)),
+            LogEvent::SpaceAvailable(has_space) => self.inputs.push(Input::LogRoom(has_space)),
             LogEvent::SpaceLow(is_low) => self.inputs.push(Input::LogSpaceLow(is_low)),
             LogEvent::EpochsSaved(epochs) => self.inputs.push(Input::EpochsSaved(epochs)),
             LogEvent::SnapshotNeeded => {
                 self.is_snapshot_requested = true;
                 self.needs_iteration = true;
             }
-            LogEvent::SnapshotDone { .. } if is_install => self.on_install_written(Ok(())),
-            LogEvent::SnapshotFailed { reason, .. } if is_install => self.on_install_written(Err(&reason)),
+            LogEvent::SnapshotDone { .. } if is_writing_install => self.on_install_written(Ok(())),
+            LogEvent::SnapshotFailed { reason, .. } if is_writing_install => self.on_install_written(Err(&reason)),
             LogEvent::SnapshotDone { .. } => {
                 self.on_snapshot_ended(now, None);
                 self.inputs.push(Input::SnapshotEnded);
@@ -221,7 +221,7 @@ impl ReplicaIo {
     /// Runs the replica's step.
     pub(crate) fn step(&mut self, now: Instant, wall: WallMs, mut tree: LentTree<'_>, clients: &mut impl ClientSink) {
         self.now = now;
-        let wall = WallMs(wall.0 + self.peers.as_ref().map_or(0, |peers| peers.clock_correction()));
+        let wall = WallMs(wall.0 + self.peers.as_ref().map_or(0, |peers| peers.clock_correction_ms()));
         let has_tick = self.inputs.iter().any(|input| matches!(input, Input::Tick));
         self.replica.step(now, wall, tree.reborrow(), &mut self.inbox, &mut self.inputs, clients, &mut self.effects);
         if has_tick {
@@ -229,7 +229,7 @@ impl ReplicaIo {
             self.update_snapshot_peers();
         }
         if self.peers.is_some() {
-            let link_errors = || self.peers.as_ref().map_or_else(Vec::new, |peers| peers.contradictions());
+            let link_errors = || self.peers.as_ref().map_or_else(Vec::new, |peers| peers.link_errors());
             self.role_log.observe_role(now, tree.last_zxid(), &self.replica, link_errors);
             self.update_link_members();
             self.update_relocation();

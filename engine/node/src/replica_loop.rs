@@ -27,7 +27,7 @@ pub struct ReplicaLoop {
     outbox: Outbox,
     /// True if the last step could not write to the tree, because readers held it or a client loop had a backlog of
     /// watch events. The last reader, or that loop, wakes this executor.
-    awaits_readers: bool,
+    is_write_blocked: bool,
     /// True if readers have delayed a snapshot's next slice. It then runs before the next step, or a busy server would
     /// never finish the snapshot.
     is_slice_overdue: bool,
@@ -54,7 +54,7 @@ impl ReplicaLoop {
             queues,
             slow_requests: Vec::new(),
             outbox: Outbox::default(),
-            awaits_readers: false,
+            is_write_blocked: false,
             is_slice_overdue: false,
             stall_detector: StallDetector::default(),
             is_stalling: false,
@@ -128,15 +128,15 @@ impl ReplicaLoop {
         }
         let mut outbox = std::mem::take(&mut self.outbox);
         outbox.is_behind_with_events = self.queues.has_any_event_backlog();
-        let written = self.step(now, clock, &mut outbox)?;
-        self.distribute(&mut outbox, written);
+        let changes = self.step(now, clock, &mut outbox)?;
+        self.distribute(&mut outbox, changes);
         self.outbox = outbox;
         // A reader that never releases the tree can keep the replica from its steps. The other client loops must notice
         // that.
-        if !self.awaits_readers || !self.io.needs_writable_tree() {
+        if !self.is_write_blocked || !self.io.needs_writable_tree() {
             self.queues.iterations.fetch_add(1, Ordering::Relaxed);
         }
-        if !self.awaits_readers {
+        if !self.is_write_blocked {
             self.queues.notify_processed(taken_through);
         }
         Ok(())
@@ -147,14 +147,14 @@ impl ReplicaLoop {
     /// meanwhile.
     fn report_stall_changes(&mut self, now: Instant, clock: &dyn Clock) {
         self.stall_detector.begin_iteration(now, clock, &self.queues.deadlines[REPLICA]);
-        let stalling = self.queues.deadlines.iter().position(|deadline| deadline.has_passed(now));
-        if stalling.is_some() == self.is_stalling {
+        let stalling_executor = self.queues.deadlines.iter().position(|deadline| deadline.has_passed(now));
+        if stalling_executor.is_some() == self.is_stalling {
             return;
         }
-        self.is_stalling = stalling.is_some();
+        self.is_stalling = stalling_executor.is_some();
         // First, because the other inputs may end this server's role.
         self.io.inputs.insert(0, Input::Stalling(self.is_stalling));
-        let Some(index) = stalling else { return tracing::info!("all event loops make progress again") };
+        let Some(index) = stalling_executor else { return tracing::info!("all event loops make progress again") };
         let executor = index.checked_sub(1).map_or_else(|| "replica".to_owned(), |client| format!("client-{client}"));
         tracing::warn!(
             executor,
@@ -174,7 +174,7 @@ impl ReplicaLoop {
     /// Runs the replica's step and its effects: on the writable tree if that is free, and otherwise on the published
     /// one. A step that needs to write is then postponed.
     fn step(&mut self, now: Instant, clock: &dyn Clock, clients: &mut impl ClientSink) -> Result<TreeChanges, Halted> {
-        let mut written = None;
+        let mut changes = None;
         // As on one thread, a leader applies one transaction for each iteration of a client loop that has a backlog of
         // watch events.
         let awaits_client_loop =
@@ -188,29 +188,29 @@ impl ReplicaLoop {
             self.io.run_effects(LentTree::Writable(&mut tree), copy, clock)?;
             // An unused journal stays in the tree, with its memory.
             let journal = if clients.has_transactions() { tree.take_journal() } else { Journal::default() };
-            written = Some(TreeChanges { twin, journal });
+            changes = Some(TreeChanges { twin, journal });
         }
-        self.awaits_readers = written.is_none();
-        if self.awaits_readers && !self.io.needs_writable_tree() {
+        self.is_write_blocked = changes.is_none();
+        if self.is_write_blocked && !self.io.needs_writable_tree() {
             let tree = self.trees.read();
             self.io.step(now, clock.wall(), LentTree::ReadOnly(&tree), clients);
             // The index of the copy is ignored for a read-only tree.
             self.io.run_effects(LentTree::ReadOnly(&tree), 0, clock)?;
         }
         self.io.poll_log(now)?;
-        Ok(written.unwrap_or_default())
+        Ok(changes.unwrap_or_default())
     }
 
     /// Hands the step's batch to the client loops, and publishes the tree if it has changed.
-    fn distribute(&mut self, outbox: &mut Outbox, written: TreeChanges) {
+    fn distribute(&mut self, outbox: &mut Outbox, changes: TreeChanges) {
         let batch = outbox.take().map(Arc::new);
         let publisher = self.trees.publisher();
-        let transactions = batch.clone().filter(|batch| batch.has_transactions()).map(|batch| (batch, written.journal));
-        let has_changed = written.twin.is_some() || transactions.is_some();
+        let transactions = batch.clone().filter(|batch| batch.has_transactions()).map(|batch| (batch, changes.journal));
+        let has_changed = changes.twin.is_some() || transactions.is_some();
         let version = publisher.version() + u64::from(has_changed);
         let publish = || {
             if has_changed {
-                publisher.publish(Changes { replacement: written.twin, transactions });
+                publisher.publish(Changes { replacement: changes.twin, transactions });
             }
         };
         match batch {
@@ -227,7 +227,7 @@ impl ReplicaLoop {
             self.io.discard_tree(*tree);
         }
         let has_sent = self.io.continue_sending(&self.trees.read());
-        Ok(has_sent || !self.awaits_readers && self.io.is_due())
+        Ok(has_sent || !self.is_write_blocked && self.io.is_due())
     }
 
     /// Takes the next slice of the running snapshot.

@@ -47,7 +47,7 @@ impl RoleStats {
 pub(crate) struct RoleLog {
     role: RoleChange,
     /// Start of the interval until the next log line about a missing leader; the default before the first step.
-    logged_at: Instant,
+    quiet_since: Instant,
     is_read_only: bool,
     is_lagging: bool,
     /// Time of the last log line about an interruption.
@@ -62,7 +62,7 @@ impl Default for RoleLog {
     fn default() -> RoleLog {
         RoleLog {
             role: RoleChange::Looking,
-            logged_at: Instant::default(),
+            quiet_since: Instant::default(),
             is_read_only: false,
             is_lagging: false,
             interruption_logged_at: None,
@@ -86,14 +86,14 @@ impl RoleLog {
         if role != self.role {
             self.record_role_change(now, role, replica.leader_change());
             self.role = role;
-            self.logged_at = now;
+            self.quiet_since = now;
             self.last_end_reason = None;
             log_role(role, replica.source(), last);
-        } else if self.logged_at == Instant::default() || replica.is_copying() || replica.is_installing() {
+        } else if self.quiet_since == Instant::default() || replica.is_copying() || replica.is_installing() {
             // No leader is expected at the first step, during a takeover from ZooKeeper, or during a snapshot install.
-            self.logged_at = now;
-        } else if role == RoleChange::Looking && now.since(self.logged_at) >= NO_LEADER_LOG_INTERVAL {
-            self.logged_at = now;
+            self.quiet_since = now;
+        } else if role == RoleChange::Looking && now.since(self.quiet_since) >= NO_LEADER_LOG_INTERVAL {
+            self.quiet_since = now;
             let reason = replica.explain_no_leader(&link_errors());
             match replica.is_catching_up() {
                 true => tracing::info!("catching up: {reason}"),

@@ -1,7 +1,7 @@
 //! Replaces a learner's state by a snapshot of its leader, without ever holding two trees.
 //!
-//! The server keeps its own state until the snapshot is durable, and its digest has been recomputed. From then on there
-//! is no way back, as a start would load that snapshot: the server frees its tree, and loads the file. An empty server
+//! The server keeps its own state until the snapshot is durable and its digest has been recomputed. The install is then
+//! irreversible, as a restart would load that snapshot: the server frees its tree, and loads the file. An empty server
 //! has no tree to free, and loads the chunks while they arrive. It skips the separate verification, unless the sender
 //! is of an older release.
 
@@ -192,7 +192,7 @@ impl ReplicaIo {
             && let Some(total) = install.total_bytes
             && let Some(log) = &self.log
         {
-            install.early_load = Some(SnapshotLoad::of_chunks(log, install.head.zxid, total, self.copies));
+            install.early_load = Some(SnapshotLoad::from_chunks(log, install.head.zxid, total, self.copies));
         }
         chunks.push_back(chunk);
     }
@@ -234,8 +234,9 @@ impl ReplicaIo {
     pub(crate) fn take_next_tree(&mut self) -> Option<NewTree> {
         let install = self.install.as_mut().filter(|install| install.replaces_tree())?;
         let Step::Loaded(new) = std::mem::replace(&mut install.step, Step::Discarding(Vec::new())) else {
+            // The step was `Durable`: an empty tree stands in, so that the old one is freed before the load.
             self.inputs.insert(0, Input::TreeDiscarded);
-            return Some(NewTree::of(Tree::new(), self.copies));
+            return Some(NewTree::with_copies(Tree::new(), self.copies));
         };
         let zxid = install.head.zxid;
         let nodes = install.head.nodes;
@@ -255,7 +256,7 @@ impl ReplicaIo {
         if trees.len() == self.copies {
             let log = self.log.as_ref().expect("iterations end before the log is closed");
             let load =
-                early_load.take().unwrap_or_else(|| SnapshotLoad::of_file(log, head.zxid, std::mem::take(trees)));
+                early_load.take().unwrap_or_else(|| SnapshotLoad::from_file(log, head.zxid, std::mem::take(trees)));
             *step = Step::Loading(Box::new(load));
         }
     }

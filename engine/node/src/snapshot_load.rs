@@ -22,7 +22,7 @@ const CHUNKS_AHEAD: usize = 4;
 /// A load in progress. Its two buffers alternate between the jobs that read and build.
 pub(crate) struct SnapshotLoad {
     /// Takes the file's chunks, if it is loaded while it arrives.
-    chunks: Option<SyncSender<Arc<[u8]>>>,
+    chunk_sender: Option<SyncSender<Arc<[u8]>>>,
     /// While the next chunk has not arrived: the file, and a spare buffer.
     waiting_read: Option<ReadState>,
     read_job: Option<Job<ReadState>>,
@@ -52,7 +52,7 @@ impl SnapshotLoad {
     fn new(log: &Log, copies: usize) -> SnapshotLoad {
         let idle_loader = Some((Box::new(Loader::with_workers(log.snapshot_config().workers())), Vec::new()));
         SnapshotLoad {
-            chunks: None,
+            chunk_sender: None,
             waiting_read: None,
             read_job: None,
             build_job: None,
@@ -64,7 +64,7 @@ impl SnapshotLoad {
     }
 
     /// Frees the copies of the old tree, and then begins to load the stored snapshot of `zxid`.
-    pub(crate) fn of_file(log: &Log, zxid: Zxid, old_trees: Vec<Tree>) -> SnapshotLoad {
+    pub(crate) fn from_file(log: &Log, zxid: Zxid, old_trees: Vec<Tree>) -> SnapshotLoad {
         let file = log.snapshot_file(zxid);
         let config = log.snapshot_config().clone();
         let copies = old_trees.len();
@@ -77,17 +77,17 @@ impl SnapshotLoad {
     }
 
     /// Prepares to load a file of `total` bytes from the chunks that are [offered](SnapshotLoad::offer).
-    pub(crate) fn of_chunks(log: &Log, zxid: Zxid, total: u64, copies: usize) -> SnapshotLoad {
+    pub(crate) fn from_chunks(log: &Log, zxid: Zxid, total: u64, copies: usize) -> SnapshotLoad {
         let (sender, receiver) = sync_channel(CHUNKS_AHEAD);
-        let waiting = ReadState { blocks: Blocks::of_chunks(zxid, total, receiver), buffer: Vec::new() };
-        SnapshotLoad { chunks: Some(sender), waiting_read: Some(waiting), ..SnapshotLoad::new(log, copies) }
+        let waiting = ReadState { blocks: Blocks::from_chunks(zxid, total, receiver), buffer: Vec::new() };
+        SnapshotLoad { chunk_sender: Some(sender), waiting_read: Some(waiting), ..SnapshotLoad::new(log, copies) }
     }
 
     /// Passes the next chunk to the loader. Returns false if the queue is full, and the chunk must be offered again.
     pub(crate) fn offer(&self, chunk: &Arc<[u8]>) -> bool {
-        let Some(chunks) = &self.chunks else { return true };
+        let Some(sender) = &self.chunk_sender else { return true };
         // A load that has dropped the receiver has ended, and must not hold up the transfer.
-        !matches!(chunks.try_send(Arc::clone(chunk)), Err(TrySendError::Full(_)))
+        !matches!(sender.try_send(Arc::clone(chunk)), Err(TrySendError::Full(_)))
     }
 
     /// Frees what was built, on a background thread.
@@ -132,7 +132,7 @@ impl SnapshotLoad {
             let Some(crc) = final_crc else { return Ok(BuildOutput::Partial(loader, buffer)) };
             drop(buffer);
             let tree = loader.finish_with_crc(crc).map_err(|error| error.to_string())?;
-            Ok(BuildOutput::Tree(Box::new(NewTree::of(tree, copies))))
+            Ok(BuildOutput::Tree(Box::new(NewTree::with_copies(tree, copies))))
         }));
         Ok(())
     }

@@ -48,6 +48,20 @@ impl Senders {
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting_learners.is_empty() && self.idle.is_empty() && self.current_read.is_none()
     }
+
+    pub(crate) fn progress(&self, now: Instant) -> impl Iterator<Item = Progress> {
+        self.transfers().filter(|transfer| transfer.is_announced).map(move |transfer| Progress {
+            stage: Stage::SendingSnapshot(transfer.to.0),
+            done: transfer.file_bytes_read,
+            total: transfer.file_bytes,
+            elapsed: now.since(transfer.began_at),
+        })
+    }
+
+    fn transfers(&self) -> impl Iterator<Item = &Transfer> {
+        let current_read = self.current_read.iter().map(|(transfer, _)| transfer);
+        self.idle.iter().map(|(transfer, _)| transfer).chain(current_read).filter(|transfer| transfer.is_wanted)
+    }
 }
 
 struct Transfer {
@@ -95,22 +109,6 @@ impl Source {
             chunk: SnapshotChunk { bytes: bytes.into(), last: blocks.has_ended(), file_bytes },
             blocks,
         })
-    }
-}
-
-impl Senders {
-    pub(crate) fn progress(&self, now: Instant) -> impl Iterator<Item = Progress> {
-        self.transfers().filter(|transfer| transfer.is_announced).map(move |transfer| Progress {
-            stage: Stage::SendingSnapshot(transfer.to.0),
-            done: transfer.file_bytes_read,
-            total: transfer.file_bytes,
-            elapsed: now.since(transfer.began_at),
-        })
-    }
-
-    fn transfers(&self) -> impl Iterator<Item = &Transfer> {
-        let current_read = self.current_read.iter().map(|(transfer, _)| transfer);
-        self.idle.iter().map(|(transfer, _)| transfer).chain(current_read).filter(|transfer| transfer.is_wanted)
     }
 }
 
@@ -228,9 +226,9 @@ impl ReplicaIo {
         // A rate of 0 means no limit.
         let paced_bytes = if config.rate == 0 { u64::MAX } else { config.rate.div_ceil(CHUNKS_PER_SECOND) };
         let target_bytes = paced_bytes.min(CHUNK_BLOCKS * config.block_bytes as u64) as usize;
-        let bytes = |read: &Result<ChunkRead, _>| read.as_ref().map_or(0, |read| read.chunk.bytes.len() as u64);
+        let chunk_len = |read: &Result<ChunkRead, _>| read.as_ref().map_or(0, |read| read.chunk.bytes.len() as u64);
         *current_read =
-            Some((transfer, log.run_paced_job("send", move || source.read(target_bytes, takes_files), bytes)));
+            Some((transfer, log.run_paced_job("send", move || source.read(target_bytes, takes_files), chunk_len)));
     }
 
     /// Passes the chunk that has been read to the replica. Returns false if there is none yet, the read has failed, or

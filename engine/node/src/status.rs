@@ -9,7 +9,7 @@ impl ReplicaIo {
         if let Some(install) = &self.install {
             return install.progress(self.now).to_string();
         }
-        let mut obstacles = self.peers.as_ref().map_or_else(Vec::new, |peers| peers.contradictions());
+        let mut obstacles = self.peers.as_ref().map_or_else(Vec::new, |peers| peers.link_errors());
         obstacles.extend(self.learner_warning());
         obstacles.extend(self.unloadable_snapshot_warning());
         if self.lacks_space_to_install() {
@@ -25,7 +25,7 @@ impl ReplicaIo {
     }
 
     /// Returns the progress of loading a leader's snapshot, while an empty tree stands in for it.
-    pub fn loading(&self) -> Option<Progress> {
+    pub fn load_progress(&self) -> Option<Progress> {
         let install = self.install.as_ref()?;
         self.replica.is_loading().then(|| install.progress(self.now))
     }

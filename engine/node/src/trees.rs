@@ -77,7 +77,7 @@ pub(crate) struct NewTree {
 
 impl NewTree {
     /// Makes the second copy if the server has two `copies`, which takes time in proportion to the tree.
-    pub(crate) fn of(mut tree: Tree, copies: usize) -> NewTree {
+    pub(crate) fn with_copies(mut tree: Tree, copies: usize) -> NewTree {
         let twin = (copies > 1).then(|| {
             tree.begin_journal();
             Box::new(tree.twin())
@@ -130,6 +130,7 @@ impl Trees {
         if let Trees::Two(publisher) = self
             && wanted != publisher.write_index()
         {
+            // `write` catches the other copy up, which must happen before it is published.
             if publisher.write()?.is_none() {
                 return Ok(None);
             }

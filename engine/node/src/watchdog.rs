@@ -27,14 +27,14 @@ pub enum WatchdogAction {
 #[derive(Debug)]
 pub struct Watchdog {
     server_id: ServerId,
-    interval: Duration,
+    heartbeat_interval: Duration,
     hung_after: Duration,
     /// Time at which the loop last took its input.
     iteration_began_at: Instant,
     /// Times of the heartbeats since then.
     heartbeats: Vec<Instant>,
     is_hung: bool,
-    /// End of work that is known to take long. The limit counts from then on.
+    /// End of work that is known to take long. `hung_after` counts from then on.
     allowed_until: Instant,
     /// Time by which a tick may be late before the loop counts as busy.
     tick_tolerance: Duration,
@@ -61,10 +61,10 @@ impl Watchdog {
     ) -> Watchdog {
         // An idle loop must not look busy, as busy time extends timeouts. So a tick may be late by half its period.
         let tick_tolerance = tick / 2;
-        let interval = heartbeat.max(tick + tick_tolerance);
+        let heartbeat_interval = heartbeat.max(tick + tick_tolerance);
         Watchdog {
             server_id,
-            interval,
+            heartbeat_interval,
             hung_after,
             iteration_began_at: now,
             heartbeats: Vec::new(),
@@ -89,7 +89,7 @@ impl Watchdog {
         self.next_tick_at = at;
     }
 
-    /// Notes that the next iterations may take `time` longer, all together.
+    /// Notes that the next iterations may take `time` longer in total before the loop counts as hung.
     pub fn allow(&mut self, now: Instant, time: Duration) {
         self.allowed_until = self.allowed_until.max(now.plus(time));
     }
@@ -116,12 +116,12 @@ impl Watchdog {
 
     /// Returns the time of the next check. Iterations only postpone it.
     pub fn next_check(&self, now: Instant) -> Instant {
-        if self.is_hung { now.plus(self.interval) } else { self.next_heartbeat() }
+        if self.is_hung { now.plus(self.heartbeat_interval) } else { self.next_heartbeat() }
     }
 
     fn next_heartbeat(&self) -> Instant {
         let last_sign_of_life = self.heartbeats.last().unwrap_or(&self.iteration_began_at);
-        last_sign_of_life.plus(self.interval).max(self.next_tick_at.plus(self.tick_tolerance))
+        last_sign_of_life.plus(self.heartbeat_interval).max(self.next_tick_at.plus(self.tick_tolerance))
     }
 }
 

@@ -124,8 +124,8 @@ impl Timeline {
     /// Notes that the step that began at `now` has ended at `end`; the tree includes everything through `applied`.
     /// `is_leader`: the batches appended in the step were proposed here.
     pub(crate) fn end_step(&mut self, now: Instant, end: Instant, applied: Zxid, is_leader: bool) {
-        let at = self.batches.len() - self.new_batches;
-        for batch in self.batches.range_mut(at..) {
+        let index = self.batches.len() - self.new_batches;
+        for batch in self.batches.range_mut(index..) {
             batch.appended_at = end;
             if is_leader {
                 self.stats.prepare.record_many(nanos_since(end, batch.seen_at), u64::from(batch.frames));
@@ -151,8 +151,8 @@ impl Timeline {
 
     /// Notes that the iteration's replies were passed on.
     pub(crate) fn record_replies(&mut self, now: Instant) {
-        if let Some((frames, applied)) = self.unreplied_transactions.take() {
-            self.stats.reply.record_many(nanos_since(now, applied), frames);
+        if let Some((frames, applied_at)) = self.unreplied_transactions.take() {
+            self.stats.reply.record_many(nanos_since(now, applied_at), frames);
         }
     }
 
@@ -168,8 +168,8 @@ impl Timeline {
     /// Returns the stages of a transaction, given the times of its request and response. Returns `None` if it is not
     /// committed, or no longer retained.
     pub(crate) fn stages(&self, zxid: Zxid, received_at: Instant, responded_at: Instant) -> Option<Stages> {
-        let at = self.batches.partition_point(|batch| batch.last < zxid);
-        let batch = self.batches.get(at).filter(|batch| batch.first <= zxid)?;
+        let index = self.batches.partition_point(|batch| batch.last < zxid);
+        let batch = self.batches.get(index).filter(|batch| batch.first <= zxid)?;
         let CommitTimes { committed_at, applied_at } = batch.commit?;
         Some(Stages {
             queue: batch.seen_at.since(received_at),
@@ -184,8 +184,8 @@ impl Timeline {
     /// Returns the time since which a server that has everything through `acked` lacks a transaction; `None` if it
     /// lacks none that is remembered. If older batches were dropped, the true time is earlier.
     pub(crate) fn unacknowledged_since(&self, acked: Zxid) -> Option<Instant> {
-        let at = self.batches.partition_point(|batch| batch.last <= acked);
-        self.batches.get(at).map(|batch| batch.appended_at)
+        let index = self.batches.partition_point(|batch| batch.last <= acked);
+        self.batches.get(index).map(|batch| batch.appended_at)
     }
 
     pub(crate) fn stats(&self) -> &StageStats {
@@ -232,73 +232,73 @@ mod tests {
 
     #[test]
     fn the_stages_of_a_write_add_up_to_its_time() {
-        let mut line = Timeline::default();
-        line.append(ms(10), &batch(1..=3));
-        line.end_step(ms(10), ms(11), Zxid(0), true);
-        line.record_durable(ms(14), Zxid(3));
-        assert!(!line.is_due(Zxid(2)), "a batch is applied as a whole");
-        line.end_step(ms(16), ms(17), Zxid(3), true);
-        let stages = line.stages(Zxid(2), ms(7), ms(20)).expect("it is remembered");
+        let mut timeline = Timeline::default();
+        timeline.append(ms(10), &batch(1..=3));
+        timeline.end_step(ms(10), ms(11), Zxid(0), true);
+        timeline.record_durable(ms(14), Zxid(3));
+        assert!(!timeline.is_due(Zxid(2)), "a batch is applied as a whole");
+        timeline.end_step(ms(16), ms(17), Zxid(3), true);
+        let stages = timeline.stages(Zxid(2), ms(7), ms(20)).expect("it is remembered");
         let Stages { queue, prepare, log, quorum, apply, reply } = stages;
         assert_eq!([queue, prepare, quorum, apply, reply].map(|d| d.as_millis()), [3, 1, 5, 1, 3]);
         assert_eq!(log, Some(Duration::from_millis(3)));
         assert_eq!(queue + prepare + quorum + apply + reply, Duration::from_millis(13));
-        assert!(line.has_pending_replies());
-        line.record_replies(ms(19));
-        assert!(!line.has_pending_replies());
-        let StageStats { prepare, log, quorum, apply, reply } = line.stats();
+        assert!(timeline.has_pending_replies());
+        timeline.record_replies(ms(19));
+        assert!(!timeline.has_pending_replies());
+        let StageStats { prepare, log, quorum, apply, reply } = timeline.stats();
         assert_eq!([prepare, log, quorum, apply, reply].map(Histogram::count), [3; 5]);
         assert_eq!([prepare, log, quorum, apply, reply].map(|stage| stage.max() / 1_000_000), [1, 3, 5, 1, 2]);
     }
 
     #[test]
     fn reply_stage_covers_all_writes_applied_since_the_last_replies() {
-        let mut line = Timeline::default();
-        line.append(ms(1), &batch(1..=2));
-        line.append(ms(1), &batch(3..=5));
-        line.end_step(ms(1), ms(1), Zxid(0), true);
-        line.end_step(ms(2), ms(3), Zxid(2), true);
-        line.end_step(ms(4), ms(5), Zxid(5), true);
-        line.record_replies(ms(7));
-        line.record_replies(ms(9));
-        assert_eq!((line.stats().reply.count(), line.stats().reply.max() / 1_000_000), (5, 2));
+        let mut timeline = Timeline::default();
+        timeline.append(ms(1), &batch(1..=2));
+        timeline.append(ms(1), &batch(3..=5));
+        timeline.end_step(ms(1), ms(1), Zxid(0), true);
+        timeline.end_step(ms(2), ms(3), Zxid(2), true);
+        timeline.end_step(ms(4), ms(5), Zxid(5), true);
+        timeline.record_replies(ms(7));
+        timeline.record_replies(ms(9));
+        assert_eq!((timeline.stats().reply.count(), timeline.stats().reply.max() / 1_000_000), (5, 2));
     }
 
     #[test]
     fn truncated_writes_are_dropped_from_the_timeline() {
-        let mut line = Timeline::default();
-        line.append(ms(1), &batch(1..=2));
-        line.append(ms(1), &batch(3..=4));
-        line.end_step(ms(1), ms(1), Zxid(0), false);
-        line.record_durable(ms(2), Zxid(4));
-        line.truncate(Zxid(2));
-        line.append(ms(3), &batch(3..=3));
-        line.end_step(ms(3), ms(3), Zxid(2), false);
-        line.record_durable(ms(4), Zxid(3));
-        line.end_step(ms(5), ms(5), Zxid(3), false);
-        assert_eq!(line.stages(Zxid(3), ms(3), ms(5)).map(|s| s.log), Some(Some(Duration::from_millis(1))));
-        assert_eq!((line.stats().log.count(), line.stats().prepare.count()), (5, 0));
+        let mut timeline = Timeline::default();
+        timeline.append(ms(1), &batch(1..=2));
+        timeline.append(ms(1), &batch(3..=4));
+        timeline.end_step(ms(1), ms(1), Zxid(0), false);
+        timeline.record_durable(ms(2), Zxid(4));
+        timeline.truncate(Zxid(2));
+        timeline.append(ms(3), &batch(3..=3));
+        timeline.end_step(ms(3), ms(3), Zxid(2), false);
+        timeline.record_durable(ms(4), Zxid(3));
+        timeline.end_step(ms(5), ms(5), Zxid(3), false);
+        assert_eq!(timeline.stages(Zxid(3), ms(3), ms(5)).map(|s| s.log), Some(Some(Duration::from_millis(1))));
+        assert_eq!((timeline.stats().log.count(), timeline.stats().prepare.count()), (5, 0));
     }
 
     #[test]
     fn lag_starts_at_the_first_unacknowledged_write() {
-        let mut line = Timeline::default();
+        let mut timeline = Timeline::default();
         for n in 1..=3 {
-            line.append(ms(n), &batch(n..=n));
-            line.end_step(ms(n), ms(n), Zxid(0), true);
+            timeline.append(ms(n), &batch(n..=n));
+            timeline.end_step(ms(n), ms(n), Zxid(0), true);
         }
-        assert_eq!([0, 1, 3].map(|acked| line.unacknowledged_since(Zxid(acked))), [Some(ms(1)), Some(ms(2)), None]);
+        assert_eq!([0, 1, 3].map(|acked| timeline.unacknowledged_since(Zxid(acked))), [Some(ms(1)), Some(ms(2)), None]);
     }
 
     #[test]
     fn memory_is_bounded() {
-        let mut line = Timeline::default();
+        let mut timeline = Timeline::default();
         for n in 1..=3 * RETAINED_BATCHES as u64 {
-            line.append(ms(n), &batch(n..=n));
-            line.record_durable(ms(n), Zxid(n));
-            line.end_step(ms(n), ms(n), Zxid(n), true);
+            timeline.append(ms(n), &batch(n..=n));
+            timeline.record_durable(ms(n), Zxid(n));
+            timeline.end_step(ms(n), ms(n), Zxid(n), true);
         }
-        assert!(line.batches.len() <= RETAINED_BATCHES + 1);
-        assert_eq!(line.stages(Zxid(1), ms(1), ms(1)), None);
+        assert!(timeline.batches.len() <= RETAINED_BATCHES + 1);
+        assert_eq!(timeline.stages(Zxid(1), ms(1), ms(1)), None);
     }
 }

@@ -28,7 +28,7 @@ impl Directories {
         [self.data.as_path()].into_iter().chain(self.separate_log())
     }
 
-    /// Returns true if one of the directories is at or below a path. One may be inside the other.
+    /// Returns true if the data directory or the log directory is at or below `path`.
     pub fn has_dir_within(&self, path: &Path) -> bool {
         self.each().any(|dir| dir.starts_with(path))
     }

@@ -8,8 +8,8 @@ use std::path::Path;
 
 const WRITE_BUFFER_BYTES: usize = 1 << 20;
 
-/// Creates a file that only its owner can read: ACLs no longer protect its content. An existing file is truncated, and
-/// keeps its permissions.
+/// Creates a file that only its owner can read, because it may hold znode data that ACLs protect on a server. An
+/// existing file is truncated, and keeps its permissions.
 pub fn create(path: &Path) -> io::Result<File> {
     File::options().read(true).write(true).create(true).truncate(true).mode(0o600).open(path)
 }

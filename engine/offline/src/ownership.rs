@@ -13,7 +13,8 @@ pub fn is_root() -> bool {
 
 /// Recursively changes the owner of the selected entries to the directory's user and group. Does nothing unless the
 /// process runs as root and the directory belongs to another user. Skips symbolic links, special files, files with
-/// several hard links, and entries that the user already owns.
+/// several hard links, and entries that the user already owns. An entry that cannot be opened, such as a socket, is an
+/// error.
 pub fn give_to_owner(dir: &Path, is_selected: &dyn Fn(&str) -> bool) -> io::Result<()> {
     if !is_root() {
         return Ok(());

@@ -19,7 +19,8 @@ const MARGIN_DIVISOR: u64 = 4;
 pub struct Reserve {
     dir: PathBuf,
     pub bytes: u64,
-    /// The reserve grows with what is written, up to this. So small files still fit when large ones no longer do.
+    /// Upper limit of `bytes`, which grows by each byte written. A small file thus has to leave less space free than a
+    /// large one.
     max_bytes: u64,
 }
 
@@ -28,7 +29,7 @@ pub struct Reserve {
 struct Sizes {
     /// The next snapshot with a margin, less what is already written of it.
     snapshot: u64,
-    /// Snapshots that the server would delete for it.
+    /// Snapshots that the server would delete to free space for the next one.
     old_snapshots: u64,
     /// Estimate of how much larger the next snapshot can be.
     growth: u64,
@@ -60,8 +61,9 @@ impl Sizes {
         let mut snapshots = lengths(&entries, |name| snapshot_zxid(name).is_some());
         let unfinished = lengths(&entries, |name| name.strip_suffix(".tmp").and_then(snapshot_zxid).is_some());
         let growth = snapshot_interval_bytes.min(segments.iter().sum());
-        let next = snapshots.pop().map_or(growth, |newest| newest + growth.min(newest) / MARGIN_DIVISOR);
-        let snapshot = next.saturating_sub(unfinished.iter().sum());
+        // Listings are sorted by name, so the newest snapshot is the last.
+        let next_snapshot = snapshots.pop().map_or(growth, |newest| newest + growth.min(newest) / MARGIN_DIVISOR);
+        let snapshot = next_snapshot.saturating_sub(unfinished.iter().sum());
         Some(Sizes { snapshot, old_snapshots: snapshots.iter().sum(), growth, segment })
     }
 }

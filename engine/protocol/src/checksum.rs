@@ -7,16 +7,17 @@
 #[cfg(target_arch = "x86_64")]
 const SHORT_BYTES: usize = 768;
 /// Length from which deriving a checksum is faster than scanning. Only x86-64 multiplies in hardware here.
-pub const DERIVED_BYTES: usize = if cfg!(target_arch = "x86_64") { 512 } else { 8 << 10 };
+pub const MIN_DERIVE_LEN: usize = if cfg!(target_arch = "x86_64") { 512 } else { 8 << 10 };
 
 const POLYNOMIAL: u32 = 0x82F6_3B78;
-/// Polynomials have their bits in reverse order.
+/// The polynomial 1. Bits are in reverse order: the highest is the coefficient of x^0.
 const ONE: u32 = 1 << 31;
 /// A shift by this number of bytes changes nothing: it is the order of x modulo the polynomial.
 const PERIOD: u32 = (1 << 31) - 1;
 
 /// For each byte of a length and each of its values: the factor that shifts a checksum by that number of bytes.
 static SHIFTS: [[u32; 256]; 4] = {
+    // `step` shifts by 256^row bytes. It starts as x^8, the factor for one byte.
     let (mut table, mut step, mut index) = ([[ONE; 256]; 4], ONE >> 8, 0);
     while index < 4 * 256 {
         let (row, digit) = (index / 256, index % 256);
@@ -63,12 +64,13 @@ pub fn combine(first: u32, second: u32, second_len: u32) -> u32 {
 
 /// Returns the checksum of the `len` bytes between `before` and `after`, given that of all three together.
 pub(crate) fn derive_middle(whole: u32, before: &[u8], len: u32, after: &[u8]) -> u32 {
+    // Shifting by the rest of a period undoes the shift by the length of `after`.
     shift(whole ^ crc32c(after), PERIOD - after.len() as u32) ^ shift(crc32c(before), len)
 }
 
-/// Returns what a checksum contributes to that of the same data followed by `bytes` more bytes.
-fn shift(crc: u32, bytes: u32) -> u32 {
-    let digits = bytes.to_le_bytes().into_iter().zip(&SHIFTS).filter(|(digit, _)| *digit > 0);
+/// Returns what a checksum contributes to that of the same data followed by `len` more bytes.
+fn shift(crc: u32, len: u32) -> u32 {
+    let digits = len.to_le_bytes().into_iter().zip(&SHIFTS).filter(|(digit, _)| *digit > 0);
     let factors = digits.map(|(digit, row)| row[usize::from(digit)]);
     #[cfg(target_arch = "x86_64")]
     if std::arch::is_x86_feature_detected!("sse4.2") && std::arch::is_x86_feature_detected!("pclmulqdq") {

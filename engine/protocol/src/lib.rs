@@ -1,7 +1,8 @@
 //! What goes over a connection or into the transaction log: ZooKeeper's client protocol, IDs, error codes, transaction
 //! frames, the SASL mechanisms, and texts that tools act on. This crate encodes and decodes; `ringkeeper-core` decides
 //! what the messages do.
-//! It also has the rules for links between servers, which the network and the simulator share.
+//!
+//! This crate also has the rules for links between servers, which the network and the simulator share.
 //!
 //! This crate is internal: its API may change in any release. Like `ringkeeper-core`, it uses no I/O, clock, randomness
 //! or threads, which `.ci/purity` checks.

@@ -6,7 +6,7 @@ use core::net::Ipv6Addr;
 use core::str::FromStr;
 
 /// Returns the N of the key `server.N`; `None` for other keys, or if N is not a valid `T`.
-pub fn id_of<T: FromStr>(key: &str) -> Option<T> {
+pub fn id_from_key<T: FromStr>(key: &str) -> Option<T> {
     key.trim().strip_prefix("server.")?.trim().parse().ok()
 }
 
@@ -78,7 +78,7 @@ pub struct ServerLine<'a> {
     pub tls_client: Option<(Option<&'a str>, u16)>,
     /// Configuration files may have the line, but ZooKeeper and `reconfig` reject it: an IPv6 address has no brackets,
     /// or the addresses have different roles.
-    pub only_in_files: bool,
+    pub is_valid_only_in_files: bool,
     /// True if one address says `participant` and another one `observer`.
     pub has_mixed_roles: bool,
 }
@@ -93,11 +93,12 @@ impl<'a> ServerLine<'a> {
         let tls_client = raw.tls_client.map(parse_client_address).transpose()?;
         let is_bare_ipv6 = |host: &str, text: &str| host.contains(':') && !text.starts_with('[');
         let client_host = client.and_then(|(host, _)| host);
-        let mut only_in_files = client_host.zip(client_part).is_some_and(|(host, text)| is_bare_ipv6(host, text));
+        let mut is_valid_only_in_files =
+            client_host.zip(client_part).is_some_and(|(host, text)| is_bare_ipv6(host, text));
         let (mut peers, mut roles) = (Vec::new(), Vec::new());
         for text in raw.peers() {
             let (peer, role) = parse_quorum_address(text)?;
-            only_in_files |= is_bare_ipv6(peer.host, text);
+            is_valid_only_in_files |= is_bare_ipv6(peer.host, text);
             peers.push(peer);
             roles.extend(role);
         }
@@ -109,7 +110,7 @@ impl<'a> ServerLine<'a> {
             peers,
             client,
             tls_client,
-            only_in_files: only_in_files || has_mixed_roles,
+            is_valid_only_in_files: is_valid_only_in_files || has_mixed_roles,
             has_mixed_roles,
         })
     }
@@ -193,7 +194,7 @@ mod tests {
             let line = RawLine::split(value);
             assert_eq!((line.host(), line.has_observer_role(), line.client_address()), (host, is_observer, client));
         }
-        assert_eq!([" server.300 ", "server.id", "300"].map(id_of::<u64>), [Some(300), None, None]);
+        assert_eq!([" server.300 ", "server.id", "300"].map(id_from_key::<u64>), [Some(300), None, None]);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! The names are from `QuorumPeerConfig` and from all code that reads a Java system property.
 
 use SettingLocation::{Any, Bare, File, Property};
-use ValueSyntax::{Decimal, Number, Switch, Text, True, Word};
+use ValueSyntax::{AnyRadix, Decimal, LenientBool, StrictBool, Text, Word};
 
 /// Where ZooKeeper looks for a setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,11 +27,11 @@ pub enum ValueSyntax {
     /// A decimal number.
     Decimal,
     /// A number as `Integer.getInteger` reads it: decimal, hexadecimal after `0x` or `#`, octal after `0`.
-    Number,
+    AnyRadix,
     /// `true` or `false` in any case, and nothing else.
-    Switch,
+    StrictBool,
     /// `true` in any case switches the setting on; every other word switches it off.
-    True,
+    LenientBool,
     /// Only this word, in lower case, has an effect; every other word means the default.
     Word(&'static str),
 }
@@ -57,13 +57,13 @@ static NAMES: &[(SettingLocation, ValueSyntax, &[&str])] = &[
         "metricsProvider.maxQueueSize", "metricsProvider.workerShutdownTimeoutMs", "metricsProvider.httpVersion",
         "metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds",
     ]),
-    (File, Switch, &[
+    (File, StrictBool, &[
         "localSessionsEnabled", "localSessionsUpgradingEnabled", "quorumListenOnAllIPs", "syncEnabled",
         "standaloneEnabled", "reconfigEnabled", "sslQuorum", "portUnification", "sslQuorumReloadCertFiles",
         "quorum.auth.enableSasl", "quorum.auth.serverRequireSasl", "quorum.auth.learnerRequireSasl",
         "jvm.pause.monitor",
     ]),
-    (File, True, &[
+    (File, LenientBool, &[
         "metricsProvider.exportJvmInfo", "metricsProvider.ssl.need.client.auth", "metricsProvider.ssl.want.client.auth",
     ]),
     (Property, Text, &[
@@ -87,7 +87,7 @@ static NAMES: &[(SettingLocation, ValueSyntax, &[&str])] = &[
         "admin.rateLimiterIntervalInMS", "multiAddress.reachabilityCheckTimeoutMs",
         "ssl.handshakeDetectionTimeoutMillis", "ssl.quorum.handshakeDetectionTimeoutMillis",
     ]),
-    (Property, Number, &[
+    (Property, AnyRadix, &[
         "admin.httpVersion", "admin.idleTimeout", "admin.serverPort", "bitHashCacheSize",
         "commitProcessor.maxCommitBatchSize", "commitProcessor.maxReadBatchSize", "commitProcessor.numWorkerThreads",
         "commitProcessor.shutdownTimeout", "connection_throttle_fill_count", "connection_throttle_fill_time",
@@ -108,8 +108,8 @@ static NAMES: &[(SettingLocation, ValueSyntax, &[&str])] = &[
         "throttled_op_wait_time", "txnLogSizeLimitInKb", "watcherCleanIntervalInSeconds", "watcherCleanThreadsNum",
         "watcherCleanThreshold",
     ]),
-    (Property, Switch, &["multiAddress.enabled", "multiAddress.reachabilityCheckEnabled"]),
-    (Property, True, &[
+    (Property, StrictBool, &["multiAddress.enabled", "multiAddress.reachabilityCheckEnabled"]),
+    (Property, LenientBool, &[
         "admin.forceHttps", "admin.needClientAuth", "admin.portUnification", "admin.restore.enabled",
         "admin.snapshot.enabled", "allowSaslFailedClients", "audit.enable", "client.certReload",
         "client.portUnification", "clientTcpKeepAlive", "closeSessionTxn.enabled", "connection_throttle_weight_enabled",
@@ -131,13 +131,13 @@ static NAMES: &[(SettingLocation, ValueSyntax, &[&str])] = &[
     (Property, Word("no"), &["forceSync", "leaderServes"]),
     (Property, Word("false"), &["admin.enableServer"]),
     (Bare, Text, &["java.security.auth.login.config", "java.security.krb5.conf"]),
-    (Bare, Number, &[
+    (Bare, AnyRadix, &[
         "jute.maxbuffer", "znode.container.checkIntervalMs", "znode.container.maxNeverUsedIntervalMs",
         "znode.container.maxPerMinute",
     ]),
-    (Bare, True, &["follower.nodelay", "leader.nodelay", "readonlymode.enabled"]),
-    (Any, Number, &["fsync.warningthresholdms"]),
-    (Any, True, &["leader.closeSocketAsync", "learner.asyncSending", "learner.closeSocketAsync"]),
+    (Bare, LenientBool, &["follower.nodelay", "leader.nodelay", "readonlymode.enabled"]),
+    (Any, AnyRadix, &["fsync.warningthresholdms"]),
+    (Any, LenientBool, &["leader.closeSocketAsync", "learner.asyncSending", "learner.closeSocketAsync"]),
 ];
 
 /// Where ZooKeeper looks for a setting, and how it parses the value.

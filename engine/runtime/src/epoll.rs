@@ -31,6 +31,7 @@ impl Epoll {
     pub(crate) fn new() -> io::Result<Epoll> {
         let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
         let epoll = Epoll { fd: epoll::create(CreateFlags::CLOEXEC)?, timer, signals: RefCell::default() };
+        // The timer only has to interrupt `wait`, so no task waits for its signal.
         epoll.watch(epoll.timer.as_fd(), &Rc::default())?;
         Ok(epoll)
     }
@@ -68,9 +69,9 @@ impl Epoll {
             let _ = timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once);
         }
         // Whole milliseconds make this `epoll_pwait`, which every kernel has.
-        let millis = Duration::from_millis(timeout.as_micros().div_ceil(1_000).min(MAX_WAIT.as_millis()) as u64);
+        let rounded = Duration::from_millis(timeout.as_micros().div_ceil(1_000).min(MAX_WAIT.as_millis()) as u64);
         let mut events = [MaybeUninit::<Event>::uninit(); MAX_EVENTS];
-        match epoll::wait(&self.fd, &mut events, Timespec::try_from(millis).ok().as_ref()) {
+        match epoll::wait(&self.fd, &mut events, Timespec::try_from(rounded).ok().as_ref()) {
             Ok((events, _)) => {
                 let signals = self.signals.borrow();
                 events

@@ -30,7 +30,7 @@ enum ExecutorImpl<T: Send + 'static> {
 }
 
 impl<T: Send + 'static> Executor<T> {
-    /// Starts an executor, which ends when `main` does. Returns when it runs.
+    /// Starts an executor, which ends when `main` does. Blocks until the executor is running.
     ///
     /// # Errors
     /// If the system does not provide the resources that it needs.
@@ -70,6 +70,7 @@ impl<T: Send + 'static> Executor<T> {
     }
 }
 
+/// Runs on the new thread: records its runtime, unblocks `Executor::start`, and creates the main future.
 fn enter<F: Future>(runtime: Runtime, started_sender: &Sender<()>, main: impl FnOnce() -> F) -> F {
     runtime.set_current();
     // Sending fails if the starting thread has ended meanwhile.

@@ -3,7 +3,7 @@
 //! Check these rules against glommio's source whenever its version changes:
 //! - **No preemption.** If the preempt timer expires before the first ready task has run, as when the thread is not
 //!   scheduled for that long, the executor sleeps although tasks are ready. So that timer never expires, no task queue
-//!   has `Latency::Matters`, and [`yield_now`] bounds the time between two polls for I/O instead. One way remains: if
+//!   has `Latency::Matters`, and [`yield_now`] bounds the time between two polls for I/O instead. One risk remains: if
 //!   `io_uring_enter` fails for lack of kernel memory, a late cancellation of that timer has the same effect, until the
 //!   next event.
 //! - **None of glommio's timers.** With more than 256 of them, an executor switches to a timing wheel, which first
@@ -30,7 +30,7 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
-/// Submission entries of a ring. Little is armed at a time: sockets are waited for through one epoll set.
+/// Submission entries of a ring. Few operations are in flight at once, because all sockets share one epoll set.
 pub(crate) const RING_DEPTH: u32 = 256;
 /// Rings that glommio makes for an executor.
 pub(crate) const EXECUTOR_RINGS: usize = 3;
@@ -164,7 +164,7 @@ impl Waiters {
             poll_fn(|cx| self.has_yielded.poll(cx)).await;
             // A task that yields during this wait may have run after the poll, so it waits for the next one.
             waiting.append(&mut self.after_io.borrow_mut());
-            // A failed wait has taken a poll, too.
+            // The error is irrelevant: even a failed wait has polled for I/O.
             let _ = self.always_writable.writable().await;
             waiting.drain(..).for_each(Waker::wake);
         }

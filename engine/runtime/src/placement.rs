@@ -1,4 +1,4 @@
-//! Pins executors to CPUs, and keeps the threads that they start off those.
+//! Pins executors to CPUs, and keeps the threads that they start from inheriting the pinning.
 
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use std::cell::Cell;
@@ -6,7 +6,7 @@ use std::io;
 use std::thread::{Builder, JoinHandle};
 
 thread_local! {
-    /// The CPUs that a pinned thread could use before.
+    /// The CPUs that this thread could use before it was first pinned; `None` if it is not pinned.
     static UNPINNED_CPUS: Cell<Option<CpuSet>> = const { Cell::new(None) };
 }
 

@@ -29,7 +29,7 @@ pub enum Unavailable {
 }
 
 /// Operations that glommio checks for when it starts, whether or not Ringkeeper uses them.
-const OPERATIONS: [(u8, &str); 24] = [
+const GLOMMIO_OPERATIONS: [(u8, &str); 24] = [
     (opcode::Nop::CODE, "IORING_OP_NOP"),
     (opcode::Readv::CODE, "IORING_OP_READV"),
     (opcode::Writev::CODE, "IORING_OP_WRITEV"),
@@ -56,7 +56,7 @@ const OPERATIONS: [(u8, &str); 24] = [
     (opcode::AsyncCancel::CODE, "IORING_OP_ASYNC_CANCEL"),
 ];
 
-/// Returns an error if no ring can write and sync files. glommio needs more.
+/// Returns an error if no ring can write and sync files. For glommio, use `prepare_glommio` instead.
 pub fn probe_ring() -> Result<(), Unavailable> {
     check_setup_is_not_fatal()?;
     let mut ring = IoUring::new(1).map_err(Unavailable::Denied)?;
@@ -71,10 +71,10 @@ pub fn prepare_glommio(executors: usize) -> Result<(), Unavailable> {
     // This comes first: if io_uring is denied altogether, raising a limit would not help.
     let mut ring = IoUring::new(RING_DEPTH).map_err(Unavailable::Denied)?;
     ensure_memlock_limit()?;
-    check_operations(&ring, &OPERATIONS)?;
+    check_operations(&ring, &GLOMMIO_OPERATIONS)?;
     // `io_uring_setup` alone proves little: a sandbox may deny the other calls.
     complete_nop(&mut ring).map_err(Unavailable::Denied)?;
-    // Before Linux 5.12 rings count as locked memory: all of them have to fit.
+    // Before Linux 5.12 rings count as locked memory: all of them have to fit. `ring` is the first.
     let rings = (1..executors * EXECUTOR_RINGS).map(|_| IoUring::new(RING_DEPTH));
     let rings: io::Result<Vec<IoUring>> = rings.collect();
     rings.map(drop).map_err(Unavailable::Denied)
@@ -128,6 +128,7 @@ fn check_setup_is_not_fatal() -> Result<(), Unavailable> {
     }
 }
 
+/// Returns false only if a child process that calls `io_uring_setup` is killed by a signal.
 fn child_survives() -> bool {
     // SAFETY: between fork and `_exit` the child only makes system calls, which is allowed whatever other threads do.
     let child = unsafe { libc::fork() };

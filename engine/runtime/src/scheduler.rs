@@ -42,6 +42,7 @@ impl Remote {
 
 /// The waker of a task.
 struct TaskWaker {
+    /// Position of the task in `Scheduler::tasks`.
     index: usize,
     is_queued: AtomicBool,
     remote: Arc<Remote>,
@@ -121,6 +122,7 @@ impl Scheduler {
     pub(crate) fn run<T: 'static>(main: impl Future<Output = T> + 'static) -> io::Result<T> {
         let eventfd = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
         let epoll = Epoll::new()?;
+        // The eventfd only interrupts the wait, so no task listens to its signal.
         epoll.watch(eventfd.as_fd(), &Rc::default())?;
         let running = Running(Rc::new(Scheduler {
             tasks: RefCell::default(),
@@ -153,6 +155,7 @@ impl Scheduler {
             Rc::new(TaskState { result: Cell::new(None), is_cancelled: Cell::new(false), ended: Signal::default() });
         let shared = Rc::clone(&state);
         let future = async move {
+            // This block drops the future before `ended` is raised.
             {
                 let mut future = std::pin::pin!(future);
                 let run = |cx: &mut Context<'_>| match shared.is_cancelled.get() {
@@ -196,11 +199,11 @@ impl Scheduler {
         MAX_POLLS
     }
 
-    /// Checks for I/O, timers and wake-ups by other threads. Sleeps until there is one, unless it `is_polling` or has
-    /// work.
-    fn wait(&self, now: Instant, is_polling: bool) {
-        let has_work = is_polling || !self.ready.borrow().is_empty() || !self.after_io.borrow().is_empty();
-        let sleeps = !has_work && {
+    /// Checks for I/O, timers and wake-ups by other threads. Sleeps until there is one, unless tasks are ready or
+    /// `is_busy_polling` is set.
+    fn wait(&self, now: Instant, is_busy_polling: bool) {
+        let must_stay_awake = is_busy_polling || !self.ready.borrow().is_empty() || !self.after_io.borrow().is_empty();
+        let sleeps = !must_stay_awake && {
             let mut remote = self.remote.state();
             remote.is_asleep = remote.woken.is_empty();
             remote.is_asleep

@@ -15,11 +15,14 @@ pub(crate) struct Timers {
 }
 
 /// Removes its timer when it is dropped.
-struct Registration<'a>(&'a Timers, Key);
+struct Registration<'a> {
+    timers: &'a Timers,
+    key: Key,
+}
 
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
-        self.0.pending.borrow_mut().remove(&self.1);
+        self.timers.pending.borrow_mut().remove(&self.key);
     }
 }
 
@@ -27,7 +30,7 @@ impl Timers {
     /// Waits for a call of [`Timers::wake_expired`] at or after `deadline`, even if that is in the past.
     pub(crate) async fn wait_until(&self, deadline: Instant) {
         let key = (deadline, self.next_serial.replace(self.next_serial.get() + 1));
-        let _registration = Registration(self, key);
+        let _registration = Registration { timers: self, key };
         let mut is_registered = false;
         std::future::poll_fn(|cx| {
             let mut pending = self.pending.borrow_mut();

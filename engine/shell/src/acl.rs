@@ -25,9 +25,9 @@ fn parse_entry(text: &str) -> Result<Acl, AclError> {
     let invalid = || AclError::Syntax(text.to_owned());
     let (scheme, rest) = text.split_once(':').ok_or_else(invalid)?;
     let (id, perms) = rest.rsplit_once(':').ok_or_else(invalid)?;
-    let bit =
+    let parse_letter =
         |letter| PERMS.iter().find(|(known, _)| *known == letter).map(|(_, bit)| *bit).ok_or(AclError::Perm(letter));
-    let perms = perms.chars().map(bit).try_fold(0, |all, bit| bit.map(|bit| all | bit))?;
+    let perms = perms.chars().try_fold(0, |bits, letter| parse_letter(letter).map(|bit| bits | bit))?;
     Ok(Acl { perms, scheme: scheme.to_owned(), id: id.to_owned() })
 }
 

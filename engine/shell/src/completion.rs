@@ -43,8 +43,8 @@ impl Helper for Completion {}
 /// Converts words to rustyline's candidates. A space follows the only candidate, unless it is a path, which may
 /// continue.
 fn to_candidates(words: Vec<String>) -> Vec<Pair> {
-    let end = if words.len() == 1 && !words[0].contains('/') { " " } else { "" };
-    words.into_iter().map(|word| Pair { replacement: format!("{word}{end}"), display: word }).collect()
+    let suffix = if words.len() == 1 && !words[0].contains('/') { " " } else { "" };
+    words.into_iter().map(|word| Pair { replacement: format!("{word}{suffix}"), display: word }).collect()
 }
 
 /// Returns the position in bytes of the word at the end of `line`, and its completions: commands, flags, or paths, each
@@ -54,11 +54,11 @@ fn completions(line: &str, children: impl FnOnce(&str) -> Vec<String>) -> (usize
         line.rfind(char::is_whitespace).map_or(0, |at| at + line[at..].chars().next().map_or(1, char::len_utf8));
     let (before, prefix) = line.split_at(start);
     let mut earlier = before.split_whitespace();
-    let (command, last) = (earlier.next(), earlier.next_back());
+    let (command, previous_word) = (earlier.next(), earlier.next_back());
     let owned = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
     let words: Vec<String> = match (command, command.and_then(table::find)) {
         (None | Some("help"), _) => COMMANDS.iter().map(|spec| spec.name.to_owned()).collect(),
-        (Some("addWatch"), _) if last == Some("-m") => owned(&["PERSISTENT", "PERSISTENT_RECURSIVE"]),
+        (Some("addWatch"), _) if previous_word == Some("-m") => owned(&["PERSISTENT", "PERSISTENT_RECURSIVE"]),
         (Some("printwatches"), _) => owned(&["on", "off"]),
         (_, Some(spec)) if prefix.starts_with('-') => spec.flags.iter().map(|flag| format!("-{}", flag.name)).collect(),
         (_, Some(spec)) if prefix.is_empty() && spec.synopsis.contains("path") => owned(&["/"]),

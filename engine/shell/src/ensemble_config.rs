@@ -1,6 +1,6 @@
 //! Parses an ensemble's configuration, for `config -c` and `reconfig -file`.
 
-use ringkeeper_protocol::server_line::{RawLine, id_of};
+use ringkeeper_protocol::server_line::{RawLine, id_from_key};
 use std::collections::BTreeMap;
 
 /// What `config -c` prints.
@@ -19,7 +19,7 @@ pub(crate) fn client_config(config: &str) -> ClientConfig {
     for (key, value) in parse_properties(config) {
         if key == "version" {
             version = value.to_owned();
-        } else if let Some(id) = id_of::<u64>(key)
+        } else if let Some(id) = id_from_key::<u64>(key)
             && let Some(client) = RawLine::split(value).client
         {
             // A port without a host means every address of that server.

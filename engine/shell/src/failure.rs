@@ -89,7 +89,7 @@ fn message(error: &Error) -> String {
     }
 }
 
-/// Creates the failure of a command, with a better hint where the error code alone explains too little.
+/// Creates the failure of a command, with a better hint or message where the error code alone explains too little.
 pub fn for_command(command: &Command, error: Error) -> Failure {
     let code = error.code();
     let mut failure = Failure::from(error);
@@ -127,7 +127,7 @@ fn parent(path: &str) -> &str {
 mod tests {
     use super::*;
 
-    fn of(code: i32) -> Failure {
+    fn failure_for_code(code: i32) -> Failure {
         Failure::from(Error::refused(code, Some("/a/b")))
     }
 
@@ -160,7 +160,7 @@ mod tests {
             (code::NO_WATCHER, "KeeperErrorCode = No such watcher for /a/b", "no such watch", status::FAILED),
         ];
         for (code, message, hint, status) in cases {
-            let failure = of(code);
+            let failure = failure_for_code(code);
             assert_eq!((failure.message.as_str(), failure.status), (message, status));
             assert!(failure.hint.as_deref().is_some_and(|text| text.contains(hint)), "{failure:?}");
         }

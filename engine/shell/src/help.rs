@@ -5,14 +5,19 @@ use crate::table::{COMMANDS, Spec};
 
 /// Returns the text of `help`: all commands, or one in detail.
 pub(crate) fn render(command: Option<&'static Spec>) -> String {
-    let Some(spec) = command else {
-        let width = COMMANDS.iter().map(|spec| spec.name.len()).max().unwrap_or(0);
-        let lines = COMMANDS.iter().map(|spec| format!("  {:width$}  {}\n", spec.name, spec.about));
-        return format!(
-            "{}`help COMMAND` shows details. An argument that begins with a quote extends to the matching quote.",
-            lines.collect::<String>()
-        );
-    };
+    command.map_or_else(render_overview, render_command)
+}
+
+fn render_overview() -> String {
+    let width = COMMANDS.iter().map(|spec| spec.name.len()).max().unwrap_or(0);
+    let lines = COMMANDS.iter().map(|spec| format!("  {:width$}  {}\n", spec.name, spec.about));
+    format!(
+        "{}`help COMMAND` shows details. An argument that begins with a quote extends to the matching quote.",
+        lines.collect::<String>()
+    )
+}
+
+fn render_command(spec: &Spec) -> String {
     let mut text = format!("{}\n  {}", spec.usage(), spec.about);
     let label =
         |flag: &Flag| flag.value.map_or_else(|| format!("-{}", flag.name), |value| format!("-{} {value}", flag.name));

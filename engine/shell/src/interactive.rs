@@ -38,8 +38,8 @@ pub(crate) fn run(shell: &mut Shell) -> u8 {
     }
     shell.await_first_connection_attempt();
     println!("`help` lists the commands, Tab completes commands and paths, Ctrl-D exits.");
-    let file = prepare_history_file();
-    if let Some(file) = &file {
+    let history_file = prepare_history_file();
+    if let Some(file) = &history_file {
         load_history(&mut editor, file, shell);
     }
     let mut has_reported_save_error = false;
@@ -58,7 +58,7 @@ pub(crate) fn run(shell: &mut Shell) -> u8 {
             continue;
         }
         if add_to_history(&mut editor, &line)
-            && let Some(file) = &file
+            && let Some(file) = &history_file
             && let Err(error) = editor.append_history(file)
             && !has_reported_save_error
         {

@@ -1,7 +1,7 @@
 //! The results of commands, before they are formatted as text or JSON.
 
 use crate::command::DataFormat;
-use crate::quota_format::Quota;
+use crate::quota_format::{Quota, Resource};
 use ringkeeper_client::{Acl, Child, Stat};
 
 /// One result of a command. A command may have none or several: `ls -R` has one for each node as it is found.
@@ -23,8 +23,8 @@ pub enum Output {
     // Quota of a node, and what it has in use.
     Quota { path: String, limits: Quota, used: Quota },
     NoQuota { path: String },
-    // After `setquota`, the soft or hard limit on `resource` (`count` or `bytes`) is below the current usage.
-    QuotaExceeded { resource: &'static str, used: Quota },
+    // After `setquota`, the soft or hard limit on `resource` is below the current usage.
+    QuotaExceeded { resource: Resource, used: Quota },
     // The scheme and user of each identity, as the client library returns them.
     Identities { identities: Vec<(String, String)> },
     Synced { path: String },

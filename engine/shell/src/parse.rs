@@ -114,7 +114,7 @@ impl Arguments {
                 Command::DeleteAtomically { path: self.path()?, limit: self.delete_limit()? }
             }
             "deleteall" => Command::DeleteAll { path: self.path()?, batch: self.batch_size()? },
-            "delquota" => Command::DelQuota { path: self.path()?, limit: self.limit()?.map(|(limit, _)| limit) },
+            "delquota" => Command::DelQuota { path: self.path()?, limit: self.quota_limit()?.map(|(limit, _)| limit) },
             "exit" | "quit" => Command::Quit,
             "get" => Command::Get { path: self.path()?, watch, stat, format: self.data_format() },
             "getAcl" => Command::GetAcl { path: self.path()?, stat },
@@ -216,7 +216,7 @@ impl Arguments {
     }
 
     fn set_quota(&self) -> Result<Command, ParseError> {
-        let (limit, text) = self.limit()?.ok_or_else(|| self.missing_argument("a limit (-n, -b, -N or -B)"))?;
+        let (limit, text) = self.quota_limit()?.ok_or_else(|| self.missing_argument("a limit (-n, -b, -N or -B)"))?;
         let value: i64 = text
             .and_then(|text| text.parse().ok())
             .ok_or_else(|| self.invalid_value("NumberFormatException happens when parsing the option value"))?;
@@ -231,8 +231,8 @@ impl Arguments {
         }
     }
 
-    /// Returns the limit that is named, with its value. There can be only one.
-    fn limit(&self) -> Result<Option<(Limit, Option<&str>)>, ParseError> {
+    /// Returns the quota limit that a flag selects, with its value. There can be only one.
+    fn quota_limit(&self) -> Result<Option<(Limit, Option<&str>)>, ParseError> {
         match self.parsed.flags.as_slice() {
             [] => Ok(None),
             [(name, value)] => {
@@ -240,6 +240,7 @@ impl Arguments {
                     "n" => Limit::Count,
                     "b" => Limit::Bytes,
                     "N" => Limit::CountHard,
+                    // `-B` is the only other flag of the quota commands.
                     _ => Limit::BytesHard,
                 };
                 Ok(Some((limit, value.as_deref())))

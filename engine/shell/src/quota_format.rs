@@ -20,6 +20,35 @@ pub fn quota_path(path: &str) -> String {
     if path == "/" { QUOTA_ROOT.to_owned() } else { format!("{QUOTA_ROOT}{path}") }
 }
 
+/// What a quota limits: the number of znodes, or the size of their data.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Resource {
+    Count,
+    Bytes,
+}
+
+impl Resource {
+    const fn soft_limit(self) -> Limit {
+        match self {
+            Resource::Count => Limit::Count,
+            Resource::Bytes => Limit::Bytes,
+        }
+    }
+
+    const fn hard_limit(self) -> Limit {
+        match self {
+            Resource::Count => Limit::CountHard,
+            Resource::Bytes => Limit::BytesHard,
+        }
+    }
+}
+
+impl fmt::Display for Resource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(field_name(self.soft_limit()))
+    }
+}
+
 /// The fields of a limits or stats znode, by name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Quota(BTreeMap<String, i64>);
@@ -62,12 +91,19 @@ impl Quota {
         self.0.insert(field_name(limit).to_owned(), value);
     }
 
-    /// Returns the resources (`count`, `bytes`) whose soft or hard limit is below the usage in `used`.
-    pub fn exceeded(&self, used: &Quota) -> Vec<&'static str> {
-        // A usage has the field name of its soft limit. A negative limit is not set.
-        let is_exceeded = |soft, hard| [soft, hard].iter().any(|limit| (0..used.get(soft)).contains(&self.get(*limit)));
-        let kinds = [(Limit::Count, Limit::CountHard), (Limit::Bytes, Limit::BytesHard)];
-        kinds.into_iter().filter(|(soft, hard)| is_exceeded(*soft, *hard)).map(|(soft, _)| field_name(soft)).collect()
+    /// Returns the usage in a stats znode, which stores it under the field name of the soft limit.
+    pub fn usage(&self, resource: Resource) -> i64 {
+        self.get(resource.soft_limit())
+    }
+
+    /// Returns the resources whose soft or hard limit is below the usage in `used`.
+    pub fn exceeded(&self, used: &Quota) -> Vec<Resource> {
+        let is_exceeded = |resource: &Resource| {
+            let limits = [self.get(resource.soft_limit()), self.get(resource.hard_limit())];
+            // A negative limit is not set.
+            limits.iter().any(|limit| (0..used.usage(*resource)).contains(limit))
+        };
+        [Resource::Count, Resource::Bytes].into_iter().filter(is_exceeded).collect()
     }
 }
 
@@ -105,10 +141,10 @@ mod tests {
         let used = Quota::new(6, 16);
         assert!(quota.exceeded(&used).is_empty());
         quota.set(Limit::CountHard, 5);
-        assert_eq!(quota.exceeded(&used), ["count"]);
+        assert_eq!(quota.exceeded(&used), [Resource::Count]);
         quota.set(Limit::Bytes, 15);
-        assert_eq!(quota.exceeded(&used), ["count", "bytes"]);
+        assert_eq!(quota.exceeded(&used), [Resource::Count, Resource::Bytes]);
         quota.set(Limit::Bytes, 16);
-        assert_eq!(quota.exceeded(&used), ["count"]);
+        assert_eq!(quota.exceeded(&used), [Resource::Count]);
     }
 }

@@ -70,7 +70,7 @@ pub(crate) fn delete(client: &Client, path: &str, limit: Option<Limit>, emit: Si
     for name in [LIMITS_NODE, STATS_NODE] {
         client.delete(&path::child(&node, name), ANY_VERSION).or_else(ignore_no_node)?;
     }
-    delete_empty_ancestors(client, &node)
+    prune_empty_branch(client, &node)
 }
 
 /// Changes one limit without overwriting a concurrent change of another. Returns all limits.
@@ -87,7 +87,7 @@ fn update_limit(client: &Client, limits_path: &str, limit: Limit, value: i64) ->
 }
 
 /// Deletes `node` and then its ancestors below the quota root, up to the first one that has children.
-fn delete_empty_ancestors(client: &Client, mut node: &str) -> Result<(), Failure> {
+fn prune_empty_branch(client: &Client, mut node: &str) -> Result<(), Failure> {
     while node != QUOTA_ROOT && client.children(node, false)?.0.is_empty() {
         client.delete(node, ANY_VERSION).or_else(ignore_no_node)?;
         node = node.rsplit_once('/').map_or(QUOTA_ROOT, |(parent, _)| parent);
@@ -126,12 +126,14 @@ fn find_ancestor_quota(client: &Client, path: &str) -> Result<Option<String>, Fa
 fn find_descendant_quota(client: &Client, path: &str) -> Result<Option<String>, Failure> {
     let node = quota_path(path);
     let limits_path = path::child(&node, LIMITS_NODE);
-    let found = match client.subtree(&node) {
+    let subtree = match client.subtree(&node) {
         Err(Error::Refused { code: code::NO_NODE, .. }) => return Ok(None),
         other => other?,
     };
-    let other = found.iter().find(|node| **node != limits_path && node.ends_with(&format!("/{LIMITS_NODE}")));
-    Ok(other.map(|node| node[QUOTA_ROOT.len()..].trim_end_matches(LIMITS_NODE).trim_end_matches('/').to_owned()))
+    let descendant_limits =
+        subtree.iter().find(|node| **node != limits_path && node.ends_with(&format!("/{LIMITS_NODE}")));
+    Ok(descendant_limits
+        .map(|node| node[QUOTA_ROOT.len()..].trim_end_matches(LIMITS_NODE).trim_end_matches('/').to_owned()))
 }
 
 fn read_quota(client: &Client, node: &str) -> Result<Quota, Error> {

@@ -55,7 +55,7 @@ fn run_noninteractive(settings: &Settings, welcome: &str, commands: impl FnOnce(
 
 /// Executes a script. Returns the status of the first command that failed; in zkCli mode, that of the last command
 /// before `quit` or the end. If standard output has a broken pipe, the remaining commands are skipped without an error.
-fn run_script(shell: &mut Shell, lines: Box<dyn BufRead>) -> u8 {
+fn run_script(shell: &mut Shell, script: Box<dyn BufRead>) -> u8 {
     let zkcli = shell.settings.format == Format::ZkCli;
     // Write errors of prompts and banners are ignored: printing a result reports them.
     let echo = |shell: &Shell, line: &str| {
@@ -68,10 +68,10 @@ fn run_script(shell: &mut Shell, lines: Box<dyn BufRead>) -> u8 {
         let _ = shell.screen.print(b"JLine support is enabled\n");
     }
     let mut status = 0;
-    for (number, line) in lines.lines().enumerate() {
+    for (index, line) in script.lines().enumerate() {
         let line = match line {
             // Editors on Windows put a byte order mark before the first word.
-            Ok(line) if number == 0 => line.trim_start_matches('\u{feff}').to_owned(),
+            Ok(line) if index == 0 => line.trim_start_matches('\u{feff}').to_owned(),
             Ok(line) => line,
             Err(error) => {
                 let hint = Some("commands must be UTF-8 text, one per line");

@@ -172,7 +172,7 @@ impl Shell {
     fn execute_command(&mut self, command: &Command) -> Result<Next, Failure> {
         let needs_no_server = matches!(command, Command::Quit | Command::Close | Command::RemoveWatches { .. });
         if self.settings.format == Format::ZkCli && needs_no_server {
-            // These commands do not wait for a server here, but the event of the connection is part of the output.
+            // These commands can finish before there is a connection, but the output must include its event.
             self.await_first_connection_attempt();
         }
         match command {

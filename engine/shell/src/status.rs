@@ -12,7 +12,7 @@ pub const NOT_EMPTY: u8 = 6;
 pub const BAD_VERSION: u8 = 7;
 /// Permission is lacking, or an identity was not accepted.
 pub const NO_AUTH: u8 = 8;
-/// The command does not exist. (zkCli.sh's status for it.)
+/// The command does not exist. zkCli.sh exits with the same status.
 pub const UNKNOWN_COMMAND: u8 = 127;
 
 /// The table of exit statuses for `--help`.

@@ -233,10 +233,10 @@ mod tests {
     #[test]
     fn every_command_of_zookeepers_shell_is_there() {
         // `zkCli.sh` of 3.9 lists these.
-        let theirs = "addWatch addauth close config connect create delete deleteall delquota get getAcl \
+        let zkcli_commands = "addWatch addauth close config connect create delete deleteall delquota get getAcl \
             getAllChildrenNumber getEphemerals history listquota ls printwatches quit reconfig redo removewatches set \
             setAcl setquota stat sync version whoami";
-        for name in theirs.split_whitespace() {
+        for name in zkcli_commands.split_whitespace() {
             assert!(find(name).is_some(), "{name}");
         }
         assert!(COMMANDS.is_sorted_by_key(|spec| spec.name));

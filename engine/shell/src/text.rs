@@ -1,7 +1,7 @@
 //! Formats the output of commands as text, as `zkCli.sh` prints it.
 
 use crate::acl::format_permissions;
-use crate::command::{DataFormat, Limit};
+use crate::command::DataFormat;
 use crate::output::Output;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -50,7 +50,7 @@ pub fn render(output: &Output, style: &Style) -> Vec<u8> {
         }
         Output::NoQuota { path } => format!("Quota does not exist for {path}\n"),
         Output::QuotaExceeded { resource, used } => {
-            let used = used.get(if *resource == "count" { Limit::Count } else { Limit::Bytes });
+            let used = used.usage(*resource);
             format!("[Warning]: the {resource} quota you create is less than the existing {resource}:{used}\n")
         }
         Output::Identities { identities } => {
@@ -155,7 +155,8 @@ fn escape_jute_csv(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::quota_format::Quota;
+    use crate::command::Limit;
+    use crate::quota_format::{Quota, Resource};
 
     fn style() -> Style {
         Style { zone: TimeZone::UTC, terminal: false }
@@ -216,7 +217,7 @@ mod tests {
             ("getEphemerals", Output::Ephemerals { paths: vec!["/a/eph".into(), "/a/e-0000000002".into()] }),
             ("getAllChildrenNumber", Output::Count { path: path(), count: 4 }),
             ("listquota", Output::Quota { path: path(), limits, used: used.clone() }),
-            ("setquota below use", Output::QuotaExceeded { resource: "count", used }),
+            ("setquota below use", Output::QuotaExceeded { resource: Resource::Count, used }),
             ("delquota of none", Output::NoQuota { path: "/nope".into() }),
             ("whoami", Output::Identities { identities: vec![("ip".into(), "127.0.0.1".into())] }),
             ("sync", Output::Synced { path: path() }),

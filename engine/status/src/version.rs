@@ -33,7 +33,7 @@ pub fn long() -> &'static str {
 }
 
 /// Returns the date of the commit: `2026-01-01`.
-pub fn day() -> String {
+pub fn commit_date() -> String {
     commit_time()[.."YYYY-MM-DD".len()].to_owned()
 }
 

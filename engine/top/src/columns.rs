@@ -17,33 +17,47 @@ pub struct Column {
     /// Smallest width in characters.
     pub width: usize,
     align: Align,
+    /// True if a server that is not serving has this cell, too.
+    is_in_every_row: bool,
     value: fn(&Row) -> Option<String>,
 }
 
 const fn column(title: &'static str, width: usize, align: Align, value: fn(&Row) -> Option<String>) -> Column {
-    Column { title, width, align, value }
+    Column { title, width, align, is_in_every_row: false, value }
 }
+
+// The columns that also appear in the details of the selected server.
+pub const ROLE: Column = column("ROLE", 9, Align::Left, |row| Some(row.state_label().to_owned()));
+pub const BEHIND: Column = column("BEHIND", 6, Align::Right, |row| row.behind.map(format_lag));
+pub const ZXID: Column = column("ZXID", 12, Align::Right, |row| row.sample.as_ref()?.zxid.map(format_zxid));
+pub const NODES: Column = column("NODES", 7, Align::Right, |row| row.sample.as_ref()?.nodes.map(format_count));
+pub const WATCHES: Column = column("WATCHES", 7, Align::Right, |row| row.sample.as_ref()?.watches.map(format_count));
+pub const DATA: Column = column("DATA", 6, Align::Right, |row| row.sample.as_ref()?.data_bytes.map(bytes));
+pub const MEMORY: Column = column("MEMORY", 6, Align::Right, |row| row.sample.as_ref()?.memory_bytes.map(bytes));
+pub const SYNC: Column =
+    column("SYNC", 12, Align::Left, |row| row.sample.as_ref().map(|sample| sync_state(row, sample)));
+pub const UP: Column = column("UP", 6, Align::Right, |row| row.sample.as_ref()?.uptime_ms.map(format_uptime));
 
 /// All columns, the most important ones first.
 pub const COLUMNS: [Column; 19] = [
-    column("SERVER", 15, Align::Left, |row| Some(row.server.clone())),
-    column("ROLE", 9, Align::Left, |row| Some(row.state_label().to_owned())),
-    column("BEHIND", 6, Align::Right, |row| row.behind.map(format_lag)),
-    column("REQ/S", 7, Align::Right, |row| row.requests.map(format_rate)),
-    column("REPLY/S", 7, Align::Right, |row| row.replies.map(format_rate)),
+    Column { is_in_every_row: true, ..column("SERVER", 15, Align::Left, |row| Some(row.server.clone())) },
+    ROLE,
+    BEHIND,
+    column("REQ/S", 7, Align::Right, |row| row.request_rate.map(format_rate)),
+    column("REPLY/S", 7, Align::Right, |row| row.reply_rate.map(format_rate)),
     column("AVG ms", 6, Align::Right, |row| row.sample.as_ref()?.latency.avg.map(|avg| format!("{avg:.2}"))),
     column("MAX ms", 6, Align::Right, |row| row.sample.as_ref()?.latency.max.map(|max| format!("{max:.0}"))),
     column("CONN", 5, Align::Right, |row| row.sample.as_ref()?.connections.map(format_count)),
     column("OUTST", 5, Align::Right, |row| row.sample.as_ref()?.outstanding.map(format_count)),
-    column("ZXID", 12, Align::Right, |row| row.sample.as_ref()?.zxid.map(format_zxid)),
-    column("NODES", 7, Align::Right, |row| row.sample.as_ref()?.nodes.map(format_count)),
-    column("WATCHES", 7, Align::Right, |row| row.sample.as_ref()?.watches.map(format_count)),
+    ZXID,
+    NODES,
+    WATCHES,
     column("EPHEM", 6, Align::Right, |row| row.sample.as_ref()?.ephemerals.map(format_count)),
-    column("DATA", 6, Align::Right, |row| row.sample.as_ref()?.data_bytes.map(bytes)),
-    column("MEMORY", 6, Align::Right, |row| row.sample.as_ref()?.memory_bytes.map(bytes)),
+    DATA,
+    MEMORY,
     column("MEM%", 5, Align::Right, |row| row.sample.as_ref()?.memory_usage.map(format_memory_percent)),
-    column("SYNC", 12, Align::Left, |row| row.sample.as_ref().map(|sample| sync_state(row, sample))),
-    column("UP", 6, Align::Right, |row| row.sample.as_ref()?.uptime_ms.map(format_uptime)),
+    SYNC,
+    UP,
     column("CLOCK s", 7, Align::Right, |row| {
         row.sample.as_ref()?.clock_ms.map(|ms| format!("{:+.1}", ms as f64 / 1_000.0))
     }),
@@ -60,10 +74,10 @@ impl Column {
 /// columns as fit into `width`, from the first on, but at least one; all columns if `width` is `None`.
 pub fn table(rows: &[Row], width: Option<usize>) -> Vec<Vec<String>> {
     let widths: Vec<usize> = COLUMNS.iter().map(|column| column_width(column, rows)).collect();
-    let mut left = width.unwrap_or(usize::MAX);
+    let mut remaining = width.unwrap_or(usize::MAX);
     let fitting = widths.iter().take_while(|width| {
-        let fits = **width <= left;
-        left = left.saturating_sub(**width + 1);
+        let fits = **width <= remaining;
+        remaining = remaining.saturating_sub(**width + 1);
         fits
     });
     let column_count = fitting.count().max(1);
@@ -78,8 +92,8 @@ pub fn table(rows: &[Row], width: Option<usize>) -> Vec<Vec<String>> {
 /// Returns the width that a column needs. A long reason for not serving does not widen the column of roles: that row
 /// has no other cells.
 fn column_width(column: &Column, rows: &[Row]) -> usize {
-    let longest = rows.iter().filter(|row| row.serves || column.title == "SERVER");
-    let longest = longest.map(|row| column.value(row).chars().count()).max().unwrap_or(0);
+    let rows_with_cell = rows.iter().filter(|row| row.serves || column.is_in_every_row);
+    let longest = rows_with_cell.map(|row| column.value(row).chars().count()).max().unwrap_or(0);
     longest.max(column.width)
 }
 

@@ -70,29 +70,29 @@ impl Discovery {
         let names = known.names();
         let tls = credentials.tls.as_ref();
         let reports = in_parallel(&names, |name| Report::fetch(name, tls));
-        let mut found = Discovery::default();
+        let mut discovery = Discovery::default();
         for (name, report) in names.into_iter().zip(&reports) {
-            found.named.push((name, report.as_ref().and_then(Report::server_id)));
+            discovery.named.push((name, report.as_ref().and_then(Report::server_id)));
         }
         let reached = || known.hosts().zip(&reports).filter_map(|((_, port), report)| Some((port, report.as_ref()?)));
-        let is_named = |id: &u8| found.named.iter().any(|(_, named)| *named == Some((*id).into()));
+        let is_named = |id: &u8| discovery.named.iter().any(|(_, named)| *named == Some((*id).into()));
         let lacks_members = |report: &Report| report.ids.as_ref().is_none_or(|ids| !ids.members.iter().all(is_named));
         if let Some((port, report)) = reached().find(|(_, report)| entries(&report.conf).next().is_some()) {
-            found.set_members(&report.conf, port, known, tls.is_some());
+            discovery.set_members(&report.conf, port, known, tls.is_some());
         } else if let Some((port, _)) = reached().find(|(_, report)| lacks_members(report)) {
             // Reading the configuration znode needs a session, whose ID also reveals the ID of its server.
             match read_config(known, credentials) {
-                Ok((config, server)) => {
-                    if let [(_, id @ None)] = &mut found.named[..] {
-                        *id = Some(server);
+                Ok((config, server_id)) => {
+                    if let [(_, id @ None)] = &mut discovery.named[..] {
+                        *id = Some(server_id);
                     }
-                    found.set_members(&config, port, known, tls.is_some());
+                    discovery.set_members(&config, port, known, tls.is_some());
                 }
-                Err(error) => found.is_denied = is_denial(&error),
+                Err(error) => discovery.is_denied = is_denial(&error),
             }
         }
-        found.identify_aliases(credentials);
-        found
+        discovery.identify_aliases(credentials);
+        discovery
     }
 
     /// Looks up the IDs of named addresses that the configuration does not list. Without `conf`, this needs a session.

@@ -11,8 +11,8 @@ pub type HotPaths = Ranking<HotPath>;
 #[derive(Clone, PartialEq, Debug)]
 pub struct HotPath {
     pub path: String,
-    pub reads: f64,
-    pub writes: f64,
+    pub reads_per_second: f64,
+    pub writes_per_second: f64,
 }
 
 impl Entry for HotPath {
@@ -26,8 +26,8 @@ impl Entry for HotPath {
     fn parse(line: &str) -> Option<HotPath> {
         let mut fields = line.splitn(3, '\t');
         let mut rate = || fields.next()?.parse::<f64>().ok().filter(|rate| rate.is_finite());
-        let (reads, writes) = (rate()?, rate()?);
-        Some(HotPath { reads, writes, path: fields.next()?.to_owned() })
+        let (reads_per_second, writes_per_second) = (rate()?, rate()?);
+        Some(HotPath { reads_per_second, writes_per_second, path: fields.next()?.to_owned() })
     }
 
     fn key(&self) -> &str {
@@ -35,20 +35,26 @@ impl Entry for HotPath {
     }
 
     fn add(&mut self, other: &HotPath) {
-        self.reads += other.reads;
-        self.writes += other.writes;
+        self.reads_per_second += other.reads_per_second;
+        self.writes_per_second += other.writes_per_second;
     }
 
     fn rank(&self, other: &HotPath) -> Ordering {
-        (other.reads + other.writes).total_cmp(&(self.reads + self.writes)).then_with(|| self.path.cmp(&other.path))
+        let total_rate = |hot: &HotPath| hot.reads_per_second + hot.writes_per_second;
+        total_rate(other).total_cmp(&total_rate(self)).then_with(|| self.path.cmp(&other.path))
     }
 
     fn line(&self) -> String {
-        format!("{:>7} {:>8}  {}", columns::format_rate(self.reads), columns::format_rate(self.writes), self.path)
+        format!(
+            "{:>7} {:>8}  {}",
+            columns::format_rate(self.reads_per_second),
+            columns::format_rate(self.writes_per_second),
+            self.path
+        )
     }
 
     fn json(&self) -> Value {
-        json!({"path": self.path, "readsPerSecond": self.reads, "writesPerSecond": self.writes})
+        json!({"path": self.path, "readsPerSecond": self.reads_per_second, "writesPerSecond": self.writes_per_second})
     }
 }
 
@@ -56,8 +62,8 @@ impl Entry for HotPath {
 mod tests {
     use super::*;
 
-    fn path(path: &str, reads: f64, writes: f64) -> HotPath {
-        HotPath { path: path.to_owned(), reads, writes }
+    fn path(path: &str, reads_per_second: f64, writes_per_second: f64) -> HotPath {
+        HotPath { path: path.to_owned(), reads_per_second, writes_per_second }
     }
 
     #[test]

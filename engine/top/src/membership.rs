@@ -20,6 +20,7 @@ pub(crate) fn poll_all(
 ) -> Vec<(String, PollResult)> {
     let mut polled = in_parallel(discovery.servers(), |target| {
         let result = poll(&target, tls, timeout);
+        // From here on, an inferred address counts as a discovered one.
         (Target { is_named: target.is_named && !are_inferred, ..target }, result)
     });
     // The leader may have responded before it noticed that a member hangs, so it is polled again.
@@ -41,15 +42,15 @@ fn poll(target: &Target, mut tls: Option<&Tls>, timeout: Duration) -> PollResult
         return result;
     }
     let Some(id) = target.id else { return result };
-    // An entry may have the plaintext port of a server with both. A poll sends no credentials.
+    // An entry may have the plaintext port of a server that also has a TLS port. A poll sends no credentials.
     if matches!(result, PollResult::Rejected(Plaintext, _)) {
         tls = None;
         result = sample::poll(&target.address, tls, timeout);
     }
-    match result
+    let responding_id = result
         .sample()
-        .and_then(|sample| reported_id(sample).or_else(|| fetch_server_id(&target.address, tls, timeout)))
-    {
+        .and_then(|sample| reported_id(sample).or_else(|| fetch_server_id(&target.address, tls, timeout)));
+    match responding_id {
         Some(other) if other != id && result.role() != Some("standalone") => {
             PollResult::Unreachable(format!("this address belongs to server {other}, not server {id}"))
         }

@@ -23,7 +23,7 @@ pub(crate) const MAX_CLOCK_SKEW_MS: i64 = 1_000;
 pub struct Model {
     servers: Vec<Server>,
     /// Transactions per second in each recent interval, the latest last.
-    transactions: VecDeque<f64>,
+    transaction_rates: VecDeque<f64>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -53,9 +53,9 @@ pub struct Row {
     /// Lag behind the leader; `None` if no polled server leads, or one of the two zxids is unknown.
     pub behind: Option<Lag>,
     /// Requests per second since the previous response.
-    pub requests: Option<f64>,
+    pub request_rate: Option<f64>,
     /// Replies and events per second.
-    pub replies: Option<f64>,
+    pub reply_rate: Option<f64>,
 }
 
 impl Row {
@@ -87,9 +87,9 @@ pub struct Summary {
     /// False if `epoch` is only that of the newest transaction.
     pub is_epoch_current: bool,
     /// Transactions per second.
-    pub transactions: Option<f64>,
+    pub transaction_rate: Option<f64>,
     /// Requests per second, summed over the servers whose rate is known.
-    pub requests: f64,
+    pub request_rate: f64,
     pub connections: u64,
     /// The server with the largest clock skew, and its offset in milliseconds; `None` if no server reports more than a
     /// second.
@@ -125,8 +125,8 @@ impl Model {
     }
 
     /// Stores a poll result; `at` is the time since the view was started.
-    pub fn record(&mut self, server: usize, at: Duration, result: PollResult) {
-        let Some(server) = self.servers.get_mut(server) else { return };
+    pub fn record(&mut self, index: usize, at: Duration, result: PollResult) {
+        let Some(server) = self.servers.get_mut(index) else { return };
         server.previous = match server.last.take() {
             Some((at, PollResult::Serving(sample))) => Some((at, *sample)),
             _ => None,
@@ -136,39 +136,39 @@ impl Model {
 
     /// Ends an interval, and records its transaction rate. An unknown rate is recorded as 0.
     pub fn end_interval(&mut self) {
-        let rate = self.summary().transactions.unwrap_or(0.0);
-        self.transactions.push_back(rate);
-        if self.transactions.len() > HISTORY_LEN {
-            self.transactions.pop_front();
+        let rate = self.summary().transaction_rate.unwrap_or(0.0);
+        self.transaction_rates.push_back(rate);
+        if self.transaction_rates.len() > HISTORY_LEN {
+            self.transaction_rates.pop_front();
         }
     }
 
     /// Transactions per second of the intervals, the latest last.
-    pub fn transactions(&self) -> impl DoubleEndedIterator<Item = f64> + ExactSizeIterator {
-        self.transactions.iter().copied()
+    pub fn transaction_rates(&self) -> impl DoubleEndedIterator<Item = f64> + ExactSizeIterator {
+        self.transaction_rates.iter().copied()
     }
 
     /// The rows, in the order in which the servers were given.
     pub fn rows(&self) -> Vec<Row> {
-        let newest = self.leader().and_then(Server::zxid);
+        let leader_zxid = self.leader().and_then(Server::zxid);
         let others = self.current_servers().count().saturating_sub(1) as u64;
-        self.current_servers().map(|server| server.row(newest, others)).collect()
+        self.current_servers().map(|server| server.row(leader_zxid, others)).collect()
     }
 
     pub fn summary(&self) -> Summary {
         let rows = self.rows();
         let leader = self.leader();
-        let reported = rows.iter().filter_map(|row| row.sample.as_ref()?.epoch).max();
+        let reported_epoch = rows.iter().filter_map(|row| row.sample.as_ref()?.epoch).max();
         Summary {
             servers: rows.len(),
             serving: rows.iter().filter(|row| row.serves).count(),
             leader: leader.map(|server| server.name.clone()),
             has_unlisted_leader: leader.is_none()
                 && rows.iter().any(|row| matches!(row.state.as_str(), "follower" | "observer")),
-            epoch: self.current_servers().filter_map(Server::zxid).max().map(epoch).max(reported),
-            is_epoch_current: reported.is_some(),
-            transactions: leader.and_then(Server::transactions),
-            requests: rows.iter().filter_map(|row| row.requests).sum(),
+            epoch: self.current_servers().filter_map(Server::zxid).max().map(epoch).max(reported_epoch),
+            is_epoch_current: reported_epoch.is_some(),
+            transaction_rate: leader.and_then(Server::transaction_rate),
+            request_rate: rows.iter().filter_map(|row| row.request_rate).sum(),
             connections: rows.iter().filter_map(|row| row.sample.as_ref()?.connections).sum(),
             clock_skew: rows
                 .iter()
@@ -210,10 +210,10 @@ impl Server {
     }
 
     /// Transactions per second, by zxids of the same epoch.
-    fn transactions(&self) -> Option<f64> {
+    fn transaction_rate(&self) -> Option<f64> {
         let previous = self.previous.as_ref()?.1.zxid?;
-        let now = self.zxid()?;
-        if epoch(previous) == epoch(now) { self.rate(|sample| sample.zxid.map(counter)) } else { None }
+        let current = self.zxid()?;
+        if epoch(previous) == epoch(current) { self.rate(|sample| sample.zxid.map(counter)) } else { None }
     }
 
     /// Returns the growth of a counter per second; `None` without two samples, or if the counter has shrunk: it was
@@ -225,7 +225,7 @@ impl Server {
         (seconds > 0.0).then(|| increase as f64 / seconds)
     }
 
-    fn row(&self, newest: Option<u64>, others: u64) -> Row {
+    fn row(&self, leader_zxid: Option<u64>, others: u64) -> Row {
         let sample = self.sample().cloned();
         // The states are released JSON values. Where one reads badly, a label replaces it on the screen.
         let (state, label) = match &self.last {
@@ -248,10 +248,10 @@ impl Server {
             behind: match self.role() {
                 // A standalone server is never behind, even if it was listed together with an ensemble.
                 Some("standalone") => Some(Lag::Transactions(0)),
-                _ => newest.zip(self.zxid()).map(|(newest, applied)| lag(newest, applied)),
+                _ => leader_zxid.zip(self.zxid()).map(|(leader_zxid, applied)| lag(leader_zxid, applied)),
             },
-            requests: self.rate(|sample| sample.received),
-            replies: self.rate(|sample| sample.sent),
+            request_rate: self.rate(|sample| sample.received),
+            reply_rate: self.rate(|sample| sample.sent),
             sample,
         }
     }
@@ -266,11 +266,11 @@ pub const fn counter(zxid: u64) -> u64 {
     zxid & 0xffff_ffff
 }
 
-fn lag(newest: u64, applied: u64) -> Lag {
-    if epoch(applied) < epoch(newest) {
-        Lag::Epochs(epoch(newest) - epoch(applied))
+fn lag(leader_zxid: u64, applied: u64) -> Lag {
+    if epoch(applied) < epoch(leader_zxid) {
+        Lag::Epochs(epoch(leader_zxid) - epoch(applied))
     } else {
-        Lag::Transactions(newest.saturating_sub(applied))
+        Lag::Transactions(leader_zxid.saturating_sub(applied))
     }
 }
 
@@ -321,17 +321,17 @@ mod tests {
     fn rates_are_computed_from_two_consecutive_samples() {
         let mut model = model();
         model.record(0, SECOND, serving("leader", 0x1_0000_0010, 100));
-        assert_eq!(model.rows()[0].requests, None);
+        assert_eq!(model.rows()[0].request_rate, None);
         model.record(0, SECOND * 3, serving("leader", 0x1_0000_0030, 300));
-        assert_eq!(model.rows()[0].requests, Some(100.0));
-        assert_eq!(model.summary().transactions, Some(16.0));
+        assert_eq!(model.rows()[0].request_rate, Some(100.0));
+        assert_eq!(model.summary().transaction_rate, Some(16.0));
         // Statistics that were reset, and a new epoch, give no rate.
         model.record(0, SECOND * 4, serving("leader", 0x2_0000_0001, 5));
-        assert_eq!((model.rows()[0].requests, model.summary().transactions), (None, None));
+        assert_eq!((model.rows()[0].request_rate, model.summary().transaction_rate), (None, None));
         // Nor does the first answer after a failed poll.
         model.record(0, SECOND * 5, PollResult::Unreachable("refused".into()));
         model.record(0, SECOND * 6, serving("leader", 0x2_0000_0002, 50));
-        assert_eq!(model.rows()[0].requests, None);
+        assert_eq!(model.rows()[0].request_rate, None);
     }
 
     #[test]

@@ -9,7 +9,7 @@ const MAX_PATHS: usize = 20;
 /// Largest number of busiest clients printed.
 const MAX_CLIENTS: usize = 10;
 
-fn clock_skew((server, ms): &(String, i64)) -> String {
+fn format_clock_skew((server, ms): &(String, i64)) -> String {
     let side = if *ms > 0 { "ahead" } else { "behind" };
     format!("; the clock of {server} is {:.0} s {side}", ms.unsigned_abs() as f64 / 1_000.0)
 }
@@ -27,10 +27,10 @@ pub(crate) fn headlines(summary: &Summary) -> [String; 2] {
         format!("{} of {} servers serving, {leader}{epoch}", summary.serving, summary.servers),
         format!(
             "{} txn/s, {} req/s, {} connections{}",
-            summary.transactions.map_or_else(|| "-".to_owned(), columns::format_rate),
-            columns::format_rate(summary.requests),
+            summary.transaction_rate.map_or_else(|| "-".to_owned(), columns::format_rate),
+            columns::format_rate(summary.request_rate),
             summary.connections,
-            summary.clock_skew.as_ref().map_or_else(String::new, clock_skew)
+            summary.clock_skew.as_ref().map_or_else(String::new, format_clock_skew)
         ),
     ]
 }
@@ -55,8 +55,8 @@ pub(crate) fn json(model: &Model) -> Value {
         "serving": summary.serving,
         "leader": summary.leader,
         "epoch": summary.epoch,
-        "transactionsPerSecond": summary.transactions,
-        "requestsPerSecond": summary.requests,
+        "transactionsPerSecond": summary.transaction_rate,
+        "requestsPerSecond": summary.request_rate,
         "connections": summary.connections,
         "busiestClients": model.clients().json(MAX_CLIENTS),
         "hottestPaths": model.hot().map(|hot| hot.json(MAX_PATHS)),
@@ -73,7 +73,7 @@ fn server_json(row: &Row) -> Value {
     let mut object = json!({
         "server": row.server, "serves": row.serves, "state": row.state,
         "behind": transactions, "epochsBehind": epochs,
-        "requestsPerSecond": row.requests, "repliesPerSecond": row.replies,
+        "requestsPerSecond": row.request_rate, "repliesPerSecond": row.reply_rate,
     });
     if let (Some(sample), Value::Object(fields)) = (&row.sample, &mut object) {
         let reported = json!({

@@ -77,9 +77,9 @@ impl Poller {
         let discovery_loop = move || {
             loop {
                 std::thread::sleep(DISCOVERY_INTERVAL);
-                let found = Discovery::run(&known, &credentials);
+                let discovery = Discovery::run(&known, &credentials);
                 // If no server reports the members, the view keeps its current list.
-                if found.has_members() && updates.send(Update::Servers(found.names())).is_err() {
+                if discovery.has_members() && updates.send(Update::Servers(discovery.names())).is_err() {
                     return;
                 }
             }

@@ -126,18 +126,18 @@ fn event_loop(terminal: &mut DefaultTerminal, mut view: View, options: &Options)
         if !view_state.paused {
             displayed = view.model.clone();
         }
-        let servers = displayed.rows().len();
+        let server_count = displayed.rows().len();
         // The selected server may have been removed from the ensemble.
-        view_state.selected = view_state.selected.min(servers.saturating_sub(1));
+        view_state.selected = view_state.selected.min(server_count.saturating_sub(1));
         terminal.draw(|frame| screen::draw(frame, &displayed, &view_state))?;
-        if event::poll(KEY_POLL_INTERVAL)? && handle_key(&event::read()?, &mut view_state, servers) {
+        if event::poll(KEY_POLL_INTERVAL)? && handle_key(&event::read()?, &mut view_state, server_count) {
             return Ok(displayed.summary().serving > 0);
         }
     }
 }
 
 /// Handles a key. Returns true if the user quits.
-fn handle_key(event: &Event, view_state: &mut ViewState, servers: usize) -> bool {
+fn handle_key(event: &Event, view_state: &mut ViewState, server_count: usize) -> bool {
     let Event::Key(key) = event else { return false };
     if key.kind == KeyEventKind::Release {
         return false;
@@ -148,7 +148,7 @@ fn handle_key(event: &Event, view_state: &mut ViewState, servers: usize) -> bool
         KeyCode::Char(' ') => view_state.paused = !view_state.paused,
         KeyCode::Up | KeyCode::Char('k') => view_state.selected = view_state.selected.saturating_sub(1),
         KeyCode::Down | KeyCode::Char('j') => {
-            view_state.selected = (view_state.selected + 1).min(servers.saturating_sub(1))
+            view_state.selected = (view_state.selected + 1).min(server_count.saturating_sub(1))
         }
         _ => {}
     }

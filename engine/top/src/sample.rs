@@ -36,7 +36,7 @@ pub struct Sample {
     pub sessions: Option<u64>,
     /// Bytes of paths and data.
     pub data_bytes: Option<u64>,
-    /// Memory in use: of the process, or of the virtual machine's heap.
+    /// Memory in use: of the process, or of the JVM's heap.
     pub memory_bytes: Option<u64>,
     /// Usage of the server's memory limit.
     pub memory_usage: Option<MemoryUsage>,
@@ -112,8 +112,8 @@ impl Sample {
         }
         let server = Fields::from_srvr(srvr);
         let monitor = Fields::from_mntr(mntr);
-        let decimal = |name: &str| monitor.number::<f64>(name);
-        let number = |name: &str| decimal(name).map(|number| number as u64);
+        let mntr_decimal = |name: &str| monitor.number::<f64>(name);
+        let mntr_number = |name: &str| mntr_decimal(name).map(|number| number as u64);
         let srvr_number = |name: &str| server.number::<u64>(name);
         let role = monitor.mode().or_else(|| server.mode());
         if role.is_none() && server.get("Zookeeper version").is_none() {
@@ -134,35 +134,33 @@ impl Sample {
             version: version.map(|text| text.split([',', ' ']).next().unwrap_or(text).to_owned()),
             role: role.map(str::to_owned),
             zxid: server.zxid(),
-            epoch: if srvr.contains(PRODUCT) { number("zk_epoch") } else { server.zxid().map(epoch) },
-            received: number("zk_packets_received").or_else(|| srvr_number("Received")),
-            sent: number("zk_packets_sent").or_else(|| srvr_number("Sent")),
+            epoch: if srvr.contains(PRODUCT) { mntr_number("zk_epoch") } else { server.zxid().map(epoch) },
+            received: mntr_number("zk_packets_received").or_else(|| srvr_number("Received")),
+            sent: mntr_number("zk_packets_sent").or_else(|| srvr_number("Sent")),
             latency: Latency {
-                avg: decimal("zk_avg_latency").or_else(|| latency_part(1)),
-                max: decimal("zk_max_latency").or_else(|| latency_part(2)),
+                avg: mntr_decimal("zk_avg_latency").or_else(|| latency_part(1)),
+                max: mntr_decimal("zk_max_latency").or_else(|| latency_part(2)),
             },
-            connections: number("zk_num_alive_connections").or_else(|| srvr_number("Connections")),
-            outstanding: number("zk_outstanding_requests").or_else(|| srvr_number("Outstanding")),
-            nodes: number("zk_znode_count").or_else(|| srvr_number("Node count")),
-            watches: number("zk_watch_count"),
-            ephemerals: number("zk_ephemerals_count"),
-            sessions: number("zk_global_sessions"),
-            data_bytes: number("zk_approximate_data_size"),
-            memory_bytes: number("zk_process_resident_memory_bytes").or_else(|| java_heap_bytes(envi)),
-            memory_usage: number("zk_memory_used").zip(number("zk_memory_limit")).map(|(used, limit)| MemoryUsage {
-                used,
-                limit,
-                short: number("zk_memory_short") == Some(1),
-            }),
+            connections: mntr_number("zk_num_alive_connections").or_else(|| srvr_number("Connections")),
+            outstanding: mntr_number("zk_outstanding_requests").or_else(|| srvr_number("Outstanding")),
+            nodes: mntr_number("zk_znode_count").or_else(|| srvr_number("Node count")),
+            watches: mntr_number("zk_watch_count"),
+            ephemerals: mntr_number("zk_ephemerals_count"),
+            sessions: mntr_number("zk_global_sessions"),
+            data_bytes: mntr_number("zk_approximate_data_size"),
+            memory_bytes: mntr_number("zk_process_resident_memory_bytes").or_else(|| java_heap_bytes(envi)),
+            memory_usage: mntr_number("zk_memory_used")
+                .zip(mntr_number("zk_memory_limit"))
+                .map(|(used, limit)| MemoryUsage { used, limit, short: mntr_number("zk_memory_short") == Some(1) }),
             hot: HotPaths::parse(hotp),
             clients: Clients::parse(hotc),
-            descriptors: number("zk_open_file_descriptor_count"),
-            uptime_ms: number("zk_uptime"),
-            clock_ms: decimal("zk_clock_difference_ms").map(|ms| ms as i64),
-            non_voting_followers: number("zk_synced_non_voting_followers"),
-            followers: number("zk_learners")
-                .or_else(|| number("zk_followers"))
-                .zip(number("zk_synced_followers"))
+            descriptors: mntr_number("zk_open_file_descriptor_count"),
+            uptime_ms: mntr_number("zk_uptime"),
+            clock_ms: mntr_decimal("zk_clock_difference_ms").map(|ms| ms as i64),
+            non_voting_followers: mntr_number("zk_synced_non_voting_followers"),
+            followers: mntr_number("zk_learners")
+                .or_else(|| mntr_number("zk_followers"))
+                .zip(mntr_number("zk_synced_followers"))
                 .map(|(learners, synced)| Followers { learners, synced }),
         })
     }
@@ -221,14 +219,14 @@ mod tests {
 
     #[test]
     fn error_responses_map_to_probe_errors() {
-        let none = |srvr, mntr| parse(srvr, mntr, "").unwrap_err();
-        let serving = "This ZooKeeper instance is not currently serving requests\n";
-        assert_eq!(none(serving, serving), ProbeError::NotServing(String::new()));
+        let error = |srvr, mntr| parse(srvr, mntr, "").unwrap_err();
+        let not_serving = "This ZooKeeper instance is not currently serving requests\n";
+        assert_eq!(error(not_serving, not_serving), ProbeError::NotServing(String::new()));
         let refused = "srvr is not executed because it is not in the whitelist.\n";
-        assert_eq!(none(refused, refused), ProbeError::NotAllowed);
-        assert_eq!(none("HTTP/1.1 400 Bad Request\r\n", ""), ProbeError::Foreign);
-        assert_eq!(none("", ""), ProbeError::Foreign);
-        assert_eq!(none("Zxid: 0xffffffffffffffffffff\nMode\n", "zk_uptime\t-1e99\n"), ProbeError::Foreign);
+        assert_eq!(error(refused, refused), ProbeError::NotAllowed);
+        assert_eq!(error("HTTP/1.1 400 Bad Request\r\n", ""), ProbeError::Foreign);
+        assert_eq!(error("", ""), ProbeError::Foreign);
+        assert_eq!(error("Zxid: 0xffffffffffffffffffff\nMode\n", "zk_uptime\t-1e99\n"), ProbeError::Foreign);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Draws the screen: headlines, the table of servers, details of the selected server, the hottest paths, the
 //! busiest clients, and transactions per second over time.
 
-use crate::columns::{COLUMNS, format_rate, line, table};
+use crate::columns::{self, Column, format_rate, line, table};
 use crate::model::{Model, Row};
 use crate::output;
 use crate::ranking::{Entry, Ranking};
@@ -44,33 +44,35 @@ pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, view_state: &ViewState)
     let clients = ranking_lines(&model.clients(), MAX_CLIENTS);
     let lines = |n: usize| u16::try_from(n).unwrap_or(u16::MAX);
     // The titles and an empty line add two lines to the table.
-    let table = lines(rows.len() + 2);
+    let table_height = lines(rows.len() + 2);
     let remaining =
-        frame.area().height.saturating_sub(HEADLINE_HEIGHT + DETAILS_HEIGHT + KEYS_HEIGHT).saturating_sub(table);
+        frame.area().height.saturating_sub(HEADLINE_HEIGHT + DETAILS_HEIGHT + KEYS_HEIGHT).saturating_sub(table_height);
     // Each list takes at most half of the remaining lines; an odd line goes to the paths.
-    let hot = lines(paths.len() + 1).min(remaining.div_ceil(2));
-    let busy = if clients.is_empty() { 0 } else { lines(clients.len() + 1).min(remaining / 2) };
-    let history = (remaining - hot - busy).min(MAX_GRAPH_HEIGHT);
+    let paths_height = lines(paths.len() + 1).min(remaining.div_ceil(2));
+    let clients_height = if clients.is_empty() { 0 } else { lines(clients.len() + 1).min(remaining / 2) };
+    let history_height = (remaining - paths_height - clients_height).min(MAX_GRAPH_HEIGHT);
     let constraints = [
         Constraint::Length(HEADLINE_HEIGHT),
-        Constraint::Max(table),
+        Constraint::Max(table_height),
         Constraint::Length(DETAILS_HEIGHT),
-        Constraint::Length(hot),
-        Constraint::Length(busy),
-        Constraint::Length(history),
+        Constraint::Length(paths_height),
+        Constraint::Length(clients_height),
+        Constraint::Length(history_height),
         // Remaining lines stay empty, above the keys.
         Constraint::Min(0),
         Constraint::Length(KEYS_HEIGHT),
     ];
-    let [headlines, servers, detail, hot, busy, history, _, keys] = Layout::vertical(constraints).areas(frame.area());
+    let [headlines, servers, detail, paths_area, clients_area, history, _, keys] =
+        Layout::vertical(constraints).areas(frame.area());
     frame.render_widget(headline(model, view_state), headlines);
     frame.render_widget(server_table(&rows, servers, view_state), servers);
     if let Some(row) = rows.get(view_state.selected) {
         frame.render_widget(Paragraph::new(details(row)), detail);
     }
     // The last line stays empty.
-    frame.render_widget(Paragraph::new(paths), Rect { height: hot.height.saturating_sub(1), ..hot });
-    frame.render_widget(Paragraph::new(clients), Rect { height: busy.height.saturating_sub(1), ..busy });
+    frame.render_widget(Paragraph::new(paths), Rect { height: paths_area.height.saturating_sub(1), ..paths_area });
+    frame
+        .render_widget(Paragraph::new(clients), Rect { height: clients_area.height.saturating_sub(1), ..clients_area });
     draw_history(frame, model, history, view_state);
     frame.render_widget(Paragraph::new("q quit   ↑ ↓ select server   space pause"), keys);
 }
@@ -128,26 +130,22 @@ fn details(row: &Row) -> Vec<Line<'static>> {
         lines.push(Line::from(format!("  {}", row.state_label())));
         return lines;
     };
-    let from_column = |title: &str| {
-        let column = COLUMNS.iter().find(|column| column.title == title);
-        let value = column.map_or_else(|| "-".to_owned(), |column| column.value(row));
-        format!("{} {value}", title.to_lowercase())
-    };
+    let from_column = |column: Column| format!("{} {}", column.title.to_lowercase(), column.value(row));
     let labelled =
         |name: &str, value: Option<u64>| value.map_or(format!("{name} -"), |value| format!("{name} {value}"));
     let parts = [
-        ["ROLE", "ZXID", "BEHIND", "SYNC"].map(from_column),
+        [columns::ROLE, columns::ZXID, columns::BEHIND, columns::SYNC].map(from_column),
         [
-            from_column("NODES"),
-            from_column("WATCHES"),
+            from_column(columns::NODES),
+            from_column(columns::WATCHES),
             labelled("ephemerals", sample.ephemerals),
             labelled("sessions", sample.sessions),
         ],
         [
-            from_column("DATA"),
-            memory(&from_column("MEMORY"), sample),
+            from_column(columns::DATA),
+            memory(&from_column(columns::MEMORY), sample),
             labelled("descriptors", sample.descriptors),
-            from_column("UP"),
+            from_column(columns::UP),
         ],
     ];
     lines.extend(parts.map(|parts| Line::from(format!("  {}", parts.join("   ")))));
@@ -167,8 +165,8 @@ fn draw_history(frame: &mut Frame<'_>, model: &Model, area: Rect, view_state: &V
         return;
     }
     let [title, graph] = Layout::vertical([Constraint::Length(1), Constraint::Min(1)]).areas(area);
-    let bar_count = usize::from(graph.width).min(model.transactions().len());
-    let rates: Vec<u64> = model.transactions().rev().take(bar_count).rev().map(|rate| rate as u64).collect();
+    let bar_count = usize::from(graph.width).min(model.transaction_rates().len());
+    let rates: Vec<u64> = model.transaction_rates().rev().take(bar_count).rev().map(|rate| rate as u64).collect();
     let peak = rates.iter().copied().max().unwrap_or(0);
     frame.render_widget(
         Paragraph::new(format!("transactions per second (newest on the right), peak {}", format_rate(peak as f64))),
@@ -214,7 +212,11 @@ pub(crate) mod tests {
             non_voting_followers: None,
             memory_bytes: None,
             memory_usage: Some(MemoryUsage { used: 230 << 20, limit: 1 << 30, short: role == "leader" }),
-            hot: HotPaths::Ranked(vec![HotPath { path: "/app/config".into(), reads: 1_250.0, writes: 0.4 }]),
+            hot: HotPaths::Ranked(vec![HotPath {
+                path: "/app/config".into(),
+                reads_per_second: 1_250.0,
+                writes_per_second: 0.4,
+            }]),
             clients: Clients::parse("estimated_load\tconnections\taddress\n0.25\t3\t10.0.0.7\n"),
             descriptors: Some(200),
             uptime_ms: Some(3_600_000),

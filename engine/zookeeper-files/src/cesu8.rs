@@ -7,13 +7,13 @@
 pub(crate) fn decode_cesu8(bytes: &[u8]) -> Option<String> {
     let (mut text, mut rest) = (String::new(), bytes);
     loop {
-        let valid = std::str::from_utf8(rest).map_or_else(|error| error.valid_up_to(), str::len);
-        let (good, other) = rest.split_at(valid);
-        text.push_str(std::str::from_utf8(good).ok()?);
-        if other.is_empty() {
+        let valid_len = std::str::from_utf8(rest).map_or_else(|error| error.valid_up_to(), str::len);
+        let (utf8, undecoded) = rest.split_at(valid_len);
+        text.push_str(std::str::from_utf8(utf8).ok()?);
+        if undecoded.is_empty() {
             return Some(text);
         }
-        let (first, after) = surrogate(other)?;
+        let (first, after) = surrogate(undecoded)?;
         let pair = surrogate(after)
             .and_then(|(second, after)| Some((char::decode_utf16([first, second]).next()?.ok()?, after)));
         let (character, after) = pair.unwrap_or((char::REPLACEMENT_CHARACTER, after));

@@ -29,35 +29,35 @@ const MAX_CHUNK_BYTES: usize = 64 << 20;
 ///
 /// Source: `SnappyInputStream` (xerial snappy-java).
 struct Snappy<R> {
-    from: R,
+    reader: R,
     has_read_header: bool,
     chunk: Cursor<Vec<u8>>,
 }
 
 impl<R: BufRead> Snappy<R> {
-    fn new(from: R) -> Snappy<R> {
-        Snappy { from, has_read_header: false, chunk: Cursor::default() }
+    fn new(reader: R) -> Snappy<R> {
+        Snappy { reader, has_read_header: false, chunk: Cursor::default() }
     }
 
     /// Reads the next chunk, which may be empty. Returns false at the end of the stream.
     fn read_chunk(&mut self) -> io::Result<bool> {
         if !self.has_read_header {
             let mut header = [0; 16];
-            self.from.read_exact(&mut header)?;
+            self.reader.read_exact(&mut header)?;
             if header[..8] != *SNAPPY_MAGIC || header[12..16] != SNAPPY_VERSION.to_be_bytes() {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, "not a snappy stream of a supported version"));
             }
             self.has_read_header = true;
         }
         self.chunk = Cursor::default();
-        if self.from.fill_buf()?.is_empty() {
+        if self.reader.fill_buf()?.is_empty() {
             return Ok(false);
         }
         let mut len = [0; 4];
-        self.from.read_exact(&mut len)?;
+        self.reader.read_exact(&mut len)?;
         let len = u32::from_be_bytes(len) as usize;
         let mut compressed = Vec::new();
-        self.from.by_ref().take(len as u64).read_to_end(&mut compressed)?;
+        self.reader.by_ref().take(len as u64).read_to_end(&mut compressed)?;
         if compressed.len() < len {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }

@@ -54,6 +54,8 @@ impl DataTree {
     }
 }
 
+/// Deletes the ephemeral znodes whose session no longer exists, and returns their paths.
+///
 /// Source: `ZooKeeperServer.loadData`.
 fn drop_orphans(source: &mut DataTree) -> Vec<String> {
     source.missing_sessions().into_iter().flat_map(|session| source.delete_owned(session, source.last_zxid)).collect()
@@ -76,13 +78,13 @@ pub(crate) fn add_system_nodes(source: &mut DataTree) {
 /// Source: `DataTree.setupQuota`.
 fn update_quota_usage(source: &mut DataTree) {
     let child_prefix = |path: &str| format!("{path}/");
-    let limits: Vec<String> = (source.nodes.range(child_prefix(QUOTA)..).map(|(path, _)| path))
+    let limited_paths: Vec<String> = (source.nodes.range(child_prefix(QUOTA)..).map(|(path, _)| path))
         .take_while(|path| path.starts_with(&child_prefix(QUOTA)))
         .filter_map(|path| path.strip_prefix(QUOTA)?.strip_suffix(LIMITS)?.strip_suffix('/'))
         .filter(|root| !root.is_empty())
         .map(str::to_owned)
         .collect();
-    for root in limits {
+    for root in limited_paths {
         let (mut count, mut bytes) = (0_u64, 0_u64);
         let subtree =
             source.nodes.range(child_prefix(&root)..).take_while(|(path, _)| path.starts_with(&child_prefix(&root)));
@@ -103,13 +105,13 @@ fn build(source: &DataTree, repairs: &mut Repairs) -> Result<Tree, FileError> {
     let mut acl_numbers: HashMap<i64, u32> = HashMap::from([(OPEN_ACL, 0)]);
     let mut node_numbers: HashMap<&str, u32> = HashMap::with_capacity(source.nodes.len());
     for (path, node) in &source.nodes {
-        let node_error = |reason: &str| FileError::Node { path: display(path), reason: reason.to_owned() };
+        let node_error = |reason: &str| FileError::Node { path: client_path(path), reason: reason.to_owned() };
         let Some(parent_number) = parent(path).map_or(Some(0), |parent| node_numbers.get(parent).copied()) else {
-            repairs.unreachable.push(display(path));
+            repairs.unreachable.push(client_path(path));
             continue;
         };
         if node.acl == LOST_ACL {
-            repairs.lost_acls.push(display(path));
+            repairs.lost_acls.push(client_path(path));
         }
         let acl = *acl_numbers
             .entry(node.acl)
@@ -157,6 +159,6 @@ fn node_state<'a>(path: &'a str, node: &'a Node, acl: u32) -> NodeState<'a> {
 }
 
 /// Returns a stored path as clients write it: the root is "/".
-pub(crate) fn display(path: &str) -> String {
+pub(crate) fn client_path(path: &str) -> String {
     if path.is_empty() { "/".to_owned() } else { path.to_owned() }
 }

@@ -5,7 +5,7 @@
 //! Source: `DataTree`, `FileTxnSnapLog.processTransaction`.
 
 use crate::acl_table::AclTable;
-use crate::convert::{self, display};
+use crate::convert::{self, client_path};
 use crate::digest::{TreeDigest, node_digest};
 use crate::snapshot::{Item, Node, OPEN_ACL, Stat};
 use crate::txn::{NO_OWNER, Txn, TxnHeader, UNKNOWN_CVERSION};
@@ -53,7 +53,7 @@ impl DataTree {
 
     /// Returns the path of a node that a transaction since the last call needed and did not find. After a snapshot this
     /// is normal: the snapshot may contain later transactions.
-    pub(crate) fn take_missing(&mut self) -> Option<String> {
+    pub(crate) fn take_missing_path(&mut self) -> Option<String> {
         self.missing_path.take()
     }
 
@@ -115,7 +115,7 @@ impl DataTree {
         if let Some(path) = required_path(txn)
             && !self.nodes.contains_key(path)
         {
-            self.missing_path = Some(display(path));
+            self.missing_path = Some(client_path(path));
         }
         match txn {
             Txn::Create { path, data, acl, owner, parent_cversion } => {

@@ -26,7 +26,7 @@ impl TreeDigest {
 }
 
 /// Returns the digest that ZooKeeper would compute for a tree of Ringkeeper's.
-pub fn of_tree(tree: &Tree) -> TreeDigest {
+pub fn tree_digest(tree: &Tree) -> TreeDigest {
     TreeDigest::new(tree.zookeeper_digest())
 }
 

@@ -29,9 +29,9 @@ impl Report {
     pub fn findings(&self) -> Vec<Finding> {
         let mut findings: Vec<Finding> = self.warnings().into_iter().map(Finding::warning).collect();
         findings.extend(self.defects().into_iter().map(Finding::defect));
-        if let Some(seen) = self.fuzzy_through {
+        if let Some(zxid) = self.fuzzy_through {
             let text = format!(
-                "the snapshot was written while transactions through 0x{seen:x} were being applied, but the log ends \
+                "the snapshot was written while transactions through 0x{zxid:x} were being applied, but the log ends \
                  earlier: some of them may be partially applied"
             );
             // Without any log, this may be a healthy dataDir whose dataLogDir was not given.

@@ -25,10 +25,10 @@ const ACL_ENTRY_OVERHEAD: usize = 32;
 /// [`FileError::Node`] if the transaction is too large for a frame, and [`FileError::Incomplete`] if it creates a
 /// session whose ID Ringkeeper cannot represent.
 pub fn append_frame(out: &mut FrameBuf, entry: &Entry, prev: Zxid) -> Result<(), FileError> {
-    let bytes = max_encoded_size(&entry.txn);
-    if bytes > MAX_LEN - FRAME_OVERHEAD {
+    let max_size = max_encoded_size(&entry.txn);
+    if max_size > MAX_LEN - FRAME_OVERHEAD {
         let path = path_of(&entry.txn).to_owned();
-        return Err(FileError::Node { path, reason: format!("a transaction of {bytes} bytes is too large") });
+        return Err(FileError::Node { path, reason: format!("a transaction of {max_size} bytes is too large") });
     }
     let header = |txn_type: TxnType| FrameHeader {
         zxid: Zxid(entry.header.zxid as u64),
@@ -64,9 +64,9 @@ pub fn append_frame(out: &mut FrameBuf, entry: &Entry, prev: Zxid) -> Result<(),
             encode(out, &header(TxnType::CreateSession), |out| txn::write_create_session(out, &txn))
         }
         Txn::CloseSession { .. } => encode(out, &header(TxnType::CloseSession), |_| {}),
-        Txn::Multi(steps) if !entry.txn.is_rejected() => {
-            let acls: Vec<Vec<v1::AclEntry<'_>>> = steps.iter().map(acl_of).collect();
-            let ops: Vec<v1::Op<'_>> = steps.iter().zip(&acls).map(|(op, acl)| convert_op(op, acl)).collect();
+        Txn::Multi(operations) if !entry.txn.is_rejected() => {
+            let acls: Vec<Vec<v1::AclEntry<'_>>> = operations.iter().map(acl_of).collect();
+            let ops: Vec<v1::Op<'_>> = operations.iter().zip(&acls).map(|(op, acl)| convert_op(op, acl)).collect();
             encode(out, &header(TxnType::Multi), |out| txn::write_multi(out, &v1::Multi { ops: &ops }))
         }
         Txn::Multi(_) | Txn::Check { .. } | Txn::Error(_) => {
@@ -121,7 +121,7 @@ fn path_of(txn: &Txn) -> &str {
         | Txn::SetData { path, .. }
         | Txn::SetAcl { path, .. }
         | Txn::Check { path, .. } => path,
-        Txn::Multi(steps) => steps.first().map_or("", path_of),
+        Txn::Multi(operations) => operations.first().map_or("", path_of),
         Txn::CreateSession { .. } | Txn::CloseSession { .. } | Txn::Error(_) => "",
     }
 }
@@ -137,7 +137,7 @@ fn max_encoded_size(txn: &Txn) -> usize {
         }
         Txn::SetData { path, data, .. } => OP_OVERHEAD + path.len() + data.as_ref().map_or(0, Vec::len),
         Txn::SetAcl { path, acl, .. } => OP_OVERHEAD + path.len() + acl_size(acl),
-        Txn::Multi(steps) => steps.iter().map(max_encoded_size).sum(),
+        Txn::Multi(operations) => operations.iter().map(max_encoded_size).sum(),
         _ => OP_OVERHEAD + path_of(txn).len(),
     }
 }

@@ -13,38 +13,38 @@ const MAX_PREALLOCATED_ELEMENTS: usize = 64;
 
 /// A stream with its offset and a checksum of all bytes read.
 pub(crate) struct Input<R> {
-    /// Bytes that were put back. They come before those of `from`.
+    /// Bytes that were put back. They come before those of `reader`.
     put_back: Cursor<Vec<u8>>,
-    from: R,
+    reader: R,
     /// Name of the stream in error messages.
     file: String,
     /// Offset of the next byte.
-    at: u64,
+    offset: u64,
     adler: Adler32,
 }
 
 impl<'a> Input<&'a [u8]> {
     /// Returns the bytes that were never read.
     pub fn rest(&self) -> &'a [u8] {
-        self.from
+        self.reader
     }
 }
 
 impl<R: BufRead> Input<R> {
-    /// `at` is the stream's offset in `file`.
-    pub fn new(from: R, file: &str, at: u64) -> Input<R> {
-        Input { put_back: Cursor::default(), from, file: file.to_owned(), at, adler: Adler32::new() }
+    /// `offset` is the stream's offset in `file`.
+    pub fn new(reader: R, file: &str, offset: u64) -> Input<R> {
+        Input { put_back: Cursor::default(), reader, file: file.to_owned(), offset, adler: Adler32::new() }
     }
 
     /// Puts back the last bytes that were read. Any that were put back earlier must have been read again. The checksum
     /// is not rewound.
     pub fn put_back(&mut self, bytes: Vec<u8>) {
-        self.at -= bytes.len() as u64;
+        self.offset -= bytes.len() as u64;
         self.put_back = Cursor::new(bytes);
     }
 
     pub fn offset(&self) -> u64 {
-        self.at
+        self.offset
     }
 
     pub fn file(&self) -> &str {
@@ -57,7 +57,7 @@ impl<R: BufRead> Input<R> {
     }
 
     pub fn corrupt(&self, reason: impl Into<String>) -> FileError {
-        self.corrupt_at(self.at, reason)
+        self.corrupt_at(self.offset, reason)
     }
 
     pub fn corrupt_at(&self, offset: u64, reason: impl Into<String>) -> FileError {
@@ -79,7 +79,7 @@ impl<R: BufRead> Input<R> {
         let mut bytes = [0; N];
         self.put_back
             .by_ref()
-            .chain(&mut self.from)
+            .chain(&mut self.reader)
             .read_exact(&mut bytes)
             .map_err(|source| self.read_error(source))?;
         self.advance(&bytes);
@@ -87,21 +87,21 @@ impl<R: BufRead> Input<R> {
     }
 
     fn advance(&mut self, bytes: &[u8]) {
-        self.at += bytes.len() as u64;
+        self.offset += bytes.len() as u64;
         self.adler.write(bytes);
     }
 
     /// Reads at most `len` bytes: fewer if the stream ends before. Allocates memory only for bytes that exist.
     pub fn read_up_to(&mut self, len: u64) -> Result<Vec<u8>, FileError> {
         let mut bytes = Vec::new();
-        let read = self.put_back.by_ref().chain(&mut self.from).take(len).read_to_end(&mut bytes);
+        let read = self.put_back.by_ref().chain(&mut self.reader).take(len).read_to_end(&mut bytes);
         read.map_err(|source| self.read_error(source))?;
         self.advance(&bytes);
         Ok(bytes)
     }
 
     fn bytes(&mut self, len: usize) -> Result<Vec<u8>, FileError> {
-        let start = self.at;
+        let start = self.offset;
         let bytes = self.read_up_to(len as u64)?;
         if bytes.len() < len {
             return Err(self.corrupt_at(start, format!("expected {len} bytes, found {}", bytes.len())));
@@ -123,7 +123,7 @@ impl<R: BufRead> Input<R> {
 
     /// A length or a count; -1 stands for null.
     fn read_len(&mut self) -> Result<Option<usize>, FileError> {
-        let start = self.at;
+        let start = self.offset;
         match self.int()? {
             -1 => Ok(None),
             len => usize::try_from(len).map(Some).map_err(|_| self.corrupt_at(start, format!("invalid length {len}"))),
@@ -136,7 +136,7 @@ impl<R: BufRead> Input<R> {
 
     /// Null reads as empty: ZooKeeper never writes a null string.
     pub fn string(&mut self) -> Result<String, FileError> {
-        let start = self.at;
+        let start = self.offset;
         let bytes = self.buffer()?.unwrap_or_default();
         match String::from_utf8(bytes) {
             Ok(text) => Ok(text),

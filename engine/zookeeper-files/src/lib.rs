@@ -46,7 +46,7 @@ mod writer;
 pub use compression::decompressed;
 pub use convert::{Repairs, into_tree};
 pub use data_tree::DataTree;
-pub use digest::{TreeDigest, of_tree};
+pub use digest::{TreeDigest, tree_digest};
 pub use error::FileError;
 pub use file_names::{REPAIRED_SUFFIX, log_zxid, snapshot_zxid};
 pub use findings::Finding;

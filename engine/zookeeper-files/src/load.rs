@@ -12,7 +12,7 @@ use crate::report::Report;
 use crate::snapshot::{SnapshotReader, Tail};
 use std::io::{self, Read};
 
-/// The files of a server, wherever they are.
+/// Read access to a server's snapshots and transaction logs.
 pub trait Files {
     /// Names of all files, in any order.
     fn names(&self) -> io::Result<Vec<String>>;
@@ -51,6 +51,7 @@ pub fn load(files: &impl Files, through: Option<i64>, progress: &mut dyn FnMut()
             Err(error) => return Err(error),
         }
     }
+    // No snapshot is usable. The logs suffice if they hold the whole history, which the replay checks.
     if let Some((first, _)) = logs.first() {
         if *first > through {
             let reason = format!(

@@ -51,7 +51,7 @@ pub enum LogEnd {
 /// Reads a log file. Takes memory for its largest transaction; after corruption, for the rest of the file.
 pub struct LogReader<R> {
     input: Input<R>,
-    /// Newest transaction that was read.
+    /// Newest zxid that was read. Initially 0, or the one before the zxid in the file's name.
     last_zxid: i64,
     /// A snapshot has all transactions up to this zxid.
     snapshot_zxid: i64,
@@ -93,9 +93,9 @@ impl<R: BufRead> LogReader<R> {
     }
 
     /// Makes the reader skip corruption that affects only transactions through `snapshot_zxid`, which a snapshot has.
-    /// `first` is the zxid in the file's name.
-    pub fn tolerating_covered_corruption(self, first: i64, snapshot_zxid: i64) -> LogReader<R> {
-        LogReader { last_zxid: first - 1, snapshot_zxid, ..self }
+    /// `first_zxid` is the zxid in the file's name.
+    pub fn tolerating_covered_corruption(self, first_zxid: i64, snapshot_zxid: i64) -> LogReader<R> {
+        LogReader { last_zxid: first_zxid - 1, snapshot_zxid, ..self }
     }
 
     /// The next transaction; `None` at the end, see [`LogReader::end`].
@@ -169,7 +169,7 @@ impl<R: BufRead> LogReader<R> {
             return Ok(());
         };
         let reason = reason.unwrap_or_else(|| "zeros".to_owned());
-        let reason = format!("{reason}, but transaction 0x{:x} follows at offset {}", next.zxid, next.at);
+        let reason = format!("{reason}, but transaction 0x{:x} follows at offset {}", next.zxid, next.offset);
         self.resume_at(offset, reason, next)
     }
 
@@ -204,22 +204,22 @@ impl<R: BufRead> LogReader<R> {
         let mut start = offset;
         // Usually only zeros follow, which are dropped. The last few stay, since a checksum begins with zeros.
         while bytes.iter().all(|byte| *byte == 0) {
-            let next = self.input.read_up_to(SCAN_BYTES)?;
-            if next.is_empty() {
+            let chunk = self.input.read_up_to(SCAN_BYTES)?;
+            if chunk.is_empty() {
                 return Ok(None);
             }
             let kept = bytes.len().min(CHECKSUM_LEN);
             start += (bytes.len() - kept) as u64;
             bytes.truncate(kept);
-            bytes.extend(next);
+            bytes.extend(chunk);
         }
         bytes.extend(self.input.read_up_to(u64::MAX)?);
         let mut attempts = 0;
-        for at in 0..bytes.len().saturating_sub(PREFIX_LEN + TXN_HEADER_LEN) {
-            let Some(zxid) = transaction_at(&bytes[at..], &mut attempts) else { continue };
-            let is_after_offset = at > 0 || start > offset;
+        for index in 0..bytes.len().saturating_sub(PREFIX_LEN + TXN_HEADER_LEN) {
+            let Some(zxid) = transaction_at(&bytes[index..], &mut attempts) else { continue };
+            let is_after_offset = index > 0 || start > offset;
             if zxid > self.last_zxid && is_after_offset {
-                return Ok(Some(IntactTxn { at: start + at as u64, zxid, bytes: bytes.split_off(at) }));
+                return Ok(Some(IntactTxn { offset: start + index as u64, zxid, bytes: bytes.split_off(index) }));
             }
         }
         Ok(None)
@@ -228,9 +228,9 @@ impl<R: BufRead> LogReader<R> {
 
 /// The first intact transaction after corrupt bytes.
 struct IntactTxn {
-    at: u64,
+    offset: u64,
     zxid: i64,
-    /// Bytes read from `at` on.
+    /// Bytes read from `offset` on.
     bytes: Vec<u8>,
 }
 

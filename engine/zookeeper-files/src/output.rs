@@ -8,25 +8,25 @@ use std::io::{self, Write};
 
 /// A stream with the length and a checksum of all bytes written.
 pub(crate) struct Output<W> {
-    to: W,
+    writer: W,
     bytes_written: u64,
     adler: Adler32,
 }
 
 impl<W: Write> Output<W> {
-    pub fn new(to: W) -> Output<W> {
-        Output { to, bytes_written: 0, adler: Adler32::new() }
+    pub fn new(writer: W) -> Output<W> {
+        Output { writer, bytes_written: 0, adler: Adler32::new() }
     }
 
     /// Flushes the stream, and returns the number of bytes written.
     pub fn finish(mut self) -> io::Result<u64> {
-        self.to.flush()?;
+        self.writer.flush()?;
         Ok(self.bytes_written)
     }
 
     #[cfg(test)]
     pub fn into_inner(self) -> W {
-        self.to
+        self.writer
     }
 
     /// Adler-32 of everything so far.
@@ -37,7 +37,7 @@ impl<W: Write> Output<W> {
     fn bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.bytes_written += bytes.len() as u64;
         self.adler.write(bytes);
-        self.to.write_all(bytes)
+        self.writer.write_all(bytes)
     }
 
     pub fn int(&mut self, n: i32) -> io::Result<()> {

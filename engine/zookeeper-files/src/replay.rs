@@ -17,14 +17,14 @@ use std::io::BufReader;
 pub(crate) struct Replay {
     tree: DataTree,
     report: Report,
-    /// Zxid in the snapshot's name.
-    base: i64,
+    /// Zxid in the snapshot's name; 0 without a snapshot.
+    snapshot_zxid: i64,
     /// Newest zxid that the fuzzy snapshot reflects.
     fuzzy_end: i64,
     /// The replay stops after this transaction.
     through: i64,
-    /// Newest transaction in the logs that were read, also if the snapshot has it.
-    log_end: Option<i64>,
+    /// Newest zxid that was read from a log or is implied by a log's name, even if the snapshot has it.
+    last_logged_zxid: Option<i64>,
     /// ZooKeeper's digest after the last transaction that was not rejected, if the log has one.
     digest: Option<TreeDigest>,
 }
@@ -40,15 +40,15 @@ impl Replay {
         through: i64,
     ) -> Replay {
         let report = Report { snapshot: snapshot.map(str::to_owned), skipped_snapshots, ..Report::default() };
-        let base = tree.last_zxid();
-        Replay { tree, report, base, fuzzy_end, through, log_end: None, digest: None }
+        let snapshot_zxid = tree.last_zxid();
+        Replay { tree, report, snapshot_zxid, fuzzy_end, through, last_logged_zxid: None, digest: None }
     }
 
-    /// Reports these transactions as missing if the replay does not meet them. The logs alone do not show that the end
-    /// of an epoch is missing.
+    /// Reports these transactions as missing if the replay does not find them. Each zxid comes with the file name that
+    /// implies it. The contents of the logs do not show that the end of an epoch is missing.
     pub(crate) fn expecting<'a>(mut self, named: impl Iterator<Item = (i64, &'a String)>) -> Replay {
-        let replayed = named.filter(|(zxid, _)| self.base < *zxid && *zxid <= self.through);
-        self.report.missing = replayed.map(|(zxid, name)| (zxid, name.clone())).collect();
+        let expected = named.filter(|(zxid, _)| self.snapshot_zxid < *zxid && *zxid <= self.through);
+        self.report.missing = expected.map(|(zxid, name)| (zxid, name.clone())).collect();
         self
     }
 
@@ -61,7 +61,7 @@ impl Replay {
         snapshot_digest: Option<(i64, TreeDigest)>,
     ) -> Result<Loaded, FileError> {
         // The last file that begins before the wanted transactions may contain some of them.
-        let first = logs.partition_point(|(zxid, _)| *zxid <= self.base).saturating_sub(1);
+        let first = logs.partition_point(|(zxid, _)| *zxid <= self.snapshot_zxid).saturating_sub(1);
         for (zxid, name) in &logs[first..] {
             if self.tree.last_zxid() >= self.through {
                 break;
@@ -80,17 +80,17 @@ impl Replay {
         progress: &mut dyn FnMut(),
     ) -> Result<(), FileError> {
         let file = BufReader::with_capacity(BUFFER_BYTES, open(files, name)?);
-        let mut reader = LogReader::open(name, file)?.tolerating_covered_corruption(first, self.base);
+        let mut reader = LogReader::open(name, file)?.tolerating_covered_corruption(first, self.snapshot_zxid);
         self.report.logs += 1;
-        self.log_end = self.log_end.max(Some(first - 1));
+        self.last_logged_zxid = self.last_logged_zxid.max(Some(first - 1));
         // Stops at `through`: corruption after it does not matter.
         while self.tree.last_zxid() < self.through
             && let Some(entry) = reader.next_entry()?
         {
             let zxid = entry.header.zxid;
-            self.log_end = self.log_end.max(Some(zxid));
+            self.last_logged_zxid = self.last_logged_zxid.max(Some(zxid));
             // Skips what precedes the snapshot. Once the replay has started, an old zxid is a repeat, and is applied.
-            if self.report.transactions == 0 && zxid <= self.base {
+            if self.report.transactions == 0 && zxid <= self.snapshot_zxid {
                 continue;
             }
             if zxid > self.through {
@@ -126,7 +126,7 @@ impl Replay {
         }
         self.tree.apply(&entry.header, &entry.txn);
         // A missing znode is normal after a fuzzy snapshot, and for a repeated transaction.
-        if let Some(path) = self.tree.take_missing()
+        if let Some(path) = self.tree.take_missing_path()
             && self.report.snapshot.is_none()
             && zxid > last
         {
@@ -158,14 +158,15 @@ impl Replay {
     }
 
     fn finish(self, snapshot_digest: Option<(i64, TreeDigest)>) -> Loaded {
-        let Replay { tree, mut report, base, fuzzy_end, through, log_end, digest } = self;
+        let Replay { tree, mut report, snapshot_zxid, fuzzy_end, through, last_logged_zxid, digest } = self;
         if report.transactions == 0 {
             report.last_change = tree.newest_mtime();
             // Later transactions were requested, but no log even reaches the snapshot's last change.
-            report.snapshot_only = base < through && log_end < Some(tree.newest_stat_zxid().min(base));
+            report.snapshot_only =
+                snapshot_zxid < through && last_logged_zxid < Some(tree.newest_stat_zxid().min(snapshot_zxid));
         }
         // The snapshot's digest applies only if nothing has changed while it was written, or since.
-        let snapshot_digest = snapshot_digest.filter(|(zxid, _)| *zxid == base && report.transactions == 0);
+        let snapshot_digest = snapshot_digest.filter(|(zxid, _)| *zxid == snapshot_zxid && report.transactions == 0);
         let stated = digest.or(snapshot_digest.map(|(_, digest)| digest)).filter(|digest| digest.is_known());
         report.digest = stated.map_or(DigestCheck::Absent, |stated| {
             let found = tree.digest();

@@ -24,7 +24,7 @@ pub struct Report {
     pub digest: DigestCheck,
     /// Newest transaction that the snapshot contains, if the logs end before it.
     pub fuzzy_through: Option<i64>,
-    /// Transactions that no log has, although the name of this file shows that the server had them.
+    /// Zxids that no log contains, each with the file whose name shows that the server had reached it.
     pub missing: BTreeMap<i64, String>,
     /// True if no log reaches the snapshot. That is normal for an export, and after a snapshot from the leader.
     pub snapshot_only: bool,

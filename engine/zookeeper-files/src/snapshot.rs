@@ -28,7 +28,9 @@ pub(crate) const VERSION: i32 = 2;
 /// ACL number that stands for the open ACL.
 pub(crate) const OPEN_ACL: i64 = -1;
 
-const SEAL_LEN: usize = 8 + 4 + 1;
+const CHECKSUM_LEN: usize = 8;
+/// The checksum, and the string "/" with its length.
+const SEAL_LEN: usize = CHECKSUM_LEN + 4 + 1;
 const DIGEST_PART_LEN: usize = 8 + 4 + 8 + SEAL_LEN;
 const LAST_ZXID_PART_LEN: usize = 8 + SEAL_LEN;
 /// Largest length of the part after the nodes; no version writes as much.
@@ -67,7 +69,7 @@ pub struct Tail {
 }
 
 /// The section that is being read, with the number of items that are left in it.
-enum Part {
+enum Section {
     Sessions(i32),
     Acls(i32),
     Nodes,
@@ -77,9 +79,9 @@ enum Part {
 /// Reads a snapshot item by item. Checksums are verified only after the last item.
 pub struct SnapshotReader<R> {
     input: Input<R>,
-    part: Part,
-    /// True if checksums follow the nodes.
-    is_file: bool,
+    section: Section,
+    /// True for a file, in which checksums follow the nodes; false for a leader's stream.
+    has_tail: bool,
 }
 
 impl<R: BufRead> SnapshotReader<R> {
@@ -96,7 +98,7 @@ impl<R: BufRead> SnapshotReader<R> {
         }
         let _dbid = input.long()?;
         let sessions = read_count(&mut input)?;
-        Ok(SnapshotReader { input, part: Part::Sessions(sessions), is_file: true })
+        Ok(SnapshotReader { input, section: Section::Sessions(sessions), has_tail: true })
     }
 
     /// Reads a snapshot as a leader sends it to a learner: without the header and the tail. `source` is its name in
@@ -104,40 +106,40 @@ impl<R: BufRead> SnapshotReader<R> {
     pub fn from_leader(source: &str, from: R) -> Result<SnapshotReader<R>, FileError> {
         let mut input = Input::new(from, source, 0);
         let sessions = read_count(&mut input)?;
-        Ok(SnapshotReader { input, part: Part::Sessions(sessions), is_file: false })
+        Ok(SnapshotReader { input, section: Section::Sessions(sessions), has_tail: false })
     }
 
     /// The next item; `None` when everything was read and the checksums agree. A leader's stream has none.
     pub fn next_item(&mut self) -> Result<Option<Item>, FileError> {
         loop {
-            match &mut self.part {
-                Part::Sessions(0) => self.part = Part::Acls(read_count(&mut self.input)?),
-                Part::Sessions(left) => {
+            match &mut self.section {
+                Section::Sessions(0) => self.section = Section::Acls(read_count(&mut self.input)?),
+                Section::Sessions(left) => {
                     *left -= 1;
                     return Ok(Some(Item::Session(self.input.long()?, self.input.int()?)));
                 }
-                Part::Acls(0) => self.part = Part::Nodes,
-                Part::Acls(left) => {
+                Section::Acls(0) => self.section = Section::Nodes,
+                Section::Acls(left) => {
                     *left -= 1;
                     let number = self.input.long()?;
                     let acl = self.input.acl()?.ok_or_else(|| self.input.corrupt("null ACL"))?;
                     return Ok(Some(Item::Acl(number, acl)));
                 }
-                Part::Nodes => {
+                Section::Nodes => {
                     let path = self.input.string()?;
                     if path != "/" {
                         return self.read_node(path).map(|node| Some(Item::Node(node)));
                     }
-                    self.part = Part::End(if self.is_file { self.read_tail()? } else { Tail::default() });
+                    self.section = Section::End(if self.has_tail { self.read_tail()? } else { Tail::default() });
                 }
-                Part::End(_) => return Ok(None),
+                Section::End(_) => return Ok(None),
             }
         }
     }
 
     /// Returns the fields that follow the nodes; empty until the nodes have been read.
     pub fn tail(&self) -> Tail {
-        if let Part::End(tail) = self.part { tail } else { Tail::default() }
+        if let Section::End(tail) = self.section { tail } else { Tail::default() }
     }
 
     /// Returns the offset of the next item, in bytes of the decompressed file.
@@ -169,7 +171,7 @@ impl<R: BufRead> SnapshotReader<R> {
         // The other parts are optional, depending on version and settings; the length shows which of them exist.
         let start = self.input.offset();
         let rest = self.input.read_up_to(MAX_TAIL_LEN)?;
-        let (digest, last) = match rest.len() {
+        let (digest_len, last_zxid_len) = match rest.len() {
             0 => (0, 0),
             DIGEST_PART_LEN => (DIGEST_PART_LEN, 0),
             LAST_ZXID_PART_LEN => (0, LAST_ZXID_PART_LEN),
@@ -177,10 +179,11 @@ impl<R: BufRead> SnapshotReader<R> {
             n if n >= DIGEST_PART_LEN + LAST_ZXID_PART_LEN => (DIGEST_PART_LEN, LAST_ZXID_PART_LEN),
             _ => return Err(self.input.corrupt_at(start, UNKNOWN_TAIL)),
         };
-        let (digest, last, added) = (&rest[..digest], &rest[digest..digest + last], &rest[digest + last..]);
+        let (digest_part, after_digest) = rest.split_at(digest_len);
+        let (last_zxid_part, unknown_parts) = after_digest.split_at(last_zxid_len);
         let mut tail = Tail::default();
         let mut at = start;
-        for part in [digest, last, added].into_iter().filter(|part| !part.is_empty()) {
+        for part in [digest_part, last_zxid_part, unknown_parts].into_iter().filter(|part| !part.is_empty()) {
             let (content, seal) =
                 part.split_last_chunk::<SEAL_LEN>().ok_or_else(|| self.input.corrupt_at(at, UNKNOWN_TAIL))?;
             checksum.write(content);
@@ -188,25 +191,25 @@ impl<R: BufRead> SnapshotReader<R> {
             at += part.len() as u64;
         }
         // A part that the file lacks is empty, so reading it fails and leaves its field `None`.
-        let mut digest = Reader::new(digest);
+        let mut digest = Reader::new(digest_part);
         if let (Ok(zxid), Ok(version), Ok(value)) = (digest.i64(), digest.i32(), digest.i64().map(i64::cast_unsigned)) {
             // Zeros were written before there was any transaction.
             tail.digest = (zxid > 0).then_some((zxid, TreeDigest { version, value }));
         }
-        tail.last_zxid = Reader::new(last).i64().ok();
+        tail.last_zxid = Reader::new(last_zxid_part).i64().ok();
         Ok(tail)
     }
 
     /// Checks the seal at `at`. `checksum` is that of all bytes before the seal, and afterwards includes the seal.
     fn check_seal(&self, at: u64, checksum: &mut Adler32, seal: &[u8; SEAL_LEN]) -> Result<(), FileError> {
         let (computed, stored) =
-            (u64::from(checksum.finish()), u64::from_be_bytes(*seal.first_chunk().expect("a seal is longer")));
+            (u64::from(checksum.finish()), u64::from_be_bytes(*seal.first_chunk().expect("a seal has a checksum")));
         if stored != computed {
             let reason = format!("checksum mismatch: stored {stored:x}, computed {computed:x}");
             return Err(self.input.corrupt_at(at, reason));
         }
-        if seal[8..] != *b"\0\0\0\x01/" {
-            return Err(self.input.corrupt_at(at + 8, "missing end marker after the checksum"));
+        if seal[CHECKSUM_LEN..] != *b"\0\0\0\x01/" {
+            return Err(self.input.corrupt_at(at + CHECKSUM_LEN as u64, "missing end marker after the checksum"));
         }
         checksum.write(seal);
         Ok(())

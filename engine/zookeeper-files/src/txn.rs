@@ -135,11 +135,15 @@ pub(crate) fn read_entry(file: &str, offset: u64, payload: &[u8]) -> Result<Entr
         kind: input.int()?,
     };
     let txn = read_txn(&mut input, header.kind, header.session)?;
-    let rest = input.rest().len();
-    let digest = match rest {
+    let rest_len = input.rest().len();
+    let digest = match rest_len {
         0 => None,
         DIGEST_LEN => Some(TreeDigest { version: input.int()?, value: input.long()? as u64 }),
-        _ => return Err(input.corrupt(format!("{rest} unexpected bytes after a transaction of type {}", header.kind))),
+        _ => {
+            return Err(
+                input.corrupt(format!("{rest_len} unexpected bytes after a transaction of type {}", header.kind))
+            );
+        }
     };
     Ok(Entry { offset, header, txn, digest })
 }

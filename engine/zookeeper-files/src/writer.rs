@@ -2,7 +2,7 @@
 
 #![allow(clippy::mutable_key_type, reason = "the index that an ACL caches is no part of its hash")]
 
-use crate::digest::of_tree;
+use crate::digest::tree_digest;
 use crate::output::Output;
 use crate::snapshot::{MAGIC, OPEN_ACL, Stat, VERSION};
 use ringkeeper_core::acl::Acl;
@@ -13,10 +13,10 @@ use std::io::{self, Write};
 /// Id of the database, as ZooKeeper itself writes it.
 const DBID: i64 = -1;
 
-/// Writes the whole tree with its sessions. Returns the number of bytes. With `digest`, appends ZooKeeper's digest:
+/// Writes the whole tree with its sessions. Returns the number of bytes. If `with_digest`, appends ZooKeeper's digest:
 /// versions before 3.6 ignore it, later ones compare it if it is there, and some fail on it with
 /// `digest.enabled=false`.
-pub fn write_snapshot(tree: &Tree, digest: bool, to: impl Write) -> io::Result<u64> {
+pub fn write_snapshot(tree: &Tree, with_digest: bool, to: impl Write) -> io::Result<u64> {
     let mut out = Output::new(to);
     out.int(i32::from_be_bytes(MAGIC))?;
     out.int(VERSION)?;
@@ -33,10 +33,11 @@ pub fn write_snapshot(tree: &Tree, digest: bool, to: impl Write) -> io::Result<u
         out.long(node.acl().as_ref().map_or(OPEN_ACL, |acl| acl_numbers[&**acl]))?;
         write_stat(&mut out, &node.stored_stat())?;
     }
+    // The path "/" marks the end of the nodes.
     out.string("/")?;
     write_checksum(&mut out)?;
-    if digest {
-        let digest = of_tree(tree);
+    if with_digest {
+        let digest = tree_digest(tree);
         out.long(tree.last_zxid().wire())?;
         out.int(digest.version)?;
         out.long(digest.value as i64)?;
@@ -58,8 +59,8 @@ fn write_acls<'a, W: Write>(tree: &'a Tree, out: &mut Output<W>) -> io::Result<H
         }
     }
     out.count(in_order.len())?;
-    for (at, acl) in in_order.iter().enumerate() {
-        out.long(at as i64 + 1)?;
+    for (index, acl) in in_order.iter().enumerate() {
+        out.long(index as i64 + 1)?;
         out.acl(acl)?;
     }
     Ok(acl_numbers)

@@ -79,15 +79,15 @@ pub enum LeaderEvent {
 pub struct Learner<S> {
     packets: Packets<S>,
     /// Last committed transaction that was received. It may not have been returned yet.
-    last: i64,
+    last_zxid: i64,
     /// An event that ended a batch of transactions, and is returned next.
-    next: Option<LeaderEvent>,
+    pending_event: Option<LeaderEvent>,
 }
 
 impl<S: Read + Write> Learner<S> {
-    /// Joins the leader. `observer_id` must be higher than all IDs in the ensemble. `last` is the learner's last zxid,
-    /// or 0.
-    pub fn join(stream: S, observer_id: i64, last: i64) -> Result<Joined<S>, Error> {
+    /// Joins the leader. `observer_id` must be higher than all IDs in the ensemble. `last_zxid` is that of the
+    /// learner's last transaction, or 0.
+    pub fn join(stream: S, observer_id: i64, last_zxid: i64) -> Result<Joined<S>, Error> {
         let mut packets = Packets::new(stream);
         // ZooKeeper's `LearnerInfo`: server ID, protocol version and configuration version.
         let info = [&observer_id.to_be_bytes()[..], &PROTOCOL_VERSION.to_be_bytes(), &0_i64.to_be_bytes()].concat();
@@ -98,29 +98,25 @@ impl<S: Read + Write> Learner<S> {
             return Err(unexpected(&response));
         }
         let epoch = response.zxid >> 32;
-        packets.send(ACK_EPOCH, last, Some(&NO_EPOCH.to_be_bytes()))?;
-        let mut catching_up = CatchingUp { last, ..CatchingUp::default() };
+        packets.send(ACK_EPOCH, last_zxid, Some(&NO_EPOCH.to_be_bytes()))?;
+        let mut catching_up = CatchingUp { last_zxid, ..CatchingUp::default() };
         while !catching_up.receive(&mut packets)? {}
         packets.send(ACK, epoch << 32, None)?;
-        let CatchingUp { state, transactions, membership, .. } = catching_up;
-        let (start, last) = match state {
-            Some(state) => {
-                let last = state.last_zxid();
-                (Start::Snapshot(state), last)
-            }
+        let CatchingUp { snapshot, transactions, membership, .. } = catching_up;
+        let (last_zxid, start) = match snapshot {
+            Some(snapshot) => (snapshot.last_zxid(), Start::Snapshot(snapshot)),
             None => {
-                let last = transactions.last().map_or(last, |entry| entry.header.zxid);
-                (Start::Transactions(transactions), last)
+                (transactions.last().map_or(last_zxid, |entry| entry.header.zxid), Start::Transactions(transactions))
             }
         };
-        Ok(Joined { learner: Learner { packets, last, next: None }, start, epoch, membership })
+        Ok(Joined { learner: Learner { packets, last_zxid, pending_event: None }, start, epoch, membership })
     }
 
     /// Blocks until the next event, and responds to pings. Transactions that have arrived together are returned in
     /// batches of up to `MAX_BATCH_LEN`. An error drops the batch so far: join again from the last transaction that was
     /// returned.
     pub fn next_event(&mut self) -> Result<LeaderEvent, Error> {
-        if let Some(event) = self.next.take() {
+        if let Some(event) = self.pending_event.take() {
             return Ok(event);
         }
         let mut transactions = Vec::new();
@@ -128,26 +124,28 @@ impl<S: Read + Write> Learner<S> {
             match self.receive()? {
                 Some(LeaderEvent::Transactions(mut more)) => transactions.append(&mut more),
                 Some(event) if transactions.is_empty() => return Ok(event),
-                event => self.next = event,
+                event => self.pending_event = event,
             }
-            let is_batch_complete =
-                self.next.is_some() || transactions.len() >= MAX_BATCH_LEN || !self.packets.has_more();
+            let is_batch_complete = self.pending_event.is_some()
+                || transactions.len() >= MAX_BATCH_LEN
+                || !self.packets.has_buffered_input();
             if is_batch_complete && !transactions.is_empty() {
                 return Ok(LeaderEvent::Transactions(transactions));
             }
         }
     }
 
+    /// Receives and handles one packet. Returns `None` for a repeated transaction or a `SYNC`.
     fn receive(&mut self) -> Result<Option<LeaderEvent>, Error> {
         let packet = self.packets.receive()?;
         match packet.kind {
             INFORM => {
                 let entry = decode_entry(&packet)?;
-                Ok(try_advance(&mut self.last, &entry)?.then(|| LeaderEvent::Transactions(vec![entry])))
+                Ok(try_advance(&mut self.last_zxid, &entry)?.then(|| LeaderEvent::Transactions(vec![entry])))
             }
             INFORM_AND_ACTIVATE => {
                 let entry = decode_entry(&packet)?;
-                Ok(try_advance(&mut self.last, &entry)?.then_some(LeaderEvent::Membership(entry)))
+                Ok(try_advance(&mut self.last_zxid, &entry)?.then_some(LeaderEvent::Membership(entry)))
             }
             PING => {
                 self.packets.send(PING, packet.zxid, Some(&[]))?;
@@ -159,12 +157,13 @@ impl<S: Read + Write> Learner<S> {
     }
 }
 
-/// State or transactions that a learner has received before it is up to date.
+/// The snapshot or the transactions that a learner has received before it is up to date.
 #[derive(Default)]
 struct CatchingUp {
-    last: i64,
+    /// Last committed transaction that the learner has. It does not advance after a snapshot.
+    last_zxid: i64,
     /// The snapshot, if the leader has sent one. Commits are then applied to it, not added to `transactions`.
-    state: Option<Box<DataTree>>,
+    snapshot: Option<Box<DataTree>>,
     /// Transactions that are proposed, and not committed yet.
     proposed: BTreeMap<i64, Packet>,
     transactions: Vec<Entry>,
@@ -177,8 +176,8 @@ impl CatchingUp {
         let packet = packets.receive()?;
         match packet.kind {
             DIFF | SYNC => {}
-            TRUNC => return Err(Error::Diverged { to: packet.zxid, last: self.last }),
-            SNAP => self.state = Some(Box::new(read_snapshot(packets, packet.zxid)?)),
+            TRUNC => return Err(Error::Diverged { to: packet.zxid, last: self.last_zxid }),
+            SNAP => self.snapshot = Some(Box::new(read_snapshot(packets, packet.zxid)?)),
             PROPOSAL => {
                 self.proposed.insert(packet.zxid, packet);
             }
@@ -204,9 +203,9 @@ impl CatchingUp {
     /// Handles a committed transaction. A snapshot is fuzzy, so those that follow it are applied without checking for
     /// gaps or repeats.
     fn on_commit(&mut self, entry: Entry) -> Result<(), Error> {
-        match &mut self.state {
-            Some(state) => state.apply(&entry.header, &entry.txn),
-            None if try_advance(&mut self.last, &entry)? => self.transactions.push(entry),
+        match &mut self.snapshot {
+            Some(snapshot) => snapshot.apply(&entry.header, &entry.txn),
+            None if try_advance(&mut self.last_zxid, &entry)? => self.transactions.push(entry),
             None => {}
         }
         Ok(())

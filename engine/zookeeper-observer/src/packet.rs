@@ -49,7 +49,7 @@ impl<S: Read + Write> Packets<S> {
     }
 
     /// Returns true if the beginning of the next packet is buffered. The stream is not polled.
-    pub fn has_more(&self) -> bool {
+    pub fn has_buffered_input(&self) -> bool {
         !self.0.buffer().is_empty()
     }
 

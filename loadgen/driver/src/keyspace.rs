@@ -121,7 +121,8 @@ fn is_padded_number(text: &str, width: usize) -> bool {
 pub struct CreatedNodes {
     block_prefix: String,
     created: u64,
-    deleted: u64,
+    /// Sequence number at which the next delete starts. Earlier nodes are deleted, or are parents.
+    delete_cursor: u64,
 }
 
 /// A block is one parent and its 10,000 children.
@@ -133,7 +134,7 @@ impl CreatedNodes {
         CreatedNodes {
             block_prefix: format!("{prefix}{CREATED_PREFIX}{run:0RUN_HEX_DIGITS$x}-{connection:0CONNECTION_DIGITS$}-"),
             created: 0,
-            deleted: 0,
+            delete_cursor: 0,
         }
     }
 
@@ -145,14 +146,14 @@ impl CreatedNodes {
 
     /// Writes the path of the oldest node to delete. Returns false if there is none.
     pub fn next_to_delete(&mut self, path: &mut String) -> bool {
-        if self.deleted.is_multiple_of(NODES_PER_BLOCK) {
-            self.deleted += 1;
+        if self.delete_cursor.is_multiple_of(NODES_PER_BLOCK) {
+            self.delete_cursor += 1;
         }
-        if self.deleted >= self.created {
+        if self.delete_cursor >= self.created {
             return false;
         }
-        self.path(self.deleted, path);
-        self.deleted += 1;
+        self.path(self.delete_cursor, path);
+        self.delete_cursor += 1;
         true
     }
 
@@ -172,6 +173,7 @@ impl CreatedNodes {
 pub struct EphemeralNodes {
     prefix: String,
     created: u64,
+    /// The node that was created last has not been released yet.
     exists: bool,
 }
 

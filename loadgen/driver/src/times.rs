@@ -58,21 +58,21 @@ pub struct Percentiles {
 impl Percentiles {
     /// Returns the percentiles of a histogram of nanoseconds; `None` if it is empty.
     pub fn new(histogram: &Histogram<u64>) -> Option<Percentiles> {
-        let at = |quantile| histogram.value_at_quantile(quantile) as f64 / 1e3;
+        let micros_at = |quantile| histogram.value_at_quantile(quantile) as f64 / 1e3;
         (!histogram.is_empty()).then(|| Percentiles {
             mean: histogram.mean() / 1e3,
             min: histogram.min() as f64 / 1e3,
-            p50: at(0.5),
-            p90: at(0.9),
-            p99: at(0.99),
-            p99_9: at(0.999),
-            p99_99: at(0.9999),
+            p50: micros_at(0.5),
+            p90: micros_at(0.9),
+            p99: micros_at(0.99),
+            p99_9: micros_at(0.999),
+            p99_99: micros_at(0.9999),
             max: histogram.max() as f64 / 1e3,
         })
     }
 
     /// Returns a value by its name, such as `p99.9`, in nanoseconds; `None` for an unknown name.
-    pub fn at(&self, name: &str) -> Option<f64> {
+    fn nanos_by_name(&self, name: &str) -> Option<f64> {
         let us = match name {
             "mean" => self.mean,
             "min" => self.min,
@@ -87,9 +87,9 @@ impl Percentiles {
         Some(us * 1e3)
     }
 
-    /// Formats some percentiles for a table.
+    /// Formats some percentiles for a table. An unknown name yields "-".
     pub fn cells<const N: usize>(&self, names: [&str; N]) -> [String; N] {
-        names.map(|name| self.at(name).map_or_else(|| "-".into(), duration))
+        names.map(|name| self.nanos_by_name(name).map_or_else(|| "-".into(), duration))
     }
 
     /// Formats some percentiles for a sentence.

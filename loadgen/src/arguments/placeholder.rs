@@ -24,13 +24,13 @@ pub fn replace_with_path(command: &str, placeholder: &str, path: &str) -> String
     replace_with(command, placeholder, |before| if may_end_in_quotes(before) { path } else { quoted.as_str() })
 }
 
-/// Replaces each occurrence with the text that `text_after` returns for the part of the command before it.
-fn replace_with<'t>(command: &str, placeholder: &str, text_after: impl Fn(&str) -> &'t str) -> String {
+/// Replaces each occurrence with the text that `replacement` returns for the part of the command before it.
+fn replace_with<'t>(command: &str, placeholder: &str, replacement: impl Fn(&str) -> &'t str) -> String {
     let mut expanded = String::new();
     let mut from = 0;
     for start in offsets(command, placeholder) {
         expanded.push_str(&command[from..start]);
-        expanded.push_str(text_after(&command[..start]));
+        expanded.push_str(replacement(&command[..start]));
         from = start + placeholder.len();
     }
     expanded + &command[from..]

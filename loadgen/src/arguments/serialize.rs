@@ -4,8 +4,8 @@ use serde::{Serialize, Serializer};
 use std::time::Duration;
 
 /// For `serialize_with`: writes a duration as a number of seconds.
-pub fn seconds<S: Serializer>(d: &Duration, s: S) -> Result<S::Ok, S::Error> {
-    s.serialize_f64(d.as_secs_f64())
+pub fn seconds<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_f64(time.as_secs_f64())
 }
 
 /// As [`seconds`], for an optional duration.

@@ -127,7 +127,7 @@ pub fn addresses(servers: &[Server]) -> Vec<SocketAddr> {
 }
 
 /// Formats the servers' addresses as a comma-separated list.
-pub fn names(servers: &[Server]) -> String {
+pub fn format_addresses(servers: &[Server]) -> String {
     servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 

@@ -65,7 +65,7 @@ fn fill(args: &FillArgs, stop: &Stop) -> Result<Exit> {
         seed: seed_from(started),
         pids: args.output.server_pid.clone(),
         metrics: Vec::new(),
-        keeps_log: args.output.files.hdr_log.is_some(),
+        keeps_latency_log: args.output.files.hdr_log.is_some(),
         clock,
         stop: stop.clone(),
     };
@@ -97,7 +97,8 @@ struct CreateJob {
     keys: KeySpace,
     values: Values,
     random: Random,
-    next: u64,
+    next_key: u64,
+    /// Buffer that is reused for every path.
     path: String,
 }
 
@@ -105,17 +106,17 @@ impl CreateJob {
     fn new(keys: KeySpace, value_size: usize, seed: u64) -> CreateJob {
         let mut random = Random::new(seed);
         let values = Values::new(&Sizes::fixed(value_size), &mut random);
-        CreateJob { keys, values, random, next: 0, path: String::new() }
+        CreateJob { keys, values, random, next_key: 0, path: String::new() }
     }
 }
 
 impl Job for CreateJob {
     fn next(&mut self, _: usize, out: &mut Vec<u8>, xid: i32) -> Next {
-        if self.next == self.keys.keys() {
+        if self.next_key == self.keys.keys() {
             return Next::NoMore;
         }
-        self.keys.key(self.next, &mut self.path);
-        self.next += 1;
+        self.keys.key(self.next_key, &mut self.path);
+        self.next_key += 1;
         append_request(out, xid, &create(Cow::Borrowed(&self.path), self.values.draw(&mut self.random)));
         Next::Request(OpKind::Create, 0)
     }

@@ -63,11 +63,12 @@ mod tests {
     use crate::results::threshold::Metrics;
     use clap::CommandFactory;
 
-    /// Checks the units of a command's metrics, and that other names are rejected.
-    fn check_names<F: Metrics>(times: &str, numbers: &str, others: &str) {
+    /// Checks the units of a command's metrics, and that the `invalid` names are rejected. Names are separated by
+    /// spaces, so a leading space adds the empty name.
+    fn check_names<F: Metrics>(times: &str, numbers: &str, invalid: &str) {
         let find = |name: &str| F::metrics().into_iter().find(|metric| metric.key == name);
         let is_time = |name: &str| find(name).map(|metric| matches!(metric.unit, Unit::Time(_)));
-        for (names, expected) in [(times, Some(true)), (numbers, Some(false)), (others, None)] {
+        for (names, expected) in [(times, Some(true)), (numbers, Some(false)), (invalid, None)] {
             for name in names.split(' ').filter(|_| !names.is_empty()) {
                 assert_eq!(is_time(name), expected, "{name:?}");
             }
@@ -123,9 +124,9 @@ mod tests {
             assert!(!command.has_subcommands(), "{name}: check its subcommands too");
             // `compare` starts the servers of its file, and so takes only credentials, and only as flags.
             for (flag, variable) in FLAGS.into_iter().zip(VARIABLES).skip(usize::from(name == "compare")) {
-                let is_it =
+                let has_flag =
                     |option: &&clap::Arg| option.get_long_and_visible_aliases().unwrap_or_default().contains(&flag);
-                let option = command.get_arguments().find(is_it).unwrap_or_else(|| panic!("{name} lacks --{flag}"));
+                let option = command.get_arguments().find(has_flag).unwrap_or_else(|| panic!("{name} lacks --{flag}"));
                 let help = option.get_help().unwrap().to_string();
                 assert_eq!(help.contains(variable), name != "compare", "{name} --{flag}: {help}");
             }

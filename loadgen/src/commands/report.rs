@@ -19,12 +19,8 @@ use std::str::FromStr;
 
 impl Command for ReportArgs {
     fn run(&self, _: &Stop) -> Result<Exit> {
-        report(self)
+        write_report(self).map(|_| Exit::Success)
     }
-}
-
-fn report(args: &ReportArgs) -> Result<Exit> {
-    write_report(args).map(|_| Exit::Success)
 }
 
 /// Writes the files of a report, and prints their paths. Returns its text and tables as Markdown.

@@ -70,9 +70,9 @@ impl FaultArgs {
     /// Checks the flags that depend on each other.
     pub fn check(&self, servers: &[Server]) -> Result<(), String> {
         if servers.len() < 3 {
-            let n = servers.len();
+            let count = servers.len();
             return Err(format!(
-                "--servers lists {n}: an ensemble needs at least three servers to survive a fault; list all of them"
+                "--servers lists {count}: an ensemble needs at least three servers to survive a fault; list all of them"
             ));
         }
         for (index, server) in servers.iter().enumerate() {
@@ -95,9 +95,9 @@ impl FaultArgs {
 
 /// Settings of a command with faults, as its JSON document has them.
 #[derive(Serialize)]
-pub struct Settings<'a, Args> {
+pub struct Settings<'a, CommandArgs> {
     #[serde(flatten)]
-    pub args: &'a Args,
+    pub args: &'a CommandArgs,
     pub fault: Option<Kind>,
     pub seed: u64,
 }

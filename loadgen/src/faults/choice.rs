@@ -51,11 +51,11 @@ pub enum Target {
 }
 
 impl Target {
-    /// Returns the index of the server that gets the fault, of `servers` servers.
-    pub fn choose(self, leader: usize, servers: usize, random: &mut Random) -> usize {
+    /// Returns the index of the server that gets the fault. To choose a follower, `server_count` must be at least 2.
+    pub fn choose(self, leader: usize, server_count: usize, random: &mut Random) -> usize {
         match self {
             Target::Leader => leader,
-            Target::Follower => (leader + 1 + random.below(servers as u64 - 1) as usize) % servers,
+            Target::Follower => (leader + 1 + random.below(server_count as u64 - 1) as usize) % server_count,
         }
     }
 

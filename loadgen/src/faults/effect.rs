@@ -14,8 +14,8 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Queries of each server in the search for a new leader. A busy server may miss the timeout of one.
 const QUERY_ATTEMPTS: usize = 3;
-const HINT: &str = "check the fault command; if it takes effect late, raise --downtime; if it is not meant to \
-                      interrupt the server, add --allow-no-effect";
+const NO_EFFECT_HINT: &str = "check the fault command; if it takes effect late, raise --downtime; if it is not meant \
+                              to interrupt the server, add --allow-no-effect";
 
 /// A server's state, as `srvr` reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -67,25 +67,32 @@ impl StateBeforeFault {
         if queries.any(|(_, server)| self.indicates_election(&ServerState::query(server))) {
             return Ok(());
         }
-        bail!("no failover happened: {} is still the leader, in the same epoch; {HINT}", self.servers[self.leader])
+        bail!(
+            "no failover happened: {} is still the leader, in the same epoch; {NO_EFFECT_HINT}",
+            self.servers[self.leader]
+        )
+    }
+
+    fn newest_epoch(&self) -> Option<u64> {
+        self.states.iter().filter_map(ServerState::epoch).max()
     }
 
     /// Returns true if a former follower leads now, or is in a newer epoch than any server was before the fault.
     fn indicates_election(&self, other: &ServerState) -> bool {
-        let before = self.states.iter().filter_map(ServerState::epoch).max();
-        other.role == Role::Leader || before.is_some() && other.epoch() > before
+        let epoch_before = self.newest_epoch();
+        other.role == Role::Leader || epoch_before.is_some() && other.epoch() > epoch_before
     }
 
     /// Returns true if the target is not serving, has restarted, has a new role or epoch, or lacks what the leader had
     /// one poll ago.
     fn indicates_effect(&self, target: &ServerState, leader_zxid: Option<u64>) -> bool {
         let before = &self.states[self.target];
-        let is_less = |a: Option<u64>, b: Option<u64>| a.zip(b).is_some_and(|(a, b)| a < b);
-        let has_new_epoch = is_less(self.states.iter().filter_map(ServerState::epoch).max(), target.epoch());
-        let is_lagging = is_less(target.zxid, leader_zxid);
+        let is_known_less = |a: Option<u64>, b: Option<u64>| a.zip(b).is_some_and(|(a, b)| a < b);
+        let has_new_epoch = is_known_less(self.newest_epoch(), target.epoch());
+        let is_lagging = is_known_less(target.zxid, leader_zxid);
         !target.role.serves()
             || target.role != before.role
-            || is_less(target.received, before.received)
+            || is_known_less(target.received, before.received)
             || has_new_epoch
             || is_lagging
     }
@@ -134,7 +141,8 @@ impl EffectWatch {
             return Ok(());
         }
         bail!(
-            "the fault had no effect: {} kept serving and stayed in sync with the ensemble throughout; {HINT}",
+            "the fault had no effect: {} kept serving and stayed in sync with the ensemble throughout; \
+             {NO_EFFECT_HINT}",
             self.target
         )
     }

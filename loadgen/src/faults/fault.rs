@@ -36,8 +36,8 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// Prepares the fault for a server. Returns an error if the server's process cannot be found, or could not be
-    /// started again.
+    /// Prepares the fault for a server. Returns an error if the server's process cannot be found, or if loadgen
+    /// would be unable to restart it.
     pub fn prepare(args: &FaultArgs, server: &Server) -> Result<Fault> {
         let mut pid = None;
         let mut launch = None;
@@ -50,12 +50,7 @@ impl Fault {
                 launch =
                     Some(LaunchCommand::read(listener).map_err(|error| anyhow!("{error:#}; use --start-command"))?);
             }
-        } else if args
-            .fault_command
-            .iter()
-            .chain(&args.start_command)
-            .any(|command| placeholder::contains(command, "{pid}"))
-        {
+        } else if commands_use_pid(args) {
             pid = Some(process::listening_on(server.address).context("{pid} needs a server on this machine")?);
         }
         Ok(Fault { args: args.clone(), server: server.clone(), pid, launch, is_injected: false })
@@ -98,6 +93,7 @@ impl Fault {
         // The command may be the server itself, which must not hold loadgen's standard error open after loadgen has
         // ended.
         let mut child = command.as_ref().map(|command| spawn_shell(command, Stdio::null())).transpose()?;
+        // Length of the server log at the latest launch, so that an error quotes no older output.
         let mut log_offset = 0;
         while !query_role(address, &self.server.security).serves() {
             // A child whose status cannot be read counts as running; the timeout below still applies.
@@ -145,6 +141,10 @@ impl Drop for Fault {
             eprintln!("loadgen: {} may still be paused: {error}", self.server.address);
         }
     }
+}
+
+fn commands_use_pid(args: &FaultArgs) -> bool {
+    args.fault_command.iter().chain(&args.start_command).any(|command| placeholder::contains(command, "{pid}"))
 }
 
 fn await_exit(pid: u32, timeout: Duration) -> Result<()> {

@@ -25,8 +25,8 @@ impl CpuTime {
 
     /// Splits `total_us` into user and system time, in the same proportion as `self`.
     fn scaled_to(&self, total_us: f64) -> CpuTime {
-        let user = if self.total_us() > 0.0 { self.user_us / self.total_us() } else { 1.0 };
-        CpuTime { user_us: total_us * user, system_us: total_us * (1.0 - user) }
+        let user_share = if self.total_us() > 0.0 { self.user_us / self.total_us() } else { 1.0 };
+        CpuTime { user_us: total_us * user_share, system_us: total_us * (1.0 - user_share) }
     }
 
     pub fn add(&mut self, other: &CpuTime) {
@@ -78,11 +78,11 @@ fn exact_total_us(pid: u32) -> Option<f64> {
     let mut clock = 0;
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: both pointers are to live local variables.
-    let read = unsafe {
+    let succeeded = unsafe {
         libc::clock_getcpuclockid(pid.try_into().ok()?, &raw mut clock) == 0
             && libc::clock_gettime(clock, &raw mut time) == 0
     };
-    read.then(|| time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3)
+    succeeded.then(|| time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3)
 }
 
 /// Returns the CPU time and the number of threads from `/proc/PID/stat`. The second field, the name, may contain any
@@ -145,11 +145,11 @@ mod tests {
         // Other tests of this process use time, too: only the order of the readings is certain. The kernel reports
         // whole ticks of 10 ms, for each mode.
         let before = of_self().total_us();
-        let kernels = of_processes(&[std::process::id()]).unwrap();
+        let usage = of_processes(&[std::process::id()]).unwrap();
         let after = of_self().total_us();
-        let view = kernels.cpu.total_us();
-        assert!(before - 30_000.0 <= view && view <= after + 30_000.0, "{before} {kernels:?} {after}");
-        assert!(kernels.rss_bytes > 100_000 && kernels.threads >= 1);
+        let reported_us = usage.cpu.total_us();
+        assert!(before - 30_000.0 <= reported_us && reported_us <= after + 30_000.0, "{before} {usage:?} {after}");
+        assert!(usage.rss_bytes > 100_000 && usage.threads >= 1);
         assert!(of_processes(&[u32::MAX >> 1]).unwrap_err().to_string().contains("no such process"));
     }
 }

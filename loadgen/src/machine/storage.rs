@@ -66,11 +66,12 @@ impl Disk {
 /// above `dir`.
 fn mount_of(mounts: &str, device: &str, dir: &Path) -> Option<Mount> {
     let dir = fs::canonicalize(dir).ok()?;
-    let lines = mounts.lines().filter_map(|line| parse_mount(line, device));
-    lines.filter(|mount| dir.starts_with(&mount.point)).max_by_key(|mount| mount.point.len())
+    let on_device = mounts.lines().filter_map(|line| parse_mount(line, device));
+    on_device.filter(|mount| dir.starts_with(&mount.point)).max_by_key(|mount| mount.point.len())
 }
 
 /// Parses a line: numbers, device, root, mount point, options, optional fields, a dash, kind, source, more options.
+/// Returns `None` if the line is malformed or describes another device.
 fn parse_mount(line: &str, device: &str) -> Option<Mount> {
     let (front, back) = line.split_once(" - ")?;
     let front: Vec<&str> = front.split(' ').collect();
@@ -79,6 +80,7 @@ fn parse_mount(line: &str, device: &str) -> Option<Mount> {
         return None;
     }
     Some(Mount {
+        // The kernel writes a space as an octal escape.
         point: front.get(4)?.replace("\\040", " "),
         file_system: back.next()?.to_owned(),
         source: back.next()?.to_owned(),

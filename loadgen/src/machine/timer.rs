@@ -13,7 +13,8 @@ pub fn lateness(count: u64, rate: f64, stop: &Stop) -> io::Result<Times> {
     let mut events = Events::with_capacity(1);
     let mut timer = Timer::new(poll.registry(), Token(0))?;
     let clock = Clock::start();
-    let mut pacer = Pacer::new(Arrival::Poisson, rate, 0, 1, clock.now(), Random::new(1));
+    let (thread_index, thread_count) = (0, 1);
+    let mut pacer = Pacer::new(Arrival::Poisson, rate, thread_index, thread_count, clock.now(), Random::new(1));
     let mut times = Times::default();
     while times.0.len() < count && !stop.is_set() {
         let due = pacer.take();

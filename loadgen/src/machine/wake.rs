@@ -38,19 +38,19 @@ pub fn measure(trips: u32, stop: &Stop) -> WakeResults {
     }
 }
 
-/// Measures half the round trip of two threads that wake each other. The caller makes `sequence` odd, and the responder
-/// makes it even.
-fn ping_pong((caller_core, responder_core): (usize, usize), trips: u32, stop: &Stop) -> Option<Times> {
+/// Measures half the round trip of two threads that wake each other. The initiator makes `sequence` odd, and the
+/// responder makes it even.
+fn ping_pong((initiator_core, responder_core): (usize, usize), trips: u32, stop: &Stop) -> Option<Times> {
     // Release and acquire are what a real handover of work between two threads would use.
     let sequence = AtomicU32::new(0);
     // Both sides run on new threads, so that the current thread does not stay pinned.
     thread::scope(|scope| {
-        let caller = scope.spawn(|| {
-            pin_to_core(caller_core);
-            let (caller_thread, sequence) = (thread::current(), &sequence);
+        let initiator = scope.spawn(|| {
+            pin_to_core(initiator_core);
+            let (initiator_thread, sequence) = (thread::current(), &sequence);
             let responder = scope.spawn(move || {
                 pin_to_core(responder_core);
-                respond(sequence, &caller_thread);
+                respond(sequence, &initiator_thread);
             });
             let mut times = Times::default();
             for trip in (0..trips).take_while(|_| !stop.is_set()) {
@@ -67,17 +67,17 @@ fn ping_pong((caller_core, responder_core): (usize, usize), trips: u32, stop: &S
             times
         });
         // A thread that panicked has printed its message, and has no result.
-        caller.join().ok()
+        initiator.join().ok()
     })
 }
 
-fn respond(sequence: &AtomicU32, caller: &Thread) {
+fn respond(sequence: &AtomicU32, initiator: &Thread) {
     loop {
         match sequence.load(Ordering::Acquire) {
             FINISHED => return,
             current if current % 2 == 1 => {
                 sequence.store(current + 1, Ordering::Release);
-                caller.unpark();
+                initiator.unpark();
             }
             _ => thread::park(),
         }

@@ -68,11 +68,11 @@ pub struct ScheduledClient {
 pub fn enqueue_due(pool: &mut SessionPool<ScheduledClient>, pacers: &mut [Pacer]) -> Nanos {
     let now = pool.now();
     for (client, pacer) in pool.clients.iter_mut().zip(&mut *pacers) {
-        while pacer.next() <= now {
+        while pacer.peek() <= now {
             client.handler.due.push_back(pacer.take());
         }
     }
-    pacers.iter().map(Pacer::next).min().unwrap_or(Nanos::MAX)
+    pacers.iter().map(Pacer::peek).min().unwrap_or(Nanos::MAX)
 }
 
 impl SessionHandler for ScheduledClient {

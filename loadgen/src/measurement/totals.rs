@@ -14,7 +14,7 @@ const MIN_POINT_LENGTH: Nanos = SECOND / 20;
 
 /// The sum of one interval over the threads that have reported it.
 #[derive(Clone, Debug, Default)]
-struct Second {
+struct PendingSecond {
     from: Nanos,
     to: Nanos,
     completed: u64,
@@ -46,7 +46,7 @@ pub struct Totals {
     measured_to: Nanos,
     last_reply_at: Nanos,
     /// Seconds that not all threads have reported yet, by phase and index.
-    pending: BTreeMap<(Phase, u32), Second>,
+    pending: BTreeMap<(Phase, u32), PendingSecond>,
     /// For each thread, the first second that it has not reported.
     watermarks: Vec<(Phase, u32)>,
 }
@@ -69,6 +69,7 @@ impl Totals {
         }
     }
 
+    /// Adds an interval that a thread has reported. Each thread must report its intervals in order.
     pub fn add(&mut self, thread: usize, interval: &Interval) {
         if interval.phase == Phase::Measure {
             self.completed += interval.completed;
@@ -76,7 +77,10 @@ impl Totals {
             self.measured_to = self.measured_to.max(interval.to);
         }
         let key = (interval.phase, interval.index);
-        let second = self.pending.entry(key).or_insert_with(|| Second { from: interval.from, ..Second::default() });
+        let second = self
+            .pending
+            .entry(key)
+            .or_insert_with(|| PendingSecond { from: interval.from, ..PendingSecond::default() });
         second.to = second.to.max(interval.to);
         second.completed += interval.completed;
         if self.log.is_some() && interval.phase != Phase::Warmup {

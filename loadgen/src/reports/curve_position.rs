@@ -16,7 +16,7 @@ pub struct CurvePosition {
 
 impl CurvePosition {
     /// Derives the position from the settings of a `run`.
-    pub fn of(settings: &Map<String, Value>) -> CurvePosition {
+    pub fn from_settings(settings: &Map<String, Value>) -> CurvePosition {
         let mut family = settings::workload(settings);
         let is_open_loop =
             ["rate", "until_saturated"].iter().any(|key| family.get(*key).is_some_and(|value| !value.is_null()));

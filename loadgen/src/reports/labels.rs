@@ -14,27 +14,27 @@ pub fn derive<W: Eq + Hash>(files: &[(W, impl AsRef<str>)]) -> Vec<String> {
 }
 
 /// Removes the words that all names share at the front and at the back. Keeps all words if any name would become empty.
-fn strip_common_words(name: &[&str], all: &[Vec<&str>]) -> String {
-    let front =
-        (0..name.len()).take_while(|index| all.iter().all(|other| other.get(*index) == Some(&name[*index]))).count();
+fn strip_common_words(name: &[&str], names: &[Vec<&str>]) -> String {
+    let prefix_len =
+        (0..name.len()).take_while(|index| names.iter().all(|other| other.get(*index) == Some(&name[*index]))).count();
     let from_end = |words: &[&str], index: usize| words.iter().rev().nth(index).map(|word| (*word).to_owned());
-    let back = (0..name.len())
-        .take_while(|index| all.iter().all(|other| from_end(other, *index) == from_end(name, *index)))
+    let suffix_len = (0..name.len())
+        .take_while(|index| names.iter().all(|other| from_end(other, *index) == from_end(name, *index)))
         .count();
-    if all.iter().any(|words| words.len() <= front + back) {
+    if names.iter().any(|words| words.len() <= prefix_len + suffix_len) {
         return name.join("-");
     }
-    name[front..name.len() - back].join("-")
+    name[prefix_len..name.len() - suffix_len].join("-")
 }
 
 /// Splits a name into words, without the number of the repetition.
 fn split_words(stem: &str) -> Vec<&str> {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let named = match stem.rsplit_once(['-', '_', '.', ' ']) {
+    let unnumbered = match stem.rsplit_once(['-', '_', '.', ' ']) {
         Some((name, number)) if is_number(number) && !name.is_empty() => name,
         _ => stem,
     };
-    named.split(['-', '_']).collect()
+    unnumbered.split(['-', '_']).collect()
 }
 
 #[cfg(test)]

@@ -79,7 +79,7 @@ impl Format {
     }
 
     /// Returns a table; nothing if there are no rows. The first column heads the rows. In a cell, text after a line
-    /// break is a note to the text before it.
+    /// break is a note to the text before it. Each row must have at least one cell.
     pub fn table(self, caption: &str, head: &[String], rows: &[Vec<String>]) -> String {
         let cell = |text: &String| match (self, text.split_once('\n')) {
             (Format::Html, Some((text, note))) => format!("{}<small>{}</small>", escape(text), escape(note)),
@@ -95,9 +95,10 @@ impl Format {
             return format!("{}{}{rule}|\n{body}\n", self.paragraph("", caption).trim_start(), row(head));
         }
         let head = head.iter().map(|head| format!("<th scope=\"col\">{}</th>", escape(head))).join("");
-        let data = |row: &[String]| row.iter().map(|text| format!("<td>{}</td>", cell(text))).join("");
-        let body =
-            rows.iter().map(|row| format!("<tr><th scope=\"row\">{}</th>{}</tr>\n", cell(&row[0]), data(&row[1..])));
+        let data_cells = |row: &[String]| row.iter().map(|text| format!("<td>{}</td>", cell(text))).join("");
+        let body = rows
+            .iter()
+            .map(|row| format!("<tr><th scope=\"row\">{}</th>{}</tr>\n", cell(&row[0]), data_cells(&row[1..])));
         let caption = escape(caption);
         let body: String = body.collect();
         format!(

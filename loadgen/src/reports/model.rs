@@ -9,6 +9,9 @@ use loadgen_driver::times::Percentiles;
 use serde::Deserialize;
 use serde_json::Value;
 
+/// Name of the latency curve that covers all kinds of operation.
+pub const ALL_KINDS: &str = "all";
+
 pub const NANOS_PER_MICRO: f64 = 1e3;
 
 const NANOS_PER_SECOND: f64 = 1e9;
@@ -25,7 +28,7 @@ pub struct Measurement {
     pub metrics: Vec<Series>,
     /// Key of the metric that matters most, if it is not the first headline.
     pub primary_metric: Option<String>,
-    /// In a comparison, the name of the workload without its disk.
+    /// In a comparison, the base name of the workload, which is the same for every disk that it runs on.
     pub load: Option<String>,
     /// In a comparison, the name of the disk.
     pub disk: Option<String>,
@@ -42,7 +45,7 @@ pub struct Measurement {
     pub phases: Vec<Phases<f64>>,
     /// Timelines of the rounds of a failover.
     pub rounds: Vec<RoundTimeline>,
-    /// The throughput/latency curve of a run.
+    /// The throughput/latency curve to which a run belongs, and its load level on that curve.
     pub position: Option<CurvePosition>,
     /// Its points on that curve: one, or the steps of a search.
     pub load_points: Vec<LoadPoint>,

@@ -17,7 +17,7 @@ pub struct Page<'p> {
     pub title: &'p str,
     pub sources: &'p [Source],
     pub sections: &'p [Section],
-    /// Charts that span all sections.
+    /// Charts that span all sections. The first is shown at the top of the page.
     pub overview_charts: &'p [Chart],
     /// The charts of each section.
     pub charts: &'p [Vec<Chart>],
@@ -88,6 +88,7 @@ impl Page<'_> {
         let measurements = self.sources.iter().flat_map(|source| &source.measurements);
         let disks = measurements.filter_map(|measurement| measurement.disk.as_deref());
         text.extend(emulated_disk::caveat(disks).map(|caveat| format.paragraph("rule", caveat)));
+        // Older documents lack this count, and their verdicts follow another rule.
         if self.conclusions.undecided.is_some() {
             text += &format.paragraph("rule", RULE);
         }

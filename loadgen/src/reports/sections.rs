@@ -46,12 +46,12 @@ impl System {
 
     /// Returns the repetition that represents all: the median by its primary metric.
     pub fn median_repetition(&self) -> Option<&Measurement> {
-        let rank = |measurement: &Measurement| {
+        let primary_value = |measurement: &Measurement| {
             primary_series(measurement)
                 .and_then(|series| Spread::of(series.values.clone()))
                 .map_or(0.0, |spread| spread.median)
         };
-        let mut sorted = self.measurements.iter().sorted_by(|a, b| rank(a).total_cmp(&rank(b)));
+        let mut sorted = self.measurements.iter().sorted_by(|a, b| primary_value(a).total_cmp(&primary_value(b)));
         sorted.nth(self.measurements.len().saturating_sub(1) / 2)
     }
 }
@@ -117,9 +117,9 @@ fn find_or_add_section<'s>(
 
 /// Adds the differing settings to sections with the same title.
 fn disambiguate_titles(sections: &mut [Section]) {
-    let all = sections.iter().map(|section| (section.title.clone(), section.key.workload.clone())).collect_vec();
+    let originals = sections.iter().map(|section| (section.title.clone(), section.key.workload.clone())).collect_vec();
     for section in sections {
-        let same_title = || all.iter().filter(|(title, _)| *title == section.title);
+        let same_title = || originals.iter().filter(|(title, _)| *title == section.title);
         let differs =
             |name: &String, value: &Value| same_title().any(|(_, settings)| settings.get(name) != Some(value));
         let differing = section.key.workload.iter().filter(|(name, value)| differs(name, value));

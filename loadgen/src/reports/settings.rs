@@ -106,7 +106,7 @@ fn failover_title<'s>(number: &impl Fn(&str) -> Option<f64>, text: &impl Fn(&str
         );
     }
     if let Some(timeout) = number("session_timeout") {
-        let _ = write!(title, ", session timeout {}", Unit::SECONDS.short(timeout));
+        let _ = write!(title, ", session timeout {}", Unit::SECONDS.show_compact(timeout));
     }
     title
 }

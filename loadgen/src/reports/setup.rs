@@ -31,8 +31,8 @@ pub fn subtitle(sources: &[Source]) -> String {
 
 /// Formats milliseconds since 1970 as a date and time in UTC.
 fn format_timestamp(ms: u64) -> String {
-    let ms = Duration::from_millis(ms.min(MAX_TIMESTAMP_MS));
-    let text = humantime::format_rfc3339_seconds(SystemTime::UNIX_EPOCH + ms).to_string();
+    let since_epoch = Duration::from_millis(ms.min(MAX_TIMESTAMP_MS));
+    let text = humantime::format_rfc3339_seconds(SystemTime::UNIX_EPOCH + since_epoch).to_string();
     text.replace('T', " ").replace('Z', " UTC")
 }
 
@@ -76,7 +76,7 @@ fn compare_fields(sources: &[&Source], fields_of: impl Fn(&Source) -> &Map<Strin
 fn definition(name: &str, value: &str) -> String {
     let (name, value) = match (name.strip_suffix("_bytes"), value.parse()) {
         (Some(name), Ok(size)) => (name, bytes(size)),
-        // The JSON field of --timeout.
+        // Documents store `--timeout` under its former name.
         _ if name == "patience" => ("timeout", value.to_owned()),
         _ => (name, value.to_owned()),
     };

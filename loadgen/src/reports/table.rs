@@ -14,10 +14,10 @@ const MAX_COLUMNS: usize = 7;
 pub fn summary(format: Format, section: &Section) -> String {
     let metrics = section.metrics();
     // Spread the metrics evenly over as few tables as possible.
-    let tables = metrics.len().div_ceil(MAX_COLUMNS).max(1);
-    let columns = metrics.len().div_ceil(tables).max(1);
+    let table_count = metrics.len().div_ceil(MAX_COLUMNS).max(1);
+    let columns_per_table = metrics.len().div_ceil(table_count).max(1);
     metrics
-        .chunks(columns)
+        .chunks(columns_per_table)
         .enumerate()
         .map(|(index, metrics)| summary_table(format, section, metrics, index == 0))
         .collect()
@@ -51,8 +51,8 @@ fn cell(metric: &Metric, spread: Option<Spread>) -> String {
             // The unit is written once, if it is the same for both.
             let number_len =
                 |text: &str| text.find(|c: char| !c.is_ascii_digit() && !",.-".contains(c)).unwrap_or(text.len());
-            let (from, unit) = min.split_at(number_len(&min));
-            let min = if max.split_at(number_len(&max)).1 == unit { from } else { min.as_str() };
+            let (min_number, unit) = min.split_at(number_len(&min));
+            let min = if max.split_at(number_len(&max)).1 == unit { min_number } else { min.as_str() };
             format!("{}\n{min} … {max}", display(spread.median))
         }
         Some(spread) => display(spread.median),

@@ -48,7 +48,7 @@ impl<Settings: Serialize, Results: Serialize> Document<Settings, Results> {
         }
     }
 
-    /// Describes the disk of this directory, which is the one that was measured.
+    /// Probes the `environment` again, this time including the disk that holds the measured `directory`.
     pub fn on_disk_of(self, directory: &Path) -> Self {
         Document { environment: Environment::probe(Some(directory)), ..self }
     }

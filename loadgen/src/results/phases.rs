@@ -28,6 +28,7 @@ impl<T: Serialize> Serialize for Phases<T> {
 }
 
 impl<T> Phases<T> {
+    /// Returns the duration of the phase with this JSON key; `None` if it is not known, or there is no such phase.
     pub fn get(&self, key: &str) -> Option<&T> {
         self.0[PHASE_NAMES.iter().position(|(known, _)| *known == key)?].as_ref()
     }

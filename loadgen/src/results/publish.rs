@@ -29,7 +29,7 @@ pub fn publish_load<S: Serialize>(
         totals.log.as_ref().unwrap_or(&empty),
     )?;
     Ok(match thresholds.check(measured.status, measured) {
-        Exit::Success if measured.error_replies() > 0 && !thresholds.has("errors") => Exit::ErrorReplies,
+        Exit::Success if measured.error_replies() > 0 && !thresholds.covers_metric("errors") => Exit::ErrorReplies,
         exit => exit,
     })
 }

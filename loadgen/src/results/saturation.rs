@@ -18,14 +18,14 @@ pub struct Saturation {
 impl Saturation {
     /// Returns the result as text.
     pub fn describe(&self) -> String {
-        let rate = |rate: f64| format!("{}/s offered", exact(rate));
+        let offered = |rate: f64| format!("{}/s offered", exact(rate));
         match (self.rate, self.broke_at) {
             (Some(held), Some(failed)) => {
                 let reason =
                     self.steps.iter().find(|step| step.offered_rate == failed).map_or("", |step| &step.verdict);
-                format!("{} holds up to {}; at {}: {reason}", self.bound, rate(held), rate(failed))
+                format!("{} holds up to {}; at {}: {reason}", self.bound, offered(held), offered(failed))
             }
-            (Some(held), None) => format!("{} holds at {}, the highest rate that was tried", self.bound, rate(held)),
+            (Some(held), None) => format!("{} holds at {}, the highest rate that was tried", self.bound, offered(held)),
             (None, _) => format!("{} does not hold at any rate that was tried", self.bound),
         }
     }

@@ -12,6 +12,7 @@ pub enum Status {
 }
 
 impl Status {
+    /// Returns the status of a measurement that has ended. A failure takes precedence over an interrupt.
     pub fn of(failures: &[String], interrupted: bool) -> Status {
         match (failures.is_empty(), interrupted) {
             (false, _) => Status::Failed,

@@ -35,16 +35,17 @@ pub struct Threshold {
 }
 
 impl Threshold {
-    /// Reads a condition on a metric of `F`.
-    pub fn parse<F: Metrics>(text: &str) -> Result<Threshold, String> {
+    /// Reads a condition on a metric of `R`.
+    pub fn parse<R: Metrics>(text: &str) -> Result<Threshold, String> {
         let text = text.trim();
         let operator_start =
             text.find(['<', '>']).ok_or("expected METRIC > BOUND or METRIC < BOUND, such as 'p99 > 5ms'")?;
         let name = text[..operator_start].trim();
         let rest = &text[operator_start..];
-        let metric = F::metrics().into_iter().find(|metric| metric.key == name.trim_start_matches('.'));
-        let metric =
-            metric.ok_or_else(|| format!("unknown metric {name:?}; the metrics are {}", names(&F::metrics())))?;
+        let metric = R::metrics().into_iter().find(|metric| metric.key == name.trim_start_matches('.'));
+        let metric = metric.ok_or_else(|| {
+            format!("unknown metric {name:?}; the metrics are {}", format_metric_names(&R::metrics()))
+        })?;
         let operator =
             COMPARISONS.into_iter().find_map(|(sign, comparison)| Some((comparison, rest.strip_prefix(sign)?)));
         let (comparison, bound) = operator.ok_or("expected >, <, >= or <=")?;
@@ -56,7 +57,7 @@ impl Threshold {
     /// measured, which fails the check.
     fn value(&self, results: &impl Metrics) -> Option<f64> {
         // This reuses the serializer of the documents. `to_value` would compile a second one for every result type.
-        self.metric.of(&serde_json::from_str(&serde_json::to_string_pretty(results).ok()?).ok()?)
+        self.metric.value_in(&serde_json::from_str(&serde_json::to_string_pretty(results).ok()?).ok()?)
     }
 
     /// Returns true if the condition holds; `None` if the results lack the metric.
@@ -88,7 +89,7 @@ fn parse_bound(text: &str, unit: Unit) -> Result<f64, String> {
 }
 
 /// Lists the names of the metrics for an error message. The percentile suffixes are listed only once.
-fn names(metrics: &[Metric]) -> String {
+fn format_metric_names(metrics: &[Metric]) -> String {
     let keys = || metrics.iter().map(|metric| metric.key.as_str());
     let histograms = keys().filter_map(|key| key.strip_suffix(".max")).collect_vec();
     let percentile =
@@ -108,19 +109,19 @@ impl fmt::Display for Threshold {
 /// Flags for thresholds.
 #[derive(Clone, Debug, Args, Serialize)]
 #[serde(bound = "")]
-pub struct Thresholds<F: Metrics> {
+pub struct Thresholds<R: Metrics> {
     /// Exit with status 4 if this condition on a metric is true (>, <, >= or <=); may be given several times.
-    #[arg(long, value_name = "METRIC > BOUND", value_parser = Threshold::parse::<F>)]
+    #[arg(long, value_name = "METRIC > BOUND", value_parser = Threshold::parse::<R>)]
     pub fail_if: Vec<Threshold>,
     #[arg(skip)]
     #[serde(skip)]
-    of: PhantomData<F>,
+    results_type: PhantomData<R>,
 }
 
-impl<F: Metrics> Thresholds<F> {
+impl<R: Metrics> Thresholds<R> {
     /// Prints all violated thresholds, and returns the exit status. A threshold whose metric is missing counts as
     /// violated: a check must not succeed without checking anything.
-    pub fn check(&self, status: Status, results: &F) -> Exit {
+    pub fn check(&self, status: Status, results: &R) -> Exit {
         let mut any_violated = false;
         for threshold in &self.fail_if {
             if threshold.holds(results).unwrap_or(true) {
@@ -132,7 +133,7 @@ impl<F: Metrics> Thresholds<F> {
     }
 
     /// Returns true if there is a threshold for the metric.
-    pub fn has(&self, metric: &str) -> bool {
+    pub fn covers_metric(&self, metric: &str) -> bool {
         self.fail_if.iter().any(|threshold| threshold.metric.key == metric)
     }
 }
@@ -143,14 +144,14 @@ mod tests {
 
     /// Results with a time, a number, and a number that is missing.
     #[derive(Clone, Debug, Serialize)]
-    struct Found {
+    struct TestResults {
         wait_ms: f64,
         losses: f64,
     }
 
-    const FOUND: Found = Found { wait_ms: 151.0, losses: 2.5 };
+    const RESULTS: TestResults = TestResults { wait_ms: 151.0, losses: 2.5 };
 
-    impl Metrics for Found {
+    impl Metrics for TestResults {
         fn metrics() -> Vec<Metric> {
             let waits = ["wait.p99", "wait.max"].map(|key| Metric::new(key, "/wait_ms", Unit::MILLIS));
             [waits.into(), Metric::numbers(&[("losses", "/losses"), ("missing", "/missing")])].concat()
@@ -158,7 +159,7 @@ mod tests {
     }
 
     fn parse(text: &str) -> Threshold {
-        Threshold::parse::<Found>(text).unwrap()
+        Threshold::parse::<TestResults>(text).unwrap()
     }
 
     #[test]
@@ -173,27 +174,27 @@ mod tests {
             ("losses > 2.5", false),
             ("losses > 1k", false),
         ] {
-            assert_eq!(parse(text).holds(&FOUND), Some(holds), "{text}");
+            assert_eq!(parse(text).holds(&RESULTS), Some(holds), "{text}");
         }
     }
 
     #[test]
     fn exceeded_threshold_is_reported_and_a_missing_metric_counts_as_exceeded() {
-        assert_eq!(parse("wait.p99 > 1ms").describe(&FOUND), "wait.p99 is 151 ms");
-        assert_eq!(parse("losses > 1").describe(&FOUND), "losses is 2.50");
-        for (limits, exit) in [
+        assert_eq!(parse("wait.p99 > 1ms").describe(&RESULTS), "wait.p99 is 151 ms");
+        assert_eq!(parse("losses > 1").describe(&RESULTS), "losses is 2.50");
+        for (thresholds, exit) in [
             (["losses > 3", "wait.p99 > 1s"], Exit::Success),
             (["losses > 3", "losses < 3"], Exit::ThresholdViolated),
             (["losses > 3", "missing > 3"], Exit::ThresholdViolated),
         ] {
-            let limits = Thresholds { fail_if: limits.map(parse).into(), of: PhantomData };
-            assert_eq!(limits.check(Status::Complete, &FOUND), exit, "{limits:?}");
+            let thresholds = Thresholds { fail_if: thresholds.map(parse).into(), results_type: PhantomData };
+            assert_eq!(thresholds.check(Status::Complete, &RESULTS), exit, "{thresholds:?}");
         }
     }
 
     #[test]
     fn invalid_thresholds_are_rejected() {
-        for (text, says) in [
+        for (text, expected) in [
             ("wait.p99", "METRIC > BOUND"),
             ("wait.p98 > 5ms", "the metrics are losses, missing; wait with .p99, .max"),
             ("> 5ms", "unknown metric"),
@@ -203,8 +204,8 @@ mod tests {
             ("losses => 5", "unknown metric"),
             ("losses =< 5", "unknown metric"),
         ] {
-            let error = Threshold::parse::<Found>(text).unwrap_err();
-            assert!(error.contains(says), "{text}: {error}");
+            let error = Threshold::parse::<TestResults>(text).unwrap_err();
+            assert!(error.contains(expected), "{text}: {error}");
         }
     }
 }

@@ -34,13 +34,13 @@ pub fn recreate_dir(parent: &Path, name: &str) -> Result<PathBuf> {
     fs::canonicalize(&dir).with_context(|| format!("cannot resolve {}", dir.display()))
 }
 
-/// The prepared start of an ensemble. Dropping it deletes `dir` and `log_dirs` with all their contents.
+/// The prepared start of an ensemble. Dropping it deletes `dir` and `txn_log_dirs` with all their contents.
 #[derive(Debug, Default)]
 pub struct Plan {
     /// Directory of the servers' configuration and data.
     pub dir: PathBuf,
     /// The servers' directories below the variant's `dataLogDir`.
-    log_dirs: Vec<PathBuf>,
+    txn_log_dirs: Vec<PathBuf>,
     /// Metrics that the servers are configured to serve.
     pub metrics: Vec<Source>,
     pub stop_commands: Vec<String>,
@@ -82,6 +82,7 @@ impl Plan {
         log_prefix: &Path,
         mut route: impl FnMut(usize, usize, u16) -> Result<SocketAddr>,
     ) -> Result<Plan> {
+        // `Plan` implements `Drop`, which rules out the struct update syntax.
         let mut plan = Plan::default();
         plan.dir = dir.into();
         if let System::Command(commands) = &variant.system {
@@ -119,9 +120,9 @@ impl Plan {
         if let Some(parent) = variant.settings.0.get("dataLogDir") {
             // Each server and each repetition needs an empty directory, and the user's own files there must stay.
             let name = format!("{}-log{id}", self.dir.file_name().unwrap_or_default().to_string_lossy());
-            let log_dir = recreate_dir(Path::new(parent), &name).context("dataLogDir")?;
-            set("dataLogDir", log_dir.display().to_string());
-            self.log_dirs.push(log_dir);
+            let txn_log_dir = recreate_dir(Path::new(parent), &name).context("dataLogDir")?;
+            set("dataLogDir", txn_log_dir.display().to_string());
+            self.txn_log_dirs.push(txn_log_dir);
         }
         set("clientPort", client_port.to_string());
         set("clientPortAddress", "127.0.0.1".into());
@@ -143,7 +144,7 @@ impl Plan {
         if variant.system.takes_settings() {
             write_file(&config, &settings_with_defaults(variant).to_zoo_cfg())?;
         }
-        let config = shlex::try_quote(&config.display().to_string())?.into_owned();
+        let quoted_config = shlex::try_quote(&config.display().to_string())?.into_owned();
         let pairs: Vec<String> = variant.settings.0.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let flags = shlex::try_join(pairs.iter().flat_map(|pair| ["--set", pair]))?;
         let per_server = |template: &Option<String>| {
@@ -152,7 +153,7 @@ impl Plan {
         let (start_each, stop_each) = (per_server(&commands.start_each)?, per_server(&commands.stop_each)?);
         // The settings are inserted last, so that nothing in their values is taken for a placeholder.
         let expand = |command: &String| {
-            let with_config = placeholder::replace(&self.expand_dir(command), CONFIG_PLACEHOLDER, &config);
+            let with_config = placeholder::replace(&self.expand_dir(command), CONFIG_PLACEHOLDER, &quoted_config);
             placeholder::replace(&with_config, SETTINGS_PLACEHOLDER, &flags)
         };
         let starts: Vec<String> = commands.start.iter().chain(&start_each).map(expand).collect();
@@ -173,7 +174,7 @@ impl Plan {
 
 impl Drop for Plan {
     fn drop(&mut self) {
-        for dir in self.log_dirs.iter().chain([&self.dir]) {
+        for dir in self.txn_log_dirs.iter().chain([&self.dir]) {
             if let Err(error) = fs::remove_dir_all(dir) {
                 eprintln!("loadgen: cannot remove {}: {error}", dir.display());
             }

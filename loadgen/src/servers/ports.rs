@@ -4,8 +4,8 @@ use anyhow::{Result, bail};
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Returns ports that are free now, without reserving them. They are below Linux's default ephemeral range, where an
-/// outgoing connection could take one before the server listens.
+/// Returns ports that are free now, without reserving them. They are below Linux's default ephemeral range, so that
+/// no outgoing connection takes one before the server listens.
 pub(super) fn free_ports(count: usize) -> Result<Vec<u16>> {
     static ATTEMPTS: AtomicU32 = AtomicU32::new(0);
     const FIRST_PORT: u32 = 10_000;

@@ -3,11 +3,11 @@
 /// Returns the order of `count` variants in a repetition (from 1). It rotates, so that a drift of the machine within a
 /// repetition does not always favour the same variant.
 pub fn rotation(count: usize, repetition: u32, repetitions: u32) -> impl Iterator<Item = usize> {
-    let done = repetition as usize - 1;
+    let completed = repetition as usize - 1;
     let repetitions = repetitions as usize;
-    // With few repetitions, longer steps still take every variant all the way round.
-    let first = if repetitions < count { done * count / repetitions } else { done };
-    (0..count).map(move |at| (first + at) % count)
+    // With fewer repetitions than variants, larger steps spread each variant's positions evenly over the order.
+    let first = if repetitions < count { completed * count / repetitions } else { completed };
+    (0..count).map(move |offset| (first + offset) % count)
 }
 
 #[cfg(test)]

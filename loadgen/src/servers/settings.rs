@@ -13,7 +13,7 @@ pub struct Settings(pub BTreeMap<String, String>);
 
 impl Settings {
     /// Reads a table, in which `log.driver` and `"log.driver"` are the same.
-    pub fn flatten(table: &Table) -> Result<Settings> {
+    pub fn from_table(table: &Table) -> Result<Settings> {
         let mut settings = Settings::default();
         for (key, value) in leaves(table) {
             check_key(&key)?;
@@ -55,12 +55,12 @@ pub fn redact_words(text: &str) -> String {
 }
 
 /// Serializes the values of `--variant`, with their passwords masked.
-pub fn flags_without_passwords<S: Serializer>(flags: &[String], serializer: S) -> Result<S::Ok, S::Error> {
+pub fn serialize_variant_flags<S: Serializer>(flags: &[String], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(flags.iter().map(|flag| redact_words(flag)))
 }
 
 /// Serializes JVM flags, with their passwords masked.
-pub fn jvm_without_passwords<S: Serializer>(flags: &[String], serializer: S) -> Result<S::Ok, S::Error> {
+pub fn serialize_jvm_flags<S: Serializer>(flags: &[String], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(flags.iter().map(|flag| redact(flag)))
 }
 

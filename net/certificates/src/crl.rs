@@ -58,6 +58,7 @@ impl Crl {
     pub(super) fn read(der: &[u8]) -> Result<Crl, BadRevocationList> {
         let (_, list) = CertificateRevocationList::from_der(der).map_err(|_| BadRevocationList::Syntax)?;
         let mut scope = Scope::default();
+        // These narrow what a list covers, so they must not be ignored even if they are not marked as critical.
         let scope_extensions = [OID_X509_EXT_DELTA_CRL_INDICATOR, OID_X509_EXT_ISSUER_DISTRIBUTION_POINT];
         for extension in list.extensions() {
             match extension.parsed_extension() {
@@ -168,7 +169,7 @@ impl Scope {
 /// Returns the names of a distribution point, of any form, as text that can be compared.
 fn point_names(point: &DistributionPointName<'_>) -> Vec<String> {
     match point {
-        DistributionPointName::FullName(point_names) => point_names.iter().map(ToString::to_string).collect(),
+        DistributionPointName::FullName(names) => names.iter().map(ToString::to_string).collect(),
         DistributionPointName::NameRelativeToCRLIssuer(name) => vec![format!("{name:?}")],
     }
 }

@@ -34,7 +34,7 @@ struct ConfiguredCrl {
     der: Vec<u8>,
     crl: Arc<Crl>,
     /// Whether each key has signed the list. Lists may be long, so each key is tried once.
-    signers: Mutex<BTreeMap<Vec<u8>, bool>>,
+    tried_keys: Mutex<BTreeMap<Vec<u8>, bool>>,
 }
 
 #[derive(Clone)]
@@ -64,7 +64,7 @@ impl CrlStore {
     }
 
     pub(super) fn add_configured(&self, list: RevocationList) {
-        let list = ConfiguredCrl { der: list.der, crl: Arc::new(list.content), signers: Mutex::default() };
+        let list = ConfiguredCrl { der: list.der, crl: Arc::new(list.content), tried_keys: Mutex::default() };
         self.state().configured.push(Arc::new(list));
     }
 
@@ -134,8 +134,8 @@ impl CrlStore {
         let lists = self.state().configured.clone();
         let problem = |list: &ConfiguredCrl| {
             let issuers = self.state().issuers_named(&list.crl.issuer);
-            let signers = issuers.iter().filter(|issuer| list.is_signed_by(&issuer.key, algorithms)).count();
-            if signers == 0 && !issuers.is_empty() {
+            let signer_count = issuers.iter().filter(|issuer| list.is_signed_by(&issuer.key, algorithms)).count();
+            if signer_count == 0 && !issuers.is_empty() {
                 return Some("has the name of a known CA but not its signature, and does not count for that CA");
             }
             list.crl.is_postdated(now).then_some("is dated in the future, and is ignored until then")
@@ -157,12 +157,12 @@ impl CrlStore {
         let configured = state.configured.clone();
         drop(state);
         for list in configured {
-            let signers = list.signers.lock().unwrap_or_else(PoisonError::into_inner);
+            let tried_keys = list.tried_keys.lock().unwrap_or_else(PoisonError::into_inner);
             let crl = Arc::clone(&list.crl);
-            match signers.iter().find(|(_, has_signed)| **has_signed) {
+            match tried_keys.iter().find(|(_, has_signed)| **has_signed) {
                 Some((key, _)) => lists.push(Candidate { signer_key: Some(key.clone()), crl, is_needed: true }),
                 // It may belong to an intermediate CA that no peer has presented since the last reload.
-                None if signers.is_empty() => lists.push(Candidate { signer_key: None, crl, is_needed: false }),
+                None if tried_keys.is_empty() => lists.push(Candidate { signer_key: None, crl, is_needed: false }),
                 // It has failed verification with every key that was tried.
                 None => {}
             }
@@ -239,16 +239,16 @@ impl State {
 
 impl ConfiguredCrl {
     fn is_signed_by(&self, key: &[u8], algorithms: &WebPkiSupportedAlgorithms) -> bool {
-        let mut signers = self.signers.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = signers.get(key) {
+        let mut tried_keys = self.tried_keys.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = tried_keys.get(key) {
             return *known;
         }
-        if signers.len() >= MAX_ISSUERS {
+        if tried_keys.len() >= MAX_ISSUERS {
             // Only failed keys are forgotten, because `CrlStore::in_use` needs the one that has signed.
-            signers.retain(|_, has_signed| *has_signed);
+            tried_keys.retain(|_, has_signed| *has_signed);
         }
         let is_signer = Signed::read(&self.der).is_some_and(|signed| signed.verify(key, algorithms).is_ok());
-        signers.insert(key.to_vec(), is_signer);
+        tried_keys.insert(key.to_vec(), is_signer);
         is_signer
     }
 }

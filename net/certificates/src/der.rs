@@ -47,13 +47,14 @@ pub(super) fn split(mut content: &[u8], limit: usize) -> Option<Vec<Element<'_>>
 pub(super) fn encode(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let mut der = vec![tag];
-    // X.690, 8.1.3: a short length is one byte. A long one follows a byte with the top bit and its size.
+    // X.690, 8.1.3: a length below 128 is one byte. A longer one is big-endian, after a byte that holds 0x80 plus the
+    // number of length bytes.
     if length < 0x80 {
         der.push(length as u8);
     } else {
-        let digits = &length.to_be_bytes()[length.leading_zeros() as usize / 8..];
-        der.push(0x80 | digits.len() as u8);
-        der.extend_from_slice(digits);
+        let length_bytes = &length.to_be_bytes()[length.leading_zeros() as usize / 8..];
+        der.push(0x80 | length_bytes.len() as u8);
+        der.extend_from_slice(length_bytes);
     }
     parts.iter().for_each(|part| der.extend_from_slice(part));
     der

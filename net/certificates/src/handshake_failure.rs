@@ -8,6 +8,7 @@ use std::io;
 pub enum HandshakeFailure {
     UntrustedServer,
     WrongHostName,
+    /// The server's certificate has expired, or is not valid yet.
     ServerCertificateExpired,
     MissingClientCertificate,
     ClientCertificateExpired,

@@ -23,7 +23,7 @@ pub(super) struct NameConstraints {
     excluded: Vec<Name>,
 }
 
-/// A name or the base of a subtree, in a form in which equal names have equal bytes.
+/// A name or the base of a subtree. Directory names are normalized, so that equal ones have equal bytes.
 enum Name {
     /// Relative distinguished names, each a sorted list of attribute types and values.
     Directory(Vec<Vec<Attribute>>),
@@ -65,17 +65,18 @@ impl NameConstraints {
 
     /// Checks the names of a certificate that is below this CA in a path.
     pub(super) fn check(&self, certificate: &X509<'_>) -> Result<(), Rejection> {
-        let subtrees = self.permitted.len() + self.excluded.len();
-        if subtrees == 0 {
+        let subtree_count = self.permitted.len() + self.excluded.len();
+        if subtree_count == 0 {
             return Ok(());
         }
         let names = names_of(certificate).ok_or(Rejection::NameConstraints)?;
-        if names.len() * subtrees > MAX_COMPARISONS {
+        if names.len() * subtree_count > MAX_COMPARISONS {
             return Err(Rejection::TooComplex);
         }
         let is_allowed = |name: &Name| {
             let permitted: Vec<bool> = self.permitted.iter().filter_map(|base| name.is_within(base)).collect();
             let is_excluded = self.excluded.iter().any(|base| name.is_within(base) == Some(true));
+            // Without a permitted subtree of its form, a name is restricted only by the excluded ones.
             (permitted.is_empty() || permitted.contains(&true)) && !is_excluded
         };
         if names.iter().all(is_allowed) { Ok(()) } else { Err(Rejection::NameConstraints) }

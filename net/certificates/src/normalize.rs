@@ -33,7 +33,7 @@ use x509_parser::oid_registry::{
 const VERSION: u8 = 0xa0;
 const EXTENSIONS: u8 = 0xa3;
 /// The algorithm of all keys and signatures in copies: 2.999, the object identifier for examples.
-const PLACEHOLDER: &[u8] = &[OID, 2, 0x88, 0x37];
+const PLACEHOLDER_ALGORITHM: &[u8] = &[OID, 2, 0x88, 0x37];
 
 /// A certificate of the peer's chain, and the copy for the builder.
 pub(super) struct Normalized<'a> {
@@ -60,7 +60,7 @@ impl<'a> Normalized<'a> {
     pub(super) fn intermediate(original: X509<'a>, index: u8) -> Option<Normalized<'a>> {
         let (constraints, for_builder) = match original.extension(&OID_X509_EXT_NAME_CONSTRAINTS) {
             Some(all) => {
-                // Any other value would be read as an empty or a shorter list.
+                // Anything but exactly one sequence would be read as an empty or a shorter list.
                 let [list @ Element { tag: SEQUENCE, .. }] = der::split(all.value, 1)?[..] else { return None };
                 NameConstraints::split(list.content)?
             }
@@ -100,7 +100,7 @@ fn encode_copy(original: &X509<'_>, index: u8, extensions: &[&[u8]]) -> Option<C
         return None;
     }
     let version = encode(VERSION, &[&[INTEGER, 1, 2]]);
-    let algorithm = encode(SEQUENCE, &[PLACEHOLDER]);
+    let algorithm = encode(SEQUENCE, &[PLACEHOLDER_ALGORITHM]);
     let key = encode(SEQUENCE, &[&wrap_key(key.raw)]);
     let extensions = encode(EXTENSIONS, &[&encode(SEQUENCE, extensions)]);
     let message =
@@ -110,7 +110,7 @@ fn encode_copy(original: &X509<'_>, index: u8, extensions: &[&[u8]]) -> Option<C
 
 /// Returns the content of a `SubjectPublicKeyInfo` whose key is this whole `SubjectPublicKeyInfo`.
 fn wrap_key(key: &[u8]) -> Vec<u8> {
-    [encode(SEQUENCE, &[PLACEHOLDER]), encode(BIT_STRING, &[&[0], key])].concat()
+    [encode(SEQUENCE, &[PLACEHOLDER_ALGORITHM]), encode(BIT_STRING, &[&[0], key])].concat()
 }
 
 fn encode_extension(id: &Oid<'_>, value: &[u8]) -> Vec<u8> {
@@ -149,10 +149,10 @@ impl SignatureVerificationAlgorithm for OriginalSignatures<'_> {
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {
-        AlgorithmIdentifier::from_slice(PLACEHOLDER)
+        AlgorithmIdentifier::from_slice(PLACEHOLDER_ALGORITHM)
     }
 
     fn signature_alg_id(&self) -> AlgorithmIdentifier {
-        AlgorithmIdentifier::from_slice(PLACEHOLDER)
+        AlgorithmIdentifier::from_slice(PLACEHOLDER_ALGORITHM)
     }
 }

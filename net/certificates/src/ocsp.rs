@@ -20,6 +20,7 @@ use x509_ocsp::{
 };
 use x509_parser::extensions::KeyUsage;
 
+/// The digest by which responders look up a CA (RFC 5019). It only identifies the CA: no signature relies on it.
 const SHA1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.14.3.2.26");
 /// Lifetime of a response without `nextUpdate`, in seconds from its `thisUpdate`.
 const DEFAULT_VALIDITY_SECS: u64 = 3600;
@@ -67,14 +68,14 @@ impl OcspRequest {
             issuer_key_hash: hash(PublicKey::read(issuer_key)?.bits())?,
             serial_number: SerialNumber::new(x509.serial()).ok()?,
         };
-        let request = Request { req_cert: id.clone(), single_request_extensions: None };
-        let request = TbsRequest {
+        let single = Request { req_cert: id.clone(), single_request_extensions: None };
+        let tbs_request = TbsRequest {
             version: Version::V1,
             requestor_name: None,
-            request_list: vec![request],
+            request_list: vec![single],
             request_extensions: None,
         };
-        let request = DerRequest { tbs_request: request, optional_signature: None }.to_der().ok()?;
+        let request = DerRequest { tbs_request, optional_signature: None }.to_der().ok()?;
         Some(OcspRequest { url, request, id, issuer_key: issuer_key.to_vec() })
     }
 

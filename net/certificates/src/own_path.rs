@@ -63,8 +63,8 @@ struct Certificate<'a> {
 }
 
 /// Parses certificates. A malformed one is skipped, because it cannot be part of a path.
-fn parse<'a>(all: &'a [CertificateDer<'_>]) -> impl Iterator<Item = Certificate<'a>> {
-    all.iter().filter_map(|der| Some(Certificate { der, x509: X509::read(der)? }))
+fn parse<'a>(certificates: &'a [CertificateDer<'_>]) -> impl Iterator<Item = Certificate<'a>> {
+    certificates.iter().filter_map(|der| Some(Certificate { der, x509: X509::read(der)? }))
 }
 
 struct Search<'a> {
@@ -79,12 +79,14 @@ impl Search<'_> {
     /// Searches breadth-first. Prefers a path that reaches an anchor, then the latest expiry, then the shortest path.
     fn run(&self, algorithms: &WebPkiSupportedAlgorithms) -> Option<OwnPath> {
         let mut partial = VecDeque::from([vec![self.sent.first()?]]);
-        let mut complete = Vec::new();
+        // Paths that have reached an anchor, or a certificate without a further issuer.
+        let mut finished = Vec::new();
         for _ in 0..MAX_PATHS {
             let Some(path) = partial.pop_front() else { break };
-            let last = &path[path.len() - 1].x509;
+            let topmost = &path[path.len() - 1].x509;
             let is_issuer = |ca: &&Certificate<'_>| {
-                ca.x509.subject() == last.issuer() && last.signed.verify(ca.x509.public_key_info(), algorithms).is_ok()
+                ca.x509.subject() == topmost.issuer()
+                    && topmost.signed.verify(ca.x509.public_key_info(), algorithms).is_ok()
             };
             let is_new = |ca: &&Certificate<'_>| path.iter().all(|certificate| certificate.der != ca.der);
             let mut issuers: Vec<_> = self.sent.iter().filter(is_new).filter(is_issuer).collect();
@@ -95,10 +97,10 @@ impl Search<'_> {
                 None if !issuers.is_empty() => {
                     partial.extend(issuers.into_iter().map(|ca| [&path[..], &[ca]].concat()))
                 }
-                anchor => complete.push((path, anchor)),
+                anchor => finished.push((path, anchor)),
             }
         }
-        let (path, anchor) = complete.into_iter().max_by_key(|(path, anchor)| {
+        let (path, anchor) = finished.into_iter().max_by_key(|(path, anchor)| {
             let expiry = path.iter().map(|certificate| certificate.x509.fields.validity().not_after.timestamp()).min();
             (anchor.is_some(), expiry, Reverse(path.len()))
         })?;

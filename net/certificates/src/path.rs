@@ -1,9 +1,9 @@
 //! Builds and validates the certificate path from a peer's certificate to a trust anchor.
 //!
-//! `rustls-webpki` searches the paths, with backtracking. It checks signatures, validity periods, basic constraints,
-//! extended key usage, and name constraints on hosts. It hands each path that passes to `check_path` for the remaining
-//! rules, revocation among them, and continues the search if that fails. So one path has to satisfy all rules, and the
-//! rules are the same for every kind of certificate (see `normalize.rs`).
+//! `rustls-webpki`, the *builder*, searches the paths, with backtracking. It checks signatures, validity periods, basic
+//! constraints, extended key usage, and name constraints on hosts. It hands each path that passes to `check_path` for
+//! the remaining rules, revocation among them, and continues the search if that fails. So one path has to satisfy all
+//! rules, and the rules are the same for every kind of certificate (see `normalize.rs`).
 
 use super::der::{SEQUENCE, encode};
 use super::name_constraints::NameConstraints;
@@ -115,7 +115,7 @@ impl PathValidator {
             })
         };
         let leaf = EndEntityCert::try_from(&normalized_chain[0]).map_err(translate)?;
-        let purpose = Purpose { role, visits: Cell::new(0) };
+        let purpose = PurposeValidator { role, visits: Cell::new(0) };
         let found = leaf.verify_for_usage(
             &[&signatures],
             &self.normalized_anchors,
@@ -167,13 +167,14 @@ impl PathValidator {
 }
 
 /// Requires the role's extended key usage, or `anyExtendedKeyUsage`, of every certificate that has the extension.
-struct Purpose {
+/// It also enforces `MAX_VISITS`, because the builder's own limit is not configurable.
+struct PurposeValidator {
     role: Role,
     /// The builder calls this validator once for each certificate that it visits.
     visits: Cell<u32>,
 }
 
-impl ExtendedKeyUsageValidator for Purpose {
+impl ExtendedKeyUsageValidator for PurposeValidator {
     fn validate(&self, purposes: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
         if self.visits.replace(self.visits.get() + 1) >= MAX_VISITS {
             return Err(webpki::Error::MaximumPathBuildCallsExceeded);

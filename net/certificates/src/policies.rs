@@ -1,6 +1,6 @@
 //! Certificate policies (RFC 5280, 6.1), which the path builder does not implement.
 //!
-//! Any policy is acceptable to the server. So they matter only if a CA sets `requireExplicitPolicy`: then one policy
+//! Any policy is acceptable to the server. Policies matter only if a CA sets `requireExplicitPolicy`: then one policy
 //! must hold along the whole path. For that the lowest level of the RFC's policy tree is enough, kept as a set.
 
 use super::rejection::Rejection;
@@ -40,12 +40,12 @@ pub(super) fn check(path: &[&X509<'_>]) -> Result<(), Rejection> {
         let is_valid = |valid: &BTreeSet<&[u8]>, policy: &[u8]| valid.contains(policy) || valid.contains(ANY_POLICY);
 
         // Section 6.1.3 (d): the policies of this certificate that were valid above it.
-        let mut next: BTreeSet<&[u8]> =
+        let mut before_mapping: BTreeSet<&[u8]> =
             extensions.policies.iter().copied().filter(|id| *id != ANY_POLICY && is_valid(&valid, id)).collect();
         if extensions.policies.contains(ANY_POLICY) && (inhibit_any > 0 || !is_counted) {
-            next.append(&mut valid);
+            before_mapping.append(&mut valid);
         }
-        valid = next.clone();
+        valid = before_mapping.clone();
         // Section 6.1.4 (a) and (b): a mapped policy is replaced, or dropped if mapping is inhibited.
         if !is_leaf {
             if extensions.mappings.iter().any(|(from, to)| *from == ANY_POLICY || *to == ANY_POLICY) {
@@ -54,7 +54,8 @@ pub(super) fn check(path: &[&X509<'_>]) -> Result<(), Rejection> {
             for (from, _) in &extensions.mappings {
                 valid.remove(from);
             }
-            let mapped = extensions.mappings.iter().filter(|(from, _)| inhibit_mapping > 0 && is_valid(&next, from));
+            let mapped =
+                extensions.mappings.iter().filter(|(from, _)| inhibit_mapping > 0 && is_valid(&before_mapping, from));
             valid.extend(mapped.map(|(_, to)| *to));
         }
         let count_down = |counter: u32, limit: u32| counter.saturating_sub(is_counted.into()).min(limit);

@@ -4,7 +4,8 @@ use rustls::{CertificateError, OtherError};
 use std::sync::Arc;
 use thiserror::Error;
 
-/// A reason for which rustls has no error. rustls prints the variant's name, and [`Rejection::advice`] explains it.
+/// A reason to reject a certificate that `CertificateError` has no variant for. rustls prints only the name, and
+/// [`Rejection::advice`] explains it.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("{}", self.advice())]
 pub(super) enum Rejection {

@@ -40,7 +40,7 @@ pub struct CrlValidity {
     pub issuer: Vec<u8>,
     pub this_update: u64,
     pub next_update: u64,
-    /// Once it has expired, a chain like the server's own is rejected.
+    /// The server's own path depends on this CRL. Once it has expired, chains from the same CAs are rejected.
     pub is_on_path: bool,
 }
 
@@ -74,6 +74,10 @@ impl Revocations {
     ) -> Result<(), String> {
         let status = ocsp_request.verify_response(response, now, &provider.signature_verification_algorithms)?;
         self.ocsp_cache.update(ocsp_request, status)
+    }
+
+    fn uses_ocsp_for(&self, x509: &X509<'_>) -> bool {
+        self.ocsp_enabled && x509.ocsp_url().is_some()
     }
 
     /// Returns the certificate's current OCSP status, if it is known, and tracks the certificate from now on.
@@ -114,9 +118,8 @@ impl Revocations {
         let mut on_path = Vec::new();
         for x509 in path.certificates.iter().rev().filter_map(|der| X509::read(der)) {
             // A certificate that OCSP covers does not depend on a CRL.
-            let has_responder = self.ocsp_enabled && x509.ocsp_url().is_some();
             if let Some(issuer) = issuer.replace(x509.to_issuer())
-                && !has_responder
+                && !self.uses_ocsp_for(&x509)
             {
                 let lists = self.lists.covering(&x509, &issuer, now, &provider.signature_verification_algorithms);
                 on_path.extend(lists.into_iter().max_by_key(|list| list.next_update.unwrap_or(u64::MAX)));
@@ -215,8 +218,7 @@ impl Revocations {
             return Ok(());
         }
         if !issuer.signs_crls {
-            let awaits_response = self.ocsp_enabled && x509.ocsp_url().is_some();
-            return Err(match awaits_response {
+            return Err(match self.uses_ocsp_for(x509) {
                 true => CertificateError::UnknownRevocationStatus,
                 false => Rejection::IssuerCannotSignCrls.into(),
             });

@@ -58,7 +58,7 @@ impl<'a> Signed<'a> {
     /// Verifies the signature with a `SubjectPublicKeyInfo` in DER.
     pub(super) fn verify(&self, key: &[u8], algorithms: &WebPkiSupportedAlgorithms) -> Result<(), SignatureError> {
         let key = PublicKey::read(key).ok_or(SignatureError::Invalid)?;
-        if key.rsa_bits().is_some_and(|bits| !RSA_BITS.contains(&bits)) {
+        if key.rsa_size_in_bits().is_some_and(|bits| !RSA_BITS.contains(&bits)) {
             return Err(SignatureError::Unsupported);
         }
         let (message, signature) = (self.message.raw, self.signature);
@@ -68,9 +68,9 @@ impl<'a> Signed<'a> {
                 key.has_signed_with_pss(parameters, message, signature)
             }
             _ => {
-                let mut all = algorithms.all.iter();
+                let mut supported = algorithms.all.iter();
                 let algorithm =
-                    all.find(|known| known.signature_alg_id().as_ref() == self.algorithm && key.is_for(**known));
+                    supported.find(|known| known.signature_alg_id().as_ref() == self.algorithm && key.is_for(**known));
                 key.has_signed(*algorithm.ok_or(SignatureError::Unsupported)?, message, signature)
             }
         };
@@ -155,7 +155,7 @@ impl<'a> PublicKey<'a> {
     }
 
     /// Returns the size of an RSA key, rounded up to whole bytes as `ring` does.
-    fn rsa_bits(&self) -> Option<usize> {
+    fn rsa_size_in_bits(&self) -> Option<usize> {
         self.rsa_numbers().map(|[modulus, _]| modulus.len() * 8)
     }
 

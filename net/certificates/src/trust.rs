@@ -28,8 +28,8 @@ use x509_parser::extensions::KeyUsage;
 /// The certificates of a trust store.
 pub struct Trust {
     certificates: Vec<CertificateDer<'static>>,
-    /// Validates paths to those among them that may issue others.
-    paths: PathValidator,
+    /// Validates paths to those of `certificates` that may issue others.
+    validator: PathValidator,
     /// Subjects of the trusted certificates. Clients are sent them, and may choose their certificate by them.
     subjects: Vec<DistinguishedName>,
 }
@@ -59,23 +59,23 @@ impl Trust {
         provider: &CryptoProvider,
         revocations: Option<Arc<Revocations>>,
     ) -> Result<Arc<Trust>, Error> {
-        let mut all = RootCertStore::empty();
-        certificates.iter().try_for_each(|certificate| all.add(certificate.clone()))?;
-        let mut paths = PathValidator::new(provider.signature_verification_algorithms, revocations);
-        for (certificate, anchor) in certificates.iter().zip(&all.roots) {
+        let mut store = RootCertStore::empty();
+        certificates.iter().try_for_each(|certificate| store.add(certificate.clone()))?;
+        let mut validator = PathValidator::new(provider.signature_verification_algorithms, revocations);
+        for (certificate, anchor) in certificates.iter().zip(&store.roots) {
             if let Some(x509) = X509::read(certificate).filter(X509::may_be_anchor) {
-                paths.add_anchor(anchor, x509.allows(KeyUsage::crl_sign));
+                validator.add_anchor(anchor, x509.allows(KeyUsage::crl_sign));
             }
         }
-        Ok(Arc::new(Trust { certificates, paths, subjects: all.subjects() }))
+        Ok(Arc::new(Trust { certificates, validator, subjects: store.subjects() }))
     }
 
     /// Creates a store from anchors without their certificates. Their key usage is unknown, so it restricts nothing.
     pub(super) fn from_anchors(roots: &RootCertStore, provider: &CryptoProvider) -> Arc<Trust> {
-        let mut paths = PathValidator::new(provider.signature_verification_algorithms, None);
+        let mut validator = PathValidator::new(provider.signature_verification_algorithms, None);
         let signs_crls = true;
-        roots.roots.iter().for_each(|anchor| paths.add_anchor(anchor, signs_crls));
-        Arc::new(Trust { certificates: Vec::new(), paths, subjects: roots.subjects() })
+        roots.roots.iter().for_each(|anchor| validator.add_anchor(anchor, signs_crls));
+        Arc::new(Trust { certificates: Vec::new(), validator, subjects: roots.subjects() })
     }
 
     pub(super) fn subjects(&self) -> &[DistinguishedName] {
@@ -83,7 +83,7 @@ impl Trust {
     }
 
     pub(super) fn supported_schemes(&self) -> Vec<SignatureScheme> {
-        self.paths.algorithms.supported_schemes()
+        self.validator.algorithms.supported_schemes()
     }
 
     /// Returns the content of the store.
@@ -107,7 +107,7 @@ impl Trust {
             return x509.check_time(now);
         }
         // A path through a certificate of the store could as well end there.
-        self.paths.validate(x509, intermediates.iter().filter(|der| !is_in_store(der)), now, role)
+        self.validator.validate(x509, intermediates.iter().filter(|der| !is_in_store(der)), now, role)
     }
 
     /// Checks the peer's proof that it has the key of its certificate. Only the key is given to rustls, which cannot
@@ -122,16 +122,16 @@ impl Trust {
         let x509 = X509::read(certificate).ok_or(CertificateError::BadEncoding)?;
         let key = PublicKey::read(x509.public_key_info()).ok_or(CertificateError::BadEncoding)?;
         let is_valid = match PSS_KEY_SCHEMES.iter().find(|(scheme, _)| *scheme == signed.scheme) {
-            // In this version a scheme stands for several algorithms.
+            // In TLS 1.2, a scheme stands for several algorithms.
             _ if version == ProtocolVersion::TLSv1_2 => {
-                let known = self.paths.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
+                let known = self.validator.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
                 let (_, algorithms) = known.ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
                 algorithms.iter().any(|algorithm| key.has_signed(*algorithm, message, signed.signature()))
             }
             Some((_, pss)) => key.is_pss_only() && key.has_signed_with_pss(*pss, message, signed.signature()),
             None => {
                 let key = SubjectPublicKeyInfoDer::from(x509.public_key_info());
-                return verify_tls13_signature_with_raw_key(message, &key, signed, &self.paths.algorithms);
+                return verify_tls13_signature_with_raw_key(message, &key, signed, &self.validator.algorithms);
             }
         };
         if is_valid { Ok(HandshakeSignatureValid::assertion()) } else { Err(CertificateError::BadSignature.into()) }

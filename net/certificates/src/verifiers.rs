@@ -29,7 +29,7 @@ impl Trust {
     }
 
     /// Returns the verifier for servers to which this process connects, without a check of their names. Only for
-    /// links between servers, which check these when they know which server it is.
+    /// links between servers, which check the names themselves once they know the peer's ID.
     pub fn peer_verifier(self: &Arc<Trust>) -> Arc<dyn ServerCertVerifier> {
         Arc::new(ServerVerifier { trust: Arc::clone(self), verifies_name: false, pinned: None })
     }

@@ -51,6 +51,7 @@ impl Handover {
         self.waker.reset();
     }
 
+    /// Wakes the executor's event loop for other work, without queueing a socket.
     pub(crate) fn wake(&self) {
         self.waker.wake();
     }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Limits on open connections; 0 means no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -32,17 +32,21 @@ impl ConnectionLimiter {
 
     /// Replaces the limits. Open connections may exceed them.
     pub fn set_limits(&self, limits: ConnectionLimits) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).limits = limits;
+        self.counts().limits = limits;
     }
 
     /// Counts a connection from `address`, if it is within the limits.
     pub(crate) fn try_acquire(&self, address: IpAddr) -> Result<(), LimitExceeded> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).try_acquire(address)
+        self.counts().try_acquire(address)
     }
 
     /// Stops counting a connection from `address`, which is closed.
     pub(crate) fn release(&self, address: IpAddr) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).release(address);
+        self.counts().release(address);
+    }
+
+    fn counts(&self) -> MutexGuard<'_, Counts> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

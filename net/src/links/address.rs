@@ -10,6 +10,7 @@ use thiserror::Error;
 /// order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerAddress {
+    /// Each with its port: `host:port`.
     hosts: Vec<String>,
 }
 
@@ -26,25 +27,26 @@ impl PeerAddress {
 
     /// Returns the hosts in the form that certificates have; a host that no certificate could name is left out.
     pub(crate) fn names(&self) -> Vec<ServerName<'static>> {
-        let host = |address: &String| address.rsplit_once(':').map_or(address.clone(), |(host, _)| host.to_owned());
-        let hosts = self.hosts.iter().map(host);
+        let strip_port =
+            |address: &String| address.rsplit_once(':').map_or(address.clone(), |(host, _)| host.to_owned());
+        let hosts = self.hosts.iter().map(strip_port);
         hosts.filter_map(|host| ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).ok()).collect()
     }
 
     /// Returns true if at least one `host:port` is in both. They are compared as text.
     pub(crate) fn overlaps(&self, other: &PeerAddress) -> bool {
-        self.hosts.iter().any(|host| other.hosts.contains(host))
+        self.hosts.iter().any(|address| other.hosts.contains(address))
     }
 
     /// Returns the ports of the addresses that have a host name.
     pub(crate) fn named_ports(&self) -> impl Iterator<Item = u16> {
-        let named = self.hosts.iter().filter(|host| host.parse::<SocketAddr>().is_err());
-        named.filter_map(|host| host.rsplit_once(':')?.1.parse().ok())
+        let named = self.hosts.iter().filter(|address| address.parse::<SocketAddr>().is_err());
+        named.filter_map(|address| address.rsplit_once(':')?.1.parse().ok())
     }
 
     /// Returns the addresses that need no name resolution.
     pub(crate) fn literals(&self) -> Vec<SocketAddr> {
-        self.hosts.iter().filter_map(|host| host.parse().ok()).collect()
+        self.hosts.iter().filter_map(|address| address.parse().ok()).collect()
     }
 
     /// Returns true if at least one address has a host name, which must be resolved.
@@ -57,13 +59,13 @@ impl FromStr for PeerAddress {
     type Err = BadPeerAddress;
 
     fn from_str(text: &str) -> Result<PeerAddress, BadPeerAddress> {
-        let host = |part: &str| {
+        let parse_part = |part: &str| {
             let part = part.trim();
             let (host, port) = part.rsplit_once(':')?;
             let has_port = port.parse::<u16>().is_ok_and(|port| port != 0);
             (has_port && !host.is_empty()).then(|| part.to_owned())
         };
-        let hosts: Option<Vec<String>> = text.split('|').map(host).collect();
+        let hosts: Option<Vec<String>> = text.split('|').map(parse_part).collect();
         hosts.map(|hosts| PeerAddress { hosts }).ok_or_else(|| BadPeerAddress(text.to_owned()))
     }
 }

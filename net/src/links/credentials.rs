@@ -75,24 +75,24 @@ impl Credentials {
     }
 
     /// Returns the conditions that remain for a peer without an entry, whose names must belong to its source address.
-    /// `members`: the hosts of all listed servers.
+    /// `member_hosts`: the hosts of all listed servers.
     pub(crate) fn address_checks(
         &self,
         rules: &AdmissionRules,
         source: IpAddr,
-        members: &[String],
+        member_hosts: &[String],
     ) -> Vec<AddressCheck> {
         if rules.server_names.is_some() {
             return Vec::new();
         }
         // A wildcard cannot be resolved. If it covers a member, its holder could connect as that member anyway.
-        let is_shared = |certificate: &PeerCertificate| {
-            certificate.hosts.iter().any(|host| host.contains('*')) && certificate.verify_hosts(members).is_ok()
+        let is_member_wildcard = |certificate: &PeerCertificate| {
+            certificate.hosts.iter().any(|host| host.contains('*')) && certificate.verify_hosts(member_hosts).is_ok()
         };
         let mut checks = Vec::new();
         if let Some(certificate) = &self.certificate
             && rules.verify_accepted
-            && !is_shared(certificate)
+            && !is_member_wildcard(certificate)
         {
             let credential = format!("certificate ({})", certificate.subject);
             checks.extend(address_check(&certificate.hosts, &credential, source));
@@ -172,8 +172,8 @@ mod tests {
     #[test]
     fn names_of_an_unlisted_server_are_resolved_unless_they_decide_by_themselves() {
         let lookups = |hosts: &[&str]| -> Vec<Vec<String>> {
-            let (source, members) = ([10, 0, 0, 4].into(), ["zk1.zk.example".to_owned()]);
-            let checks = credentials(hosts, &[]).address_checks(&rules(None), source, &members);
+            let (source, member_hosts) = ([10, 0, 0, 4].into(), ["zk1.zk.example".to_owned()]);
+            let checks = credentials(hosts, &[]).address_checks(&rules(None), source, &member_hosts);
             checks.into_iter().map(|check| check.names).collect()
         };
         assert!(lookups(&["zk4.example", "10.0.0.4"]).is_empty());

@@ -95,16 +95,16 @@ mod tests {
 
     #[test]
     fn recent_failures_expire_and_those_from_unknown_hosts_are_capped() {
-        let (mut all, now) = (Diagnostics::default(), Instant::now());
+        let (mut diagnostics, now) = (Diagnostics::default(), Instant::now());
         let inbound = |n: u8| Source::Inbound(IpAddr::from([10, 0, 0, n]));
-        (0..20).for_each(|n| all.insert(inbound(n), "older".to_owned(), now));
-        all.insert(Source::Dialled(ServerId(3)), "odd".to_owned(), now);
-        assert_eq!(all.failures.len(), MAX_INBOUND_SOURCES + 1);
-        all.insert(inbound(0), "newer".to_owned(), now);
-        assert_eq!(all.failures[&inbound(0)].message, "newer", "the newest counts");
-        all.clear(ServerId(3));
-        assert_eq!(all.failures.len(), MAX_INBOUND_SOURCES);
-        all.insert(Source::Dialled(ServerId(1)), "odd".to_owned(), now + RETENTION);
-        assert_eq!(all.failures.keys().copied().collect::<Vec<_>>(), [Source::Dialled(ServerId(1))]);
+        (0..20).for_each(|n| diagnostics.insert(inbound(n), "older".to_owned(), now));
+        diagnostics.insert(Source::Dialled(ServerId(3)), "odd".to_owned(), now);
+        assert_eq!(diagnostics.failures.len(), MAX_INBOUND_SOURCES + 1);
+        diagnostics.insert(inbound(0), "newer".to_owned(), now);
+        assert_eq!(diagnostics.failures[&inbound(0)].message, "newer", "the newest counts");
+        diagnostics.clear(ServerId(3));
+        assert_eq!(diagnostics.failures.len(), MAX_INBOUND_SOURCES);
+        diagnostics.insert(Source::Dialled(ServerId(1)), "odd".to_owned(), now + RETENTION);
+        assert_eq!(diagnostics.failures.keys().copied().collect::<Vec<_>>(), [Source::Dialled(ServerId(1))]);
     }
 }

@@ -25,7 +25,7 @@ pub const MAX_TAIL: usize = frame::MAX_LEN + (1 << 20);
 
 /// Bytes before the head.
 pub(crate) const ENVELOPE_BYTES: usize = 16;
-/// Offset of the checksum, which covers the bytes before it.
+/// Offset of the checksum. Of the envelope, it covers the bytes before this offset.
 const CRC_OFFSET: usize = 12;
 /// Flag: the checksum leaves the tail out. It consists of frames, and the receiver verifies the checksum of each.
 const NO_TAIL_CRC: u32 = 1;
@@ -52,17 +52,17 @@ impl Envelope {
     /// If head or tail are over their limits.
     pub(crate) fn encode(head: &[u8], tail_len: usize, tail_crc: Option<u32>) -> [u8; ENVELOPE_BYTES] {
         match tail_crc {
-            Some(crc) => Envelope::encode_with(0, head, tail_len, crc),
-            None => Envelope::encode_with(NO_TAIL_CRC, head, tail_len, 0),
+            Some(crc) => Envelope::encode_with_flags(0, head, tail_len, crc),
+            None => Envelope::encode_with_flags(NO_TAIL_CRC, head, tail_len, 0),
         }
     }
 
     /// Returns the envelope of a list of address hints.
     pub(crate) fn encode_hints(head: &[u8]) -> [u8; ENVELOPE_BYTES] {
-        Envelope::encode_with(ADDRESS_HINTS, head, 0, 0)
+        Envelope::encode_with_flags(ADDRESS_HINTS, head, 0, 0)
     }
 
-    fn encode_with(flags: u32, head: &[u8], tail_len: usize, tail_crc: u32) -> [u8; ENVELOPE_BYTES] {
+    fn encode_with_flags(flags: u32, head: &[u8], tail_len: usize, tail_crc: u32) -> [u8; ENVELOPE_BYTES] {
         assert!(head.len() <= MAX_HEAD && tail_len <= MAX_TAIL, "message of {} and {tail_len} bytes", head.len());
         let mut bytes = [0; ENVELOPE_BYTES];
         bytes[0..4].copy_from_slice(&(head.len() as u32).to_le_bytes());

@@ -24,13 +24,13 @@ impl ForeignProtocol {
         // ZooKeeper's learners begin with the packet type FOLLOWERINFO (11) or OBSERVERINFO (16). Its election
         // connections begin with the protocol version, -65536 or -65535.
         const LEARNERS: [&[u8]; 2] = [&[0, 0, 0, 11], &[0, 0, 0, 16]];
-        const VOTERS: [&[u8]; 2] =
+        const ELECTION: [&[u8]; 2] =
             [&[0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0, 0], &[0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0, 1]];
         const HTTP: [&[u8]; 5] = [b"GET ", b"HEAD", b"POST", b"PUT ", b"HTTP"];
         // Lengths of a connect request, without and with the read-only flag.
         const CLIENTS: [&[u8]; 2] = [&[0, 0, 0, 44], &[0, 0, 0, 45]];
-        let starts_with_any = |known: &[&[u8]]| known.iter().any(|known| prefix.starts_with(known));
-        if starts_with_any(&LEARNERS) || starts_with_any(&VOTERS) {
+        let starts_with_any = |patterns: &[&[u8]]| patterns.iter().any(|pattern| prefix.starts_with(pattern));
+        if starts_with_any(&LEARNERS) || starts_with_any(&ELECTION) {
             ForeignProtocol::ZooKeeper
         } else if starts_with_any(&HTTP) {
             ForeignProtocol::Http

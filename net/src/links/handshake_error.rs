@@ -167,10 +167,8 @@ impl HandshakeError {
         let is_zookeeper = matches!(self, HandshakeError::ForeignProtocol(ForeignProtocol::ZooKeeper));
         let is_sasl_error =
             matches!(self, HandshakeError::SaslUnsupported | HandshakeError::Sasl(_) | HandshakeError::SaslRejected);
-        is_zookeeper
-            || is_sasl_error
-            || self.code() != NO_REJECTION
-            || matches!(self, HandshakeError::UnexpectedTls | HandshakeError::Tls(_))
+        let is_tls_error = matches!(self, HandshakeError::UnexpectedTls | HandshakeError::Tls(_));
+        is_zookeeper || is_sasl_error || self.code() != NO_REJECTION || is_tls_error
     }
 }
 
@@ -199,15 +197,15 @@ mod tests {
     #[test]
     fn foreign_protocols_on_the_peer_port_are_identified() {
         let identify = |bytes: &[u8]| (identify_protocol(bytes).to_string(), identify_protocol(bytes).is_from_server());
-        for (bytes, what, is_from_server) in [
+        for (bytes, expected_text, expected_from_server) in [
             (&b"GET / HTTP/1.1"[..], "sent HTTP", false),
             (&[0, 0, 0, 44, 0, 0, 0, 0], "is a client", false),
             (&[0, 0, 0, 11, 0, 0], "it is a ZooKeeper server", true),
             (&[0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0, 1, 0], "it is a ZooKeeper server", true),
             (b"nonsense", "whether a client, a port scanner", false),
         ] {
-            let (text, of_a_server) = identify(bytes);
-            assert!(text.contains(what) && of_a_server == is_from_server, "{text}");
+            let (text, is_from_server) = identify(bytes);
+            assert!(text.contains(expected_text) && is_from_server == expected_from_server, "{text}");
         }
     }
 }

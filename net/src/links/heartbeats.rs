@@ -26,7 +26,7 @@ impl Heartbeats {
     pub fn send(&self, head: &[u8]) {
         let streams: Vec<Arc<Stream>> = self.streams().values().cloned().collect();
         for stream in streams {
-            let Some(mut state) = stream.try_lock().filter(|state| !state.failed) else { continue };
+            let Some(mut state) = stream.try_lock().filter(|state| !state.has_tls_failed) else { continue };
             state.outbound.push(head, Tail::None, Some(tail_checksum(&[])));
             // The executor finds a broken connection itself, when it reads.
             let _ = state.send_queued(stream.fd(), FLUSH_BYTES);
@@ -42,11 +42,11 @@ impl Heartbeats {
         let mut sockets: Vec<libc::pollfd> = self.streams().values().map(poll_for).collect();
         // SAFETY: pointer and length are those of a live vector. A socket that is closed meanwhile only makes the
         // result wrong.
-        let readable = unsafe { libc::poll(sockets.as_mut_ptr(), sockets.len() as libc::nfds_t, 0) };
+        let ready_count = unsafe { libc::poll(sockets.as_mut_ptr(), sockets.len() as libc::nfds_t, 0) };
         // The executor sets the flag before it drains the sockets, so input that the poll has missed shows in the flag.
         // `SeqCst` keeps both sides in that order.
         // After a failed poll, which returns -1, input cannot be ruled out.
-        readable != 0 || self.is_reading.load(Ordering::SeqCst)
+        ready_count != 0 || self.is_reading.load(Ordering::SeqCst)
     }
 
     pub(crate) fn set_reading(&self, is_reading: bool) {

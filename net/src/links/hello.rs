@@ -6,7 +6,7 @@
 //!    0   6  "RKPEER"
 //!    6   1  rejection     0: accepted; else the reason for closing the connection after this hello
 //!    7   1  flags         1: the sender authenticates with SASL (`sasl/`);
-//!                        2: the sender follows an address hint (`discovery.rs`); other bits are 0
+//!                        2: the sender follows an address hint (`steps/discovery.rs`); other bits are 0
 //!    8   2  version_min   versions of the link protocol that the sender speaks;
 //!   10   2  version_max   the highest that both speak is used
 //!   12   1  sender        id of the server that sends this

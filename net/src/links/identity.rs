@@ -47,11 +47,11 @@ pub(crate) struct RejectedHello {
 impl Identity {
     /// Returns this server's hello for `receiver`. `rejection` is a [`HandshakeError::code`], or [`NO_REJECTION`].
     pub(crate) fn hello(&self, receiver: ServerId, rejection: u8, uses_sasl: bool) -> [u8; HELLO_BYTES] {
-        self.hello_to(None, receiver, rejection, uses_sasl)
+        self.hello_with_hint(None, receiver, rejection, uses_sasl)
     }
 
     /// As [`Identity::hello`]. If an address hint has named an incarnation, no other process accepts the hello.
-    pub(crate) fn hello_to(
+    pub(crate) fn hello_with_hint(
         &self,
         hinted_incarnation: Option<u64>,
         receiver: ServerId,
@@ -166,16 +166,16 @@ mod tests {
         identity(2, "a").validate(bytes, origin, check_membership).map_err(|rejected| rejected.error)
     }
 
-    fn from(local_id: u8, ensemble: &str, receiver: u8, rejection: u8) -> [u8; HELLO_BYTES] {
+    fn hello_from(local_id: u8, ensemble: &str, receiver: u8, rejection: u8) -> [u8; HELLO_BYTES] {
         identity(local_id, ensemble).hello(ServerId(receiver), rejection, false)
     }
 
     #[test]
     fn valid_peer_handshake_is_accepted() {
         let three = AcceptedPeer { peer: ServerId(3), port: Some(2888), incarnation: 33, version: 8, uses_sasl: false };
-        assert_eq!(validate(&from(3, "a", 2, 0), Origin::Accepted), Ok(three));
+        assert_eq!(validate(&hello_from(3, "a", 2, 0), Origin::Accepted), Ok(three));
         let one = AcceptedPeer { peer: ServerId(1), port: Some(2888), incarnation: 11, version: 8, uses_sasl: false };
-        assert_eq!(validate(&from(1, "a", 2, 0), Origin::Dialled(ServerId(1))), Ok(one));
+        assert_eq!(validate(&hello_from(1, "a", 2, 0), Origin::Dialled(ServerId(1))), Ok(one));
     }
 
     #[test]
@@ -183,9 +183,9 @@ mod tests {
         let accepted = |bytes: [u8; HELLO_BYTES]| validate(&bytes, Origin::Accepted).unwrap_err();
         let (theirs, ours) = ("b".to_owned(), "a".to_owned());
         assert_eq!(accepted([0; HELLO_BYTES]), identify_protocol(b""));
-        assert_eq!(accepted(from(3, "b", 7, 0)), HandshakeError::Ensemble { theirs, ours });
-        assert_eq!(accepted(from(3, "a", 7, 0)), HandshakeError::WrongReceiver { expected: 7, local_id: 2 });
-        assert_eq!(accepted(from(2, "a", 2, 0)), HandshakeError::SelfConnection);
+        assert_eq!(accepted(hello_from(3, "b", 7, 0)), HandshakeError::Ensemble { theirs, ours });
+        assert_eq!(accepted(hello_from(3, "a", 7, 0)), HandshakeError::WrongReceiver { expected: 7, local_id: 2 });
+        assert_eq!(accepted(hello_from(2, "a", 2, 0)), HandshakeError::SelfConnection);
         let twin = Identity { incarnation: 1, ..identity(2, "a") };
         let same_id = |dialled_id, is_inbound| HandshakeError::SameId {
             local_id: 2,
@@ -194,33 +194,33 @@ mod tests {
             local_address: None,
         };
         assert_eq!(accepted(twin.hello(ServerId(3), 0, false)), same_id(3, true));
-        assert_eq!(accepted(from(9, "a", 2, 0)), HandshakeError::NotAMember(9));
-        assert_eq!(accepted(from(1, "a", 2, 0)), HandshakeError::Redundant(1));
-        assert_eq!(accepted(from(1, "a", 3, 0)), HandshakeError::WrongReceiver { expected: 3, local_id: 2 });
+        assert_eq!(accepted(hello_from(9, "a", 2, 0)), HandshakeError::NotAMember(9));
+        assert_eq!(accepted(hello_from(1, "a", 2, 0)), HandshakeError::Redundant(1));
+        assert_eq!(accepted(hello_from(1, "a", 3, 0)), HandshakeError::WrongReceiver { expected: 3, local_id: 2 });
         let dialled = |bytes: [u8; HELLO_BYTES]| validate(&bytes, Origin::Dialled(ServerId(1))).unwrap_err();
-        assert_eq!(dialled(from(3, "a", 2, 0)), HandshakeError::WrongSender { sender: 3, expected: 1 });
+        assert_eq!(dialled(hello_from(3, "a", 2, 0)), HandshakeError::WrongSender { sender: 3, expected: 1 });
         assert_eq!(dialled(twin.hello(ServerId(2), 3, false)), same_id(1, false));
-        assert_eq!(dialled(from(1, "a", 2, 5)), HandshakeError::RejectedByPeer(rejection_reason(5)));
-        let asked = validate(&from(3, "a", 2, 6), Origin::Dialled(ServerId(3)));
-        assert_eq!(asked, Err(HandshakeError::PeerShouldDial));
-        let mut damaged = from(1, "a", 2, 0);
-        damaged[20] ^= 1;
-        assert_eq!(dialled(damaged), HandshakeError::Checksum);
+        assert_eq!(dialled(hello_from(1, "a", 2, 5)), HandshakeError::RejectedByPeer(rejection_reason(5)));
+        let probe = validate(&hello_from(3, "a", 2, 6), Origin::Dialled(ServerId(3)));
+        assert_eq!(probe, Err(HandshakeError::PeerShouldDial));
+        let mut corrupt = hello_from(1, "a", 2, 0);
+        corrupt[20] ^= 1;
+        assert_eq!(dialled(corrupt), HandshakeError::Checksum);
     }
 
     #[test]
     fn the_highest_common_version_is_used() {
-        let with = |min, max| {
-            let mut hello = Hello::decode(&from(3, "a", 2, 0)).unwrap();
+        let negotiate = |min, max| {
+            let mut hello = Hello::decode(&hello_from(3, "a", 2, 0)).unwrap();
             (hello.version_min, hello.version_max) = (min, max);
             validate(&hello.encode(), Origin::Accepted).map(|peer_info| peer_info.version)
         };
-        assert_eq!(with(1, 1), Ok(1));
-        assert_eq!(with(1, 2), Ok(2));
-        assert_eq!(with(0, 9), Ok(8));
-        assert_eq!(with(1, 3), Ok(3));
-        assert_eq!(with(9, 10), Err(HandshakeError::Versions { min: 9, max: 10 }));
-        assert_eq!(with(0, 0), Err(HandshakeError::Versions { min: 0, max: 0 }));
-        assert_eq!(with(2, 1), Err(HandshakeError::Versions { min: 2, max: 1 }));
+        assert_eq!(negotiate(1, 1), Ok(1));
+        assert_eq!(negotiate(1, 2), Ok(2));
+        assert_eq!(negotiate(0, 9), Ok(8));
+        assert_eq!(negotiate(1, 3), Ok(3));
+        assert_eq!(negotiate(9, 10), Err(HandshakeError::Versions { min: 9, max: 10 }));
+        assert_eq!(negotiate(0, 0), Err(HandshakeError::Versions { min: 0, max: 0 }));
+        assert_eq!(negotiate(2, 1), Err(HandshakeError::Versions { min: 2, max: 1 }));
     }
 }

@@ -45,7 +45,7 @@ pub(crate) struct Inbound {
     /// True if the checksum covers the tail that is arriving.
     has_tail_crc: bool,
     /// Number of short messages that may still come before long ones are no longer expected.
-    peeks_left: u8,
+    short_messages_left: u8,
 }
 
 impl Inbound {
@@ -71,13 +71,13 @@ impl Inbound {
     /// Returns the number of bytes to receive into a shared buffer of `size` bytes. The tails among them will be
     /// copied.
     pub(crate) fn read_size(&self, size: usize) -> usize {
-        if self.peeks_left > 0 { size.min(self.tail_len - self.tail.len() + PEEK_BYTES) } else { size }
+        if self.short_messages_left > 0 { size.min(self.tail_len - self.tail.len() + PEEK_BYTES) } else { size }
     }
 
     /// Updates the prediction of whether the next message is long.
     fn record_length(&mut self, tail_len: usize) {
-        self.peeks_left =
-            if tail_len >= MIN_DIRECT_BYTES { MAX_SHORT_MESSAGES } else { self.peeks_left.saturating_sub(1) };
+        self.short_messages_left =
+            if tail_len >= MIN_DIRECT_BYTES { MAX_SHORT_MESSAGES } else { self.short_messages_left.saturating_sub(1) };
     }
 
     /// Adds the tail's bytes from this offset on to its checksum.
@@ -110,7 +110,7 @@ impl Inbound {
     /// The caller must have initialised those bytes.
     pub(crate) unsafe fn mark_filled(&mut self, bytes: usize) {
         let len = self.tail.len();
-        assert!(bytes <= self.tail.capacity() - len && len + bytes <= self.tail_len, "more than there was room for");
+        assert!(bytes <= self.tail.capacity() - len && len + bytes <= self.tail_len, "more bytes than were reserved");
         // SAFETY: within the capacity, and the caller promises that the bytes are initialised.
         unsafe { self.tail.set_len(len + bytes) };
         self.update_tail_checksum(len);
@@ -145,12 +145,12 @@ impl Inbound {
     /// Moves bytes from the chunk until the front has `len` of them, or the chunk is used up.
     fn fill_front(&mut self, len: usize, chunk: &mut &[u8]) {
         let take = len.saturating_sub(self.front.len());
-        self.front.extend_from_slice(take_front(chunk, take));
+        self.front.extend_from_slice(take_up_to(chunk, take));
     }
 
     fn fill_tail(&mut self, chunk: &mut &[u8]) {
         let missing = self.tail_len - self.tail.len();
-        let bytes = take_front(chunk, missing);
+        let bytes = take_up_to(chunk, missing);
         if bytes.len() > self.tail.capacity() - self.tail.len() {
             self.tail.reserve_exact(bytes.len().max(self.tail.len()).min(missing));
         }
@@ -160,8 +160,8 @@ impl Inbound {
 }
 
 fn parse_complete<'a>(envelope: &Envelope, chunk: &mut &'a [u8]) -> Result<Message<'a>, LinkFault> {
-    take_front(chunk, ENVELOPE_BYTES);
-    let (head, tail) = (take_front(chunk, envelope.head_len), take_front(chunk, envelope.tail_len));
+    take_up_to(chunk, ENVELOPE_BYTES);
+    let (head, tail) = (take_up_to(chunk, envelope.head_len), take_up_to(chunk, envelope.tail_len));
     envelope.check(if envelope.has_tail_crc { tail_checksum(tail) } else { 0 }, head)?;
     let copy = |tail: &[u8]| {
         let mut buffer = FrameBuf::with_capacity(tail.len());
@@ -171,8 +171,8 @@ fn parse_complete<'a>(envelope: &Envelope, chunk: &mut &'a [u8]) -> Result<Messa
     Ok(Message { head, tail: (!tail.is_empty()).then(|| copy(tail)), has_hints: envelope.has_hints })
 }
 
-/// Takes up to `len` bytes from the front.
-fn take_front<'a>(chunk: &mut &'a [u8], len: usize) -> &'a [u8] {
+/// Takes up to `len` bytes from the start of the chunk.
+fn take_up_to<'a>(chunk: &mut &'a [u8], len: usize) -> &'a [u8] {
     let (front, rest) = chunk.split_at(len.min(chunk.len()));
     *chunk = rest;
     front
@@ -223,9 +223,9 @@ mod tests {
         let (mut inbound, mut got) = (Inbound::default(), Vec::new());
         let (mut rest, mut direct) = (&bytes[..], 0);
         while !rest.is_empty() {
-            if let Some(spare_len) = inbound.reserve_spare() {
-                let n = spare_len.len().min(40_000);
-                spare_len[..n].write_copy_of_slice(&rest[..n]);
+            if let Some(spare) = inbound.reserve_spare() {
+                let n = spare.len().min(40_000);
+                spare[..n].write_copy_of_slice(&rest[..n]);
                 // SAFETY: just written.
                 unsafe { inbound.mark_filled(n) };
                 feed(&mut inbound, &[], &mut got).unwrap();
@@ -249,7 +249,7 @@ mod tests {
         feed(&mut inbound, &envelope, &mut Vec::new()).unwrap();
         assert!(inbound.front.capacity() < 100 && inbound.reserve_spare().is_none());
         feed(&mut inbound, &vec![0; MAX_HEAD], &mut Vec::new()).unwrap();
-        assert!(inbound.reserve_spare().is_some_and(|spare_len| spare_len.len() == MIN_GROWTH_BYTES));
+        assert!(inbound.reserve_spare().is_some_and(|spare| spare.len() == MIN_GROWTH_BYTES));
     }
 
     #[test]

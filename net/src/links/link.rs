@@ -57,7 +57,7 @@ pub(crate) struct Link {
     pub(crate) sasl: RefCell<Option<SaslSession>>,
     pub(crate) credentials: RefCell<Credentials>,
     /// The peer's hello, once the connection has reached [`Stage::Resolving`].
-    pub(crate) unresolved: Cell<Option<AcceptedPeer>>,
+    pub(crate) unresolved_peer: Cell<Option<AcceptedPeer>>,
     pub(crate) inbound: RefCell<Inbound>,
     pub(crate) stream: Arc<Stream>,
     /// The link waits for a writable event: the send buffer is full, or a flush has reached its limit.
@@ -74,7 +74,7 @@ pub(crate) struct Link {
     pub(crate) close_reason: RefCell<Option<CloseReason>>,
     stage: Cell<Stage>,
     /// The transport is [`Transport::Plain`]: receiving needs no lock.
-    plain: Cell<bool>,
+    is_plain: Cell<bool>,
 }
 
 /// Received part of the other side's hello.
@@ -110,7 +110,7 @@ impl Link {
             hello: RefCell::new(PartialHello { bytes: [0; HELLO_BYTES], len: 0 }),
             sasl: RefCell::default(),
             credentials: RefCell::default(),
-            unresolved: Cell::default(),
+            unresolved_peer: Cell::default(),
             inbound: RefCell::default(),
             stream: Arc::new(Stream::new(socket.into())),
             blocked: Cell::new(false),
@@ -121,7 +121,7 @@ impl Link {
             was_up: Cell::new(false),
             close_reason: RefCell::default(),
             stage: Cell::new(stage),
-            plain: Cell::new(true),
+            is_plain: Cell::new(true),
         }
     }
 
@@ -164,11 +164,11 @@ impl Link {
 
     /// Returns true if the transport is plain. That of a dialled connection is plain until its TLS handshake begins.
     pub(crate) fn is_plain(&self) -> bool {
-        self.plain.get()
+        self.is_plain.get()
     }
 
     pub(crate) fn set_transport(&self, transport: Transport) {
-        self.plain.set(matches!(transport, Transport::Plain));
+        self.is_plain.set(matches!(transport, Transport::Plain));
         self.stream.lock().transport = transport;
     }
 

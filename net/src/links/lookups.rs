@@ -52,6 +52,7 @@ pub(crate) enum Lookup {
 pub(crate) struct Lookups {
     running: Vec<Query>,
     results: BTreeMap<Query, (Lookup, Instant)>,
+    /// Results that the threads have reported, and that `collect` has yet to move into `results`.
     done: Arc<SegQueue<(Query, Lookup)>>,
     waker: Arc<ThreadWaker>,
 }
@@ -77,7 +78,7 @@ impl Lookups {
 
     /// Moves the results of finished threads into the cache. Returns true if there were any.
     pub(crate) fn collect(&mut self) -> bool {
-        let before = self.running.len();
+        let running_before = self.running.len();
         while let Some((query, result)) = self.done.pop() {
             self.running.retain(|running| *running != query);
             if self.results.len() >= MAX_RESULTS {
@@ -86,7 +87,7 @@ impl Lookups {
             }
             self.results.insert(query, (result, Instant::now() + RESULT_LIFETIME));
         }
-        self.running.len() < before
+        self.running.len() < running_before
     }
 
     fn start(&mut self, query: Query) -> Lookup {

@@ -24,7 +24,9 @@ const BUFFER_BYTES: usize = 64 << 10;
 enum Chunk {
     /// Envelopes and heads, and short tails.
     Buffer(Vec<u8>),
+    /// A whole tail that is too long to copy.
     Tail(Tail),
+    /// A long part of a tail that has several.
     Part(SharedBytes),
 }
 
@@ -113,8 +115,8 @@ impl Outbound {
         send_output(session, socket)
     }
 
-    /// Fills `slices` from the front of the queue, until they have `target_bytes` bytes or no more fit. Returns the
-    /// number of slices and of their bytes.
+    /// Fills `slices` from the front of the queue, until they have at least `target_bytes` bytes or no more fit.
+    /// Returns the number of slices and of their bytes.
     fn fill_slices<'a>(&'a self, slices: &mut [IoSlice<'a>; MAX_SLICES], target_bytes: usize) -> (usize, usize) {
         let (mut count, mut offered, mut skip) = (0, 0, self.sent);
         for (slice, chunk) in slices.iter_mut().zip(&self.chunks) {

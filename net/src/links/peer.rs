@@ -80,6 +80,7 @@ impl Peer {
         self.link.borrow().clone()
     }
 
+    /// Returns the link as the service knows it. Unlike `link`, this outlasts a close until that is reported.
     pub(crate) fn up_link(&self) -> Option<UpLink> {
         self.up.get()
     }
@@ -144,8 +145,8 @@ impl Peer {
         self.postpone_hints(now);
     }
 
-    /// Records that the peer has rejected a connection because it dials first. Returns true for the first time since
-    /// its last link or change of entry.
+    /// Records that the peer has rejected a connection because it dials first. Returns true if this is the first such
+    /// rejection since its last link or change of entry.
     pub(crate) fn record_redundant_dial(&self) -> bool {
         !self.is_expected_to_dial.replace(true)
     }

@@ -9,14 +9,14 @@ use std::sync::Arc;
 
 /// Starts the threads, and queues their results for the executor.
 pub(crate) struct Resolver {
-    done: SegQueue<Resolved>,
+    results: SegQueue<Resolved>,
     waker: Arc<ThreadWaker>,
 }
 
 /// Result of resolving one peer's names.
 pub(crate) struct Resolved {
     pub(crate) peer: ServerId,
-    /// The address that was resolved, as in the list.
+    /// The address that was resolved, as in the member list.
     pub(crate) query: PeerAddress,
     /// Resolved addresses, including the literal ones. Empty if the thread could not be started, so that the dialler
     /// keeps those that it knows.
@@ -28,7 +28,7 @@ pub(crate) struct Resolved {
 impl Resolver {
     /// `waker` is used when there is a result.
     pub(crate) fn new(waker: Arc<ThreadWaker>) -> Arc<Resolver> {
-        Arc::new(Resolver { done: SegQueue::new(), waker })
+        Arc::new(Resolver { results: SegQueue::new(), waker })
     }
 
     /// Begins to resolve the names in a peer's address.
@@ -43,12 +43,12 @@ impl Resolver {
         }
     }
 
-    pub(crate) fn take(&self) -> Option<Resolved> {
-        self.done.pop()
+    pub(crate) fn pop_result(&self) -> Option<Resolved> {
+        self.results.pop()
     }
 
     fn finish(&self, resolved: Resolved) {
-        self.done.push(resolved);
+        self.results.push(resolved);
         self.waker.wake();
     }
 }

@@ -30,6 +30,7 @@ impl Admission {
     }
 }
 
+/// The TLS, SASL and admission settings that apply to new connections.
 pub(crate) struct Security {
     tls: Option<LinkTls>,
     sasl: Option<LinkSasl>,

@@ -11,7 +11,7 @@ use std::rc::Rc;
 /// [`crate::links::Links::receive_now`], and must not block; an implementation may call [`crate::links::Links`] from
 /// within, and may hold `RefCell` borrows over its own calls to it.
 pub trait LinkService {
-    /// The link to the peer is up, and there was none before. `incarnation` is a number of this run of the peer's
+    /// The link to the peer is up, and there was none before. `incarnation` identifies this run of the peer's
     /// process: if it has changed, the process has restarted.
     fn up(&self, peer: ServerId, incarnation: u64);
 
@@ -57,7 +57,7 @@ pub struct LinkStats {
 pub struct UpLink {
     /// The peer's end of the connection.
     pub remote: SocketAddr,
-    /// Random number of this run of the peer's process.
+    /// Random number that identifies this run of the peer's process.
     pub incarnation: u64,
     /// Version of the link protocol in use.
     pub version: u16,
@@ -74,12 +74,13 @@ impl ServiceHandle {
         ServiceHandle { service, has_events: Cell::new(false) }
     }
 
-    /// Returns the service, in order to report an event to it.
+    /// Returns the service for reporting an event, and records that the current pass has had one.
     pub(crate) fn notify(&self) -> &dyn LinkService {
         self.has_events.set(true);
         &*self.service
     }
 
+    /// Calls `LinkService::received` if an event was reported since the last call.
     pub(crate) fn finish_pass(&self) {
         if self.has_events.take() {
             self.service.received();

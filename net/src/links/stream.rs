@@ -19,7 +19,7 @@ pub(crate) struct StreamState {
     pub(crate) outbound: Outbound,
     pub(crate) transport: Transport,
     /// The TLS session has failed, and accepts no more messages.
-    pub(crate) failed: bool,
+    pub(crate) has_tls_failed: bool,
 }
 
 /// Transport of one connection.
@@ -41,7 +41,7 @@ pub(crate) enum Sent {
 
 impl Stream {
     pub(crate) fn new(fd: OwnedFd) -> Stream {
-        let state = StreamState { outbound: Outbound::default(), transport: Transport::Plain, failed: false };
+        let state = StreamState { outbound: Outbound::default(), transport: Transport::Plain, has_tls_failed: false };
         Stream { fd, state: Mutex::new(state) }
     }
 

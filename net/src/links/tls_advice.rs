@@ -5,7 +5,7 @@ use ringkeeper_certificates::rejection_advice;
 
 /// Returns the text of a failure, with advice for the operator.
 pub(crate) fn explain_tls_error(failure: &TlsError) -> String {
-    use rustls::{AlertDescription as Alert, CertificateError as Bad, Error, InvalidMessage};
+    use rustls::{AlertDescription as Alert, CertificateError, Error, InvalidMessage};
     let TlsError::Tls(error) = failure else {
         return failure.to_string();
     };
@@ -18,15 +18,17 @@ pub(crate) fn explain_tls_error(failure: &TlsError) -> String {
              ssl.quorum.keyStore.location on the peer"
         }
         // A different CA with the same name shows up as a bad signature.
-        Error::InvalidCertificate(Bad::UnknownIssuer | Bad::BadSignature) => {
+        Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
             "the peer's certificate was issued by an untrusted CA: add the CA to ssl.quorum.trustStore.location, or \
              give the peer another certificate"
         }
-        Error::InvalidCertificate(Bad::InvalidPurpose | Bad::InvalidPurposeContext { .. }) => {
+        Error::InvalidCertificate(
+            CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. },
+        ) => {
             "the peer's certificate must be valid for both server and client use (extended key usage serverAuth and \
              clientAuth)"
         }
-        Error::InvalidCertificate(bad) => rejection_advice(bad).unwrap_or("the peer's certificate was rejected"),
+        Error::InvalidCertificate(cause) => rejection_advice(cause).unwrap_or("the peer's certificate was rejected"),
         Error::AlertReceived(Alert::CertificateExpired) => {
             "the peer rejected this server's certificate: renew it or its intermediate CA certificate (`ringkeeper \
              doctor` names the one that has expired), or correct the clocks"

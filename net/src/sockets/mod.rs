@@ -194,8 +194,8 @@ impl Sockets {
         self.table.borrow().iter().all(|conn| conn.unsent_bytes() == 0 || conn.phase() == Phase::Dead)
     }
 
-    /// Makes epoll report the connection's current readiness as a new event. There is one as soon as the socket is
-    /// writable.
+    /// Makes epoll report the connection's current readiness again. This produces an event as soon as the socket is
+    /// writable, even without input.
     pub(crate) fn rearm(&self, conn: &Connection) {
         if let Err(error) = self.readiness.rearm(conn.fd(), conn.token) {
             // Only possible for a descriptor that is not in the set.

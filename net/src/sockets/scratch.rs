@@ -2,12 +2,12 @@
 
 use crate::tls::RECORD_BYTES;
 
-/// Bytes of the receive buffer that all connections of an executor share.
+/// Maximum number of bytes that one read takes from a socket.
 pub(crate) const SCRATCH_BYTES: usize = 256 << 10;
 
 /// Buffers that all connections of an executor share.
 pub(crate) struct Scratch {
-    /// Received bytes, decrypted.
+    /// Received bytes, decrypted. It has space for one more TLS record, which an earlier read may have begun.
     pub(crate) plain: Box<[u8]>,
     /// Received bytes, still encrypted. Empty without TLS.
     pub(crate) wire: Vec<u8>,

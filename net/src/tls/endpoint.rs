@@ -8,7 +8,7 @@ use super::session::Session;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, ServerConnection};
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Creates TLS sessions. Clones share the configuration and the count of handshakes.
@@ -33,7 +33,7 @@ impl TlsEndpoint {
 
     /// Replaces the configuration of connections that are made from now on.
     pub fn replace(&self, config: TlsConfig) {
-        *self.0.config.lock().unwrap_or_else(PoisonError::into_inner) = config;
+        *self.lock_config() = config;
     }
 
     /// Returns the number of handshakes in progress, over all executors. Those of links with admission rules are not
@@ -44,11 +44,15 @@ impl TlsEndpoint {
 
     /// Returns the time limit of a handshake.
     pub(crate) fn handshake_timeout(&self) -> Duration {
-        self.0.config.lock().unwrap_or_else(PoisonError::into_inner).handshake_timeout
+        self.lock_config().handshake_timeout
+    }
+
+    fn lock_config(&self) -> MutexGuard<'_, TlsConfig> {
+        self.0.config.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn config(&self) -> TlsConfig {
-        self.0.config.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.lock_config().clone()
     }
 
     /// Returns the rustls configuration and the handshake timeout, for a thread that accepts connections by itself. Its

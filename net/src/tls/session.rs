@@ -21,7 +21,7 @@ const ENCRYPT_CHUNK_BYTES: usize = 64 << 10;
 pub(crate) struct Session {
     conn: Connection,
     /// `None` once the completion of the handshake has been reported.
-    handshake: Option<HandshakePermit>,
+    handshake_permit: Option<HandshakePermit>,
     config: TlsConfig,
 }
 
@@ -35,9 +35,9 @@ impl fmt::Debug for Session {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Plaintext {
     /// Number of plain bytes.
-    pub(crate) bytes: usize,
+    pub(crate) len: usize,
     /// The other side will send no more.
-    pub(crate) ended: bool,
+    pub(crate) is_eof: bool,
 }
 
 /// Outcome of a handshake that rustls has completed.
@@ -61,7 +61,7 @@ impl Session {
     pub(super) fn new(mut conn: Connection, permit: HandshakePermit, config: TlsConfig) -> Session {
         // Unsent output is counted and limited where it waits for the socket.
         conn.set_buffer_limit(None);
-        Session { conn, handshake: Some(permit), config }
+        Session { conn, handshake_permit: Some(permit), config }
     }
 
     /// Decrypts `wire`, the bytes received from the socket, into `plain`, which must be [`RECORD_BYTES`]
@@ -71,16 +71,16 @@ impl Session {
     /// [`TlsError`]: the connection must end.
     pub(crate) fn decrypt(&mut self, mut wire: &[u8], plain: &mut [u8]) -> Result<Plaintext, TlsError> {
         assert!(plain.len() >= wire.len() + RECORD_BYTES, "the buffer can hold all decrypted bytes");
-        let mut plaintext = Plaintext { bytes: 0, ended: false };
-        while !wire.is_empty() && !plaintext.ended {
+        let mut plaintext = Plaintext { len: 0, is_eof: false };
+        while !wire.is_empty() && !plaintext.is_eof {
             // Each round drains the plaintext, so this fails only if an incomplete message fills the input buffer.
             let taken = self.conn.read_tls(&mut wire).map_err(TlsError::MessageTooLong)?;
             let state = self.conn.process_new_packets()?;
             let readable = state.plaintext_bytes_to_read();
-            plaintext.ended = state.peer_has_closed() || (taken == 0 && readable == 0);
-            let into = &mut plain[plaintext.bytes..plaintext.bytes + readable];
-            self.conn.reader().read_exact(into).expect("rustls has reported these bytes as readable");
-            plaintext.bytes += readable;
+            plaintext.is_eof = state.peer_has_closed() || (taken == 0 && readable == 0);
+            let destination = &mut plain[plaintext.len..plaintext.len + readable];
+            self.conn.reader().read_exact(destination).expect("rustls has reported these bytes as readable");
+            plaintext.len += readable;
         }
         Ok(plaintext)
     }
@@ -126,7 +126,7 @@ impl Session {
 
     /// Returns true until [`Session::take_completion`] has returned the outcome of the handshake.
     pub(crate) fn is_handshaking(&self) -> bool {
-        self.handshake.is_some()
+        self.handshake_permit.is_some()
     }
 
     /// Returns the time limit of the handshake.
@@ -139,7 +139,7 @@ impl Session {
         if self.conn.is_handshaking() {
             return None;
         }
-        self.handshake.take()?;
+        self.handshake_permit.take()?;
         Some(match self.verify_names(&[ServerName::from(peer.to_canonical())]) {
             Ok(()) => HandshakeOutcome::Accepted { certificate: self.certificate().map(|der| der.to_vec()) },
             Err(_) => HandshakeOutcome::AddressMismatch,

@@ -87,7 +87,7 @@ fn exchange(server: &mut Session, client: &mut ClientConnection, step: usize) ->
         let mut back = Vec::new();
         for chunk in wire.chunks(step) {
             let plaintext = server.decrypt(chunk, &mut plain)?;
-            received.extend_from_slice(&plain[..plaintext.bytes]);
+            received.extend_from_slice(&plain[..plaintext.len]);
             server.take_output(&mut back);
         }
         let mut back = &back[..];
@@ -138,7 +138,7 @@ fn close_notify_is_reported_after_the_preceding_data() {
     client.send_close_notify();
     let mut plain = vec![0; 64 << 10];
     let plaintext = server.decrypt(&drain_output(&mut client), &mut plain).unwrap();
-    assert_eq!((&plain[..plaintext.bytes], plaintext.ended), (&b"last words"[..], true));
+    assert_eq!((&plain[..plaintext.len], plaintext.is_eof), (&b"last words"[..], true));
 }
 
 #[test]

@@ -87,7 +87,7 @@ const DSYNC_FILE_SYSTEMS: [i64; 4] =
 
 /// An unknown file system yields false, which is safe: each write is then followed by an fsync.
 fn has_synchronous_writes(dir: &File) -> bool {
-    fstatfs(dir).is_ok_and(|found| DSYNC_FILE_SYSTEMS.contains(&found.f_type))
+    fstatfs(dir).is_ok_and(|stats| DSYNC_FILE_SYSTEMS.contains(&stats.f_type))
 }
 
 /// Makes the directory and, on the way, every missing parent; each new name is synced.
@@ -117,13 +117,13 @@ fn probe_direct_io(path: &Path) -> io::Result<bool> {
         file.write_all_at(&[0; BLOCK], 0)?;
     }
     file.sync_all()?;
-    let direct = match OpenOptions::new().read(true).write(true).custom_flags(libc::O_DIRECT).open(path) {
-        Ok(direct) => direct,
+    let direct_file = match OpenOptions::new().read(true).write(true).custom_flags(libc::O_DIRECT).open(path) {
+        Ok(opened) => opened,
         Err(e) if e.raw_os_error() == Some(libc::EINVAL) => return Ok(false),
         Err(e) => return Err(e),
     };
     let mut block = zeros(BLOCK);
-    let result = direct.read_exact_at(&mut block, 0).and_then(|()| direct.write_all_at(&block, 0));
+    let result = direct_file.read_exact_at(&mut block, 0).and_then(|()| direct_file.write_all_at(&block, 0));
     match result {
         Ok(()) => Ok(true),
         Err(e) if matches!(e.raw_os_error(), Some(libc::EINVAL | libc::EOPNOTSUPP)) => Ok(false),
@@ -134,8 +134,8 @@ fn probe_direct_io(path: &Path) -> io::Result<bool> {
 /// Returns the space of the file system that holds `path`. `None` if the query fails, or if it reports no size, as
 /// ramfs does.
 pub fn space_of(path: &Path) -> Option<Space> {
-    let found = statvfs(path).ok().filter(|found| found.f_blocks > 0)?;
-    let [free, total] = [found.f_bavail, found.f_blocks].map(|blocks| blocks.saturating_mul(found.f_frsize));
+    let stats = statvfs(path).ok().filter(|stats| stats.f_blocks > 0)?;
+    let [free, total] = [stats.f_bavail, stats.f_blocks].map(|blocks| blocks.saturating_mul(stats.f_frsize));
     Some(Space { free, total, device: path.metadata().ok()?.dev() })
 }
 

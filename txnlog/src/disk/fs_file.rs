@@ -21,6 +21,7 @@ const READ_RETRY_DELAYS: [Duration; 4] =
 /// An open file. Its atomics guard no other data, so `Relaxed` is enough.
 pub(super) struct FsFile {
     file: File,
+    /// The file was opened with `O_DIRECT`.
     direct: bool,
     /// Turned on by the first failed write or sync: every later write or sync through this handle reports an error, so
     /// that no later success can hide it.
@@ -39,7 +40,7 @@ impl FsFile {
         }
     }
 
-    fn read_fully(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
+    fn read_with_retries(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
         read_fully(offset, buf, |offset, buf| self.file.read_at(buf, offset), || self.wait_for_retry())
     }
 
@@ -73,11 +74,11 @@ impl DiskFile for FsFile {
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
         if self.must_copy(buf) {
             let mut aligned = zeros(buf.len().next_multiple_of(BLOCK));
-            let filled = self.read_fully(offset, &mut aligned)?.min(buf.len());
+            let filled = self.read_with_retries(offset, &mut aligned)?.min(buf.len());
             buf[..filled].copy_from_slice(&aligned[..filled]);
             return Ok(filled);
         }
-        self.read_fully(offset, buf)
+        self.read_with_retries(offset, buf)
     }
 
     fn write_at(&self, offset: u64, buf: &[u8]) -> io::Result<()> {

@@ -37,10 +37,10 @@ impl ViewDisk {
         let mut files: BTreeMap<String, Entry> =
             entries.iter().map(|entry| (entry.name.clone(), entry.clone())).collect();
         if self.includes_damaged {
-            let mut aside: Vec<MovedFile> = entries.into_iter().filter_map(MovedFile::parse).collect();
+            let mut moved_files: Vec<MovedFile> = entries.into_iter().filter_map(MovedFile::parse).collect();
             // The file that was moved aside first is the one wanted, so it is inserted last.
-            aside.sort_by_key(|file| Reverse(file.ordinal));
-            files.extend(aside.into_iter().map(|file| (file.original_name, file.entry)));
+            moved_files.sort_by_key(|file| Reverse(file.ordinal));
+            files.extend(moved_files.into_iter().map(|file| (file.original_name, file.entry)));
         }
         Ok(files)
     }
@@ -87,8 +87,8 @@ impl Disk for ViewDisk {
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let file = if self.includes_damaged { self.files()?.remove(name).map(|entry| entry.name) } else { None };
-        let path = self.dir.join(file.as_deref().unwrap_or(name));
+        let stored_name = if self.includes_damaged { self.files()?.remove(name).map(|entry| entry.name) } else { None };
+        let path = self.dir.join(stored_name.as_deref().unwrap_or(name));
         // The server's writes bypass the page cache, so reads do too if the file system supports that.
         let direct = OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(&path);
         let is_direct = direct.is_ok();

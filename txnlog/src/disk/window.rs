@@ -36,23 +36,23 @@ impl<F: Deref<Target = dyn DiskFile>> Window<F> {
 
     /// Moves the buffer to `offset`, and fills at least `len` bytes. Bytes that it has already are not read again.
     fn load(&mut self, offset: u64, len: usize) -> io::Result<()> {
-        let kept = if (self.start..self.end).contains(&offset) { (self.end - offset) as usize } else { 0 };
-        if kept > 0 {
+        let kept_len = if (self.start..self.end).contains(&offset) { (self.end - offset) as usize } else { 0 };
+        if kept_len > 0 {
             let from = (offset - self.start) as usize;
-            self.buf.copy_within(from..from + kept, 0);
+            self.buf.copy_within(from..from + kept_len, 0);
         }
         let read_ahead_len = (READ_AHEAD_BYTES.max(len) as u64).min(self.file_len - offset) as usize;
         if self.buf.len() < read_ahead_len {
             self.buf.resize(read_ahead_len, 0);
         }
         self.start = offset;
-        self.end = offset + kept as u64;
-        let mut read = read_exact_at(&*self.file, self.end, &mut self.buf[kept..read_ahead_len]);
+        self.end = offset + kept_len as u64;
+        let mut read = read_exact_at(&*self.file, self.end, &mut self.buf[kept_len..read_ahead_len]);
         let mut loaded_len = read_ahead_len;
         if read.is_err() && len < read_ahead_len {
             // One bad sector far ahead must not fail the read of the bytes that are wanted here.
-            loaded_len = len.max(kept);
-            read = read_exact_at(&*self.file, self.end, &mut self.buf[kept..loaded_len]);
+            loaded_len = len.max(kept_len);
+            read = read_exact_at(&*self.file, self.end, &mut self.buf[kept_len..loaded_len]);
         }
         read?;
         self.end = offset + loaded_len as u64;

@@ -14,14 +14,15 @@ use std::sync::Arc;
 /// Executes requests, and keeps the segment files open between them.
 pub(super) struct Files {
     disk: Arc<dyn Disk>,
-    open: BTreeMap<u64, Arc<dyn DiskFile>>,
+    /// Open files by segment number.
+    open_files: BTreeMap<u64, Arc<dyn DiskFile>>,
     buf: WriteBuffer,
     bug: InjectedBug,
 }
 
 impl Files {
     pub(super) fn new(disk: Arc<dyn Disk>, bug: InjectedBug) -> Files {
-        Files { disk, open: BTreeMap::new(), buf: WriteBuffer::default(), bug }
+        Files { disk, open_files: BTreeMap::new(), buf: WriteBuffer::default(), bug }
     }
 
     pub(super) fn with_huge_page(self) -> Files {
@@ -48,11 +49,11 @@ impl Files {
     }
 
     fn get_or_open(&mut self, segment: u64) -> io::Result<Arc<dyn DiskFile>> {
-        if let Some(file) = self.open.get(&segment) {
+        if let Some(file) = self.open_files.get(&segment) {
             return Ok(Arc::clone(file));
         }
         let file = self.disk.open(&segment_name(segment))?;
-        self.open.insert(segment, Arc::clone(&file));
+        self.open_files.insert(segment, Arc::clone(&file));
         Ok(file)
     }
 
@@ -61,13 +62,13 @@ impl Files {
         let file = match self.get_or_open(op.segment) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && op.is_first() => {
                 let file = segment::recreate(&*self.disk, op, self.bug)?;
-                self.open.insert(op.segment, Arc::clone(&file));
+                self.open_files.insert(op.segment, Arc::clone(&file));
                 file
             }
             opened => opened?,
         };
         // The writer never returns to an earlier segment, so those files can be closed.
-        self.open.retain(|&segment, _| segment >= op.segment);
+        self.open_files.retain(|&segment, _| segment >= op.segment);
         let bytes = self.buf.bytes(op.batch.padded_len());
         op.batch.fill(bytes);
         file.write_at(op.offset, bytes)
@@ -84,7 +85,7 @@ impl Files {
     pub(super) fn finish_write(&mut self, op: &WriteOp, result: io::Result<()>) -> Done {
         let result = result.map_err(WriteError::from);
         if result == Err(WriteError::NoSpace) {
-            self.open.remove(&op.segment);
+            self.open_files.remove(&op.segment);
         }
         Done::Write { id: op.id, result }
     }

@@ -39,7 +39,8 @@ impl OpenSegments {
         Ok(())
     }
 
-    /// Opens a segment as soon as it is prepared, when the log can still make another one.
+    /// Opens a segment as soon as it is prepared, so that a failure is reported as a failed preparation, which the log
+    /// can retry. Other results pass through unchanged.
     pub(super) fn open_prepared(&self, done: Done) -> Done {
         let Done::Prepared { segment, result: Ok(()) } = done else { return done };
         let result = self.open(segment).map_err(|error| WriteError::Failed(format!("opening it: {error}")));
@@ -47,12 +48,12 @@ impl OpenSegments {
     }
 
     /// Recreates the segment if it was deleted after it was opened: its first batch must not go into an unlinked file.
-    pub(super) fn recreate_if_deleted(&self, first: &WriteOp, bug: InjectedBug) -> io::Result<()> {
-        if self.get(first.segment).metadata()?.nlink() > 0 {
+    pub(super) fn recreate_if_deleted(&self, first_write: &WriteOp, bug: InjectedBug) -> io::Result<()> {
+        if self.get(first_write.segment).metadata()?.nlink() > 0 {
             return Ok(());
         }
-        segment::recreate(&*self.disk, first, bug)?;
-        self.open(first.segment)
+        segment::recreate(&*self.disk, first_write, bug)?;
+        self.open(first_write.segment)
     }
 
     pub(super) fn close_before(&self, segment: u64) {

@@ -36,7 +36,7 @@ struct Operation {
 enum Step {
     Write,
     WriteThenSync,
-    /// The second half of a write.
+    /// The fdatasync that follows `WriteThenSync`.
     SyncOfWrite,
     Sync,
 }
@@ -60,7 +60,7 @@ pub(super) struct Ring {
     /// Operations in flight, indexed by their entry's `user_data`.
     in_flight: ManuallyDrop<Vec<Option<Operation>>>,
     /// Buffers of the usual size for the next writes. A single large transaction may need a longer one.
-    spare: Vec<WriteBuffer>,
+    spare_buffers: Vec<WriteBuffer>,
     completions: Arc<Completions>,
 }
 
@@ -75,10 +75,10 @@ impl Ring {
             sync_delay: (!sync_delay.is_zero()).then(|| Box::leak(Box::new(sync_delay.into())) as &_),
             uring,
             in_flight: ManuallyDrop::default(),
-            spare: vec![WriteBuffer::on_huge_page()],
+            spare_buffers: vec![WriteBuffer::on_huge_page()],
             completions,
         }));
-        let reaper = spawn_local(reap(Rc::downgrade(&ring), completion_signal));
+        let reaper = spawn_local(run_reaper(Rc::downgrade(&ring), completion_signal));
         Ok((ring, reaper))
     }
 
@@ -89,7 +89,7 @@ impl Ring {
         let delay = if op.sync { Delay::Due } else { Delay::No };
         let flags = if op.sync && uses_dsync { libc::RWF_DSYNC } else { 0 };
         let len = op.batch.padded_len();
-        let mut buf = self.spare.pop_if(|_| len <= DEFAULT_BUFFER_BYTES).unwrap_or_default();
+        let mut buf = self.spare_buffers.pop_if(|_| len <= DEFAULT_BUFFER_BYTES).unwrap_or_default();
         let bytes = buf.bytes(len);
         op.batch.fill(bytes);
         let (fd, size) = (types::Fd(file.as_raw_fd()), u32::try_from(len).expect("batches are far smaller"));
@@ -114,8 +114,8 @@ impl Ring {
 
     /// Submits `entry`, which must refer only to the file and buffer of `operation`, or to static data.
     fn begin(&mut self, entry: squeue::Entry, operation: Operation) {
-        let free = self.in_flight.iter().position(Option::is_none);
-        let slot = free.unwrap_or_else(|| {
+        let free_slot = self.in_flight.iter().position(Option::is_none);
+        let slot = free_slot.unwrap_or_else(|| {
             self.in_flight.push(None);
             self.in_flight.len() - 1
         });
@@ -150,14 +150,15 @@ impl Ring {
         }
     }
 
+    /// Reports the result of an operation, or starts the fdatasync that its write still needs.
     fn finish(&mut self, operation: Operation, result: i32) {
         let requested = operation.len;
         let result = match usize::try_from(result) {
             // A negative result is an errno.
             Err(_) => Err(io::Error::from_raw_os_error(-result)),
             // A short write means that the disk is full; only the next write would return `ENOSPC`.
-            Ok(part) if matches!(operation.step, Step::Write | Step::WriteThenSync) && part != requested => {
-                Err(io::Error::new(ErrorKind::StorageFull, format!("{part} of {requested} bytes were written")))
+            Ok(written) if matches!(operation.step, Step::Write | Step::WriteThenSync) && written != requested => {
+                Err(io::Error::new(ErrorKind::StorageFull, format!("{written} of {requested} bytes were written")))
             }
             Ok(_) => Ok(()),
         };
@@ -173,8 +174,8 @@ impl Ring {
         };
         if step != Step::Sync && requested <= DEFAULT_BUFFER_BYTES {
             // The last buffer is taken first, and should be the one on the huge page. Only small writes overlap.
-            let index = if operation.buf.is_on_huge_page() { self.spare.len() } else { 0 };
-            self.spare.insert(index, operation.buf);
+            let index = if operation.buf.has_requested_huge_page() { self.spare_buffers.len() } else { 0 };
+            self.spare_buffers.insert(index, operation.buf);
         }
         self.completions.push(Completion::Log(done));
     }
@@ -217,7 +218,8 @@ fn is_transient(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock | ErrorKind::ResourceBusy)
 }
 
-async fn reap(ring: Weak<RefCell<Ring>>, completion_signal: AsyncFd) {
+/// Reaps completions whenever the eventfd signals them, until the ring is dropped.
+async fn run_reaper(ring: Weak<RefCell<Ring>>, completion_signal: AsyncFd) {
     loop {
         if completion_signal.wait().await.is_err() {
             ringkeeper_runtime::sleep(FALLBACK_POLL_INTERVAL).await;

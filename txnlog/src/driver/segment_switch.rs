@@ -12,7 +12,7 @@ use std::sync::mpsc::{Receiver, channel};
 /// Before the first write to a segment, closes the earlier segments and makes sure that its file still exists.
 pub(super) struct SegmentSwitch {
     thread: Worker<WriteOp>,
-    ready: Receiver<(WriteOp, io::Result<()>)>,
+    results: Receiver<(WriteOp, io::Result<()>)>,
 }
 
 impl SegmentSwitch {
@@ -21,24 +21,24 @@ impl SegmentSwitch {
         bug: InjectedBug,
         completions: Arc<Completions>,
     ) -> io::Result<Self> {
-        let (sender, ready) = channel();
-        let thread = Worker::start("log-switch", move |first: WriteOp| {
-            segments.close_before(first.segment);
-            let result = segments.recreate_if_deleted(&first, bug);
-            // The send cannot fail: `thread` is dropped, and so joined, before `ready`.
-            let _ = sender.send((first, result));
+        let (sender, results) = channel();
+        let thread = Worker::start("log-switch", move |first_write: WriteOp| {
+            segments.close_before(first_write.segment);
+            let result = segments.recreate_if_deleted(&first_write, bug);
+            // The send cannot fail: `thread` is dropped, and so joined, before `results`.
+            let _ = sender.send((first_write, result));
             completions.notify();
         })?;
-        Ok(SegmentSwitch { thread, ready })
+        Ok(SegmentSwitch { thread, results })
     }
 
     /// Starts the switch. [`take_ready`](Self::take_ready) returns the write afterwards.
-    pub(super) fn begin(&self, first: WriteOp) {
-        self.thread.submit(first);
+    pub(super) fn begin(&self, first_write: WriteOp) {
+        self.thread.submit(first_write);
     }
 
     /// Returns the write when its segment is ready, or with the error that prevents that.
     pub(super) fn take_ready(&self) -> Option<(WriteOp, io::Result<()>)> {
-        self.ready.try_recv().ok()
+        self.results.try_recv().ok()
     }
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// Calls `pwrite` and `fdatasync` on a dedicated thread.
 pub struct ThreadDevice {
-    log: Worker<LogOp>,
+    log_thread: Worker<LogOp>,
     preparer: Preparer,
 }
 
@@ -20,24 +20,24 @@ impl ThreadDevice {
     /// Starts the log thread and the one that prepares segments.
     pub fn start(disk: Arc<dyn Disk>, config: &LogConfig, completions: Arc<Completions>) -> io::Result<ThreadDevice> {
         let mut files = Files::new(Arc::clone(&disk), config.bug).with_huge_page();
-        let results = Arc::clone(&completions);
+        let thread_completions = Arc::clone(&completions);
         let sync_delay = config.sync_delay;
-        let log = Worker::start("log", move |op| {
-            let syncs = matches!(op, LogOp::Sync { .. } | LogOp::Write(WriteOp { sync: true, .. }));
+        let log_thread = Worker::start("log", move |op| {
+            let includes_fsync = matches!(op, LogOp::Sync { .. } | LogOp::Write(WriteOp { sync: true, .. }));
             let done = files.execute(op, &mut |_| {});
-            if syncs && !sync_delay.is_zero() {
+            if includes_fsync && !sync_delay.is_zero() {
                 std::thread::sleep(sync_delay);
             }
-            results.push(Completion::Log(done));
+            thread_completions.push(Completion::Log(done));
         })?;
-        Ok(ThreadDevice { log, preparer: Preparer::start(disk, config, completions, |done| done)? })
+        Ok(ThreadDevice { log_thread, preparer: Preparer::start(disk, config, completions, |done| done)? })
     }
 }
 
 impl LogDevice for ThreadDevice {
     fn submit(&mut self, op: LogOp) {
         match op {
-            LogOp::Write(_) | LogOp::Sync { .. } => self.log.submit(op),
+            LogOp::Write(_) | LogOp::Sync { .. } => self.log_thread.submit(op),
             LogOp::Prepare(_) | LogOp::Delete { .. } => self.preparer.submit(op),
         }
     }

@@ -49,12 +49,12 @@ pub struct UringDevice {
 }
 
 impl UringDevice {
-    /// Starts the driver on the calling executor. `current` is the number of the segment in which the log ends.
+    /// Starts the driver on the calling executor. `last_segment` is the number of the segment in which the log ends.
     pub fn open(
         disk: Arc<FsDisk>,
         kind: DriverKind,
         config: &LogConfig,
-        current: u64,
+        last_segment: u64,
         completions: Arc<Completions>,
     ) -> Result<UringDevice, OpenError> {
         if let Some(reason) = unsupported_reason(&disk) {
@@ -65,7 +65,9 @@ impl UringDevice {
         let (ring, reaper) =
             Ring::start(config.sync_delay, Arc::clone(&completions)).context(|| "creating an io_uring".into())?;
         let segments = OpenSegments::new(Arc::clone(&disk));
-        segments.open(current).context(|| format!("opening {}", disk.path().join(segment_name(current)).display()))?;
+        segments
+            .open(last_segment)
+            .context(|| format!("opening {}", disk.path().join(segment_name(last_segment)).display()))?;
         let switch = SegmentSwitch::start(Arc::clone(&segments), config.bug, Arc::clone(&completions));
         let opener = Arc::clone(&segments);
         let open = move |done| opener.open_prepared(done);
@@ -147,10 +149,10 @@ impl LogDevice for UringDevice {
 struct LastWrite(Option<(u64, Timespec)>);
 
 impl LastWrite {
-    /// Records a write, and returns its submission flags. `has_completed` is true if all earlier requests have.
-    fn record(&mut self, segment: u64, now: Timespec, has_completed: bool) -> squeue::Flags {
-        let is_time_current = self.0.replace((segment, now)) == Some((segment, now)) && has_completed;
-        if is_time_current { squeue::Flags::empty() } else { squeue::Flags::ASYNC }
+    /// Records a write, and returns its submission flags. `is_ring_idle` is true if no request is in flight.
+    fn record(&mut self, segment: u64, now: Timespec, is_ring_idle: bool) -> squeue::Flags {
+        let is_mtime_current = self.0.replace((segment, now)) == Some((segment, now)) && is_ring_idle;
+        if is_mtime_current { squeue::Flags::empty() } else { squeue::Flags::ASYNC }
     }
 }
 
@@ -162,8 +164,8 @@ mod tests {
     fn a_worker_takes_each_write_that_may_update_the_modification_time() {
         let mut last = LastWrite::default();
         let writes = [(1, 4, true), (1, 4, true), (1, 8, true), (1, 8, false), (2, 8, true)];
-        let flags = writes.map(|(segment, tv_nsec, has_completed)| {
-            last.record(segment, Timespec { tv_sec: 0, tv_nsec }, has_completed)
+        let flags = writes.map(|(segment, tv_nsec, is_ring_idle)| {
+            last.record(segment, Timespec { tv_sec: 0, tv_nsec }, is_ring_idle)
         });
         assert_eq!(flags.map(|flags| flags.contains(squeue::Flags::ASYNC)), [true, false, true, true, true]);
     }

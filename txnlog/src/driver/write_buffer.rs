@@ -15,12 +15,12 @@ pub(super) struct WriteBuffer {
     mapping: Option<MmapMut>,
     /// Offset of the buffer in the mapping.
     start: usize,
-    is_on_huge_page: bool,
+    has_requested_huge_page: bool,
 }
 
 impl WriteBuffer {
-    /// Returns a buffer that begins with a huge page, if the kernel grants one. It may have to assemble that first, so
-    /// this is for the start of a server.
+    /// Returns a buffer that begins with a huge page, if the kernel grants one. The kernel may have to compact memory
+    /// first, which is slow, so call this only at startup.
     pub(super) fn on_huge_page() -> WriteBuffer {
         let mut mapping = map(HUGE_PAGE + DEFAULT_BUFFER_BYTES);
         let start = mapping.as_ptr().align_offset(HUGE_PAGE);
@@ -28,12 +28,12 @@ impl WriteBuffer {
             // Touching the page allocates it now, instead of during the first commit.
             mapping[start] = 1;
         }
-        WriteBuffer { mapping: Some(mapping), start, is_on_huge_page: true }
+        WriteBuffer { mapping: Some(mapping), start, has_requested_huge_page: true }
     }
 
-    /// Returns true if a huge page was requested for this buffer.
-    pub(super) fn is_on_huge_page(&self) -> bool {
-        self.is_on_huge_page
+    /// Returns true if a huge page was requested for this buffer, whether or not the kernel granted it.
+    pub(super) fn has_requested_huge_page(&self) -> bool {
+        self.has_requested_huge_page
     }
 
     /// Returns `len` bytes, aligned to a page, with arbitrary contents.

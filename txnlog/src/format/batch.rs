@@ -45,6 +45,7 @@ pub enum BatchKind {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchHeader {
     pub kind: BatchKind,
+    /// Generation of the segment. It distinguishes this batch from leftovers of an earlier use of the file.
     pub generation: u64,
     /// Number of the batch in the whole log, without gaps.
     pub sequence: u64,
@@ -57,6 +58,7 @@ pub struct BatchHeader {
     /// Newest transaction that was known to be committed when the batch was made, not above `last`. A leader may still
     /// truncate later ones.
     pub committed: Zxid,
+    /// Number of frames.
     pub frames: u32,
     /// Bytes of the frames.
     pub payload: u32,
@@ -145,7 +147,7 @@ impl BatchHeader {
     /// Returns true if the fields are consistent, which a valid checksum alone does not prove.
     pub fn is_plausible(&self) -> bool {
         let payload = self.payload as usize;
-        let fits = match self.kind {
+        let matches_kind = match self.kind {
             BatchKind::Frames => {
                 self.frames > 0
                     && self.prev < self.last
@@ -154,7 +156,7 @@ impl BatchHeader {
             }
             _ => self.frames == 0 && payload == 0 && self.last == self.prev,
         };
-        fits && self.committed <= self.last
+        matches_kind && self.committed <= self.last
     }
 }
 

@@ -37,24 +37,29 @@ pub(crate) fn zeros(len: usize) -> BlockBuf {
 }
 
 /// Builds the first block of a file: a magic number, the format's version, a checksum, and the fields that `write` puts
-/// after them. The checksum is over the first `checked` bytes.
-pub(crate) fn header_block(magic: &[u8; 8], version: u32, checked: usize, write: impl FnOnce(&mut [u8])) -> BlockBuf {
+/// after them. The checksum is over the first `checked_len` bytes.
+pub(crate) fn header_block(
+    magic: &[u8; 8],
+    version: u32,
+    checked_len: usize,
+    write: impl FnOnce(&mut [u8]),
+) -> BlockBuf {
     let mut block = zeros(BLOCK);
     block[header_field::MAGIC].copy_from_slice(magic);
     block[header_field::VERSION].copy_from_slice(&version.to_le_bytes());
     write(&mut block);
-    let crc = header_crc(&block, checked);
+    let crc = header_crc(&block, checked_len);
     block[header_field::CRC].copy_from_slice(&crc.to_le_bytes());
     block
 }
 
-/// Returns the checksum of the first `checked` bytes, without the field that stores it.
-pub(crate) fn header_crc(block: &[u8], checked: usize) -> u32 {
-    append(crc32c(&block[..header_field::CRC.start]), &block[header_field::CRC.end..checked])
+/// Returns the checksum of the first `checked_len` bytes, without the field that stores it.
+pub(crate) fn header_crc(block: &[u8], checked_len: usize) -> u32 {
+    append(crc32c(&block[..header_field::CRC.start]), &block[header_field::CRC.end..checked_len])
 }
 
 /// Checks that `block` is the intact first block of the file `name`, with a checksum over the whole block. `message`
-/// describes the corruption otherwise.
+/// describes the corruption otherwise. A format version other than `known` yields `OpenError::Version`.
 pub(crate) fn check_header(
     block: &[u8],
     magic: &[u8; 8],

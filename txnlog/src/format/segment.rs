@@ -7,7 +7,7 @@ pub const SEGMENT_VERSION: u32 = 1;
 
 const SEGMENT_MAGIC: &[u8; 8] = b"RK-SEGMT";
 /// Bytes of the segment header that its checksum covers: one sector.
-const SEGMENT_CHECKED: usize = 512;
+const CHECKSUMMED_BYTES: usize = 512;
 
 /// Byte positions of the fields that follow the common file header.
 mod field {
@@ -46,7 +46,7 @@ pub struct SegmentHeader {
 
 impl SegmentHeader {
     pub fn encode(&self) -> BlockBuf {
-        header_block(SEGMENT_MAGIC, SEGMENT_VERSION, SEGMENT_CHECKED, |block| {
+        header_block(SEGMENT_MAGIC, SEGMENT_VERSION, CHECKSUMMED_BYTES, |block| {
             block[field::GENERATION].copy_from_slice(&self.generation.to_le_bytes());
             block[field::SEQUENCE].copy_from_slice(&self.sequence.to_le_bytes());
             block[field::LEN].copy_from_slice(&self.len.to_le_bytes());
@@ -59,16 +59,18 @@ impl SegmentHeader {
     /// A segment gets its name only after its header is on the disk, so any fault here is corruption, except an unknown
     /// format version.
     pub fn parse(block: &[u8], name: &str, file_len: u64) -> Result<SegmentHeader, OpenError> {
-        let bad = |description: String| OpenError::Corrupt(Corruption::new(name, 0, description));
+        let corrupt = |description: String| OpenError::Corrupt(Corruption::new(name, 0, description));
         if block.len() < BLOCK {
-            return Err(bad(format!("segment file of {} bytes is shorter than its header", block.len())));
+            return Err(corrupt(format!("segment file of {} bytes is shorter than its header", block.len())));
         }
         if block[header_field::MAGIC] != *SEGMENT_MAGIC {
-            return Err(bad("not a segment header".into()));
+            return Err(corrupt("not a segment header".into()));
         }
-        let (stored, computed) = (u32_at(block, header_field::CRC.start), header_crc(block, SEGMENT_CHECKED));
+        let (stored, computed) = (u32_at(block, header_field::CRC.start), header_crc(block, CHECKSUMMED_BYTES));
         if stored != computed {
-            return Err(bad(format!("segment header checksum mismatch: stored {stored:08x}, computed {computed:08x}")));
+            return Err(corrupt(format!(
+                "segment header checksum mismatch: stored {stored:08x}, computed {computed:08x}"
+            )));
         }
         let version = u32_at(block, header_field::VERSION.start);
         if version != SEGMENT_VERSION {
@@ -80,10 +82,13 @@ impl SegmentHeader {
             len: u64_at(block, field::LEN.start),
         };
         if Some(header.sequence) != segment_sequence(name) {
-            return Err(bad(format!("the segment header has a different sequence number, {:016x}", header.sequence)));
+            return Err(corrupt(format!(
+                "the segment header has a different sequence number, {:016x}",
+                header.sequence
+            )));
         }
         if header.len != file_len {
-            return Err(bad(format!("segment should have {} bytes, the file has {file_len}", header.len)));
+            return Err(corrupt(format!("segment should have {} bytes, the file has {file_len}", header.len)));
         }
         Ok(header)
     }
@@ -108,7 +113,7 @@ mod tests {
         let mut block = header.encode();
         let name = segment_name(0x2a);
         assert_eq!(SegmentHeader::parse(&block, &name, 65536).unwrap(), header);
-        for bit in 0..SEGMENT_CHECKED * 8 {
+        for bit in 0..CHECKSUMMED_BYTES * 8 {
             block[bit / 8] ^= 1 << (bit % 8);
             assert!(SegmentHeader::parse(&block, &name, 65536).is_err(), "bit {bit}");
             block[bit / 8] ^= 1 << (bit % 8);

@@ -13,17 +13,16 @@ use std::io;
 pub struct Listing {
     pub(crate) segments: BTreeSet<u64>,
     pub(crate) snapshots: BTreeSet<Zxid>,
-    /// The epoch record is there.
-    pub(crate) epochs: bool,
+    pub(crate) has_epoch_record: bool,
 }
 
 impl Listing {
     pub(crate) fn scan(log: &dyn Disk, data: &dyn Disk) -> io::Result<Listing> {
         let segments = log.list()?.into_iter().filter_map(|entry| segment_sequence(&entry.name)).collect();
         let files = data.list()?;
-        let epochs = files.iter().any(|entry| entry.name == EPOCHS);
+        let has_epoch_record = files.iter().any(|entry| entry.name == EPOCHS);
         let snapshots = files.into_iter().filter_map(|entry| snapshot_zxid(&entry.name)).collect();
-        Ok(Listing { segments, snapshots, epochs })
+        Ok(Listing { segments, snapshots, has_epoch_record })
     }
 
     /// Like [`scan`](Self::scan), but recreates missing directories.

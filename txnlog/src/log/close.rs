@@ -27,16 +27,16 @@ impl Log {
         self.writer.finish();
     }
 
-    /// Returns true if, after [`finish`](Self::finish), everything is done that can be and no write or sync is in
+    /// Returns true if, after [`finish`](Self::finish), all possible work is done and no write or sync is in
     /// flight. A segment may still be in preparation. Transactions for which a full disk has no space were never
     /// acknowledged.
     pub fn is_finished(&self) -> bool {
-        let written = self.writer.is_finished() || self.writer.waits_for_space();
-        let saved = self.saving.is_idle() || self.saving.retry_at.is_some();
-        written
-            && saved
+        let are_writes_settled = self.writer.is_finished() || self.writer.waits_for_space();
+        let is_record_settled = self.saving.is_idle() || self.saving.retry_at.is_some();
+        are_writes_settled
+            && is_record_settled
             && !self.is_snapshot_in_progress()
-            && self.reads == 0
+            && self.reads_in_flight == 0
             && self.segment_record.is_idle()
             && self.file_check.is_idle()
             && self.reserve.is_idle()

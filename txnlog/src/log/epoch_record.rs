@@ -25,7 +25,10 @@ pub(super) struct Saving {
 impl Saving {
     pub(super) fn invariants(&self) {
         let is_waiting = self.next.is_some() || self.retry_at.is_some();
-        assert!(self.current.is_some() || !is_waiting, "{self:?}: no record is being written that these wait for");
+        assert!(
+            self.current.is_some() || !is_waiting,
+            "{self:?}: a queued record or a retry requires a current record"
+        );
     }
 
     /// Returns the record requested last, if it is not durable yet.
@@ -67,8 +70,8 @@ impl Log {
             Completion::Epochs(epochs, result)
         });
         if let Err(e) = self.background.start(job) {
-            let failed = SaveError::Failed(format!("starting a thread: {e}"));
-            self.completions.push(Completion::Epochs(epochs, Err(failed)));
+            let error = SaveError::Failed(format!("starting a thread: {e}"));
+            self.completions.push(Completion::Epochs(epochs, Err(error)));
         }
     }
 

@@ -15,9 +15,9 @@ pub(super) struct FileCheck {
     /// Files that should exist, while the directories are being listed.
     expected: Option<Listing>,
     /// Numbers of segments that were removed, each reported once.
-    removed: BTreeSet<u64>,
+    removed_segments: BTreeSet<u64>,
     /// Newest transaction that the removed segments may have held. A snapshot has to reach it.
-    uncovered: Option<Zxid>,
+    lost_through: Option<Zxid>,
 }
 
 impl FileCheck {
@@ -42,7 +42,8 @@ impl Log {
         if self.file_check.expected.is_some() {
             return;
         }
-        let segments = self.writer.segments.files().filter(|file| !self.file_check.removed.contains(file)).collect();
+        let segments =
+            self.writer.segments.files().filter(|file| !self.file_check.removed_segments.contains(file)).collect();
         let snapshots = self.snapshots.iter().copied().collect();
         let (log, data) = (Arc::clone(&self.dirs.log), Arc::clone(&self.dirs.data));
         let job = Job::once("files", Arc::clone(&self.completions), move || {
@@ -50,7 +51,7 @@ impl Log {
         });
         // If the job cannot start, the check is repeated after the interval.
         self.file_check.expected =
-            self.background.start(job).is_ok().then_some(Listing { segments, snapshots, epochs: true });
+            self.background.start(job).is_ok().then_some(Listing { segments, snapshots, has_epoch_record: true });
     }
 
     /// Rewrites a missing epoch record, and requests a snapshot if segments or snapshots are missing.
@@ -64,10 +65,10 @@ impl Log {
                 return;
             }
         };
-        if !found.epochs && self.saving.is_idle() {
+        if !found.has_epoch_record && self.saving.is_idle() {
             self.start_saving(self.epochs);
         }
-        // Some may have become obsolete meanwhile.
+        // The log itself may have deleted obsolete files since the listing was started.
         let still_needed: BTreeSet<u64> = self.writer.segments.files().collect();
         let segments: Vec<u64> = expected
             .segments
@@ -94,19 +95,19 @@ impl Log {
         self.snapshots.retain(|zxid| !snapshots.contains(zxid));
         for segment in segments {
             self.writer.segments.mark_lost(segment);
-            self.file_check.removed.insert(segment);
+            self.file_check.removed_segments.insert(segment);
         }
-        self.file_check.uncovered = Some(self.writer.written());
+        self.file_check.lost_through = Some(self.writer.written());
         events.push(LogEvent::SnapshotNeeded);
     }
 
     /// Requests another snapshot if this one was started too early to hold all that the removed files held.
     pub(super) fn request_snapshot_if_uncovered(&mut self, snapshot: Zxid, events: &mut Vec<LogEvent>) {
-        if let Some(through) = self.file_check.uncovered {
+        if let Some(through) = self.file_check.lost_through {
             if snapshot < through {
                 events.push(LogEvent::SnapshotNeeded);
             } else {
-                self.file_check.uncovered = None;
+                self.file_check.lost_through = None;
             }
         }
     }

@@ -54,20 +54,21 @@ impl Log {
     }
 
     /// Like [`Log::run_job`], but delays the result to keep the [rate limit](crate::config::SnapshotConfig::rate) of
-    /// snapshots. `bytes` returns the amount of I/O that a result stands for.
+    /// snapshots. `io_bytes` returns the amount of I/O that a result stands for.
     pub fn run_paced_job<T: Send + 'static>(
         &self,
         name: &'static str,
         work: impl FnOnce() -> T + Send + 'static,
-        bytes: fn(&T) -> u64,
+        io_bytes: fn(&T) -> u64,
     ) -> Pending<T> {
         let (sender, receiver) = channel();
         let error_sender = sender.clone();
         let mut work = Some(work);
         let mut result = None;
+        // The first step does the work and the second delivers the result, so the pause falls between them.
         let step = move || {
             if let Some(work) = work.take() {
-                return Step::More { written: bytes(result.insert(work())) };
+                return Step::More { written: io_bytes(result.insert(work())) };
             }
             // The owner may have dropped its `Pending`.
             if let Some(result) = result.take() {

@@ -109,8 +109,7 @@ pub struct Log {
     reserve: reserve::Reserve,
     /// The newest snapshot, while the files that it makes obsolete are being removed.
     purging: Option<Zxid>,
-    /// Number of reads in flight.
-    reads: u32,
+    reads_in_flight: u32,
     /// Number of the newest read.
     last_ticket: u64,
     /// Number of truncations and restarts since the start.
@@ -137,11 +136,11 @@ impl Log {
         let config = recovery.log_config().clone();
         let completions = Arc::new(Completions::default());
         let repaired = recovery.repair(salt)?;
-        let current = repaired.tail.chain.current.expect("a repaired log has a segment").header.sequence;
+        let last_segment = repaired.tail.chain.current.expect("a repaired log has a segment").header.sequence;
         let disk = Arc::clone(log_disk);
-        let uring = kind != DriverKind::Thread && (kind != DriverKind::Auto || driver::probe_uring(log_disk));
-        let device: Box<dyn LogDevice> = if uring {
-            Box::new(UringDevice::open(disk, kind, &config, current, Arc::clone(&completions))?)
+        let uses_uring = kind != DriverKind::Thread && (kind != DriverKind::Auto || driver::probe_uring(log_disk));
+        let device: Box<dyn LogDevice> = if uses_uring {
+            Box::new(UringDevice::open(disk, kind, &config, last_segment, Arc::clone(&completions))?)
         } else {
             let device = ThreadDevice::start(recovery.log_disk(), &config, Arc::clone(&completions));
             Box::new(device.context(|| "starting the log thread".into())?)
@@ -198,7 +197,7 @@ impl Log {
             reserve: reserve::Reserve::new(repaired.loaded),
             state_check: None,
             purging: None,
-            reads: 0,
+            reads_in_flight: 0,
             last_ticket: 0,
             generation: 0,
             reported_durable,
@@ -314,10 +313,10 @@ impl Log {
         match completion {
             Completion::Log(done) => {
                 self.report_failed_segment(&done);
-                let slow = self.writer.metrics().slow;
+                let slow_before = self.writer.metrics().slow;
                 self.writer.on_completion(done);
-                if self.writer.metrics().slow > slow {
-                    self.report_slow();
+                if self.writer.metrics().slow > slow_before {
+                    self.report_slow_write();
                 }
             }
             Completion::Epochs(epochs, result) => self.on_epochs_saved(now, epochs, result, events),
@@ -345,7 +344,7 @@ impl Log {
     }
 
     /// Logs a slow write. Only a few writes are in flight at a time, so this cannot flood the server log.
-    fn report_slow(&self) {
+    fn report_slow_write(&self) {
         let (ms, log) = (self.log_config.slow_write.as_millis() as u64, self.dirs.log.describe(""));
         let slow = self.writer.metrics().slow;
         tracing::warn!(

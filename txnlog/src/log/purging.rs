@@ -31,7 +31,7 @@ impl Log {
         let Some(zxid) = self.purging.take() else { return };
         match result {
             Ok(()) => self.release_unneeded(),
-            // The log keeps its segments, too, and the next snapshot comes with another attempt.
+            // No segments are released either. The purge is retried after the next snapshot.
             Err(error) => {
                 tracing::warn!(
                     target: LOG_TARGET, %zxid, error,
@@ -51,7 +51,7 @@ impl Log {
     }
 
     /// Keeps the transactions after `zxid` for a learner, as far as the log still has them, until the next call. They
-    /// may still be deleted if disk space is low.
+    /// may still be deleted if disk space is low. `None` means that no learner needs any.
     pub fn keep_after(&mut self, zxid: Option<Zxid>) {
         if std::mem::replace(&mut self.retention.kept_after, zxid) != zxid {
             self.writer.release_through(self.retention.releasable());

@@ -19,7 +19,7 @@ impl Log {
     pub fn read_after(&mut self, reader: &LogReader, after: Zxid, max_bytes: usize) -> ReadTicket {
         self.last_ticket += 1;
         let ticket = ReadTicket(self.last_ticket);
-        self.reads += 1;
+        self.reads_in_flight += 1;
         let through = self.writer.durable();
         let outcome = if self.writer.is_resetting() || after > through {
             ReadOutcome::Gone
@@ -33,7 +33,7 @@ impl Log {
     }
 
     /// Returns a lower bound of the bytes that [`read_after`](Self::read_after) would have to read to get from `after`
-    /// to the end: those of the segments that hold nothing else.
+    /// to the end: those of the segments that hold only later transactions.
     pub fn bytes_after(&self, after: Zxid) -> u64 {
         self.writer.segments.bytes_after(after)
     }
@@ -68,7 +68,7 @@ impl Log {
         outcome: ReadOutcome,
         events: &mut Vec<LogEvent>,
     ) {
-        self.reads -= 1;
+        self.reads_in_flight -= 1;
         // The transactions that were read may have been truncated meanwhile.
         let outcome = if generation == self.generation { outcome } else { ReadOutcome::Gone };
         if let ReadOutcome::Corrupt(corruption) = &outcome {

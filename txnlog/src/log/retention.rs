@@ -8,7 +8,7 @@ pub(super) struct Retention {
     last_purge_at: Instant,
     /// True if the purge after the newest snapshot was skipped, because the interval had not elapsed.
     is_deferred: bool,
-    /// No kept snapshot needs the log through this transaction.
+    /// Recovery from any kept snapshot needs only the transactions after this zxid.
     pub(super) unneeded_through: Zxid,
     /// A learner needs the log after this transaction.
     pub(super) kept_after: Option<Zxid>,
@@ -20,7 +20,7 @@ impl Retention {
         Retention { last_purge_at: now, is_deferred: false, unneeded_through: Zxid::ZERO, kept_after: None }
     }
 
-    /// Returns the transaction through which the log may be removed.
+    /// Returns the zxid of the newest transaction that may be removed from the log.
     pub(super) fn releasable(&self) -> Zxid {
         self.kept_after.map_or(self.unneeded_through, |kept| kept.min(self.unneeded_through))
     }

@@ -63,8 +63,8 @@ impl Log {
             return Ok(());
         }
         let Some(snapshot) = &mut self.snapshot else { return Ok(()) };
-        let local = snapshot.origin == Origin::Local;
-        if snapshot.task.is_some() || snapshot.is_ending || !(local || self.writer.is_quiescent()) {
+        let is_local = snapshot.origin == Origin::Local;
+        if snapshot.task.is_some() || snapshot.is_ending || !(is_local || self.writer.is_quiescent()) {
             return Ok(());
         }
         let job = SnapshotJob {
@@ -92,8 +92,8 @@ impl Log {
         self.state_check = check;
     }
 
-    /// Lifts the rate limit of the snapshot that is being made. It protects the log, which is about to wait for the
-    /// snapshot.
+    /// Lifts the rate limit of the snapshot that is being made. The limit exists to protect the log's writes, but these
+    /// are about to wait for the snapshot.
     pub(super) fn hurry_snapshot(&self) {
         self.snapshot.iter().flat_map(|snapshot| &snapshot.task).for_each(SnapshotTask::hurry);
     }
@@ -131,11 +131,11 @@ impl Log {
         task.map_or_else(Vec::new, SnapshotTask::buffer)
     }
 
-    /// Hands over the next bytes of the snapshot; `last` is true for the final chunk.
-    pub fn push_snapshot_chunk(&mut self, chunk: Chunk, last: bool) {
+    /// Hands over the next bytes of the snapshot; `is_last` is true for the final chunk.
+    pub fn push_snapshot_chunk(&mut self, chunk: Chunk, is_last: bool) {
         let snapshot = self.snapshot.as_mut().expect("a snapshot is being made");
         snapshot.task.as_mut().expect("the snapshot job has started").push_chunk(chunk);
-        snapshot.has_all_bytes = last;
+        snapshot.has_all_bytes = is_last;
     }
 
     /// Aborts the snapshot that is being made. [`LogEvent::SnapshotFailed`] follows, unless the job was already asked
@@ -177,17 +177,17 @@ impl Log {
             events.push(LogEvent::SnapshotFailed { zxid, reason: SnapshotError::Other(e.to_string()) });
         }
         let Some(snapshot) = &mut self.snapshot else { return };
-        let covered = match snapshot.origin {
+        let is_log_synced = match snapshot.origin {
             Origin::Local => self.writer.stable() >= zxid,
             Origin::Installed => snapshot.task.is_some(),
         };
-        if !covered {
+        if !is_log_synced {
             self.writer.request_sync();
         }
         let Some(task) = &mut snapshot.task else { return };
         // This also retries a message that did not fit into the channel.
         let can_send = task.poll_ready();
-        if snapshot.has_all_bytes && !snapshot.is_ending && can_send && covered && !self.reserve.is_releasing() {
+        if snapshot.has_all_bytes && !snapshot.is_ending && can_send && is_log_synced && !self.reserve.is_releasing() {
             task.finish();
             snapshot.is_ending = true;
         }

@@ -37,6 +37,7 @@ impl<'p> BatchFrames<'p> {
         Some(Err(BadFrames { after: self.last, reason }))
     }
 
+    /// Ends the iteration, with an error if the frames differ from the header's count or last zxid.
     fn end(&mut self) -> Option<Result<Frame<'p>, BadFrames>> {
         let matches_header = self.last == self.header.last && self.count == self.header.frames;
         if self.is_done || matches_header {

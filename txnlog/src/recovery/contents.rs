@@ -25,13 +25,14 @@ impl Recovery {
         mut sink: impl FnMut(&Frame<'_>, bool) -> Result<(), String>,
     ) -> Result<Option<Summary>, OpenError> {
         let has_batch = |i: &usize| self.segments[*i].first_batch.is_some();
-        let start = match after {
+        let start_index = match after {
             None => {
                 (self.restart_index().max(self.index_after_gap().unwrap_or(0))..self.segments.len()).find(has_batch)
             }
             Some(after) => self.replay_start_index(after),
         };
-        let Some((start, first)) = start.and_then(|i| Some((i, self.segments[i].first_batch.as_ref()?))) else {
+        let Some((start_index, first)) = start_index.and_then(|i| Some((i, self.segments[i].first_batch.as_ref()?)))
+        else {
             return Ok(None);
         };
         if self.is_log_superseded() {
@@ -39,12 +40,13 @@ impl Recovery {
         }
         let base = after.unwrap_or(first.prev);
         let mut outcome = Outcome::default();
-        let mut committed = FrameSink(|frame: &Frame<'_>| sink(frame, true));
-        let ReplayedLog { contains_base, pending } = match self.read_log(start, base, &mut committed, &mut outcome) {
-            // The caller has chosen the base, so its absence is not a fault of the stored data.
-            Err(OpenError::Incomplete(reason)) => return Err(OpenError::LogDiverged(reason)),
-            read => read?,
-        };
+        let mut committed_sink = FrameSink(|frame: &Frame<'_>| sink(frame, true));
+        let ReplayedLog { contains_base, pending } =
+            match self.read_log(start_index, base, &mut committed_sink, &mut outcome) {
+                // The caller has chosen the base, so its absence is not a fault of the stored data.
+                Err(OpenError::Incomplete(reason)) => return Err(OpenError::LogDiverged(reason)),
+                read => read?,
+            };
         let last = outcome.summary.last;
         if last < base || !contains_base && last != base {
             return Err(OpenError::LogBehind(format!("{base} {} {last}", ErrorPhrase::LogBehind)));
@@ -71,6 +73,6 @@ impl Recovery {
             .filter(|candidate| !candidate.is_invalidated)
             .filter_map(|candidate| candidate.head.as_ref().ok());
         let mut installed = heads.filter(|head| head.origin == Origin::Installed);
-        installed.any(|head| !self.restarted_after(head.log_batch))
+        installed.any(|head| !self.restarted_since(head.log_batch))
     }
 }

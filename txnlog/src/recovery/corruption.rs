@@ -7,7 +7,7 @@
 use super::damaged_files::{delete_old_damaged_files, move_aside};
 use super::scan::{Expected, Found, Scanner};
 use super::{Dirs, LogPosition, Recovery};
-use crate::epochs::{self, EPOCHS, Epochs};
+use crate::epochs::{self, EPOCHS, Epochs, NO_ENSEMBLE};
 use crate::error::{Corruption, IoContext, OpenError};
 use crate::format::BLOCK;
 use crate::fsync::sync_file;
@@ -68,11 +68,14 @@ impl Recovery {
     }
 
     /// Discards everything after `good_through`, which must be that of the [corrupt range](Self::corrupt_range), so
-    /// that the start can continue with the part before it. The server is not a member of its ensemble afterwards,
-    /// which is durable before anything is truncated. Snapshots of later transactions and whole segments are moved
-    /// aside as `*.damaged`; the rest of the corrupt segment is overwritten. A member first deletes the `*.damaged`
-    /// files of earlier repairs. Then open the directories again: either this has succeeded, or the corruption is still
-    /// reported, or at least the server is not a member.
+    /// that the start can continue with the part before it.
+    ///
+    /// The epoch record is durably set to `Standing::LostData` before anything is truncated. Snapshots of later
+    /// transactions and whole segments are moved aside as `*.damaged`; the rest of the corrupt segment is overwritten.
+    /// If the standing was `Standing::Member`, the `*.damaged` files of earlier repairs are deleted first.
+    ///
+    /// Open the directories again afterwards. If this was interrupted, the corruption is still reported, or at least
+    /// the data loss is recorded.
     ///
     /// # Errors
     /// [`OpenError::NotAllowed`], with nothing changed, if there is no such corruption, if the server belongs to no
@@ -83,7 +86,9 @@ impl Recovery {
             return Err(OpenError::NotAllowed(format!("no known corruption begins after {good_through}")));
         };
         let epochs = self.epochs();
-        if epochs.ensemble == 0 && !epochs.has_lost_data() {
+        // A server that is recovering from data loss has peers, even if it no longer knows its ensemble ID.
+        let lacks_ensemble = epochs.ensemble == NO_ENSEMBLE && !epochs.has_lost_data();
+        if lacks_ensemble {
             return Err(OpenError::NotAllowed(
                 "a standalone server has no peer from which to fetch the lost data".into(),
             ));
@@ -116,20 +121,20 @@ impl Recovery {
             return no_base("the truncation marker that ends the history before the corruption would be lost".into());
         }
         // A segment that is corrupt from its first batch on becomes blank.
-        let kept = if expected.offset == BLOCK as u64 { index } else { index + 1 };
+        let kept_count = if expected.offset == BLOCK as u64 { index } else { index + 1 };
         let log_reaches = |base: Zxid| {
-            let usable = self.segments.iter().take(kept).skip(self.restart_index());
+            let usable = self.segments.iter().take(kept_count).skip(self.restart_index());
             usable.filter_map(|segment| segment.first_batch.as_ref()).any(|first| first.prev <= base)
         };
         let data = &*self.dirs.data;
-        let intact = self.snapshots.iter().rev().any(|candidate| {
-            let fits = !candidate.is_invalidated
+        let has_intact_snapshot = self.snapshots.iter().rev().any(|candidate| {
+            let can_be_base = !candidate.is_invalidated
                 && candidate.head.is_ok()
                 && candidate.zxid <= range.good_through
                 && log_reaches(candidate.zxid);
-            fits && snapshot::verify(data, &candidate.name).is_ok()
+            can_be_base && snapshot::verify(data, &candidate.name).is_ok()
         });
-        if intact || log_reaches(Zxid::ZERO) {
+        if has_intact_snapshot || log_reaches(Zxid::ZERO) {
             return Ok(());
         }
         no_base(format!("neither a snapshot nor the log reaches back to {}", range.good_through))

@@ -49,8 +49,8 @@ pub(super) fn move_all_aside(
 ) -> Result<(), OpenError> {
     let entries = disk.list().context(|| format!("listing {}", disk.describe("")))?;
     for entry in entries.iter().filter(|e| matches(&e.name)) {
-        let second = format!("{}.2.damaged", entry.name);
-        match is_repeated && entries.iter().any(|other| other.name == second) {
+        let second_copy = format!("{}.2.damaged", entry.name);
+        match is_repeated && entries.iter().any(|other| other.name == second_copy) {
             true => delete_redundant(disk, &entry.name)?,
             false => move_aside(disk, [&*entry.name], InjectedBug::default())?,
         }
@@ -68,8 +68,9 @@ pub(super) fn delete_redundant(disk: &dyn Disk, name: &str) -> Result<(), OpenEr
     disk.remove(name).and_then(|()| disk.sync_dir()).context(|| format!("removing {file}"))
 }
 
-/// Removes files that were moved aside before the server became a member again: its peers have sent all of that again,
-/// and a disk that corrupts files often would fill up. Files with bad blocks stay.
+/// Removes files that were moved aside before the server last caught up: its peers have sent all of that again,
+/// and a disk that corrupts files often would fill up. The `*.unusable.*` files stay, so that their bad blocks are not
+/// allocated again.
 pub(super) fn delete_old_damaged_files(dirs: &Dirs) -> Result<(), OpenError> {
     for disk in [&dirs.log, &dirs.data] {
         let entries = disk.list().context(|| format!("listing {}", disk.describe("")))?;

@@ -112,7 +112,7 @@ mod tests {
     fn every_slot_state_has_the_expected_recovery_decision() {
         for (slot, (name, row)) in SLOTS.into_iter().zip(EXPECTED) {
             assert_eq!(format!("{slot:?}"), name);
-            let verdicts: String = EVIDENCE
+            let decisions: String = EVIDENCE
                 .into_iter()
                 .map(|kind| match decide(slot, kind) {
                     RecoveryDecision::NextSegment => 'N',
@@ -121,7 +121,7 @@ mod tests {
                     RecoveryDecision::Corrupt(_) => 'C',
                 })
                 .collect();
-            assert_eq!(verdicts, row, "{name}");
+            assert_eq!(decisions, row, "{name}");
         }
     }
 }

@@ -14,9 +14,10 @@ impl Recovery {
     /// Returns the highest zxid that is still valid in the segments through `index`, given the truncations and restarts
     /// after them. Without any, this is the highest possible zxid.
     pub(super) fn valid_through(&self, index: usize) -> Zxid {
-        let marks = self.segments[index + 1..].iter().filter_map(|segment| segment.first_batch.as_ref());
-        let limits =
-            marks.filter(|batch| matches!(batch.kind, BatchKind::Cut | BatchKind::Restart)).map(|batch| batch.prev);
+        let first_batches = self.segments[index + 1..].iter().filter_map(|segment| segment.first_batch.as_ref());
+        let limits = first_batches
+            .filter(|batch| matches!(batch.kind, BatchKind::Cut | BatchKind::Restart))
+            .map(|batch| batch.prev);
         limits.min().unwrap_or(Zxid(u64::MAX))
     }
 
@@ -28,8 +29,8 @@ impl Recovery {
 
     /// Describes the gap before the segment of this index.
     pub(super) fn describe_gap(&self, after_gap: usize) -> String {
-        let (before, after_gap) = (&self.segments[after_gap - 1], &self.segments[after_gap]);
-        let (first, last) = (segment_name(before.sequence() + 1), segment_name(after_gap.sequence() - 1));
+        let (before, after) = (&self.segments[after_gap - 1], &self.segments[after_gap]);
+        let (first, last) = (segment_name(before.sequence() + 1), segment_name(after.sequence() - 1));
         format!("transaction log files are missing, {first} to {last}")
     }
 
@@ -51,8 +52,8 @@ impl Recovery {
     }
 
     /// Returns true if the log has a restart marker with this batch number or a later one.
-    pub(super) fn restarted_after(&self, sequence: u64) -> bool {
-        let mut first = self.segments.iter().filter_map(|segment| segment.first_batch.as_ref());
-        first.any(|batch| batch.kind == BatchKind::Restart && batch.sequence >= sequence)
+    pub(super) fn restarted_since(&self, sequence: u64) -> bool {
+        let mut first_batches = self.segments.iter().filter_map(|segment| segment.first_batch.as_ref());
+        first_batches.any(|batch| batch.kind == BatchKind::Restart && batch.sequence >= sequence)
     }
 }

@@ -4,7 +4,7 @@
 //! ran, or if the newest log files were removed.
 
 use super::{Base, Candidate, Outcome, Recovery};
-use crate::epochs::{self, EPOCHS, Epochs};
+use crate::epochs::{self, EPOCHS, Epochs, NO_ENSEMBLE};
 use crate::error::{Corruption, IoContext, OpenError};
 use crate::format::{segment_name, segment_tmp_name};
 use crate::inventory::{self, RecordedSegment};
@@ -30,7 +30,7 @@ pub struct ShortLog {
     /// The snapshot that the state was loaded from, if it is newer than the log.
     pub snapshot: Option<Zxid>,
     /// Numbers of the first and the last log file that are missing, if the log ends exactly where the first one began:
-    /// they were removed. In a copy the log ends elsewhere.
+    /// they were removed. `None` otherwise, as when the log directory was copied before the data directory.
     pub removed: Option<(u64, u64)>,
 }
 
@@ -120,20 +120,20 @@ impl Recovery {
 
     /// Returns the epoch record to save after a loss. `newest` is the epoch of the last transaction.
     fn epochs_after(&self, loss: &Loss, newest: Epoch) -> Epochs {
-        let known = self.epochs();
-        let mut epochs = known;
+        let stored = self.epochs();
+        let mut epochs = stored;
         if loss.epochs.is_some() {
             // The epochs come from the record's copy, which may be stale.
-            epochs.accepted = known.accepted.max(newest);
-            epochs.current = known.current.max(newest);
+            epochs.accepted = stored.accepted.max(newest);
+            epochs.current = stored.current.max(newest);
         }
         // A copy from before the server joined an ensemble does not describe the history that it has received since.
-        let is_copy_outdated = loss.epochs.is_some() && !known.is_member() && known.current < newest;
-        if is_copy_outdated || !known.is_standalone() {
+        let is_copy_outdated = loss.epochs.is_some() && !stored.is_member() && stored.current < newest;
+        if is_copy_outdated || !stored.is_standalone() {
             // In an election, the server must not claim a newer epoch than its remaining history has.
             epochs.current = epochs.current.min(newest);
             // Without the ensemble's identity it is unknown whose history this is.
-            let lacks_only_the_end = known.ensemble != 0 && known.standing != Standing::LostData;
+            let lacks_only_the_end = stored.ensemble != NO_ENSEMBLE && stored.standing != Standing::LostData;
             epochs.standing = if lacks_only_the_end { Standing::LostTail } else { Standing::LostData };
         }
         epochs

@@ -61,6 +61,7 @@ pub struct Dirs {
 }
 
 impl Dirs {
+    /// Uses one directory for both.
     pub fn one(disk: Arc<dyn Disk>) -> Dirs {
         Dirs { log: Arc::clone(&disk), data: disk }
     }
@@ -69,6 +70,7 @@ impl Dirs {
 /// Summary of a recovery, for the log line.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Summary {
+    /// The snapshot that the state was loaded from.
     pub snapshot: Option<Zxid>,
     /// Snapshots that were not usable, and why.
     pub unusable_snapshots: Vec<String>,
@@ -78,6 +80,7 @@ pub struct Summary {
     pub committed: Zxid,
     /// Transactions replayed after the snapshot, without the tail.
     pub frames: u64,
+    /// Total length of those transactions.
     pub bytes: u64,
     /// Bytes that the log after the snapshot takes on the disk, padding included.
     pub disk_bytes: u64,
@@ -149,9 +152,9 @@ struct Outcome {
     /// An installed snapshot waits for the log to be restarted at it.
     restart_at: Option<Zxid>,
     /// Files of snapshots that were found corrupt.
-    corrupt: Vec<String>,
+    corrupt_snapshots: Vec<String>,
     /// Errors of the snapshots that could not be opened or read, newest first.
-    unreadable: Vec<Corruption>,
+    unreadable_snapshots: Vec<Corruption>,
     /// Position at which reading the valid part of the log has failed.
     failed_at: Option<LogPosition>,
 }

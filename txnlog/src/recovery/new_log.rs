@@ -18,6 +18,9 @@ const FIRST_BATCH: u64 = 1;
 impl Recovery {
     /// Replaces any unused segments by a first segment with one empty batch. Without that batch, a log
     /// that was lost could not be distinguished from one that never existed.
+    ///
+    /// `salt` is a random value from which the segment's generation is derived, so that stale batches on the disk are
+    /// not mistaken for its own.
     pub(super) fn create_log(&mut self, salt: u64) -> Result<Tail, OpenError> {
         let disk = &*self.dirs.log;
         inventory::remove(&*self.dirs.data)?;
@@ -36,7 +39,7 @@ impl Recovery {
         let generation = SplitMix64::new(salt ^ sequence).next_u64();
         let op = PrepareOp { segment: sequence, generation, len, reuse: None, filled: true, urgent: true };
         let file = segment::prepare_now(disk, &op, bug)?;
-        let header = BatchHeader {
+        let empty_batch = BatchHeader {
             kind: BatchKind::Seal,
             generation,
             sequence: FIRST_BATCH,
@@ -49,14 +52,14 @@ impl Recovery {
             payload_crc: seed(generation),
         };
         let mut block = zeros(BLOCK);
-        header.encode(&mut block[..BATCH_HEADER]);
+        empty_batch.encode(&mut block[..BATCH_HEADER]);
         let written = file.write_at(BLOCK as u64, &block).and_then(|()| sync_file(&*file, bug));
         written.context(|| format!("writing {}", disk.describe(&segment_name(sequence))))?;
         let segments = [SegmentStart { sequence, len, first: Some(FirstBatch::default()) }].into();
         let header = SegmentHeader { generation, sequence, len };
         // The segment header and the empty batch take one block each.
         let current = Some(CurrentSegment { header, offset: 2 * BLOCK as u64 });
-        let chain = Chain { segments, current, next_sequence: FIRST_SEGMENT + 1, blank: None };
+        let chain = Chain { segments, current, next_sequence: FIRST_SEGMENT + 1, blank_len: None };
         Ok(Tail { chain, next_batch: FIRST_BATCH + 1, ..Tail::default() })
     }
 }

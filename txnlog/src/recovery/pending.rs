@@ -15,7 +15,7 @@ pub(super) struct Pending {
     /// None of these buffers is empty.
     buffers: VecDeque<FrameBuf>,
     /// Bytes of the first buffer that are released already, a frame boundary.
-    released: usize,
+    released_bytes: usize,
     /// A buffer for reuse.
     spare: FrameBuf,
 }
@@ -39,34 +39,34 @@ impl Pending {
         }
     }
 
-    /// Passes each frame through `committed` to `sink`, up to the first error. The slice continues with later frames,
-    /// for prefetching.
+    /// Passes each frame whose zxid is at most `committed` to `sink`, and stops at the first error. The slice continues
+    /// with later frames, for prefetching.
     pub(super) fn release<E>(
         &mut self,
         committed: Zxid,
         mut sink: impl FnMut(&[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
         while let Some(buffer) = self.buffers.front() {
-            let frame = Frame::trusted(&buffer[self.released..]);
+            let frame = Frame::trusted(&buffer[self.released_bytes..]);
             if frame.zxid() > committed {
                 break;
             }
-            sink(&buffer[self.released..])?;
-            self.released += frame.as_bytes().len();
-            if self.released == buffer.len() {
+            sink(&buffer[self.released_bytes..])?;
+            self.released_bytes += frame.as_bytes().len();
+            if self.released_bytes == buffer.len() {
                 self.spare = self.buffers.pop_front().expect("the loop has just read this buffer");
-                self.released = 0;
+                self.released_bytes = 0;
             }
         }
         Ok(())
     }
 
     pub(super) fn into_batches(mut self) -> Vec<Arc<FrameBatch>> {
-        if self.released > 0
+        if self.released_bytes > 0
             && let Some(first) = self.buffers.front_mut()
         {
             let mut rest = FrameBuf::new();
-            rest.extend_from_slice(&first[self.released..]);
+            rest.extend_from_slice(&first[self.released_bytes..]);
             *first = rest;
         }
         self.buffers.into_iter().map(|buffer| Arc::new(FrameBatch::new(buffer))).collect()

@@ -22,9 +22,9 @@ pub trait Rebuild {
     fn covered(&mut self, _frame: &Frame<'_>) {}
     /// The next transaction after the snapshot, which is committed.
     fn frame(&mut self, frame: &Frame<'_>) -> Result<(), String>;
-    /// As [`Rebuild::frame`], for the first of `frames`. The others are intact, and may follow: their data can be
-    /// prefetched.
-    fn first_of(&mut self, frames: &[u8]) -> Result<(), String> {
+    /// As [`Rebuild::frame`], for the first of `frames`. The other frames are validated too, but must not be applied:
+    /// they let the receiver prefetch what later calls may need.
+    fn frame_with_lookahead(&mut self, frames: &[u8]) -> Result<(), String> {
         self.frame(&Frame::trusted(frames))
     }
 }

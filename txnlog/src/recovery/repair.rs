@@ -30,7 +30,8 @@ pub struct Repaired {
     pub snapshots: Vec<Zxid>,
     /// The snapshot that the state was loaded from.
     pub loaded: Option<Zxid>,
-    /// With these snapshots, the log is not needed through this transaction.
+    /// Segments that hold only transactions up to this one may be released, because the oldest kept snapshot contains
+    /// them. Zero while the whole log must be kept.
     pub log_through: Zxid,
 }
 
@@ -45,48 +46,56 @@ impl From<&Segment> for SegmentStart {
 
 impl Recovery {
     /// Cleans up after the crash, if there was one, and makes sure that everything read is on stable storage, so that
-    /// it can be served. Also deletes surplus snapshots, and creates the log of a new server. Panics unless `replay`
-    /// has succeeded without a loss.
+    /// it can be served. Also deletes surplus snapshots, and creates the log of a new server.
+    ///
+    /// `salt` seeds the generation of a new log's first segment. It must be random, so that no client can guess it.
+    ///
+    /// # Panics
+    /// Unless `replay` has succeeded without a loss.
     pub fn repair(&mut self, salt: u64) -> Result<Repaired, OpenError> {
         let outcome = self.outcome.clone().expect("replay comes before repair");
-        assert_eq!(outcome.summary.loss, None, "a loss is decided on before the log goes on");
-        self.forget_unwritten(&outcome)?;
+        assert_eq!(outcome.summary.loss, None, "a loss must be accepted before the repair");
+        self.remove_stale_inventory(&outcome)?;
         self.remove_leftovers(&outcome)?;
-        let blank = self.remove_trailing_segments(&outcome)?;
+        let blank_len = self.remove_trailing_segments(&outcome)?;
         self.repair_headers()?;
         self.clean_tail(&outcome)?;
         for disk in [&self.dirs.log, &self.dirs.data] {
             sync_dir(&**disk, self.log_config.bug).context(|| format!("syncing {}", disk.describe("")))?;
         }
         let tail = match &outcome.end {
-            Some(_) => self.tail(&outcome, blank),
+            Some(_) => self.tail(&outcome, blank_len),
             None => self.create_log(salt)?,
         };
+        let (snapshots, log_through) = self.purge_snapshots(&outcome)?;
+        Ok(Repaired { tail, restart_at: outcome.restart_at, snapshots, loaded: outcome.summary.snapshot, log_through })
+    }
+
+    /// Applies the retention setting. Returns the snapshots to keep, and the value of `Repaired::log_through`.
+    ///
+    /// Surplus snapshots are deleted before their part of the log, so that a later recovery does not report them as
+    /// unusable. Any that could not be read are deleted with them.
+    fn purge_snapshots(&self, outcome: &Outcome) -> Result<(Vec<Zxid>, Zxid), OpenError> {
         let usable = |candidate: &&super::Candidate| {
             !candidate.is_invalidated
-                && !outcome.corrupt.contains(&candidate.name)
-                && outcome.unreadable.iter().all(|error| error.file != candidate.name)
+                && !outcome.corrupt_snapshots.contains(&candidate.name)
+                && outcome.unreadable_snapshots.iter().all(|error| error.file != candidate.name)
         };
         let mut snapshots: Vec<Zxid> = self.snapshots.iter().filter(usable).map(|candidate| candidate.zxid).collect();
         let purge = purge::plan(&snapshots, self.snapshot_config.keep);
         snapshots.retain(|zxid| !purge.snapshots.contains(zxid));
-        if !purge.snapshots.is_empty() && outcome.summary.snapshot == snapshots.last().copied() {
-            // The newest snapshot has just been loaded. Surplus ones are deleted before their part of the log, so that
-            // a later recovery does not report them as unusable.
+        // Only loading has proved a snapshot intact. Unless that was the newest one, the files stay for a later purge.
+        let is_newest_verified = outcome.summary.snapshot == snapshots.last().copied();
+        if !purge.snapshots.is_empty() && is_newest_verified {
             purge::remove_all_except(&*self.dirs.data, &snapshots, self.log_config.bug)?;
         }
-        Ok(Repaired {
-            tail,
-            restart_at: outcome.restart_at,
-            snapshots,
-            loaded: outcome.summary.snapshot,
-            log_through: purge.log_through,
-        })
+        Ok((snapshots, purge.log_through))
     }
 
-    /// Drops segments after the end of the log from the record that names them. This must be durable before their files
-    /// are reused or deleted, or the next start would report them as lost.
-    fn forget_unwritten(&mut self, outcome: &Outcome) -> Result<(), OpenError> {
+    /// Deletes the inventory file if it names segments after the end of the log. This must be durable before those are
+    /// reused or deleted, or the next start would report them as lost. The other entries stay in memory, and the
+    /// running log saves them again.
+    fn remove_stale_inventory(&mut self, outcome: &Outcome) -> Result<(), OpenError> {
         let end = outcome.end.as_ref().map_or(0, |end| self.segments[end.index].sequence());
         if self.recorded_segments.iter().any(|recorded| recorded.segment > end) {
             inventory::remove(&*self.dirs.data)?;
@@ -110,13 +119,14 @@ impl Recovery {
             data.remove(&candidate.name).context(|| format!("removing {}", data.describe(&candidate.name)))?;
         }
         // The lengths only estimate the next snapshot, so files that cannot be opened are skipped.
-        let lengths = outcome.corrupt.iter().filter_map(|name| data.open(name).and_then(|file| file.len()).ok());
+        let lengths =
+            outcome.corrupt_snapshots.iter().filter_map(|name| data.open(name).and_then(|file| file.len()).ok());
         let reserve = lengths.max().unwrap_or(0) + RESERVE_SEGMENTS * self.log_config.segment_bytes;
         if data.space().is_none_or(|space| space.free >= AMPLE_SPACE_FACTOR * reserve) {
-            return move_aside(&**data, outcome.corrupt.iter().map(|n| &**n), self.log_config.bug);
+            return move_aside(&**data, outcome.corrupt_snapshots.iter().map(|n| &**n), self.log_config.bug);
         }
         // The state was recovered without them, so deleting them loses nothing.
-        outcome.corrupt.iter().try_for_each(|name| delete_redundant(&**data, name))
+        outcome.corrupt_snapshots.iter().try_for_each(|name| delete_redundant(&**data, name))
     }
 
     /// Deletes the segments after the end of the log, which hold no valid batch. One is kept as the next segment, if it
@@ -124,19 +134,19 @@ impl Recovery {
     fn remove_trailing_segments(&mut self, outcome: &Outcome) -> Result<Option<u64>, OpenError> {
         let end = outcome.end.as_ref().map_or(0, |end| end.index + 1);
         // With a torn tail there may be remains of unacknowledged batches in these, too.
-        let clean = outcome.summary.torn.is_none();
-        let keep = self.segments.get(end).filter(|segment| {
-            clean && segment.header_fault.is_none() && segment.header.len == self.log_config.segment_bytes
+        let is_tail_clean = outcome.summary.torn.is_none();
+        let blank = self.segments.get(end).filter(|segment| {
+            is_tail_clean && segment.header_fault.is_none() && segment.header.len == self.log_config.segment_bytes
         });
-        let keep = keep.map(|segment| segment.header.len);
-        let first_deleted = end + usize::from(keep.is_some());
+        let blank_len = blank.map(|segment| segment.header.len);
+        let first_deleted = end + usize::from(blank_len.is_some());
         let disk = &*self.dirs.log;
         // The newest is deleted first, so that a crash leaves no gap.
         for segment in self.segments.drain(first_deleted..).rev() {
             segment::delete(disk, segment.sequence(), self.log_config.bug)
                 .context(|| format!("removing {}", disk.describe(&segment.name)))?;
         }
-        Ok(keep)
+        Ok(blank_len)
     }
 
     /// Rewrites headers that were corrupt.
@@ -166,7 +176,8 @@ impl Recovery {
         sync_file(&*file, self.log_config.bug).context(|| describe("syncing"))
     }
 
-    fn tail(&self, outcome: &Outcome, blank: Option<u64>) -> Tail {
+    /// Describes the end of the log for the writer. `blank_len` is the length of the unused next segment, if any.
+    fn tail(&self, outcome: &Outcome, blank_len: Option<u64>) -> Tail {
         let LogPosition { index, expected } = outcome.end.as_ref().expect("a tail was found");
         let mut segments: VecDeque<SegmentStart> = self.segments[..=*index].iter().map(SegmentStart::from).collect();
         if expected.offset == BLOCK as u64 {
@@ -175,7 +186,7 @@ impl Recovery {
         }
         let header = self.segments[*index].header;
         let current = Some(CurrentSegment { header, offset: expected.offset });
-        let chain = Chain { segments, current, next_sequence: header.sequence + 1, blank };
+        let chain = Chain { segments, current, next_sequence: header.sequence + 1, blank_len };
         Tail {
             chain,
             last: expected.last,

@@ -23,7 +23,7 @@ impl Outcome {
     /// Attributes missing or corrupt data to an unreadable snapshot, if one was skipped. That data may not be needed
     /// once the snapshot can be read again, so the error must not justify discarding anything.
     fn root_cause(&self, error: OpenError) -> OpenError {
-        match self.unreadable.first() {
+        match self.unreadable_snapshots.first() {
             Some(snapshot) if error.is_data_unusable() => {
                 let description = format!("{}; without this snapshot, {error}", snapshot.description);
                 Corruption { description, ..snapshot.clone() }.into()
@@ -83,7 +83,7 @@ impl Recovery {
     /// Replays the transactions after the base; returns those that are not known to be committed.
     fn replay_log(&self, base: Base, state: &mut impl Rebuild, outcome: &mut Outcome) -> Result<Pending, OpenError> {
         outcome.summary.last = base.zxid;
-        if base.installed && !self.restarted_after(base.log_batch) {
+        if base.installed && !self.restarted_since(base.log_batch) {
             self.scan_invalidated_log(base, outcome)?;
             return Ok(Pending::default());
         }
@@ -109,9 +109,9 @@ impl Recovery {
     /// was frozen during the installation, so any later batch proves that the restart marker was written, and has been
     /// lost.
     fn scan_invalidated_log(&self, base: Base, outcome: &mut Outcome) -> Result<(), OpenError> {
-        let sequence = |segment: &Segment| segment.first_batch.as_ref().map(|batch| batch.sequence);
-        let before = |segment: &Segment| sequence(segment).is_some_and(|n| n < base.log_batch);
-        let start = self.segments.iter().rposition(before);
+        let first_sequence = |segment: &Segment| segment.first_batch.as_ref().map(|batch| batch.sequence);
+        let starts_before_snapshot = |segment: &Segment| first_sequence(segment).is_some_and(|n| n < base.log_batch);
+        let start = self.segments.iter().rposition(starts_before_snapshot);
         if let Some(after_gap) = self.index_after_gap().filter(|after_gap| start.is_none_or(|start| *after_gap > start))
         {
             return Err(OpenError::Incomplete(self.describe_gap(after_gap)));
@@ -124,9 +124,10 @@ impl Recovery {
             read?;
         }
         let next = outcome.end.as_ref().map(|end| end.expected.sequence);
-        let later = self.segments.iter().position(|segment| sequence(segment).is_some_and(|n| n >= base.log_batch));
-        if next.is_some_and(|n| n > base.log_batch) || later.is_some() {
-            let index = later.map_or(0, |i| i.saturating_sub(1));
+        let later_index =
+            self.segments.iter().position(|segment| first_sequence(segment).is_some_and(|n| n >= base.log_batch));
+        if next.is_some_and(|n| n > base.log_batch) || later_index.is_some() {
+            let index = later_index.map_or(0, |i| i.saturating_sub(1));
             let description = "the marker that restarts the log from an installed snapshot is missing";
             let until = outcome.end.as_ref().map(|end| end.expected.last);
             let corruption = Corruption::new(&self.segments[index].name, BLOCK as u64, description);
@@ -155,8 +156,8 @@ impl Recovery {
         };
         let total = used_bytes(&self.segments[start..]);
         let torn = loop {
-            let done = used_bytes(&self.segments[start..index]);
-            self.snapshot_config.recovery_progress.set(Stage::ReplayingLog, (done, total));
+            let replayed_bytes = used_bytes(&self.segments[start..index]);
+            self.snapshot_config.recovery_progress.set(Stage::ReplayingLog, (replayed_bytes, total));
             match run.replay_segment(index) {
                 Ok(SegmentEnd::Next(next)) => index = next,
                 Ok(SegmentEnd::Log { torn }) => break torn,

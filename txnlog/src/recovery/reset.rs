@@ -1,9 +1,9 @@
-//! The last resort after corruption: a member of an ensemble sets all its data aside, to fetch it from the leader.
+//! The last resort after corruption: a server that has peers sets all its data aside, to fetch it from the leader.
 
 use super::Dirs;
 use super::damaged_files::{delete_old_damaged_files, move_all_aside, move_aside};
 use crate::bug::InjectedBug;
-use crate::epochs::{self, EPOCHS, Epochs};
+use crate::epochs::{self, EPOCHS, Epochs, NO_ENSEMBLE};
 use crate::error::{IoContext, OpenError};
 use crate::format::segment_sequence;
 use crate::inventory;
@@ -13,16 +13,26 @@ use ringkeeper_protocol::ids::{Epoch, Standing};
 /// Operators name this target in `logging.level`, so it does not follow the name of the module.
 const LOG_TARGET: &str = "ringkeeper_txnlog::recovery::damage";
 
-/// Resets the server to an empty state: segments, snapshots and a corrupt or unreadable epoch record are moved aside as
-/// `*.damaged`. The server is then marked as having lost data, but an intact record keeps its accepted epoch. This is
-/// for a member of an ensemble whose [`Recovery`](super::Recovery) has failed because of [unusable
-/// data](OpenError::is_data_unusable). The caller must first rule out a transient read error, and afterwards open
-/// the directories again. A member first deletes the `*.damaged` files of earlier repairs. Interrupted anywhere, it
-/// leaves directories in which the corruption is still reported, or which are not those of a member.
+/// Resets the server to an empty state and marks it `Standing::LostData`, so that it cannot vote until it has caught
+/// up. The accepted epoch is kept: that of the epoch record or, if the record is corrupt, that of its copy, if any.
+///
+/// Call this only for a server that has peers, after its [`Recovery`](super::Recovery) has failed because of [unusable
+/// data](OpenError::is_data_unusable). Rule out a transient read error first, and open the directories again
+/// afterwards.
+///
+/// Segments, snapshots and a corrupt or unreadable epoch record are moved aside as `*.damaged`. To bound disk usage,
+/// files are deleted in two cases:
+///
+/// - With `Standing::Member`, the server has caught up since any earlier repair, so the old `*.damaged` files are
+///   deleted first.
+/// - If the server has not caught up since its last reset, a segment or snapshot is deleted instead of moved aside
+///   when two files of its name were moved aside already.
+///
+/// After a crash at any point, the next start either reports corruption again or finds a server that may not vote.
 ///
 /// # Errors
-/// [`OpenError::NotAllowed`], with nothing changed, if the record, or the copy of a corrupt one, marks the server as
-/// standalone: no peer could give it its data back. Also any I/O error.
+/// [`OpenError::NotAllowed`], with nothing changed, if the record, or the copy of a corrupt one, has neither an
+/// ensemble ID nor a mark of lost data: no peer could give the data back. Also any I/O error.
 pub fn start_over(dirs: &Dirs) -> Result<Epochs, OpenError> {
     let bug = InjectedBug::default();
     let Dirs { log, data } = dirs;
@@ -31,7 +41,7 @@ pub fn start_over(dirs: &Dirs) -> Result<Epochs, OpenError> {
         Err(OpenError::Corrupt(corruption)) => (epochs::load_copy(&**data), Some(corruption)),
         Err(e) => return Err(e),
     };
-    if before.is_some_and(|before| before.ensemble == 0 && !before.has_lost_data()) {
+    if before.as_ref().is_some_and(is_outside_any_ensemble) {
         return Err(OpenError::NotAllowed("a standalone server would lose all its data".into()));
     }
     let before = before.unwrap_or_default();
@@ -46,6 +56,7 @@ pub fn start_over(dirs: &Dirs) -> Result<Epochs, OpenError> {
     let epochs = Epochs { current: Epoch(0), standing: Standing::LostData, ..before };
     epochs::save(&**data, epochs, bug).context(|| format!("saving {}", data.describe(EPOCHS)))?;
     inventory::remove(&**data)?;
+    // An earlier reset leaves exactly these values until the server catches up.
     let is_repeated = before.standing == Standing::LostData && before.current == Epoch(0);
     move_all_aside(&**data, |name| snapshot_zxid(name).is_some(), is_repeated)?;
     move_all_aside(&**log, |name| segment_sequence(name).is_some(), is_repeated)?;
@@ -54,6 +65,12 @@ pub fn start_over(dirs: &Dirs) -> Result<Epochs, OpenError> {
         "this server starts again without data, and is no longer a member of its ensemble"
     );
     Ok(epochs)
+}
+
+/// Returns true if nothing in the record shows that the server has peers. A missing ensemble ID is not enough, because
+/// an earlier reset may have lost the ID together with a corrupt record.
+fn is_outside_any_ensemble(epochs: &Epochs) -> bool {
+    epochs.ensemble == NO_ENSEMBLE && !epochs.has_lost_data()
 }
 
 #[cfg(test)]

@@ -74,6 +74,7 @@ impl<'a, S: Rebuild> Run<'a, S> {
         }
     }
 
+    /// Replays the segment with this index from the expected position. Corruption that the base covers is skipped.
     pub(super) fn replay_segment(&mut self, index: usize) -> Result<SegmentEnd, OpenError> {
         let segment = &self.recovery.segments[index];
         let valid_through = self.recovery.valid_through(index);
@@ -136,8 +137,8 @@ impl<'a, S: Rebuild> Run<'a, S> {
             return None;
         }
         let mut offset = self.expected.offset + BLOCK as u64;
-        let here = scanner.next_header(&mut offset).map(|header| (index, offset, header));
-        let later = || {
+        let in_this_segment = scanner.next_header(&mut offset).map(|header| (index, offset, header));
+        let in_later_segment = || {
             let mut later = self.recovery.segments.iter().enumerate().skip(index + 1);
             later.find_map(|(index, segment)| {
                 let mut offset = BLOCK as u64;
@@ -145,7 +146,7 @@ impl<'a, S: Rebuild> Run<'a, S> {
                 Some((index, offset, header))
             })
         };
-        let (index, offset, header) = here.or_else(later)?;
+        let (index, offset, header) = in_this_segment.or_else(in_later_segment)?;
         let continues = matches!(header.kind, BatchKind::Frames | BatchKind::Seal);
         let covered = continues && header.sequence > self.expected.sequence && header.prev <= self.base;
         covered.then_some((index, Expected { offset, sequence: header.sequence, last: header.prev }))
@@ -256,7 +257,9 @@ impl<'a, S: Rebuild> Run<'a, S> {
             let frame = Frame::trusted(frames);
             self.frames += 1;
             self.bytes += frame.as_bytes().len() as u64;
-            self.state.first_of(frames).map_err(|e| OpenError::Rejected(format!("transaction {}: {e}", frame.zxid())))
+            self.state
+                .frame_with_lookahead(frames)
+                .map_err(|e| OpenError::Rejected(format!("transaction {}: {e}", frame.zxid())))
         })
     }
 

@@ -13,7 +13,9 @@ use std::sync::Arc;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Expected {
     pub(crate) offset: u64,
+    /// Number of the batch.
     pub(crate) sequence: u64,
+    /// Last transaction before the batch.
     pub(crate) last: Zxid,
 }
 
@@ -43,6 +45,7 @@ impl<'a> Scanner<'a> {
         self.window.as_mut().map_err(|error| io::Error::new(error.kind(), error.to_string()))?.slice(offset, len)
     }
 
+    /// Reads and verifies the expected batch, or describes what is at its position instead.
     pub(crate) fn read(&mut self, expected: Expected) -> Found<'_> {
         let len = self.segment.header.len;
         if expected.offset + BLOCK as u64 > len {

@@ -75,17 +75,23 @@ impl Segment {
     }
 
     /// Opens a segment with a corrupt header as an unused one, provided that it has no batch newer than the first one
-    /// of `before`. Batches from an earlier use of the file are ignored. Returns `None` also after a read error, which
-    /// could hide a newer batch.
-    fn open_unused(disk: &dyn Disk, sequence: u64, len: u64, before: &Segment, fault: &Corruption) -> Option<Segment> {
-        let newest = before.first_batch.as_ref()?.sequence;
+    /// of `previous`. Batches from an earlier use of the file are ignored. Returns `None` also after a read error,
+    /// which could hide a newer batch.
+    fn open_unused(
+        disk: &dyn Disk,
+        sequence: u64,
+        len: u64,
+        previous: &Segment,
+        fault: &Corruption,
+    ) -> Option<Segment> {
+        let previous_first_batch = previous.first_batch.as_ref()?.sequence;
         let name = segment_name(sequence);
         let file = disk.open(&name).ok()?;
         let mut window = Window::new(&*file, len);
         let mut stale_generation = None;
         for offset in (BLOCK as u64..).step_by(BLOCK).take_while(|offset| offset + BLOCK as u64 <= len) {
             match window.slice(offset, BLOCK).map(BatchHeader::parse_any) {
-                Ok(Ok(header)) if header.sequence > newest => return None,
+                Ok(Ok(header)) if header.sequence > previous_first_batch => return None,
                 Ok(Ok(header)) => stale_generation = Some(header.generation),
                 Ok(Err(_)) => {}
                 Err(_) => return None,
@@ -103,26 +109,26 @@ impl Segment {
 
 /// Reads the beginning of each segment. With `skipped`, corrupt ones are named there and left out.
 pub(super) fn open_segments(
-    shared: &Arc<dyn Disk>,
+    shared_disk: &Arc<dyn Disk>,
     mut skipped: Option<&mut Vec<String>>,
 ) -> Result<Vec<Segment>, OpenError> {
-    let disk = &**shared;
+    let disk = &**shared_disk;
     let entries = disk.list().context(|| format!("listing {}", disk.describe("")))?;
     let mut segments: Vec<Segment> = Vec::new();
     for entry in entries {
         let Some(sequence) = segment_sequence(&entry.name) else { continue };
-        let is_newer = |segment: &Segment, before: &Segment| match (&segment.first_batch, &before.first_batch) {
-            (Some(first), Some(before)) => first.sequence > before.sequence,
+        let is_newer = |segment: &Segment, previous: &Segment| match (&segment.first_batch, &previous.first_batch) {
+            (Some(first), Some(previous)) => first.sequence > previous.sequence,
             _ => true,
         };
         let segment = match (Segment::open(disk, sequence, entry.len), segments.last()) {
             // If the header was rebuilt from a stale batch of a recycled file, that batch must not become valid.
-            (Ok(segment), Some(before)) if !is_newer(&segment, before) => {
-                let open_unused = |fault| Segment::open_unused(disk, sequence, entry.len, before, fault);
+            (Ok(segment), Some(previous)) if !is_newer(&segment, previous) => {
+                let open_unused = |fault| Segment::open_unused(disk, sequence, entry.len, previous, fault);
                 Ok(segment.header_fault.as_ref().and_then(open_unused).unwrap_or(segment))
             }
-            (Err(OpenError::Corrupt(corruption)), Some(before)) => {
-                Segment::open_unused(disk, sequence, entry.len, before, &corruption).ok_or(corruption.into())
+            (Err(OpenError::Corrupt(corruption)), Some(previous)) => {
+                Segment::open_unused(disk, sequence, entry.len, previous, &corruption).ok_or(corruption.into())
             }
             (opened, _) => opened,
         };
@@ -142,7 +148,7 @@ pub(super) fn open_segments(
                  it. If the file was truncated, transactions may be missing"
             );
         }
-        segments.push(Segment { handle: Handle::Closed(Arc::clone(shared)), ..segment });
+        segments.push(Segment { handle: Handle::Closed(Arc::clone(shared_disk)), ..segment });
     }
     Ok(segments)
 }
@@ -184,9 +190,9 @@ mod tests {
         write(&disk, 1, 7, 10);
         write(&disk, 2, 8, 3);
         write(&disk, 3, 9, 11);
-        let before = Segment::open(&disk, 1, LEN).unwrap();
+        let previous = Segment::open(&disk, 1, LEN).unwrap();
         let fault = Corruption::new("segment", 0, "not a segment header");
-        assert_ne!(Segment::open_unused(&disk, 2, LEN, &before, &fault).unwrap().header.generation, 8);
-        assert!(Segment::open_unused(&disk, 3, LEN, &before, &fault).is_none(), "it has a newer batch");
+        assert_ne!(Segment::open_unused(&disk, 2, LEN, &previous, &fault).unwrap().header.generation, 8);
+        assert!(Segment::open_unused(&disk, 3, LEN, &previous, &fault).is_none(), "it has a newer batch");
     }
 }

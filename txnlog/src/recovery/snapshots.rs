@@ -57,13 +57,13 @@ impl Recovery {
     /// Marks the snapshots that precede the newest installed one, even if the log has no restart marker for it yet.
     fn invalidate_before_installed(&mut self) {
         let head = |candidate: &Candidate| candidate.head.as_ref().ok().copied();
-        let installed = self.snapshots.iter().filter(|candidate| !candidate.is_invalidated).filter_map(head);
-        let newest = installed.filter(|head| head.origin == Origin::Installed).map(|head| head.log_batch).max();
-        let Some(newest) = newest else { return };
+        let heads = self.snapshots.iter().filter(|candidate| !candidate.is_invalidated).filter_map(head);
+        let installed_at_batch = heads.filter(|head| head.origin == Origin::Installed).map(|head| head.log_batch).max();
+        let Some(installed_at_batch) = installed_at_batch else { return };
         for candidate in &mut self.snapshots {
             let Some(head) = head(candidate) else { continue };
-            candidate.is_invalidated |=
-                head.log_batch < newest || head.log_batch == newest && head.origin == Origin::Local;
+            candidate.is_invalidated |= head.log_batch < installed_at_batch
+                || head.log_batch == installed_at_batch && head.origin == Origin::Local;
         }
     }
 
@@ -82,7 +82,7 @@ impl Recovery {
                         "snapshot cannot be used, trying an older one"
                     );
                     outcome.summary.unusable_snapshots.push(format!("{}: {e}", candidate.name));
-                    outcome.corrupt.push(candidate.name.clone());
+                    outcome.corrupt_snapshots.push(candidate.name.clone());
                 }
                 Err(UnusableSnapshot::Unreadable(read_error)) => {
                     let e = OpenError::from(read_error.clone());
@@ -91,7 +91,7 @@ impl Recovery {
                         "snapshot cannot be read, trying an older one"
                     );
                     outcome.summary.unusable_snapshots.push(format!("{}: {e}", candidate.name));
-                    outcome.unreadable.push(read_error);
+                    outcome.unreadable_snapshots.push(read_error);
                 }
                 Err(UnusableSnapshot::OlderThanLog) => outcome
                     .summary
@@ -127,7 +127,7 @@ impl Recovery {
         let installed = head.origin == Origin::Installed;
         let base = Base { zxid: candidate.zxid, installed, log_batch: head.log_batch };
         // An installed snapshot needs no log until the log has been restarted at it.
-        let begins_log = installed && !self.restarted_after(head.log_batch);
+        let begins_log = installed && !self.restarted_since(head.log_batch);
         if !begins_log && self.replay_start_index(base.zxid).is_none() && self.purpose != Purpose::Salvage {
             return Err(UnusableSnapshot::OlderThanLog);
         }

@@ -16,6 +16,7 @@ pub struct Blocks {
     name: String,
     zxid: Zxid,
     source: Source,
+    /// Length of the file, including its header.
     len: u64,
     /// Offset of the next block in the file.
     offset: u64,
@@ -52,13 +53,13 @@ impl Blocks {
         }
     }
 
-    pub(super) fn of_file(name: String, zxid: Zxid, file: Arc<dyn DiskFile>, len: u64) -> Blocks {
+    pub(super) fn from_file(name: String, zxid: Zxid, file: Arc<dyn DiskFile>, len: u64) -> Blocks {
         Blocks::new(name, zxid, Source::File(Window::new(file, len)), len)
     }
 
     /// Reads another server's file while it arrives, from the results of [`Blocks::read_stored`] there. `total` is the
     /// sum of their lengths.
-    pub fn of_chunks(zxid: Zxid, total: u64, chunks: Receiver<Arc<[u8]>>) -> Blocks {
+    pub fn from_chunks(zxid: Zxid, total: u64, chunks: Receiver<Arc<[u8]>>) -> Blocks {
         let source = Source::Chunks { chunk: Arc::default(), start: BLOCK as u64, receiver: chunks };
         Blocks::new(snapshot_name(zxid), zxid, source, total.saturating_add(BLOCK as u64))
     }
@@ -156,9 +157,9 @@ impl Blocks {
         let bytes = match &mut self.source {
             Source::File(window) if is_inside => {
                 let from = at / BLOCK as u64 * BLOCK as u64;
-                let whole = end.next_multiple_of(BLOCK as u64).min(self.len) - from;
+                let aligned_len = end.next_multiple_of(BLOCK as u64).min(self.len) - from;
                 let read =
-                    window.slice(from, whole as usize).map_err(|e| Corruption::unreadable(&self.name, at, &e))?;
+                    window.slice(from, aligned_len as usize).map_err(|e| Corruption::unreadable(&self.name, at, &e))?;
                 &read[(at - from) as usize..]
             }
             Source::Chunks { chunk, start, .. } if is_inside => &chunk[(at - *start) as usize..],

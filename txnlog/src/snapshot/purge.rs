@@ -7,8 +7,10 @@ use crate::error::{IoContext, OpenError};
 use crate::fsync::sync_dir;
 use ringkeeper_protocol::ids::Zxid;
 
-/// Removes all snapshots except `kept`, which must be durable and verified, oldest first. That includes snapshots of a
-/// truncated history: the marker that invalidates them is in a part of the log that may be deleted next.
+/// Removes all snapshots except `kept`, oldest first. The kept ones must be durable and verified.
+///
+/// Snapshots of a truncated history are removed too: the marker that invalidates them is in a part of the log that may
+/// be deleted next.
 pub(crate) fn remove_all_except(disk: &dyn Disk, kept: &[Zxid], bug: InjectedBug) -> Result<(), OpenError> {
     for entry in disk.list().context(|| format!("listing {}", disk.describe("")))? {
         if snapshot_zxid(&entry.name).is_some_and(|zxid| !kept.contains(&zxid)) {
@@ -23,13 +25,12 @@ pub(crate) fn remove_all_except(disk: &dyn Disk, kept: &[Zxid], bug: InjectedBug
 pub struct Purge {
     /// Snapshots to remove, oldest first.
     pub snapshots: Vec<Zxid>,
-    /// The log is not needed through this transaction. Zero while there are fewer snapshots than are to be kept: until
-    /// then, replaying the whole log is the fallback for a corrupt snapshot.
+    /// Transactions up to and including this zxid may be removed from the log. Zero while there are fewer snapshots
+    /// than are to be kept: until then, replaying the whole log is the fallback for a corrupt snapshot.
     pub log_through: Zxid,
 }
 
-/// Returns the snapshots and the part of the log that may go when these snapshots exist, all of them verified, and
-/// `keep` (at least 1) are to stay.
+/// Plans a purge that keeps the newest `keep` snapshots, but at least one. All of `snapshots` must be verified.
 pub fn plan(snapshots: &[Zxid], keep: usize) -> Purge {
     let mut sorted = snapshots.to_vec();
     sorted.sort_unstable();

@@ -14,7 +14,7 @@ pub struct SnapshotReader {
     name: String,
     file: Arc<dyn DiskFile>,
     len: u64,
-    head: FileHead,
+    file_head: FileHead,
 }
 
 impl SnapshotReader {
@@ -23,16 +23,16 @@ impl SnapshotReader {
         let len = file.len().context(|| format!("reading {}", disk.describe(name)))?;
         let mut block = zeros(BLOCK);
         let read_len = file.read_at(0, &mut block).map_err(|e| Corruption::unreadable(name, 0, &e))?;
-        let head = FileHead::parse(&block[..read_len], name)?;
-        Ok(SnapshotReader { name: name.into(), file, len, head })
+        let file_head = FileHead::parse(&block[..read_len], name)?;
+        Ok(SnapshotReader { name: name.into(), file, len, file_head })
     }
 
     pub fn head(&self) -> &SnapshotHead {
-        &self.head.head
+        &self.file_head.head
     }
 
     pub(crate) fn file_head(&self) -> &FileHead {
-        &self.head
+        &self.file_head
     }
 
     /// Returns true if the file ends with the last block of a snapshot. It reads only that, and so detects a truncation
@@ -41,14 +41,14 @@ impl SnapshotReader {
         if !self.len.is_multiple_of(BLOCK as u64) {
             return Ok(false);
         }
-        // The block is followed by padding, and can cross a boundary.
+        // The end block is followed by padding, and can span two disk blocks.
         let mut tail = zeros(2 * BLOCK);
         let offset = self.len.saturating_sub(2 * BLOCK as u64);
         self.file.read_at(offset, &mut tail).map_err(|e| Corruption::unreadable(&self.name, offset, &e))?;
         let is_end = |block: &[u8]| {
             let (header, stored) = block.split_at(BLOCK_HEADER);
             BlockHeader::parse(header).is_some_and(|header| header.codec == Codec::End)
-                && BlockHeader::checksum_matches(header, self.head.head.zxid, stored)
+                && BlockHeader::checksum_matches(header, self.file_head.head.zxid, stored)
         };
         Ok(tail.windows(BLOCK_HEADER + TOTALS_BYTES).any(is_end))
     }
@@ -89,7 +89,7 @@ impl SnapshotReader {
 
     /// Returns a cursor at the first block. It keeps the file open, so it still works after the file is deleted.
     pub fn blocks(&self) -> Blocks {
-        Blocks::of_file(self.name.clone(), self.head().zxid, Arc::clone(&self.file), self.len)
+        Blocks::from_file(self.name.clone(), self.head().zxid, Arc::clone(&self.file), self.len)
     }
 }
 
@@ -116,7 +116,7 @@ mod tests {
     use ringkeeper_protocol::ids::{WallMs, Zxid};
 
     /// Returns a state, and a disk with its snapshot.
-    fn written(config: &SnapshotConfig) -> (Vec<u8>, Arc<SimDisk>, String) {
+    fn write_snapshot(config: &SnapshotConfig) -> (Vec<u8>, Arc<SimDisk>, String) {
         // Hashes do not compress.
         let state: Vec<u8> =
             (0..1_u32 << 20).flat_map(|n| n.wrapping_mul(crc32c::crc32c(&n.to_le_bytes())).to_le_bytes()).collect();
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_larger_than_the_read_window_is_read_whole() {
-        let (state, disk, name) = written(&SnapshotConfig::default());
+        let (state, disk, name) = write_snapshot(&SnapshotConfig::default());
         let mut read = Vec::new();
         let keep = |block: &[u8]| {
             read.extend_from_slice(block);
@@ -145,12 +145,12 @@ mod tests {
     fn read_ahead_chunks_arrive_in_order_and_stop_at_the_first_error() {
         for parallel in [false, true] {
             let config = SnapshotConfig { parallel, block_bytes: 4096, ..SnapshotConfig::default() };
-            let (state, disk, name) = written(&config);
-            let read = |most: usize| {
+            let (state, disk, name) = write_snapshot(&config);
+            let read = |max_len: usize| {
                 let mut bytes = Vec::new();
                 let result = SnapshotReader::open(&*disk, &name).unwrap().read_in_parallel(&config, |chunk, _| {
                     bytes.extend_from_slice(chunk);
-                    if bytes.len() > most { Err("enough".to_owned()) } else { Ok(()) }
+                    if bytes.len() > max_len { Err("enough".to_owned()) } else { Ok(()) }
                 });
                 assert!(state.starts_with(&bytes));
                 (bytes.len(), result)
@@ -164,11 +164,11 @@ mod tests {
 
     #[test]
     fn chunks_are_read_as_they_arrive_and_must_be_whole_blocks() {
-        let (state, disk, name) = written(&SnapshotConfig::default());
+        let (state, disk, name) = write_snapshot(&SnapshotConfig::default());
         let receiving = || {
             let sent = SnapshotReader::open(&*disk, &name).unwrap().blocks();
             let (sender, chunks) = std::sync::mpsc::channel();
-            (Blocks::of_chunks(Zxid::ZERO, sent.position().1, chunks), sender, sent)
+            (Blocks::from_chunks(Zxid::ZERO, sent.position().1, chunks), sender, sent)
         };
         let (mut received, sender, mut sent) = receiving();
         let (mut whole, mut chunk) = (Vec::new(), Vec::new());
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn the_check_of_a_copy_finds_a_wrong_bit_in_any_block() {
-        let (_, disk, name) = written(&SnapshotConfig::default());
+        let (_, disk, name) = write_snapshot(&SnapshotConfig::default());
         verify_copy(&*disk, &name).unwrap();
         for offset in (BLOCK as u64..4 << 20).step_by(250_000) {
             disk.flip(&name, offset, 3);
@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn an_unreadable_end_is_not_reported_as_a_truncation() {
-        let (_, disk, name) = written(&SnapshotConfig::default());
+        let (_, disk, name) = write_snapshot(&SnapshotConfig::default());
         let reader = SnapshotReader::open(&*disk, &name).unwrap();
         assert!(reader.has_end().unwrap());
         disk.make_unreadable(&name, reader.len - 1);

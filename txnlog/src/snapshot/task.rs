@@ -55,6 +55,7 @@ pub type StateCheck = fn(&reader::SnapshotReader) -> Result<(), OpenError>;
 
 /// The next bytes of a snapshot. All of its chunks are of one kind.
 pub enum Chunk {
+    /// Uncompressed bytes of the state.
     State(Vec<u8>),
     /// Bytes of another server's file, from [`Blocks::read_stored`](super::Blocks::read_stored).
     Stored(Arc<[u8]>),
@@ -70,7 +71,7 @@ pub struct SnapshotTask {
     /// `None` when the snapshot was aborted.
     to_job: Option<SyncSender<Message>>,
     /// Empty buffers that the job returns for reuse.
-    spare: Receiver<Vec<u8>>,
+    spare_buffers: Receiver<Vec<u8>>,
     /// Message for which the channel had no space yet.
     unsent: Option<Message>,
     waker: Waker,
@@ -97,14 +98,14 @@ impl SnapshotTask {
         completions: &Arc<Completions>,
     ) -> std::io::Result<SnapshotTask> {
         let (to_job, messages) = sync_channel(MAX_QUEUED_CHUNKS);
-        let (recycled, spare) = sync_channel(MAX_QUEUED_CHUNKS + 1);
+        let (recycled, spare_buffers) = sync_channel(MAX_QUEUED_CHUNKS + 1);
         let rate = params.config.rate;
         let mut work =
             Writing { params, messages, recycled, completions: Arc::clone(completions), stage: Stage::Begin };
         let job = Job::new("snapshot", rate, Box::new(move || work.step()), Arc::clone(completions));
         let is_urgent = Arc::clone(&job.is_urgent);
         let waker = background.start(job)?;
-        Ok(SnapshotTask { to_job: Some(to_job), spare, unsent: None, waker, is_urgent })
+        Ok(SnapshotTask { to_job: Some(to_job), spare_buffers, unsent: None, waker, is_urgent })
     }
 
     /// Lifts the rate limit.
@@ -132,11 +133,11 @@ impl SnapshotTask {
 
     /// Returns an empty buffer for the next chunk, a recycled one if possible.
     pub fn buffer(&mut self) -> Vec<u8> {
-        self.spare.try_recv().unwrap_or_default()
+        self.spare_buffers.try_recv().unwrap_or_default()
     }
 
     fn send(&mut self, message: Message) {
-        assert!(self.unsent.is_none(), "chunks are handed over when they are wanted");
+        assert!(self.unsent.is_none(), "a message is sent only after poll_ready has returned true");
         self.unsent = Some(message);
         self.flush();
     }

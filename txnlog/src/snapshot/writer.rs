@@ -73,16 +73,16 @@ impl SnapshotWriter {
     /// # Errors
     /// Any I/O error. The snapshot is then lost.
     pub fn write(&mut self, mut bytes: &[u8]) -> Result<u64, OpenError> {
-        let before = self.offset;
+        let start_offset = self.offset;
         while !bytes.is_empty() {
-            let part = bytes.len().min(self.config.block_bytes - self.raw.len());
-            self.raw.extend_from_slice(&bytes[..part]);
-            bytes = &bytes[part..];
+            let part_len = bytes.len().min(self.config.block_bytes - self.raw.len());
+            self.raw.extend_from_slice(&bytes[..part_len]);
+            bytes = &bytes[part_len..];
             if self.raw.len() == self.config.block_bytes {
                 self.flush_block()?;
             }
         }
-        Ok(self.offset - before)
+        Ok(self.offset - start_offset)
     }
 
     /// As [`write`](Self::write), for the bytes of another file of the same transaction, after its header.
@@ -177,6 +177,7 @@ impl SnapshotWriter {
         renamed.context(|| format!("renaming the temporary file to {}", self.disk.describe(&name)))
     }
 
+    /// Deletes the temporary file.
     pub fn abandon(self) {
         // If this fails the file stays until the next start removes it.
         let _ = self.disk.remove(&snapshot_tmp_name(self.zxid));

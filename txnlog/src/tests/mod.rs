@@ -131,7 +131,7 @@ const BUGS: [(Bug, u64); 15] = [
 fn every_injected_bug_is_detected() {
     for (bug, bound) in BUGS {
         let caught = (0..bound).find_map(|seed| {
-            let error = run(seed, InjectedBug::of(bug), &mut Coverage::new()).err()?;
+            let error = run(seed, InjectedBug::new(bug), &mut Coverage::new()).err()?;
             Some((seed, error))
         });
         let (seed, error) = caught.unwrap_or_else(|| panic!("{bug:?} goes unnoticed for {bound} seeds"));

@@ -16,7 +16,7 @@ impl LogWriter {
         }
         let may_start = self.in_flight.is_empty() || self.overlap_due_at().is_some_and(|at| self.now >= at);
         // Nothing may follow a truncation or restart marker until that is on stable storage.
-        if !may_start || self.frozen || self.last_mark >= self.synced_before {
+        if !may_start || self.frozen || self.last_mark_batch >= self.synced_before {
             return None;
         }
         if self.mark.is_some() {
@@ -107,7 +107,7 @@ impl LogWriter {
             return None;
         }
         self.mark = None;
-        self.last_mark = self.next_batch;
+        self.last_mark_batch = self.next_batch;
         Some(self.start_batch(mark.kind, mark.at, None))
     }
 

@@ -1,4 +1,5 @@
-//! Tracks the newest committed transaction, and decides whether a seal should record it in the log.
+//! Tracks the newest committed transaction, and decides whether a seal should record it in the log. A seal is a
+//! batch without transactions.
 
 use super::LogWriter;
 use crate::format::BLOCK;
@@ -23,7 +24,7 @@ impl LogWriter {
         self.committed
     }
 
-    /// Returns true if a seal can be written at once. A seal does not wait until a segment is made.
+    /// Returns true if a seal can be written at once. A seal does not wait until a segment is prepared.
     pub(crate) fn has_space_for_seal(&self) -> bool {
         self.segments.free_bytes() >= BLOCK as u64 || self.segments.next_is_ready()
     }
@@ -31,7 +32,7 @@ impl LogWriter {
     /// Returns true if a seal would state a newer committed transaction than the last batch does. On a full disk that
     /// is not worth a block, which transactions may need, except when the log is closed.
     pub(super) fn has_unlogged_commit(&self) -> bool {
-        let moved = self.committed.min(self.written) > self.logged_commit;
-        moved && (self.finishing || !self.segments.is_full())
+        let has_advanced = self.committed.min(self.written) > self.logged_commit;
+        has_advanced && (self.finishing || !self.segments.is_disk_full())
     }
 }

@@ -72,7 +72,7 @@ impl LogWriter {
         self.metrics.record_latency(self.now, syncing.started_at.plus(syncing.stalled), true, self.config.slow_write);
         self.synced_before = self.synced_before.max(syncing.covers);
         self.stable = self.stable.max(syncing.through.min(self.durable));
-        // Batches that still need a sync are acknowledged after this one began.
+        // Any batch that still needs a sync was acknowledged after this sync began.
         self.unsynced_since = syncing.started_at;
         self.idle_since = self.now;
     }

@@ -106,7 +106,7 @@ pub struct LogWriter {
     queued_since: Instant,
     mark: Option<Mark>,
     /// Number of the batch that held the last mark; 0 for none since the start.
-    last_mark: u64,
+    last_mark_batch: u64,
     pub(crate) segments: Segments,
     in_flight: VecDeque<InFlight>,
     pacing: Pacing,
@@ -140,7 +140,7 @@ pub struct LogWriter {
     /// Newest committed transaction that the last batch states. Invariant: `logged_commit <= committed` and
     /// `logged_commit <= written`.
     logged_commit: Zxid,
-    /// The log is not needed through this transaction: the snapshots that are kept hold it. Invariant:
+    /// The kept snapshots contain all transactions up to this one, so their segments may be retired. Invariant:
     /// `released <= written`.
     released: Zxid,
     /// Kind of the last batch.
@@ -208,7 +208,7 @@ impl LogWriter {
         let hit_full_disk: bool = self.in_flight.iter().any(|write| write.hit_full_disk);
         assert!(
             !hit_full_disk || self.retry_writes_at.is_some(),
-            "a write for which the disk had no room is tried again"
+            "a write that found the disk full must have a retry scheduled"
         );
     }
 
@@ -294,11 +294,11 @@ impl LogWriter {
         if self.retry_writes_at.is_some() {
             return false;
         }
-        if !self.segments.is_full() {
+        if !self.segments.is_disk_full() {
             return true;
         }
-        let waiting = MAX_PADDING_FACTOR * self.queue.bytes() as u64 + SLACK_BYTES;
-        self.mark.is_none() && self.segments.free_bytes() >= waiting.saturating_add(self.config.reserve_bytes)
+        let queued_disk_bytes = MAX_PADDING_FACTOR * self.queue.bytes() as u64 + SLACK_BYTES;
+        self.mark.is_none() && self.segments.free_bytes() >= queued_disk_bytes.saturating_add(self.config.reserve_bytes)
     }
 
     /// The log through `zxid` is no longer needed: a snapshot holds it.
@@ -326,7 +326,7 @@ impl LogWriter {
 
     /// Returns true if appended transactions wait for space on a full disk, and no other write or sync is in flight.
     pub fn waits_for_space(&self) -> bool {
-        let no_segment = self.segments.is_full() && self.waits_for_segment();
+        let no_segment = self.segments.is_disk_full() && self.waits_for_segment();
         let hit_full_disk =
             !self.in_flight.is_empty() && self.in_flight.iter().all(|write| write.hit_full_disk || write.done);
         self.syncing.is_none() && (hit_full_disk || no_segment && self.in_flight.is_empty())

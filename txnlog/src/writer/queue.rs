@@ -44,20 +44,20 @@ impl Queue {
 
     /// Returns the length of the first frame, which is the smallest payload of the next write; 0 if the queue is empty.
     pub(crate) fn first_len(&self) -> usize {
-        self.rest_of_first().next().map_or(0, |f| f.as_bytes().len())
+        self.front_frames().next().map_or(0, |f| f.as_bytes().len())
     }
 
     /// The frames of the first batch that are not taken yet.
-    fn rest_of_first(&self) -> Frames<'_> {
+    fn front_frames(&self) -> Frames<'_> {
         Frames { rest: self.batches.front().map_or(&[][..], |b| &b.as_bytes()[self.front_offset..]) }
     }
 
     /// Takes as many frames as fit into `max_bytes`, but at least one. The queue must not be empty.
     pub(crate) fn take(&mut self, max_bytes: usize) -> TakenFrames {
-        let first = self.rest_of_first().next().expect("take() is called when something waits").zxid();
+        let first = self.front_frames().next().expect("take() is called when something waits").zxid();
         let mut taken = TakenFrames { parts: Vec::new(), bytes: 0, frames: 0, last: first };
         while !self.batches.is_empty() && (taken.bytes < max_bytes || taken.frames == 0) {
-            if !self.take_from_first(max_bytes, &mut taken) {
+            if !self.take_from_front(max_bytes, &mut taken) {
                 break;
             }
         }
@@ -71,14 +71,14 @@ impl Queue {
     }
 
     /// Moves frames of the first batch into `taken`. Returns true if that batch is used up.
-    fn take_from_first(&mut self, max_bytes: usize, taken: &mut TakenFrames) -> bool {
+    fn take_from_front(&mut self, max_bytes: usize, taken: &mut TakenFrames) -> bool {
         let batch = Arc::clone(&self.batches[0]);
         let rest = batch.as_bytes().len() - self.front_offset;
         let (mut bytes, mut frames, mut last) = (rest, batch.count() - self.front_frames_taken, batch.last());
         let all_fit = taken.bytes + rest <= max_bytes;
         if !all_fit {
             (bytes, frames) = (0, 0);
-            for frame in self.rest_of_first() {
+            for frame in self.front_frames() {
                 let len = frame.as_bytes().len();
                 if taken.bytes + bytes + len > max_bytes && taken.frames + frames > 0 {
                     break;
@@ -135,12 +135,12 @@ mod tests {
         for (prev, lens) in [(0, &[10, 10][..]), (2, &[10]), (3, &[1000, 10, 10])] {
             queue.push(Arc::new(batch(prev, lens)));
         }
-        let one = queue.first_len();
-        let taken = queue.take(3 * one);
+        let frame_len = queue.first_len();
+        let taken = queue.take(3 * frame_len);
         assert_eq!((taken.frames, taken.last), (3, Zxid(3)));
-        let taken = queue.take(one);
+        let taken = queue.take(frame_len);
         assert_eq!((taken.frames, taken.last), (1, Zxid(4)), "a frame larger than the cap goes alone");
-        let taken = queue.take(one);
+        let taken = queue.take(frame_len);
         assert_eq!((taken.frames, taken.last), (1, Zxid(5)));
         let taken = queue.take(1 << 20);
         assert_eq!((taken.frames, taken.last), (1, Zxid(6)));

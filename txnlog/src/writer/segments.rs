@@ -58,8 +58,8 @@ enum Next {
     /// To be requested as soon as that is [allowed](Permit).
     #[default]
     Wanted,
-    /// Being prepared. `full`: the disk had no space for it before.
-    Preparing { header: SegmentHeader, full: bool },
+    /// Being prepared. `was_disk_full`: the disk had no space for it before.
+    Preparing { header: SegmentHeader, was_disk_full: bool },
     /// On the disk under its final name.
     Ready(SegmentHeader),
     /// The disk is full; to be requested again at the given time.
@@ -94,7 +94,7 @@ pub struct Chain {
     /// Number of the segment that comes next.
     pub next_sequence: u64,
     /// Length of a segment found at start right after the current one, never written.
-    pub blank: Option<u64>,
+    pub blank_len: Option<u64>,
 }
 
 /// Everything that the result of [`Segments::retire`] depends on.
@@ -171,8 +171,8 @@ impl Segments {
     }
 
     /// Returns true if the disk had no space for the next segment.
-    pub(crate) fn is_full(&self) -> bool {
-        matches!(self.next, Next::NoSpace { .. } | Next::Preparing { full: true, .. })
+    pub(crate) fn is_disk_full(&self) -> bool {
+        matches!(self.next, Next::NoSpace { .. } | Next::Preparing { was_disk_full: true, .. })
     }
 
     pub(crate) fn retry_at(&self, urgent: bool) -> Option<Instant> {
@@ -217,11 +217,12 @@ impl Segments {
         let len = config.segment_bytes.max(self.min_len);
         let sequence = self.chain.next_sequence;
         // A blank segment found at start has the number already. If its length does not fit, the new one replaces it.
-        let blank = self.chain.blank.take().filter(|&blank_len| blank_len == len).map(|_| sequence);
-        let reuse = blank.or_else(|| self.take_reusable(len));
+        let blank_segment = self.chain.blank_len.take().filter(|&blank_len| blank_len == len).map(|_| sequence);
+        let reuse = blank_segment.or_else(|| self.take_reusable(len));
         self.prepare_count += 1;
         let generation = generation(self.salt, self.prepare_count);
-        self.next = Next::Preparing { header: SegmentHeader { generation, sequence, len }, full: self.is_full() };
+        self.next =
+            Next::Preparing { header: SegmentHeader { generation, sequence, len }, was_disk_full: self.is_disk_full() };
         Some(LogOp::Prepare(PrepareOp {
             segment: sequence,
             generation,
@@ -255,14 +256,14 @@ impl Segments {
     /// Returns the length of the held segment; 0 if none is held, or if it will reuse the blank one found at start.
     pub(crate) fn bytes_wanted(&self, config: &LogConfig) -> u64 {
         let len = config.segment_bytes.max(self.min_len);
-        if self.is_held() && self.chain.blank != Some(len) { len } else { 0 }
+        if self.is_held() && self.chain.blank_len != Some(len) { len } else { 0 }
     }
 
-    /// Returns true if the last segment was filled by large writes. These cost the disk less without zeros in the next
-    /// segment, which would have it write all of the segment twice.
+    /// Returns true if the last segment was filled by large writes. Zero-filling the next segment would then cost more
+    /// than it saves, because the disk would write every block twice.
     fn writes_are_large(&self) -> bool {
-        let mut last = self.chain.segments.iter().rev();
-        let (Some(current), Some(before)) = (last.next(), last.next()) else { return false };
+        let mut newest_first = self.chain.segments.iter().rev();
+        let (Some(current), Some(before)) = (newest_first.next(), newest_first.next()) else { return false };
         let (Some(end), Some(begin)) = (current.first, before.first) else { return false };
         let batches = end.batch.saturating_sub(begin.batch);
         before.len >= batches.max(1) * LARGE_WRITE_BYTES
@@ -291,8 +292,8 @@ impl Segments {
             Err(WriteError::Failed(error)) => {
                 self.failures += 1;
                 self.last_error = Some(error);
-                let later = retry_after * (1 << self.failures.min(MAX_BACKOFF_DOUBLINGS));
-                Next::Failed { retry_at: now.plus(later), urgent_retry_at: now.plus(retry_after) }
+                let backoff = retry_after * (1 << self.failures.min(MAX_BACKOFF_DOUBLINGS));
+                Next::Failed { retry_at: now.plus(backoff), urgent_retry_at: now.plus(retry_after) }
             }
         };
         if !matches!(self.next, Next::Failed { .. }) {
@@ -393,7 +394,8 @@ impl Segments {
     pub(crate) fn poll_delete(&mut self, config: &LogConfig) -> Option<LogOp> {
         let &(segment, len) = self.retired.front()?;
         // The last one that has to go becomes the next segment, if one is to be made.
-        let is_reused = segment == self.unwanted_through && self.permit == Permit::Given && self.chain.blank.is_none();
+        let is_reused =
+            segment == self.unwanted_through && self.permit == Permit::Given && self.chain.blank_len.is_none();
         let is_unwanted = segment <= self.unwanted_through && !(is_reused && len >= self.min_len);
         let is_surplus = self.retired.len() > config.recycle.max(self.segments_per_snapshot);
         (is_unwanted || is_surplus || len != config.segment_bytes).then(|| {
@@ -426,20 +428,20 @@ impl Segments {
         self.retire_oldest(self.chain.segments.partition_point(|segment| segment.sequence <= sequence));
     }
 
-    /// Returns the number and length of each segment, oldest first: the [spare](Segments::spare) ones, then the log.
+    /// Returns the number and length of each segment, oldest first: the spare ones, then the log.
     pub(crate) fn lengths(&self) -> impl Iterator<Item = (u64, u64)> {
         self.retired.iter().copied().chain(self.chain.segments.iter().map(|segment| (segment.sequence, segment.len)))
     }
 
     /// Returns the number of segments that are kept for reuse.
-    pub(crate) fn spare(&self) -> usize {
+    pub(crate) fn spare_count(&self) -> usize {
         self.retired.len()
     }
 
     /// Returns the last valid transaction of a finished segment, by its index in
     /// [`Segments::lengths`].
     pub(crate) fn end_of(&self, index: usize) -> Option<Zxid> {
-        let later = self.chain.segments.iter().skip(index.checked_sub(self.spare())? + 1);
+        let later = self.chain.segments.iter().skip(index.checked_sub(self.spare_count())? + 1);
         later.filter_map(|segment| Some(segment.first?.prev)).min()
     }
 
@@ -483,7 +485,7 @@ fn generation(salt: u64, count: u64) -> u64 {
 impl LogWriter {
     /// Returns how many of [`Segments::lengths`] a recovery from a snapshot of `zxid` would not read.
     pub(crate) fn segments_before(&self, zxid: Zxid) -> usize {
-        self.segments.spare() + self.segments.first_needed(zxid, self.synced_before, self.config.bug)
+        self.segments.spare_count() + self.segments.first_needed(zxid, self.synced_before, self.config.bug)
     }
 }
 
@@ -505,7 +507,7 @@ mod tests {
                 segments: [segment(1, 5), segment(2, 5 + batches)].into(),
                 current: Some(CurrentSegment { header, offset: BLOCK as u64 }),
                 next_sequence: 3,
-                blank: None,
+                blank_len: None,
             };
             let mut segments = Segments { permit: Permit::Given, ..Segments::new(chain, 1) };
             match segments.poll_prepare(&config, Instant(1), false) {

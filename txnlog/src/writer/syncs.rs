@@ -26,13 +26,14 @@ impl LogWriter {
             self.sync_wanted &= self.synced_before != self.next_batch;
             return None;
         }
-        // A sync covers the writes that have ended; the ones in progress belong to the next.
+        // A sync covers the writes that have ended; the ones in progress belong to the next. This bound is exclusive.
         let covers = self.in_flight.front().map_or(self.next_batch, |write| write.sequence);
         let due = self.sync_due_at().is_some_and(|at| self.now >= at);
         let wanted = (self.sync_wanted || self.finishing) && self.in_flight.is_empty();
         if !(due || wanted || self.must_sync_to_rotate()) || covers <= self.synced_before {
             return None;
         }
+        // A request stays pending if writes are in flight, because this sync does not cover them.
         self.sync_wanted &= !wanted;
         let id = self.take_id();
         self.syncing =
@@ -41,7 +42,8 @@ impl LogWriter {
         Some(LogOp::Sync { id, segment })
     }
 
-    /// The log leaves a segment only when all of it is durable: any batch in a later segment proves that.
+    /// Returns true if the switch to the next segment waits only for a sync. Recovery takes any batch in a later
+    /// segment as proof that the earlier segments were durable.
     fn must_sync_to_rotate(&self) -> bool {
         self.in_flight.is_empty() && self.segments.next_is_ready() && self.must_rotate()
     }

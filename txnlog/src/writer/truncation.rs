@@ -11,8 +11,8 @@ impl LogWriter {
     /// from `to` at once; nothing after `to` counts as durable until it is written again. If written transactions are
     /// discarded, [`release_through`](Self::release_through) is undone, because it may have relied on a later snapshot.
     pub fn truncate(&mut self, to: Zxid) {
-        assert!(to <= self.appended, "a log is cut back, not forward");
-        assert!(to >= self.committed, "{} is committed, and never cut off", self.committed);
+        assert!(to <= self.appended, "cannot truncate to a zxid after the end of the log");
+        assert!(to >= self.committed, "{} is committed, and must not be truncated", self.committed);
         if to >= self.written {
             self.queue.drop_after(to);
             self.appended = to;
@@ -44,7 +44,7 @@ impl LogWriter {
 
     /// Returns true if a truncation or a restart is not on stable storage yet.
     pub fn is_resetting(&self) -> bool {
-        self.mark.is_some() || self.last_mark >= self.synced_before
+        self.mark.is_some() || self.last_mark_batch >= self.synced_before
     }
 
     fn set_mark(&mut self, mark: Mark) {

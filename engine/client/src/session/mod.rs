@@ -53,25 +53,25 @@ impl Session {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for a change of the state, for at most `time`.
-    pub(crate) fn wait<'g>(&self, guard: MutexGuard<'g, Shared>, time: Duration) -> MutexGuard<'g, Shared> {
-        self.changed.wait_timeout(guard, time).unwrap_or_else(PoisonError::into_inner).0
+    /// Waits for a change of the state, for at most `timeout`.
+    pub(crate) fn wait<'g>(&self, guard: MutexGuard<'g, Shared>, timeout: Duration) -> MutexGuard<'g, Shared> {
+        self.changed.wait_timeout(guard, timeout).unwrap_or_else(PoisonError::into_inner).0
     }
 
     /// Body of the session's thread; returns when the session ends.
     pub(crate) fn run(&self) {
-        let (mut next, mut backoff) = (0, MIN_BACKOFF);
+        let (mut next_index, mut backoff) = (0, MIN_BACKOFF);
         while self.lock().state == State::Connecting {
-            let (addresses, unresolved) = self.options.servers.resolve_named();
+            let (addresses, dns_error) = self.options.servers.resolve_with_hosts();
             if addresses.is_empty()
-                && let Some(failure) = unresolved
+                && let Some(failure) = dns_error
             {
                 self.lock().last_failure = failure;
             }
             for _ in 0..addresses.len() {
-                let (host, address) = addresses[next % addresses.len()];
+                let (host, address) = addresses[next_index % addresses.len()];
                 // After a lost connection the next server is tried.
-                next = (next + 1) % addresses.len();
+                next_index = (next_index + 1) % addresses.len();
                 match self.run_connection((host, address), addresses.len()) {
                     Ok(()) => backoff = MIN_BACKOFF,
                     Err(error) => {
@@ -84,7 +84,7 @@ impl Session {
                 }
             }
             let mut shared = self.lock();
-            shared.rounds += 1;
+            shared.completed_passes += 1;
             self.changed.notify_all();
             if shared.state == State::Connecting {
                 drop(self.wait(shared, backoff));
@@ -95,10 +95,11 @@ impl Session {
 
     /// Connects to one server, and returns when the connection is lost or the session has ended. An error means that
     /// the connection failed before callers could use it.
-    fn run_connection(&self, (host, address): (&str, SocketAddr), server_count: usize) -> io::Result<()> {
+    fn run_connection(&self, (host, address): (&str, SocketAddr), address_count: usize) -> io::Result<()> {
+        // The addresses share the session timeout, so that an unresponsive server leaves time to try the others.
         let timeout =
-            (self.options.timeout / server_count.max(1) as u32).clamp(MIN_CONNECT_TIMEOUT, MAX_CONNECT_TIMEOUT);
-        let (session, passwd, last_zxid) = {
+            (self.options.timeout / address_count.max(1) as u32).clamp(MIN_CONNECT_TIMEOUT, MAX_CONNECT_TIMEOUT);
+        let (session_id, passwd, last_zxid) = {
             let shared = self.lock();
             (shared.session_id, shared.passwd.clone(), shared.last_zxid)
         };
@@ -106,7 +107,7 @@ impl Session {
             protocol_version: 0,
             last_zxid_seen: last_zxid,
             timeout_ms: i32::try_from(self.options.timeout.as_millis()).unwrap_or(i32::MAX),
-            session_id: session,
+            session_id,
             passwd: Some(&passwd),
             read_only: Some(self.options.read_only),
         };

@@ -34,7 +34,7 @@ pub(crate) struct Shared {
     /// Reason why the session's thread could not be started.
     pub spawn_error: Option<String>,
     /// Number of completed passes over the list of servers.
-    pub rounds: u64,
+    pub completed_passes: u64,
     /// True if this side has requested the end of the session: a lost connection is then not replaced.
     pub closing: bool,
     /// The session's password; all zeros for a new session.
@@ -49,7 +49,7 @@ pub(crate) struct Shared {
     /// Callers that wait for the response to an auth packet, in order; `None` for a packet sent on reconnect.
     pub(super) auth_waiters: VecDeque<Option<SyncSender<i32>>>,
     /// Schemes and credentials to send again after a reconnect.
-    identities: Vec<(String, Vec<u8>)>,
+    credentials: Vec<(String, Vec<u8>)>,
 }
 
 impl Shared {
@@ -62,7 +62,7 @@ impl Shared {
             watches: Watches::default(),
             last_failure: String::new(),
             spawn_error: None,
-            rounds: 0,
+            completed_passes: 0,
             closing: false,
             passwd: vec![0; SESSION_PASSWORD_BYTES],
             last_zxid: 0,
@@ -71,7 +71,7 @@ impl Shared {
             last_xid: 0,
             pending: PendingRequests::default(),
             auth_waiters: VecDeque::new(),
-            identities: Vec::new(),
+            credentials: Vec::new(),
         }
     }
 
@@ -83,13 +83,13 @@ impl Shared {
         writer: Stream,
     ) -> io::Result<()> {
         let mut out = Vec::new();
-        for (scheme, auth) in &self.identities {
+        for (scheme, auth) in &self.credentials {
             append_auth(&mut out, scheme, auth);
         }
         append_watches(&mut out, &self.watches, self.last_zxid);
         writer.write_all(&out)?;
         // Only after the write: entries left by a failed attempt would consume the next connection's responses.
-        self.auth_waiters.extend(self.identities.iter().map(|_| None));
+        self.auth_waiters.extend(self.credentials.iter().map(|_| None));
         self.state = if granted.read_only { State::ConnectedReadOnly } else { State::Connected };
         self.server = Some(address);
         self.session_id = granted.session_id;
@@ -131,9 +131,9 @@ impl Shared {
     /// Sends credentials, and keeps them for later servers. The channel receives the server's error code, 0 for
     /// success. If sending fails, the reader notices and closes the channel.
     pub(crate) fn authenticate(&mut self, scheme: &str, auth: &[u8]) -> Receiver<i32> {
-        let (reply, receiver) = sync_channel(1);
-        self.identities.push((scheme.to_owned(), auth.to_vec()));
-        self.auth_waiters.push_back(Some(reply));
+        let (sender, receiver) = sync_channel(1);
+        self.credentials.push((scheme.to_owned(), auth.to_vec()));
+        self.auth_waiters.push_back(Some(sender));
         let mut out = Vec::new();
         append_auth(&mut out, scheme, auth);
         let _ = self.send(&out);

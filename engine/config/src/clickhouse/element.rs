@@ -33,7 +33,7 @@ impl Element {
         Element { name: name.to_owned(), ..Element::default() }
     }
 
-    pub fn has(&self, attribute: &str) -> bool {
+    pub fn has_attribute(&self, attribute: &str) -> bool {
         self.attributes.contains_key(attribute)
     }
 
@@ -41,7 +41,7 @@ impl Element {
         !self.text.trim().is_empty() || !self.children.is_empty()
     }
 
-    pub fn clear(&mut self) {
+    pub fn clear_content(&mut self) {
         self.text.clear();
         self.children.clear();
     }
@@ -51,27 +51,27 @@ impl Element {
     /// attribute removes or replaces its partner. This element's text is always replaced, even by an empty one.
     pub fn merge(&mut self, overrides: Element) -> Result<(), String> {
         self.text = overrides.text;
-        let mut counterparts: HashMap<_, VecDeque<usize>> = HashMap::new();
+        let mut partners: HashMap<_, VecDeque<usize>> = HashMap::new();
         for (index, child) in self.children.iter().enumerate() {
-            counterparts.entry(child.identity()).or_default().push_back(index);
+            partners.entry(child.identity()).or_default().push_back(index);
         }
         let mut removed = vec![false; self.children.len()];
         for mut child in overrides.children {
-            let (remove, replace) = (child.has("remove"), child.has("replace"));
+            let (remove, replace) = (child.has_attribute("remove"), child.has_attribute("replace"));
             if remove && replace {
                 return Err(format!("<{}> has both a remove and a replace attribute", printable(&child.name)));
             }
-            match counterparts.get_mut(&child.identity()).and_then(VecDeque::pop_front) {
+            match partners.get_mut(&child.identity()).and_then(VecDeque::pop_front) {
                 Some(index) if remove => removed[index] = true,
                 Some(index) if replace => self.children[index] = child,
                 Some(index) => {
-                    let counterpart = &mut self.children[index];
+                    let partner = &mut self.children[index];
                     if child.has_content() {
-                        counterpart.attributes.retain(|name, _| !SUBSTITUTIONS.contains(&name.as_str()));
+                        partner.attributes.retain(|name, _| !SUBSTITUTIONS.contains(&name.as_str()));
                     }
-                    counterpart.attributes.append(&mut child.attributes);
-                    counterpart.unresolved = child.unresolved.or(counterpart.unresolved);
-                    counterpart.merge(child)?;
+                    partner.attributes.append(&mut child.attributes);
+                    partner.unresolved = child.unresolved.or(partner.unresolved);
+                    partner.merge(child)?;
                 }
                 None if remove => {}
                 None => {
@@ -93,7 +93,7 @@ impl Element {
     }
 
     fn drop_removed(&mut self) {
-        self.children.retain(|child| !child.has("remove"));
+        self.children.retain(|child| !child.has_attribute("remove"));
         self.children.iter_mut().for_each(Element::drop_removed);
     }
 }

@@ -24,24 +24,27 @@ struct ListenHost<'a> {
 pub(super) fn translate(source: &Source<'_>, secure_peers: bool, output: &mut Output) {
     let host = choose_host(source, output);
     translate_client_ports(source, &host, output);
-    let plain = output.take_port(source.keeper_server, "http_control.port");
-    let secure = output.take_port(source.keeper_server, "http_control.secure_port");
-    let has_tls =
-        tls::translate_for_servers(source, tls::QuorumTlsUse { peers: secure_peers, https: secure.is_some() }, output);
-    translate_admin_server(source, &host, plain, if has_tls { secure } else { None }, output);
+    let plain_port = output.take_port(source.keeper_server, "http_control.port");
+    let secure_port = output.take_port(source.keeper_server, "http_control.secure_port");
+    let has_tls = tls::translate_for_servers(
+        source,
+        tls::QuorumTlsUse { peers: secure_peers, https: secure_port.is_some() },
+        output,
+    );
+    translate_admin_server(source, &host, plain_port, if has_tls { secure_port } else { None }, output);
     translate_metrics_port(source, &host, output);
 }
 
 fn translate_client_ports(source: &Source<'_>, host: &ListenHost<'_>, output: &mut Output) {
     let keeper_server = source.keeper_server;
-    let plain = output.take_port(keeper_server, "tcp_port");
-    let secure = match output.take_port(keeper_server, "tcp_port_secure") {
+    let plain_port = output.take_port(keeper_server, "tcp_port");
+    let secure_port = match output.take_port(keeper_server, "tcp_port_secure") {
         Some(port) if tls::translate_for_clients(source, output) => Some(port),
         _ => None,
     };
     let ports = [
-        (plain, &keys::CLIENT_PORT, &keys::CLIENT_PORT_ADDRESS),
-        (secure, &keys::SECURE_CLIENT_PORT, &keys::SECURE_CLIENT_PORT_ADDRESS),
+        (plain_port, &keys::CLIENT_PORT, &keys::CLIENT_PORT_ADDRESS),
+        (secure_port, &keys::SECURE_CLIENT_PORT, &keys::SECURE_CLIENT_PORT_ADDRESS),
     ];
     for (port, port_key, address_key) in ports {
         let Some(port) = port else { continue };
@@ -50,8 +53,9 @@ fn translate_client_ports(source: &Source<'_>, host: &ListenHost<'_>, output: &m
             output.set(address_key, address);
         }
     }
-    if plain.is_none() && secure.is_none() {
-        // Ringkeeper always has a client port. It may be reachable only if Keeper has a plaintext port, too.
+    if plain_port.is_none() && secure_port.is_none() {
+        // Ringkeeper always opens a client port. It is kept on loopback, unless Keeper has a plaintext port whose
+        // number comes from a failed substitution.
         if keeper_server.find("tcp_port").is_some_and(|node| node.peek().unresolved.is_some()) {
             if let Some(address) = host.clients {
                 output.set(&keys::CLIENT_PORT_ADDRESS, address);
@@ -83,11 +87,11 @@ fn translate_metrics_port(source: &Source<'_>, host: &ListenHost<'_>, output: &m
 fn translate_admin_server(
     source: &Source<'_>,
     host: &ListenHost<'_>,
-    plain: Option<u16>,
-    secure: Option<u16>,
+    plain_port: Option<u16>,
+    secure_port: Option<u16>,
     output: &mut Output,
 ) {
-    let Some(port) = plain.or(secure) else { return };
+    let Some(port) = plain_port.or(secure_port) else { return };
     output.set(&keys::ADMIN_PORT, port);
     output.set(&keys::ADMIN_ADDRESS, host.http);
     // The console would show znodes to anyone who can reach a port that was opened for readiness probes.
@@ -95,7 +99,7 @@ fn translate_admin_server(
     let message = "becomes the admin server, whose commands are not restricted by the list of four-letter words";
     output.warn_difference("keeper_server.http_control", message);
     source.keeper_server.take_if("http_control.readiness.endpoint", |endpoint| endpoint == "/ready");
-    match (plain, secure) {
+    match (plain_port, secure_port) {
         (_, None) => {}
         (None, Some(_)) => output.set(&keys::ADMIN_FORCE_HTTPS, true),
         (Some(_), Some(_)) => {
@@ -109,10 +113,11 @@ fn translate_admin_server(
 }
 
 fn choose_host<'a>(source: &Source<'a>, output: &mut Output) -> ListenHost<'a> {
-    let nodes = source.root.all(|name| name == "listen_host");
+    let nodes = source.root.children_matching(|name| name == "listen_host");
     let hosts: Vec<&str> = nodes.iter().filter_map(|node| node.take()).map(bare_host).collect();
     let has_ipv4_wildcard = hosts.contains(&"0.0.0.0");
     if hosts.iter().any(|host| is_wildcard(host) && host.contains(':')) {
+        // A file with both wildcards may be meant for machines without IPv6, too.
         let has_ipv6 = !has_ipv4_wildcard || source.machine.is_file(Path::new(IPV6_INTERFACES));
         return ListenHost { clients: None, http: if has_ipv6 { "::" } else { "0.0.0.0" } };
     }

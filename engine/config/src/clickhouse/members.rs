@@ -29,12 +29,12 @@ struct Member<'a> {
 pub(super) fn translate(source: &Source<'_>, output: &mut Output) -> bool {
     let keeper_server = source.keeper_server;
     let raft = keeper_server.find("raft_configuration");
-    // A YAML list below this key repeats the key, and not `server`.
+    // A YAML list directly below `raft_configuration` repeats that element, and only the first would be read.
     if keeper_server.children.iter().filter(|child| child.name() == "raft_configuration").count() > 1 {
         let reason = "occurs more than once, so members would be lost: list all of them under one `server` key";
         output.reject("keeper_server.raft_configuration", reason);
     }
-    let servers = raft.map(|raft| raft.all(|name| name.starts_with("server"))).unwrap_or_default();
+    let servers = raft.map(|raft| raft.children_matching(|name| name.starts_with("server"))).unwrap_or_default();
     let local_id = output.take_integer(keeper_server, "server_id", 0..=MAX_CLICKHOUSE_ID);
     let is_reconfigurable = output.take_boolean(keeper_server, "enable_reconfiguration") == Some(true);
     // A single server that can be reconfigured is an ensemble, so that it can grow.
@@ -125,12 +125,12 @@ fn write_entries(members: &[Member<'_>], this_server: Option<&Member<'_>>, outpu
         output.reject("keeper_server.raft_configuration", "has two servers with the same id");
     }
     // An ensemble cannot have both 0 and 255, because their session IDs would collide.
-    let fits = ids.last().is_none_or(|last| *last < MAX_ID || *last == MAX_ID && !ids.contains(&0));
-    if !fits {
+    let ids_fit = ids.last().is_none_or(|highest| *highest < MAX_ID || *highest == MAX_ID && !ids.contains(&0));
+    if !ids_fit {
         let message = "has server IDs that do not fit into 0 to 254, so the servers are renumbered from 1 in ID order";
         output.warn_difference("keeper_server.raft_configuration", message);
     }
-    let new_id = |member: &Member<'_>| if fits { member.id } else { ids.range(..=member.id).count() as u64 };
+    let new_id = |member: &Member<'_>| if ids_fit { member.id } else { ids.range(..=member.id).count() as u64 };
     if let Some(this_server) = this_server {
         output.set(&keys::SERVER_ID, new_id(this_server));
     }
@@ -148,9 +148,10 @@ fn write_entries(members: &[Member<'_>], this_server: Option<&Member<'_>>, outpu
 /// Keeper listens for other servers on all addresses unless `interserver_listen_host` is set. Ringkeeper can listen on
 /// all addresses, or on the host of its own entry.
 fn translate_peer_listener(source: &Source<'_>, this_server: Option<&Member<'_>>, output: &mut Output) {
-    let nodes = source.root.all(|name| name == "interserver_listen_host");
+    let nodes = source.root.children_matching(|name| name == "interserver_listen_host");
     let hosts: Vec<&str> = nodes.iter().filter_map(|node| node.take()).map(bare_host).collect();
-    let is_local = |host: &&str| this_server.is_some_and(|this_server| this_server.host.eq_ignore_ascii_case(host));
+    let is_this_servers_host =
+        |host: &&str| this_server.is_some_and(|this_server| this_server.host.eq_ignore_ascii_case(host));
     if nodes.is_empty() || hosts.iter().any(|host| is_wildcard(host)) {
         output.set(&keys::QUORUM_LISTEN_ON_ALL, true);
         source.keeper_server.take_if("enable_ipv6", |text| scalar::parse_boolean(text) == Some(true));
@@ -158,11 +159,11 @@ fn translate_peer_listener(source: &Source<'_>, this_server: Option<&Member<'_>>
             output
                 .warn_difference("interserver_listen_host", "is 0.0.0.0, and quorumListenOnAllIPs also includes IPv6");
         }
-    } else if !hosts.iter().any(is_local) {
+    } else if !hosts.iter().any(is_this_servers_host) {
         let message = "is not this server's hostname in raft_configuration, and Ringkeeper listens for other servers \
                    on that hostname: use the same address in both";
         output.record_loss(Loss::PeerAddress, "interserver_listen_host", message);
-    } else if !hosts.iter().all(is_local) {
+    } else if !hosts.iter().all(is_this_servers_host) {
         let message = "has several addresses, and only this server's hostname in raft_configuration is used";
         output.warn_difference("interserver_listen_host", message);
     }

@@ -30,42 +30,39 @@ const CRITICAL_PREFIXES: [&str; 7] = [
     "openSSL",
     "storage_configuration",
 ];
+const REPEATED: &str = "it is repeated, and Keeper reads only the first";
 
 pub(super) fn report_untranslated(source: &Source<'_>, output: &mut Output) {
     report_unresolved(source.root, source.root, output);
-    let mut others = Vec::new();
-    let mut names = HashSet::new();
+    let mut server_sections = Vec::new();
+    let mut seen_names = HashSet::new();
     for node in &source.root.children {
-        let is_first = names.insert(node.name());
+        let is_first_occurrence = seen_names.insert(node.name());
         let is_reported_in_detail = node.name() == "keeper_server" || WITHOUT_EFFECT.contains(&node.name());
-        if is_reported_in_detail || node.is_used() {
-            report_unused(node, is_first, output);
+        if is_reported_in_detail || node.is_any_taken() {
+            report_unused(node, is_first_occurrence, output);
         } else if source.is_embedded {
-            others.push(node.path.as_str());
+            server_sections.push(node.path.as_str());
         } else {
-            output.warn_omitted(&node.path, if is_first { advice_for(&node.path) } else { REPEATED });
+            output.warn_omitted(&node.path, if is_first_occurrence { advice_for(&node.path) } else { REPEATED });
         }
     }
     report_attributes_and_text(source.root, output);
-    // A server's file has dozens of these, which would hide the other warnings.
-    if !others.is_empty() {
-        let rest = format!("the rest of the file ({})", distinct(others).join(", "));
+    // `clickhouse-server` has dozens of sections, and a warning for each would hide the other warnings.
+    if !server_sections.is_empty() {
+        let rest = format!("the rest of the file ({})", distinct(server_sections).join(", "));
         output.warn_omitted(&rest, "it configures clickhouse-server");
     }
 }
 
-const REPEATED: &str = "it is repeated, and Keeper reads only the first";
-
-/// Reports the substitutions without content wherever the translation has looked.
+/// Reports the failed substitutions that can affect Keeper. One is a loss if it has no fallback and the translation
+/// looked for a critical setting there; otherwise it is a warning.
 fn report_unresolved(node: &Node<'_>, parent: &Node<'_>, output: &mut Output) {
     let is_placeholder = node.name() == "include";
     // A placeholder can stand for any child of its parent.
     let affected = if is_placeholder { parent } else { node };
     if let Some(missing) = node.peek().unresolved {
-        let is_critical = ["", "keeper_server"].contains(&affected.path.as_str())
-            || affected.path.contains("_storage_disk")
-            || CRITICAL_PREFIXES.iter().any(|path| affected.path.starts_with(path));
-        if is_critical && affected.is_visited() && !missing.has_fallback {
+        if is_critical(&affected.path) && affected.is_visited() && !missing.has_fallback {
             output.record_loss(Loss::Unresolved, display_path(node), missing.reason);
         } else if affected.is_visited() || parent.path.starts_with("keeper_server") || node.path == "include_from" {
             output.warn_difference(display_path(node), missing.reason);
@@ -74,9 +71,18 @@ fn report_unresolved(node: &Node<'_>, parent: &Node<'_>, output: &mut Output) {
     node.children.iter().for_each(|child| report_unresolved(child, node, output));
 }
 
+/// Returns true if the element at `path` can hold settings that affect the membership or security.
+fn is_critical(path: &str) -> bool {
+    let is_root = path.is_empty();
+    is_root
+        || path == "keeper_server"
+        || path.contains("_storage_disk")
+        || CRITICAL_PREFIXES.iter().any(|prefix| path.starts_with(prefix))
+}
+
 /// Reports the unused leaves and attributes of an element.
-fn report_unused(node: &Node<'_>, is_first: bool, output: &mut Output) {
-    if !node.is_used() && !is_first && !node.is_visited() {
+fn report_unused(node: &Node<'_>, is_first_occurrence: bool, output: &mut Output) {
+    if !node.is_any_taken() && !is_first_occurrence && !node.is_visited() {
         return output.warn_omitted(&node.path, REPEATED);
     }
     if WITHOUT_EFFECT.contains(&node.path.as_str()) {
@@ -87,11 +93,12 @@ fn report_unused(node: &Node<'_>, is_first: bool, output: &mut Output) {
         if node.peek().has_content() || !node.is_visited() {
             output.warn_omitted(&node.path, advice_for(&node.path));
         }
+        // Otherwise its text would be reported again below.
         node.take();
     }
     report_attributes_and_text(node, output);
-    let mut names = HashSet::new();
-    node.children.iter().for_each(|child| report_unused(child, names.insert(child.name()), output));
+    let mut seen_names = HashSet::new();
+    node.children.iter().for_each(|child| report_unused(child, seen_names.insert(child.name()), output));
 }
 
 /// Reports the attributes of an element, and any text between its children.

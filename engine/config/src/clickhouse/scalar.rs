@@ -14,11 +14,13 @@ pub(super) fn parse_integer(text: &str) -> Option<u64> {
     if let Some(digits) = text.strip_prefix("0x") {
         return u64::from_str_radix(digits, 16).ok();
     }
-    let (text, base) = text.strip_suffix('i').map_or((text, 1000_u64), |text| (text, 1024));
+    let (text, is_binary) = text.strip_suffix('i').map_or((text, false), |text| (text, true));
+    let base: u64 = if is_binary { 1024 } else { 1000 };
     let mut suffixes = [('k', 1), ('K', 1), ('M', 2), ('G', 3), ('T', 4)].into_iter();
     match suffixes.find_map(|(suffix, power)| Some((text.strip_suffix(suffix)?, power))) {
         Some((digits, power)) => digits.parse::<u64>().ok()?.checked_mul(base.pow(power)),
-        None if base == 1000 => text.parse().ok(),
-        None => None,
+        // An `i` is valid only after a size suffix.
+        None if is_binary => None,
+        None => text.parse().ok(),
     }
 }

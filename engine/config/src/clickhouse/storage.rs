@@ -31,7 +31,7 @@ pub(super) fn translate(source: &Source<'_>, output: &mut Output) {
             output.set(key, join_path(&take_implied_directory(source, kind), "ringkeeper"));
         }
     }
-    for setting in source.keeper_server.all(|name| name.contains("_storage_disk")) {
+    for setting in source.keeper_server.children_matching(|name| name.contains("_storage_disk")) {
         if is_encrypted(source, setting.peek().text.trim()) {
             setting.take();
             let message = "is an encrypted disk, but Ringkeeper does not encrypt its files: use an encrypted volume";
@@ -40,7 +40,7 @@ pub(super) fn translate(source: &Source<'_>, output: &mut Output) {
     }
 }
 
-/// Returns Keeper's directory for logs or snapshots if no setting names it directly.
+/// Returns Keeper's directory for `kind`, which is "log" or "snapshot", if no setting names it directly.
 fn take_implied_directory(source: &Source<'_>, kind: &str) -> String {
     let disks = [format!("{kind}_storage_disk"), format!("latest_{kind}_storage_disk")];
     if let Some(directory) = disks.iter().find_map(|setting| take_local_disk(source, setting)) {
@@ -61,7 +61,7 @@ fn take_local_disk<'a>(source: &Source<'a>, setting: &str) -> Option<&'a str> {
     let setting = source.keeper_server.find(setting)?;
     let disk = find_disk(source, setting.peek().text.trim())?;
     if disk.child("type").is_some() {
-        disk.take_if("type", |kind| kind == "local")?;
+        disk.take_if("type", |disk_type| disk_type == "local")?;
     }
     let directory = disk.take_at("path")?;
     setting.take();
@@ -69,9 +69,9 @@ fn take_local_disk<'a>(source: &Source<'a>, setting: &str) -> Option<&'a str> {
 }
 
 fn is_encrypted(source: &Source<'_>, name: &str) -> bool {
-    let text = |disk: &Node<'_>, name| disk.child(name).map(|node| node.peek().text.trim().to_owned());
-    let chain = std::iter::successors(find_disk(source, name), |outer| find_disk(source, &text(outer, "disk")?));
-    chain.take(MAX_WRAPPERS).any(|disk| text(disk, "type").as_deref() == Some("encrypted"))
+    let child_text = |disk: &Node<'_>, name| disk.child(name).map(|node| node.peek().text.trim().to_owned());
+    let chain = std::iter::successors(find_disk(source, name), |outer| find_disk(source, &child_text(outer, "disk")?));
+    chain.take(MAX_WRAPPERS).any(|disk| child_text(disk, "type").as_deref() == Some("encrypted"))
 }
 
 fn find_disk<'a>(source: &Source<'a>, name: &str) -> Option<&'a Node<'a>> {

@@ -21,24 +21,23 @@ pub(super) struct Substituter<'a> {
 
 impl Substituter<'_> {
     /// Resolves an element and its descendants.
-    pub fn resolve(&mut self, element: &mut Element, depth: usize) -> Result<(), String> {
+    pub fn resolve(&mut self, element: &mut Element, mut depth: usize) -> Result<(), String> {
         // Included content can bring a new substitution attribute with it. The budget ends a cycle.
-        let mut depth = depth;
         while self.substitute_once(element, depth)? {
             depth += 1;
         }
         if element.attributes.remove("encrypted_by").is_some() {
-            element.clear();
+            element.clear_content();
             element.unresolved = Some(Unresolved { reason: ENCRYPTED, has_fallback: false });
         }
         let mut merged_later = Vec::new();
         for mut child in std::mem::take(&mut element.children) {
             // `<include>` stands for its content.
-            let is_placeholder = child.name == "include" && SUBSTITUTIONS.iter().any(|name| child.has(name));
+            let is_placeholder = child.name == "include" && SUBSTITUTIONS.iter().any(|name| child.has_attribute(name));
             self.resolve(&mut child, depth + 1)?;
             if !is_placeholder || child.unresolved.is_some() {
                 element.children.push(child);
-            } else if child.has("merge") {
+            } else if child.has_attribute("merge") {
                 merged_later.push(child);
             } else {
                 element.text.push_str(&child.text);
@@ -50,16 +49,19 @@ impl Substituter<'_> {
 
     /// Applies the element's own substitution attribute. Returns true if that added content.
     fn substitute_once(&mut self, element: &mut Element, depth: usize) -> Result<bool, String> {
-        let is_from_env = element.has("from_env");
+        let is_from_env = element.has_attribute("from_env");
         let given = SUBSTITUTIONS.map(|name| element.attributes.remove(name));
         let content = match given {
             [None, None, None] => return Ok(false),
-            [Some(path), None, None] => self.included(&path).ok_or_else(|| {
-                // Only the file itself can show that Keeper does not find the target either.
-                Unresolved { reason: NOT_INCLUDED, has_fallback: element.has("optional") && self.includes.is_some() }
+            [Some(path), None, None] => self.find_include(&path).ok_or_else(|| {
+                // `optional` counts only if the include file was read: otherwise Keeper may well find the target.
+                Unresolved {
+                    reason: NOT_INCLUDED,
+                    has_fallback: element.has_attribute("optional") && self.includes.is_some(),
+                }
             }),
             [None, Some(variable), None] => self.machine.variable(&variable).map(|value| content_of(&value)).ok_or({
-                let has_fallback = element.has_content() && !element.has("optional");
+                let has_fallback = element.has_content() && !element.has_attribute("optional");
                 Unresolved { reason: if has_fallback { NOT_SET_WITH_DEFAULT } else { NOT_SET }, has_fallback }
             }),
             [None, None, Some(_)] => Err(Unresolved { reason: IN_ZOOKEEPER, has_fallback: false }),
@@ -68,8 +70,8 @@ impl Substituter<'_> {
         let mut content = match content {
             Ok(content) => content,
             Err(unresolved) => {
-                if element.has("optional") {
-                    element.clear();
+                if element.has_attribute("optional") {
+                    element.clear_content();
                 }
                 element.unresolved = Some(unresolved);
                 return Ok(false);
@@ -78,7 +80,7 @@ impl Substituter<'_> {
         self.budget.charge_tree(depth, &content)?;
         // An environment variable always overrides a default.
         if element.attributes.remove("replace").is_some() || is_from_env {
-            element.clear();
+            element.clear_content();
         }
         element.text.push_str(&content.text);
         element.children.append(&mut content.children);
@@ -86,7 +88,7 @@ impl Substituter<'_> {
         Ok(true)
     }
 
-    fn included(&self, path: &str) -> Option<Element> {
+    fn find_include(&self, path: &str) -> Option<Element> {
         let mut names = path.split('/').filter(|name| !name.is_empty());
         names.try_fold(self.includes?, |parent, name| parent.children.iter().find(|child| child.name == name)).cloned()
     }

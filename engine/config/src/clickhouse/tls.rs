@@ -65,15 +65,15 @@ pub(super) fn translate_for_servers(source: &Source<'_>, used_for: QuorumTlsUse,
     // The lookup marks the section as visited, even if only HTTPS uses TLS.
     let client = source.root.find("openSSL.client");
     let client = if peers { client } else { None };
-    let incoming = take_ca_file(source, server).or_else(|| match mode {
+    let incoming_cas = take_ca_file(source, server).or_else(|| match mode {
         ClientAuth::Need if peers => take_system_cas(source, server, PEER_PORT_LOADS_SYSTEM_CAS, output),
         ClientAuth::Need => take_system_cas(source, server, CLIENT_PORT_LOADS_SYSTEM_CAS, output),
         ClientAuth::Want | ClientAuth::None => None,
     });
     // Ringkeeper presents its server certificate in both directions, so the CA of the server certificates comes first.
-    let trust_store = client.and_then(|client| take_ca_file(source, client)).or(incoming);
+    let trust_store = client.and_then(|client| take_ca_file(source, client)).or(incoming_cas);
     let trust_store = trust_store.or_else(|| take_system_cas(source, client?, PEER_PORT_LOADS_SYSTEM_CAS, output));
-    if incoming.is_some() && incoming != trust_store {
+    if incoming_cas.is_some() && incoming_cas != trust_store {
         let message =
             "differs from the CAs of openSSL.client, which Ringkeeper trusts in both directions: use one file";
         match mode {
@@ -87,7 +87,7 @@ pub(super) fn translate_for_servers(source: &Source<'_>, used_for: QuorumTlsUse,
                    unless those CAs issued the certificates, set ssl.quorum.trustStore.location";
         output.warn_difference("keeper_server.raft_configuration.secure", message);
     }
-    let mode = enforceable_mode(mode, incoming.is_some(), output);
+    let mode = enforceable_mode(mode, incoming_cas.is_some(), output);
     if https && mode == ClientAuth::Need {
         output.set(&keys::ADMIN_NEED_CLIENT_AUTH, true);
     }
@@ -127,8 +127,8 @@ fn translate_peer_links(
             client.take_if(file, |text| Some(text) == server_file);
         }
     }
-    let presented = client.and_then(|client| client.find("certificateFile"));
-    if mode != ClientAuth::None && !presented.is_some_and(Node::is_taken) {
+    let client_certificate = client.and_then(|client| client.find("certificateFile"));
+    if mode != ClientAuth::None && !client_certificate.is_some_and(Node::is_taken) {
         let message = "is also presented in connections to other servers: if it has extended key usages, they must \
                    include clientAuth";
         output.warn_difference("openSSL.server.certificateFile", message);
@@ -222,16 +222,16 @@ fn take_ca_file<'a>(source: &Source<'_>, section: &Node<'a>) -> Option<&'a str> 
 fn take_system_cas(
     source: &Source<'_>,
     section: &Node<'_>,
-    by_default: bool,
+    loads_by_default: bool,
     output: &mut Output,
 ) -> Option<&'static str> {
     if section.find("caConfig").is_some() {
         return None;
     }
     let file = SYSTEM_CAS.into_iter().find(|file| source.machine.is_file(Path::new(file)))?;
-    // With `verificationMode` none they are loaded, but do not have to match the certificates in use.
+    // With `verificationMode` none Keeper never checks these CAs, so they may not have issued its certificates.
     let is_verifying = section.find("verificationMode").is_none_or(|mode| mode.peek().text.trim() != "none");
-    (is_verifying && output.take_boolean(section, "loadDefaultCAFile").unwrap_or(by_default)).then_some(file)
+    (is_verifying && output.take_boolean(section, "loadDefaultCAFile").unwrap_or(loads_by_default)).then_some(file)
 }
 
 const fn mode_name(mode: ClientAuth) -> &'static str {

@@ -3,6 +3,8 @@
 use super::element::{Element, printable};
 use std::cell::Cell;
 
+/// An element with two marks: *visited* once the translation has looked it up, and *taken* once its text has been
+/// translated or reported.
 pub(super) struct Node<'a> {
     /// Names from below the root, joined by dots. Safe to print.
     pub path: String,
@@ -36,7 +38,7 @@ impl<'a> Node<'a> {
     }
 
     /// Returns the children whose names match, and marks them as visited.
-    pub fn all(&self, matches: impl Fn(&str) -> bool) -> Vec<&Node<'a>> {
+    pub fn children_matching(&self, matches: impl Fn(&str) -> bool) -> Vec<&Node<'a>> {
         let children = self.children.iter().filter(|child| matches(child.name()));
         children.inspect(|child| child.is_visited.set(true)).collect()
     }
@@ -51,7 +53,7 @@ impl<'a> Node<'a> {
         path.split('.').try_fold(self, |parent, name| parent.child(name))
     }
 
-    /// Marks the element as used, and returns its trimmed text unless that is empty. The caller must translate it or
+    /// Marks the element as taken, and returns its trimmed text unless that is empty. The caller must translate it or
     /// report it: nothing else will.
     pub fn take(&self) -> Option<&'a str> {
         self.is_taken.set(true);
@@ -78,7 +80,7 @@ impl<'a> Node<'a> {
     }
 
     /// Returns true if the text of this element or of a descendant was taken.
-    pub fn is_used(&self) -> bool {
-        self.is_taken() || self.children.iter().any(Node::is_used)
+    pub fn is_any_taken(&self) -> bool {
+        self.is_taken() || self.children.iter().any(Node::is_any_taken)
     }
 }

@@ -12,6 +12,7 @@ use ringkeeper_core::frame;
 
 /// The words of Keeper's default list that Ringkeeper has.
 const DEFAULT_WORDS: &str = "conf,cons,crst,envi,ruok,srst,srvr,stat,wchs,dirs,mntr,isro,apiv,csnp,lgif,rqld,ydld,ftfl";
+/// Keeper's default bounds of the session timeout.
 const DEFAULT_MIN_SESSION_MS: u64 = 10_000;
 const DEFAULT_MAX_SESSION_MS: u64 = 100_000;
 const MAX_WRITE_BYTES: u64 = frame::MAX_LEN as u64 / 2;
@@ -53,6 +54,7 @@ fn translate_session_timeouts(keeper_server: &Node<'_>, output: &mut Output) {
 fn translate_request_size(keeper_server: &Node<'_>, output: &mut Output) {
     const PATH: &str = "keeper_server.coordination_settings.max_request_size";
     let given = output.take_integer(keeper_server, "coordination_settings.max_request_size", 0..=u64::MAX);
+    // In Keeper, 0 is the default and means no limit.
     let limit = given.filter(|bytes| *bytes != 0).unwrap_or(u64::MAX);
     if limit > MAX_WRITE_BYTES {
         output
@@ -123,6 +125,7 @@ fn translate_whitelist(keeper_server: &Node<'_>, output: &mut Output) {
                 allowed.extend(Word::ALL.into_iter().filter(|word| word.is_excluded_from_wildcard()).map(Word::name));
             }
             None => {
+                // Any other text could be a misplaced secret, so it is not printed.
                 let is_word = word.len() == 4 && word.bytes().all(|byte| byte.is_ascii_alphabetic());
                 let entry = format!("{} entry {}", node.path, if is_word { word } else { "of another length" });
                 output.warn_omitted(&entry, "there is no such four-letter word");

@@ -9,8 +9,9 @@ const MAX_EXPANSION: usize = 1 << 20;
 
 pub(super) fn parse(text: &str, budget: &mut Budget) -> Result<Element, String> {
     if let Some(start) = text.find("<!ENTITY") {
-        let definitions = text[start..].rfind(']').unwrap_or(text.len());
-        if definitions.saturating_mul(text.matches('&').count()) > MAX_EXPANSION {
+        // An upper bound: the definitions end at the `]` that closes the DTD.
+        let definition_bytes = text[start..].rfind(']').unwrap_or(text.len());
+        if definition_bytes.saturating_mul(text.matches('&').count()) > MAX_EXPANSION {
             return Err("it has too many entity references; replace them with their values".to_owned());
         }
     }
@@ -25,6 +26,7 @@ fn convert(node: Node<'_, '_>, depth: usize, budget: &mut Budget) -> Result<Elem
     element.text = node.children().filter(Node::is_text).filter_map(|child| child.text()).collect();
     element.attributes =
         node.attributes().map(|attribute| (attribute.name().to_owned(), attribute.value().to_owned())).collect();
+    // The element has no children yet; each is charged when it is converted.
     budget.charge_tree(depth, &element)?;
     for child in node.children().filter(Node::is_element) {
         element.children.push(convert(child, depth + 1, budget)?);

@@ -10,6 +10,8 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 const MAX_ANCHORS: usize = 256;
+/// The anchor ID that the parser gives to nodes without an anchor.
+const NO_ANCHOR: usize = 0;
 
 /// A YAML node. An alias shares the node of its anchor, and is charged to the budget when it is expanded.
 enum Value {
@@ -90,7 +92,7 @@ impl<'a> Reader<'a> {
             None => Ok(Event::StreamEnd),
             Some(Ok((event, _))) => Ok(event),
             Some(Err(error)) => {
-                // After this mark the parser quotes a character, which may belong to a password.
+                // Drop the character that the parser quotes in its message: it may belong to a password.
                 let message = error.info().split(": `").next().unwrap_or_default();
                 Err(format!("{message} at line {}, column {}", error.marker().line(), error.marker().col() + 1))
             }
@@ -128,8 +130,7 @@ impl<'a> Reader<'a> {
             _ => return Ok(None),
         };
         let value = Rc::new(value);
-        // Nodes without an anchor have the number 0.
-        if anchor != 0 {
+        if anchor != NO_ANCHOR {
             // Each alias can add a level, and dropping a long chain of nodes would overflow the stack.
             if self.anchors.len() >= MAX_ANCHORS {
                 return Err(format!("it has more than {MAX_ANCHORS} anchors"));

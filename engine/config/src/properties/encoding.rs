@@ -58,12 +58,12 @@ pub fn decode(bytes: &[u8]) -> Result<Decoded, NotText> {
 
 /// Decodes UTF-16 with a byte order mark; `None` if there is no mark or the text is invalid.
 fn decode_utf16(bytes: &[u8]) -> Option<Decoded> {
-    let (encoding, unit, rest): (_, fn([u8; 2]) -> u16, _) = match bytes {
+    let (encoding, decode_unit, rest): (_, fn([u8; 2]) -> u16, _) = match bytes {
         [0xff, 0xfe, rest @ ..] => (Encoding::Utf16Little, u16::from_le_bytes, rest),
         [0xfe, 0xff, rest @ ..] => (Encoding::Utf16Big, u16::from_be_bytes, rest),
         _ => return None,
     };
-    let units = rest.chunks(2).map(|pair| pair.try_into().map(unit));
+    let units = rest.chunks(2).map(|pair| pair.try_into().map(decode_unit));
     let text = String::from_utf16(&units.collect::<Result<Vec<_>, _>>().ok()?).ok()?;
     (!text.contains('\0')).then_some(Decoded { text, encoding })
 }

@@ -17,6 +17,7 @@ pub fn redact(text: &str) -> Cow<'_, str> {
 /// As [`redact`], for the value of a setting. It also replaces the value of any other setting that a missing
 /// line break has made a part of it, because that may be a misspelled password setting.
 pub(crate) fn redact_value(value: &str) -> Cow<'_, str> {
+    // Matches `dotted.name=` at the start, or after whitespace, a comma, a backtick, a double quote or a digit.
     static SETTING: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r"(?-u:((?:^|[\s,`\x22\d])[A-Za-z]\w*(?:\.\w+)+=))[^\n]+").expect("the pattern is valid")
     });

@@ -22,7 +22,8 @@ impl JavaProperties {
         JavaProperties(all.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
     }
 
-    /// Sets the property in a `-Dname=value` flag, and ignores any other flag.
+    /// Sets the property in a `-Dname=value` flag, and ignores any other flag. Unless `is_certain` is set, the
+    /// value is recorded as unknown.
     pub(super) fn add_flag(&mut self, flag: &str, is_certain: bool) {
         if let Some(property) = flag.strip_prefix("-D") {
             let (name, value) = property.split_once('=').unwrap_or((property, ""));
@@ -56,13 +57,14 @@ impl JavaProperties {
     /// Replaces each `${name}`, as Java does in a JAAS file and in its path. `${{` and an unclosed `${` are text.
     ///
     /// # Errors
-    /// The name of a property that is not set.
+    /// The name of the first property that is not set or whose value is unknown.
     pub(crate) fn expand(&self, text: &str) -> Result<String, String> {
         let (expanded, unset) = self.expand_known(text);
         unset.first().map_or(Ok(expanded), |name| Err((*name).to_owned()))
     }
 
-    /// As [`JavaProperties::expand`], but a property that is not set stays as it is written. Also returns their names.
+    /// As [`JavaProperties::expand`], but references to unset or unknown properties stay as they are written. Also
+    /// returns the names of those properties.
     pub(crate) fn expand_known<'a>(&self, text: &'a str) -> (String, Vec<&'a str>) {
         let mut unset = Vec::new();
         let (mut expanded, mut rest) = (String::new(), text);

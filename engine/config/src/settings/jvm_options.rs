@@ -35,18 +35,19 @@ const SCRIPTS: [&str; 3] = ["environment", "zookeeper-env.sh", "java.env"];
 /// does not have.
 pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
     let (variables, scripts) = read_server_variables(inputs, problems);
-    let location = |word: &Word, variable| match word.origin {
+    let describe_origin = |word: &Word, variable| match word.origin {
         Origin::Environment => format!("environment {variable}"),
         Origin::Script { index, line } => format!("{}:{line}", scripts[index].display()),
     };
     let mut settings = Vec::new();
     if let Some(word) = variables.words(AUTOCREATE_DISABLE_VARIABLE).first() {
         let name = keys::DATADIR_AUTOCREATE.name;
-        let source = Source::Java(format!("{}, -Dzookeeper.{name}", location(word, AUTOCREATE_DISABLE_VARIABLE)));
+        let source =
+            Source::Java(format!("{}, -Dzookeeper.{name}", describe_origin(word, AUTOCREATE_DISABLE_VARIABLE)));
         settings.push(Setting { name: name.to_owned(), value: "false".to_owned(), source });
     }
     for (variable, word) in server_flags(&variables) {
-        settings.extend(parse_property(&word, &location(&word, variable), problems));
+        settings.extend(parse_property(&word, &describe_origin(&word, variable), problems));
     }
     settings
 }
@@ -66,12 +67,13 @@ pub(crate) fn client_properties(env: &[(String, String)]) -> JavaProperties {
     properties
 }
 
-/// Returns the variables after the scripts next to the configuration file, and the paths of those scripts.
+/// Applies the scripts next to the configuration file to the environment. Returns the resulting variables, and the
+/// paths of the scripts that were applied.
 fn read_server_variables(inputs: &Inputs, problems: &mut Problems) -> (Variables, Vec<PathBuf>) {
     let Some(dir) = inputs.file.as_ref().and_then(|(path, _)| path.parent()) else {
         return (Variables::from_env(&inputs.env), Vec::new());
     };
-    // `zkEnv.sh` sets this variable before it reads them.
+    // `zkEnv.sh` sets this variable before it sources the scripts.
     let config_dir = ("ZOOCFGDIR".to_owned(), Path::new(".").join(dir).display().to_string());
     let mut variables = Variables::from_env(&[&[config_dir], &inputs.env[..]].concat());
     let scripts = apply_scripts(dir, &mut variables, problems);

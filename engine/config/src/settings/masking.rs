@@ -17,7 +17,7 @@ impl Setting {
     pub(crate) fn printable_value(&self) -> Option<Cow<'_, str>> {
         let key = keys::find(&self.name).filter(|key| !key.secret)?;
         let is_printable = match key.effect {
-            _ if is_numbered(key) => self.has_number(key),
+            _ if is_numbered(key) => self.has_numeric_suffix(key),
             Effect::Supported => true,
             Effect::Rejected(_) if !key.family => true,
             _ => reading::is_default(self, key),
@@ -29,13 +29,13 @@ impl Setting {
     /// that lacks the `=` before it, is parsed as a name.
     pub(crate) fn printable_name(&self) -> Option<&str> {
         let is_known =
-            keys::find(&self.name).is_some_and(|key| !key.family || is_numbered(key) && self.has_number(key));
-        let is_name = self.name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+            keys::find(&self.name).is_some_and(|key| !key.family || is_numbered(key) && self.has_numeric_suffix(key));
+        let looks_like_name = self.name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
         // Base64 ends with up to two `=`.
         let has_value = !self.value.trim_start_matches('=').is_empty();
         // The name of a variable or flag is printed as the source anyway.
         let is_in_source = self.source.to_string().ends_with(&self.name) && !self.name.is_empty();
-        (is_known || is_in_source || is_name && has_value).then_some(&self.name)
+        (is_known || is_in_source || looks_like_name && has_value).then_some(&self.name)
     }
 
     /// Returns `name=value`, without the parts that must not be printed.
@@ -53,7 +53,7 @@ impl Setting {
         Some(Setting { name: self.printable_name()?.to_owned(), value, source: self.source.clone() })
     }
 
-    fn has_number(&self, family: &Key) -> bool {
+    fn has_numeric_suffix(&self, family: &Key) -> bool {
         self.name.split_once(family.name).is_some_and(|(_, number)| number.parse::<i64>().is_ok())
     }
 }

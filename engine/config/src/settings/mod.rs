@@ -49,7 +49,7 @@ pub struct Inputs {
     pub flags: Vec<(String, String, String)>,
 }
 
-/// The effective values. An accessor panics if the key's row in [`keys`] does not have the type that it returns.
+/// The effective values. The accessors for numbers and switches panic if the key's row in [`keys`] has another type.
 #[derive(Clone, Default)]
 pub struct Settings {
     /// Given or derived settings that belong to no family.
@@ -154,7 +154,7 @@ impl Settings {
         exact.chain(self.members.values().filter_map(Setting::masked)).collect()
     }
 
-    /// Returns a setting with its source and the effective value, for messages.
+    /// Formats a setting for messages, with its source if it was given: `zoo.cfg:3: tickTime=2000`. Omits secrets.
     pub fn named(&self, key: &Key) -> String {
         self.masked_setting(key).to_string()
     }

@@ -29,8 +29,8 @@ impl Problem {
     pub fn new(given: &Setting, reason: impl Into<String>, hint: impl Into<String>) -> Problem {
         // The texts may quote a part of the value, and a stray backslash makes the next line a part of it.
         let has_secret = redact_value(&given.value) != given.value.as_str();
-        let safe = |text: String| if has_secret { redact_value(&text).into_owned() } else { text };
-        Problem::at(given.source.clone(), &given.printable(), safe(reason.into()), safe(hint.into()))
+        let redact = |text: String| if has_secret { redact_value(&text).into_owned() } else { text };
+        Problem::at(given.source.clone(), &given.printable(), redact(reason.into()), redact(hint.into()))
             .with_setting_name(given)
     }
 

@@ -43,11 +43,11 @@ pub fn interpret(given: &Setting, key: &Key) -> Option<EffectiveValue> {
     let syntax = zookeeper_settings::find(key.name).map(|(_, syntax)| syntax);
     let has_zookeeper_syntax = has_zookeeper_syntax(given);
     match (key.kind, syntax) {
-        (Kind::Int { min, max }, Some(ValueSyntax::Number)) if has_zookeeper_syntax => {
+        (Kind::Int { min, max }, Some(ValueSyntax::AnyRadix)) if has_zookeeper_syntax => {
             interpret_java_integer(key, min, max, value)
         }
         (Kind::Int { min, max }, _) => clamp(key, min, max, value),
-        (Kind::Bool, Some(ValueSyntax::True)) if has_zookeeper_syntax => interpret_boolean(value),
+        (Kind::Bool, Some(ValueSyntax::LenientBool)) if has_zookeeper_syntax => interpret_boolean(value),
         // ZooKeeper disables the admin server only for `false`. Ringkeeper also accepts `no`, `off` and `0`.
         (Kind::Bool, Some(ValueSyntax::Word(_))) if has_zookeeper_syntax => {
             Some(EffectiveValue { value: (intended_boolean(value) != Some(false)).to_string(), warning: None })
@@ -87,7 +87,7 @@ pub(super) fn is_tolerated_by_zookeeper(given: &Setting, key: &Key) -> bool {
     let number = parse_int(&given.value).and_then(|number| i32::try_from(number).ok());
     match (key.kind, number) {
         // `Integer.getInteger` returns the default for what it cannot parse.
-        (Kind::Int { .. }, None) => syntax == ValueSyntax::Number || key.name.starts_with("ssl."),
+        (Kind::Int { .. }, None) => syntax == ValueSyntax::AnyRadix || key.name.starts_with("ssl."),
         (Kind::Int { .. }, Some(number)) => match key.name {
             "jute.maxbuffer" => number >= MIN_BUFFER_BYTES,
             "tickTime" => false,
@@ -105,7 +105,7 @@ pub(super) fn is_tolerated_by_zookeeper(given: &Setting, key: &Key) -> bool {
     }
 }
 
-/// Finds comments and quotes, which other formats allow in a line: returns the problem and the hint.
+/// Detects a trailing comment or enclosing quotes in a value from a file. Returns the reason and the hint to report.
 pub(crate) fn find_comment_or_quotes(given: &Setting) -> Option<(&'static str, &'static str)> {
     let value = &given.value;
     if !matches!(given.source, Source::File { .. }) {
@@ -205,15 +205,15 @@ fn drop_unknown_words(value: &str) -> Option<EffectiveValue> {
         .then(|| EffectiveValue { value: known.join(","), warning: Some(ValueWarning::new(reason, "")) })
 }
 
-/// Returns true if the value means the same as the default. A built-in authentication provider counts as that.
+/// Returns true if the value is the default or, for `authProvider.*`, is empty or names a built-in provider.
 pub(crate) fn is_default(given: &Setting, key: &Key) -> bool {
-    let built_in = |name: &str| {
+    let is_built_in = |name: &str| {
         let class = given.value.strip_prefix("org.apache.zookeeper.server.auth.");
         class.is_some_and(|class| class == format!("{name}AuthenticationProvider"))
     };
     match key.name {
         "authProvider." => {
-            given.value.is_empty() || ["Digest", "Ensemble", "IP", "SASL", "X509"].into_iter().any(built_in)
+            given.value.is_empty() || ["Digest", "Ensemble", "IP", "SASL", "X509"].into_iter().any(is_built_in)
         }
         _ => matches!(key.default, Fallback::Value(default) if default.eq_ignore_ascii_case(&given.value)),
     }

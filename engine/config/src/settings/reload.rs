@@ -42,8 +42,8 @@ fn family_changes(running: &Settings, reloaded: &Settings, family: &Key) -> Vec<
     let names: BTreeSet<&str> =
         running.members(family).chain(reloaded.members(family)).filter_map(Setting::printable_name).collect();
     let entries = names.into_iter().map(|name| {
-        let value = |all: &Settings| {
-            all.members.get(name).and_then(Setting::masked).map_or("(none)".to_owned(), |member| member.value)
+        let value = |settings: &Settings| {
+            settings.members.get(name).and_then(Setting::masked).map_or("(none)".to_owned(), |member| member.value)
         };
         Change { name: name.to_owned(), before: value(running), after: value(reloaded), live: false }
     });
@@ -97,7 +97,7 @@ mod tests {
         );
         let after = running.with_live_changes(&reloaded, &[]);
         assert_eq!((after.text(&keys::MAX_CNXNS), after.text(&keys::TICK_TIME)), (Some("500"), Some("2000")));
-        assert!(changes(&after, &reloaded, &[]).iter().all(|change| !change.live), "they are taken over once");
+        assert!(changes(&after, &reloaded, &[]).iter().all(|change| !change.live), "live changes remain");
         assert_eq!(changes(&running, &running, &[]), []);
     }
 

@@ -57,10 +57,12 @@ impl Settings {
     /// Adds the members in `dynamicConfigFile`, which have the precedence of the configuration file.
     fn load_dynamic_file(&mut self, problems: &mut Problems) {
         let Some(given) = self.given(&keys::DYNAMIC_CONFIG_FILE).cloned() else { return };
-        let from_file = |name: &str| self.members.get(name).is_some_and(|m| matches!(m.source, Source::File { .. }));
-        for member in sources::from_dynamic_file(&given, from_file, problems) {
-            let overruled = self.members.get(&member.name).is_some_and(|m| !matches!(m.source, Source::File { .. }));
-            if !overruled {
+        let is_in_main_file =
+            |name: &str| self.members.get(name).is_some_and(|m| matches!(m.source, Source::File { .. }));
+        for member in sources::from_dynamic_file(&given, is_in_main_file, problems) {
+            let is_overridden =
+                self.members.get(&member.name).is_some_and(|m| !matches!(m.source, Source::File { .. }));
+            if !is_overridden {
                 self.insert(member, problems);
             }
         }
@@ -84,16 +86,17 @@ impl Settings {
         check_effect(&given, key, problems);
         let name = given.name.strip_prefix("zookeeper.").unwrap_or(&given.name).to_owned();
         let given = Setting { name: name.clone(), ..given };
-        let before = match key.family {
-            true => self.members.insert(name, given.clone()),
-            false => self.exact.insert(key.name, given.clone()),
+        let previous = if key.family {
+            self.members.insert(name, given.clone())
+        } else {
+            self.exact.insert(key.name, given.clone())
         };
-        let Some(before) = before.filter(|before| is_same_layer(&before.source, &given.source)) else { return };
-        if key.name == keys::SERVER.name && before.value != given.value {
-            let reason = format!("has the same server ID as another entry ({})", before.source);
+        let Some(previous) = previous.filter(|previous| is_same_layer(&previous.source, &given.source)) else { return };
+        if key.name == keys::SERVER.name && previous.value != given.value {
+            let reason = format!("has the same server ID as another entry ({})", previous.source);
             problems.reject(Problem::new(&given, reason, "give each server a unique ID"));
         } else {
-            let reason = format!("is set twice, and overrides {}", before.source);
+            let reason = format!("is set twice, and overrides {}", previous.source);
             problems.warn(Problem::new(&given, reason, "keep one of them"));
         }
     }

@@ -59,7 +59,7 @@ impl Variables {
     /// Applies the assignments of a script. The first script has index 0 in [`Origin::Script`].
     pub fn apply_script(&mut self, script: &str) {
         let mut reader =
-            Reader { chars: script.chars().peekable(), line: 1, script: self.script_count, variables: self };
+            Reader { chars: script.chars().peekable(), line: 1, script_index: self.script_count, variables: self };
         let mut conditions = Conditions::default();
         while let Some(statement) = reader.read_statement() {
             reader.variables.evaluate(statement, &mut conditions);
@@ -119,8 +119,8 @@ impl Variables {
 fn append_uncertain(value: &mut Vec<TracedChar>, new: &[TracedChar]) {
     let known: Vec<String> = words(value).map(text).collect();
     for word in words(new).filter(|word| !known.contains(&text(word))) {
-        let blank = TracedChar { character: ' ', ..word[0] };
-        value.extend([blank].iter().chain(word).map(|traced| TracedChar { certain: false, ..*traced }));
+        let space = TracedChar { character: ' ', ..word[0] };
+        value.extend([space].iter().chain(word).map(|traced| TracedChar { certain: false, ..*traced }));
     }
 }
 
@@ -178,12 +178,12 @@ const fn is_name_char(c: char) -> bool {
 struct Reader<'a> {
     chars: Peekable<Chars<'a>>,
     line: u32,
-    script: usize,
+    script_index: usize,
     variables: &'a mut Variables,
 }
 
 impl Reader<'_> {
-    fn next(&mut self) -> Option<char> {
+    fn next_char(&mut self) -> Option<char> {
         let next = self.chars.next();
         self.line += u32::from(next == Some('\n'));
         next
@@ -192,7 +192,7 @@ impl Reader<'_> {
     fn traced(&self, c: char) -> TracedChar {
         TracedChar {
             character: c,
-            origin: Origin::Script { index: self.script, line: self.line },
+            origin: Origin::Script { index: self.script_index, line: self.line },
             certain: c != UNKNOWN,
         }
     }
@@ -207,16 +207,16 @@ impl Reader<'_> {
             match c {
                 '#' if token.is_none() => while self.chars.next_if(|c| *c != '\n').is_some() {},
                 '\n' | ';' | '&' | '|' | '(' | ')' => {
-                    self.next();
+                    self.next_char();
                     guards_next = matches!(c, '&' | '|') && self.chars.next_if_eq(&c).is_some();
                     break;
                 }
                 ' ' | '\t' | '\r' => {
-                    self.next();
+                    self.next_char();
                     tokens.extend(token.take());
                 }
                 '=' if token.as_ref().and_then(Token::assignment).is_some() => {
-                    self.next();
+                    self.next_char();
                     token = token.as_ref().and_then(Token::assignment);
                 }
                 _ => self.read_segment(&mut token.get_or_insert_default().value),
@@ -228,19 +228,19 @@ impl Reader<'_> {
 
     /// Reads a character, a quoted text or a variable.
     fn read_segment(&mut self, value: &mut Vec<TracedChar>) {
-        match self.next() {
+        match self.next_char() {
             Some('\'') => {
-                while let Some(c) = self.next().filter(|c| *c != '\'') {
+                while let Some(c) = self.next_char().filter(|c| *c != '\'') {
                     value.push(self.traced(c));
                 }
             }
             Some('"') => self.read_double_quoted(value),
             Some('\\') => {
-                let next = self.next().filter(|c| *c != '\n');
+                let next = self.next_char().filter(|c| *c != '\n');
                 value.extend(next.map(|c| self.traced(c)));
             }
             Some('`') => {
-                while self.next().is_some_and(|c| c != '`') {}
+                while self.next_char().is_some_and(|c| c != '`') {}
                 value.push(self.traced(UNKNOWN));
             }
             Some('$') => self.read_expansion(value),
@@ -256,12 +256,12 @@ impl Reader<'_> {
                 self.read_segment(value);
                 continue;
             }
-            self.next();
+            self.next_char();
             match c {
                 '"' => return,
                 // Within double quotes a backslash escapes only the characters that are special there.
                 '\\' if self.chars.peek().is_some_and(|next| "\"\\$`\n".contains(*next)) => {
-                    let next = self.next().filter(|next| *next != '\n');
+                    let next = self.next_char().filter(|next| *next != '\n');
                     value.extend(next.map(|next| self.traced(next)));
                 }
                 _ => value.push(self.traced(c)),
@@ -279,11 +279,11 @@ impl Reader<'_> {
             Some('{') => {
                 let inner = self.read_enclosed('{', '}');
                 let (name, rest) = inner.split_at(inner.find(|c| !is_name_char(c)).unwrap_or(inner.len()));
-                let set = self.variables.values.get(name).filter(|value| !value.is_empty());
-                match (set, rest.strip_prefix(":-").or(rest.strip_prefix('-'))) {
-                    (Some(set), Some(_)) => value.extend(set),
-                    (None, Some(other)) => value.extend(other.trim_matches('"').chars().map(|c| self.traced(c))),
-                    (set, None) if rest.is_empty() => value.extend(set.into_iter().flatten()),
+                let current = self.variables.values.get(name).filter(|value| !value.is_empty());
+                match (current, rest.strip_prefix(":-").or(rest.strip_prefix('-'))) {
+                    (Some(current), Some(_)) => value.extend(current),
+                    (None, Some(default)) => value.extend(default.trim_matches('"').chars().map(|c| self.traced(c))),
+                    (current, None) if rest.is_empty() => value.extend(current.into_iter().flatten()),
                     _ => value.push(self.traced(UNKNOWN)),
                 }
             }
@@ -301,7 +301,7 @@ impl Reader<'_> {
     /// Returns the text between a pair of brackets, nested pairs of the same kind included.
     fn read_enclosed(&mut self, open: char, close: char) -> String {
         let (mut depth, mut inner) = (0, String::new());
-        while let Some(c) = self.next() {
+        while let Some(c) = self.next_char() {
             depth += i32::from(c == open) - i32::from(c == close);
             if depth == 0 {
                 break;

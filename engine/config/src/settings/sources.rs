@@ -21,12 +21,12 @@ pub fn collect(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
 /// Reads the entries of a file in properties format.
 pub(crate) fn from_file(path: &Path, bytes: &[u8], problems: &mut Problems) -> Vec<Setting> {
     let source = |line| Source::File { path: path.to_owned(), line };
-    let at = |line, reason: &str, hint| Problem::at(source(line), "", reason, hint);
+    let problem_at = |line, reason: &str, hint| Problem::at(source(line), "", reason, hint);
     let decoded = match properties::decode(bytes) {
         Ok(decoded) => decoded,
         Err(not_text) => {
             let hint = "use a UTF-8 text file with one key=value per line";
-            problems.reject(at(not_text.line, &not_text.to_string(), hint));
+            problems.reject(problem_at(not_text.line, &not_text.to_string(), hint));
             return Vec::new();
         }
     };
@@ -37,11 +37,11 @@ pub(crate) fn from_file(path: &Path, bytes: &[u8], problems: &mut Problems) -> V
                 && decoded.encoding == Encoding::Latin1
             {
                 let reason = "the file is not UTF-8; it is read as Latin-1, as Java would";
-                problems.warn(at(entry.line, reason, "save it as UTF-8"));
+                problems.warn(problem_at(entry.line, reason, "save it as UTF-8"));
             }
             let setting = |entry: properties::Entry| {
-                // Without `=`, an unknown key may be the first word of a stray password. A key without a value is not
-                // printed.
+                // Without `=`, an unknown key may be the first word of a stray password. Dropping the value keeps the
+                // key out of messages, too (see `Setting::printable_name`).
                 let is_stray = !decoded.text[entry.range].contains('=') && keys::find(&entry.key).is_none();
                 let value = if is_stray { String::new() } else { entry.value };
                 Setting { name: entry.key, value, source: source(entry.line) }
@@ -49,17 +49,17 @@ pub(crate) fn from_file(path: &Path, bytes: &[u8], problems: &mut Problems) -> V
             entries.into_iter().map(setting).collect()
         }
         Err(error) => {
-            problems.reject(at(error.line, &error.to_string(), "write a backslash as \\\\"));
+            problems.reject(problem_at(error.line, &error.to_string(), "write a backslash as \\\\"));
             Vec::new()
         }
     }
 }
 
-/// Reads the members in `dynamicConfigFile`. It is an error if one is also in the main file (`is_in_static`), because
-/// the two would disagree after the next membership change.
+/// Reads the members in `dynamicConfigFile`. It is an error if one is also in the main file (`is_in_main_file`),
+/// because the two would disagree after the next membership change.
 pub(crate) fn from_dynamic_file(
     given: &Setting,
-    is_in_static: impl Fn(&str) -> bool,
+    is_in_main_file: impl Fn(&str) -> bool,
     problems: &mut Problems,
 ) -> Vec<Setting> {
     let path = Path::new(&given.value);
@@ -80,7 +80,7 @@ pub(crate) fn from_dynamic_file(
         let (reason, hint) = match entry.name.split_once('.').map_or(&*entry.name, |(family, _)| family) {
             // The zxid of the reconfiguration that wrote the file; it is not used here.
             "version" => return false,
-            "server" if is_in_static(&entry.name) => {
+            "server" if is_in_main_file(&entry.name) => {
                 ("is also in the main configuration file", "keep the server.N entries in only one of the two files")
             }
             "server" | "group" | "weight" => return true,

@@ -1,7 +1,7 @@
 //! Suggests a known name for a misspelled one.
 
 /// Returns the candidate with the fewest edits from `name`, ignoring case; `None` if none is close enough to be a
-/// typing error.
+/// typing error. The prefix `zookeeper.` of a Java system property is ignored in `name`.
 pub fn closest_match(name: &str, candidates: impl Iterator<Item = String>) -> Option<String> {
     /// Bounds the time spent on a very long line.
     const MAX_COMPARED_CHARS: usize = 200;

@@ -123,7 +123,7 @@ pub fn check_purge_interval(text: &str) -> Result<(), String> {
     parse_purge_interval(text).map(drop).ok_or_else(|| "is neither a number of hours nor a duration".to_owned())
 }
 
-/// Reads ZooKeeper's purge interval. 0 or less disables periodic purging, and yields `Duration::MAX`.
+/// Parses ZooKeeper's purge interval. 0 or less disables periodic purging, and yields `Duration::MAX`.
 pub fn parse_purge_interval(text: &str) -> Option<Duration> {
     let text = parse_int(text).map_or_else(|| text.to_owned(), |hours| hours.min(i32::MAX.into()).to_string());
     let interval = units::duration(text.strip_prefix('-').unwrap_or(&text), "h").ok()?;
@@ -170,7 +170,7 @@ pub(crate) fn check_host_names(text: &str) -> Result<(), String> {
     }
 }
 
-/// Compiles the pattern for the names of servers, so that it matches only whole names.
+/// Compiles the pattern for the names of servers, so that it matches only whole names, in any letter case.
 ///
 /// # Errors
 /// Describes the syntax error.

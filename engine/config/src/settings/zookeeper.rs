@@ -5,15 +5,16 @@
 use super::Settings;
 use super::key_type::{Group, Key};
 
+const PROVIDER_PACKAGE: &str = "org.apache.zookeeper.server.auth.";
+const REVERSE_DNS: &str = "ssl.allowReverseDnsLookup";
+
 /// Returns true if the configuration names ZooKeeper's class for this scheme. With the class for SASL, ACLs may name
 /// SASL users even if no client can authenticate.
 pub(crate) fn has_provider(settings: &Settings, scheme: &str) -> bool {
-    let family = KEYS.iter().find(|key| key.name == "authProvider.").expect("it is in the table");
+    let family = KEYS.iter().find(|key| key.name == "authProvider.").expect("the table has this family");
     let class = format!("{PROVIDER_PACKAGE}{scheme}AuthenticationProvider");
     settings.members(family).any(|setting| setting.value == class)
 }
-
-const REVERSE_DNS: &str = "ssl.allowReverseDnsLookup";
 
 /// Returns the setting that lets client certificates match the name of the client's address, if it is on.
 pub(crate) fn reverse_dns(settings: &Settings) -> Option<&'static Key> {
@@ -37,7 +38,6 @@ const CATCHING_UP: &str = "a lagging server catches up from the transaction log,
 const OBSERVERS: &str = "observers always write a transaction log and snapshots, which is ZooKeeper's default";
 const JAVA_TLS: &str = "it applies only to Java's TLS implementation";
 const KERBEROS: &str = "Kerberos tickets are verified with the key in the keytab, which needs no renewal";
-const PROVIDER_PACKAGE: &str = "org.apache.zookeeper.server.auth.";
 const ADMIN: &str = "the admin server always uses HTTP/1.1, and takes the client address from the connection";
 const THROTTLE: &str = "the server applies backpressure by not reading excess requests, so none becomes stale in a \
                         queue; see globalOutstandingLimit";
@@ -56,6 +56,10 @@ const fn ensemble(name: &'static str) -> Key {
 
 const fn off_by_default(name: &'static str) -> Key {
     Key::bool(name, Group::Other, "false")
+}
+
+const fn on_by_default(name: &'static str) -> Key {
+    Key::bool(name, Group::Other, "true")
 }
 
 /// Rows of the table, in the order of the documentation.
@@ -98,12 +102,11 @@ pub static KEYS: &[Key] = &[
           that a custom provider rejects would be accepted",
     ),
     text("ssl.context.supplier.class").rejected("it names a Java class, whose trust rules Ringkeeper cannot apply"),
-    off_by_default("ssl.hostnameVerification")
-        .or("true")
+    on_by_default("ssl.hostnameVerification")
         .no_effect("it is a client-side setting: clients verify the server's host name"),
     text("ssl.handshakeDetectionTimeoutMillis").no_effect("see ssl.handshake.timeout.ms"),
     text("ssl.").prefix().no_effect(JAVA_TLS),
-    off_by_default("fips-mode").or("true").no_effect("it selects Java's TLS provider"),
+    on_by_default("fips-mode").no_effect("it selects Java's TLS provider"),
     text("netty.").prefix().no_effect(JAVA_THREADS),
     // SASL and other identities
     text("quorum.auth.").prefix().no_effect(OBSOLETE),

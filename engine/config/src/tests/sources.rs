@@ -251,7 +251,7 @@ fn image_variables_define_sasl_users() {
     assert_eq!((users.0["app"].expose(), users.0["other"].expose()), ("se\"cr\\et", "x"));
     assert_eq!(config.access.required_schemes.as_deref(), Some(&["sasl".to_owned()][..]));
     let between = config.ensemble.unwrap().sasl.unwrap();
-    assert!(between.dial && between.required);
+    assert!(between.required_outgoing && between.required_incoming);
     assert!(config.settings.effective().iter().all(|setting| !setting.value.contains("se\"cr")));
     let one_too_many = image(&[env[0], env[2], ("ZOO_SERVER_PASSWORDS", "x")], &[]).unwrap_err();
     assert!(one_too_many.to_string().contains("lists 2 users, but ZOO_SERVER_PASSWORDS has 1"), "{one_too_many}");

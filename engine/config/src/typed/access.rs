@@ -31,7 +31,7 @@ pub struct Access {
     pub sasl_failure: Option<UnusablePath>,
     /// A session must authenticate with one of these schemes; `None` if authentication is optional.
     pub required_schemes: Option<Vec<String>>,
-    /// Sessions without a required scheme are served, and only reported.
+    /// Sessions without a required scheme are logged, but still served (`enforce.auth.dryRun`).
     pub only_report: bool,
 }
 
@@ -42,8 +42,9 @@ pub struct AlternativeName {
     pub kind: u8,
     /// Regular expression that must match exactly one of the certificate's names.
     pub matching: String,
-    /// Regular expression that extracts the identity from that name; `group` is the capture group with the identity.
+    /// Regular expression that extracts the identity from that name.
     pub extract: String,
+    /// Capture group of `extract` that contains the identity.
     pub group: usize,
 }
 
@@ -79,7 +80,7 @@ fn alternative_name(settings: &Settings, problems: &mut Problems) -> Option<Alte
     }
     let text = |key| settings.text(key).unwrap_or_default().to_owned();
     let name = AlternativeName {
-        kind: text(&keys::X509_ID_SAN_TYPE).parse().expect("the table has the kinds"),
+        kind: text(&keys::X509_ID_SAN_TYPE).parse().expect("the table allows only numeric kinds"),
         matching: text(&keys::X509_ID_SAN_MATCH),
         extract: text(&keys::X509_ID_SAN_EXTRACT),
         group: settings.count(&keys::X509_ID_SAN_GROUP) as usize,

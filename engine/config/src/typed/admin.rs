@@ -27,7 +27,7 @@ pub struct Admin {
     pub metrics: Option<Address>,
     /// Address and TLS of the port that serves `/metrics` over HTTPS.
     pub secure_metrics: Option<(Address, Tls)>,
-    /// That port accepts plain HTTP, too.
+    /// The port of `secure_metrics` accepts plain HTTP, too.
     pub metrics_or_plain: bool,
     /// Host names under which browsers may address the admin server, in addition to its own.
     pub allowed_hosts: Vec<String>,
@@ -44,7 +44,7 @@ pub struct Admin {
     /// The state may be replaced by a snapshot.
     pub restores: bool,
     /// Rate limit interval of the commands `snapshot` and `restore`.
-    pub interval: Duration,
+    pub rate_limit_interval: Duration,
 }
 
 /// Reads the settings of the HTTP ports. If only `admin.serverPort` is given, derives `admin.enableServer=true`.
@@ -54,11 +54,11 @@ pub fn build(settings: &mut Settings, problems: &mut Problems) -> Admin {
     }
     let listens = settings.is_on(&keys::ADMIN_ENABLE);
     let prometheus = serves_prometheus(settings, problems);
-    let with_tls = settings.given(&keys::METRICS_HTTPS_PORT).is_some();
-    let plain = !with_tls || settings.given(&keys::METRICS_PORT).is_some();
-    let secure = if prometheus { tls::build(settings, PeerKind::Metrics, problems) } else { None };
+    let has_https_metrics = settings.given(&keys::METRICS_HTTPS_PORT).is_some();
+    let has_http_metrics = !has_https_metrics || settings.given(&keys::METRICS_PORT).is_some();
+    let metrics_tls = if prometheus { tls::build(settings, PeerKind::Metrics, problems) } else { None };
     // Equal numbers mean one port for HTTP and HTTPS, except for 0, which picks a free port for each.
-    let is_unified = with_tls && plain && {
+    let is_unified = has_https_metrics && has_http_metrics && {
         let port = settings.int(&keys::METRICS_HTTPS_PORT);
         port != 0 && port == settings.int(&keys::METRICS_PORT)
     };
@@ -66,9 +66,9 @@ pub fn build(settings: &mut Settings, problems: &mut Problems) -> Admin {
         listen: listens.then(|| settings.address(&keys::ADMIN_ADDRESS, &keys::ADMIN_PORT)),
         tls: if listens { tls::build(settings, PeerKind::Admin, problems) } else { None },
         or_plain: !settings.is_on(&keys::ADMIN_FORCE_HTTPS),
-        metrics: (prometheus && plain && !is_unified)
+        metrics: (prometheus && has_http_metrics && !is_unified)
             .then(|| settings.address(&keys::METRICS_HOST, &keys::METRICS_PORT)),
-        secure_metrics: secure.map(|tls| (settings.address(&keys::METRICS_HOST, &keys::METRICS_HTTPS_PORT), tls)),
+        secure_metrics: metrics_tls.map(|tls| (settings.address(&keys::METRICS_HOST, &keys::METRICS_HTTPS_PORT), tls)),
         metrics_or_plain: is_unified,
         allowed_hosts: list(settings.text(&keys::ADMIN_ALLOWED_HOSTS).unwrap_or_default()).map(str::to_owned).collect(),
         command_url: settings.text(&keys::ADMIN_COMMAND_URL).unwrap_or_default().trim_end_matches('/').to_owned(),
@@ -77,7 +77,7 @@ pub fn build(settings: &mut Settings, problems: &mut Problems) -> Admin {
         console_writes: settings.is_on(&keys::ADMIN_CONSOLE_WRITE),
         snapshots: settings.is_on(&keys::ADMIN_SNAPSHOT),
         restores: settings.is_on(&keys::ADMIN_RESTORE),
-        interval: settings.millis(&keys::ADMIN_RATE),
+        rate_limit_interval: settings.millis(&keys::ADMIN_RATE),
     }
 }
 

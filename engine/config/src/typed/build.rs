@@ -14,9 +14,9 @@ use ringkeeper_core::frontend::ClickHouseConfig;
 use std::path::PathBuf;
 
 /// Minimum number of snapshots that are kept, as in ZooKeeper.
-const MIN_RETAINED: u32 = 3;
+const MIN_RETAINED_SNAPSHOTS: u32 = 3;
 /// Maximum number of client executors that the server chooses by itself.
-const MAX_CLIENT_CORES: usize = 8;
+const MAX_DEFAULT_CLIENT_CORES: usize = 8;
 /// ZooKeeper's default bounds of the session timeout, in units of `tickTime`.
 const DEFAULT_MIN_SESSION_TICKS: i64 = 2;
 const DEFAULT_MAX_SESSION_TICKS: i64 = 20;
@@ -89,7 +89,7 @@ fn build_executors(settings: &mut Settings, cores: usize) -> Executors {
     let dedicated = settings.is(&keys::PROFILE, "dedicated");
     let profile = if dedicated { Profile::Dedicated } else { Profile::Shared };
     if settings.given(&keys::CLIENT_CORES).is_none() {
-        let client_cores = if dedicated { (cores / 2).clamp(1, MAX_CLIENT_CORES) } else { 0 };
+        let client_cores = if dedicated { (cores / 2).clamp(1, MAX_DEFAULT_CLIENT_CORES) } else { 0 };
         let from = format!("profile={}, {cores} cores", profile.name());
         settings.derive(&keys::CLIENT_CORES, client_cores.to_string(), &from);
     }
@@ -148,7 +148,7 @@ fn build_sessions(settings: &mut Settings, problems: &mut Problems) -> Sessions 
     {
         let reason = format!("is larger than maxSessionTimeout={}", max_timeout.as_millis());
         let problem = Problem::new(given, reason, "adjust one of the two settings");
-        // The problem names the source of the setting that was given.
+        // If the minimum is only derived, point the operator to where the maximum was set.
         let source = match (&given.source, settings.given(&keys::MAX_SESSION_TIMEOUT)) {
             (Source::Derived(_), Some(max)) => max.source.clone(),
             (source, _) => source.clone(),
@@ -171,8 +171,8 @@ fn build_tree_rules(settings: &Settings) -> TreeRules {
 
 fn build_snapshots(settings: &Settings, problems: &mut Problems) -> Snapshots {
     let wanted = settings.count(&keys::SNAP_RETAIN_COUNT);
-    if wanted < MIN_RETAINED {
-        let reason = format!("is below the minimum; {MIN_RETAINED} snapshots are kept");
+    if wanted < MIN_RETAINED_SNAPSHOTS {
+        let reason = format!("is below the minimum; {MIN_RETAINED_SNAPSHOTS} snapshots are kept");
         problems.warn(settings.problem(&keys::SNAP_RETAIN_COUNT, reason, ""));
     }
     // Both -1 and 0 disable this trigger.
@@ -180,7 +180,7 @@ fn build_snapshots(settings: &Settings, problems: &mut Problems) -> Snapshots {
     Snapshots {
         every_transactions: settings.count(&keys::SNAP_COUNT),
         every_log_bytes: Some(log_kib * 1024).filter(|bytes| *bytes > 0),
-        retain: wanted.max(MIN_RETAINED),
+        retain: wanted.max(MIN_RETAINED_SNAPSHOTS),
         max_rate: Some(settings.size(&keys::SNAPSHOT_RATE)).filter(|rate| *rate > 0),
         zstd_level: i32::try_from(settings.int(&keys::SNAPSHOT_ZSTD_LEVEL)).expect("the table bounds the level"),
     }

@@ -56,7 +56,7 @@ impl ClientView {
                 ["ssl.trustStore", "ssl.quorum.trustStore"].into_iter().filter_map(store_named).collect();
             Some(PortStores { key_store: store_named(name)?, trust_stores, is_tls_only, needs_client_certificate })
         };
-        let secure = settings.given(&keys::SECURE_CLIENT_PORT).map(|_| entries.secure(&settings));
+        let secure = settings.given(&keys::SECURE_CLIENT_PORT).map(|_| entries.secure_addresses(&settings));
         let needs_certificate = settings.is(&keys::SSL_CLIENT_AUTH, "need");
         let is_https_only = settings.is_on(&keys::ADMIN_FORCE_HTTPS);
         let clients_use_tls = secure.is_some() || settings.is_on(&keys::CLIENT_PORT_UNIFICATION);
@@ -72,7 +72,7 @@ impl ClientView {
             } else {
                 None
             },
-            plaintext: entries.plaintext(&settings),
+            plaintext: entries.plaintext_addresses(&settings),
             secure,
         })
     }
@@ -109,7 +109,7 @@ impl Entries {
         let data = settings.text(&keys::DATA_DIR).map(PathBuf::from);
         let local_id = resolve_server_id(settings, data.as_deref(), ignored);
         let entry = |line: &Setting| {
-            // ZooKeeper allows IDs and entries that a member cannot have.
+            // Not `Member::parse`, which rejects some IDs and entries that ZooKeeper accepts.
             let raw = RawLine::split(&line.value);
             let host = |text: &str| Some(bare_host(text).to_owned()).filter(|host| !host.is_empty());
             let client = raw.client_address().map(|(text, port)| Address { host: host(text), port });
@@ -132,29 +132,29 @@ impl Entries {
     }
 
     /// Returns the plaintext addresses. If no entry has a client port and all hosts differ, they share `clientPort`.
-    fn plaintext(&self, settings: &Settings) -> Vec<String> {
+    fn plaintext_addresses(&self, settings: &Settings) -> Vec<String> {
         let local = settings.address(&keys::CLIENT_PORT_ADDRESS, &keys::CLIENT_PORT);
         let has_common_port = self.all.iter().all(|entry| entry.port().is_none() && !self.shares_host(entry));
         self.addresses_or_local(&local, |entry| match &entry.client {
             Some(client) if Some(client.port) != settings.tls_entry_port() => Some(entry.connect_address(client)),
-            Some(_) => Some(entry.with_port(local.port)),
-            None => has_common_port.then(|| entry.with_port(local.port)),
+            Some(_) => Some(entry.address_with_port(local.port)),
+            None => has_common_port.then(|| entry.address_with_port(local.port)),
         })
     }
 
     /// Returns the TLS addresses. An entry's port is not always one: it may be a plaintext port, even a closed one.
-    fn secure(&self, settings: &Settings) -> Vec<String> {
+    fn secure_addresses(&self, settings: &Settings) -> Vec<String> {
         let local = settings.address(&keys::SECURE_CLIENT_PORT_ADDRESS, &keys::SECURE_CLIENT_PORT);
-        let is_listed = self.all.iter().any(|entry| entry.port() == Some(local.port));
+        let lists_tls_ports = self.all.iter().any(|entry| entry.port() == Some(local.port));
         self.addresses_or_local(&local, |entry| match (tls_address(&entry.line), &entry.client) {
             _ if entry.is_local && exact_host(&local).is_some() => Some(entry.connect_address(&local)),
             (Some(tls), _) => Some(entry.connect_address(&tls)),
             // The entries list TLS ports if one of them has the local TLS port. Servers that share a host cannot
             // share that port, so their entries are the only source.
             (None, Some(client)) if settings.is_tls_only() => {
-                (is_listed || self.shares_host(entry)).then(|| entry.connect_address(client))
+                (lists_tls_ports || self.shares_host(entry)).then(|| entry.connect_address(client))
             }
-            _ => (entry.is_local || !self.shares_host(entry)).then(|| entry.with_port(local.port)),
+            _ => (entry.is_local || !self.shares_host(entry)).then(|| entry.address_with_port(local.port)),
         })
     }
 
@@ -173,7 +173,7 @@ impl Entry {
         self.client.as_ref().map(|client| client.port)
     }
 
-    fn with_port(&self, port: u16) -> String {
+    fn address_with_port(&self, port: u16) -> String {
         address(&self.host, port)
     }
 

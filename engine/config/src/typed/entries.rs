@@ -15,14 +15,14 @@ pub(super) type ServerEntry = (Setting, Member);
 
 /// Returns the entries that can be parsed, sorted by ID, and reports the others.
 pub(super) fn parse(given: &[Setting], reconfig: Reconfig, problems: &mut Problems) -> Vec<ServerEntry> {
-    let mut lines = Vec::new();
+    let mut entries = Vec::new();
     for line in given {
         match Member::parse(&line.name, &line.value) {
             Ok(member) => {
                 if reconfig.enabled {
                     reconfig::check_line(line, &member, problems);
                 }
-                lines.push((line.clone(), member));
+                entries.push((line.clone(), member));
             }
             Err(reason) => {
                 let is_large = server_id::is_large_id(line.name.trim_start_matches(keys::SERVER.name));
@@ -34,13 +34,13 @@ pub(super) fn parse(given: &[Setting], reconfig: Reconfig, problems: &mut Proble
             }
         }
     }
-    lines.sort_by_key(|(_, member)| member.id);
-    lines
+    entries.sort_by_key(|(_, member)| member.id);
+    entries
 }
 
-/// Rejects IDs that cannot be in one ensemble. `lines` must be sorted by ID.
-pub(super) fn check_ids(lines: &[ServerEntry], problems: &mut Problems) {
-    for ((first, a), (second, b)) in lines.iter().zip(lines.iter().skip(1)) {
+/// Rejects IDs that cannot be in one ensemble. `entries` must be sorted by ID.
+pub(super) fn check_ids(entries: &[ServerEntry], problems: &mut Problems) {
+    for ((first, a), (second, b)) in entries.iter().zip(entries.iter().skip(1)) {
         if a.id == b.id {
             let reason = format!("has the same server ID as {} ({})", first.name, first.source);
             problems.reject(Problem::new(second, reason, "give each server a unique ID"));
@@ -48,7 +48,7 @@ pub(super) fn check_ids(lines: &[ServerEntry], problems: &mut Problems) {
     }
     // The server ID is the top byte of its session IDs. There 255 marks TTL znodes, so server 255 uses the same byte as
     // server 0.
-    if let (Some((_, first)), Some((line, last))) = (lines.first(), lines.last())
+    if let (Some((_, first)), Some((line, last))) = (entries.first(), entries.last())
         && (first.id, last.id) == (0, 255)
     {
         let reason = "cannot be in the same ensemble as server.0: their session IDs would collide";
@@ -69,9 +69,9 @@ struct Endpoint {
 /// Rejects a quorum port of 0, and an address that two members share, unless it is a loopback or wildcard address.
 /// `reconfig` has the same rule, so the server can start with every list that an ensemble has accepted. Warns about
 /// members that could not run on one machine.
-pub(super) fn check_addresses(lines: &[ServerEntry], problems: &mut Problems) {
+pub(super) fn check_addresses(entries: &[ServerEntry], problems: &mut Problems) {
     let mut used: Vec<(Endpoint, &Setting)> = Vec::new();
-    for (line, member) in lines {
+    for (line, member) in entries {
         if member.peer.iter().any(|(_, port)| *port == 0) {
             let reason = "has port 0, which other servers cannot connect to";
             problems.reject(Problem::new(line, reason, "specify the port that it listens on"));
@@ -116,11 +116,12 @@ fn endpoints(member: &Member) -> Vec<Endpoint> {
     };
     let mut all: Vec<Endpoint> = member.peer.iter().map(|(host, port)| endpoint_at(host, *port)).collect();
     if let Some(client) = &member.client {
-        let exact = client.host.as_deref().map(|host| endpoint_at(host, client.port)).filter(|client| client.is_unique);
+        let unique =
+            client.host.as_deref().map(|host| endpoint_at(host, client.port)).filter(|client| client.is_unique);
         let hosts: BTreeSet<&String> = member.peer.iter().map(|(host, _)| host).collect();
-        match exact {
-            Some(exact) => all.push(exact),
-            // The client port is then open at the hosts for other servers, too.
+        match unique {
+            Some(unique) => all.push(unique),
+            // Without a unique host, the client port is assumed to be open on each of the member's quorum hosts.
             None => all
                 .extend(hosts.into_iter().map(|host| Endpoint { is_unique: false, ..endpoint_at(host, client.port) })),
         }
@@ -130,14 +131,14 @@ fn endpoints(member: &Member) -> Vec<Endpoint> {
 }
 
 /// Rejects an ensemble without voters, and warns about an even number of them or an unused oracle.
-pub(super) fn check_voter_count(settings: &Settings, lines: &[ServerEntry], voters: usize, problems: &mut Problems) {
+pub(super) fn check_voter_count(settings: &Settings, entries: &[ServerEntry], voters: usize, problems: &mut Problems) {
     let has_oracle = settings.given(&keys::ORACLE).is_some();
     if has_oracle && voters != 2 {
         let reason =
             format!("has no effect: an oracle applies only to an ensemble of 2 voters, and this one has {voters}");
         problems.warn(settings.problem(&keys::ORACLE, reason, "remove it, since a quorum is a majority of the voters"));
     }
-    let Some((last, _)) = lines.last() else { return };
+    let Some((last, _)) = entries.last() else { return };
     let ensemble_problem = |reason: &str, hint| Problem::at(last.source.clone(), "the ensemble", reason, hint);
     match voters {
         0 => problems

@@ -17,9 +17,9 @@ pub fn entries<'a>(settings: &Settings, members: impl Iterator<Item = &'a Member
     if lines.is_empty() {
         return None;
     }
-    let members: String = members.map(|member| member.zookeeper_line() + "\n").collect();
-    let (members, _) = membership::Membership::read(&(members + &lines))?;
-    members.voter_list().map(|_| members.rule())
+    let server_lines: String = members.map(|member| member.zookeeper_line() + "\n").collect();
+    let (parsed, _) = membership::Membership::read(&(server_lines + &lines))?;
+    parsed.voter_list().map(|_| parsed.rule())
 }
 
 /// Maximum number of voters for which all sets are compared. Groups of more voters are taken to differ from majorities.
@@ -28,7 +28,7 @@ const MAX_COMPARED_VOTERS: usize = 16;
 /// Warns that the groups and weights are ignored, unless they are equivalent to a simple majority.
 pub(crate) fn warn_if_ignored(settings: &Settings, voters: &[u8], problems: &mut Problems) {
     let Some(first) = settings.members(&keys::GROUP).chain(settings.members(&keys::WEIGHT)).next() else { return };
-    if Groups::read(settings, voters).is_some_and(|groups| groups.are_majorities()) {
+    if Groups::read(settings, voters).is_some_and(|groups| groups.is_simple_majority()) {
         return;
     }
     let reason = format!(
@@ -70,8 +70,8 @@ impl Groups {
         voters.iter().map(group_and_weight).collect::<Option<_>>().map(Groups)
     }
 
-    /// Returns true if the quorums are exactly the majorities.
-    fn are_majorities(&self) -> bool {
+    /// Returns true if the quorums are exactly the majorities; false for more than `MAX_COMPARED_VOTERS` voters.
+    fn is_simple_majority(&self) -> bool {
         let total = self.0.len();
         total <= MAX_COMPARED_VOTERS
             && (0_u32..1 << total).all(|set| self.is_quorum(set) == (set.count_ones() as usize * 2 > total))

@@ -119,7 +119,8 @@ impl Tokens<'_> {
                 _ => {
                     let mut word = String::from(c);
                     let is_word_char = |c: char| !c.is_whitespace() && !matches!(c, '{' | '}' | ';' | '=' | '"' | '\'');
-                    // In Java every slash ends a word. Paths and passwords without quotes stay whole here.
+                    // In Java every slash ends a word. Here `//` and `/*` do so only before white space or after
+                    // `true` or `false`, so that unquoted paths and passwords stay whole.
                     let text = self.text;
                     let is_comment = |end: usize| match text.as_bytes()[end..] {
                         [b'/', b'/' | b'*', next, ..] => {
@@ -161,7 +162,7 @@ impl Tokens<'_> {
         }
     }
 
-    /// Reads the rest of an octal escape sequence, which has up to three digits and ends at 255.
+    /// Reads the rest of an octal escape sequence, which has up to three digits and a value of at most 255.
     fn read_octal(&mut self, first: char) -> char {
         let mut code = first as u8 - b'0';
         for _ in 0..if first <= '3' { 2 } else { 1 } {
@@ -196,7 +197,7 @@ impl Tokens<'_> {
             "required" | "requisite" => ControlFlag::Required,
             "sufficient" => ControlFlag::Sufficient,
             "optional" => ControlFlag::Optional,
-            // After a stray `;`, the class is the rest of a password.
+            // The message omits the class: after a stray `;`, it may be the rest of a password.
             _ => {
                 return self
                     .error("the control flag (such as required) is missing after the module's class".to_owned());

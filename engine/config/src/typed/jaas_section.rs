@@ -152,6 +152,7 @@ impl JaasSection {
         Ok(Some(section))
     }
 
+    /// Combines the modules of the section `name`. `modules` must not be empty.
     fn from_modules(modules: &[Module], name: &str, java: &JavaProperties) -> Result<JaasSection, JaasError> {
         let mut section = JaasSection::default();
         // Java runs no module after a sufficient one that has succeeded.
@@ -200,12 +201,12 @@ fn expand(module: &mut Module, java: &JavaProperties, warnings: &mut Vec<String>
             continue;
         }
         // A random password may contain `${x}` by chance, so messages must not quote the property's name.
-        let (expanded, names) = java.expand_known(value);
-        if !names.is_empty() {
-            let rest = names.iter().fold(expanded.clone(), |text, name| text.replace(&format!("${{{name}}}"), ""));
+        let (expanded, unset) = java.expand_known(value);
+        if !unset.is_empty() {
+            let rest = unset.iter().fold(expanded.clone(), |text, name| text.replace(&format!("${{{name}}}"), ""));
             // With only punctuation left, the value was meant as a placeholder, and anyone could guess it.
             let is_guessable = rest.chars().all(|c| " $'\"{}:-".contains(c));
-            if is_guessable || names.iter().any(|name| java.is_uncertain(name)) {
+            if is_guessable || unset.iter().any(|name| java.is_uncertain(name)) {
                 return Err(unset_property_error(&format!("in {option}")));
             }
             warnings.push(format!(
@@ -219,15 +220,16 @@ fn expand(module: &mut Module, java: &JavaProperties, warnings: &mut Vec<String>
 }
 
 fn kerberos_client(module: &Module, java: &JavaProperties) -> KerberosClient {
-    let without_type = |name: &str| {
-        let has = |prefix: &&str| name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
-        let prefix = ["FILE:", "WRFILE:", "ANY:FILE:", "SRVTAB:"].into_iter().find(has);
+    let strip_keytab_type = |name: &str| {
+        let has_prefix =
+            |prefix: &&str| name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
+        let prefix = ["FILE:", "WRFILE:", "ANY:FILE:", "SRVTAB:"].into_iter().find(has_prefix);
         PathBuf::from(&name[prefix.map_or(0, str::len)..])
     };
     let cache = module.option("ticketCache").map_or(TicketCache::Default, |name| TicketCache::Named(name.to_owned()));
     KerberosClient {
         principal: java.get(PRINCIPAL_PROPERTY).or(module.option("principal")).map(str::to_owned),
-        keytab: module.option("keyTab").map(without_type),
+        keytab: module.option("keyTab").map(strip_keytab_type),
         ticket_cache: module.is_on("useTicketCache").then_some(cache),
     }
 }

@@ -29,24 +29,24 @@ pub struct Memory {
 /// cgroup's.
 pub fn build(settings: &Settings, problems: &mut Problems) -> Limits {
     check_large_requests(settings, problems);
-    let connections = |key: &Key| Some(settings.count(key)).filter(|limit| *limit > 0);
+    let limit_or_none = |key: &Key| Some(settings.count(key)).filter(|limit| *limit > 0);
     let size = |key: &Key| usize::try_from(settings.size(key)).unwrap_or(usize::MAX);
-    let limit = |key: &Key| Some(size(key)).filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+    let limit_or_max = |key: &Key| Some(size(key)).filter(|limit| *limit > 0).unwrap_or(usize::MAX);
     // Both -1 and 0 disable the threshold.
-    let large = usize::try_from(settings.int(&keys::LARGE_REQUEST)).ok().filter(|bytes| *bytes > 0);
+    let large_threshold = usize::try_from(settings.int(&keys::LARGE_REQUEST)).ok().filter(|bytes| *bytes > 0);
     Limits {
-        connections_per_address: connections(&keys::MAX_CLIENT_CNXNS),
-        connections: connections(&keys::MAX_CNXNS),
+        connections_per_address: limit_or_none(&keys::MAX_CLIENT_CNXNS),
+        connections: limit_or_none(&keys::MAX_CNXNS),
         clients: frontend::Limits {
             connection_pending: size(&keys::CONNECTION_OUTSTANDING),
-            pending: limit(&keys::OUTSTANDING_LIMIT).min(limit(&keys::REQUEST_THROTTLE)),
+            pending: limit_or_max(&keys::OUTSTANDING_LIMIT).min(limit_or_max(&keys::REQUEST_THROTTLE)),
             pending_bytes: size(&keys::OUTSTANDING_BYTES),
             sessionless_timeout: settings.millis(&keys::SESSIONLESS_TIMEOUT),
-            large_request: large.unwrap_or(usize::MAX),
+            large_request: large_threshold.unwrap_or(usize::MAX),
             large_bytes: size(&keys::LARGE_REQUEST_BYTES),
-            watches: limit(&keys::WATCHES_MAX),
-            connection_watches: limit(&keys::CONNECTION_WATCHES_MAX),
-            sessions: limit(&keys::SESSIONS_MAX),
+            watches: limit_or_max(&keys::WATCHES_MAX),
+            connection_watches: limit_or_max(&keys::CONNECTION_WATCHES_MAX),
+            sessions: limit_or_max(&keys::SESSIONS_MAX),
             connects: frontend::ConnectRate {
                 tokens: settings.count(&keys::CONNECT_TOKENS),
                 fill_time: settings.millis(&keys::CONNECT_FILL_TIME),

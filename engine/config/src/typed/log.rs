@@ -25,7 +25,7 @@ pub struct Log {
     pub sync_delay: Duration,
     /// Size of a segment in bytes, a multiple of 4096.
     pub segment_bytes: u64,
-    /// A slower write is reported.
+    /// A write or fsync that takes longer than this is reported as slow.
     pub slow_write: Duration,
 }
 
@@ -73,9 +73,9 @@ pub(super) fn build(settings: &mut Settings, problems: &mut Problems) -> Log {
 /// Reads the durability from `log.durability`, or else from `forceSync`. `forceSync=no` causes a warning, because it is
 /// often copied without knowing that it can lose writes.
 fn resolve_durability(settings: &mut Settings, problems: &mut Problems) -> Durability {
-    let force = settings.is_on(&keys::FORCE_SYNC);
+    let force_sync = settings.is_on(&keys::FORCE_SYNC);
     let given = settings.text(&keys::LOG_DURABILITY).and_then(|text| parse_durability(text).ok());
-    if !force {
+    if !force_sync {
         let (reason, hint) = match given {
             Some(_) => ("is overridden by log.durability".to_owned(), "remove it"),
             None => (Risk::LostWrites.to_string(), "set log.durability=os instead if that is intended"),
@@ -84,7 +84,7 @@ fn resolve_durability(settings: &mut Settings, problems: &mut Problems) -> Durab
     }
     given.unwrap_or_else(|| {
         let (durability, value, from) =
-            if force { (Durability::Always, "always", "default") } else { (Durability::Os, "os", "forceSync=no") };
+            if force_sync { (Durability::Always, "always", "default") } else { (Durability::Os, "os", "forceSync=no") };
         settings.derive(&keys::LOG_DURABILITY, value.to_owned(), from);
         durability
     })

@@ -35,8 +35,8 @@ impl Member {
 
     /// Formats the line as ZooKeeper does: with the role, and with the client address if there is one.
     pub fn zookeeper_line(&self) -> String {
-        let ports = self.peer.iter().zip(&self.elections);
-        let peers = ports.map(|((host, quorum_port), election_port)| QuorumAddress {
+        let addresses = self.peer.iter().zip(&self.elections);
+        let peers = addresses.map(|((host, quorum_port), election_port)| QuorumAddress {
             host: host.clone(),
             quorum_port: *quorum_port,
             election_port: *election_port,
@@ -96,9 +96,9 @@ mod tests {
     #[test]
     fn malformed_server_entries_are_rejected() {
         let peers = ["", "zk1", "zk1:2888", "zk1:2888:2888", "zk1:2888:99999", ":2888:3888", "::1:2888"];
-        let behind = ["zk1:2888:3888:boss", "zk1:2888:3888:observer:1", "zk1:2888:3888 # the first"];
+        let suffixes = ["zk1:2888:3888:boss", "zk1:2888:3888:observer:1", "zk1:2888:3888 # the first"];
         let clients = ["zk1:2888:3888;client", "zk1:2888:3888;2181;x"];
-        for value in peers.into_iter().chain(behind).chain(clients) {
+        for value in peers.into_iter().chain(suffixes).chain(clients) {
             assert!(Member::parse("server.1", value).is_err(), "{value:?}");
         }
         assert!(Member::parse("server.x", "zk1:2888:3888").is_err());

@@ -115,9 +115,8 @@ pub struct Clients {
 impl Clients {
     /// Lists the addresses that clients can connect to, for messages.
     fn display_all(&self) -> String {
-        let plain = self.plain.then(|| match self.unified {
-            true => format!("{} (TLS or plaintext)", self.address),
-            false => self.address.to_string(),
+        let plain = self.plain.then(|| {
+            if self.unified { format!("{} (TLS or plaintext)", self.address) } else { self.address.to_string() }
         });
         let secure = self.secure.as_ref().map(|secure| format!("{secure} (TLS)"));
         plain.into_iter().chain(secure).collect::<Vec<_>>().join(" and ")
@@ -135,13 +134,13 @@ pub struct Sessions {
 /// Settings for quotas, containers and TTL znodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TreeRules {
-    /// Nodes with a time to live are allowed.
+    /// Znodes with a time to live are allowed.
     pub extended_types: bool,
     /// Hard quotas reject writes.
     pub enforce_quota: bool,
-    /// Interval between searches for empty containers and expired nodes.
+    /// Interval between searches for empty containers and expired znodes.
     pub container_check_interval: Duration,
-    /// Maximum number of containers and expired nodes deleted in a minute.
+    /// Maximum number of containers and expired znodes deleted in a minute.
     pub container_max_per_minute: u32,
     /// Age at which a container that was never used is deleted; `None` is never.
     pub container_max_never_used: Option<Duration>,
@@ -151,7 +150,7 @@ pub struct TreeRules {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RuntimeChoice {
     Epoll,
-    /// The server does not start without io_uring then.
+    /// Requires io_uring; the server does not start without it.
     Glommio,
 }
 
@@ -169,7 +168,7 @@ pub struct Snapshots {
     pub zstd_level: i32,
 }
 
-/// Kind of machine, by the cores that the server may use.
+/// Whether the server shares the machine's cores with other processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Profile {
     /// Few cores, or cores shared with other processes.

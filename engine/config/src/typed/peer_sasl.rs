@@ -12,23 +12,23 @@ use std::fmt::Display;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerSasl {
     /// Credentials accepted from other servers.
-    pub servers: Logins,
+    pub accepted: Logins,
     /// Credentials that this server presents.
-    pub own: OwnCredentials,
+    pub presented: OwnCredentials,
     /// SASL is required on outgoing connections (`quorum.auth.learnerRequireSasl`).
-    pub dial: bool,
+    pub required_outgoing: bool,
     /// SASL is required on incoming connections (`quorum.auth.serverRequireSasl`).
-    pub required: bool,
+    pub required_incoming: bool,
 }
 
 /// Reads the SASL settings between servers; `None` if SASL is disabled, or if its credentials are unusable, which is
 /// reported as an error.
 pub fn build(settings: &Settings, problems: &mut Problems) -> Option<PeerSasl> {
-    let dial = settings.is_on(&keys::QUORUM_LEARNER_REQUIRE_SASL);
-    let check_requires = |key: &'static Key, other: &Key, problems: &mut Problems| {
-        if settings.is_on(key) && !settings.is_on(other) {
-            let reason = format!("requires {}", other.name);
-            problems.reject(settings.problem(key, reason, format!("also set {}=true", other.name)));
+    let required_outgoing = settings.is_on(&keys::QUORUM_LEARNER_REQUIRE_SASL);
+    let check_requires = |key: &'static Key, prerequisite: &Key, problems: &mut Problems| {
+        if settings.is_on(key) && !settings.is_on(prerequisite) {
+            let reason = format!("requires {}", prerequisite.name);
+            problems.reject(settings.problem(key, reason, format!("also set {}=true", prerequisite.name)));
         }
     };
     check_requires(&keys::QUORUM_LEARNER_REQUIRE_SASL, &keys::QUORUM_SASL, problems);
@@ -37,13 +37,13 @@ pub fn build(settings: &Settings, problems: &mut Problems) -> Option<PeerSasl> {
     let sasl = settings.is_on(&keys::QUORUM_SASL).then(|| read_credentials(settings, problems)).flatten();
     let has_host = |local: &OwnCredentials| local.principal().is_some_and(|principal| principal.contains('/'));
     // The pattern for server names is matched against a certificate, or against the host in a Kerberos principal.
-    let peers_have_names =
-        settings.is_on(&keys::SSL_QUORUM) || dial && sasl.as_ref().is_some_and(|sasl| has_host(&sasl.own));
+    let peers_have_names = settings.is_on(&keys::SSL_QUORUM)
+        || required_outgoing && sasl.as_ref().is_some_and(|sasl| has_host(&sasl.presented));
     if settings.text(&keys::QUORUM_SERVER_NAMES).is_some() && !peers_have_names {
         let reason = "requires certificates or per-host Kerberos principals between servers";
         let hint = "set sslQuorum=true, or quorum.auth.learnerRequireSasl=true with Kerberos";
         let problem = settings.problem(&keys::QUORUM_SERVER_NAMES, reason, hint);
-        problems.reject(problem.map(|problem| Problem { depends_on_jaas: dial, ..problem }));
+        problems.reject(problem.map(|problem| Problem { depends_on_jaas: required_outgoing, ..problem }));
     }
     sasl
 }
@@ -72,10 +72,10 @@ fn read_credentials(settings: &Settings, problems: &mut Problems) -> Option<Peer
         return None;
     }
     Some(PeerSasl {
-        servers: remove_client_users(servers, &local, settings, problems),
-        own: local,
-        dial: settings.is_on(&keys::QUORUM_LEARNER_REQUIRE_SASL),
-        required: settings.is_on(&keys::QUORUM_SERVER_REQUIRE_SASL),
+        accepted: remove_client_users(servers, &local, settings, problems),
+        presented: local,
+        required_outgoing: settings.is_on(&keys::QUORUM_LEARNER_REQUIRE_SASL),
+        required_incoming: settings.is_on(&keys::QUORUM_SERVER_REQUIRE_SASL),
     })
 }
 
@@ -160,8 +160,8 @@ mod tests {
     const DIGEST: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
     const KERBEROS: &str = "com.sun.security.auth.module.Krb5LoginModule required keyTab=\"/k\"";
 
-    /// Runs `then` with the settings of a server in an ensemble of three that uses this login file.
-    fn with(jaas: &str, settings: &str, then: impl FnOnce(&str)) {
+    /// Runs `then` with the settings of a server in an ensemble of three that uses this JAAS file.
+    fn with_jaas(jaas: &str, settings: &str, then: impl FnOnce(&str)) {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), jaas).unwrap();
         let members = "server.1=a:2888:3888\nserver.2=b:2888:3888\nserver.3=c:2888:3888";
@@ -174,25 +174,25 @@ mod tests {
         let passwords = format!(
             "QuorumServer {{ {DIGEST} user_zk=\"s\"; }}; QuorumLearner {{ {DIGEST} username=\"zk\" password=\"s\"; }};"
         );
-        with(&passwords, "quorum.auth.enableSasl=true\nquorum.auth.learnerRequireSasl=true", |text| {
+        with_jaas(&passwords, "quorum.auth.enableSasl=true\nquorum.auth.learnerRequireSasl=true", |text| {
             let (config, warnings) = valid(text);
             let sasl = config.ensemble.unwrap().sasl.unwrap();
-            assert_eq!((sasl.dial, sasl.required, warnings), (true, false, Vec::new()));
-            assert_eq!(sasl.own, OwnCredentials::Password { user: "zk".to_owned(), password: "s".into() });
+            assert_eq!((sasl.required_outgoing, sasl.required_incoming, warnings), (true, false, Vec::new()));
+            assert_eq!(sasl.presented, OwnCredentials::Password { user: "zk".to_owned(), password: "s".into() });
             assert!(!format!("{sasl:?}").contains("\"s\""), "{sasl:?}");
         });
-        with(&passwords, "", |text| assert_eq!(valid(text).0.ensemble.unwrap().sasl, None));
+        with_jaas(&passwords, "", |text| assert_eq!(valid(text).0.ensemble.unwrap().sasl, None));
         let kerberos = format!(
             "QuorumServer {{ {KERBEROS} principal=\"zkquorum/a@R\"; }}; Mine {{ {KERBEROS} principal=\"learner/a@R\"; }};"
         );
         let settings = "quorum.auth.enableSasl=true\nquorum.auth.learner.saslLoginContext=Mine\n\
                         quorum.auth.kerberos.servicePrincipal=zkquorum/_HOST";
-        with(&kerberos, settings, |text| {
+        with_jaas(&kerberos, settings, |text| {
             let sasl = valid(text).0.ensemble.unwrap().sasl.unwrap();
             let service = "zkquorum/_HOST".to_owned();
             let (principal, keytab) = (Some("learner/a@R".to_owned()), Some("/k".into()));
             let client = KerberosClient { principal, keytab, ticket_cache: None };
-            assert_eq!(sasl.own, OwnCredentials::Kerberos { client, service });
+            assert_eq!(sasl.presented, OwnCredentials::Kerberos { client, service });
         });
     }
 
@@ -201,7 +201,9 @@ mod tests {
         let pattern = server_names("zk1|zk2").unwrap();
         assert_eq!(["ZK1", "zk2", "zk1.evil", "azk2"].map(|name| pattern.is_match(name)), [true, true, false, false]);
         assert!(server_names("a)|(b").is_err());
-        with("", "quorum.auth.serverNameRegex=zk.", |text| assert!(refused(text)[0].contains("requires certificates")));
+        with_jaas("", "quorum.auth.serverNameRegex=zk.", |text| {
+            assert!(refused(text)[0].contains("requires certificates"));
+        });
     }
 
     #[test]
@@ -221,7 +223,7 @@ mod tests {
             (server.clone(), "quorum.auth.learnerRequireSasl=true", "requires quorum.auth.enableSasl"),
             (server, "quorum.auth.serverRequireSasl=true", "requires quorum.auth.learnerRequireSasl"),
         ] {
-            with(&jaas, settings, |text| {
+            with_jaas(&jaas, settings, |text| {
                 let problems = refused(text);
                 assert!(problems.iter().any(|problem| problem.contains(expected)), "{expected}: {problems:?}");
             });

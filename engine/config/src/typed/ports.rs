@@ -10,6 +10,8 @@ use crate::settings::{Setting, Settings, Source, keys};
 
 struct Listener<'a> {
     address: Address,
+    /// Name of the port's key; `None` for a quorum port.
+    key_name: Option<&'static str>,
     /// The setting of the port, if it was given.
     given: Option<&'a Setting>,
     /// Name of the port in messages.
@@ -26,6 +28,7 @@ fn collide(one: &Address, other: &Address) -> bool {
     one.port != 0 && one.port == other.port && (covers(one, other) || covers(other, one))
 }
 
+/// Rejects each client or HTTP port that collides with another port of this server.
 pub(super) fn check(
     settings: &Settings,
     clients: &Clients,
@@ -34,14 +37,19 @@ pub(super) fn check(
     problems: &mut Problems,
 ) {
     let listener_for = |key: &Key, address: Option<&Address>| {
-        Some(Listener { address: address?.clone(), given: settings.given(key), name: key.name.to_owned() })
+        Some(Listener {
+            address: address?.clone(),
+            key_name: Some(key.name),
+            given: settings.given(key),
+            name: key.name.to_owned(),
+        })
     };
     let mut listeners = Vec::new();
     if let Some(ensemble) = ensemble {
         let name = format!("the quorum port in server.{}", ensemble.id);
         for (host, port) in &ensemble.me().peer {
             let address = Address { host: (!ensemble.listen_on_all).then(|| host.clone()), port: *port };
-            listeners.push(Listener { address, given: None, name: name.clone() });
+            listeners.push(Listener { address, key_name: None, given: None, name: name.clone() });
         }
     }
     let others = [
@@ -60,14 +68,14 @@ pub(super) fn check(
 }
 
 fn conflict(listener: &Listener<'_>, earlier: &Listener<'_>) -> Problem {
-    let hint = match (&*earlier.name, &*listener.name) {
-        ("clientPort", "secureClientPort") => {
-            "use a different port, or set client.portUnification=true to accept TLS and plaintext on one port"
-        }
-        ("admin.serverPort", "metricsProvider.httpPort") => {
-            "use a different port, or remove metricsProvider.className: /metrics is also available on the admin server"
-        }
-        _ => "use a different port",
+    let is_between =
+        |first: &Key, second: &Key| earlier.key_name == Some(first.name) && listener.key_name == Some(second.name);
+    let hint = if is_between(&keys::CLIENT_PORT, &keys::SECURE_CLIENT_PORT) {
+        "use a different port, or set client.portUnification=true to accept TLS and plaintext on one port"
+    } else if is_between(&keys::ADMIN_PORT, &keys::METRICS_PORT) {
+        "use a different port, or remove metricsProvider.className: /metrics is also available on the admin server"
+    } else {
+        "use a different port"
     };
     let reason = format!("is the same as {}", earlier.name);
     match listener.given {

@@ -24,15 +24,16 @@ impl Reconfig {
         Reconfig { enabled: settings.is_on(&keys::RECONFIG), standalone: settings.is_on(&keys::STANDALONE) }
     }
 
-    /// Returns the advice for a server without a line of its own. The server needs one for its addresses, even before
+    /// Returns the advice for a server without an entry of its own. It needs one for its addresses, even before
     /// it is a member.
     pub(crate) fn missing_entry_hint(self, id: u8) -> String {
-        match self.enabled {
-            true => format!(
+        if self.enabled {
+            format!(
                 "use the ID of this server's entry; a joining server needs its own entry in addition to those of the \
                  members: add server.{id}=HOST:2888:3888;2181 to its configuration"
-            ),
-            false => format!("use the ID of this server's entry, or add server.{id} on every server"),
+            )
+        } else {
+            format!("use the ID of this server's entry, or add server.{id} on every server")
         }
     }
 }

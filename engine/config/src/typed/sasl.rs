@@ -74,15 +74,15 @@ mod tests {
     use crate::Config;
     use crate::tests::{refused, valid};
 
-    /// Loads a configuration with this login file; returns it with its warnings.
-    fn with(jaas: &[u8], settings: &str) -> (Config, Vec<String>) {
+    /// Loads a configuration with this JAAS file; returns it with its warnings.
+    fn load_with_jaas(jaas: &[u8], settings: &str) -> (Config, Vec<String>) {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), jaas).unwrap();
         valid(&format!("dataDir=/d\njava.security.auth.login.config={}\n{settings}", file.path().display()))
     }
 
     fn users(config: &Config) -> Vec<(&str, &str)> {
-        let Some(Sasl { logins: Logins::Passwords(users), .. }) = &config.access.sasl else { panic!("there are none") };
+        let Some(Sasl { logins: Logins::Passwords(users), .. }) = &config.access.sasl else { panic!("no passwords") };
         users.0.iter().map(|(user, password)| (&**user, password.expose())).collect()
     }
 
@@ -96,13 +96,13 @@ mod tests {
         let latin1: Vec<u8> = text.chars().map(|c| u8::try_from(c).unwrap()).collect();
         let utf16: Vec<u8> = "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect();
         for bytes in [text.as_bytes(), &latin1, &utf16] {
-            let (config, warnings) = with(bytes, "superUser=boss\nsuperUser.2=other");
+            let (config, warnings) = load_with_jaas(bytes, "superUser=boss\nsuperUser.2=other");
             assert_eq!((users(&config), warnings), (vec![("b\u{e4}r", "s\u{fc}")], Vec::new()));
             assert_eq!(config.access.sasl.as_ref().unwrap().super_users, ["boss", "other"]);
             assert!(config.access.names_sasl_users && !format!("{config:?}").contains("s\u{fc}"));
         }
         let (config, _) =
-            with(text.as_bytes(), "sasl.serverconfig=Client\nSASLAuthenticationProvider.superPassword=up");
+            load_with_jaas(text.as_bytes(), "sasl.serverconfig=Client\nSASLAuthenticationProvider.superPassword=up");
         assert_eq!(users(&config), [("other", "x"), ("super", "up")]);
     }
 
@@ -115,15 +115,15 @@ mod tests {
             ("Server { a.B required }", "is not a valid JAAS configuration: line 1"),
             ("a\0b", "cannot be read: found a NUL byte"),
         ] {
-            let failure = with(text.as_bytes(), "").0.access.sasl_failure.unwrap();
+            let failure = load_with_jaas(text.as_bytes(), "").0.access.sasl_failure.unwrap();
             assert!(failure.reason.contains(why), "{failure}");
         }
         for text in ["Client { a.B required; };", "Server { };"] {
-            let (Config { access, .. }, warnings) = with(text.as_bytes(), "");
+            let (Config { access, .. }, warnings) = load_with_jaas(text.as_bytes(), "");
             assert!(access.sasl.is_none() && access.sasl_failure.is_none() && !access.names_sasl_users);
             assert!(warnings.len() == 1 && warnings[0].contains("has no section Server"), "{warnings:?}");
         }
-        let (config, warnings) = with(format!("Server {{ {DIGEST}; }};").as_bytes(), "");
+        let (config, warnings) = load_with_jaas(format!("Server {{ {DIGEST}; }};").as_bytes(), "");
         assert!(users(&config).is_empty() && warnings[0].contains("defines no users"));
     }
 
@@ -131,7 +131,7 @@ mod tests {
     fn kerberos_principal_and_keytab_come_from_the_jaas_section() {
         let text = "Server { com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true\n\
                     keyTab=\"/etc/zk.keytab\" principal=\"zookeeper/zk1@HERE\"; };";
-        let (config, warnings) = with(text.as_bytes(), "kerberos.removeHostFromPrincipal=true");
+        let (config, warnings) = load_with_jaas(text.as_bytes(), "kerberos.removeHostFromPrincipal=true");
         let logins = &config.access.sasl.as_ref().unwrap().logins;
         let (principal, keytab) = ("zookeeper/zk1@HERE".to_owned(), "/etc/zk.keytab".into());
         assert_eq!((logins, warnings), (&Logins::Kerberos { principal, keytab }, Vec::new()));
@@ -146,7 +146,7 @@ mod tests {
         }
         let text = format!("Server {{ {DIGEST} user_a=b; }};");
         let both = "sessionRequireClientSASLAuth=true\nenforce.auth.enabled=true\nenforce.auth.schemes=digest";
-        let (config, _) = with(text.as_bytes(), both);
+        let (config, _) = load_with_jaas(text.as_bytes(), both);
         assert_eq!(config.access.required_schemes.as_deref(), Some(&["sasl".to_owned()][..]));
     }
 }

@@ -43,9 +43,10 @@ pub(super) fn build(settings: &Settings, name: &str, problems: &mut Problems) ->
         problems.reject(settings.problem(key_for("type"), "is a Bouncy Castle format, which is not supported", hint));
     }
     let path = PathBuf::from(settings.text(key_for("location"))?);
-    let file = settings.text(key_for("passwordPath")).filter(|path| !path.is_empty());
+    let password_file = settings.text(key_for("passwordPath")).filter(|path| !path.is_empty());
+    let literal = settings.secret(key_for("password")).filter(|password| !password.expose().is_empty());
     // The file has precedence over the setting, as in ZooKeeper.
-    let password = match (file, settings.secret(key_for("password")).filter(|password| !password.expose().is_empty())) {
+    let password = match (password_file, literal) {
         (Some(path), _) => Password::File(path.into()),
         (None, Some(password)) => Password::Literal(password),
         (None, None) => Password::None,

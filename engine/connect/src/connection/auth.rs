@@ -70,10 +70,11 @@ impl Connection {
     }
 
     /// As [`Connection::session_auth`], but `RINGKEEPER_AUTH` counts only if another option variable is set. Scripts
-    /// for earlier releases export only this one, for other commands. If the shell used it, it would gain that user's
-    /// permissions, and the user would be written into ACLs with the scheme `auth`.
+    /// written for earlier releases export `RINGKEEPER_AUTH` alone, and mean it for commands other than the shell. If
+    /// the shell used it, it would gain that user's permissions, and write the user into ACLs with the scheme `auth`.
     pub fn shell_auth(&self) -> Result<Option<(String, Secret)>, String> {
-        if self.flags.auth.is_some() || self.variables.len() > 1 { self.session_auth() } else { Ok(None) }
+        let has_several_variables = self.variables.len() > 1;
+        if self.flags.auth.is_some() || has_several_variables { self.session_auth() } else { Ok(None) }
     }
 
     /// Returns the one identity that an HTTP request can have. Kerberos is not among the choices.

@@ -21,9 +21,10 @@ use std::path::{Path, PathBuf};
 /// What a command reads in addition to its flags.
 #[derive(Clone, Copy, Default)]
 pub struct Sources<'a> {
-    /// True for a run that starts its own servers.
+    /// True to ignore the variables for connection options, as a command that starts its own servers does.
     pub ignores_variables: bool,
-    /// The value of a positional argument, which `--server` overrides. A file still provides its stores then.
+    /// The value of a positional argument, which `--server` overrides. If it is a configuration file, its TLS stores
+    /// are used even then.
     pub positional: Option<&'a Servers>,
     /// The file of `--client-configuration`.
     pub properties_file: Option<&'a Path>,
@@ -36,7 +37,7 @@ pub struct Connection {
     flags: CredentialArgs,
     /// Those of [`VARIABLES`] that are set and not empty.
     variables: BTreeMap<&'static str, OsString>,
-    /// The servers of `--server` and of the positional argument, in that order; without both, those of the variable.
+    /// The servers of `--server` and of the positional argument, in that order; with neither, those of the variable.
     servers: Vec<Servers>,
     properties: ClientProperties,
     is_zkcli: bool,

@@ -28,17 +28,17 @@ impl Connection {
         self.tls_files(|view| view.client_stores.as_ref())
     }
 
-    /// Returns the TLS files for one kind of port, whose stores `port` selects from the server's configuration. `None`
-    /// means plaintext. Without `--tls-ca`, client properties that enable TLS supply all files, so `--tls-cert` and
-    /// `--tls-key` are then ignored.
-    fn tls_files(&self, port: fn(&ClientView) -> Option<&PortStores>) -> Result<Option<ClientTls>, String> {
+    /// Returns the TLS files for one kind of port, whose stores `select_stores` picks from the server's configuration.
+    /// `None` means plaintext. Without `--tls-ca`, client properties that enable TLS supply all files, so `--tls-cert`
+    /// and `--tls-key` are then ignored.
+    fn tls_files(&self, select_stores: fn(&ClientView) -> Option<&PortStores>) -> Result<Option<ClientTls>, String> {
         if !self.has_tls_ca_flag()
             && let Some(files) = ClientTls::from_properties(|name| self.properties.get(name))?
         {
             return Ok(Some(files));
         }
         let view = self.config_file().map(|(_, view)| view);
-        let stores = view.and_then(port);
+        let stores = view.and_then(select_stores);
         // `RINGKEEPER_TLS_CA` may be meant for another ensemble, so it is ignored if the file configures no TLS.
         let may_use_tls = self.has_tls_ca_flag() || view.is_none() || stores.is_some();
         let ca = self.resolve_store("--tls-ca", &self.flags.tls_ca, TLS_CA);
@@ -50,10 +50,10 @@ impl Connection {
             _ => return Ok(None),
         };
         // Without a certificate of its own, the command presents the server's if the port requires one.
-        let server_key_store =
+        let fallback_key_store =
             stores.filter(|stores| stores.needs_client_certificate).map(|stores| stores.key_store.clone());
         let local_server = stores.map(|stores| stores.key_store.clone());
-        Ok(Some(ClientTls { trust_stores, key_store: self.client_key_store()?.or(server_key_store), local_server }))
+        Ok(Some(ClientTls { trust_stores, key_store: self.client_key_store()?.or(fallback_key_store), local_server }))
     }
 
     pub(super) fn client_key_store(&self) -> Result<Option<Store>, String> {

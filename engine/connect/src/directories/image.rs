@@ -1,6 +1,6 @@
 //! Finds the directories in the container image. It runs the entry point's own script, so the rules exist only once.
 
-use super::{SETTINGS, config_path, has_flag, has_variable, is_variable, resolve_directory};
+use super::{SETTINGS, config_path, has_flag, has_variable, is_directory_variable, resolve_directory};
 use ringkeeper_config::{Inputs, keys};
 use std::path::Path;
 use std::process::Command;
@@ -26,10 +26,10 @@ pub fn server_environment(inputs: Inputs) -> Vec<(String, String)> {
 
 /// Returns the inputs with the entry point's choice; `None` if it would make none.
 pub(super) fn apply_entry_point(inputs: &Inputs) -> Result<Option<Inputs>, String> {
-    let (key, variable) = SETTINGS[0];
+    let (data_dir_key, data_dir_variable) = SETTINGS[0];
     // The image sets the variable by default. If it is unset, the script has already run, and has chosen the directory
     // in the configuration file.
-    let script_decides = has_variable(inputs, variable) && !has_flag(inputs, key);
+    let script_decides = has_variable(inputs, data_dir_variable) && !has_flag(inputs, data_dir_key);
     // The script reads the configuration file again, which is not possible if that is a pipe.
     if !script_decides || !Path::new(SCRIPT_PATH).exists() || !config_path(inputs).is_none_or(Path::is_file) {
         return Ok(None);
@@ -46,7 +46,7 @@ pub(super) fn apply_entry_point(inputs: &Inputs) -> Result<Option<Inputs>, Strin
         return Err(failed(&String::from_utf8_lossy(&output.stderr).trim()));
     }
     let mut chosen = inputs.clone();
-    chosen.env.retain(|(name, _)| !is_variable(name));
+    chosen.env.retain(|(name, _)| !is_directory_variable(name));
     for ((_, variable), value) in SETTINGS.iter().zip(String::from_utf8_lossy(&output.stdout).split('\0').skip(1)) {
         if !value.is_empty() {
             chosen.env.push(((*variable).to_owned(), value.to_owned()));

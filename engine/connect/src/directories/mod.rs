@@ -33,7 +33,7 @@ pub fn command_inputs(
 }
 
 /// Returns true for the variables of `dataDir` and `dataLogDir`.
-pub fn is_variable(name: &str) -> bool {
+pub fn is_directory_variable(name: &str) -> bool {
     SETTINGS.iter().any(|(_, variable)| *variable == name)
 }
 

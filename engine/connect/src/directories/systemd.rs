@@ -21,8 +21,12 @@ pub(super) fn apply(inputs: &mut Inputs) {
         has_variable(inputs, name) && unit_variable(name).is_none_or(|entry| !inputs.env.contains(entry))
     });
     let [is_data_dir_overridden, _] = overridden;
+    // As with the flag, another data directory means another server.
+    if is_data_dir_overridden {
+        return;
+    }
     for ((key, variable), is_overridden) in SETTINGS.into_iter().zip(overridden) {
-        if is_data_dir_overridden || is_overridden || has_flag(inputs, key) {
+        if is_overridden || has_flag(inputs, key) {
             continue;
         }
         inputs.env.retain(|(name, _)| name != variable);

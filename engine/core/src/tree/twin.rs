@@ -7,7 +7,7 @@ use super::node::{Kind, NodeRecord};
 use super::value::{SharedContent, Source};
 use super::{Applied, ApplyError, GROUP, NodeLocation, Tree};
 use crate::frame::Frame;
-use ringkeeper_protocol::checksum::DERIVED_BYTES;
+use ringkeeper_protocol::checksum::MIN_DERIVE_LEN;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ impl Twin {
         acl: u32,
     ) -> NodeRecord {
         // A short value and a long name take one allocation.
-        let is_complete = !self.is_repeating() && data.is_none_or(|data| data.len() < DERIVED_BYTES);
+        let is_complete = !self.is_repeating() && data.is_none_or(|data| data.len() < MIN_DERIVE_LEN);
         let mut record = NodeRecord::new(name, data.filter(|_| is_complete), kind, acl);
         match self {
             _ if !is_complete => self.set_data(Some(source), &mut record, NodeLocation::of(0), data),

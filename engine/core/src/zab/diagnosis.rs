@@ -3,7 +3,7 @@
 use super::election::{Electorate, Statuses};
 use super::{Quorum, Role, RoleStatus, Status, Voters, VotingRights, Zab};
 use crate::ids::{ServerId, Zxid};
-use crate::text::{Cause, LAGS, LEAVE_FLAG, NEEDS_ALL_VOTERS, NO_QUORUM, SLOW_DISK_PREFIX};
+use crate::text::{Cause, LAGGING_PREFIX, LEAVE_FLAG, NEEDS_ALL_VOTERS, NO_QUORUM, SLOW_DISK_PREFIX};
 use crate::voters::{ServerSet, VoterSets};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -203,7 +203,7 @@ impl Zab {
             Some(_) => FULL,
             None => "its transaction log disk is slow or stalled, or it is still catching up",
         };
-        format!("{LAGS}: {why}; it resumes serving automatically when it has caught up")
+        format!("{LAGGING_PREFIX}: {why}; it resumes serving automatically when it has caught up")
     }
 }
 

@@ -6,6 +6,9 @@ use ringkeeper_protocol::sasl::{Answer, Exchange, Mechanism};
 use std::path::Path;
 use std::sync::Arc;
 
+/// "No security layer" in the bit mask with which a client's choice begins (RFC 4752, section 3.3).
+const LAYER_NONE: u8 = 1;
+
 /// Key of this server, which decrypts clients' tickets. The keytab is read each time, so new keys apply at once.
 #[derive(Debug)]
 pub struct Kerberos {
@@ -84,8 +87,7 @@ impl Exchange for ServerExchange {
             State::AwaitingLayerChoice { client } => {
                 let chosen = self.context.unwrap_message(token)?;
                 match chosen.first() {
-                    // The first byte is a bit mask of layers, in which 1 means none (RFC 4752, section 3.3).
-                    Some(1) => Ok(Answer { token: None, principal: Some(client) }),
+                    Some(&LAYER_NONE) => Ok(Answer { token: None, principal: Some(client) }),
                     _ => Err("the client requested a SASL security layer, which is not supported".to_owned()),
                 }
             }

@@ -7,6 +7,7 @@ use std::ptr::null_mut;
 /// Name of MIT's Kerberos library on Debian and all other distributions that have it.
 const LIBRARY: &str = "libgssapi_krb5.so.2";
 
+/// `gss_buffer_desc`
 #[repr(C)]
 pub(super) struct Buffer {
     pub(super) length: usize,
@@ -22,6 +23,7 @@ impl Buffer {
     }
 }
 
+/// `gss_OID_desc`
 #[repr(C)]
 pub(super) struct Oid {
     pub(super) length: u32,
@@ -34,18 +36,21 @@ impl Oid {
     }
 }
 
+/// `gss_OID_set_desc`
 #[repr(C)]
 pub(super) struct OidSet {
     pub(super) count: usize,
     pub(super) elements: *const Oid,
 }
 
+/// `gss_key_value_element_desc`
 #[repr(C)]
 pub(super) struct KeyValue {
     pub(super) key: *const c_char,
     pub(super) value: *const c_char,
 }
 
+/// `gss_key_value_set_desc`
 #[repr(C)]
 pub(super) struct KeyValues {
     pub(super) count: u32,
@@ -72,7 +77,7 @@ pub(super) const PRINCIPAL_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\
 pub(super) const SERVICE_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x01\x04";
 /// `gss_mech_krb5`. With the default mechanisms, an error of SPNEGO would hide that of Kerberos.
 pub(super) const KERBEROS: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02";
-/// `GSS_S_FAILURE`, whose text only refers to the mechanism's own.
+/// `GSS_S_FAILURE`. Its message is generic; the minor status has the cause.
 pub(super) const FAILURE: u32 = 13 << 16;
 
 macro_rules! functions {

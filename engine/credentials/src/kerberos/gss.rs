@@ -36,16 +36,16 @@ impl Gss {
 
     /// Describes a major and a minor status.
     fn status_text(&self, major: u32, minor: u32) -> String {
-        let text = |code: u32, kind: c_int| {
+        let describe = |code: u32, kind: c_int| {
             let (mut minor, mut more, mut text) = (0, 0, Buffer::EMPTY);
             // SAFETY: all pointers are valid for the call; a null mechanism selects the default.
             unsafe { (self.gss_display_status)(&mut minor, code, kind, null(), &mut more, &mut text) };
             String::from_utf8_lossy(&self.take_buffer(text)).into_owned()
         };
         if major == FAILURE {
-            text(minor, MECH_CODE)
+            describe(minor, MECH_CODE)
         } else {
-            format!("{}: {}", text(major, GSS_CODE), text(minor, MECH_CODE))
+            format!("{}: {}", describe(major, GSS_CODE), describe(minor, MECH_CODE))
         }
     }
 
@@ -159,18 +159,18 @@ impl Credential {
     /// Reads the credential of `principal`, or of the store's owner. Only [`Store::ClientKey`] may contact the KDC.
     pub(super) fn acquire(principal: Option<&str>, store: &Store<'_>) -> Result<Credential, String> {
         let gss = library()?;
-        let file = |path: &Path| {
+        let keytab_name = |path: &Path| {
             // The library reports a file that it may not read as missing or empty.
             std::fs::File::open(path).map_err(|error| error.to_string())?;
             Ok::<_, String>([b"FILE:", path.as_os_str().as_encoded_bytes()].concat())
         };
         let (usage, entries): (_, Vec<(&CStr, Vec<u8>)>) = match store {
             // `replay_cache` replaces the library's replay cache.
-            Store::ServerKey(path) => (ACCEPT, vec![(c"keytab", file(path)?), (c"rcache", "none:".into())]),
+            Store::ServerKey(path) => (ACCEPT, vec![(c"keytab", keytab_name(path)?), (c"rcache", "none:".into())]),
             Store::ClientKey(path) => {
                 // Tickets are private to this process, and stay in its memory.
                 let cache = format!("MEMORY:ringkeeper-{}", principal.unwrap_or_default());
-                (INITIATE, vec![(c"client_keytab", file(path)?), (c"ccache", cache.into())])
+                (INITIATE, vec![(c"client_keytab", keytab_name(path)?), (c"ccache", cache.into())])
             }
             Store::Tickets(cache) => (INITIATE, cache.map(|cache| (c"ccache", cache.into())).into_iter().collect()),
         };
@@ -188,7 +188,7 @@ impl Credential {
         let mut seconds_left = u32::MAX;
         // The lifetime is requested only for a ticket cache. For a keytab, the library would contact the KDC.
         let lifetime = if matches!(store, Store::Tickets(_)) { &raw mut seconds_left } else { null_mut() };
-        // SAFETY: all pointers are valid for the call, or null where that omits one. A lifetime of 0 requests the
+        // SAFETY: all pointers are valid for the call, or null for optional arguments. A lifetime of 0 requests the
         // default.
         gss.check(|minor| unsafe {
             let handle = &mut credential.handle;

@@ -8,7 +8,7 @@ use std::path::Path;
 /// Checks that there is a ticket, or a key for which the KDC issues one. A password always passes.
 ///
 /// # Errors
-/// The error of Kerberos.
+/// The Kerberos library's error for each source of credentials.
 pub fn check_credentials(credentials: &OwnCredentials) -> Result<(), String> {
     let OwnCredentials::Kerberos { client, .. } = credentials else { return Ok(()) };
     acquire_credential(client, Store::ClientKey).map(drop)
@@ -17,10 +17,10 @@ pub fn check_credentials(credentials: &OwnCredentials) -> Result<(), String> {
 /// Checks that there is a key or a ticket, without contacting the KDC. A password always passes.
 ///
 /// # Errors
-/// The error of Kerberos.
+/// The Kerberos library's error for each source of credentials.
 pub fn check_credentials_offline(credentials: &OwnCredentials) -> Result<(), String> {
     let OwnCredentials::Kerberos { client, .. } = credentials else { return Ok(()) };
-    // The library only looks up a server's key, but requests a ticket as soon as it opens a client's.
+    // Opened as a server's, the keytab is only searched. Opened as a client's, it makes the library request a ticket.
     acquire_credential(client, Store::ServerKey).map(drop)
 }
 
@@ -34,14 +34,14 @@ fn acquire_credential<'a>(
 ) -> Result<Credential, String> {
     let principal = client.principal.as_deref();
     // A keytab can hold many keys, so it is used only if a principal selects one.
-    let key = if principal.is_some() { client.keytab.as_deref() } else { None };
-    let key = key.map(|path| (format!("keytab {}", path.display()), keytab_store(path)));
+    let keytab = if principal.is_some() { client.keytab.as_deref() } else { None };
+    let keytab = keytab.map(|path| (format!("keytab {}", path.display()), keytab_store(path)));
     let tickets = client.ticket_cache.as_ref().map(|cache| match cache {
         TicketCache::Default => ("ticket cache (run kinit)".to_owned(), Store::Tickets(None)),
         TicketCache::Named(name) => (format!("ticket cache {name} (run kinit)"), Store::Tickets(Some(name))),
     });
     let mut errors = Vec::new();
-    for (source, store) in key.into_iter().chain(tickets) {
+    for (source, store) in keytab.into_iter().chain(tickets) {
         match Credential::acquire(principal, &store) {
             Ok(credential) => return Ok(credential),
             Err(error) => errors.push(format!("{source}: {error}")),
@@ -57,7 +57,7 @@ pub struct TicketLogin {
     /// Names that the server may have. The first one that the KDC knows is used.
     server_names: Vec<Name>,
     negotiation: Option<Negotiation>,
-    next: Step,
+    next_step: Step,
 }
 
 /// The state of an exchange whose first token was sent.
@@ -70,14 +70,16 @@ struct Negotiation {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Step {
+    /// Send the ticket, and verify the server's identity.
     Ticket,
+    /// Respond to the server's offer of security layers.
     SecurityLayer,
     Done,
 }
 
 impl TicketLogin {
     pub fn new(client: &KerberosClient, server_names: Vec<Name>) -> TicketLogin {
-        TicketLogin { client: client.clone(), server_names, negotiation: None, next: Step::Ticket }
+        TicketLogin { client: client.clone(), server_names, negotiation: None, next_step: Step::Ticket }
     }
 
     /// Gets a ticket, and returns the first token.
@@ -102,7 +104,7 @@ impl TicketLogin {
 
 impl Initiator for TicketLogin {
     fn answer(&mut self, token: &[u8]) -> Result<Vec<u8>, String> {
-        let InitiateOutput { reply, is_complete } = match (self.next, &mut self.negotiation) {
+        let InitiateOutput { reply, is_complete } = match (self.next_step, &mut self.negotiation) {
             (Step::Ticket, None) => self.start_negotiation()?,
             (Step::Ticket, Some(Negotiation { credential, context, server })) => context
                 .initiate(credential, server, token)
@@ -111,24 +113,24 @@ impl Initiator for TicketLogin {
                 // The offer does not matter: no security layer is ever used.
                 context.unwrap_message(token)?;
                 let response = context.wrap_no_layer()?;
-                self.next = Step::Done;
+                self.next_step = Step::Done;
                 return Ok(response);
             }
             _ => return Err("unexpected token: the SASL exchange is already finished".to_owned()),
         };
         if is_complete {
-            self.next = Step::SecurityLayer;
+            self.next_step = Step::SecurityLayer;
         }
         Ok(reply)
     }
 
     fn has_said_all(&self) -> bool {
-        self.next == Step::Done
+        self.next_step == Step::Done
     }
 
     fn finish(&mut self, _token: &[u8]) -> Result<(), String> {
         // The server has already proved its identity, by mutual authentication in the ticket step.
-        if self.next == Step::Done {
+        if self.next_step == Step::Done {
             Ok(())
         } else {
             Err("the server did not complete mutual authentication".to_owned())

@@ -41,7 +41,8 @@ pub(super) fn check_and_record(token: &[u8]) -> Result<(), String> {
     if is_new { Ok(()) } else { Err("the token was used before: it is a replay".to_owned()) }
 }
 
-/// Returns the encrypted authenticator of a token. Anyone can change the fields around it.
+/// Returns the encrypted authenticator of a token. It is the cache key, because anyone can change the fields around it
+/// without invalidating the token.
 ///
 /// Source: RFC 4121, section 4.1; RFC 4120, section 5.5.1.
 fn authenticator(token: &[u8]) -> Option<&[u8]> {
@@ -75,12 +76,12 @@ fn find_element(mut bytes: &[u8], wanted: u8) -> Option<&[u8]> {
 /// Splits off a DER element: its tag, its contents, and the bytes after it.
 fn split_element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     // Five low bits that are all set begin a tag of several bytes, which Kerberos does not use.
-    let (&[tag, first], rest) = bytes.split_first_chunk().filter(|([tag, _], _)| tag & 0x1f != 0x1f)?;
-    let (length, rest) = match first {
-        0..=0x7f => (usize::from(first), rest),
+    let (&[tag, length_byte], rest) = bytes.split_first_chunk().filter(|([tag, _], _)| tag & 0x1f != 0x1f)?;
+    let (length, rest) = match length_byte {
+        0..=0x7f => (usize::from(length_byte), rest),
         // In the long form, the low bits count the bytes of the length.
         0x81..=0x84 => {
-            let (digits, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
+            let (digits, rest) = rest.split_at_checked(usize::from(length_byte & 0x7f))?;
             (digits.iter().fold(0, |length, digit| length << 8 | usize::from(*digit)), rest)
         }
         _ => return None,

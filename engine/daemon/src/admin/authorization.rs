@@ -36,22 +36,22 @@ pub(super) enum Denied {
 pub(super) fn check_full_access(
     authorization: Option<&str>,
     caller: &Caller,
-    root: &AclRef,
+    root_acl: &AclRef,
     super_digest: Option<&str>,
-    digest: Option<DigestAlgorithm>,
+    digest_algorithm: Option<DigestAlgorithm>,
 ) -> Result<(), Denied> {
     let authorization = authorization.ok_or(Denied::Unauthenticated)?;
     let (scheme, credential) = authorization.split_once(' ').unwrap_or((authorization, ""));
     let credential = credential.trim();
     let identities = match &*scheme.to_ascii_lowercase() {
         "digest" if !credential.is_empty() => {
-            digest.ok_or(Denied::Unauthenticated)?.identities(credential.as_bytes(), super_digest)
+            digest_algorithm.ok_or(Denied::Unauthenticated)?.identities(credential.as_bytes(), super_digest)
         }
         "ip" => vec![Id::new("ip", &caller.addr.ip().to_canonical().to_string())],
         "x509" if !caller.identities.is_empty() => caller.identities.clone(),
         _ => return Err(Denied::Unauthenticated),
     };
-    if has_full_access(root, &identities) { Ok(()) } else { Err(Denied::NotGranted) }
+    if has_full_access(root_acl, &identities) { Ok(()) } else { Err(Denied::NotGranted) }
 }
 
 #[cfg(test)]
@@ -80,7 +80,7 @@ mod tests {
         assert_eq!(check(Some("digest anna:secret"), &named), Ok(()));
         assert_eq!(check(Some("Digest anna:secret"), &named), Ok(()));
         assert_eq!(check(Some("digest anna:wrong"), &named), Err(Denied::NotGranted));
-        assert_eq!(check(Some("digest anna:secret"), &None), Err(Denied::NotGranted), "the open list names nobody");
+        assert_eq!(check(Some("digest anna:secret"), &None), Err(Denied::NotGranted), "the open ACL names nobody");
         assert_eq!(check(Some("digest anna:secret"), &acl(&[(15, "digest", &anna)])), Err(Denied::NotGranted));
         let in_two = acl(&[(15, "digest", &anna), (16, "ip", "127.0.0.1")]);
         assert_eq!(check(Some("digest anna:secret"), &in_two), Err(Denied::NotGranted), "one identity at a time");

@@ -34,13 +34,12 @@ impl Call<'_> {
             return if has_full_access(&server.tree.root_acl, &identities) { Ok(()) } else { Err(Denied::NotGranted) };
         }
         let super_digest = self.context.super_digest.as_ref().map(Secret::expose);
-        let digest = self.context.digest;
         check_full_access(
             self.request.authorization.as_deref(),
             self.caller,
             &server.tree.root_acl,
             super_digest,
-            digest,
+            self.context.digest_algorithm,
         )
     }
 
@@ -62,9 +61,9 @@ impl Call<'_> {
     }
 
     /// As [`Call::query_viewer`], with these identities instead of those of the caller's certificate.
-    pub(super) fn query_viewer_with(self, certificate: &[Id]) -> Result<Viewer, StatusError> {
+    pub(super) fn query_viewer_with(self, certificate_identities: &[Id]) -> Result<Viewer, StatusError> {
         let mut identities = vec![Id::new("ip", &host_address(self.caller.addr))];
-        identities.extend_from_slice(certificate);
+        identities.extend_from_slice(certificate_identities);
         identities.extend(self.sasl_identities().unwrap_or_default());
         if let Some((scheme, credential)) = self.request.authorization.as_deref().and_then(|text| text.split_once(' '))
             && scheme.eq_ignore_ascii_case("digest")

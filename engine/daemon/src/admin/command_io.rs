@@ -17,6 +17,9 @@ pub(super) struct CommandInput<'a> {
 pub(super) type Fields = Result<Value, String>;
 
 /// Builds a response from its fields, if there are any, the name of the command, and the error.
+///
+/// # Panics
+/// `fields` is neither an object nor null.
 pub(super) fn response(name: &str, status: Status, error: Option<String>, mut fields: Value) -> Response {
     fields["command"] = name.into();
     fields["error"] = error.into();

@@ -18,6 +18,8 @@ struct Command {
     needs: Needs,
     /// The executors run this before they report their status.
     before: Option<AdminCommand>,
+    /// The thread pool that runs the command, unless it is a listing.
+    pool: Pool,
     fields: fn(&CommandInput<'_>) -> Fields,
 }
 
@@ -38,12 +40,17 @@ const PATHS: Needs = Needs { paths: true, ..METRICS };
 const DIRECTORIES: Needs = Needs { directories: true, ..NOTHING };
 
 const fn command(names: &'static [&'static str], needs: Needs, fields: fn(&CommandInput<'_>) -> Fields) -> Command {
-    Command { names, always_available: false, needs, before: None, fields }
+    Command { names, always_available: false, needs, before: None, pool: Pool::Commands, fields }
 }
 
 impl Command {
     const fn always_available(mut self) -> Command {
         self.always_available = true;
+        self
+    }
+
+    const fn in_pool(mut self, pool: Pool) -> Command {
+        self.pool = pool;
         self
     }
 
@@ -62,7 +69,7 @@ const TAKEOVER: &str = "takeover";
 
 /// All commands except snapshot, restore, transactions, log and takeover, which have handlers of their own.
 static COMMANDS: &[Command] = &[
-    command(&["connection_stat_reset", "crst"], NOTHING, json::nothing)
+    command(&["connection_stat_reset", "crst"], NOTHING, json::no_fields)
         .preceded_by(AdminCommand::Reset(Reset::Connections)),
     command(&["configuration", "conf", "config"], DIRECTORIES, json::configuration),
     command(&["connections", "cons"], CONNECTIONS, json::connections),
@@ -73,28 +80,34 @@ static COMMANDS: &[Command] = &[
     command(&["get_trace_mask", "gtmk"], NOTHING, json::trace_mask).always_available(),
     command(&["hot_paths"], PATHS, json::hot_paths),
     command(&["initial_configuration", "icfg"], NOTHING, json::initial_configuration),
-    command(&["is_read_only", "isro"], NOTHING, json::is_read_only),
+    command(&["is_read_only", "isro"], NOTHING, json::is_read_only).in_pool(Pool::Probes),
     command(&["last_snapshot", "lsnp"], NOTHING, json::last_snapshot),
-    command(&["leader", "lead"], NOTHING, json::leader),
-    command(&["monitor", "mntr"], METRICS, json::monitor).always_available(),
-    command(&["observer_connection_stat_reset", "orst"], NOTHING, json::nothing),
+    command(&["leader", "lead"], NOTHING, json::leader).in_pool(Pool::Probes),
+    command(&["monitor", "mntr"], METRICS, json::monitor).always_available().in_pool(Pool::Metrics),
+    command(&["observer_connection_stat_reset", "orst"], NOTHING, json::no_fields),
     command(&["observers", "obsr"], NOTHING, json::observers),
-    command(&["ruok"], NOTHING, json::nothing),
-    command(&["server_stats", "srvr"], Needs { directories: true, metrics: true, ..NOTHING }, json::server_stats),
+    command(&["ruok"], NOTHING, json::no_fields).in_pool(Pool::Probes),
+    command(&["server_stats", "srvr"], Needs { directories: true, metrics: true, ..NOTHING }, json::server_stats)
+        .in_pool(Pool::Metrics),
     command(&["set_trace_mask", "stmk"], NOTHING, json::set_trace_mask).always_available(),
     command(&["slow_requests"], PATHS, json::slow_requests),
     command(&["stats", "stat"], Needs { directories: true, metrics: true, connections: true, ..NOTHING }, json::stats),
-    command(&["stat_reset", "srst"], NOTHING, json::nothing).preceded_by(AdminCommand::Reset(Reset::Server)),
+    command(&["stat_reset", "srst"], NOTHING, json::no_fields).preceded_by(AdminCommand::Reset(Reset::Server)),
     command(&["system_properties", "sysp"], NOTHING, json::system_properties).always_available(),
     command(&["voting_view"], NOTHING, json::voting_view),
     command(&["watches", "wchc"], WATCHES, json::watches),
     command(&["watches_by_path", "wchp"], WATCHES, json::watches_by_path),
     command(&["watch_summary", "wchs"], Needs { watch_counts: true, ..NOTHING }, json::watch_summary),
-    command(&["zabstate"], NOTHING, json::zab_state).always_available(),
+    command(&["zabstate"], NOTHING, json::zab_state).always_available().in_pool(Pool::Probes),
 ];
 
+/// Looks up a command of the table by any of its names.
+fn find_command(name: &str) -> Option<&'static Command> {
+    COMMANDS.iter().find(|command| command.names.contains(&name))
+}
+
 /// Returns the primary name of each command, in alphabetical order.
-fn names() -> Vec<&'static str> {
+fn primary_names() -> Vec<&'static str> {
     let mut names: Vec<&str> = COMMANDS
         .iter()
         .map(|command| command.names[0])
@@ -106,18 +119,18 @@ fn names() -> Vec<&'static str> {
 
 /// Returns the page with links to all commands, which begin with `base`.
 pub(super) fn index_page(base: &str) -> Response {
-    Response::html(names().into_iter().map(|name| format!("<a href=\"{base}/{name}\">{name}</a>\n<br/>\n")).collect())
+    Response::html(
+        primary_names().into_iter().map(|name| format!("<a href=\"{base}/{name}\">{name}</a>\n<br/>\n")).collect(),
+    )
 }
 
 /// Returns the thread pool in which a command runs.
 pub(super) fn pool(name: &str) -> Pool {
-    match COMMANDS.iter().find(|command| command.names.contains(&name)) {
-        Some(command) if Lane::of(command.needs, command.before).is_some_and(Lane::is_listing) => Pool::Listings,
-        Some(command) => match command.names[0] {
-            "ruok" | "is_read_only" | "leader" | "zabstate" => Pool::Probes,
-            "monitor" | "server_stats" => Pool::Metrics,
-            _ => Pool::Commands,
-        },
+    match find_command(name) {
+        Some(command) if Lane::for_request(command.needs, command.before).is_some_and(Lane::is_listing) => {
+            Pool::Listings
+        }
+        Some(command) => command.pool,
         None if [SNAPSHOT, RESTORE, &[TRANSACTIONS, LOG, TAKEOVER]].concat().contains(&name) => Pool::Privileged,
         None => Pool::Commands,
     }
@@ -137,7 +150,7 @@ pub(super) fn handle(name: &str, call: Call<'_>, upload: &mut Upload<'_>) -> Res
 }
 
 fn handle_table_command(name: &str, call: Call<'_>) -> Response {
-    let Some(command) = COMMANDS.iter().find(|command| command.names.contains(&name)) else {
+    let Some(command) = find_command(name) else {
         return response(name, Status::OK, Some(format!("{}: {name}", ErrorPhrase::UnknownCommand)), Value::Null);
     };
     // Only the resets run a command on the executors.
@@ -145,7 +158,7 @@ fn handle_table_command(name: &str, call: Call<'_>) -> Response {
         let error = "a link on another site cannot reset statistics: enter the address yourself".to_owned();
         return response(command.names[0], Status::FORBIDDEN, Some(error), Value::Null);
     }
-    let lane = Lane::of(command.needs, command.before).filter(|lane| lane.is_listing());
+    let lane = Lane::for_request(command.needs, command.before).filter(|lane| lane.is_listing());
     match lane.map(|lane| call.context.acquire_lane(lane)).transpose() {
         Ok(permit) => run(command, name, call).with_permit(permit),
         Err(reason) => response(command.names[0], Status::SERVICE_UNAVAILABLE, Some(reason.to_string()), Value::Null),
@@ -156,7 +169,7 @@ fn handle_table_command(name: &str, call: Call<'_>) -> Response {
 fn run(command: &Command, name: &str, call: Call<'_>) -> Response {
     let primary_name = command.names[0];
     let Needs { watches, sessions, metrics, paths, .. } = command.needs;
-    // Only these parts of the status contain paths. Other commands save the query for the ACL of the root.
+    // Only these parts of the status contain paths. Other commands skip the query for the ACL of the root.
     let viewer = if watches || sessions || metrics || paths { call.query_viewer() } else { Ok(Viewer::Nothing) };
     let server = match viewer.and_then(|viewer| call.context.query_for(&viewer, command.needs, command.before)) {
         Ok(server) => server,
@@ -188,7 +201,7 @@ mod tests {
 
     #[test]
     fn every_command_of_zookeeper_is_there() {
-        let ours: BTreeSet<&str> = names().into_iter().collect();
+        let ours: BTreeSet<&str> = primary_names().into_iter().collect();
         assert!(ZOOKEEPER.split(' ').all(|name| ours.contains(name)));
         assert_eq!(ours.len(), 28 + 5, "and hot_paths, log, slow_requests, takeover, transactions");
     }

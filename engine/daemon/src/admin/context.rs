@@ -43,7 +43,7 @@ pub(crate) struct AdminContext {
     pub(crate) settings: Admin,
     pub(super) super_digest: Option<Secret>,
     /// `None` if the scheme `digest` is disabled.
-    pub(super) digest: Option<DigestAlgorithm>,
+    pub(super) digest_algorithm: Option<DigestAlgorithm>,
     pub(crate) snapshot_limit: RateLimit,
     pub(crate) restore_limit: RateLimit,
     /// Held during a restore: one runs at a time.
@@ -68,9 +68,9 @@ impl AdminContext {
             reports,
             settings: config.admin.clone(),
             super_digest: config.access.super_digest.clone(),
-            digest: config.access.digest,
-            snapshot_limit: RateLimit::new(config.admin.interval),
-            restore_limit: RateLimit::new(config.admin.interval).with_one_retry(),
+            digest_algorithm: config.access.digest,
+            snapshot_limit: RateLimit::new(config.admin.rate_limit_interval),
+            restore_limit: RateLimit::new(config.admin.rate_limit_interval).with_one_retry(),
             restoring: Mutex::new(()),
             sending_transactions: Mutex::new(()),
             console: Console::default(),
@@ -112,6 +112,6 @@ impl AdminContext {
 
     /// Returns the identities that `user:password` proves; `None` if the scheme `digest` is disabled.
     pub(super) fn digest_identities(&self, credential: &str) -> Option<Vec<Id>> {
-        Some(self.digest?.identities(credential.as_bytes(), self.super_digest.as_ref().map(Secret::expose)))
+        Some(self.digest_algorithm?.identities(credential.as_bytes(), self.super_digest.as_ref().map(Secret::expose)))
     }
 }

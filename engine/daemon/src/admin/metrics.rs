@@ -8,8 +8,8 @@ use ringkeeper_status::metrics::{self, prometheus};
 
 pub(super) fn handle(site: Site, call: Call<'_>) -> Response {
     // The metrics port has a trust store of its own, whose CAs must not be able to issue the identities of ACLs.
-    let certificate = if site == Site::Admin { &call.caller.identities[..] } else { &[] };
-    let viewer = call.query_viewer_with(certificate);
+    let identities = if site == Site::Admin { &call.caller.identities[..] } else { &[] };
+    let viewer = call.query_viewer_with(identities);
     match viewer.and_then(|viewer| call.context.query_for(&viewer, Needs { metrics: true, ..Needs::default() }, None)) {
         Ok(server) => {
             let mut families = metrics::families(&server);

@@ -41,7 +41,7 @@ pub(super) fn send_final_state(
 ) -> Result<Response, Rejection> {
     upload.protect_connection();
     let server = context.query(Needs::default(), None)?;
-    // Only a rollback needs this. Otherwise it is a snapshot like any other, with all data and session passwords.
+    // The state has all data and session passwords, so only a rollback may bypass `admin.snapshot.enabled`.
     if !(context.settings.snapshots || server.consensus.is_takeover_pending || server.has_ended) {
         let reason = "no takeover is pending, and snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
         return Err(Rejection::new(Status::SERVICE_UNAVAILABLE, reason));

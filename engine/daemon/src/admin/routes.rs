@@ -27,7 +27,7 @@ pub(super) enum Route {
     Home,
     CommandList,
     Command(String),
-    /// With the path below the console's root.
+    /// A request to the console, with the path below the console's root.
     Console(String),
     NotFound(Site),
 }
@@ -39,11 +39,11 @@ pub(super) struct BodyLimit {
 }
 
 impl Route {
-    pub(super) fn of(site: Site, path: &str, settings: &Admin) -> Route {
-        let in_console = path
+    pub(super) fn for_path(site: Site, path: &str, settings: &Admin) -> Route {
+        let console_path = path
             .strip_prefix(console::ROOT)
             .filter(|below| settings.console && (below.is_empty() || below.starts_with('/')));
-        match (path.trim_end_matches('/'), in_console) {
+        match (path.trim_end_matches('/'), console_path) {
             (path, _) if site == Site::Ruok => match path.strip_prefix(&settings.command_url) {
                 Some("/ruok") => Route::Ruok,
                 _ => Route::NotFound(site),

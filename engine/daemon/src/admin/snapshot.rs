@@ -62,7 +62,7 @@ pub(super) fn take_snapshot(context: &AdminContext) -> Result<SnapshotFile, Reje
     Ok(SnapshotFile { zxid, file, size })
 }
 
-/// Takes a snapshot that includes all transactions applied so far, and waits for it.
+/// Requests a snapshot, waits until one includes all transactions applied so far, and returns its zxid.
 fn request_and_wait(context: &AdminContext) -> Result<Zxid, Rejection> {
     let at_request = context.query(Needs::default(), Some(AdminCommand::TakeSnapshot))?;
     let started = Instant::now();

@@ -39,8 +39,8 @@ pub(super) fn handle(name: &str, call: Call<'_>, upload: &mut Upload<'_>) -> Res
         probe(context)
     } else if let Some(fence) = argument("undo") {
         check_undo(fence, context)
-    } else if let Some(disk) = argument("vote") {
-        vote(disk, upload, context)
+    } else if let Some(record_id) = argument("vote") {
+        handle_vote(record_id, upload, context)
     } else {
         receive_receipt(upload, context)
     };
@@ -69,8 +69,12 @@ fn status(context: &AdminContext) -> Result<Value, Rejection> {
         // The rollback needs the decision long after `takeover.from` was removed. This server does not vote any more.
         None => match Record::read(&context.server.data.dir) {
             Ok(Some(record)) => {
-                let server = server.consensus.server_id;
-                let decision = DecisionState { server, voters: BTreeSet::new(), progress: Progress::default(), record };
+                let decision = DecisionState {
+                    server: server.consensus.server_id,
+                    voters: BTreeSet::new(),
+                    progress: Progress::default(),
+                    record,
+                };
                 json!({"state": "none", "decision": decision})
             }
             Ok(None) => json!({"state": "none"}),
@@ -124,17 +128,17 @@ fn probe(context: &AdminContext) -> Result<Value, Rejection> {
     Ok(status)
 }
 
-/// Handles a request for this server's vote. `disk` is the ID of the takeover record that the caller expects here.
-fn vote(disk: &str, upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Rejection> {
+/// Handles a request for this server's vote. `record_id` identifies the takeover record that the caller expects here.
+fn handle_vote(record_id: &str, upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Rejection> {
     let takeover = require_takeover(context)?;
     if upload.length.is_none_or(|length| length > MAX_VOTE_BYTES) {
         return Err(bad_request("the vote is missing or too long"));
     }
     let mut bytes = Vec::new();
     upload.save(&mut bytes).map_err(bad_request)?;
-    let disk: u64 = disk.parse().map_err(bad_request)?;
+    let record_id: u64 = record_id.parse().map_err(bad_request)?;
     let vote: Vote = serde_json::from_slice(&bytes).map_err(bad_request)?;
-    let is_granted = takeover.vote(disk, &vote)?;
+    let is_granted = takeover.vote(record_id, &vote)?;
     let mut status = status(context)?;
     status["granted"] = is_granted.into();
     Ok(status)

@@ -11,7 +11,7 @@ const LOG_TARGET: &str = "ringkeeper::admin::snapshot";
 pub(super) struct TempDirectory(PathBuf);
 
 impl TempDirectory {
-    /// Creates an empty directory. Remains of a server that was killed are removed first.
+    /// Creates an empty directory. An existing one, such as a killed server leaves, is deleted with its content.
     pub(super) fn create(data_dir: &Path, name: &str) -> io::Result<TempDirectory> {
         let path = data_dir.join(name);
         let removed = fs::remove_dir_all(&path);

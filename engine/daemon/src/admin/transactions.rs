@@ -42,7 +42,7 @@ pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Re
     let data = &context.server.data;
     let temp_dir = TempDirectory::create(&data.dir, TEMP_DIR)
         .map_err(|error| file_error("cannot create", &data.dir.join(TEMP_DIR), error))?;
-    let file_header = extract(&Directories::new(&data.dir, Some(&data.log_dir)), temp_dir.path(), after)?;
+    let file_header = export_transactions(&Directories::new(&data.dir, Some(&data.log_dir)), temp_dir.path(), after)?;
     let body = if file_header.frames == 0 {
         Body::Bytes(Vec::new())
     } else {
@@ -65,7 +65,7 @@ pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Re
 /// Copies the transactions after `after` to a file in `temp_dir`, and returns the header of that file. Stops early at
 /// half of the available disk space. A corrupt log gets status 410, like a purged one, because the caller must
 /// continue from a snapshot in both cases.
-fn extract(server_dirs: &Directories, temp_dir: &Path, after: Zxid) -> Result<FramesHeader, Rejection> {
+fn export_transactions(server_dirs: &Directories, temp_dir: &Path, after: Zxid) -> Result<FramesHeader, Rejection> {
     let LogExport { ensemble, header } = backup::export_log_after(server_dirs, temp_dir, after);
     let rejection = match header {
         Ok(Some(header)) => return Ok(header),

@@ -1,4 +1,4 @@
-//! Bounds what a client can write to the audit log without changing anything.
+//! Limits the space that failed requests and long user names can take in the audit log.
 
 use crate::logging::{RateLimit, TRUNCATED};
 use parking_lot::Mutex;
@@ -8,8 +8,9 @@ use std::time::Instant;
 
 /// Maximum bytes of the path and of the ACL of a failed request, and of the user names in any record.
 const MAX_FIELD_BYTES: usize = 1 << 10;
-/// Failed requests that are recorded at once, and per second after that.
+/// Number of failed requests that are recorded in a burst.
 const FAILURE_BURST: u32 = 1_000;
+/// Rate at which failed requests are recorded once the burst is used up.
 const FAILURES_PER_SECOND: u32 = 100;
 
 /// Limit on the records of failed requests. Without it they could displace the records of changes, in the queue and in

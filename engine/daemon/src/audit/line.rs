@@ -17,7 +17,7 @@ pub(super) struct LineFormat {
 }
 
 impl LineFormat {
-    /// Formats the time for the lines.
+    /// Formats a timestamp for `write`: in UTC for JSON, and in local time for ZooKeeper's format.
     pub(super) fn time(&self, now: WallMs) -> String {
         let now = Timestamp::from_millisecond(now.0).unwrap_or(Timestamp::MAX);
         match self.json {

@@ -28,9 +28,9 @@ use writer::{Sink, Writer};
 
 /// While more than this many records (some tens of megabytes) wait for a slow disk, new ones are dropped and counted.
 const MAX_WAITING_RECORDS: usize = 200_000;
-/// Waiting records may take this fraction of the memory that is left, and at least [`MIN_WAITING_BYTES`]: a path or an
-/// ACL can have a megabyte.
-const HEADROOM_FRACTION: usize = 16;
+/// Waiting records may take the remaining memory divided by this, and at least [`MIN_WAITING_BYTES`]. Limiting their
+/// number is not enough, because a path or an ACL can have a megabyte.
+const HEADROOM_DIVISOR: usize = 16;
 const MIN_WAITING_BYTES: usize = 4 << 20;
 
 /// Records, and the time at which they were made.
@@ -52,17 +52,17 @@ struct Shared {
     /// Memory that the server has left.
     headroom_bytes: AtomicUsize,
     /// Records dropped since the last report.
-    lost: AtomicU64,
-    failures: FailureLimit,
+    lost_records: AtomicU64,
+    failure_limit: FailureLimit,
     recent: RecentRecords,
 }
 
 impl AuditLog {
     /// Opens the log and records the start of the server. `user` is the user that the server runs as.
-    pub(crate) fn open(config: &Audit, server: Directories, user: &str, now: WallMs) -> io::Result<AuditLog> {
+    pub(crate) fn open(config: &Audit, server_dirs: Directories, user: &str, now: WallMs) -> io::Result<AuditLog> {
         let sink = match &config.file {
             Some(path) => {
-                Sink::File(AuditFile::open(path, config.max_bytes, config.files)?, SpaceCheck::new(server, path))
+                Sink::File(AuditFile::open(path, config.max_bytes, config.files)?, SpaceCheck::new(server_dirs, path))
             }
             None => Sink::Stderr,
         };
@@ -84,18 +84,18 @@ impl AuditLog {
     /// Queues records for the writer thread. They are dropped and counted if the queue is full, as are failures beyond
     /// their rate limit. After `close`, all records are dropped silently.
     pub(crate) fn write(&self, now: WallMs, mut records: Vec<AuditRecord>) {
-        self.shared.failures.apply(&mut records);
+        self.shared.failure_limit.apply(&mut records);
         if records.is_empty() {
             return;
         }
-        let (count, bytes) = (records.len(), bytes_of(&records));
-        let limit = (self.shared.headroom_bytes.load(Ordering::Relaxed) / HEADROOM_FRACTION).max(MIN_WAITING_BYTES);
+        let (count, bytes) = (records.len(), memory_bytes(&records));
+        let limit = (self.shared.headroom_bytes.load(Ordering::Relaxed) / HEADROOM_DIVISOR).max(MIN_WAITING_BYTES);
         let waiting_records = self.shared.waiting_records.fetch_add(count, Ordering::Relaxed);
         let waiting_bytes = self.shared.waiting_bytes.fetch_add(bytes, Ordering::Relaxed);
         if waiting_records > MAX_WAITING_RECORDS || waiting_bytes > limit {
             self.shared.waiting_records.fetch_sub(count, Ordering::Relaxed);
             self.shared.waiting_bytes.fetch_sub(bytes, Ordering::Relaxed);
-            self.shared.lost.fetch_add(count as u64, Ordering::Relaxed);
+            self.shared.lost_records.fetch_add(count as u64, Ordering::Relaxed);
             return;
         }
         if let Some((sender, _)) = &*self.writer.lock() {
@@ -121,7 +121,7 @@ impl AuditLog {
     }
 }
 
-fn bytes_of(records: &[AuditRecord]) -> usize {
+fn memory_bytes(records: &[AuditRecord]) -> usize {
     let length = |text: &Option<Box<str>>| text.as_deref().map_or(0, str::len);
     size_of_val(records) + records.iter().map(|record| length(&record.path) + length(&record.acl)).sum::<usize>()
 }
@@ -145,7 +145,7 @@ mod tests {
         log.set_headroom(160 << 20);
         (0..30).for_each(|_| log.write(WallMs(0), vec![long.clone()]));
         assert_eq!(
-            (log.shared.waiting_records.load(Ordering::Relaxed), log.shared.lost.load(Ordering::Relaxed)),
+            (log.shared.waiting_records.load(Ordering::Relaxed), log.shared.lost_records.load(Ordering::Relaxed)),
             (10, 20)
         );
         log.shared.recent.add(WallMs(0), vec![long]);

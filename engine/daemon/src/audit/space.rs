@@ -13,7 +13,7 @@ const ESTIMATE_LIFETIME: Duration = Duration::from_secs(1);
 pub(super) struct SpaceCheck {
     server_dirs: Directories,
     audit_dir: PathBuf,
-    /// The disk space that the server needs, and the time at which that was estimated.
+    /// Time of the last estimate, and the disk space that the server needed then.
     estimate: Option<(Instant, Reserve)>,
 }
 

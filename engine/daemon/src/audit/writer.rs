@@ -3,7 +3,7 @@
 use super::file::AuditFile;
 use super::line::LineFormat;
 use super::space::SpaceCheck;
-use super::{Batch, Shared, bytes_of};
+use super::{Batch, Shared, memory_bytes};
 use crate::logging::REPORT_INTERVAL;
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -37,18 +37,18 @@ pub(super) struct Writer {
     /// Time of the last message about lost records.
     loss_reported_at: Option<Instant>,
     /// The last error since then.
-    error: Option<io::Error>,
+    unreported_error: Option<io::Error>,
 }
 
 impl Writer {
     pub(super) fn new(sink: Sink, format: LineFormat, shared: Arc<Shared>) -> Writer {
-        Writer { sink, format, shared, loss_reported_at: None, error: None }
+        Writer { sink, format, shared, loss_reported_at: None, unreported_error: None }
     }
 
     /// Writes batches until their sender is dropped.
     pub(super) fn run(mut self, batches: &Receiver<Batch>) {
         loop {
-            self.shared.failures.report(Instant::now());
+            self.shared.failure_limit.report(Instant::now());
             let first = match batches.recv_timeout(REPORT_INTERVAL) {
                 Ok(first) => first,
                 Err(RecvTimeoutError::Timeout) => {
@@ -59,8 +59,8 @@ impl Writer {
             };
             std::thread::sleep(BATCH_DELAY);
             let (mut lines, mut count) = (String::new(), 0);
-            for (now, records) in std::iter::once(first).chain(batches.try_iter()) {
-                let time = self.format.time(now);
+            for (recorded_at, records) in std::iter::once(first).chain(batches.try_iter()) {
+                let time = self.format.time(recorded_at);
                 for record in &records {
                     self.format.write(&mut lines, &time, record);
                     count += 1;
@@ -69,15 +69,15 @@ impl Writer {
                         self.flush(&mut lines, &mut count);
                     }
                 }
-                self.shared.waiting_bytes.fetch_sub(bytes_of(&records), Ordering::Relaxed);
-                self.shared.recent.add(now, records);
+                self.shared.waiting_bytes.fetch_sub(memory_bytes(&records), Ordering::Relaxed);
+                self.shared.recent.add(recorded_at, records);
             }
             self.flush(&mut lines, &mut count);
             self.report_losses_if_due();
         }
         self.report_losses();
         // A time one interval ahead forces the final report, even if it is not due yet.
-        self.shared.failures.report(Instant::now() + REPORT_INTERVAL);
+        self.shared.failure_limit.report(Instant::now() + REPORT_INTERVAL);
     }
 
     /// Writes the lines of `count` records, and clears both. After an error, all of them count as lost.
@@ -87,8 +87,8 @@ impl Writer {
             Sink::File(file, space) => space.check(lines.len()).and_then(|()| file.write(lines)),
         };
         if let Err(error) = result {
-            self.shared.lost.fetch_add(*count as u64, Ordering::Relaxed);
-            self.error = Some(error);
+            self.shared.lost_records.fetch_add(*count as u64, Ordering::Relaxed);
+            self.unreported_error = Some(error);
             self.report_losses_if_due();
         }
         self.shared.waiting_records.fetch_sub(std::mem::take(count), Ordering::Relaxed);
@@ -103,10 +103,13 @@ impl Writer {
 
     /// Logs how many records were lost since the last report, if any were, and the reason.
     fn report_losses(&mut self) {
-        let lost = self.shared.lost.swap(0, Ordering::Relaxed);
+        let lost = self.shared.lost_records.swap(0, Ordering::Relaxed);
         if lost > 0 {
             self.loss_reported_at = Some(Instant::now());
-            let reason = self.error.take().map_or_else(|| "the disk is too slow".to_owned(), |error| error.to_string());
+            let reason = self
+                .unreported_error
+                .take()
+                .map_or_else(|| "the disk is too slow".to_owned(), |error| error.to_string());
             tracing::error!(target: LOG_TARGET, lost, "audit log records were dropped: {reason}");
         }
     }

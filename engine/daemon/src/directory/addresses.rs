@@ -29,14 +29,15 @@ impl Addresses {
 
     /// Reports to the replica which addresses have changed since its data last ran. May block on DNS lookups.
     pub(crate) fn resolve_and_report(&self, replica: &mut Replica) {
+        // The server was only renamed, not moved, if its former and its configured entry resolve to a common address.
         replica.check_addresses(&self.configured, read_record(&self.dir).as_ref(), |entries| {
-            let addresses = self
+            let current = self
                 .configured
                 .get(self.local_id)
                 .filter(|entry| !entry.is_wildcard())
                 .map(resolve)
                 .unwrap_or_default();
-            entries.former(self.local_id).flat_map(resolve).any(|former| addresses.contains(&former))
+            entries.former(self.local_id).flat_map(resolve).any(|former| current.contains(&former))
         });
     }
 

@@ -7,8 +7,8 @@ use ringkeeper_txnlog::epochs::{self, EPOCHS};
 use std::path::Path;
 use std::{fs, io};
 
-/// File with which the operator allows the server to begin without the missing part. ZooKeeper has the same file for
-/// the same purpose.
+/// File with which the operator allows the server to start empty although its data or its transaction log is missing.
+/// ZooKeeper has the same file for the same purpose.
 pub(crate) const INITIALIZE: &str = "initialize";
 
 /// One of the two parts of a server: its data, or its log.
@@ -76,7 +76,7 @@ impl Contents {
     }
 
     /// Returns these contents as if there were no identity records.
-    pub(super) fn without_records(&self) -> Contents {
+    pub(super) fn without_identity_records(&self) -> Contents {
         let part = |part: Part| Part { identity: None, ..part };
         Contents { data: part(self.data), log: part(self.log), has_corrupt_record: false, ..self.clone() }
     }

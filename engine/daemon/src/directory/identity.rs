@@ -8,9 +8,9 @@ use ringkeeper_offline::directories::new_identity;
 use std::io;
 use std::path::Path;
 
-/// Record of the data: the epoch record and snapshots.
+/// Name of the identity record that is stored with the data (the epoch record and the snapshots).
 pub(crate) const DATA_FILE: &str = "identity.data";
-/// Record of the log.
+/// Name of the identity record that is stored with the transaction log.
 pub(crate) const LOG_FILE: &str = "identity.log";
 
 /// Content of an identity record.
@@ -25,6 +25,7 @@ pub(super) struct Identity {
 }
 
 impl Identity {
+    /// Formats the record. `part` and `counterpart` appear only in its comment for the operator.
     fn text(self, part: &str, counterpart: &str) -> String {
         let next = self.next.map_or(String::new(), |next| format!("next={next}\n"));
         format!(
@@ -58,9 +59,9 @@ pub(super) fn record_start(data: &Path, log: &Path, before: Option<Identity>) ->
     };
     let write_log = |identity: Identity| write_record(log, LOG_FILE, identity.text("the log", "its data"));
     write_log(Identity { id, start, next: Some(start + 1) })?;
-    let now = Identity { id, start: start + 1, next: None };
-    write_record(data, DATA_FILE, now.text("the data", "its log"))?;
-    write_log(now)
+    let after = Identity { id, start: start + 1, next: None };
+    write_record(data, DATA_FILE, after.text("the data", "its log"))?;
+    write_log(after)
 }
 
 /// Parses an identity record. Fails for bad syntax or a newer format. Returns `None` if its checksum is wrong; records
@@ -122,9 +123,9 @@ mod tests {
             write(log.path(), LOG_FILE, &started.text("", "")).unwrap();
             assert_eq!(compare_identities(before, read(log.path(), LOG_FILE)), Ok(Pairing::Matching(before)));
             // After the second.
-            let now = Identity { start: before.start + 1, ..before };
-            write(data.path(), DATA_FILE, &now.text("", "")).unwrap();
-            assert_eq!(compare_identities(now, read(log.path(), LOG_FILE)), Ok(Pairing::Matching(now)));
+            let after = Identity { start: before.start + 1, ..before };
+            write(data.path(), DATA_FILE, &after.text("", "")).unwrap();
+            assert_eq!(compare_identities(after, read(log.path(), LOG_FILE)), Ok(Pairing::Matching(after)));
         }
         record_start(data.path(), log.path(), Some(read(data.path(), DATA_FILE))).unwrap();
         assert_eq!(read(data.path(), DATA_FILE), read(log.path(), LOG_FILE));

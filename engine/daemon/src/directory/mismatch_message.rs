@@ -10,19 +10,19 @@ use ringkeeper_node::OnCorruption;
 /// Returns the message for the operator.
 pub(super) fn describe(mismatch: &PairMismatch, config: &Config, dirs: &StorageDirs) -> UnusablePath {
     let (data, log) = (dirs.data.display(), dirs.log.display());
-    let loss_hint = match dirs.on_corruption != OnCorruption::Standalone {
-        true => format!(
+    let loss_hint = match dirs.on_corruption {
+        OnCorruption::Discard | OnCorruption::Refuse => format!(
             "run `touch {data}/initialize` to start this server empty and have it replicate everything from the others"
         ),
-        false => "keep the remaining files, and restore a backup into new directories".to_owned(),
+        OnCorruption::Standalone => "keep the remaining files, and restore a backup into new directories".to_owned(),
     };
     let mount_hint =
         |which: &str| format!("is the {which} mounted? If the missing data is permanently lost, {loss_hint}");
     let reason = match mismatch {
         PairMismatch::LogMissing => format!("has no transaction log, but {data} has the data of a server that had one"),
         PairMismatch::DataMissing => format!("has no data, but {log} has the transaction log of a server"),
-        PairMismatch::NotMounted(at) => {
-            format!("has no data, and the disk that /etc/fstab lists for {at} is not mounted")
+        PairMismatch::NotMounted(mount_point) => {
+            format!("has no data, and the disk that /etc/fstab lists for {mount_point} is not mounted")
         }
         PairMismatch::DifferentServers => format!("has a transaction log that does not belong to the data in {data}"),
         PairMismatch::OlderLog => {

@@ -34,6 +34,7 @@ const ZOOKEEPER_DIR: &str = "version-2";
 /// Directory that the server needs.
 struct RequiredDirectory<'a> {
     path: &'a Path,
+    /// The setting that names it, with its source and value.
     setting: String,
 }
 
@@ -66,9 +67,9 @@ pub fn examine(config: &Config) -> Result<(), UnusablePath> {
 }
 
 fn check_directories(config: &Config) -> Result<(), DirectoryError> {
-    let expected_owner = Owner::of(config);
-    let dirs = StorageDirs::of(config);
-    let mut all = Vec::new();
+    let expected_owner = Owner::from_config(config);
+    let dirs = StorageDirs::from_config(config);
+    let mut dir_contents = Vec::new();
     for required in required_directories(config) {
         match fs::metadata(required.path) {
             Ok(metadata) if !metadata.is_dir() => {
@@ -85,10 +86,11 @@ fn check_directories(config: &Config) -> Result<(), DirectoryError> {
         }
         let contents = Contents::read(required.path).map_err(|diagnosis| required.unusable(diagnosis))?;
         check_contents(&contents, expected_owner.as_ref()).map_err(|diagnosis| required.unusable(diagnosis))?;
-        all.push(contents);
+        dir_contents.push(contents);
     }
-    let log = if dirs.is_single_directory() { None } else { all.get(1) };
-    match dirs.choose_start_mode(&all[0], log) {
+    // `required_directories` always returns the data directory first.
+    let log = if dirs.is_single_directory() { None } else { dir_contents.get(1) };
+    match dirs.choose_start_mode(&dir_contents[0], log) {
         Ok(_) => Ok(()),
         Err(mismatch) => Err(DirectoryError {
             is_transient: mismatch.is_transient(),
@@ -114,11 +116,15 @@ pub fn examine_access(config: &Config) -> Result<(), UnusablePath> {
 
 /// Returns the data directory, followed by the log directory if that has another path.
 fn required_directories(config: &Config) -> Vec<RequiredDirectory<'_>> {
-    let mut all = vec![RequiredDirectory { path: &config.data.dir, setting: config.settings.named(&keys::DATA_DIR) }];
+    let mut required =
+        vec![RequiredDirectory { path: &config.data.dir, setting: config.settings.named(&keys::DATA_DIR) }];
     if config.data.log_dir != config.data.dir {
-        all.push(RequiredDirectory { path: &config.data.log_dir, setting: config.settings.named(&keys::DATA_LOG_DIR) });
+        required.push(RequiredDirectory {
+            path: &config.data.log_dir,
+            setting: config.settings.named(&keys::DATA_LOG_DIR),
+        });
     }
-    all
+    required
 }
 
 fn check_autocreate(config: &Config, required: &RequiredDirectory<'_>) -> Result<(), UnusablePath> {
@@ -200,7 +206,7 @@ mod tests {
         fs::create_dir(&data).unwrap();
         fs::create_dir(&log).unwrap();
         let config = load(&data, &format!("dataLogDir={}", log.display()));
-        Owner::of(&config).unwrap().record(&data).unwrap();
+        Owner::from_config(&config).unwrap().record(&data).unwrap();
         Owner { ensemble: "ringkeeper".into(), server: 2 }.record(&log).unwrap();
         let error = examine(&config).unwrap_err();
         assert_eq!(error.status, Status::Foreign);

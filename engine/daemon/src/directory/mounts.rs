@@ -24,7 +24,7 @@ pub struct Mount {
 impl Mount {
     /// Parses `/proc/self/mountinfo`. A line has numbers, device, root, mount point, options, optional fields, a dash,
     /// type, source, more options.
-    pub fn all(mountinfo: &str) -> impl Iterator<Item = Mount> {
+    pub fn parse_all(mountinfo: &str) -> impl Iterator<Item = Mount> {
         mountinfo.lines().filter_map(|line| {
             let (front, back) = line.split_once(" - ")?;
             let front: Vec<&str> = front.split(' ').collect();
@@ -45,7 +45,7 @@ pub(super) fn unmounted_fstab_entry(dir: &Path) -> Option<PathBuf> {
 }
 
 /// Returns true if `dir` is the mount point of a tmpfs or a Kubernetes emptyDir; false for a directory below one.
-pub(super) fn is_on_volatile_volume(dir: &Path) -> bool {
+pub(super) fn is_volatile_mount_point(dir: &Path) -> bool {
     mountinfo().is_some_and(|mounts| is_volatile(&mounts, &resolve_symlinks(dir)))
 }
 
@@ -65,7 +65,7 @@ fn resolve_symlinks(dir: &Path) -> PathBuf {
 }
 
 fn find_unmounted(fstab: &str, mountinfo: &str, dir: &Path) -> Option<PathBuf> {
-    let mounted: Vec<PathBuf> = Mount::all(mountinfo).map(|mount| mount.point.into()).collect();
+    let mounted: Vec<PathBuf> = Mount::parse_all(mountinfo).map(|mount| mount.point.into()).collect();
     let lines = fstab.lines().map(str::trim).filter(|line| !line.starts_with('#'));
     let points = lines.filter_map(|line| line.split_whitespace().nth(1)).map(|point| PathBuf::from(unescape(point)));
     let mut ancestors = points.filter(|point| point.is_absolute() && dir.starts_with(point));
@@ -74,7 +74,7 @@ fn find_unmounted(fstab: &str, mountinfo: &str, dir: &Path) -> Option<PathBuf> {
 
 fn is_volatile(mountinfo: &str, dir: &Path) -> bool {
     // The last mount at a mount point hides the others.
-    let mount = Mount::all(mountinfo).filter(|mount| Path::new(&mount.point) == dir).last();
+    let mount = Mount::parse_all(mountinfo).filter(|mount| Path::new(&mount.point) == dir).last();
     mount.is_some_and(|mount| mount.kind == "tmpfs" || mount.root.contains("/kubernetes.io~empty-dir/"))
 }
 

@@ -21,7 +21,7 @@ pub struct Owner {
 
 impl Owner {
     /// Returns the server of this configuration; `None` if it is standalone.
-    pub fn of(config: &Config) -> Option<Owner> {
+    pub fn from_config(config: &Config) -> Option<Owner> {
         config.ensemble.as_ref().map(|ensemble| Owner { ensemble: ensemble.name.clone(), server: ensemble.id })
     }
 
@@ -31,7 +31,8 @@ impl Owner {
             return Ok(());
         }
         let text = format!(
-            "# Whose data this directory holds. Another server does not start with it.\nformat={FORMAT}\nensemble={}\nserver={}\n",
+            "# Whose data this directory holds. Another server does not start with it.\n\
+             format={FORMAT}\nensemble={}\nserver={}\n",
             self.ensemble, self.server
         );
         write(dir, FILE, &text)

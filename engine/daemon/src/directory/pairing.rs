@@ -6,7 +6,7 @@
 use super::contents::{Contents, Part};
 use super::identity::Identity;
 
-/// Content from which a server can start.
+/// How the data and the log relate, if a server can start from them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pairing {
     /// Neither directory has data or log files: this is the first start, or all disks are new.
@@ -69,7 +69,7 @@ impl PairMismatch {
 pub(super) fn check_pair(data: &Contents, log: Option<&Contents>) -> Result<Pairing, PairMismatch> {
     if data.has_corrupt_record || log.is_some_and(|log| log.has_corrupt_record) {
         // One record proves nothing without the other.
-        return check_pair(&data.without_records(), log.map(Contents::without_records).as_ref());
+        return check_pair(&data.without_identity_records(), log.map(Contents::without_identity_records).as_ref());
     }
     log.map_or_else(|| check_single_directory(data), |log| check_separate_directories(data, log))
 }
@@ -86,32 +86,36 @@ fn check_single_directory(both: &Contents) -> Result<Pairing, PairMismatch> {
     }
 }
 
-fn check_separate_directories(data: &Contents, log: &Contents) -> Result<Pairing, PairMismatch> {
+fn check_separate_directories(data_dir: &Contents, log_dir: &Contents) -> Result<Pairing, PairMismatch> {
     let exists = |part: Part| part.has_files || part.identity.is_some();
-    match (data.data.identity, log.log.identity) {
+    match (data_dir.data.identity, log_dir.log.identity) {
         (Some(data), Some(log)) => compare_identities(data, log),
-        (Some(_), None) if exists(data.log) => Err(PairMismatch::LogWithData),
-        (Some(_), None) if log.log.has_files => Err(PairMismatch::DifferentServers),
+        (Some(_), None) if exists(data_dir.log) => Err(PairMismatch::LogWithData),
+        (Some(_), None) if log_dir.log.has_files => Err(PairMismatch::DifferentServers),
         (Some(_), None) => Err(PairMismatch::LogMissing),
         // A crash came between the first writes of the two records. The log's is written first, before any segment.
-        (None, Some(_)) if data.data.has_files || !log.log.has_files => Ok(without_identities(data.data.has_files)),
-        (None, Some(_)) if log.data.identity.is_some() => Err(PairMismatch::DataWithLog),
+        (None, Some(_)) if data_dir.data.has_files || !log_dir.log.has_files => {
+            Ok(without_identities(data_dir.data.has_files))
+        }
+        (None, Some(_)) if log_dir.data.identity.is_some() => Err(PairMismatch::DataWithLog),
         (None, Some(_)) => Err(PairMismatch::DataMissing),
-        (None, None) if data.log.identity.is_some() || log.data.identity.is_some() => Err(PairMismatch::Swapped),
-        (None, None) => check_by_files(data, log),
+        (None, None) if data_dir.log.identity.is_some() || log_dir.data.identity.is_some() => {
+            Err(PairMismatch::Swapped)
+        }
+        (None, None) => check_by_files(data_dir, log_dir),
     }
 }
 
-fn check_by_files(data: &Contents, log: &Contents) -> Result<Pairing, PairMismatch> {
-    match (data.data.has_files, log.log.has_files) {
+fn check_by_files(data_dir: &Contents, log_dir: &Contents) -> Result<Pairing, PairMismatch> {
+    match (data_dir.data.has_files, log_dir.log.has_files) {
         (true, true) => Ok(Pairing::Unverified),
-        (true, false) if data.has_history && data.log.has_files => Err(PairMismatch::LogWithData),
-        (true, false) if data.has_history => Err(PairMismatch::LogMissing),
+        (true, false) if data_dir.has_history && data_dir.log.has_files => Err(PairMismatch::LogWithData),
+        (true, false) if data_dir.has_history => Err(PairMismatch::LogMissing),
         // The server has started before, but has no history that would need a log.
         (true, false) => Ok(Pairing::Unverified),
-        (false, true) if log.data.has_files => Err(PairMismatch::DataWithLog),
+        (false, true) if log_dir.data.has_files => Err(PairMismatch::DataWithLog),
         (false, true) => Err(PairMismatch::DataMissing),
-        (false, false) if data.log.has_files || log.data.has_files => Err(PairMismatch::Swapped),
+        (false, false) if data_dir.log.has_files || log_dir.data.has_files => Err(PairMismatch::Swapped),
         (false, false) => Ok(Pairing::Empty),
     }
 }
@@ -172,7 +176,7 @@ mod tests {
         assert_eq!(check_pair(&both(id), &nothing), Err(PairMismatch::LogWithData));
         assert_eq!(check_pair(&nothing, &both(id)), Err(PairMismatch::DataWithLog));
         assert_eq!(check_pair(&data(id), &log(Some(OTHER))), Err(PairMismatch::DifferentServers));
-        assert_eq!(check_pair(&data(id), &log(None)), Err(PairMismatch::DifferentServers), "a log that says nothing");
+        assert_eq!(check_pair(&data(id), &log(None)), Err(PairMismatch::DifferentServers), "a log without a record");
         assert_eq!(check_pair(&data(id), &log(Some(Identity { start: 2, ..ID }))), Err(PairMismatch::OlderLog));
         assert_eq!(check_pair(&data(Some(Identity { start: 2, ..ID })), &log(id)), Err(PairMismatch::OlderData));
     }
@@ -201,7 +205,7 @@ mod tests {
         assert_eq!(check_pair(&log(None), &data(None)), Err(PairMismatch::Swapped));
         assert_eq!(check_pair(&both(None), &nothing), Err(PairMismatch::LogWithData));
         assert_eq!(check_pair(&nothing, &both(None)), Err(PairMismatch::DataWithLog));
-        // Such a release had served an empty tree from exchanged directories: now they are right again.
+        // A release without records once ran with the directories swapped, and left both parts in each.
         assert_eq!(check_pair(&both(None), &both(None)), Ok(Pairing::Unverified));
     }
 
@@ -216,7 +220,7 @@ mod tests {
         assert_eq!(
             check_pair(&data(None), &Contents { log: mark(ID), ..log(None) }),
             Ok(Pairing::Unverified),
-            "taken up"
+            "interrupted while adding records to existing files"
         );
         let started = Contents { has_history: false, ..data(None) };
         assert_eq!(check_pair(&started, &Contents::default()), Ok(Pairing::Unverified), "by a release without records");

@@ -2,7 +2,7 @@
 
 use super::contents::{Contents, INITIALIZE};
 use super::identity::record_start;
-use super::mounts::{is_on_volatile_volume, unmounted_fstab_entry};
+use super::mounts::{is_volatile_mount_point, unmounted_fstab_entry};
 use super::pairing::{PairMismatch, Pairing, check_pair};
 use ringkeeper_config::Config;
 use ringkeeper_node::OnCorruption;
@@ -37,7 +37,7 @@ pub(super) enum StartMode {
 
 impl StorageDirs {
     /// Returns the configured directories.
-    pub(crate) fn of(config: &Config) -> StorageDirs {
+    pub(crate) fn from_config(config: &Config) -> StorageDirs {
         let on_corruption =
             match config.ensemble.as_ref().filter(|ensemble| ensemble.voter_ids().any(|id| id != ensemble.id)) {
                 None => OnCorruption::Standalone,
@@ -59,10 +59,10 @@ impl StorageDirs {
     /// Decides how the server would start with these contents. May read the mount table and the whole transaction
     /// log, but changes nothing.
     pub(super) fn choose_start_mode(&self, data: &Contents, log: Option<&Contents>) -> Result<StartMode, PairMismatch> {
-        let initialize = data.has_initialize_file || log.is_some_and(|log| log.has_initialize_file);
+        let has_initialize_file = data.has_initialize_file || log.is_some_and(|log| log.has_initialize_file);
         let pairing = check_pair(data, log).and_then(|pairing| match pairing {
-            Pairing::Empty if !initialize => {
-                self.unmounted_disk().map_or(Ok(pairing), |at| Err(PairMismatch::NotMounted(at)))
+            Pairing::Empty if !has_initialize_file => {
+                self.unmounted_disk().map_or(Ok(pairing), |mount_point| Err(PairMismatch::NotMounted(mount_point)))
             }
             // The files of a running server change while they are read. A starting server runs the trial before it
             // takes the lock.
@@ -73,7 +73,9 @@ impl StorageDirs {
         });
         match pairing {
             Ok(pairing) => Ok(StartMode::Existing(pairing)),
-            Err(mismatch) if mismatch.allows_fresh_start() && self.may_start_from_scratch(&mismatch, initialize) => {
+            Err(mismatch)
+                if mismatch.allows_fresh_start() && self.may_start_from_scratch(&mismatch, has_initialize_file) =>
+            {
                 Ok(StartMode::FromScratch)
             }
             Err(mismatch) => Err(mismatch),
@@ -82,17 +84,21 @@ impl StorageDirs {
 
     fn unmounted_disk(&self) -> Option<String> {
         let missing = [&self.data, &self.log].into_iter().find_map(|dir| unmounted_fstab_entry(dir));
-        missing.map(|at| at.display().to_string())
+        missing.map(|mount_point| mount_point.display().to_string())
     }
 
     /// Returns true if other voters are configured, and either the `initialize` file exists, or repair is enabled and
     /// the missing part was on a volatile volume. It does not check that the other voters have the data.
-    fn may_start_from_scratch(&self, mismatch: &PairMismatch, initialize: bool) -> bool {
+    fn may_start_from_scratch(&self, mismatch: &PairMismatch, has_initialize_file: bool) -> bool {
         match (self.on_corruption, mismatch) {
             (OnCorruption::Standalone, _) => false,
-            (OnCorruption::Discard, PairMismatch::LogMissing) => initialize || is_on_volatile_volume(&self.log),
-            (OnCorruption::Discard, PairMismatch::DataMissing) => initialize || is_on_volatile_volume(&self.data),
-            _ => initialize,
+            (OnCorruption::Discard, PairMismatch::LogMissing) => {
+                has_initialize_file || is_volatile_mount_point(&self.log)
+            }
+            (OnCorruption::Discard, PairMismatch::DataMissing) => {
+                has_initialize_file || is_volatile_mount_point(&self.data)
+            }
+            _ => has_initialize_file,
         }
     }
 
@@ -120,7 +126,7 @@ impl StorageDirs {
     /// The directories have changed since they were examined, the data to discard is that of a standalone server, or an
     /// I/O operation fails. A full disk during the update of the identity records is only logged.
     pub(crate) fn adopt_or_discard_contents(&self, dirs: &Dirs) -> Result<(), OpenError> {
-        let before = match self.recheck_start_mode()? {
+        let matching_identity = match self.recheck_start_mode()? {
             StartMode::Existing(Pairing::Matching(identity)) => Some(identity),
             StartMode::Existing(_) => None,
             StartMode::FromScratch => {
@@ -133,7 +139,7 @@ impl StorageDirs {
                 None
             }
         };
-        match record_start(&self.data, &self.log, before) {
+        match record_start(&self.data, &self.log, matching_identity) {
             // Records that matched still do after an interrupted update. The running server reports the full disk, and
             // resumes when space is free.
             Err(error) if is_full(&error) => {

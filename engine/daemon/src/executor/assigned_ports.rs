@@ -25,7 +25,7 @@ pub(super) struct AssignedPorts {
     /// Quorum ports that are being opened.
     requested_ports: RefCell<BTreeSet<u16>>,
     /// Results of the background threads for these ports.
-    new_listeners: Arc<SegQueue<ListenOutcome>>,
+    listen_outcomes: Arc<SegQueue<ListenOutcome>>,
 }
 
 /// Result of opening a quorum port.
@@ -39,8 +39,8 @@ enum ListenOutcome {
 
 impl AssignedPorts {
     pub(super) fn new(context: Arc<ServerContext>) -> AssignedPorts {
-        let (entry, is_member, requested_ports, new_listeners) = Default::default();
-        AssignedPorts { context, entry, is_member, requested_ports, new_listeners }
+        let (entry, is_member, requested_ports, listen_outcomes) = Default::default();
+        AssignedPorts { context, entry, is_member, requested_ports, listen_outcomes }
     }
 
     /// Records that this server has joined, so the entry with its ID is no longer that of a former server.
@@ -48,12 +48,15 @@ impl AssignedPorts {
         self.is_member.set(true);
     }
 
-    /// Opens the ports of this server's new entry; `open` are the quorum ports that are open already. A joining server
+    /// Opens the ports of this server's new entry; `open_ports` are its current quorum ports. A joining server
     /// may find the entry of a former server with its ID. It ignores that, and keeps its configured ports.
-    pub(super) fn apply_entry(&self, entry: Option<&Member>, open: &[u16]) {
+    pub(super) fn apply_entry(&self, entry: Option<&Member>, open_ports: &[u16]) {
         let previous = self.entry.replace(entry.cloned());
-        let Some(entry) = entry else { return self.is_member.set(false) };
-        let is_open = |entry: &Member| entry.peers.iter().any(|peer| open.contains(&peer.quorum_port));
+        let Some(entry) = entry else {
+            self.is_member.set(false);
+            return;
+        };
+        let is_open = |entry: &Member| entry.peers.iter().any(|peer| open_ports.contains(&peer.quorum_port));
         // The entry is for this server if it or its predecessor has an open port, or if a member keeps its host.
         let describes_this_server = is_open(entry)
             || previous.as_ref().is_some_and(is_open)
@@ -68,7 +71,7 @@ impl AssignedPorts {
         }
         let listens_on_all =
             entry.peers.len() > 1 || self.context.ensemble.as_ref().is_some_and(|ensemble| ensemble.listen_on_all);
-        for peer in entry.peers.iter().filter(|peer| !open.contains(&peer.quorum_port)) {
+        for peer in entry.peers.iter().filter(|peer| !open_ports.contains(&peer.quorum_port)) {
             if !self.requested_ports.borrow_mut().insert(peer.quorum_port) {
                 continue;
             }
@@ -78,11 +81,11 @@ impl AssignedPorts {
     }
 
     fn open_quorum_port(&self, address: Address) {
-        let opened = Arc::clone(&self.new_listeners);
+        let outcomes = Arc::clone(&self.listen_outcomes);
         listen_in_background(address, ListenOptions::default(), move |address, listener| match listener {
             Ok(listener) => {
                 tracing::info!(target: LOG_TARGET, %address, "listening for peer connections on an additional port");
-                opened.push(ListenOutcome::Opened(listener));
+                outcomes.push(ListenOutcome::Opened(listener));
             }
             Err(error) => {
                 tracing::error!(
@@ -91,7 +94,7 @@ impl AssignedPorts {
                     "cannot listen on the quorum port that the membership assigns to this server; other servers \
                      may be unable to connect"
                 );
-                opened.push(ListenOutcome::Failed { port: address.port });
+                outcomes.push(ListenOutcome::Failed { port: address.port });
             }
         });
     }
@@ -105,8 +108,8 @@ impl AssignedPorts {
     /// Gives the links the quorum ports that were opened since the last call. A port that the links reject is logged,
     /// and not opened again.
     pub(super) fn register_new_listeners(&self, links: &Links) {
-        while let Some(opened) = self.new_listeners.pop() {
-            let port = match opened {
+        while let Some(outcome) = self.listen_outcomes.pop() {
+            let port = match outcome {
                 ListenOutcome::Opened(listener) => {
                     listener.local_addr().and_then(|at| links.listen_also(listener).map(|()| at.port()))
                 }

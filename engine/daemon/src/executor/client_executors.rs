@@ -69,9 +69,11 @@ impl ClientExecutors {
         (loop_index, clients): (usize, ClientLoop),
         source: ConnectionSource,
     ) -> Result<Executor<()>, ServerFailed> {
-        let this = self.clone();
+        let parameters = self.clone();
+        // Executor 0 is the replica's.
+        let executor_index = loop_index + 1;
         spawn(self.runtime, &format!("client-{loop_index}"), move || async move {
-            if let Err(error) = this.serve(loop_index + 1, clients, source).await {
+            if let Err(error) = parameters.serve(executor_index, clients, source).await {
                 // The other executors must not continue without this one.
                 halt(&error.to_string());
             }
@@ -79,10 +81,16 @@ impl ClientExecutors {
     }
 
     /// Runs a client executor until the server stops.
-    async fn serve(self, index: usize, clients: ClientLoop, source: ConnectionSource) -> Result<(), ServerFailed> {
-        self.placement.apply(index);
+    async fn serve(
+        self,
+        executor_index: usize,
+        clients: ClientLoop,
+        source: ConnectionSource,
+    ) -> Result<(), ServerFailed> {
+        self.placement.apply(executor_index);
         let context = Arc::clone(&self.context);
-        let worker = Worker::for_clients(index, clients, self.links, self.executors.clone(), context, self.clock);
+        let worker =
+            Worker::for_clients(executor_index, clients, self.links, self.executors.clone(), context, self.clock);
         let sockets = worker.open_sockets(self.sockets).map_err(failed("an epoll set"))?;
         let iterations = spawn_local(Rc::clone(&worker).run());
         let wake_ups = spawn_local(Rc::clone(&worker).watch_wake_ups());
@@ -98,7 +106,7 @@ impl ClientExecutors {
             }
         }
         tick_until_stopped(self.stop, &worker).await;
-        self.executors.note_client_stopped();
+        self.executors.note_client_executor_stopped();
         iterations.cancel().await;
         wake_ups.cancel().await;
         socket_task.cancel().await;

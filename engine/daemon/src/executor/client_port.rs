@@ -22,7 +22,7 @@ pub(crate) struct ClientPort {
 #[derive(Debug, Default)]
 struct State {
     /// The port on which plaintext clients are accepted; `None` if all clients use TLS.
-    current: Option<u16>,
+    current_port: Option<u16>,
     /// The port that the newest membership assigns; that of the configuration before the first change.
     assigned_port: Option<u16>,
     /// Socket of the assigned port, until clients are accepted from it.
@@ -34,7 +34,10 @@ struct State {
 impl ClientPort {
     /// `assigned` differs from `current` while a ZooKeeper server has the configured port.
     pub(crate) fn new(current: Option<u16>, assigned: Option<u16>, options: ListenOptions) -> ClientPort {
-        ClientPort { options, state: Mutex::new(State { current, assigned_port: assigned, ..State::default() }) }
+        ClientPort {
+            options,
+            state: Mutex::new(State { current_port: current, assigned_port: assigned, ..State::default() }),
+        }
     }
 
     pub(crate) fn options(&self) -> ListenOptions {
@@ -43,26 +46,26 @@ impl ClientPort {
 
     /// Returns the port on which clients are accepted.
     pub(crate) fn current(&self) -> Option<u16> {
-        self.state.lock().current
+        self.state.lock().current_port
     }
 
     /// Opens the port that the membership assigns, unless the server accepts only TLS clients. Only a new port number
     /// has an effect: a changed host is ignored, and a port that failed to open is not retried.
-    pub(super) fn reassign(self: &Arc<Self>, next: &ClientAddress) {
+    pub(super) fn reassign(self: &Arc<Self>, assigned: &ClientAddress) {
         let mut state = self.state.lock();
-        if state.current.is_none() || state.assigned_port == Some(next.port) {
+        if state.current_port.is_none() || state.assigned_port == Some(assigned.port) {
             return;
         }
-        state.assigned_port = Some(next.port);
+        state.assigned_port = Some(assigned.port);
         state.new_listener = None;
-        if state.current == state.assigned_port {
+        if state.current_port == state.assigned_port {
             return;
         }
-        let is_wildcard = ["0.0.0.0", "0:0:0:0:0:0:0:0"].contains(&&*next.host);
-        let address = Address { host: (!is_wildcard).then(|| next.host.clone()), port: next.port };
-        let this = Arc::clone(self);
+        let is_wildcard = ["0.0.0.0", "0:0:0:0:0:0:0:0"].contains(&&*assigned.host);
+        let address = Address { host: (!is_wildcard).then(|| assigned.host.clone()), port: assigned.port };
+        let client_port = Arc::clone(self);
         listen_in_background(address, self.options, move |address, listener| {
-            let mut state = this.state.lock();
+            let mut state = client_port.state.lock();
             match listener {
                 // The membership may have changed again.
                 Ok(listener) if state.assigned_port == Some(address.port) => state.new_listener = Some(listener),
@@ -103,8 +106,8 @@ impl ClientPort {
         let Some(listener) = state.new_listener.take_if(|_| sockets.plain_port().is_some()) else { return };
         match sockets.replace_plain_listener(listener) {
             Ok(()) => {
-                let former = std::mem::replace(&mut state.current, sockets.plain_port());
-                tracing::info!(target: LOG_TARGET, port = state.current, former, "client port changed");
+                let former = std::mem::replace(&mut state.current_port, sockets.plain_port());
+                tracing::info!(target: LOG_TARGET, port = state.current_port, former, "client port changed");
             }
             Err(error) => {
                 tracing::error!(

@@ -2,7 +2,7 @@
 
 use super::client_port::ClientPort;
 use super::hooks::{ExternalSource, Monitoring, PeerReports, PortSharing};
-use super::start_progress::Progress;
+use super::start_progress::StartProgress;
 use crate::audit::AuditLog;
 use crate::read_policy::ReadPolicy;
 use crate::reload::Live;
@@ -40,7 +40,7 @@ pub(crate) struct ServerContext {
     /// Set if this server takes over a ZooKeeper ensemble.
     pub(crate) takeover: Option<Arc<dyn ExternalSource>>,
     pub(crate) shared_ports: Arc<dyn PortSharing>,
-    pub(crate) progress: Arc<Progress>,
+    pub(crate) progress: Arc<StartProgress>,
     pub(crate) read_policy: ReadPolicy,
     /// Reports of this server and of the others.
     pub(crate) reports: Arc<dyn PeerReports>,

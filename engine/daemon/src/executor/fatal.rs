@@ -13,7 +13,7 @@ const PANIC_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) fn abort_on_panic() {
     let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
-        // The message goes directly to standard error, and a blocked one must not keep the process alive.
+        // The message goes directly to standard error, which may block. A watchdog then aborts the process.
         let _ = std::thread::Builder::new().spawn(|| {
             std::thread::sleep(PANIC_TIMEOUT);
             std::process::abort();
@@ -48,14 +48,15 @@ mod tests {
             rustix::process::setrlimit(rustix::process::Resource::Core, no_core_file).unwrap();
             crate::logging::start(&Logging { filter: "debug".to_owned(), format: LoggingFormat::Text }).unwrap();
             super::abort_on_panic();
-            // The entries still wait at the panic. They are more than a pipe holds, and so is the message.
-            let (sender, is_locked) = std::sync::mpsc::channel();
+            // Holding the lock keeps the entries queued until the panic. They exceed a pipe's capacity, and so does
+            // the panic message.
+            let (sender, receiver) = std::sync::mpsc::channel();
             std::thread::spawn(move || {
                 let _stderr = std::io::stderr().lock();
                 sender.send(()).unwrap();
                 std::thread::sleep(std::time::Duration::from_millis(100));
             });
-            is_locked.recv().unwrap();
+            receiver.recv().unwrap();
             (0..200).for_each(|number| debug!("{:1000} entry {number}", ""));
             panic!("broken invariant{}", " ".repeat(100_000));
         }

@@ -17,7 +17,7 @@ pub(crate) struct FrontendStatus {
     metrics: FrontendMeasures,
     /// Empty unless [`Needs::paths`] is set.
     hot_paths: HotPaths,
-    watches: usize,
+    watch_count: usize,
     pub(crate) executors: Vec<ExecutorLoad>,
     pub(crate) sockets: SocketStats,
     /// True if no more requests are taken.
@@ -26,12 +26,12 @@ pub(crate) struct FrontendStatus {
 
 impl FrontendStatus {
     /// Returns the counters of one frontend.
-    pub(crate) fn of(frontend: &Frontend, needs: Needs, now: Instant) -> FrontendStatus {
+    pub(crate) fn collect(frontend: &Frontend, needs: Needs, now: Instant) -> FrontendStatus {
         let mut status = FrontendStatus {
             stats: frontend.stats(),
             features: frontend.clickhouse_features(),
             limits: frontend.limit_counts(),
-            watches: frontend.watch_summary().watches,
+            watch_count: frontend.watch_summary().watches,
             ..FrontendStatus::default()
         };
         if needs.metrics {
@@ -43,7 +43,7 @@ impl FrontendStatus {
         status
     }
 
-    /// Returns the part of the work of [`FrontendStatus::of`] that depends on the clients.
+    /// Returns the part of the work of [`FrontendStatus::collect`] that depends on the clients.
     pub(crate) fn work(&self) -> Work {
         self.stats.connections as Work * work::NODE + work::bytes(self.hot_paths.paths().map(str::len).sum())
     }
@@ -57,7 +57,7 @@ impl FrontendStatus {
         self.limits.merge(&other.limits);
         self.metrics.merge(&other.metrics);
         self.hot_paths.merge(other.hot_paths);
-        self.watches += other.watches;
+        self.watch_count += other.watch_count;
         self.executors.extend(other.executors);
         self.sockets.merge(&other.sockets);
         self.is_stopping |= other.is_stopping;
@@ -76,7 +76,7 @@ impl FrontendStatus {
         status.clients.outstanding = self.stats.outstanding as u64;
         status.clients.response_size = self.stats.response_size;
         status.clients.auth_failed = self.stats.auth_failed;
-        status.clients.watch_count = self.watches as u64;
+        status.clients.watch_count = self.watch_count as u64;
         status.clients.hot = self.hot_paths;
         status.measures.frontend = self.metrics;
         status.measures.sockets = self.sockets;

@@ -3,7 +3,7 @@
 //! In the other direction, the features query the event loop through [`Executors`].
 
 use super::queries::{AdminCommand, Executors};
-use super::{Progress, ServerContext};
+use super::{ServerContext, StartProgress};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::peer::ConsoleMessage;
 use ringkeeper_core::replica::{CopyReport, Input};
@@ -33,7 +33,7 @@ pub(crate) trait ExternalSource: Debug + Send + Sync {
     fn is_unused(&self) -> bool;
 
     /// Returns the metrics of the copy. `ensemble` is the ID of the ensemble that this server's data belongs to.
-    fn measures(&self, ensemble: u64) -> TakeoverMetrics;
+    fn metrics(&self, ensemble: u64) -> TakeoverMetrics;
 }
 
 /// Client ports that this server shares with another on its machine.
@@ -63,7 +63,7 @@ pub(crate) trait PeerReports: Debug + Send + Sync {
 
     /// Returns the newest report for all other servers and its number, unless that equals `sent`, the number of the
     /// last report that was sent.
-    fn to_send(&self, sent: u64) -> Option<(u64, Arc<[u8]>)>;
+    fn unsent_report(&self, sent: u64) -> Option<(u64, Arc<[u8]>)>;
 
     /// Returns the client addresses that have used most of this server's time recently, in descending order.
     fn busiest_clients(&self) -> Vec<ClientLoad>;
@@ -76,7 +76,7 @@ pub(crate) trait Monitoring: Debug + Send + Sync {
     fn collect(&self, context: &ServerContext, executors: &Executors, request: StatusRequest) -> Option<ServerStatus>;
 
     /// Starts to transfer the leadership to the first of these servers that can lead. Does not block.
-    fn transfer_leadership(&self, successors: Vec<ServerId>, progress: &Arc<Progress>);
+    fn transfer_leadership(&self, successors: Vec<ServerId>, progress: &Arc<StartProgress>);
 }
 
 /// Parameters of [`Monitoring::collect`].

@@ -18,17 +18,17 @@ use std::sync::Arc;
 /// Log filters name this target, so it does not follow the path of the module.
 const LOG_TARGET: &str = "ringkeeper::executor::peer_links";
 
-/// Version of the link protocol whose servers read the formats of a finalized ensemble.
+/// First version of the link protocol whose servers read the formats of a finalized ensemble.
 const FINALIZES_SINCE_VERSION: u16 = 4;
-/// Version of the link protocol whose servers accept a snapshot as it is stored.
+/// First version of the link protocol whose servers accept a snapshot as it is stored.
 const SNAPSHOT_FILES_SINCE_VERSION: u16 = 7;
-/// Version of the link protocol whose servers compare their histories and digests.
+/// First version of the link protocol whose servers compare their histories and digests.
 const COMPARES_SINCE_VERSION: u16 = 8;
 
 /// Events of the links that the next iteration takes.
 pub(super) struct LinkEvents {
     pub(super) inputs: RefCell<Vec<Input>>,
-    /// Servers that sent an invalid message: their links must end.
+    /// Servers that sent an invalid message: their links must be closed.
     pub(super) faulty_peers: RefCell<Vec<ServerId>>,
     pub(super) clocks: RefCell<PeerClocks>,
     pub(super) reports: Arc<dyn PeerReports>,
@@ -56,7 +56,7 @@ impl LinkEvents {
         }
     }
 
-    fn note_round_trip(&self, peer: ServerId, clocks: &PeerClocks) {
+    fn queue_round_trip(&self, peer: ServerId, clocks: &PeerClocks) {
         let input = clocks.round_trip(peer).map(|round_trip| Input::RoundTrip(peer, round_trip));
         self.inputs.borrow_mut().extend(input);
     }
@@ -66,7 +66,7 @@ impl LinkService for LinkEvents {
     fn up(&self, peer: ServerId, _incarnation: u64) {
         self.has_new_link.set(true);
         self.inputs.borrow_mut().push(Input::LinkUp(peer));
-        self.note_round_trip(peer, &self.clocks.borrow());
+        self.queue_round_trip(peer, &self.clocks.borrow());
     }
 
     fn handshake(&self, peer: ServerId, version: u16, is_at_listed_address: bool, is_inbound: bool) {
@@ -87,7 +87,7 @@ impl LinkService for LinkEvents {
             Traffic::Clock(reading) => {
                 let mut clocks = self.clocks.borrow_mut();
                 clocks.record_reading(peer, reading, clock::wall().0);
-                self.note_round_trip(peer, &clocks);
+                self.queue_round_trip(peer, &clocks);
                 return self.clock_correction_ms.set(clocks.correction());
             }
             Traffic::Consensus => {}

@@ -81,12 +81,12 @@ impl RunningLinks {
         };
         let shared = Arc::new(LinkExecutor::default());
         let (start_sender, start_result) = channel();
-        let woken = Arc::clone(&shared);
-        let queues = LinkQueues::new(queues, move || woken.wake.notify_one());
-        let this = Arc::clone(&shared);
+        let to_wake = Arc::clone(&shared);
+        let queues = LinkQueues::new(queues, move || to_wake.wake.notify_one());
+        let link_executor = Arc::clone(&shared);
         let loop_queues = Arc::clone(&queues);
         let executor = spawn(runtime, NAME, move || {
-            this.run(plan, loop_queues, start_sender, clock, move || placement.apply(index))
+            link_executor.run(plan, loop_queues, start_sender, clock, move || placement.apply(index))
         })?;
         let heartbeats = start_result.recv().map_err(io::Error::other).flatten().map_err(links_failed())?;
         let watchdog = WatchdogThread::start(id, heartbeat, heartbeats.clone(), clock).map_err(links_failed())?;
@@ -146,23 +146,8 @@ impl LinkExecutor {
         report_start(Ok(peers.heartbeats()));
         pin();
         let sockets = spawn_local(peers.clone().run());
-        let this = Arc::clone(&self);
-        let woken = Rc::clone(&due);
-        let _wake_ups = spawn_local(async move {
-            loop {
-                this.wake.notified().await;
-                woken.raise();
-            }
-        });
-        let ticked = Rc::clone(&has_ticked);
-        let tick_due = Rc::clone(&due);
-        let _ticks = spawn_local(async move {
-            loop {
-                sleep(TICK).await;
-                ticked.set(true);
-                tick_due.raise();
-            }
-        });
+        let _wake_ups = spawn_local(forward_wake_ups(Arc::clone(&self), Rc::clone(&due)));
+        let _ticks = spawn_local(raise_ticks(Rc::clone(&has_ticked), Rc::clone(&due)));
         let mut link_loop = LinkLoop::new(Box::new(peers.clone()), queues);
         let mut iterations = Iterations::default();
         loop {
@@ -172,6 +157,7 @@ impl LinkExecutor {
             let began_at = clock.now();
             iterations.begin(began_at);
             if self.is_stalled(began_at) {
+                // The replica resumes after this iteration, and must see the messages that arrived during the stall.
                 peers.receive_now();
             }
             link_loop.iterate();
@@ -194,5 +180,22 @@ impl LinkExecutor {
         }
         peers.stop();
         sockets.await;
+    }
+}
+
+/// Makes an iteration due whenever another thread wakes the executor.
+async fn forward_wake_ups(executor: Arc<LinkExecutor>, due: Rc<Signal>) {
+    loop {
+        executor.wake.notified().await;
+        due.raise();
+    }
+}
+
+/// Sets `has_ticked`, and makes an iteration due, at every tick.
+async fn raise_ticks(has_ticked: Rc<Cell<bool>>, due: Rc<Signal>) {
+    loop {
+        sleep(TICK).await;
+        has_ticked.set(true);
+        due.raise();
     }
 }

@@ -29,13 +29,13 @@ mod worker;
 
 pub(crate) use client_port::ClientPort;
 pub(crate) use context::ServerContext;
-pub(crate) use peer_clocks::TOLERATED_MS;
+pub(crate) use peer_clocks::TOLERATED_SKEW_MS;
 pub use placement::DEDICATED_CORES;
 pub(crate) use placement::Placement;
 pub(crate) use queries::{AdminCommand, Executors, Lane, Reader, View};
 pub(crate) use runtime::choose;
 pub use runtime::probe_uring_error;
-pub(crate) use start_progress::Progress;
+pub(crate) use start_progress::StartProgress;
 
 use crate::error::ServerFailed;
 use crate::storage::StorageSettings;
@@ -118,6 +118,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
         let placement = plan.placement.has_link_executor.then(|| LinkPlacement {
             runtime: plan.runtime,
             placement: plan.placement.clone(),
+            // It comes after the replica's executor and all client executors.
             index: 1 + usize::from(plan.executors.client_executor_count()),
             queues,
         });
@@ -156,13 +157,13 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
             stop: stop.clone(),
             clock,
         };
-        let started = clients.accept_clients(sockets.as_ref(), loops, listeners)?;
+        let client_executors = clients.accept_clients(sockets.as_ref(), loops, listeners)?;
         // This thread is pinned last, because the threads that it starts would inherit its CPU.
         clients.placement.apply(REPLICA);
-        info!(client_executors = started.len(), "serving");
+        info!(client_executors = client_executors.len(), "serving");
         notify_ready();
         tick_until_stopped(stop, &worker).await;
-        Ok::<_, ServerFailed>(started)
+        Ok::<_, ServerFailed>(client_executors)
     };
     match race(iterations, serving).await {
         Either::Left(Halted(reason)) => halt(&reason),

@@ -11,9 +11,9 @@ use std::time::Duration;
 /// First version of the link protocol in which servers exchange clock readings.
 pub(super) const SINCE_VERSION: u16 = 2;
 /// Largest clock skew that is not corrected. Usual TTLs are longer.
-pub(crate) const TOLERATED_MS: i64 = 1_000;
+pub(crate) const TOLERATED_SKEW_MS: i64 = 1_000;
 /// A reading is ignored if its round trip exceeds that of the last accepted reading by more than this.
-const MAX_EXTRA_DELAY: Duration = Duration::from_millis(TOLERATED_MS as u64);
+const MAX_EXTRA_DELAY: Duration = Duration::from_millis(TOLERATED_SKEW_MS as u64);
 
 // Layout of a message: a flag byte, and two little-endian `i64` with the sender's time and its measured offset.
 const HAS_OFFSET_POSITION: usize = 0;
@@ -90,8 +90,10 @@ impl PeerClocks {
         };
         let peer = self.peers.entry(from).or_default();
         // Messages that a partition or a pause has delayed would look like clock skew.
-        let is_delayed =
-            peer.round_trip().zip(measured.round_trip()).is_some_and(|(usual, now)| now > usual + MAX_EXTRA_DELAY);
+        let is_delayed = peer
+            .round_trip()
+            .zip(measured.round_trip())
+            .is_some_and(|(accepted, latest)| latest > accepted + MAX_EXTRA_DELAY);
         if !is_delayed {
             *peer = measured;
         }
@@ -117,14 +119,14 @@ impl PeerClocks {
     /// Returns the milliseconds to add to this server's time for transactions; 0 while the skew is tolerated.
     pub(super) fn correction(&self) -> i64 {
         let behind = self.behind_median_ms();
-        if behind.abs() > TOLERATED_MS { behind } else { 0 }
+        if behind.abs() > TOLERATED_SKEW_MS { behind } else { 0 }
     }
 
     /// Returns a message for the operator if the correction has begun, has ended, or has changed by more than
-    /// [`TOLERATED_MS`].
+    /// [`TOLERATED_SKEW_MS`].
     pub(super) fn take_skew_message(&mut self) -> Option<String> {
         let correction = self.correction();
-        if (correction - self.logged_correction_ms).abs() <= TOLERATED_MS
+        if (correction - self.logged_correction_ms).abs() <= TOLERATED_SKEW_MS
             && (correction == 0) == (self.logged_correction_ms == 0)
         {
             return None;
@@ -187,14 +189,14 @@ mod tests {
 
     #[test]
     fn clock_is_corrected_to_the_majority() {
-        for way in [0, 1, 300] {
-            let mut servers = Servers::new(&[0, 3_600_000, 20], way);
+        for latency_ms in [0, 1, 300] {
+            let mut servers = Servers::new(&[0, 3_600_000, 20], latency_ms);
             servers.exchange(&[0, 1, 2]);
-            assert_eq!(servers.corrections(), [0, -3_599_980, 0], "messages take {way} ms");
-            let takes = Some(Duration::from_millis(2 * way as u64));
+            assert_eq!(servers.corrections(), [0, -3_599_980, 0], "messages take {latency_ms} ms");
+            let round_trip = Some(Duration::from_millis(2 * latency_ms as u64));
             assert_eq!(
                 [1, 2].map(|peer| servers.clocks[0].round_trip(id(peer))),
-                [takes; 2],
+                [round_trip; 2],
                 "whatever the clocks say"
             );
             // The leader dies; the server with the wrong clock remembers the others' times.

@@ -119,20 +119,20 @@ impl Peers {
         let wall = clock::wall().0;
         let mut clocks = self.events.clocks.borrow_mut();
         clocks.adjust_for_clock_step(monotonic, wall);
-        let mut links = BTreeMap::new();
+        let mut link_states = BTreeMap::new();
         for peer in &*self.peer_ids.borrow() {
             let version = self.version_of(*peer);
-            links.insert(peer.0, version.map_or(LinkState::Down, LinkState::Up));
+            link_states.insert(peer.0, version.map_or(LinkState::Down, LinkState::Up));
             if version >= Some(peer_clocks::SINCE_VERSION) {
                 self.links.send(*peer, &clocks.message(*peer, wall), Tail::None);
             }
         }
-        self.events.reports.set_links(links);
+        self.events.reports.set_links(link_states);
         if let Some(message) = clocks.take_skew_message() {
             warn!("{message}");
         }
         self.events.clock_correction_ms.set(clocks.correction());
-        self.live.set_clock_difference(-clocks.behind_median_ms());
+        self.live.set_clock_difference_ms(-clocks.behind_median_ms());
     }
 
     /// Returns the version of the protocol on the link to a server; `None` while it is down.
@@ -145,7 +145,7 @@ impl Peers {
         while let Some((to, message)) = self.events.reports.next_outgoing() {
             self.links.send(to, &message, Tail::None);
         }
-        let Some((number, report)) = self.events.reports.to_send(self.last_report_sent.get()) else { return };
+        let Some((number, report)) = self.events.reports.unsent_report(self.last_report_sent.get()) else { return };
         self.last_report_sent.set(number);
         for peer in &*self.peer_ids.borrow() {
             if self.version_of(*peer) >= Some(REPORTS_SINCE_VERSION) {
@@ -205,12 +205,12 @@ impl PeerLinks for Peers {
     }
 
     fn set_members(&self, members: &Membership) {
-        let address = |member: &Member| {
+        let quorum_address = |member: &Member| {
             let hosts = member.peers.iter().map(|peer| address(&peer.host, peer.quorum_port));
             hosts.collect::<Vec<_>>().join("|").parse::<PeerAddress>().expect("the leader has checked hosts and ports")
         };
         let mut peers: BTreeMap<ServerId, PeerAddress> =
-            peer_addresses(self.server_id, members, &self.configured_peers, address);
+            peer_addresses(self.server_id, members, &self.configured_peers, quorum_address);
         let entry = members.get(self.server_id);
         self.ports.apply_entry(entry, &self.links.listening_ports());
         if self.uses_observer_master && entry.is_some_and(|entry| !entry.votes) {
@@ -248,11 +248,11 @@ impl PeerLinks for Peers {
         self.ports.mark_as_member();
     }
 
-    fn contradictions(&self) -> Vec<String> {
+    fn link_errors(&self) -> Vec<String> {
         self.links.handshake_failures()
     }
 
-    fn clock_correction(&self) -> i64 {
+    fn clock_correction_ms(&self) -> i64 {
         self.events.clock_correction_ms.get()
     }
 }

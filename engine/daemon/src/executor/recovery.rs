@@ -48,7 +48,7 @@ pub(super) async fn recover_server(
         true => ServerFailed::Damaged { error, advice },
         false => ServerFailed::Storage(error),
     })?;
-    context.live.set_loaded(Loaded::of(&recovered, began_at.elapsed()));
+    context.live.set_loaded(Loaded::new(&recovered, began_at.elapsed()));
 
     let mut replica = recovered.replica(config);
     if let Some(ensemble) = replica.would_leave() {
@@ -71,7 +71,8 @@ pub(super) async fn recover_server(
 /// first. Returns the peers that this server must not dial.
 fn reconcile_addresses(addresses: &Addresses, replica: &mut Replica, epochs: Epochs) -> ServerSet {
     addresses.resolve_and_report(replica);
-    if (epochs.shared && addresses.have_changed()) || !replica.is_at_home() {
+    let may_be_copy = (epochs.shared && addresses.have_changed()) || !replica.is_at_home();
+    if may_be_copy {
         tracing::warn!(
             target: LOG_TARGET,
             "the data directory was last used at another address, and keeps its ensemble ID. If this data is a copy, \

@@ -1,7 +1,7 @@
 //! Builds the server-wide part of the status. `frontend_status` adds the counters of the client connections.
 
 use super::context::ServerContext;
-use super::peer_clocks::TOLERATED_MS;
+use super::peer_clocks::TOLERATED_SKEW_MS;
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_core::replica::ReplicaStatus;
 use ringkeeper_core::tree::Tree;
@@ -25,7 +25,7 @@ impl ServerContext {
     pub(crate) fn replica_status(&self, io: &ReplicaIo, tree: &Tree, needs: Needs, readings: Readings) -> ServerStatus {
         let Readings { now, wall_us, started_at } = readings;
         let status = io.replica.status(tree);
-        let members = self.ensemble.as_ref().map(|ensemble| Members::of(ensemble, io.replica.membership()));
+        let members = self.ensemble.as_ref().map(|ensemble| Members::effective(ensemble, io.replica.membership()));
         let mut server = ServerStatus {
             serving: status.serving,
             has_ended: status.has_ended,
@@ -98,14 +98,14 @@ impl ServerContext {
             server.consensus.role_duration_ms = now.since(stats.role.began_at).as_millis() as u64;
             server.process.clock_us = wall_us;
             server.consensus.leader_change =
-                stats.role.leader_change.and_then(|change| LeaderChangeTimes::of(change, now, wall_us));
+                stats.role.leader_change.and_then(|change| LeaderChangeTimes::from_change(change, now, wall_us));
             server.measures = Box::new(Measurements { io: stats, ..Measurements::default() });
         }
         server
     }
 
     /// Returns warnings about the server's disk, memory and clock. An executor calls this, so it reads no files.
-    fn warnings(&self, has_log_space: bool) -> Vec<String> {
+    fn host_warnings(&self, has_log_space: bool) -> Vec<String> {
         let mut warnings = Vec::new();
         if !has_log_space {
             warnings.push("disk full, writes are rejected: free disk space".to_owned());
@@ -114,8 +114,8 @@ impl ServerContext {
             warnings
                 .push("memory pressure: delete znodes, or give the server more memory (memory.limit.bytes)".to_owned());
         }
-        let ahead_ms = self.live.clock_difference();
-        if self.ensemble.is_some() && ahead_ms.abs() > TOLERATED_MS {
+        let ahead_ms = self.live.clock_difference_ms();
+        if self.ensemble.is_some() && ahead_ms.abs() > TOLERATED_SKEW_MS {
             warnings.push(format!(
                 "clock skew: the clock differs by {ahead_ms} ms from the majority of servers; synchronize it (NTP)"
             ));
@@ -126,7 +126,7 @@ impl ServerContext {
     /// Adds the part of the status that belongs to no executor, such as warnings, memory and file descriptors. This
     /// reads files if `needs` has `directories` or `metrics`; in that case, no executor may call it.
     pub(crate) fn add_process_status(&self, mut server: ServerStatus, needs: Needs) -> ServerStatus {
-        server.warnings.extend(self.warnings(server.storage.log_room));
+        server.warnings.extend(self.host_warnings(server.storage.log_room));
         let expiries = self.live.expiries();
         let now = clock::wall();
         server.warnings.extend(self.live.rejoin_warning(now));
@@ -144,9 +144,9 @@ impl ServerContext {
             server.measures.certificate_expiry_seconds = expiries.first_certificate_expiry().map(seconds_until);
             server.measures.crl_expiry_seconds = expiries.first_crl_expiry().map(seconds_until);
             server.measures.is_crl_overdue = expiries.is_crl_overdue(now);
-            server.measures.clock_difference_ms = self.ensemble.is_some().then(|| self.live.clock_difference());
+            server.measures.clock_difference_ms = self.ensemble.is_some().then(|| self.live.clock_difference_ms());
             server.measures.takeover =
-                self.takeover.as_ref().map(|takeover| takeover.measures(server.consensus.ensemble_id));
+                self.takeover.as_ref().map(|takeover| takeover.metrics(server.consensus.ensemble_id));
             server.process.resident_bytes = resident_bytes();
             server.metrics = extra_mntr_lines(&server);
             server.process.descriptors = Descriptors::gather();

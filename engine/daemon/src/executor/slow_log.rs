@@ -15,7 +15,7 @@ const LOG_TARGET: &str = "ringkeeper::metrics::slow";
 /// Number of slow requests that are kept.
 const MAX_ENTRIES: usize = 100;
 /// Slow requests that are logged in each [`RATE_LIMIT_PERIOD`]. Further ones are still kept, and their number is logged
-/// with the next request that is.
+/// together with the next request that the limit admits.
 const MAX_LOGGED_PER_PERIOD: u32 = 10;
 const RATE_LIMIT_PERIOD: Duration = Duration::from_secs(1);
 
@@ -27,7 +27,7 @@ pub struct SlowLog {
 }
 
 impl SlowLog {
-    /// Takes the slow requests of the current iteration, with the time of each stage.
+    /// Logs and stores the slow requests of the current iteration, with the time of each stage.
     pub(crate) fn add(&mut self, clocks: Clocks, requests: Vec<(SlowRequest, Option<Stages>)>) {
         for (request, stages) in requests {
             let entry = entry_of(request, stages, clocks);
@@ -79,8 +79,8 @@ fn log(entry: &SlowEntry, suppressed: u32) {
 
 /// Formats the stages with their milliseconds.
 fn format_stages(stages: &Stages) -> String {
-    let all = named_stages(stages).into_iter();
-    let texts: Vec<String> = all.map(|(name, time)| format!("{name} {:.1}", time.as_secs_f64() * 1000.0)).collect();
+    let named = named_stages(stages).into_iter();
+    let texts: Vec<String> = named.map(|(name, time)| format!("{name} {:.1}", time.as_secs_f64() * 1000.0)).collect();
     texts.join(", ")
 }
 

@@ -1,18 +1,18 @@
 //! Shows other threads whether the server has started, and how much of its data it has loaded.
 
 use parking_lot::Mutex;
-use ringkeeper_core::progress;
+use ringkeeper_core::progress::Progress;
 use ringkeeper_net::Handover;
 use std::sync::{Arc, OnceLock};
 
 /// Progress of the server's start.
 #[derive(Debug, Default)]
-pub(crate) struct Progress {
+pub(crate) struct StartProgress {
     handover: OnceLock<Arc<Handover>>,
-    load_progress: Mutex<Option<progress::Progress>>,
+    load_progress: Mutex<Option<Progress>>,
 }
 
-impl Progress {
+impl StartProgress {
     /// Reports that the stored state is loaded and the executors are running. `handover` passes connections to one
     /// of them.
     pub(crate) fn mark_started(&self, handover: Arc<Handover>) {
@@ -20,11 +20,11 @@ impl Progress {
     }
 
     /// Sets the progress of loading the stored state or a leader's snapshot; `None` when loading has finished.
-    pub(super) fn set_loading(&self, progress: Option<progress::Progress>) {
+    pub(super) fn set_loading(&self, progress: Option<Progress>) {
         *self.load_progress.lock() = progress;
     }
 
-    pub(crate) fn loading(&self) -> Option<progress::Progress> {
+    pub(crate) fn loading(&self) -> Option<Progress> {
         *self.load_progress.lock()
     }
 

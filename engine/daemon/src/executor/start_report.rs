@@ -102,7 +102,9 @@ fn serve(listening: &mut Listening, context: &ServerContext, progress: &Progress
 fn respond(stream: &mut TcpStream, context: &ServerContext, progress: &Progress) -> io::Result<()> {
     // Closing a connection with unread input would reset it.
     let _word_and_newline = stream.read(&mut [0; 64])?;
-    let text = format_response(Word::Srvr, 0, context.live.current().words, &context.environment, None);
+    // Only `stmk` uses the mask.
+    let trace_mask = 0;
+    let text = format_response(Word::Srvr, trace_mask, context.live.current().words, &context.environment, None);
     let reason = NotServing::Starting(&progress.to_string()).to_string();
     stream.write_all(format!("{text}{}\n", Notice::Reason(&reason)).as_bytes())
 }

@@ -15,16 +15,17 @@ use tracing::{Event, Level, Metadata, Subscriber, span};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-/// Maximum bytes of a field, and of the message.
+/// Maximum bytes of a field other than the message.
 const MAX_FIELD_BYTES: usize = 1 << 10;
 const MAX_MESSAGE_BYTES: usize = 4 << 10;
 /// Ends a value that was too long.
 pub(crate) const TRUNCATED: &str = "...[truncated]";
 
-/// Entries that one statement may write at once, and per second after that. Each statement has its own limit, so a
-/// flood of one message does not hide another.
+/// Entries that one statement may write at once. Each statement has its own limit, so a flood of one message does not
+/// hide another.
 const BURST: u32 = 50;
-const PER_SECOND: u32 = 1;
+/// Rate of one statement once its burst is used up.
+const ENTRIES_PER_SECOND: u32 = 1;
 
 /// Modules without a rate limit. The log of slow requests has its own. Only the operator triggers the other statements,
 /// which write one entry per setting, thread or file.
@@ -48,19 +49,20 @@ impl Statements {
         if *statement.level() > Level::INFO || UNLIMITED_TARGETS.contains(&statement.target()) {
             return true;
         }
-        let mut all = self.0.lock();
-        let (_, limit) =
-            all.entry(statement.callsite()).or_insert_with(|| (statement, RateLimit::new(BURST, PER_SECOND)));
+        let mut limits = self.0.lock();
+        let (_, limit) = limits
+            .entry(statement.callsite())
+            .or_insert_with(|| (statement, RateLimit::new(BURST, ENTRIES_PER_SECOND)));
         limit.admit(Instant::now())
     }
 
     /// Logs how many entries of each statement were suppressed.
     pub(super) fn report_suppressed(&self, now: Instant) {
         const MESSAGE: &str = "log rate limit reached: entries of one log statement were suppressed";
-        let due = |(statement, limit): &mut (&'static Metadata<'static>, RateLimit)| {
+        let take_due = |(statement, limit): &mut (&'static Metadata<'static>, RateLimit)| {
             Some((*statement, limit.take_suppressed(now)?))
         };
-        let due: Vec<_> = self.0.lock().values_mut().filter_map(due).collect();
+        let due: Vec<_> = self.0.lock().values_mut().filter_map(take_due).collect();
         for (statement, suppressed) in due {
             let (module, line) = (statement.target(), statement.line());
             match *statement.level() {

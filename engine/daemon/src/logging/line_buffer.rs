@@ -26,7 +26,8 @@ impl LineBuffer {
         self.lines.iter().cloned().collect()
     }
 
-    /// Adds a line, and returns the number of lines that were dropped for it.
+    /// Adds a line, and returns the number of lines that were dropped for it. A line that exceeds the limit by itself
+    /// empties the buffer, and is dropped too.
     pub(super) fn push(&mut self, line: &str) -> usize {
         self.bytes += line.len();
         self.lines.push_back(line.into());

@@ -17,7 +17,7 @@ pub(crate) struct RateLimit {
 }
 
 impl RateLimit {
-    /// Admits `burst` entries at once, and `per_second` in the long run.
+    /// Admits `burst` entries at once, and `per_second` in the long run. Panics if `per_second` is 0.
     pub(crate) fn new(burst: u32, per_second: u32) -> RateLimit {
         let interval = Duration::from_secs(1) / per_second;
         RateLimit { burst, interval, full_at: None, suppressed: 0, reported_at: None }

@@ -17,7 +17,7 @@ pub(super) struct ConfiguredMembers {
 }
 
 impl ConfiguredMembers {
-    /// Returns `None` if the configuration has lines that no ensemble could agree on.
+    /// Returns `None` if the configuration has no `server.N` entries, or if they are not a valid membership.
     pub(super) fn new(settings: &Settings, ensemble: &Ensemble) -> Option<ConfiguredMembers> {
         Some(ConfiguredMembers {
             local_id: ServerId(ensemble.id),
@@ -29,25 +29,26 @@ impl ConfiguredMembers {
     }
 
     /// Returns a warning if the operator has configured other members than the ensemble has.
-    pub(super) fn contradiction(&self, members: &Membership, version: Zxid) -> Option<String> {
-        let members = &match self.members.get(self.local_id).filter(|entry| entry.is_wildcard()) {
-            Some(entry) => members.clone().with_peers(self.local_id, &entry.peers),
-            None => members.clone(),
+    pub(super) fn contradiction(&self, replicated: &Membership, version: Zxid) -> Option<String> {
+        // A server may configure a wildcard for itself, while the others know it by its real address.
+        let replicated = &match self.members.get(self.local_id).filter(|entry| entry.is_wildcard()) {
+            Some(entry) => replicated.clone().with_peers(self.local_id, &entry.peers),
+            None => replicated.clone(),
         };
         // The server was off or had no leader while the members changed, and writes them now.
-        let is_older = self.version.is_some_and(|written| written < version);
-        let is_member = members.members().any(|(id, _)| id == self.local_id);
+        let is_file_outdated = self.version.is_some_and(|written| written < version);
+        let is_member = replicated.members().any(|(id, _)| id == self.local_id);
         // A server that is not a member has its own entry in addition to those of the members.
         let configured = || self.members.members().filter(|(id, _)| is_member || *id != self.local_id);
         // A file may leave out TLS ports, so that earlier releases can read it.
-        let local_client = members.get(self.local_id).and_then(|entry| entry.client.as_ref());
+        let local_client = replicated.get(self.local_id).and_then(|entry| entry.client.as_ref());
         let has_tls_ports = local_client.is_some_and(|client| Some(client.port) == self.tls_port);
-        let actual = members.members().map(|(id, member)| {
+        let actual = replicated.members().map(|(id, member)| {
             let is_omitted = has_tls_ports && self.members.get(id).is_some_and(|entry| entry.client.is_none());
             let client = if is_omitted { None } else { member.client.clone() };
             (id, Member { client, ..member.clone() })
         });
-        if is_older || configured().map(|(id, member)| (id, member.clone())).eq(actual) {
+        if is_file_outdated || configured().map(|(id, member)| (id, member.clone())).eq(actual) {
             return None;
         }
         Some(format!(
@@ -56,7 +57,7 @@ impl ConfiguredMembers {
              {}. To change the membership, use `ringkeeper cli reconfig -add ENTRIES -remove IDS`",
             self.source,
             format_members(configured()),
-            format_members(members.members()),
+            format_members(replicated.members()),
         ))
     }
 }

@@ -48,10 +48,10 @@ impl MembershipFiles {
     pub(crate) fn start(settings: &Settings, ensemble: &Ensemble) -> io::Result<MembershipFiles> {
         let configured: Option<ConfiguredMembers> = ConfiguredMembers::new(settings, ensemble);
         let writer: Option<Writer> = ensemble.reconfig.enabled.then(|| Writer::new(settings, ensemble)).transpose()?;
-        let (changes, changed) = channel();
+        let (changes, receiver) = channel();
         thread::Builder::new()
             .name("members".to_owned())
-            .spawn(move || process_changes(&changed, configured, writer))?;
+            .spawn(move || process_changes(&receiver, configured, writer))?;
         Ok(MembershipFiles { changes, last_sent: Cell::new((Zxid(0), false)) })
     }
 
@@ -78,23 +78,23 @@ fn process_changes(
     mut writer: Option<Writer>,
 ) {
     while let Ok(first) = changes.recv() {
-        let mut last: AppliedMembers = changes.try_iter().last().unwrap_or(first);
-        while configured.is_some() && !last.has_leader {
+        let mut newest: AppliedMembers = changes.try_iter().last().unwrap_or(first);
+        while configured.is_some() && !newest.has_leader {
             match changes.recv_timeout(LEADER_TIMEOUT) {
-                Ok(next) => last = next,
+                Ok(next) => newest = next,
                 Err(RecvTimeoutError::Timeout) => break,
                 Err(RecvTimeoutError::Disconnected) => return,
             }
         }
         if let Some(configured) = configured.take()
-            && let Some(warning) = configured.contradiction(&last.members, last.version)
+            && let Some(warning) = configured.contradiction(&newest.members, newest.version)
         {
             warn!("{warning}");
         }
-        if last.has_leader
+        if newest.has_leader
             && let Some(writer) = &mut writer
         {
-            writer.write(&last.members, last.version);
+            writer.write(&newest.members, newest.version);
         }
     }
 }

@@ -8,9 +8,9 @@ use std::path::Path;
 pub(super) fn read_only_reason(path: &Path) -> Option<&'static str> {
     let directory = path.parent().unwrap_or(path);
     let metadata = fs::symlink_metadata(path).ok()?;
-    let is_mounted = || {
-        let found = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty());
-        found.is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+    let is_mount_point = || {
+        let stat = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty());
+        stat.is_ok_and(|stat| stat.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
     };
     // Root may write any file, but a read-only mode shows that the operator wants it unchanged.
     let is_writable = |path: &Path, needed: Access| {
@@ -18,7 +18,7 @@ pub(super) fn read_only_reason(path: &Path) -> Option<&'static str> {
     };
     if metadata.is_symlink() {
         Some("is a symbolic link")
-    } else if is_mounted() {
+    } else if is_mount_point() {
         Some("is a mount point")
     } else if !is_writable(path, Access::WRITE_OK) {
         Some("is not writable")

@@ -22,15 +22,15 @@ pub(super) fn with_dynamic_file(bytes: &[u8], path: &str, has_client_address: bo
         entries.iter().find(points_to_path).or(entries.iter().find(|entry| has_key(entry, &member_keys)))?;
 
     let mut new = String::with_capacity(text.len());
-    let mut copied = 0;
+    let mut copied_up_to = 0;
     for entry in &entries {
         let is_anchor = entry.range == anchor.range;
         let is_removed = has_key(entry, &member_keys) || has_client_address && has_key(entry, &client_keys);
         if !is_removed {
             continue;
         }
-        new.push_str(&text[copied..entry.range.start]);
-        copied = entry.range.end;
+        new.push_str(&text[copied_up_to..entry.range.start]);
+        copied_up_to = entry.range.end;
         let lines: &str = &text[entry.range.clone()];
         if is_anchor && points_to_path(&entry) {
             new.push_str(lines);
@@ -39,14 +39,14 @@ pub(super) fn with_dynamic_file(bytes: &[u8], path: &str, has_client_address: bo
             new.push_str(&format!("{}={}{line_end}", keys::DYNAMIC_CONFIG_FILE.name, escaped(path)));
         }
     }
-    new.push_str(&text[copied..]);
+    new.push_str(&text[copied_up_to..]);
 
     let bom_len = bytes.len() - decoded.encoding.encode(text).len();
     Some([&bytes[..bom_len], &decoded.encoding.encode(&new)].concat())
 }
 
 /// Appends those of the settings that the file does not have; `None` if it cannot be parsed.
-pub(super) fn with_defaults(mut bytes: Vec<u8>, settings: &[(&str, String)]) -> Option<Vec<u8>> {
+pub(super) fn with_missing_settings(mut bytes: Vec<u8>, settings: &[(&str, String)]) -> Option<Vec<u8>> {
     let decoded = properties::decode(&bytes).ok()?;
     let entries: Vec<Entry> = properties::parse(&decoded.text).ok()?;
     for (name, value) in settings.iter().filter(|(name, _)| entries.iter().all(|entry| entry.key != *name)) {
@@ -114,7 +114,7 @@ mod tests {
             (b"# Pr\xfcfstand\n", b"dataDir=/d\xe4t\n"),
             ("\u{feff}# Prüfstand\n".as_bytes(), "dataDir=/dät\n".as_bytes()),
             (b"\xef\xbb\xbf# Pr\xfcfstand\n", b""),
-            (b"", "# 😀\0".trim_end_matches('\0').as_bytes()),
+            (b"", "# 😀".as_bytes()),
         ];
         for (head, tail) in cases {
             check(&[head, b"server.1=a:1:2\n", tail].concat(), false, &[head, new, tail].concat());
@@ -156,9 +156,9 @@ mod tests {
         ];
         let settings = |text: &str| -> Vec<(String, String)> {
             let entries = properties::parse(text).unwrap().into_iter().map(|entry| (entry.key, entry.value));
-            let is_list =
-                |key: &str| ["server.", "weight.", "dynamicConfigFile"].iter().any(|list| key.starts_with(list));
-            entries.filter(|(key, _)| !is_list(key)).collect()
+            let is_member_key =
+                |key: &str| ["server.", "weight.", "dynamicConfigFile"].iter().any(|prefix| key.starts_with(prefix));
+            entries.filter(|(key, _)| !is_member_key(key)).collect()
         };
         let mut rewritten = 0;
         for number in 0..parts.len().pow(4) {

@@ -87,12 +87,14 @@ fn check(inputs: &Inputs, members: &Membership) -> io::Result<()> {
     // The number of CPUs does not affect the members.
     let (config, _) = Config::load(inputs, 1)
         .map_err(|problems| invalid(problems.errors.first().map_or_else(String::new, ToString::to_string)))?;
-    let read =
+    let loaded =
         config.ensemble.and_then(|ensemble| Some((ensemble.id, Membership::read(&ensemble.zookeeper_text())?.0)));
-    // A removed server has its own entry in addition.
-    let is_listed = |local_id: u8, id: ServerId| id.0 != local_id || members.get(id).is_some();
-    match read {
-        Some((local_id, read)) if read.members().filter(|(id, _)| is_listed(local_id, *id)).eq(members.members()) => {
+    // The configuration of a removed server still has its own entry, which is not among `members`.
+    let is_compared = |local_id: u8, id: ServerId| id.0 != local_id || members.get(id).is_some();
+    match loaded {
+        Some((local_id, configured))
+            if configured.members().filter(|(id, _)| is_compared(local_id, *id)).eq(members.members()) =>
+        {
             Ok(())
         }
         _ => Err(invalid("other settings override the member list".to_owned())),

@@ -3,7 +3,7 @@
 
 use super::contradiction::written_version;
 use super::read_only::read_only_reason;
-use super::static_file::{escaped, with_defaults, with_dynamic_file};
+use super::static_file::{escaped, with_dynamic_file, with_missing_settings};
 use super::steps::{Step, run};
 use ringkeeper_config::{Ensemble, Inputs, Settings, Source, dynamic_file_path, keys};
 use ringkeeper_core::ids::{ServerId, Zxid};
@@ -16,13 +16,13 @@ use std::{fs, io};
 pub(super) struct Writer {
     local_id: ServerId,
     inputs: Inputs,
-    /// Configuration file that names the file with the members. `None` if there is no file, or if flags or variables
-    /// have members: these would be mixed with those in the files.
+    /// Configuration file that names the file with the members. `None` if there is no file, or if flags or
+    /// environment variables define members: these would be mixed with those in the files.
     config: Option<PathBuf>,
     /// Directory for the members if the configuration file stays as it is.
     data_dir: PathBuf,
     /// This server's addresses, if they are wildcards. It keeps listening on them, whatever the others know it as.
-    wildcard: Option<Vec<QuorumAddress>>,
+    wildcard_addresses: Option<Vec<QuorumAddress>>,
     is_tls_only: bool,
     /// This server's TLS client port, which its `server.N` entry may name.
     tls_port: Option<u16>,
@@ -37,15 +37,15 @@ pub(super) struct Writer {
 impl Writer {
     pub(super) fn new(settings: &Settings, ensemble: &Ensemble) -> io::Result<Writer> {
         let inputs: Inputs = settings.inputs().clone();
-        let mut lists = settings.members(&keys::SERVER).chain(settings.given(&keys::DYNAMIC_CONFIG_FILE));
-        let only_in_files = lists.all(|given| matches!(given.source, Source::File { .. }));
+        let mut member_settings = settings.members(&keys::SERVER).chain(settings.given(&keys::DYNAMIC_CONFIG_FILE));
+        let only_in_files = member_settings.all(|given| matches!(given.source, Source::File { .. }));
         let config = match &inputs.file {
             Some((path, _)) if only_in_files => Some(std::path::absolute(path)?),
             _ => None,
         };
         let data_dir: &str = settings.text(&keys::DATA_DIR).unwrap_or_default();
         let entry = Membership::read(&ensemble.me().zookeeper_line())
-            .and_then(|(entry, _)| entry.get(ServerId(ensemble.id)).cloned());
+            .and_then(|(members, _)| members.get(ServerId(ensemble.id)).cloned());
         let derived_settings =
             [&keys::SECURE_CLIENT_PORT, &keys::SECURE_CLIENT_PORT_ADDRESS].into_iter().filter_map(|key| {
                 let derived = settings.given(key).filter(|given| matches!(given.source, Source::Derived(_)))?;
@@ -55,7 +55,7 @@ impl Writer {
             is_tls_only: settings.is_tls_only(),
             tls_port: settings.tls_entry_port(),
             tls_settings: derived_settings.collect(),
-            wildcard: entry.filter(|entry| entry.is_wildcard()).map(|entry| entry.peers),
+            wildcard_addresses: entry.filter(|entry| entry.is_wildcard()).map(|entry| entry.peers),
             was_member: written_version(settings).is_some(),
             local_id: ServerId(ensemble.id),
             config,
@@ -73,8 +73,8 @@ impl Writer {
         if !self.was_member {
             return;
         }
-        let members = &match &self.wildcard {
-            Some(wildcard) => members.clone().with_peers(self.local_id, wildcard),
+        let members = &match &self.wildcard_addresses {
+            Some(wildcard_addresses) => members.clone().with_peers(self.local_id, wildcard_addresses),
             None => members.clone(),
         };
         if let Some(config) = &self.config {
@@ -140,7 +140,7 @@ impl Writer {
         let has_client_address = members.members().any(|(id, member)| id == self.local_id && member.client.is_some());
         let before: Vec<u8> = fs::read(config)?;
         let after: Vec<u8> = with_dynamic_file(&before, name, has_client_address)
-            .and_then(|after| with_defaults(after, &self.tls_settings))
+            .and_then(|after| with_missing_settings(after, &self.tls_settings))
             .ok_or_else(|| {
                 io::Error::other("it no longer contains server.N entries or dynamicConfigFile, or cannot be parsed")
             })?;
@@ -151,7 +151,7 @@ impl Writer {
         }
         let inputs = Inputs { file: Some((config.to_owned(), after.clone())), ..self.inputs.clone() };
         steps.push(Step::Check { inputs: Box::new(inputs), members: members.clone() });
-        let temporary: PathBuf = self.temporary(config);
+        let temporary: PathBuf = self.temporary_path(config);
         let mut backup: OsString = config.as_os_str().to_owned();
         backup.push(".bak");
         // Only the first rewrite makes a backup, so that the operator's original file is kept.
@@ -177,11 +177,12 @@ impl Writer {
         if fs::read(path).is_ok_and(|before| before == bytes) {
             return Vec::new();
         }
-        Step::replace(path, bytes, template, &self.temporary(path)).into()
+        Step::replace(path, bytes, template, &self.temporary_path(path)).into()
     }
 
-    /// Returns the name of the temporary file for `path`. Servers on one machine may share a directory.
-    fn temporary(&self, path: &Path) -> PathBuf {
+    /// Returns the name of the temporary file for `path`. It includes the server ID, because servers on one machine may
+    /// share a directory.
+    fn temporary_path(&self, path: &Path) -> PathBuf {
         path.with_file_name(format!(".ringkeeper-{}.tmp", self.local_id.0))
     }
 }

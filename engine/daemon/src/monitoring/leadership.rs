@@ -1,6 +1,6 @@
 //! Moves the leadership for the four-letter words rqld and ydld, as `ringkeeper members lead` does for a client.
 
-use crate::executor::Progress;
+use crate::executor::StartProgress;
 use crate::internal_session::{InternalSession, InternalSessionError};
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::ids::{ServerId, Zxid};
@@ -17,9 +17,9 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Transfers the leadership to the first of these servers that can lead. Returns at once, and logs the outcome.
-pub(crate) fn transfer(servers: Vec<ServerId>, progress: &Arc<Progress>) {
+pub(crate) fn transfer(servers: Vec<ServerId>, progress: &Arc<StartProgress>) {
     let progress = Arc::clone(progress);
-    let work = move || match try_each(&servers, &progress) {
+    let work = move || match hand_over_to_any(&servers, &progress) {
         Ok(Some(server)) => {
             let server = server.0;
             tracing::info!(target: LOG_TARGET, server, "leadership transferred, as requested by a four-letter word")
@@ -32,7 +32,8 @@ pub(crate) fn transfer(servers: Vec<ServerId>, progress: &Arc<Progress>) {
     }
 }
 
-fn try_each(servers: &[ServerId], progress: &Progress) -> Result<Option<ServerId>, InternalSessionError> {
+/// Tries the servers in order, and returns the new leader; `None` if every transfer was rejected.
+fn hand_over_to_any(servers: &[ServerId], progress: &StartProgress) -> Result<Option<ServerId>, InternalSessionError> {
     let deadline = Instant::now() + RETRY_TIMEOUT;
     for server in servers {
         loop {
@@ -56,7 +57,7 @@ fn try_each(servers: &[ServerId], progress: &Progress) -> Result<Option<ServerId
     Ok(None)
 }
 
-fn hand_over(to: ServerId, progress: &Progress) -> Result<(), InternalSessionError> {
+fn hand_over(to: ServerId, progress: &StartProgress) -> Result<(), InternalSessionError> {
     let mut session = InternalSession::open(progress)?;
     session.send(&Request::Sync { path: Some("/".into()) })?;
     // The request is for the leader of this epoch.

@@ -33,19 +33,19 @@ impl ServerContext {
             reader("reset of connection statistics").reset_connections()?;
         }
         let mut status = executors.query(needs, command).wait(timeout)?;
-        let mut allowance = ByteBudget::of(self.live.memory());
+        let mut byte_budget = ByteBudget::from_headroom(self.live.memory());
         if needs.connections {
             reader("connection listing")
                 .connections(listed_connection, |batch| status.listings.connections.extend(batch))?;
         }
         if needs.watches {
-            status.listings.watches = reader("watch listing").watches(viewer, &mut allowance)?;
+            status.listings.watches = reader("watch listing").watches(viewer, &mut byte_budget)?;
         }
         if needs.watch_counts {
             status.listings.watch_counts = Some(reader("watch summary").watch_counts()?);
         }
         if needs.sessions {
-            reader("dump").dump(viewer, &mut status, &mut allowance)?;
+            reader("dump").dump(viewer, &mut status, &mut byte_budget)?;
         }
         if needs.metrics {
             reader("quota listing").list(
@@ -60,7 +60,7 @@ impl ServerContext {
         if needs.paths {
             viewer.restrict_requests(reader("ACL check of paths"), &mut status)?;
         }
-        status.listings.is_too_large = allowance.is_exceeded();
+        status.listings.is_too_large = byte_budget.is_exceeded();
         Some(self.add_process_status(status, needs))
     }
 }
@@ -75,8 +75,8 @@ impl ByteBudget {
     /// Bytes of a line without its path.
     const LINE_BYTES: usize = 32;
 
-    fn of(memory: MemoryUse) -> ByteBudget {
-        // A limit of 0 is unknown.
+    fn from_headroom(memory: MemoryUse) -> ByteBudget {
+        // 0 means that the limit is unknown.
         let headroom = if memory.limit == 0 { u64::MAX } else { memory.limit.saturating_sub(memory.used) };
         ByteBudget(Some(usize::try_from(headroom / Self::HEADROOM_DIVISOR).unwrap_or(usize::MAX).max(Self::MIN_BYTES)))
     }
@@ -95,7 +95,7 @@ impl ByteBudget {
 /// Converts a connection of a listing.
 pub(crate) fn listed_connection(view: &mut View<'_>, info: &ConnInfo) -> Option<Connection> {
     let reading = !view.is_stopping && frontend(view).accepts_input(info.id);
-    Some(Connection::of(info, reading, view.clocks))
+    Some(Connection::from_info(info, reading, view.clocks))
 }
 
 fn frontend<'v>(view: &'v mut View<'_>) -> &'v mut Frontend {
@@ -113,7 +113,9 @@ impl Reader<'_> {
             let Slice { entries, next } = frontend(view).list_connections(from, budget);
             Slice { entries: entries.iter().filter_map(|info| convert(view, info)).collect(), next }
         };
-        self.executors.with_clients().try_for_each(|executor| self.list_at(executor, 0, slice.clone(), &mut on_batch))
+        self.executors
+            .indexes_with_clients()
+            .try_for_each(|executor| self.list_at(executor, 0, slice.clone(), &mut on_batch))
     }
 
     /// Lists the sessions of the ensemble in the order of ids.
@@ -128,7 +130,7 @@ impl Reader<'_> {
         self.connections(move |_, info| (info.session == session).then_some(info.id), |batch| conns.extend(batch))?;
         let mut paths = Vec::new();
         for conn in conns {
-            let executor = self.executors.with_clients().start + usize::from(conn.frontend);
+            let executor = self.executors.indexes_with_clients().start + usize::from(conn.frontend);
             let watched = self.read_at(executor, move |view, budget| {
                 let watched = frontend(view).watched_by(conn).take(limit);
                 Slice::take(watched, budget, drop, |path| (Some(path.to_owned()), work::bytes(path.len())))
@@ -141,31 +143,32 @@ impl Reader<'_> {
     }
 
     fn reset_connections(self) -> Option<()> {
-        self.executors.with_clients().try_for_each(|executor| {
+        self.executors.indexes_with_clients().try_for_each(|executor| {
             self.list_at(executor, 0, |view, from, budget| frontend(view).reset_connections(from, budget), drop)
         })
     }
 
-    /// Lists the watched paths of all executors, each with at most `limit` sessions.
-    fn watched_paths(self, limit: usize, mut on_batch: impl FnMut(Vec<(String, Vec<SessionId>)>)) -> Option<()> {
-        let slice =
-            move |view: &mut View<'_>, from, budget: &mut Budget| frontend(view).list_watches(from, limit, budget);
+    /// Lists the watched paths of all executors, each with at most `max_sessions` sessions.
+    fn watched_paths(self, max_sessions: usize, mut on_batch: impl FnMut(Vec<(String, Vec<SessionId>)>)) -> Option<()> {
+        let slice = move |view: &mut View<'_>, from, budget: &mut Budget| {
+            frontend(view).list_watches(from, max_sessions, budget)
+        };
         let list = |executor| self.list_at(executor, WatchCursor::default(), slice, &mut on_batch);
-        self.executors.with_clients().try_for_each(list)
+        self.executors.indexes_with_clients().try_for_each(list)
     }
 
-    fn watches(self, viewer: &Viewer, allowance: &mut ByteBudget) -> Option<Watches> {
-        let mut all = Vec::new();
+    fn watches(self, viewer: &Viewer, byte_budget: &mut ByteBudget) -> Option<Watches> {
+        let mut watched = Vec::new();
         self.watched_paths(usize::MAX, |batch| {
-            all.extend(batch.into_iter().filter(|(path, sessions)| allowance.try_charge(path, sessions.len())));
+            watched.extend(batch.into_iter().filter(|(path, sessions)| byte_budget.try_charge(path, sessions.len())));
         })?;
-        if allowance.is_exceeded() {
+        if byte_budget.is_exceeded() {
             return Some(Watches::default());
         }
-        let mut all =
-            viewer.filter(self, all, |viewer, tree, (path, _), budget| viewer.sees_watch(tree, path, budget))?;
-        all.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-        Some(Watches::of(all.iter_mut().map(|(path, sessions)| (&**path, std::mem::take(sessions)))))
+        let mut watched =
+            viewer.filter(self, watched, |viewer, tree, (path, _), budget| viewer.sees_watch(tree, path, budget))?;
+        watched.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        Some(Watches::from_sorted_paths(watched.iter_mut().map(|(path, sessions)| (&**path, std::mem::take(sessions)))))
     }
 
     fn watch_counts(self) -> Option<WatchCounts> {
@@ -194,8 +197,8 @@ impl Reader<'_> {
     }
 
     /// Adds the sessions with their deadlines, ephemeral znodes and connections.
-    fn dump(self, viewer: &Viewer, status: &mut ServerStatus, allowance: &mut ByteBudget) -> Option<()> {
-        self.deadlines(status)?;
+    fn dump(self, viewer: &Viewer, status: &mut ServerStatus, byte_budget: &mut ByteBudget) -> Option<()> {
+        self.add_session_deadlines(status)?;
         let timeouts = &mut status.listings.session_timeouts;
         self.sessions(|batch| timeouts.extend(batch.iter().map(|session| (session.id, session.timeout_ms))))?;
 
@@ -203,9 +206,9 @@ impl Reader<'_> {
         self.list(
             EphemeralCursor::ALL,
             |_, tree, from, budget| tree.list_ephemerals(from, budget),
-            |batch| ephemerals.extend(batch.into_iter().filter(|ephemeral| allowance.try_charge(&ephemeral.path, 1))),
+            |batch| ephemerals.extend(batch.into_iter().filter(|ephemeral| byte_budget.try_charge(&ephemeral.path, 1))),
         )?;
-        if allowance.is_exceeded() {
+        if byte_budget.is_exceeded() {
             return Some(());
         }
         let mut ephemerals = viewer
@@ -232,7 +235,7 @@ impl Reader<'_> {
         Some(())
     }
 
-    fn deadlines(self, status: &mut ServerStatus) -> Option<()> {
+    fn add_session_deadlines(self, status: &mut ServerStatus) -> Option<()> {
         // A session that is listed again replaces its earlier deadline.
         let mut sessions: BTreeMap<SessionId, ListedDeadline> = BTreeMap::new();
         self.list_at(
@@ -249,7 +252,7 @@ impl Reader<'_> {
             for deadline in sessions.values().filter(|deadline| deadline.local == local) {
                 buckets.entry(deadline.expires).or_default().push(deadline.session);
             }
-            Deadlines::of(buckets, clocks)
+            Deadlines::from_monotonic(buckets, clocks)
         };
         status.listings.sessions = grouped(false);
         status.listings.local_sessions = status.listings.local_sessions.is_some().then(|| grouped(true));

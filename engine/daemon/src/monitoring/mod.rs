@@ -9,7 +9,7 @@ pub(crate) use listings::listed_connection;
 pub(crate) use visibility::Viewer;
 
 use crate::executor::hooks::{Monitoring, StatusRequest};
-use crate::executor::{Executors, Progress, ServerContext};
+use crate::executor::{Executors, ServerContext, StartProgress};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_status::ServerStatus;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ impl Monitoring for Monitor {
         context.collect(&viewer, executors, request.needs, request.command, request.timeout)
     }
 
-    fn transfer_leadership(&self, successors: Vec<ServerId>, progress: &Arc<Progress>) {
+    fn transfer_leadership(&self, successors: Vec<ServerId>, progress: &Arc<StartProgress>) {
         leadership::transfer(successors, progress);
     }
 }

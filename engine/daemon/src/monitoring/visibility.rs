@@ -97,8 +97,8 @@ impl Viewer {
         let Viewer::Client(identities) = self else { return Some(self.sees_everything()) };
         budget.charge(path_work(path));
         let node = tree.get(path)?;
-        budget
-            .charge(node.acl().as_ref().map_or(0, |acl| acl.len().min(MAX_CHARGED_ACL_ENTRIES)) as Work * work::EVENT);
+        let charged_entries = node.acl().as_ref().map_or(0, |acl| acl.len().min(MAX_CHARGED_ACL_ENTRIES));
+        budget.charge(charged_entries as Work * work::EVENT);
         Some(allows(node.acl(), perms::READ, identities))
     }
 
@@ -195,7 +195,7 @@ impl Viewer {
         let (viewer, mut hidden) = (self.clone(), BTreeSet::new());
         reader.list(
             vec![(QUOTA_ROOT.to_owned(), ChildCursor::default())],
-            move |_, tree, pending, budget| viewer.unreadable(tree, pending, budget),
+            move |_, tree, pending, budget| viewer.list_unreadable(tree, pending, budget),
             |paths| hidden.extend(paths.iter().map(|path| path.split('/').nth(3).map(str::to_owned))),
         )?;
         let is_visible = |name: &str| !hidden.contains(&None) && !hidden.contains(&Some(name.to_owned()));
@@ -206,7 +206,7 @@ impl Viewer {
     }
 
     /// Walks subtrees within the budget, and lists the znodes that the viewer may not read.
-    fn unreadable(&self, tree: &Tree, mut pending: Subtrees, budget: &mut Budget) -> Slice<String, Subtrees> {
+    fn list_unreadable(&self, tree: &Tree, mut pending: Subtrees, budget: &mut Budget) -> Slice<String, Subtrees> {
         let mut entries = Vec::new();
         while !budget.is_exhausted()
             && let Some((path, from)) = pending.pop()
@@ -227,7 +227,8 @@ impl Viewer {
 /// Znodes that a walk has yet to visit, each with the position among its children.
 type Subtrees = Vec<(String, ChildCursor)>;
 
-/// Returns true for the super user, and if entries for the caller (not `world`) grant all five permissions.
+/// Returns true for the super user, and if `root`, the ACL of `/`, grants the caller all five permissions through
+/// entries other than `world`.
 pub(crate) fn has_full_access(root: &AclRef, identities: &[Id]) -> bool {
     let is_super = identities.iter().any(|id| &*id.scheme == "super");
     let named: Vec<Acl> =

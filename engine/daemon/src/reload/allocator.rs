@@ -5,10 +5,10 @@ const MAX_MMAP_THRESHOLD: u64 = 32 << 20;
 /// Buffers of the largest znodes are still reused, which saves their page faults.
 const MIN_MMAP_THRESHOLD: u64 = 2 << 20;
 /// The mmap threshold is the memory limit divided by this, within the bounds above. Freeing a mapped block unmaps it.
-const KEPT_BLOCK_DIVISOR: u64 = 64;
+const MMAP_THRESHOLD_DIVISOR: u64 = 64;
 
 /// Adapts the allocator to the memory limit. Each thread has its own arena, so a few freed replies in each can fill a
-/// small limit although the budgets are kept.
+/// small limit even if no budget is exceeded.
 #[derive(Default)]
 pub(super) struct Allocator {
     /// `None` while glibc chooses it.
@@ -27,7 +27,7 @@ impl Allocator {
     fn change_threshold(&mut self, limit: u64) -> Option<u64> {
         let wanted = match limit {
             0 => MAX_MMAP_THRESHOLD,
-            _ => (limit / KEPT_BLOCK_DIVISOR).clamp(MIN_MMAP_THRESHOLD, MAX_MMAP_THRESHOLD),
+            _ => (limit / MMAP_THRESHOLD_DIVISOR).clamp(MIN_MMAP_THRESHOLD, MAX_MMAP_THRESHOLD),
         };
         if wanted == self.mmap_threshold.unwrap_or(MAX_MMAP_THRESHOLD) {
             return None;

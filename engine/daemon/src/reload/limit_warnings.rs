@@ -37,8 +37,8 @@ impl LimitWarnings {
 }
 
 /// Returns a line for each counter that has risen between two counts.
-pub(crate) fn limit_lines(before: &LimitCounts, now: &LimitCounts) -> Vec<String> {
-    let line = |count: fn(&LimitCounts) -> u64, message: &str| match count(now) - count(before) {
+pub(crate) fn limit_lines(before: &LimitCounts, after: &LimitCounts) -> Vec<String> {
+    let line = |count: fn(&LimitCounts) -> u64, message: &str| match count(after) - count(before) {
         0 => None,
         times => Some(format!("{times} {message}")),
     };
@@ -90,19 +90,19 @@ pub(crate) fn limit_lines(before: &LimitCounts, now: &LimitCounts) -> Vec<String
         ),
     ]
     .into_iter()
-    .chain([clients_ahead_line(before, now)])
+    .chain([clients_ahead_line(before, after)])
     .flatten()
     .collect()
 }
 
 /// Reports clients that have seen later transactions than this server. That is harmless while it catches up, and
 /// otherwise a sign of lost data.
-fn clients_ahead_line(before: &LimitCounts, now: &LimitCounts) -> Option<String> {
-    let times = now.clients_ahead - before.clients_ahead;
+fn clients_ahead_line(before: &LimitCounts, after: &LimitCounts) -> Option<String> {
+    let times = after.clients_ahead - before.clients_ahead;
     if times == 0 {
         return None;
     }
-    let ClientAhead { peer, seen, applied } = now.last_ahead?;
+    let ClientAhead { peer, seen, applied } = after.last_ahead?;
     Some(format!(
         "{times} connections closed: their clients have seen newer data than this server has; the last client ({peer}) \
          has seen zxid {seen}, but {applied} is the latest here; such clients came from a server that is ahead of this \
@@ -119,8 +119,8 @@ mod tests {
     #[test]
     fn each_limit_that_was_hit_gets_a_log_line() {
         let before = LimitCounts { watches_refused: 5, ..LimitCounts::default() };
-        let now = LimitCounts { watches_refused: 7, sessions_refused: 1, ..LimitCounts::default() };
-        let lines = limit_lines(&before, &now);
+        let after = LimitCounts { watches_refused: 7, sessions_refused: 1, ..LimitCounts::default() };
+        let lines = limit_lines(&before, &after);
         assert_eq!(lines.len(), 2, "{lines:?}");
         assert!(lines[0].starts_with("1 connections closed: the ensemble has"), "{lines:?}");
         assert!(lines[1].starts_with("2 requests rejected"), "{lines:?}");
@@ -129,11 +129,11 @@ mod tests {
     #[test]
     fn client_ahead_warning_has_its_address_and_zxids() {
         let last = ClientAhead { peer: "10.0.0.7:4711".parse().unwrap(), seen: Zxid(0x2_0000_0009), applied: Zxid(7) };
-        let now = LimitCounts { clients_ahead: 3, last_ahead: Some(last), ..LimitCounts::default() };
-        let lines = limit_lines(&LimitCounts::default(), &now);
+        let after = LimitCounts { clients_ahead: 3, last_ahead: Some(last), ..LimitCounts::default() };
+        let lines = limit_lines(&LimitCounts::default(), &after);
         let names = ["3 connections", "10.0.0.7:4711", "0x200000009", "0x7 "];
         assert!(lines.len() == 1 && names.iter().all(|name| lines[0].contains(name)), "{lines:?}");
-        assert!(limit_lines(&now, &now).is_empty());
+        assert!(limit_lines(&after, &after).is_empty());
     }
 
     #[test]

@@ -16,7 +16,8 @@ pub(crate) struct Measurement {
     pub(crate) under_pressure: bool,
     /// See [`Tree::freed_memory`](ringkeeper_core::tree::Tree::freed_memory).
     pub(super) freed: u64,
-    /// The part of `freed` from before memory last came near the bound. It is not known to be part of `used`.
+    /// The part of `freed` that was freed before `used` last came near the bound. It may have been returned to the
+    /// system since, so it does not count as reusable.
     freed_earlier: u64,
 }
 
@@ -39,7 +40,7 @@ impl MemoryMeter {
         MemoryMeter { statm: File::open("/proc/self/statm").ok(), last: Mutex::new(last) }
     }
 
-    pub(super) fn last(&self) -> MemoryUse {
+    pub(super) fn last_usage(&self) -> MemoryUse {
         let Measurement { bound, used, under_pressure, .. } = *self.last.lock();
         MemoryUse { used, limit: bound.limit, short: under_pressure }
     }
@@ -56,7 +57,7 @@ impl MemoryMeter {
     /// Measures the memory in use. If that fails, the last value stays, so that memory pressure does not end. Without
     /// `/proc` it is always 0: the server then runs without a limit, which it has no means to enforce.
     pub(super) fn measure(&self) -> Measurement {
-        self.record(self.read_used_bytes().unwrap_or_else(|| self.last().used))
+        self.record(self.read_used_bytes().unwrap_or_else(|| self.last_usage().used))
     }
 
     /// Returns the resident anonymous memory of this process in bytes. Swapped pages do not count.
@@ -75,11 +76,11 @@ impl MemoryMeter {
         let Measurement { bound, freed, .. } = *last;
         let freed_earlier = if bound.is_near(used) { last.freed_earlier.min(freed) } else { freed };
         let under_pressure = bound.is_short_despite(used, freed - freed_earlier, last.under_pressure);
-        let now = Measurement { bound, used, under_pressure, freed, freed_earlier };
-        let before = std::mem::replace(&mut *last, now);
+        let measurement = Measurement { bound, used, under_pressure, freed, freed_earlier };
+        let before = std::mem::replace(&mut *last, measurement);
         drop(last);
-        let (used_mib, limit_mib) = (used >> 20, now.bound.limit >> 20);
-        match (before.under_pressure, now.under_pressure) {
+        let (used_mib, limit_mib) = (used >> 20, measurement.bound.limit >> 20);
+        match (before.under_pressure, measurement.under_pressure) {
             (false, true) => error!(
                 used_mib,
                 limit_mib,
@@ -92,7 +93,7 @@ impl MemoryMeter {
             }
             _ => {}
         }
-        now
+        measurement
     }
 }
 
@@ -106,7 +107,7 @@ mod tests {
         meter.set_bound(MemoryBound { limit: 1000, percent: 99 });
         for (used, short) in [(989, false), (990, true), (975, true), (900, false), (975, false)] {
             meter.record(used);
-            assert_eq!(meter.last(), MemoryUse { used, limit: 1000, short });
+            assert_eq!(meter.last_usage(), MemoryUse { used, limit: 1000, short });
         }
     }
 

@@ -25,7 +25,7 @@ impl MemoryWatch {
     /// Updates the limit, measures the memory in use, and releases free memory if a trim is due.
     pub(super) fn poll(&mut self, live: &Live, now: Instant) {
         let configured = live.current().limits.memory;
-        let limit = configured.bytes.unwrap_or_else(|| self.limit(now));
+        let limit = configured.bytes.unwrap_or_else(|| self.cached_system_limit(now));
         live.memory.set_bound(MemoryBound { limit, percent: configured.percent });
         self.allocator.set_limit(limit);
         let memory = live.memory.measure();
@@ -36,8 +36,8 @@ impl MemoryWatch {
     }
 
     /// Returns the memory of the machine or its cgroup in bytes, from a cache; 0 if it is unknown.
-    fn limit(&mut self, now: Instant) -> u64 {
-        self.system_limit.take_if(|(read, _)| now - *read >= LIMIT_REFRESH_INTERVAL);
+    fn cached_system_limit(&mut self, now: Instant) -> u64 {
+        self.system_limit.take_if(|(read_at, _)| now - *read_at >= LIMIT_REFRESH_INTERVAL);
         self.system_limit.get_or_insert_with(|| (now, memory_limit().unwrap_or(0))).1
     }
 }

@@ -54,7 +54,7 @@ pub(crate) struct Current {
 
 impl Current {
     /// Returns the settings at the start. SASL is added later.
-    pub(crate) fn of(config: &Config) -> Current {
+    pub(crate) fn from_config(config: &Config) -> Current {
         let settings = Arc::new(config.settings.clone());
         Current { settings, limits: config.limits.clone(), words: config.words, sasl: None }
     }
@@ -68,7 +68,7 @@ pub(crate) struct Live {
     version: AtomicU64,
     current: Mutex<Arc<Current>>,
     /// Version that each executor with clients has applied.
-    applied_version: Mutex<Vec<Weak<AtomicU64>>>,
+    applied_versions: Mutex<Vec<Weak<AtomicU64>>>,
     memory: MemoryMeter,
     /// The leader belongs to an older release, and does not know ClickHouse Keeper's dialect.
     leader_lacks_clickhouse: AtomicBool,
@@ -89,7 +89,7 @@ impl Live {
         Live {
             version: AtomicU64::new(0),
             current: Mutex::new(Arc::new(current)),
-            applied_version: Mutex::default(),
+            applied_versions: Mutex::default(),
             memory: MemoryMeter::new(),
             leader_lacks_clickhouse: AtomicBool::new(false),
             oracle: AtomicU8::new(ORACLE_ABSENT),
@@ -122,19 +122,19 @@ impl Live {
     }
 
     fn is_applied(&self, version: u64) -> bool {
-        let executors = self.applied_version.lock();
+        let executors = self.applied_versions.lock();
         executors.iter().filter_map(Weak::upgrade).all(|applied| applied.load(Ordering::Acquire) >= version)
     }
 
     pub(crate) fn memory(&self) -> MemoryUse {
-        self.memory.last()
+        self.memory.last_usage()
     }
 
-    pub(crate) fn set_clock_difference(&self, ms: i64) {
+    pub(crate) fn set_clock_difference_ms(&self, ms: i64) {
         self.clock_difference_ms.store(ms, Ordering::Relaxed);
     }
 
-    pub(crate) fn clock_difference(&self) -> i64 {
+    pub(crate) fn clock_difference_ms(&self) -> i64 {
         self.clock_difference_ms.load(Ordering::Relaxed)
     }
 
@@ -148,7 +148,7 @@ impl Live {
         const REJECTED: &str = "the other servers will reject its reloaded certificate (see its log); replace it and \
             reload, because a restarted server could not rejoin";
         let is_rejected = self.is_rejected_by_peers.load(Ordering::Relaxed);
-        self.expiries().warning(now).or_else(|| is_rejected.then(|| REJECTED.to_owned()))
+        self.expiries().rejoin_warning(now).or_else(|| is_rejected.then(|| REJECTED.to_owned()))
     }
 
     /// Returns what needs attention, but does not affect the health.
@@ -196,31 +196,31 @@ mod tests {
     fn each_executor_applies_each_change_once() {
         let load = |line: &str| {
             let file = Some(("f".into(), format!("dataDir=/d\n{line}").into_bytes()));
-            Current::of(&Config::load(&Inputs { file, ..Inputs::default() }, 1).unwrap().0)
+            Current::from_config(&Config::load(&Inputs { file, ..Inputs::default() }, 1).unwrap().0)
         };
         let live = Arc::new(Live::new(load("")));
         let (one, two) = (LiveView::new(Arc::clone(&live)), LiveView::new(Arc::clone(&live)));
-        let applied_version = |executor: &LiveView| {
+        let take_new_limit = |executor: &LiveView| {
             let mut connections = None;
             executor.apply_changes(|current| connections = current.limits.connections);
             connections
         };
-        assert!(applied_version(&one).is_none() && one.take_memory_change(&one.measure_memory()).is_none());
+        assert!(take_new_limit(&one).is_none() && one.take_pressure_change(&one.measure_memory()).is_none());
         live.publish(load("maxCnxns=7"));
-        assert!(!live.is_applied(1), "the first has clients and goes on as before");
+        assert!(!live.is_applied(1), "the first executor has not applied the change yet");
         live.memory.set_bound(MemoryBound { limit: 10, percent: 90 });
         for executor in [&one, &two] {
-            assert_eq!(applied_version(executor), Some(7));
-            assert_eq!(executor.take_memory_change(&executor.measure_memory()), Some(true));
+            assert_eq!(take_new_limit(executor), Some(7));
+            assert_eq!(executor.take_pressure_change(&executor.measure_memory()), Some(true));
             assert!(
-                applied_version(executor).is_none()
-                    && executor.take_memory_change(&executor.measure_memory()).is_none()
+                take_new_limit(executor).is_none()
+                    && executor.take_pressure_change(&executor.measure_memory()).is_none()
             );
-            assert!(live.is_applied(1), "the second had no clients before");
+            assert!(live.is_applied(1), "an executor is waited for only once it has clients");
         }
         live.publish(load(""));
         drop(one);
-        applied_version(&two);
+        take_new_limit(&two);
         assert!(live.is_applied(2), "an executor that has ended is not waited for");
         assert!(matches!(live.memory(), MemoryUse { limit: 10, short: true, .. }));
     }

@@ -36,6 +36,7 @@ pub(crate) struct Operator {
     pub(crate) logging: logging::Handle,
     pub(crate) tls: TlsReloader,
     pub(crate) sasl: SaslReloader,
+    /// Rules that decide which peers are accepted as servers.
     pub(crate) admission: Option<ringkeeper_net::links::Admission>,
     /// File that permits this server to continue without the other one of two voters.
     pub(crate) oracle: Option<PathBuf>,
@@ -46,9 +47,9 @@ impl Operator {
     pub(crate) fn start(mut self) -> io::Result<()> {
         let reload_requested = Arc::new(AtomicBool::new(false));
         flag::register(SIGHUP, Arc::clone(&reload_requested))?;
-        let mut watch = MemoryWatch::default();
+        let mut memory_watch = MemoryWatch::default();
         // The limit must be known before the first client is served.
-        watch.poll(&self.live, Instant::now());
+        memory_watch.poll(&self.live, Instant::now());
         self.publish_certificate_state();
         thread::Builder::new().name("operator".to_owned()).spawn(move || {
             let mut reloads = 0;
@@ -67,7 +68,7 @@ impl Operator {
                 if let Some(file) = &self.oracle {
                     self.live.set_oracle(oracle_permits(file));
                 }
-                watch.poll(&self.live, Instant::now());
+                memory_watch.poll(&self.live, Instant::now());
                 thread::sleep(POLL_INTERVAL);
             }
         })?;
@@ -115,7 +116,7 @@ impl Operator {
                 error!("cannot apply logging.level, keeping the previous value: {error}");
                 succeeded = false;
             }
-            self.apply(&running, config, &awaiting_restart);
+            self.apply_live_settings(&running, config, &awaiting_restart);
             self.live.wait_until_applied(APPLY_TIMEOUT);
         }
         log_changes(&changes);
@@ -139,7 +140,7 @@ impl Operator {
         succeeded
     }
 
-    fn apply(&self, running: &Current, config: Config, awaiting_restart: &[Group]) {
+    fn apply_live_settings(&self, running: &Current, config: Config, awaiting_restart: &[Group]) {
         self.limiter.set_limits(connection_limits(&config.limits, self.max_connections));
         if !awaiting_restart.contains(&Group::PeerTls)
             && let Some((admission, rules)) = self.admission.as_ref().zip(crate::admission::rules(&config))

@@ -5,6 +5,8 @@ use sd_notify::NotifyState;
 
 pub(crate) const STATUS_AT_START: &str = "serving; no reload yet";
 
+/// Sends systemd the result of the reload with this sequence number.
+///
 /// Every local user can read the text, so the reason of a failure is only in the log.
 pub(super) fn report(number: u64, succeeded: bool) {
     let result = if succeeded { "succeeded" } else { "failed: see the server log" };

@@ -20,26 +20,26 @@ pub(super) struct TrimSchedule {
     /// Time of the last decision, and the CPU time of the process then.
     last_decision: Option<(Instant, Duration)>,
     /// Least memory in use since the last burst.
-    baseline: Option<u64>,
+    used_baseline: Option<u64>,
     /// Earliest time of the next trim, and the pause after it.
     next_trim: Option<(Instant, Duration)>,
     /// Lowest amount of memory freed by the tree since deletes last scheduled a trim.
-    freed: u64,
+    freed_baseline: u64,
 }
 
 impl TrimSchedule {
     /// Notes how far the tree is below its largest size. Many deletes are worth a trim, as a burst is.
     pub(super) fn record_freed(&mut self, now: Instant, freed: u64) {
-        self.freed = self.freed.min(freed);
-        if freed - self.freed >= MIN_GROWTH_BYTES {
-            self.freed = freed;
+        self.freed_baseline = self.freed_baseline.min(freed);
+        if freed - self.freed_baseline >= MIN_GROWTH_BYTES {
+            self.freed_baseline = freed;
             self.next_trim = Some((now, TRIM_INTERVAL));
         }
     }
 
     /// Records a measurement, and returns true if the caller should trim now. `cpu` is the CPU time of the process.
     pub(super) fn poll(&mut self, now: Instant, cpu: Duration, used: u64, is_pressure_near: bool) -> bool {
-        let baseline = self.baseline.insert(self.baseline.map_or(used, |baseline| baseline.min(used)));
+        let baseline = self.used_baseline.insert(self.used_baseline.map_or(used, |baseline| baseline.min(used)));
         if used - *baseline >= MIN_GROWTH_BYTES.max(used / GROWTH_DIVISOR) {
             *baseline = used;
             self.next_trim = Some((now, TRIM_INTERVAL));

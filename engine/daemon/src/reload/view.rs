@@ -22,15 +22,12 @@ impl LiveView {
     /// Creates the view of an executor that has the settings from startup. Any reload since then counts as a change.
     pub(crate) fn new(live: Arc<Live>) -> LiveView {
         let applied_version = Arc::new(AtomicU64::new(u64::MAX));
-        live.applied_version.lock().push(Arc::downgrade(&applied_version));
-        let version = Cell::new(0);
-        let under_pressure = Cell::new(false);
-        let leader_lacks_clickhouse = Cell::new(false);
+        live.applied_versions.lock().push(Arc::downgrade(&applied_version));
         LiveView {
-            version,
+            version: Cell::new(0),
             applied_version,
-            under_pressure,
-            leader_lacks_clickhouse,
+            under_pressure: Cell::new(false),
+            leader_lacks_clickhouse: Cell::new(false),
             oracle: Cell::new(ORACLE_ABSENT),
             live,
         }
@@ -71,7 +68,7 @@ impl LiveView {
     }
 
     /// Returns whether there is memory pressure, if that has changed since the last call.
-    pub(crate) fn take_memory_change(&self, memory: &Measurement) -> Option<bool> {
+    pub(crate) fn take_pressure_change(&self, memory: &Measurement) -> Option<bool> {
         (self.under_pressure.replace(memory.under_pressure) != memory.under_pressure).then_some(memory.under_pressure)
     }
 }

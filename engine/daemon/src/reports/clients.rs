@@ -31,7 +31,7 @@ impl Ranking {
     /// Takes the usage of each executor, and returns the busiest addresses in descending order.
     pub(super) fn sample(&mut self, now: Instant, executors: &[Vec<AddressUsage>]) -> Vec<ClientLoad> {
         let before = std::mem::take(&mut self.totals);
-        let (mut interval, mut connections) = (Vec::new(), HashMap::new());
+        let (mut interval, mut connections) = (Vec::new(), HashMap::<IpAddr, usize>::new());
         for (executor, usages) in executors.iter().enumerate() {
             // The server's own connections have the unspecified address.
             for AddressUsage { address, connections: open, work } in
@@ -51,18 +51,23 @@ impl Ranking {
         while self.intervals.get(1).is_some_and(|(start, _)| now.duration_since(*start) >= PERIOD) {
             self.intervals.pop_front();
         }
+        self.rank(now, &connections)
+    }
+
+    /// Ranks the addresses by their work in the recorded intervals, of which there must be at least one.
+    fn rank(&self, now: Instant, connections: &HashMap<IpAddr, usize>) -> Vec<ClientLoad> {
         let mut sums: HashMap<IpAddr, Work> = HashMap::new();
         for (address, work) in self.intervals.iter().flat_map(|(_, interval)| interval) {
             *sums.entry(*address).or_default() += work;
         }
         let mut sums: Vec<(IpAddr, Work)> = sums.into_iter().collect();
         sums.sort_unstable_by_key(|(address, work)| (std::cmp::Reverse(*work), *address));
-        let nanos = now.duration_since(self.intervals[0].0).as_nanos().max(1) as f64;
+        let period_nanos = now.duration_since(self.intervals[0].0).as_nanos().max(1) as f64;
         let ranked = sums.into_iter().take(MAX_RANKED).map(|(address, work)| ClientLoad {
             address,
             connections: connections.get(&address).copied().unwrap_or(0),
             // The share of one core, rounded to six decimal places.
-            load: (work as f64 / nanos * 1e6).round() / 1e6,
+            load: (work as f64 / period_nanos * 1e6).round() / 1e6,
         });
         ranked.collect()
     }
@@ -104,8 +109,8 @@ mod tests {
     #[test]
     fn only_the_busiest_addresses_are_ranked() {
         let start = Instant::now();
-        let own = AddressUsage { address: std::net::Ipv6Addr::UNSPECIFIED.into(), ..usage(0, 900 * MS) };
-        let usages = (1..=200).map(|host| usage(host, Work::from(host) * MS)).chain([own]).collect();
+        let internal = AddressUsage { address: std::net::Ipv6Addr::UNSPECIFIED.into(), ..usage(0, 900 * MS) };
+        let usages = (1..=200).map(|host| usage(host, Work::from(host) * MS)).chain([internal]).collect();
         let ranked = Ranking::new(start).sample(start + Duration::from_secs(1), &[usages]);
         assert_eq!((ranked.len(), ranked[0], ranked[9]), (MAX_RANKED, load(200, 1, 0.2), load(191, 1, 0.191)));
     }

@@ -17,7 +17,7 @@ pub(crate) struct Point {
 }
 
 impl Point {
-    pub(super) fn of<'r>(at: u64, reports: impl Iterator<Item = &'r Report> + Clone) -> Point {
+    pub(super) fn from_reports<'r>(at: u64, reports: impl Iterator<Item = &'r Report> + Clone) -> Point {
         let leaders = reports.clone().filter(|report| matches!(&*report.role, "leader" | "standalone"));
         Point {
             at,
@@ -44,7 +44,7 @@ impl History {
         self.points.push_back(point);
     }
 
-    /// Returns the points from number `from` on that are still there, and the number of the first of them.
+    /// Returns the number of the first retained point at or after `from`, and all points from that one on.
     pub(super) fn since(&self, from: u64) -> (u64, Vec<Point>) {
         let skipped = usize::try_from(from.saturating_sub(self.first)).unwrap_or(usize::MAX).min(self.points.len());
         (self.first + skipped as u64, self.points.iter().skip(skipped).cloned().collect())
@@ -72,9 +72,9 @@ mod tests {
         let report =
             |server, role: &str, epoch| Report { server, role: role.to_owned(), zxid: (epoch, 1), ..Report::default() };
         let reports = [report(1, "leader", 4), report(2, "leader", 5), report(3, "follower", 5)];
-        let point = Point::of(7, reports.iter());
+        let point = Point::from_reports(7, reports.iter());
         assert_eq!((point.leader, point.loads.len()), (Some(2), 3));
-        assert_eq!(Point::of(7, reports[2..].iter()).leader, None);
+        assert_eq!(Point::from_reports(7, reports[2..].iter()).leader, None);
     }
 
     #[test]
@@ -82,6 +82,6 @@ mod tests {
         let leader = Report { role: "leader".to_owned(), zxid: (4, 9), ..Report::default() };
         let reports =
             [Report { server: 1, epoch: Some(5), ..leader.clone() }, Report { server: 2, epoch: Some(4), ..leader }];
-        assert_eq!(Point::of(7, reports.iter()).leader, Some(1));
+        assert_eq!(Point::from_reports(7, reports.iter()).leader, Some(1));
     }
 }

@@ -38,7 +38,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 
-/// Time after which a report is old: its server may be gone.
+/// Time after which a report is stale: its server may be gone.
 pub(crate) const STALE_AFTER: Duration = Duration::from_secs(7);
 /// Timeout for the responses of other servers.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -109,29 +109,29 @@ impl Reports {
     /// Returns the responses that arrive in time, by server ID, and true if no peer was skipped or late.
     pub(crate) fn query_peers(&self, kind: QueryKind, executors: &Executors) -> (Vec<(u8, PeerResponse)>, bool) {
         let number = self.next_query.fetch_add(1, Ordering::Relaxed);
-        let (links, others) = {
+        let (link_count, queried) = {
             let cache = self.cache.lock();
             (cache.links.len(), cache.responsive())
         };
-        if others.is_empty() {
-            return (Vec::new(), links == 0);
+        if queried.is_empty() {
+            return (Vec::new(), link_count == 0);
         }
         let (sender, receiver) = channel();
         self.waiting.lock().insert(number, sender);
         let query = encode(ConsoleMessage::Query, &PeerQuery::new(number, kind));
-        others.iter().for_each(|server| self.outgoing.push((ServerId(*server), query.clone())));
+        queried.iter().for_each(|server| self.outgoing.push((ServerId(*server), query.clone())));
         executors.wake(REPLICA);
         let deadline = Instant::now() + PEER_TIMEOUT;
         let mut responses = Vec::new();
-        while responses.len() < others.len()
+        while responses.len() < queried.len()
             && let Ok(response) = receiver.recv_timeout(deadline.saturating_duration_since(Instant::now()))
         {
             responses.push(response);
         }
         self.waiting.lock().remove(&number);
-        let missing = others.into_iter().filter(|server| responses.iter().all(|(from, _)| from != server));
+        let missing = queried.into_iter().filter(|server| responses.iter().all(|(from, _)| from != server));
         self.cache.lock().unresponsive.extend(missing);
-        let is_complete = responses.len() == links;
+        let is_complete = responses.len() == link_count;
         (responses, is_complete)
     }
 
@@ -146,17 +146,17 @@ impl Reports {
         cache.reports.iter().map(|(server, (at, report))| (*server, (at.elapsed(), report.clone()))).collect()
     }
 
-    /// Returns the number of the first point after the first `seen`, and all points from there.
-    pub(crate) fn history(&self, seen: u64) -> (u64, Vec<Point>) {
-        self.cache.lock().history.since(seen)
+    /// Returns the retained history points from sequence number `from` on, with the number of the first of them.
+    pub(crate) fn history(&self, from: u64) -> (u64, Vec<Point>) {
+        self.cache.lock().history.since(from)
     }
 
-    /// Adds a point to the history, from the reports that are not old.
+    /// Adds a point to the history, from the reports that are not stale.
     fn add_history_point(&self, now: Instant) {
         let wall = clock::wall().0.unsigned_abs();
         let cache = &mut *self.cache.lock();
         let current = cache.reports.values().filter(|(at, _)| now.duration_since(*at) < STALE_AFTER);
-        let point = Point::of(wall, current.map(|(_, report)| report));
+        let point = Point::from_reports(wall, current.map(|(_, report)| report));
         cache.history.add(point);
     }
 }
@@ -203,7 +203,7 @@ impl PeerReports for Reports {
         self.outgoing.pop()
     }
 
-    fn to_send(&self, sent: u64) -> Option<(u64, Arc<[u8]>)> {
+    fn unsent_report(&self, sent: u64) -> Option<(u64, Arc<[u8]>)> {
         let published = self.published.load(Ordering::Acquire);
         (published != sent).then(|| (published, Arc::clone(&self.cache.lock().message)))
     }
@@ -237,15 +237,15 @@ mod tests {
     #[test]
     fn a_report_reaches_the_other_server_once() {
         let (one, other) = (Reports::default(), Reports::default());
-        assert_eq!(one.to_send(0), None);
+        assert_eq!(one.unsent_report(0), None);
         for role in ["leader", "follower."] {
             one.publish(Report { role: role.to_owned(), ..report(1) }, Instant::now());
-            let (_, message) = one.to_send(0).unwrap();
+            let (_, message) = one.unsent_report(0).unwrap();
             assert!(message.len() % 2 == 1 && deliver(&other, ServerId(1), &message));
             assert_eq!(other.latest()[&1].1.role, role);
         }
-        let (published, _) = one.to_send(0).unwrap();
-        assert_eq!(one.to_send(published), None);
+        let (published, _) = one.unsent_report(0).unwrap();
+        assert_eq!(one.unsent_report(published), None);
     }
 
     #[test]
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_missed_a_question_is_not_asked_until_it_reports_again() {
+    fn a_server_that_missed_a_query_is_skipped_until_it_reports_again() {
         let (one, executors) = (Reports::default(), Executors::new(0));
         one.set_links(BTreeMap::from([(2, LinkState::Up(3))]));
         let query =

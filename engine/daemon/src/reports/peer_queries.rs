@@ -29,6 +29,7 @@ impl PeerQuery {
         }
     }
 
+    /// Returns the kind that was passed to `new`, not its form on the wire.
     pub(super) fn kind(&self) -> QueryKind {
         self.sessions.clone().map_or_else(|| self.kind.clone(), QueryKind::Sessions)
     }
@@ -38,7 +39,7 @@ impl PeerQuery {
 pub(crate) enum QueryKind {
     /// Connected sessions whose ID or address contains this text.
     Connected(String),
-    /// The first connected sessions in an order. [`PeerQuery::new`] gives it a form that all releases understand.
+    /// Connected sessions, filtered and sorted. [`PeerQuery::new`] gives it a form that all releases understand.
     #[serde(skip)]
     Sessions(SessionQuery),
     /// Paths that this session watches.
@@ -61,14 +62,15 @@ pub(crate) struct PeerResponse {
     pub(crate) found: Option<usize>,
     /// The first ones in the order of the query or, without one, those with the lowest IDs.
     pub(crate) sessions: Vec<Connected>,
-    /// Those that have used most server time. Only for `QueryKind::Connected`, and from servers that count it.
+    /// Sessions that have used the most server time. Only for `QueryKind::Connected`, and from servers that count it.
     pub(crate) busiest: Vec<Connected>,
     /// Addresses that have used most server time recently.
     pub(crate) clients: Vec<ClientLoad>,
     /// Paths, session IDs, or messages about rejections.
     pub(crate) names: Vec<String>,
-    /// Fields of the busiest paths, and of slow requests, as the admin commands have them.
+    /// The busiest paths, in the JSON format of the admin commands.
     pub(crate) hot: Vec<Value>,
+    /// Slow requests, in the JSON format of the admin commands.
     pub(crate) slow: Vec<Value>,
     /// Last changes, the newest first; `None` without an audit log, or if the user may not know them.
     pub(crate) changes: Option<Vec<Value>>,

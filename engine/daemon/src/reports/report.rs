@@ -129,7 +129,7 @@ impl Reporter {
     ) -> Report {
         let (memory, metrics) = (context.live.memory(), &server.measures);
         let (expiries, wall) = (context.live.expiries(), clock::wall());
-        let certificate =
+        let certificate_days =
             expiries.first_certificate_expiry().map(|expires_at| (expires_at.0 - wall.0).div_euclid(DAY_MS));
         let host_key = if server.clients.client_port.is_some() {
             &keys::CLIENT_PORT_ADDRESS
@@ -153,8 +153,8 @@ impl Reporter {
             nodes: server.tree.node_count,
             data_bytes: server.tree.data_size,
             watches: server.clients.watch_count,
-            clock_ms: context.live.clock_difference(),
-            certificate_days: certificate,
+            clock_ms: context.live.clock_difference_ms(),
+            certificate_days,
             expiry_warning: context.live.rejoin_warning(wall),
             expiry_notes: Some(expiries.notes(wall)),
             resident_bytes: Some(resident_bytes()),
@@ -181,12 +181,12 @@ impl Reporter {
     }
 
     /// Stores the sample, and returns the load since the oldest one.
-    fn record_sample(&mut self, now: CounterSample) -> Load {
-        while self.samples.len() > 1 && now.at.duration_since(self.samples[1].at) >= PERIOD {
+    fn record_sample(&mut self, newest: CounterSample) -> Load {
+        while self.samples.len() > 1 && newest.at.duration_since(self.samples[1].at) >= PERIOD {
             self.samples.pop_front();
         }
-        let load = self.samples.front().map(|earlier| Load::between(earlier, &now)).unwrap_or_default();
-        self.samples.push_back(now);
+        let load = self.samples.front().map(|earlier| Load::between(earlier, &newest)).unwrap_or_default();
+        self.samples.push_back(newest);
         load
     }
 }
@@ -201,10 +201,10 @@ fn millis(nanos: f64) -> f32 {
 }
 
 impl Load {
-    fn between(earlier: &CounterSample, now: &CounterSample) -> Load {
-        let seconds = now.at.duration_since(earlier.at).as_secs_f64().max(1e-3);
-        let reads = now.reads.since(&earlier.reads);
-        let writes = now.writes.since(&earlier.writes);
+    fn between(earlier: &CounterSample, newest: &CounterSample) -> Load {
+        let seconds = newest.at.duration_since(earlier.at).as_secs_f64().max(1e-3);
+        let reads = newest.reads.since(&earlier.reads);
+        let writes = newest.writes.since(&earlier.writes);
         let per_second = |histogram: &Histogram| ((histogram.count() as f64 / seconds) * 10.0).round() as f32 / 10.0;
         let quantile = |histogram: &Histogram, fraction| millis(histogram.quantile(fraction) as f64);
         Load {
@@ -213,7 +213,7 @@ impl Load {
             read_p99: quantile(&reads, 0.99),
             write_p50: quantile(&writes, 0.5),
             write_p99: quantile(&writes, 0.99),
-            stages: std::array::from_fn(|at| millis(now.stages[at].since(&earlier.stages[at]).mean())),
+            stages: std::array::from_fn(|stage| millis(newest.stages[stage].since(&earlier.stages[stage]).mean())),
         }
     }
 }
@@ -225,7 +225,7 @@ mod tests {
     fn samples(at: Instant, writes: u64) -> CounterSample {
         let mut histogram = Histogram::default();
         histogram.record_many(2_000_000, writes);
-        let stages = std::array::from_fn(|at| if at == 2 { histogram.clone() } else { Histogram::default() });
+        let stages = std::array::from_fn(|stage| if stage == 2 { histogram.clone() } else { Histogram::default() });
         CounterSample { at, reads: Histogram::default(), writes: histogram, stages }
     }
 

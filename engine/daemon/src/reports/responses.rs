@@ -42,31 +42,29 @@ pub(crate) fn run_query(context: &ServerContext, executors: &Executors, kind: &Q
             let names = truncate_list(watchers.into_iter().flatten().map(|session| session.to_string()), String::len);
             Some(PeerResponse { names, ..PeerResponse::default() })
         }
-        QueryKind::Requests { sees_all } => {
-            let viewer = if *sees_all { Viewer::Everything } else { Viewer::anonymous(context) };
-            let server = context.collect(
-                &viewer,
-                executors,
-                Needs { paths: true, ..Needs::default() },
-                None,
-                EXECUTOR_TIMEOUT,
-            )?;
-            let count = server.measures.sockets.refused;
-            let rejected =
-                (count > 0).then(|| format!("{count} connections closed: maxClientCnxns or maxCnxns reached"));
-            let others = limit_lines(&LimitCounts::default(), &server.measures.limits);
-            let audit = if *sees_all { context.audit.as_ref() } else { None };
-            let json_length = |entry: &Value| entry.to_string().len();
-            Some(PeerResponse {
-                names: rejected.into_iter().chain(others).collect(),
-                clients: server.clients.busiest_clients.clone(),
-                hot: truncate_list(json::hot(&server), json_length),
-                slow: truncate_list(json::slow(&server), json_length),
-                changes: audit.map(|audit| truncate_list(audit.recent().into_iter().rev(), json_length)),
-                ..PeerResponse::default()
-            })
-        }
+        QueryKind::Requests { sees_all } => summarize_requests(context, executors, *sees_all),
     }
+}
+
+/// Responds to `QueryKind::Requests`; `None` if an executor does not respond.
+fn summarize_requests(context: &ServerContext, executors: &Executors, sees_all: bool) -> Option<PeerResponse> {
+    let viewer = if sees_all { Viewer::Everything } else { Viewer::anonymous(context) };
+    let server =
+        context.collect(&viewer, executors, Needs { paths: true, ..Needs::default() }, None, EXECUTOR_TIMEOUT)?;
+    let count = server.measures.sockets.refused;
+    let connection_limit_line =
+        (count > 0).then(|| format!("{count} connections closed: maxClientCnxns or maxCnxns reached"));
+    let other_limit_lines = limit_lines(&LimitCounts::default(), &server.measures.limits);
+    let audit = if sees_all { context.audit.as_ref() } else { None };
+    let json_length = |entry: &Value| entry.to_string().len();
+    Some(PeerResponse {
+        names: connection_limit_line.into_iter().chain(other_limit_lines).collect(),
+        clients: server.clients.busiest_clients.clone(),
+        hot: truncate_list(json::hot(&server), json_length),
+        slow: truncate_list(json::slow(&server), json_length),
+        changes: audit.map(|audit| truncate_list(audit.recent().into_iter().rev(), json_length)),
+        ..PeerResponse::default()
+    })
 }
 
 /// Returns the first of the entries, as many as fit in a response. `length` returns the bytes of one.
@@ -90,7 +88,7 @@ fn list_sessions(executors: &Executors, query: &SessionQuery) -> Option<PeerResp
             );
         })?;
     }
-    let (mut connected, mut found, mut first) = (0, 0, Vec::new());
+    let (mut connected, mut found, mut kept) = (0, 0, Vec::new());
     let with_users = query.with_users;
     reader.connections(
         move |view, info| {
@@ -120,14 +118,14 @@ fn list_sessions(executors: &Executors, query: &SessionQuery) -> Option<PeerResp
                     found += 1;
                     let timeout_ms = i32::try_from(session.timeout_ms).unwrap_or(i32::MAX);
                     let ephemerals = ephemerals.get(&session.id).copied().unwrap_or(0);
-                    first.push((ListedSession { id: session.id, timeout_ms, ephemerals }, row));
+                    kept.push((ListedSession { id: session.id, timeout_ms, ephemerals }, row));
                 }
             }
             // All rows are from this server, so any server ID gives the same order.
-            query.keep_first(&mut first, |(session, row)| (*session, Some((0, row))));
+            query.keep_first(&mut kept, |(session, row)| (*session, Some((0, row))));
         },
     )?;
-    let sessions = first.into_iter().map(|(_, row)| row).collect();
+    let sessions = kept.into_iter().map(|(_, row)| row).collect();
     Some(PeerResponse { connected, found: Some(found), sessions, ..PeerResponse::default() })
 }
 

@@ -14,6 +14,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 pub(super) struct SequenceWarnings(BTreeMap<String, (Instant, u64)>);
 
 impl SequenceWarnings {
+    /// Logs the warnings that are due. `highest` has the paths and counters of the parents with the highest counters.
     pub(super) fn warn(&mut self, now: Instant, highest: &[(String, u32)]) {
         for (path, used) in highest.iter().filter(|(path, used)| self.admit_warning(now, path, *used)) {
             warn!(

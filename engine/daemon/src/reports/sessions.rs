@@ -40,6 +40,7 @@ pub(crate) enum SessionOrder {
     Address,
     User,
     Server,
+    /// Estimated server time.
     Time,
     Idle,
     Timeout,
@@ -53,6 +54,7 @@ pub(crate) enum SessionOrder {
 }
 
 impl SessionOrder {
+    /// Parses the lowercase name of a column. An unknown name means `Id`.
     pub(crate) fn parse(name: &str) -> Option<SessionOrder> {
         SessionOrder::deserialize(StrDeserializer::<Error>::new(name)).ok()
     }
@@ -122,6 +124,7 @@ impl SessionQuery {
 pub(crate) fn user_names(identities: &[Id]) -> Option<String> {
     let names = identities.iter().filter(|id| &*id.scheme != "ip").map(user_name).filter(|name| !name.is_empty());
     let mut text = String::new();
+    // Each name has at least one byte, so more names than that cannot fit.
     for name in names.take(MAX_USER_BYTES) {
         text.push_str(if text.is_empty() { "" } else { ", " });
         text.push_str(&name[..name.floor_char_boundary(MAX_USER_BYTES)]);

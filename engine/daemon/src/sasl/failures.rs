@@ -7,7 +7,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// Failures that get a line each in an interval. The others are only counted, in a single line.
 const MAX_LINES_PER_INTERVAL: u64 = 10;
 
-/// Failures that one executor has logged.
+/// Rate-limited log of one executor's authentication failures.
 #[derive(Debug, Default)]
 pub(crate) struct AuthFailureLog {
     interval_start: Option<Instant>,

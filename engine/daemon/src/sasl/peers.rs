@@ -27,12 +27,13 @@ struct Credentials {
 
 impl Credentials {
     fn open(config: &PeerSasl) -> Result<Arc<Credentials>, String> {
-        let mut local = config.own.clone();
-        let mechanism: Box<dyn Mechanism> = match &config.servers {
+        let mut local = config.presented.clone();
+        let mechanism: Box<dyn Mechanism> = match &config.accepted {
             Logins::Passwords(users) => Box::new(Scram::new(users.expose(), random())),
             Logins::Kerberos { principal, keytab } => {
                 let kerberos = Kerberos::open(principal, keytab)?;
-                // Peers are compared with this principal, and a trusted realm may have one of the same name.
+                // Add the realm to names without one: peers are compared with this server's principal, and another
+                // trusted realm may have a principal of the same name.
                 if let OwnCredentials::Kerberos { client, service } = &mut local {
                     for name in client.principal.iter_mut().chain([service]).filter(|name| !name.contains('@')) {
                         *name = format!("{name}@{}", kerberos.realm);
@@ -41,7 +42,7 @@ impl Credentials {
                 Box::new(kerberos)
             }
         };
-        if config.dial {
+        if config.required_outgoing {
             check_credentials_offline(&local)?;
         }
         Ok(Arc::new(Credentials { mechanism, local }))
@@ -74,6 +75,7 @@ impl PeerAuthenticator for SaslPeerAuthenticator {
 
     fn authorize(&self, principal: &str, hosts: &[String]) -> Result<(), String> {
         match &self.current().local {
+            // The configured users are all servers, so authentication is sufficient.
             OwnCredentials::Password { .. } => Ok(()),
             local => check_server_principal(principal, local.principal().unwrap_or_default(), hosts),
         }

@@ -29,13 +29,14 @@ impl SaslReloader {
         }
     }
 
+    /// Replaces the server-to-server credentials if they have changed. It neither enables nor disables SASL.
     pub(crate) fn reload_servers(&mut self, config: &Config) -> Result<(), String> {
-        if let Some((running, authenticator)) = &mut self.servers
+        if let Some((active_config, authenticator)) = &mut self.servers
             && let Some(sasl) = config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref())
-            && (&sasl.servers, &sasl.own) != (&running.servers, &running.own)
+            && (&sasl.accepted, &sasl.presented) != (&active_config.accepted, &active_config.presented)
         {
             authenticator.reload(sasl)?;
-            *running = sasl.clone();
+            *active_config = sasl.clone();
             tracing::info!(target: LOG_TARGET, "reloaded the server-to-server SASL credentials from the JAAS file");
         }
         Ok(())
@@ -47,23 +48,23 @@ impl SaslReloader {
         if let Some(failure) = &config.access.sasl_failure {
             return Err(failure.to_string());
         }
-        let Some((running, before)) = &mut self.clients else { return Ok(None) };
+        let Some((active_logins, active_sasl)) = &mut self.clients else { return Ok(None) };
         let logins = &config.access.sasl.as_ref().ok_or("there are none")?.logins;
-        if running == logins {
+        if active_logins == logins {
             return Ok(None);
         }
-        let mut names = before.names.clone();
+        let mut names = active_sasl.names.clone();
         let mechanism = open_mechanism(logins, &mut names)?;
         let sasl = Arc::new(Sasl {
             mechanism,
             names,
-            super_users: before.super_users.clone(),
-            any_user: before.any_user.clone(),
-            allow_failed: before.allow_failed,
-            secret: before.secret,
+            super_users: active_sasl.super_users.clone(),
+            any_user: active_sasl.any_user.clone(),
+            allow_failed: active_sasl.allow_failed,
+            secret: active_sasl.secret,
         });
-        *running = logins.clone();
-        *before = Arc::clone(&sasl);
+        *active_logins = logins.clone();
+        *active_sasl = Arc::clone(&sasl);
         Ok(Some(sasl))
     }
 }

@@ -23,10 +23,10 @@ pub fn check_addresses(config: &Config) -> Result<(), ServerFailed> {
     };
     for (key, audience, address) in config.listeners() {
         let setting = || config.settings.named(key);
-        let all = address.resolve().map_err(|source| ServerFailed::Resolve { setting: setting(), source })?;
-        let failed =
+        let resolved = address.resolve().map_err(|source| ServerFailed::Resolve { setting: setting(), source })?;
+        let listen_error =
             |source| ServerFailed::Listen { setting: setting(), audience, address: address.to_string(), source };
-        check_any_local(all).map_err(failed)?;
+        check_any_local(resolved).map_err(listen_error)?;
     }
     config
         .ensemble

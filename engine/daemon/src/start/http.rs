@@ -18,7 +18,7 @@ pub(super) fn ruok_address(config: &Config) -> Option<Address> {
     let settings = &config.settings;
     let address = settings.address(&keys::ADMIN_ADDRESS, &keys::ADMIN_PORT);
     let is_configured = config.admin.listen.is_some() || settings.given(&keys::ADMIN_ENABLE).is_some();
-    // The quorum port is the only one that opens later.
+    // Only the quorum port is opened after this one, so it is the only port that the health check could take away.
     let is_quorum_port =
         config.ensemble.iter().flat_map(|ensemble| &ensemble.me().peer).any(|(_, port)| *port == address.port);
     (!is_configured && !is_quorum_port && config.admin.or_plain).then_some(address)

@@ -11,7 +11,8 @@ use std::time::Duration;
 const IDLE_FAILURE_TIMEOUTS: u32 = 2;
 const IDLE_HEARTBEATS: u32 = 20;
 
-/// Configures links that accept connections on the sockets in `listen`.
+/// Configures links that accept connections on the sockets in `listen`. `seed` must be random for each start, because
+/// it is also the incarnation by which peers recognize this process.
 pub(super) fn links_config(
     ensemble: &Ensemble,
     listen: Vec<TcpListener>,

@@ -56,7 +56,7 @@ pub(super) fn bind_client_ports(config: &Config, shared: &SharedPorts) -> Result
         let bound = if is_shared {
             None
         } else {
-            match bind_one(config, setting_keys, audience, address) {
+            match bind_client_port(config, setting_keys, audience, address) {
                 Err(ServerFailed::Listen { source, .. }) if takes_over && source.kind() == io::ErrorKind::AddrInUse => {
                     None
                 }
@@ -76,7 +76,7 @@ pub(super) fn bind_client_ports(config: &Config, shared: &SharedPorts) -> Result
         let socket = match bound {
             Some(socket) => socket,
             // Until the takeover, the server listens on a port that the kernel picks.
-            None => bind_one(config, setting_keys, audience, &Address { port: 0, ..address.clone() })?,
+            None => bind_client_port(config, setting_keys, audience, &Address { port: 0, ..address.clone() })?,
         };
         Ok((Listening::new(socket, protocol), port))
     };
@@ -90,21 +90,22 @@ pub(super) fn bind_client_ports(config: &Config, shared: &SharedPorts) -> Result
     plain.into_iter().chain(secure).collect()
 }
 
-fn bind_one(
+/// Opens one client port. The keys and `audience` only describe it in an error.
+fn bind_client_port(
     config: &Config,
-    (port, host): (&'static Key, &'static Key),
+    (port_key, host_key): (&'static Key, &'static Key),
     audience: &'static str,
     address: &Address,
 ) -> Result<TcpListener, ServerFailed> {
     let setting = || {
-        let port = config.settings.named(port);
-        config.settings.given(host).map_or(port, |host| host.to_string())
+        let port = config.settings.named(port_key);
+        config.settings.given(host_key).map_or(port, |host| host.to_string())
     };
     let addresses = address.resolve().map_err(|source| ServerFailed::Resolve { setting: setting(), source })?;
     listen_on_first(addresses, client_port_options(config)).map_err(|source| ServerFailed::Listen {
         setting: match source.kind() {
             io::ErrorKind::AddrNotAvailable => setting(),
-            _ => config.settings.named(port),
+            _ => config.settings.named(port_key),
         },
         audience,
         address: address.to_string(),

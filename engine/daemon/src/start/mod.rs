@@ -60,10 +60,10 @@ pub struct RuntimeControls {
 /// Runs the server until a signal stops it or it fails.
 pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed> {
     let chosen = executor::choose(&config);
-    let name = chosen.as_ref().map_or("none", |runtime| runtime.name());
-    info!("ringkeeper {}: {}; runtime {name}", version::long(), config.announcement());
+    let runtime_name = chosen.as_ref().map_or("none", |runtime| runtime.name());
+    info!("ringkeeper {}: {}; runtime {runtime_name}", version::long(), config.announcement());
     let runtime = chosen?;
-    let descriptors = raise_fd_limit().map_err(failed("raising the open file limit"))?;
+    let fd_limit = raise_fd_limit().map_err(failed("raising the open file limit"))?;
 
     let Some(config) = directory::wait_until_usable(config, &controls.reload)? else { return Ok(()) };
     directory::examine_access(&config)?;
@@ -73,16 +73,16 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     // Open the client ports.
     let shared_ports = Arc::new(SharedPorts::default());
     shared_ports.share(record.iter().flat_map(|record| &record.shared_ports).copied());
-    let (listeners, configured): (Vec<_>, Vec<_>) = bind_client_ports(&config, &shared_ports)?.into_iter().unzip();
+    let (listeners, client_ports): (Vec<_>, Vec<_>) = bind_client_ports(&config, &shared_ports)?.into_iter().unzip();
     let ports = Ports::announce(&listeners).map_err(failed("the listening socket"))?;
 
-    // Start the threads around the executors.
-    let (live, limiter) = start_operator(&config, controls, &security, reloaders, descriptors)?;
-    let takeover = Takeover::of(&config, security.peer_tls.clone(), Arc::clone(&shared_ports)).map(Arc::new);
+    // Start the helper threads.
+    let (live, limiter) = start_operator(&config, controls, &security, reloaders, fd_limit)?;
+    let takeover = Takeover::from_config(&config, security.peer_tls.clone(), Arc::clone(&shared_ports)).map(Arc::new);
     let features = Features { takeover, shared_ports, reports: Arc::default() };
     let context = Arc::new(open_context(&config, live, &ports, &security, &features)?);
     let executors = Executors::new(u8::try_from(config.executors.client_cores).unwrap_or(u8::MAX));
-    features.start(&config, configured, &security, &context, &executors)?;
+    features.start(&config, client_ports, &security, &context, &executors)?;
     let defers_fsync = config.log.durability != Durability::Always;
     let heartbeat = lock_file::start(Arc::clone(&context), executors.clone(), defers_fsync)
         .map_err(failed("the lock file thread"))?;
@@ -101,7 +101,7 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
         replica,
         frontend: FrontendConfig { sasl: security.client_sasl, ..frontend_config(&config, wall()) },
         sockets,
-        storage: StorageSettings::of(&config),
+        storage: StorageSettings::from_config(&config),
         links: config.ensemble.as_ref().map(open_links).transpose()?,
         peer_sasl: security.peer_sasl,
         admission: security.admission,
@@ -130,11 +130,11 @@ fn start_operator(
     controls: RuntimeControls,
     security: &Security,
     reloaders: Reloaders,
-    descriptors: u64,
+    fd_limit: u64,
 ) -> Result<(Arc<Live>, ConnectionLimiter), ServerFailed> {
-    let max_connections = max_connections(config, descriptors);
+    let max_connections = max_connections(config, fd_limit);
     let limiter = ConnectionLimiter::new(connection_limits(&config.limits, max_connections));
-    let live = Arc::new(Live::new(Current { sasl: security.client_sasl.clone(), ..Current::of(config) }));
+    let live = Arc::new(Live::new(Current { sasl: security.client_sasl.clone(), ..Current::from_config(config) }));
     let operator = Operator {
         live: Arc::clone(&live),
         limiter: limiter.clone(),
@@ -198,7 +198,7 @@ fn open_context(
         secure_client_port: ports
             .secure
             .zip(config.clients.secure.as_ref())
-            .map(|(open, at)| advertised_port(open, at)),
+            .map(|(open, configured)| advertised_port(open, configured)),
         tls: security.client_tls.clone(),
         certificate_names: CertificateNames::new(access.super_subject.as_deref(), access.alternative_name.as_ref()),
         ensemble: config.ensemble.clone().map(Arc::new),
@@ -206,7 +206,7 @@ fn open_context(
         takeover: features.takeover.clone().map(|takeover| takeover as _),
         shared_ports: Arc::clone(&features.shared_ports) as _,
         progress: Arc::default(),
-        read_policy: ReadPolicy::of(config),
+        read_policy: ReadPolicy::from_config(config),
         reports: Arc::clone(&features.reports) as _,
         monitoring: Box::new(Monitor),
     })
@@ -225,9 +225,9 @@ fn open_audit_log(config: &Config, user_name: &str) -> Result<Option<Arc<AuditLo
 }
 
 /// Returns the number of client connections for which there are file descriptors.
-fn max_connections(config: &Config, descriptors: u64) -> u32 {
+fn max_connections(config: &Config, fd_limit: u64) -> u32 {
     let members = config.ensemble.as_ref().map_or(0, |ensemble| ensemble.members.len() as u64);
-    u32::try_from(descriptors.saturating_sub(RESERVED_DESCRIPTORS + members)).unwrap_or(u32::MAX).max(1)
+    u32::try_from(fd_limit.saturating_sub(RESERVED_DESCRIPTORS + members)).unwrap_or(u32::MAX).max(1)
 }
 
 /// During a takeover the open port may be temporary, so the configured one is advertised, unless that is 0 (any port).

@@ -56,7 +56,7 @@ pub(super) fn replica_config(config: &Config, inputs: ReplicaInputs) -> ReplicaC
         leader_serves: ensemble.leader_serves,
         uses_observer_master: ensemble.uses_observer_master,
         local_sessions: ensemble.local_sessions,
-        // With reconfigEnabled=true the configuration has been checked for lines that cannot be read here.
+        // `None` if the `server.N` entries cannot be parsed, which validation rules out with reconfigEnabled=true.
         reconfig: Membership::read(&ensemble.zookeeper_text())
             .map(|(members, _)| ReconfigConfig { standalone: ensemble.reconfig.standalone, members }),
         ..standalone
@@ -65,8 +65,8 @@ pub(super) fn replica_config(config: &Config, inputs: ReplicaInputs) -> ReplicaC
         reconfig_enabled: config.settings.is_on(&keys::RECONFIG),
         clickhouse_compatibility: config.settings.is_on(&keys::CLICKHOUSE_COMPATIBILITY),
         tick: sessions.tick.min(EXPIRY_GRANULARITY),
-        min_session_timeout_ms: millis(sessions.min_timeout),
-        max_session_timeout_ms: millis(sessions.max_timeout),
+        min_session_timeout_ms: saturating_millis(sessions.min_timeout),
+        max_session_timeout_ms: saturating_millis(sessions.max_timeout),
         prepare: PrepareConfig {
             extended_types: tree.extended_types,
             enforce_quota: tree.enforce_quota,
@@ -87,7 +87,7 @@ pub(super) fn replica_config(config: &Config, inputs: ReplicaInputs) -> ReplicaC
         snap_bytes: snapshot_bytes(config, log_disk_bytes),
         reap_interval: tree.container_check_interval,
         reap_per_minute: tree.container_max_per_minute,
-        reap_never_used_ms: tree.container_max_never_used.map_or(0, |age| i64::from(millis(age))),
+        reap_never_used_ms: tree.container_max_never_used.map_or(0, |age| i64::from(saturating_millis(age))),
         leave: config.settings.text(&keys::LEAVE).and_then(parse_ensemble_id),
         copies: !config.takeover.is_empty(),
         took_over,
@@ -114,6 +114,6 @@ fn snapshot_bytes(config: &Config, log_disk_bytes: Option<u64>) -> u64 {
     log_disk_bytes.map_or(configured, |total| configured.min(total / SNAPSHOTS_PER_DISK))
 }
 
-fn millis(duration: Duration) -> i32 {
+fn saturating_millis(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }

@@ -47,8 +47,8 @@ pub(super) fn load(config: &Config) -> Result<(Security, Reloaders), ServerFaile
         client_sasl,
         peer_sasl: peer_settings.zip(authenticator).map(|(settings, authenticator)| LinkSasl {
             authenticator,
-            dial: settings.dial,
-            required: settings.required,
+            dial: settings.required_outgoing,
+            required: settings.required_incoming,
         }),
         admission: crate::admission::rules(config).map(Admission::new),
     };

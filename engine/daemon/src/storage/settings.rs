@@ -23,10 +23,10 @@ pub(crate) struct StorageSettings {
 
 impl StorageSettings {
     /// Reads the settings from the configuration.
-    pub(crate) fn of(config: &Config) -> StorageSettings {
+    pub(crate) fn from_config(config: &Config) -> StorageSettings {
         let (log, snapshots) = (&config.log, &config.snapshots);
         StorageSettings {
-            storage_dirs: StorageDirs::of(config),
+            storage_dirs: StorageDirs::from_config(config),
             driver: log.driver,
             log: LogConfig {
                 durability: log.durability,
@@ -51,11 +51,12 @@ impl StorageSettings {
                 rate: snapshots.max_rate.unwrap_or(0),
                 ..SnapshotConfig::default()
             },
-            owner: Owner::of(config),
+            owner: Owner::from_config(config),
             bootstrap: config.ensemble.as_ref().is_some_and(|ensemble| ensemble.bootstrap),
         }
     }
 
+    /// Returns a handle through which other threads can watch the recovery.
     pub(crate) fn progress(&self) -> Arc<RecoveryProgress> {
         Arc::clone(&self.snapshot.recovery_progress)
     }

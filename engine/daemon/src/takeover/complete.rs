@@ -39,7 +39,8 @@ impl Takeover {
     pub(crate) fn probe_voters(&self) -> Vec<String> {
         let members =
             self.shared.lock().record.as_ref().map(|record| OldMembers::parse(&record.membership)).unwrap_or_default();
-        let observers = || members.servers.values().filter(|member| !member.votes).flat_map(|member| &member.addresses);
+        let observers =
+            || members.servers.values().filter(|member| !member.is_voter).flat_map(|member| &member.addresses);
         let may_vote =
             |origin: &&Origin| !observers().any(|observer| resolve_and_compare(observer, origin) == Some(true));
         self.old.probe_running().into_iter().filter(may_vote).map(ToString::to_string).collect()
@@ -51,7 +52,7 @@ impl Takeover {
     fn confirm_stopped_or_discard_receipts(&self) -> bool {
         let mut shared = self.shared.lock();
         let is_decided = shared.votes().decided.is_some();
-        // A decided takeover cannot be undone, so one successful probe is then enough.
+        // A decided takeover cannot be undone, so one probe that finds no running voter is then enough.
         if shared.probed_at.is_some_and(|probed_at| is_decided || probed_at.elapsed() < PROBE_INTERVAL) {
             return true;
         }
@@ -59,7 +60,7 @@ impl Takeover {
         drop(shared);
         let running = self.probe_voters();
         if running.is_empty() {
-            // The disk may have space again.
+            // Let `advance_fenced` retry storing the copy: the disk may have space again.
             self.shared.lock().store_failure = None;
             return true;
         }
@@ -67,7 +68,7 @@ impl Takeover {
         warn!("not taking over: {blocker}");
         let mut shared = self.shared.lock();
         shared.blocker = Some(blocker);
-        shared.ready = None;
+        shared.ready_fences = None;
         shared.probed_at = None;
         shared.found_running_at = Some(Instant::now());
         shared.receipts.clear();
@@ -82,14 +83,15 @@ fn advance_fenced(shared: &mut Shared, executors: &Executors) {
     if shared.is_completing || !shared.inputs.is_empty() || !shared.unapplied.is_empty() {
         return;
     }
-    let last = shared.last_zxid();
+    let copy_end = shared.last_zxid();
     let votes = shared.votes();
-    let Ok(Continuation { missing, digest, fences, completion }) = shared.receipts.continuation(last, &votes) else {
+    let Ok(Continuation { missing, digest, fences, completion }) = shared.receipts.continuation(copy_end, &votes)
+    else {
         // `Takeover::status` reports the reason to the operator.
         return;
     };
     let differs_since = shared.report.and_then(|report| report.differs_since);
-    match encode_batch(&missing, Zxid(last.cast_unsigned()), &shared.initial_sessions) {
+    match encode_batch(&missing, Zxid(copy_end.cast_unsigned()), &shared.initial_sessions) {
         Err(error) => shared.blocker = Some(format!("{error:#}")),
         Ok(Some(_)) if shared.store_failure.is_some() => shared.blocker.clone_from(&shared.store_failure),
         Ok(Some((step, digests))) => {
@@ -111,7 +113,7 @@ fn advance_fenced(shared: &mut Shared, executors: &Executors) {
             shared.inputs.push(Input::CompleteCopy(completion));
         }
         Ok(None) => {
-            shared.ready = Some(fences);
+            shared.ready_fences = Some(fences);
             shared.blocker = None;
         }
     }

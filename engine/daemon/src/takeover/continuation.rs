@@ -24,7 +24,7 @@ const COUNTER_BITS: u32 = 32;
 #[derive(Default, Debug)]
 pub(crate) struct Receipts {
     /// Each server's receipt, and the end of its transaction log.
-    held: BTreeMap<i64, (Receipt, Vec<Entry>)>,
+    by_server: BTreeMap<i64, (Receipt, Vec<Entry>)>,
     /// Members that the old ensemble's leader has sent; none before 3.5.
     members: OldMembers,
 }
@@ -56,43 +56,43 @@ impl Receipts {
 
     /// Replaces the server's receipt and log. Returns false if the receipt is unchanged, ignoring `copied` and the log.
     pub(crate) fn insert(&mut self, receipt: Receipt, log: Vec<Entry>) -> bool {
-        let before = self.held.insert(receipt.server, (receipt.clone(), log));
+        let before = self.by_server.insert(receipt.server, (receipt.clone(), log));
         before.is_none_or(|(before, _)| Receipt { copied: receipt.copied, ..before } != receipt)
     }
 
     pub(crate) fn clear(&mut self) {
-        self.held.clear();
+        self.by_server.clear();
     }
 
     /// Returns the fences of all stored receipts, including undone ones.
-    pub(crate) fn held(&self) -> Fences {
-        self.held.values().map(|(receipt, _)| receipt.fence).collect()
+    pub(crate) fn stored_fences(&self) -> Fences {
+        self.by_server.values().map(|(receipt, _)| receipt.fence).collect()
     }
 
     /// Returns the receipts whose fences are not undone.
     pub(crate) fn active(&self, votes: &Acceptor) -> impl Iterator<Item = &Receipt> {
-        self.held.values().map(|(receipt, _)| receipt).filter(|receipt| votes.counts(receipt.fence))
+        self.by_server.values().map(|(receipt, _)| receipt).filter(|receipt| votes.counts(receipt.fence))
     }
 
     /// Returns the voters of the old ensemble: those of the newest configuration that is known, and of every later one
     /// that a log has, committed or not.
     pub(crate) fn voters(&self, votes: &Acceptor) -> BTreeSet<i64> {
         let configured = self.active(votes).map(|receipt| (receipt.version, receipt.voters.clone()));
-        let mut known: Vec<_> = configured.chain([(self.members.version, self.members.voters())]).collect();
-        let newest = known.iter().map(|(version, _)| *version).max().unwrap_or(0);
-        for entry in self.active(votes).flat_map(|receipt| &self.held[&receipt.server].1) {
+        let mut configurations: Vec<_> = configured.chain([(self.members.version, self.members.voters())]).collect();
+        let newest = configurations.iter().map(|(version, _)| *version).max().unwrap_or(0);
+        for entry in self.active(votes).flat_map(|receipt| &self.by_server[&receipt.server].1) {
             if let Txn::SetData { path, data: Some(text), .. } = &entry.txn
                 && path == "/zookeeper/config"
             {
-                known.push((entry.header.zxid, OldMembers::parse(&String::from_utf8_lossy(text)).voters()));
+                configurations.push((entry.header.zxid, OldMembers::parse(&String::from_utf8_lossy(text)).voters()));
             }
         }
-        known.into_iter().filter(|(version, _)| *version >= newest).flat_map(|(_, voters)| voters).collect()
+        configurations.into_iter().filter(|(version, _)| *version >= newest).flat_map(|(_, voters)| voters).collect()
     }
 
-    /// Returns the receipts that complete the fence. A minority of the voters may be permanently lost; their receipts
-    /// are then left out if they come after all, so that all servers use the same ones.
-    fn complete_set(&self, votes: &Acceptor) -> Result<Vec<&Receipt>, Incomplete> {
+    /// Returns the receipts of all voters that must be fenced. A minority may be declared permanently lost; their
+    /// receipts are ignored even if they arrive later, so that all servers use the same ones.
+    fn required_receipts(&self, votes: &Acceptor) -> Result<Vec<&Receipt>, Incomplete> {
         let voters = self.voters(votes);
         let mut lost: BTreeSet<i64> = self.active(votes).flat_map(|receipt| receipt.without.clone()).collect();
         // A voter can be skipped only if the rest intersects every quorum. With weights, counting does not prove that.
@@ -100,70 +100,72 @@ impl Receipts {
             lost.clear();
         }
         let needed = &voters - &lost;
-        let set: Vec<&Receipt> = self.active(votes).filter(|receipt| needed.contains(&receipt.server)).collect();
-        let missing = &needed - &set.iter().map(|receipt| receipt.server).collect();
-        if missing.is_empty() && !set.is_empty() { Ok(set) } else { Err(Incomplete::NotFenced(missing)) }
+        let required: Vec<&Receipt> = self.active(votes).filter(|receipt| needed.contains(&receipt.server)).collect();
+        let missing = &needed - &required.iter().map(|receipt| receipt.server).collect();
+        if missing.is_empty() && !required.is_empty() { Ok(required) } else { Err(Incomplete::NotFenced(missing)) }
     }
 
     pub(crate) fn are_complete(&self, votes: &Acceptor) -> bool {
-        self.complete_set(votes).is_ok()
+        self.required_receipts(votes).is_ok()
     }
 
-    /// Decides how a copy that ends with `last` is completed. All servers that have the same receipts come to the same
-    /// state.
-    pub(crate) fn continuation(&self, last: i64, votes: &Acceptor) -> Result<Continuation, Incomplete> {
-        let set = self.complete_set(votes)?;
+    /// Decides how a copy that ends with `copy_end` is completed. All servers that have the same receipts reach the
+    /// same state.
+    pub(crate) fn continuation(&self, copy_end: i64, votes: &Acceptor) -> Result<Continuation, Incomplete> {
+        let required = self.required_receipts(votes)?;
         let contradiction = |text: String| Err(Incomplete::Contradiction(text));
-        if last == 0 {
+        if copy_end == 0 {
             return contradiction("this server has no copy: it will get the data from the others".to_owned());
         }
         // A server that had joined its leader a moment before may have an epoch without the history that belongs to it.
         let covers = |receipt: &Receipt, zxid: i64| {
             receipt.last >= zxid || is_epoch_start(zxid) && receipt.epoch >= zxid >> COUNTER_BITS
         };
-        let copied = set.iter().map(|receipt| receipt.copied).fold(last, i64::max);
-        let candidates =
-            set.iter().filter(|receipt| covers(receipt, last) && set.iter().all(|other| covers(receipt, other.copied)));
+        let copied = required.iter().map(|receipt| receipt.copied).fold(copy_end, i64::max);
+        let candidates = required
+            .iter()
+            .filter(|receipt| covers(receipt, copy_end) && required.iter().all(|other| covers(receipt, other.copied)));
         let Some((end_epoch, end_zxid)) = candidates.clone().map(|receipt| (receipt.epoch, receipt.last)).max() else {
             return contradiction(format!(
                 "transaction 0x{copied:x} was replicated, but no fenced server has it in its transaction log"
             ));
         };
         let longest = candidates.filter(|receipt| (receipt.epoch, receipt.last) == (end_epoch, end_zxid));
-        let mut logs = longest.map(|receipt| &self.held[&receipt.server].1);
-        let Some(log) = logs.find(|log| continues(log, last, end_zxid)) else {
+        let mut logs = longest.map(|receipt| &self.by_server[&receipt.server].1);
+        let Some(log) = logs.find(|log| continues(log, copy_end, end_zxid)) else {
             return contradiction(format!(
-                "no fenced server's transaction log continues the copy from 0x{last:x} to 0x{:x}",
+                "no fenced server's transaction log continues the copy from 0x{copy_end:x} to 0x{:x}",
                 end_zxid
             ));
         };
-        let mut missing: Vec<Entry> = log.iter().filter(|entry| entry.header.zxid > last).cloned().collect();
+        let mut missing: Vec<Entry> = log.iter().filter(|entry| entry.header.zxid > copy_end).cloned().collect();
         // A copy that has got a snapshot from a leader without transactions is at the start of its epoch. An empty
         // transaction brings the other copies to the same zxid.
         let zxid = end_zxid.max(end_epoch << COUNTER_BITS);
-        if zxid > end_zxid.max(last) {
+        if zxid > end_zxid.max(copy_end) {
             let header = TxnHeader { session: 0, cxid: 0, zxid, time: 0, kind: ERROR_TXN_TYPE };
             missing.push(Entry { offset: 0, header, txn: Txn::Error(0), digest: None });
         }
         let final_entry = log.last().filter(|entry| entry.header.zxid == end_zxid);
         let digest = final_entry.and_then(|entry| entry.digest).filter(|digest| digest.is_known());
-        let epochs = set.iter().map(|receipt| receipt.epoch.max(receipt.accepted).max(receipt.last >> COUNTER_BITS));
+        let epochs =
+            required.iter().map(|receipt| receipt.epoch.max(receipt.accepted).max(receipt.last >> COUNTER_BITS));
         // An epoch that is out of range is clamped, so that it can still be incremented.
         let epoch = Epoch(u32::try_from(epochs.max().unwrap_or_default()).unwrap_or(u32::MAX - 1));
-        let fences = set.iter().map(|receipt| receipt.fence).collect();
+        let fences = required.iter().map(|receipt| receipt.fence).collect();
         let completion = Completion { ensemble: ensemble_id(&fences), epoch, last: Zxid(zxid.cast_unsigned()) };
         Ok(Continuation { missing, digest: digest.map(|digest| digest.value), fences, completion })
     }
 }
 
-/// Returns true if a log provably leads from `last` to `end`. The first transaction of an epoch can follow any other,
-/// so the log must then have the copy's own last one, too.
-fn continues(log: &[Entry], last: i64, end: i64) -> bool {
+/// Returns true if a log provably leads from `copy_end` to `end`. The first transaction of an epoch can follow any
+/// other, so the log must then have the copy's own last one, too.
+fn continues(log: &[Entry], copy_end: i64, end: i64) -> bool {
     let zxids: Vec<i64> = log.iter().map(|entry| entry.header.zxid).collect();
-    let (known, missing) = zxids.split_at(zxids.partition_point(|zxid| *zxid <= last));
-    let Some(first) = missing.first() else { return end == last || end < last && is_epoch_start(last) };
-    let overlaps = known.last().is_some_and(|known| *known == last || is_epoch_start(last));
-    (*first == last + 1 || overlaps && follows(last, *first))
+    let (known, missing) = zxids.split_at(zxids.partition_point(|zxid| *zxid <= copy_end));
+    let Some(first) = missing.first() else { return end == copy_end || end < copy_end && is_epoch_start(copy_end) };
+    let overlaps = known.last().is_some_and(|known| *known == copy_end || is_epoch_start(copy_end));
+    (*first == copy_end + 1 || overlaps && follows(copy_end, *first))
         && missing.windows(2).all(|pair| follows(pair[0], pair[1]))
         && missing.last() == Some(&end)
 }
@@ -201,7 +203,7 @@ mod tests {
     }
 
     /// Returns the receipts of three servers with the same log.
-    fn equal(epoch: i64, copied: i64, log: &[i64]) -> Receipts {
+    fn with_same_log(epoch: i64, copied: i64, log: &[i64]) -> Receipts {
         let mut receipts = Receipts::default();
         (1..=3).for_each(|id| insert(&mut receipts, &receipt(id, epoch, log[log.len() - 1], copied), log.to_vec()));
         receipts
@@ -231,31 +233,31 @@ mod tests {
 
     #[test]
     fn a_copy_is_not_completed_across_a_gap() {
-        let purged = equal(2, E1 + 3, &[E2 + 1, E2 + 2]);
+        let purged = with_same_log(2, E1 + 3, &[E2 + 1, E2 + 2]);
         assert!(is_refused(&purged, 0) && is_refused(&purged, E1 + 3));
-        let candidates = equal(2, E1 + 3, &[E1 + 3, E2 + 1]);
-        assert_eq!(missing(&candidates, E1 + 3), Ok(vec![E2 + 1]));
-        assert!(is_refused(&candidates, E1 + 4), "a leader has truncated the copy's last transaction");
+        let overlapping = with_same_log(2, E1 + 3, &[E1 + 3, E2 + 1]);
+        assert_eq!(missing(&overlapping, E1 + 3), Ok(vec![E2 + 1]));
+        assert!(is_refused(&overlapping, E1 + 4), "a leader has truncated the copy's last transaction");
     }
 
     #[test]
     fn epoch_start_follows_the_last_transaction_of_the_previous_epoch() {
-        let quiet = equal(2, E2, &[E1 + 3]);
+        let quiet = with_same_log(2, E2, &[E1 + 3]);
         assert_eq!((missing(&quiet, E2), missing(&quiet, E1 + 3)), (Ok(Vec::new()), Ok(vec![E2])));
-        assert_eq!(missing(&equal(2, E2, &[E1 + 3, E2 + 1]), E2), Ok(vec![E2 + 1]));
-        assert!(is_refused(&equal(1, E2, &[E1 + 3]), E2), "these servers have never seen that leader");
+        assert_eq!(missing(&with_same_log(2, E2, &[E1 + 3, E2 + 1]), E2), Ok(vec![E2 + 1]));
+        assert!(is_refused(&with_same_log(1, E2, &[E1 + 3]), E2), "these servers have never seen that leader");
     }
 
     #[test]
     fn writes_truncated_by_a_later_leader_are_not_copied() {
-        let mut receipts = equal(2, E1 + 1, &[E1 + 1, E1 + 2]);
+        let mut receipts = with_same_log(2, E1 + 1, &[E1 + 1, E1 + 2]);
         insert(&mut receipts, &receipt(1, 1, E1 + 8, E1 + 1), E1 + 1..=E1 + 8);
         assert_eq!(missing(&receipts, E1 + 1), Ok(vec![E1 + 2, E2]));
     }
 
     #[test]
     fn a_log_without_the_copied_transactions_does_not_count() {
-        let mut receipts = equal(2, E1 + 8, &[E1 + 8, E1 + 9]);
+        let mut receipts = with_same_log(2, E1 + 8, &[E1 + 8, E1 + 9]);
         insert(&mut receipts, &receipt(1, 3, E1 + 1, E1 + 8), []);
         let Continuation { missing, completion, .. } = receipts.continuation(E1 + 8, &Acceptor::default()).unwrap();
         assert_eq!((missing.len(), completion.epoch), (2, Epoch(3)));
@@ -269,7 +271,11 @@ mod tests {
             ..receipt(server, 1, E1 + 1, E1 + 1)
         };
         insert(&mut receipts, &without(1, &[2, 3]), []);
-        assert_eq!(missing(&receipts, E1 + 1), Err(Incomplete::NotFenced([2, 3].into())), "they could go on");
+        assert_eq!(
+            missing(&receipts, E1 + 1),
+            Err(Incomplete::NotFenced([2, 3].into())),
+            "they could still form a quorum"
+        );
         insert(&mut receipts, &without(1, &[3]), []);
         insert(&mut receipts, &without(2, &[]), []);
         assert!(missing(&receipts, E1 + 1).is_ok());
@@ -279,7 +285,7 @@ mod tests {
 
     #[test]
     fn voters_of_a_reconfiguration_that_the_copy_has_missed_must_be_fenced() {
-        let mut receipts = equal(1, E1 + 1, &[E1 + 1]);
+        let mut receipts = with_same_log(1, E1 + 1, &[E1 + 1]);
         receipts.set_members(OldMembers::parse("server.1=a\nserver.2=b\nserver.3=c\nversion=0"));
         let text = |text: &str| [&(text.len() as i32).to_be_bytes()[..], text.as_bytes()].concat();
         let proposed = [header(E1 + 2, 16), text("/zookeeper/config"), text("server.1=a\nserver.4=d"), vec![0xFF; 4]];
@@ -292,7 +298,7 @@ mod tests {
 
     #[test]
     fn undone_fence_does_not_count() {
-        let (mut receipts, mut votes) = (equal(1, E1 + 1, &[E1 + 1]), Acceptor::default());
+        let (mut receipts, mut votes) = (with_same_log(1, E1 + 1, &[E1 + 1]), Acceptor::default());
         let before = receipts.continuation(E1 + 1, &votes).unwrap().completion;
         votes.accept(1, &Proposal::Undo(2));
         assert_eq!(receipts.continuation(E1 + 1, &votes), Err(Incomplete::NotFenced([2].into())));

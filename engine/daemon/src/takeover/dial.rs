@@ -29,13 +29,15 @@ pub struct Dialler {
 }
 
 impl Dialler {
-    /// `tls` is for connections to other servers, if there is any.
+    /// `tls` is the endpoint for peers. It is used only if the configuration enables TLS for outgoing connections.
     pub fn new(config: &Config, tls: Option<TlsEndpoint>) -> Dialler {
         let ensemble = config.ensemble.as_ref();
         let dials_with_tls = ensemble.and_then(|ensemble| ensemble.tls.as_ref()).is_some_and(|tls| tls.dial);
         let tls = if dials_with_tls { tls } else { None };
-        let credentials =
-            ensemble.and_then(|ensemble| ensemble.sasl.as_ref()).filter(|sasl| sasl.dial).map(|sasl| sasl.own.clone());
+        let credentials = ensemble
+            .and_then(|ensemble| ensemble.sasl.as_ref())
+            .filter(|sasl| sasl.required_outgoing)
+            .map(|sasl| sasl.presented.clone());
         Dialler { tls, credentials }
     }
 

@@ -9,20 +9,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Number of znodes in each chunk of a snapshot.
-const SLICE_NODES: usize = 1 << 14;
+const ZNODES_PER_CHUNK: usize = 1 << 14;
 
-/// Part of a copy, and the digests that ZooKeeper's servers had after its transactions.
-type DigestedChunk = (CopyStep, Vec<(Zxid, u64)>);
+/// A step of the copy, and the digests that ZooKeeper's servers had after its transactions.
+type StepWithDigests = (CopyStep, Vec<(Zxid, u64)>);
 
-/// Encodes all `entries`, which must follow `last`, and collects the digests that ZooKeeper's servers had after them;
+/// Encodes all `entries`, which must follow `prev`, and collects the digests that ZooKeeper's servers had after them;
 /// `None` without entries. A transaction that creates one of `initial_sessions` becomes a no-op, because the copy
 /// already has that session.
 pub(super) fn encode_batch(
     entries: &[Entry],
-    last: Zxid,
+    mut prev: Zxid,
     initial_sessions: &BTreeSet<i64>,
-) -> anyhow::Result<Option<DigestedChunk>> {
-    let (mut frames, mut digests, mut prev) = (FrameBuf::new(), Vec::new(), last);
+) -> anyhow::Result<Option<StepWithDigests>> {
+    let (mut frames, mut digests) = (FrameBuf::new(), Vec::new());
     for entry in entries {
         if matches!(entry.txn, Txn::CreateSession { .. }) && initial_sessions.contains(&entry.header.session) {
             append_frame(&mut frames, &Entry { txn: Txn::Error(0), ..entry.clone() }, prev)?;
@@ -43,7 +43,7 @@ pub(super) fn encode_snapshot(tree: &mut Tree) -> (CopyStep, usize) {
     let mut is_last = false;
     while !is_last {
         let mut chunk = Vec::new();
-        is_last = tree.snapshot_slice(SLICE_NODES, &mut chunk);
+        is_last = tree.snapshot_slice(ZNODES_PER_CHUNK, &mut chunk);
         bytes += chunk.len();
         chunks.push(chunk.into());
     }
@@ -62,7 +62,7 @@ mod tests {
         let fields = [&session.to_be_bytes()[..], &1_i32.to_be_bytes(), &zxid.to_be_bytes(), &1_i64.to_be_bytes()];
         let payload = [&fields.concat()[..], &(-10_i32).to_be_bytes(), &4000_i32.to_be_bytes()].concat();
         let entry = Entry::read("a test", &payload).unwrap();
-        let made = |initial_sessions: &[i64]| {
+        let encode = |initial_sessions: &[i64]| {
             let step = encode_batch(slice::from_ref(&entry), Zxid::ZERO, &initial_sessions.iter().copied().collect())
                 .unwrap()
                 .unwrap()
@@ -72,7 +72,7 @@ mod tests {
             (frame.zxid(), TxnType::from_wire(frame.txn_type()).unwrap())
         };
         let zxid = Zxid(zxid.cast_unsigned());
-        assert_eq!(made(&[]), (zxid, TxnType::CreateSession));
-        assert_eq!(made(&[7]), (zxid, TxnType::Multi), "an empty one");
+        assert_eq!(encode(&[]), (zxid, TxnType::CreateSession));
+        assert_eq!(encode(&[7]), (zxid, TxnType::Multi), "the no-op is an empty multi");
     }
 }

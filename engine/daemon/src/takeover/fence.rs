@@ -99,32 +99,37 @@ impl OldServer {
 
     /// Creates or updates the fence. It is durable on success, and an interrupted call can be repeated.
     pub fn write_fence(&self, fence: &Fence) -> anyhow::Result<()> {
-        let epoch = self.version_dir.join(EPOCH_FILE);
+        let epoch_file = self.version_dir.join(EPOCH_FILE);
         let backup = self.version_dir.join(EPOCH_BACKUP_FILE);
         let blocking_dir = self.version_dir.join(BLOCKING_DIR);
-        let text = fs::read_to_string(&epoch).with_context(|| format!("reading {}", epoch.display()))?;
+        let text = fs::read_to_string(&epoch_file).with_context(|| format!("reading {}", epoch_file.display()))?;
         // A file without a number is fenced already.
         if text.trim().parse::<u32>().is_ok() {
-            // This overwrites the backup of an earlier fence, with whose epoch the server would not start after an
-            // undo.
-            self.write(&backup, text.as_bytes())?;
-            self.write(&epoch, format!("taken over by Ringkeeper, fence {}\n", String::from(fence.name)).as_bytes())?;
+            // Overwrite any earlier backup: its stale epoch would keep the server from starting after an undo.
+            self.replace_file(&backup, text.as_bytes())?;
+            self.replace_file(
+                &epoch_file,
+                format!("taken over by Ringkeeper, fence {}\n", String::from(fence.name)).as_bytes(),
+            )?;
         }
         if blocking_dir.is_file() {
             fs::remove_file(&blocking_dir).with_context(|| format!("removing {}", blocking_dir.display()))?;
         }
         fs::create_dir_all(&blocking_dir).with_context(|| format!("creating {}", blocking_dir.display()))?;
-        self.write(&blocking_dir.join(RECORD_FILE), format!("{}\n", serde_json::to_string_pretty(fence)?).as_bytes())?;
+        self.replace_file(
+            &blocking_dir.join(RECORD_FILE),
+            format!("{}\n", serde_json::to_string_pretty(fence)?).as_bytes(),
+        )?;
         sync_dir(&self.version_dir)
     }
 
     /// Removes the fence: the server can start again.
     pub fn remove_fence(&self) -> anyhow::Result<()> {
-        let epoch = self.version_dir.join(EPOCH_FILE);
+        let epoch_file = self.version_dir.join(EPOCH_FILE);
         let backup = self.version_dir.join(EPOCH_BACKUP_FILE);
         let blocking_dir = self.version_dir.join(BLOCKING_DIR);
         if backup.try_exists().with_context(|| format!("looking for {}", backup.display()))? {
-            fs::rename(&backup, &epoch).with_context(|| format!("restoring {}", epoch.display()))?;
+            fs::rename(&backup, &epoch_file).with_context(|| format!("restoring {}", epoch_file.display()))?;
             sync_dir(&self.version_dir)?;
         }
         // The record is removed last, because it lists the servers that must agree to an undo.
@@ -140,18 +145,18 @@ impl OldServer {
         fs::metadata(&path).with_context(|| format!("reading the metadata of {}", path.display()))
     }
 
-    /// Replaces a file as a whole, durably, with the owner and the permissions of the old epoch: the server must be
+    /// Replaces a file atomically and durably, with the owner and permissions of `currentEpoch`: the server must be
     /// able to read it.
-    fn write(&self, path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
+    fn replace_file(&self, path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
         let template = self.epoch_file_metadata()?;
-        let new = path.with_added_extension("new");
-        let written = create(&new).and_then(|mut file| {
+        let temporary = path.with_added_extension("new");
+        let written = create(&temporary).and_then(|mut file| {
             file.write_all(bytes)?;
             // Only root may change the owner. Any other user is ZooKeeper's own, so a failure is harmless.
-            let _ = chown(&new, Some(template.uid()), Some(template.gid()));
+            let _ = chown(&temporary, Some(template.uid()), Some(template.gid()));
             file.set_permissions(template.permissions())?;
             file.sync_all()?;
-            fs::rename(&new, path)
+            fs::rename(&temporary, path)
         });
         written.with_context(|| format!("writing {}", path.display()))?;
         sync_dir(path.parent().unwrap_or(&self.version_dir))

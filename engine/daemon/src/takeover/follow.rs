@@ -28,7 +28,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Shortest and longest wait after a snapshot was fetched in vain. Each costs the leader memory and I/O.
 const MIN_BACKOFF: Duration = Duration::from_secs(5);
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
-/// Time from which a failed attempt to join is taken to have cost the leader a snapshot.
+/// A failed join that took longer than this is assumed to have cost the leader a snapshot.
 const COSTLY_JOIN_TIME: Duration = Duration::from_secs(2);
 /// Number of marks that are kept. The log of a lagging ZooKeeper server contains only the older ones.
 const MAX_MARKS: usize = 64;
@@ -46,7 +46,7 @@ struct RetryState {
 }
 
 impl RetryState {
-    /// Ends the current attempt.
+    /// Schedules the next attempt, with exponential backoff while snapshots are wasted.
     fn schedule_next(&mut self, has_followed: bool) {
         let wasted_snapshot = std::mem::take(&mut self.wasted_snapshot);
         self.due_at = Instant::now() + if wasted_snapshot { self.backoff } else { RETRY_DELAY };
@@ -79,8 +79,8 @@ impl Takeover {
         receipt_files::load_and_prune(&self.dir, disk, &mut shared.receipts);
         shared.initial_sessions = sessions;
         drop(shared);
-        let this = Arc::clone(self);
-        let run = move || this.run(&executors);
+        let takeover = Arc::clone(self);
+        let run = move || takeover.run(&executors);
         std::thread::Builder::new().name("takeover".to_owned()).spawn(run).map(drop)
     }
 
@@ -108,7 +108,7 @@ impl Takeover {
     }
 
     fn run(&self, executors: &Executors) {
-        let mut last_logged = None;
+        let mut logged_failure = None;
         let mut retry =
             RetryState { due_at: Instant::now(), backoff: MIN_BACKOFF, has_diverged: false, wasted_snapshot: false };
         while !self.is_finished.load(Ordering::Relaxed) {
@@ -123,10 +123,10 @@ impl Takeover {
                 retry.wasted_snapshot |= shared.store_failure.is_some();
                 retry.schedule_next(shared.source.following_since.is_some());
                 let failure = shared.store_failure.clone().unwrap_or_else(|| format!("{error:#}"));
-                if last_logged.as_ref() != Some(&failure) {
+                if logged_failure.as_ref() != Some(&failure) {
                     warn!(trouble = failure, "not replicating from the ZooKeeper ensemble");
                 }
-                last_logged = Some(failure.clone());
+                logged_failure = Some(failure.clone());
                 shared.source = Source { failure: Some(failure), ..Source::default() };
             }
             self.wait(RETRY_DELAY);
@@ -177,7 +177,7 @@ impl Takeover {
     /// Records that this server follows the leader, and replaces the long read timeout of the join.
     fn record_caught_up(&self, epoch: i64, last: Zxid) -> io::Result<()> {
         let mut shared = self.shared.lock();
-        shared.ready = None;
+        shared.ready_fences = None;
         shared.probed_at = None;
         let source = &mut shared.source;
         source.epoch = epoch;
@@ -214,7 +214,7 @@ impl Takeover {
         let CopyStep::Transactions(batch) = &step else { unreachable!("`encode_batch` returns transactions") };
         let (last, bytes) = (batch.last(), batch.as_bytes().len());
         if let Some(entry) = entries.last() {
-            self.add_mark(Mark::of(entry));
+            self.add_mark(Mark::from_entry(entry));
         }
         self.submit(executors, Input::Copy(step, digests), last, bytes);
         Ok(last)

@@ -48,9 +48,9 @@ impl LogEnd {
         let first = logs.partition_point(|(zxid, _)| *zxid <= from).saturating_sub(1);
         let mut end = LogEnd::default();
         let marks: BTreeMap<i64, Mark> = marks.iter().map(|mark| (mark.zxid(), *mark)).collect();
-        for (zxid, name) in &logs[first..] {
+        for (first_zxid, name) in &logs[first..] {
             let file = BufReader::with_capacity(READ_BUFFER_BYTES, dirs.open(name)?);
-            let mut reader = LogReader::open(name, file)?.tolerating_covered_corruption(*zxid, from);
+            let mut reader = LogReader::open(name, file)?.tolerating_covered_corruption(*first_zxid, from);
             while let Some(entry) = reader.next_entry()? {
                 let zxid = entry.header.zxid;
                 if let Some(mark) = marks.get(&zxid) {
@@ -74,7 +74,7 @@ impl LogEnd {
         let history_match =
             |is_same| if is_same { HistoryMatch::Same } else { HistoryMatch::Differs(entry.header.zxid) };
         match (mark, entry.digest.filter(|digest| digest.is_known())) {
-            (Mark::Transaction { .. }, _) => self.by_transaction = history_match(Mark::of(entry) == mark),
+            (Mark::Transaction { .. }, _) => self.by_transaction = history_match(Mark::from_entry(entry) == mark),
             (Mark::Snapshot { digest, .. }, Some(logged)) => self.by_digest = history_match(logged.value == digest),
             (Mark::Snapshot { .. }, None) => {}
         }
@@ -84,8 +84,8 @@ impl LogEnd {
         if self.by_transaction == HistoryMatch::Unknown { self.by_digest } else { self.by_transaction }
     }
 
-    /// Returns what a copy that ends with `last` needs: the last transaction up to that one, as proof, and all later
-    /// ones.
+    /// Returns what a copy that ends with `last` needs: the last transaction up to that one, to prove that there is
+    /// no gap, and all later ones.
     pub fn payloads_from(&self, last: i64) -> impl Iterator<Item = &[u8]> {
         let first = self.entries.partition_point(|(zxid, _)| *zxid <= last).saturating_sub(1);
         self.entries[first..].iter().map(|(_, payload)| &**payload)

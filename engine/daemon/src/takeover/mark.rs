@@ -13,7 +13,7 @@ pub enum Mark {
 }
 
 impl Mark {
-    pub fn of(entry: &Entry) -> Mark {
+    pub fn from_entry(entry: &Entry) -> Mark {
         Mark::Transaction { zxid: entry.header.zxid, time: entry.header.time, cxid: entry.header.cxid }
     }
 

@@ -3,15 +3,15 @@
 //! resolving the host names.
 
 use ringkeeper_config::Origin;
-use ringkeeper_config::origin::origin;
-use ringkeeper_core::server_line::{RawLine, id_of};
+use ringkeeper_config::origin::parse_origin;
+use ringkeeper_core::server_line::{RawLine, id_from_key};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, ToSocketAddrs as _, UdpSocket};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OldMember {
     pub addresses: Vec<Origin>,
-    pub votes: bool,
+    pub is_voter: bool,
     pub client_port: Option<u16>,
 }
 
@@ -26,22 +26,22 @@ pub struct OldMembers {
 
 impl OldMembers {
     pub fn parse(text: &str) -> OldMembers {
-        OldMembers::of(text.lines().filter_map(|line| line.split_once('=')))
+        OldMembers::from_entries(text.lines().filter_map(|line| line.split_once('=')))
     }
 
     /// Reads the members from configuration entries, and ignores unrelated keys and addresses that cannot be parsed.
-    pub fn of<'a>(entries: impl Iterator<Item = (&'a str, &'a str)>) -> OldMembers {
+    pub fn from_entries<'a>(entries: impl Iterator<Item = (&'a str, &'a str)>) -> OldMembers {
         let mut members = OldMembers::default();
         for (key, value) in entries.map(|(key, value)| (key.trim(), value.trim())) {
             members.is_weighted |= key.starts_with("group.");
             if key == "version" {
                 members.version = i64::from_str_radix(value, 16).unwrap_or(0);
             }
-            let Some(id) = id_of(key) else { continue };
+            let Some(id) = id_from_key(key) else { continue };
             let line = RawLine::split(value);
             let member = OldMember {
-                addresses: line.peers().filter_map(|address| origin(address).ok()).collect(),
-                votes: !line.has_observer_role(),
+                addresses: line.peers().filter_map(|address| parse_origin(address).ok()).collect(),
+                is_voter: !line.has_observer_role(),
                 client_port: line.client_address().map(|(_, port)| port),
             };
             members.servers.insert(id, member);
@@ -49,6 +49,8 @@ impl OldMembers {
         members
     }
 
+    /// Checks that all server IDs are supported.
+    ///
     /// # Errors
     /// Ringkeeper cannot hold the sessions of one of the servers.
     pub fn check_ids(&self) -> anyhow::Result<()> {
@@ -56,7 +58,7 @@ impl OldMembers {
     }
 
     pub fn voters(&self) -> BTreeSet<i64> {
-        self.servers.iter().filter(|(_, member)| member.votes).map(|(id, _)| *id).collect()
+        self.servers.iter().filter(|(_, member)| member.is_voter).map(|(id, _)| *id).collect()
     }
 
     /// Returns the client ports of the servers on this machine. Blocks on DNS lookups.

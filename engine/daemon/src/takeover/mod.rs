@@ -105,7 +105,7 @@ struct Shared {
     /// arrives.
     probed_at: Option<Instant>,
     /// The fences with which the copy is complete and verified.
-    ready: Option<Fences>,
+    ready_fences: Option<Fences>,
     /// Why the copy is not ready, although every voter is fenced.
     blocker: Option<String>,
     /// Time at which the receipts were last discarded, because ZooKeeper was running.
@@ -136,11 +136,13 @@ struct Source {
 impl Takeover {
     /// Creates the takeover that the configuration asks for; `None` if it asks for none. `tls` is for connections to
     /// other servers.
-    pub(crate) fn of(config: &Config, tls: Option<TlsEndpoint>, ports: Arc<SharedPorts>) -> Option<Takeover> {
-        let from = Some(config.takeover.clone()).filter(|from| !from.is_empty())?;
+    pub(crate) fn from_config(config: &Config, tls: Option<TlsEndpoint>, ports: Arc<SharedPorts>) -> Option<Takeover> {
+        if config.takeover.is_empty() {
+            return None;
+        }
         let server = config.ensemble.as_ref().map_or(1, |ensemble| ensemble.id);
         Some(Takeover {
-            old: OldEnsemble::new(from, server.into(), Dialler::new(config, tls)),
+            old: OldEnsemble::new(config.takeover.clone(), server.into(), Dialler::new(config, tls)),
             ensemble: ensemble_fingerprint(config),
             server,
             voters: config.ensemble.as_ref().map_or([server].into(), |ensemble| ensemble.voter_ids().collect()),
@@ -252,14 +254,14 @@ impl ExternalSource for Takeover {
                 shared.disconnect();
             }
             // The replica could not store an input. Reconnecting resumes from the last one that it has.
-            (Some(before), Some(now)) if before.status.rejected != now.status.rejected => {
+            (Some(before), Some(after)) if before.status.rejected != after.status.rejected => {
                 shared.unapplied.clear();
                 shared.store_failure =
                     Some("cannot store the copy: see the server log, and the free disk space".into());
                 shared.disconnect();
             }
-            (_, Some(now)) => {
-                while shared.unapplied.pop_front_if(|(zxid, _)| *zxid <= now.applied).is_some() {
+            (_, Some(after)) => {
+                while shared.unapplied.pop_front_if(|(zxid, _)| *zxid <= after.applied).is_some() {
                     shared.store_failure = None;
                 }
             }
@@ -273,7 +275,8 @@ impl ExternalSource for Takeover {
         self.is_unused.load(Ordering::Relaxed)
     }
 
-    fn measures(&self, ensemble: u64) -> TakeoverMetrics {
+    fn metrics(&self, ensemble: u64) -> TakeoverMetrics {
+        // The inherent method takes precedence, so this does not recurse.
         self.metrics(ensemble)
     }
 }

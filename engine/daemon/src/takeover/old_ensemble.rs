@@ -39,21 +39,21 @@ impl OldEnsemble {
         // ZooKeeper keeps one connection for each server ID, and several threads may ask at once.
         static ROUNDS: AtomicI64 = AtomicI64::new(0);
         let caller_id = self.observer_id + (ROUNDS.fetch_add(1, Ordering::Relaxed) % CALLER_IDS) * CALLER_ID_STRIDE;
-        let vote = |origin: &Origin| {
+        let request_from = |origin: &Origin| {
             let (stream, socket) = self.dialler.connect(&origin.host, origin.election)?;
             socket.set_read_timeout(Some(VOTE_TIMEOUT))?;
             let mut initiator = self.dialler.initiator(&origin.host);
             request_vote(stream, caller_id, initiator.as_deref_mut().map(|initiator| initiator as _))
         };
         std::thread::scope(|scope| {
-            let threads: Vec<_> = self.servers.iter().map(|origin| scope.spawn(move || vote(origin))).collect();
+            let threads: Vec<_> = self.servers.iter().map(|origin| scope.spawn(move || request_from(origin))).collect();
             // Joining fails only after a panic, which the thread has already printed.
             let no_response = |_| Err(io::Error::other("no response"));
-            threads.into_iter().map(|vote| vote.join().unwrap_or_else(no_response)).collect()
+            threads.into_iter().map(|thread| thread.join().unwrap_or_else(no_response)).collect()
         })
     }
 
-    /// Returns the servers that vote, reject this server, or accept a connection and stay silent, as a paused one does.
+    /// Returns the servers that reply, reject this server, or accept a connection and stay silent, like a paused one.
     /// A proxy in front of a stopped server closes the connection instead. A running server that is unreachable is not
     /// found.
     pub fn probe_running(&self) -> Vec<&Origin> {

@@ -35,7 +35,7 @@ impl OldServer {
         let id = config.id;
         let member = config.members.servers.get(&id);
         let member = member.with_context(|| format!("server {id} is not a member of its ensemble: just stop it"))?;
-        anyhow::ensure!(member.votes, "server {id} is an observer: only voters are fenced; just stop it");
+        anyhow::ensure!(member.is_voter, "server {id} is an observer: only voters are fenced; just stop it");
         let version_dir = config.data.join(VERSION_DIR);
         let epoch_file = version_dir.join(EPOCH_FILE);
         anyhow::ensure!(
@@ -64,19 +64,19 @@ impl OldServer {
     /// # Errors
     /// The server still accepts connections after [`STOP_TIMEOUT`].
     pub fn wait_until_stopped(&self) -> anyhow::Result<bool> {
-        let started = Instant::now();
+        let started_at = Instant::now();
         let addresses = &self.config.members.servers[&self.id()].addresses;
         let mut is_proven = !addresses.is_empty();
         for Origin { host, election, .. } in addresses {
             let resolved: Vec<_> = (host.as_str(), *election).to_socket_addrs().into_iter().flatten().collect();
             is_proven &= !resolved.is_empty() && !is_wildcard(host);
-            for at in resolved {
+            for socket_address in resolved {
                 let connect_error = loop {
-                    if let Err(error) = TcpStream::connect_timeout(&at, CONNECT_TIMEOUT) {
+                    if let Err(error) = TcpStream::connect_timeout(&socket_address, CONNECT_TIMEOUT) {
                         break error;
                     }
                     anyhow::ensure!(
-                        started.elapsed() < STOP_TIMEOUT,
+                        started_at.elapsed() < STOP_TIMEOUT,
                         "server {} still accepts connections at {}: stop it, then retry",
                         self.id(),
                         address(host, *election)
@@ -95,8 +95,8 @@ impl OldServer {
 
     /// Returns the time at which the server last wrote a transaction log; `None` if it has none.
     pub fn last_written(&self) -> anyhow::Result<Option<SystemTime>> {
-        let logs = self.config.log.as_ref().map_or(self.version_dir.clone(), |log| log.join(VERSION_DIR));
-        newest_log_time(&logs).with_context(|| format!("listing {}", logs.display()))
+        let log_dir = self.config.log.as_ref().map_or(self.version_dir.clone(), |log| log.join(VERSION_DIR));
+        newest_log_time(&log_dir).with_context(|| format!("listing {}", log_dir.display()))
     }
 }
 

@@ -24,6 +24,26 @@ pub(crate) struct Port {
     pub(crate) is_open: bool,
 }
 
+impl Port {
+    /// Opens the port if it is closed, and releases it otherwise. After a failure, sleeps until a retry is due.
+    fn try_switch(&mut self, clients: &ClientPort) {
+        // An open port is released by moving its listener to a port that the kernel picks.
+        let address = Address { port: if self.is_open { 0 } else { self.address.port }, ..self.address.clone() };
+        match address.resolve().and_then(|addresses| listen_on_first(addresses, clients.options())) {
+            Ok(listener) => {
+                clients.replace(listener, self.is_secure);
+                self.is_open = !self.is_open;
+            }
+            // This is expected until the ZooKeeper process has exited, so it is not logged.
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => std::thread::sleep(IN_USE_RETRY_DELAY),
+            Err(error) => {
+                error!(%address, %error, "cannot listen on the client port");
+                std::thread::sleep(ERROR_RETRY_DELAY);
+            }
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct SharedPorts {
     state: Mutex<State>,
@@ -50,32 +70,18 @@ impl SharedPorts {
 
     /// Starts the thread that opens and closes the ports.
     pub(crate) fn start(self: &Arc<Self>, mut ports: Vec<Port>, clients: Arc<ClientPort>) -> io::Result<()> {
-        let this = Arc::clone(self);
+        let shared_ports = Arc::clone(self);
         let run = move || loop {
             let needs_switch = |port: &Port, state: &State| {
                 state.shared.contains(&port.address.port)
                     && state.should_listen.is_some_and(|should_listen| should_listen != port.is_open)
             };
-            let mut state = this.state.lock();
-            this.changed.wait_while(&mut state, |state| !ports.iter().any(|port| needs_switch(port, state)));
+            let mut state = shared_ports.state.lock();
+            shared_ports.changed.wait_while(&mut state, |state| !ports.iter().any(|port| needs_switch(port, state)));
             let to_switch: Vec<&mut Port> = ports.iter_mut().filter(|port| needs_switch(port, &state)).collect();
             drop(state);
             for port in to_switch {
-                // An open port is released by moving its listener to a port that the kernel picks.
-                let address =
-                    Address { port: if port.is_open { 0 } else { port.address.port }, ..port.address.clone() };
-                match address.resolve().and_then(|addresses| listen_on_first(addresses, clients.options())) {
-                    Ok(listener) => {
-                        clients.replace(listener, port.is_secure);
-                        port.is_open = !port.is_open;
-                    }
-                    // This is expected until the ZooKeeper process has exited, so it is not logged.
-                    Err(error) if error.kind() == io::ErrorKind::AddrInUse => std::thread::sleep(IN_USE_RETRY_DELAY),
-                    Err(error) => {
-                        error!(%address, %error, "cannot listen on the client port");
-                        std::thread::sleep(ERROR_RETRY_DELAY);
-                    }
-                }
+                port.try_switch(&clients);
             }
         };
         ringkeeper_runtime::spawn_thread("ports", run).map(drop)

@@ -6,7 +6,8 @@ use ringkeeper_zookeeper_files::Entry;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Longest receipt with the end of a log. A copy that is further behind is not ready for a takeover.
+/// Size limit of an encoded receipt, including the log tail sent with it. A copy that needs a longer tail is not ready
+/// for a takeover.
 pub const MAX_RECEIPT_BYTES: u64 = 256 << 20;
 
 /// Epochs, last transaction and voters of a fenced ZooKeeper server.
@@ -14,7 +15,7 @@ pub const MAX_RECEIPT_BYTES: u64 = 256 << 20;
 pub struct Receipt {
     /// Its ID in the old ensemble.
     pub server: i64,
-    /// Identity of this fence: another one follows if this one is undone.
+    /// ID of this fence. Fencing the server again after an undo creates a new ID.
     pub fence: FenceId,
     /// ID of the data directory of the new server that the receipt is for.
     pub disk: u64,
@@ -46,6 +47,7 @@ impl Receipt {
         bytes
     }
 
+    /// Parses the output of `encode`. Rejects the receipt of a server that is not a voter.
     pub fn decode(bytes: &[u8]) -> anyhow::Result<(Receipt, Vec<Entry>)> {
         let end = bytes.iter().position(|byte| *byte == b'\n').context("the request contains no fence receipt")?;
         let receipt: Receipt = serde_json::from_slice(&bytes[..end])

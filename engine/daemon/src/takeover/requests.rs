@@ -30,10 +30,11 @@ impl Takeover {
         if self.is_finished.load(Ordering::Relaxed) {
             return Ok(receipt);
         }
+        // Reject a receipt that was made for another data directory.
         record_for_disk(&shared, receipt.disk)?;
         receipt_files::write(&self.dir, receipt.server, bytes).map_err(RequestError::Storage)?;
         if shared.receipts.insert(receipt.clone(), log) {
-            shared.ready = None;
+            shared.ready_fences = None;
             shared.probed_at = None;
             shared.blocker = None;
         }
@@ -60,7 +61,8 @@ impl Takeover {
             Vote::Complete(ballot, fences) => record.votes.accept(*ballot, &Proposal::Complete(fences.clone())),
             Vote::Undo(ballot, fence) => record.votes.accept(*ballot, &Proposal::Undo(*fence)),
         };
-        shared.ready.take_if(|fences| !fences.iter().all(|fence| record.votes.counts(*fence)));
+        // The copy is no longer ready if one of its fences has been undone.
+        shared.ready_fences.take_if(|fences| !fences.iter().all(|fence| record.votes.counts(*fence)));
         self.store(&mut shared, record).map_err(RequestError::Storage)?;
         self.notify(shared);
         Ok(is_granted)
@@ -69,8 +71,8 @@ impl Takeover {
     /// Returns true if a command of release 0.1 may remove its fence: this server is still copying, and holds no
     /// receipt for that fence.
     pub(crate) fn is_unaffected_by(&self, fence: &str) -> bool {
-        let is_held =
-            u64::from_str_radix(fence, 16).is_ok_and(|fence| self.shared.lock().receipts.held().contains(&fence));
+        let is_held = u64::from_str_radix(fence, 16)
+            .is_ok_and(|fence| self.shared.lock().receipts.stored_fences().contains(&fence));
         !is_held && !self.is_finished.load(Ordering::Relaxed)
     }
 }

@@ -16,17 +16,17 @@ use std::{fs, io};
 const WITH_DIGEST: bool = false;
 
 impl OldServer {
-    /// Checks that [`OldServer::replace`] can work, by writing this tree to a temporary directory and exchanging that.
-    pub fn rehearse(&self, tree: &Tree) -> anyhow::Result<()> {
+    /// Checks that [`OldServer::replace_data`] can work: writes this tree to a temporary directory, and exchanges it.
+    pub fn rehearse_rollback(&self, tree: &Tree) -> anyhow::Result<()> {
         for dir in [&self.config.data].into_iter().chain(&self.config.log) {
             let scratch = private_dir(dir, "takeover-rehearsal");
             let scratch = scratch.with_context(|| format!("cannot write to {}", dir.display()))?;
             check_exchangeable(dir)?;
             if *dir == self.config.data {
-                let (new, other) = (scratch.path().join("new"), scratch.path().join("other"));
-                zookeeper::write(&new, tree, WITH_DIGEST)?;
+                let (staging, other) = (scratch.path().join("new"), scratch.path().join("other"));
+                zookeeper::write(&staging, tree, WITH_DIGEST)?;
                 fs::create_dir(&other).with_context(|| other.display().to_string())?;
-                exchange(&new, &other)?;
+                exchange(&staging, &other)?;
             }
         }
         self.check_writable()
@@ -34,18 +34,19 @@ impl OldServer {
 
     /// Replaces the data by this tree, and removes the fence with it: the server can start again. Returns the
     /// directories with the former data.
-    pub fn replace(&self, tree: &Tree) -> anyhow::Result<Vec<PathBuf>> {
-        let new = unused_path(&self.config.data, "takeover-back");
-        zookeeper::write(&new, tree, WITH_DIGEST)?;
+    pub fn replace_data(&self, tree: &Tree) -> anyhow::Result<Vec<PathBuf>> {
+        let staging = unused_path(&self.config.data, "takeover-back");
+        zookeeper::write(&staging, tree, WITH_DIGEST)?;
         let template = self.epoch_file_metadata()?;
-        let version_dir = new.join(VERSION_DIR);
+        let version_dir = staging.join(VERSION_DIR);
         let entries: io::Result<Vec<_>> = fs::read_dir(&version_dir).and_then(Iterator::collect);
         let entries = entries.with_context(|| version_dir.display().to_string())?;
         for path in entries.iter().map(fs::DirEntry::path).chain([version_dir.clone()]) {
             // Only root may change the owner. Any other user is ZooKeeper's own, so a failure is harmless.
             let _ = chown(&path, Some(template.uid()), Some(template.gid()));
         }
-        let mut kept = vec![new];
+        // After the exchange below, the staging directory holds the former data.
+        let mut kept = vec![staging];
         if let Some(log) = &self.config.log
             && log.join(VERSION_DIR).try_exists().with_context(|| log.display().to_string())?
         {

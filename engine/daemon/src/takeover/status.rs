@@ -9,6 +9,8 @@ use ringkeeper_status::{TakeoverMetrics, TakeoverStage};
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering;
 
+/// Ensemble ID of a server that belongs to no ensemble yet.
+const NO_ENSEMBLE_ID: u64 = 0;
 /// Time for which a server reports that it has discarded its receipts, although it follows ZooKeeper again.
 const DISCARD_NOTICE_PERIOD: std::time::Duration = std::time::Duration::from_secs(5);
 
@@ -28,7 +30,7 @@ impl Takeover {
             (false, None) => TakeoverStage::Copying,
             (true, Some(fences)) if is_successor(ensemble, &fences) => TakeoverStage::Over,
             // It has no ensemble ID yet, because it is still joining the leader of the others.
-            (true, Some(_)) if ensemble == 0 => TakeoverStage::Completing,
+            (true, Some(_)) if ensemble == NO_ENSEMBLE_ID => TakeoverStage::Completing,
             (true, _) => TakeoverStage::OwnData,
             (false, Some(_)) => TakeoverStage::Completing,
         }
@@ -41,8 +43,8 @@ impl Takeover {
             stage: self.stage(&shared, ensemble),
             is_following: shared.source.following_since.is_some() && shared.store_failure.is_none(),
             lag: if shared.report.is_some() { lag(shared.last_zxid(), shared.source.proposed) } else { 0 },
-            differs: shared.report.is_some_and(|report| report.differs_since.is_some()),
-            fenced: shared.receipts.active(&shared.votes()).count(),
+            digest_mismatch: shared.report.is_some_and(|report| report.differs_since.is_some()),
+            fenced_servers: shared.receipts.active(&shared.votes()).count(),
         }
     }
 
@@ -52,23 +54,23 @@ impl Takeover {
         let votes = shared.votes();
         let state = self.stage(&shared, ensemble).name();
         let marks = shared.marks.iter().copied().collect();
-        let progress = Progress { held: shared.receipts.held(), ready: shared.ready.clone(), marks };
+        let progress = Progress { held: shared.receipts.stored_fences(), ready: shared.ready_fences.clone(), marks };
         let (server, voters) = (self.server, self.voters.clone());
         let decision = shared.record.clone().map(|record| DecisionState { server, voters, progress, record });
         if self.is_finished.load(Ordering::Relaxed) {
             return json!({"state": state, "ensemble": self.ensemble, "decision": decision});
         }
-        let zxid = |zxid: i64| format!("0x{zxid:x}");
+        let hex = |zxid: i64| format!("0x{zxid:x}");
         let source = &shared.source;
         let last = shared.last_zxid();
         let report = shared.report;
-        let is_recent = shared.found_running_at.is_some_and(|found| found.elapsed() < DISCARD_NOTICE_PERIOD);
-        let blocker = if is_recent || shared.is_fenced() { shared.blocker.clone() } else { None };
+        let recently_discarded = shared.found_running_at.is_some_and(|found| found.elapsed() < DISCARD_NOTICE_PERIOD);
+        let blocker = if recently_discarded || shared.is_fenced() { shared.blocker.clone() } else { None };
         let fenced = shared.receipts.active(&votes).map(|receipt| {
             let server = receipt.server;
             let fence = format!("{:016x}", receipt.fence);
             let epoch = receipt.epoch;
-            json!({"server": server, "fence": fence, "epoch": epoch, "last_zxid": zxid(receipt.last)})
+            json!({"server": server, "fence": fence, "epoch": epoch, "last_zxid": hex(receipt.last)})
         });
         let (missing, contradiction) = match shared.receipts.continuation(last, &votes) {
             Ok(_) => (Vec::new(), None),
@@ -81,8 +83,8 @@ impl Takeover {
             "leader": source.leader.as_ref().map(|(leader, _)| leader),
             "leader_epoch": source.epoch,
             "following_seconds": source.following_since.map(|since| since.elapsed().as_secs()),
-            "last_zxid": zxid(last),
-            "proposed_zxid": zxid(source.proposed.max(last)),
+            "last_zxid": hex(last),
+            "proposed_zxid": hex(source.proposed.max(last)),
             "voters": shared.receipts.voters(&votes),
             "digests_agree": report.map(|report| report.agreed),
             "digests_differ_since": report.and_then(|report| report.differs_since).map(|zxid| zxid.to_string()),

@@ -7,11 +7,13 @@ use ringkeeper_config::properties;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+/// The settings of a ZooKeeper ensemble member that a takeover needs.
 pub struct ZooCfg {
     /// The server's ID, from `myid` or else from the key `server.id`.
     pub id: i64,
+    /// `dataDir`.
     pub data: PathBuf,
-    /// `None` if the transaction logs are in `data`.
+    /// `dataLogDir`; `None` if the transaction logs are in `data`.
     pub log: Option<PathBuf>,
     pub members: OldMembers,
     entries: BTreeMap<String, String>,
@@ -24,8 +26,8 @@ impl ZooCfg {
         // A relative path depends on where ZooKeeper was started, which is often the directory of the file.
         let locate = |path: PathBuf| if path.exists() { path } else { file.with_file_name("").join(path) };
         let dynamic = path("dynamicConfigFile").map(|path| read_entries(&locate(path))).transpose()?;
-        let listed = dynamic.as_ref().unwrap_or(&entries);
-        let mut members = OldMembers::of(listed.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+        let member_entries = dynamic.as_ref().unwrap_or(&entries).iter();
+        let mut members = OldMembers::from_entries(member_entries.map(|(key, value)| (key.as_str(), value.as_str())));
         // ZooKeeper puts the version of the membership into the name of the dynamic file.
         let suffix = entries.get("dynamicConfigFile").and_then(|name| name.rsplit_once(".dynamic."));
         members.version = suffix.and_then(|(_, hex)| i64::from_str_radix(hex, 16).ok()).unwrap_or(members.version);

@@ -28,7 +28,7 @@ pub(super) fn load(config: &Revocation) -> Result<Arc<Revocations>, UnusablePath
     Ok(revocations)
 }
 
-/// Returns the DER of each list: one in DER, or at least one in PEM.
+/// Returns the DER encoding of each CRL in `bytes`, which hold either one CRL in DER or at least one in PEM.
 pub(super) fn split_into_der(bytes: &[u8]) -> Result<Vec<CertificateRevocationListDer<'_>>, BadRevocationList> {
     // Bytes that are not text are taken for DER.
     let text = properties::decode(bytes).map(|decoded| decoded.text).unwrap_or_default();

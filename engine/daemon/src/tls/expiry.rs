@@ -137,12 +137,13 @@ impl Expiries {
         self.0.iter().find(|expiry| expiry.kind == Kind::Crl).map(|expiry| expiry.expires_at)
     }
 
+    /// Returns true if a CRL has expired or is in its warning period.
     pub(crate) fn is_crl_overdue(&self, now: WallMs) -> bool {
         self.due(now).any(|expiry| expiry.kind == Kind::Crl)
     }
 
     /// Returns the reason why this server could not rejoin after a restart.
-    pub(crate) fn warning(&self, now: WallMs) -> Option<String> {
+    pub(crate) fn rejoin_warning(&self, now: WallMs) -> Option<String> {
         let expired = self.0.iter().find(|expiry| expiry.blocks_rejoin && expiry.has_expired(now))?;
         Some(format!("{}; renew it and reload, because a restarted server could not rejoin", expired.describe(now)))
     }

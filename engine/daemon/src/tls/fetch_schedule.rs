@@ -17,7 +17,7 @@ const OCSP_MIN_INTERVAL: Duration = Duration::from_secs(OCSP_RENEWAL_MARGIN.as_s
 /// Limit on the URLs that are remembered, and so on the downloads in one round.
 const MAX_URLS: usize = 256;
 /// Time for which a URL that has never given a list is retried after a certificate last needed it.
-const RETRY_PERIOD: Duration = Duration::from_secs(3600);
+const FAILED_URL_RETENTION: Duration = Duration::from_secs(3600);
 
 #[derive(Default)]
 pub(super) struct Schedule {
@@ -36,13 +36,14 @@ struct Source {
 }
 
 impl Schedule {
-    /// Adds the URLs that certificates need, and returns those to download now.
-    pub(super) fn plan_downloads(&mut self, wanted: &BTreeSet<String>, now: Instant) -> Vec<String> {
-        for url in wanted {
+    /// Adds the URLs of CRLs that are needed but missing, and returns all URLs that are due for a download.
+    pub(super) fn plan_downloads(&mut self, missing: &BTreeSet<String>, now: Instant) -> Vec<String> {
+        for url in missing {
             let new = Source { needed_at: now, attempt: None, has_ever_worked: false };
             self.urls.entry(url.clone()).or_insert(new).needed_at = now;
         }
-        self.urls.retain(|_, source| source.has_ever_worked || now.duration_since(source.needed_at) < RETRY_PERIOD);
+        self.urls
+            .retain(|_, source| source.has_ever_worked || now.duration_since(source.needed_at) < FAILED_URL_RETENTION);
         while self.urls.len() > MAX_URLS {
             // New URLs must get their attempt, and those that fail must not displace those that work.
             let rank = |source: &Source| (source.attempt.is_none(), source.has_ever_worked, source.needed_at);
@@ -51,7 +52,7 @@ impl Schedule {
         }
         let is_due = |url: &String, source: &Source| {
             source.attempt.is_none_or(|(at, pause)| {
-                now.duration_since(at) >= if wanted.contains(url) { RETRY_DELAY } else { pause }
+                now.duration_since(at) >= if missing.contains(url) { RETRY_DELAY } else { pause }
             })
         };
         self.urls.iter().filter(|(url, source)| is_due(url, source)).map(|(url, _)| url.clone()).collect()
@@ -92,13 +93,16 @@ mod tests {
         assert_eq!(schedule.plan_downloads(&["good".to_owned()].into(), start), ["good"]);
         schedule.record_download("good", Some(Duration::MAX), start);
         for round in 0..20 {
-            let wanted: BTreeSet<String> = (0..64).map(|n| format!("bad {round} {n}")).collect();
-            let due = schedule.plan_downloads(&wanted, start);
-            assert_eq!(due, Vec::from_iter(wanted), "each new URL is tried once");
+            let missing: BTreeSet<String> = (0..64).map(|n| format!("bad {round} {n}")).collect();
+            let due = schedule.plan_downloads(&missing, start);
+            assert_eq!(due, Vec::from_iter(missing), "each new URL is tried once");
             due.iter().for_each(|url| schedule.record_download(url, None, start));
         }
         assert_eq!(schedule.plan_downloads(&BTreeSet::new(), start + RETRY_DELAY).len(), MAX_URLS - 1);
-        assert_eq!(schedule.plan_downloads(&BTreeSet::new(), start + CRL_REFRESH_INTERVAL.max(RETRY_PERIOD)), ["good"]);
+        assert_eq!(
+            schedule.plan_downloads(&BTreeSet::new(), start + CRL_REFRESH_INTERVAL.max(FAILED_URL_RETENTION)),
+            ["good"]
+        );
     }
 
     #[test]
@@ -113,11 +117,11 @@ mod tests {
     #[test]
     fn a_list_that_is_still_missing_is_downloaded_again_after_a_pause() {
         let (mut schedule, start) = (Schedule::default(), Instant::now());
-        let wanted = BTreeSet::from(["url".to_owned()]);
-        schedule.plan_downloads(&wanted, start);
+        let missing = BTreeSet::from(["url".to_owned()]);
+        schedule.plan_downloads(&missing, start);
         schedule.record_download("url", Some(Duration::MAX), start);
-        assert!(schedule.plan_downloads(&wanted, start + RETRY_DELAY / 2).is_empty());
+        assert!(schedule.plan_downloads(&missing, start + RETRY_DELAY / 2).is_empty());
         assert!(schedule.plan_downloads(&BTreeSet::new(), start + RETRY_DELAY).is_empty());
-        assert_eq!(schedule.plan_downloads(&wanted, start + RETRY_DELAY), ["url"]);
+        assert_eq!(schedule.plan_downloads(&missing, start + RETRY_DELAY), ["url"]);
     }
 }

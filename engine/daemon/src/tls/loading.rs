@@ -76,7 +76,7 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
     let mut rejections = Vec::from_iter(not_yet_valid_warning(tls, &info, now));
     let fingerprint = crc32c::crc32c(&certified.cert[0]);
     let revocations = tls.revocation.as_ref().map(crl_file::load).transpose()?;
-    let (trust, names) = load_trust(tls, &provider, revocations.clone())?;
+    let (trust, ca_names) = load_trust(tls, &provider, revocations.clone())?;
     if let (Some(revocations), Some(config)) = (&revocations, &tls.revocation) {
         // The other servers mostly have certificates of the same CAs, so their CRLs are fetched before the first
         // connection. Issuers come first, since their keys verify the lists.
@@ -102,7 +102,7 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
             "enable more cipher suites, or another protocol version",
         )
     })?;
-    let trusted_cas = if tls.client_auth == ClientAuth::None { Vec::new() } else { names };
+    let trusted_cas = if tls.client_auth == ClientAuth::None { Vec::new() } else { ca_names };
     let served = ServedCertificate {
         peer_kind: tls.peer_kind,
         subject: info.subject,
@@ -123,7 +123,7 @@ fn build_tls_config(
     let certified = Arc::new(SingleCertAndKey::from(certified));
     let mut accept = ServerConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(versions(tls))?
-        .with_client_cert_verifier(verifier(tls, trust.as_ref()))
+        .with_client_cert_verifier(incoming_verifier(tls, trust.as_ref()))
         .with_cert_resolver(Arc::clone(&certified) as Arc<_>);
     // TLS sessions are never resumed: connections live long, and each must be checked by the current settings.
     accept.session_storage = Arc::new(NoServerSessionStorage {});
@@ -186,16 +186,16 @@ fn load_trust(
         _ => return Ok((None, Vec::new())),
     };
     let certificates = StoreReader(store).certificates()?;
-    let names = certificates.iter().filter_map(|der| certificate_info(der)).map(|info| info.subject).collect();
+    let ca_names = certificates.iter().filter_map(|der| certificate_info(der)).map(|info| info.subject).collect();
     let trust = Trust::with_revocations(certificates, provider, revocations).map_err(|reason| {
         let hint = format!("provide the certificates of the CAs that issue certificates to {}", tls.peer_kind.name());
         UnusablePath::file(&store.setting, format!("cannot be used: {reason}"), hint)
     })?;
-    Ok((Some(trust), names))
+    Ok((Some(trust), ca_names))
 }
 
 /// Returns the verifier for the certificates of connecting clients and servers.
-fn verifier(tls: &Tls, trust: Option<&Arc<Trust>>) -> Arc<dyn ClientCertVerifier> {
+fn incoming_verifier(tls: &Tls, trust: Option<&Arc<Trust>>) -> Arc<dyn ClientCertVerifier> {
     match (tls.client_auth, trust) {
         (ClientAuth::None, _) | (_, None) => Arc::new(NoClientAuth),
         (auth, Some(trust)) if tls.peer_kind == PeerKind::Servers => trust.client_verifier(auth == ClientAuth::Need),

@@ -105,9 +105,9 @@ impl TlsReloader {
         ];
         let pairs = pairs.into_iter().filter_map(|(active, tls)| active.as_mut().zip(tls));
         // Read all files before any of them is applied.
-        let read: Vec<_> =
+        let updates: Vec<_> =
             pairs.map(|(active, tls)| Ok((active, tls, StampedFiles::read(tls)?))).collect::<Result<_, _>>()?;
-        read.into_iter().for_each(|(active, tls, read)| active.apply(tls, read));
+        updates.into_iter().for_each(|(active, tls, files)| active.apply(tls, files));
         // Repeat the expiry warnings, so that the operator sees which certificates still need renewal.
         self.reminders = Reminders::default();
         Ok(())

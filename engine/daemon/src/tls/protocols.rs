@@ -21,20 +21,20 @@ pub(super) fn versions(tls: &Tls) -> &'static [&'static SupportedProtocolVersion
 pub(super) fn provider(tls: &Tls, warnings: &mut Vec<String>) -> Result<CryptoProvider, UnusablePath> {
     let all = crypto_provider();
     let Some(wanted) = &tls.cipher_suites else { return Ok(all) };
-    let name = format!("{}ciphersuites", tls.peer_kind.prefix());
-    let suite = |name: &String| all.cipher_suites.iter().copied().find(|suite| java_name(suite) == *name);
-    let suites: Vec<SupportedCipherSuite> = wanted.iter().filter_map(suite).collect();
-    let missing: Vec<&str> = wanted.iter().filter(|name| suite(name).is_none()).map(String::as_str).collect();
+    let key = format!("{}ciphersuites", tls.peer_kind.prefix());
+    let find_suite = |name: &String| all.cipher_suites.iter().copied().find(|suite| java_name(suite) == *name);
+    let suites: Vec<SupportedCipherSuite> = wanted.iter().filter_map(find_suite).collect();
+    let unknown: Vec<&str> = wanted.iter().filter(|name| find_suite(name).is_none()).map(String::as_str).collect();
     let known = || all.cipher_suites.iter().map(java_name).collect::<Vec<_>>().join(", ");
     if suites.is_empty() {
-        let setting = format!("{name}={}", wanted.join(","));
+        let setting = format!("{key}={}", wanted.join(","));
         let hint = format!("use one or more of {}", known());
         return Err(UnusablePath::file(&setting, "contains no supported cipher suite", hint));
     }
-    if !missing.is_empty() {
+    if !unknown.is_empty() {
         warnings.push(format!(
-            "{name} contains {}, which are unsupported and ignored; supported cipher suites: {}",
-            missing.join(", "),
+            "{key} contains {}, which are unsupported and ignored; supported cipher suites: {}",
+            unknown.join(", "),
             known()
         ));
     }

@@ -96,6 +96,7 @@ impl ReloadableTls {
         }
         self.served = served;
         self.path = path;
+        // A prediction that was disabled at startup stays disabled.
         self.rejected_until = self.rejected_until.and(Some(rejected_until));
         self.config = config.clone();
     }
@@ -117,7 +118,7 @@ impl ReloadableTls {
             tracing::info!(target: LOG_TARGET, "TLS files have changed; reloading");
             let config = self.config.clone();
             match StampedFiles::read(&config) {
-                Ok(read) => self.apply(&config, read),
+                Ok(files) => self.apply(&config, files),
                 Err(unusable) => {
                     // They are read again once they change again.
                     self.loaded_stamps.clone_from(&stamps);
@@ -139,8 +140,11 @@ fn read_stamps(config: &Tls) -> Vec<Stamp> {
         let password = if let Password::File(path) = &store.password { Some(path) } else { None };
         [Some(&store.path), store.key_path.as_ref(), password].into_iter().flatten()
     });
-    let lists = config.revocation.as_ref().and_then(|revocation| revocation.file.as_ref());
-    files.chain(lists).map(|path| fs::metadata(path).and_then(|file| Ok((file.len(), file.modified()?))).ok()).collect()
+    let crl_file = config.revocation.as_ref().and_then(|revocation| revocation.file.as_ref());
+    files
+        .chain(crl_file)
+        .map(|path| fs::metadata(path).and_then(|file| Ok((file.len(), file.modified()?))).ok())
+        .collect()
 }
 
 fn log_findings(loaded: &Loaded) {

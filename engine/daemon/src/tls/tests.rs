@@ -160,7 +160,11 @@ fn an_expiry_is_logged_daily_for_two_weeks_and_when_it_happens() {
     assert!(logged(-6).ends_with("renew it"));
     assert!(logged(0).ends_with("expired on 2027-01-01 00:00 UTC: clients will reject it"));
     assert_eq!(logged(1), "");
-    assert_eq!((expiries.warning(expires_at), expiries.notes(expires_at).len()), (None, 1), "servers do not need it");
+    assert_eq!(
+        (expiries.rejoin_warning(expires_at), expiries.notes(expires_at).len()),
+        (None, 1),
+        "servers do not need it"
+    );
 }
 
 type Ca<'a> = CertifiedIssuer<'static, &'a KeyPair>;
@@ -237,7 +241,7 @@ fn only_the_newest_crls_of_trusted_cas_count_for_the_expiry() {
             ..with_stores(&bench, &keys[3], &[&own], &[&root, &other])
         };
         let expiries = Expiries::new(load(&tls, NOW).unwrap().expiries);
-        (year(expiries.first_crl_expiry()), expiries.is_crl_overdue(NOW), expiries.warning(NOW).is_some())
+        (year(expiries.first_crl_expiry()), expiries.is_crl_overdue(NOW), expiries.rejoin_warning(NOW).is_some())
     };
     assert_eq!(state(&[(&root, 2030), (&root, 2020), (&retired, 2021)]), (2030, false, false));
     assert_eq!(state(&[(&root, 2030), (&other, 2022)]), (2022, true, false));

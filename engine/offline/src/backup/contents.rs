@@ -69,6 +69,10 @@ impl Contents {
         self.inventory.reached
     }
 
+    /// Returns the time at which a snapshot was taken.
+    ///
+    /// # Panics
+    /// If the backup has no such snapshot with an intact header.
     pub fn snapshot_wall(&self, zxid: Zxid) -> WallMs {
         self.file_info[&DataFile::Snapshot(zxid)].wall
     }

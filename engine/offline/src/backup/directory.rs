@@ -25,7 +25,7 @@ const STAT_BLOCK_BYTES: u64 = 512;
 /// An open backup directory.
 pub struct BackupDir {
     pub path: PathBuf,
-    /// 0 until the first run has reached a server.
+    /// The ensemble ID; 0 until the first run has contacted a server.
     pub(super) ensemble: u64,
     /// Holds the lock, if the backup is open for writing.
     identity: File,
@@ -64,8 +64,8 @@ impl BackupDir {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
                 let import_hint = "; it is a ZooKeeper directory: convert it with `ringkeeper import`";
                 let hint = if zookeeper::is_zookeeper_dir(path) { import_hint } else { "" };
-                let other = || anyhow::anyhow!("{} does not contain a backup{hint}", path.display());
-                return Err(lost_identity_error(path).unwrap_or_else(other));
+                let not_a_backup = || anyhow::anyhow!("{} does not contain a backup{hint}", path.display());
+                return Err(lost_identity_error(path).unwrap_or_else(not_a_backup));
             }
             opened => opened.with_context(|| format!("opening {}", file.display()))?,
         };
@@ -107,7 +107,7 @@ impl BackupDir {
         Ok(BackupDir { path: path.to_owned(), ensemble, identity, is_new, reserve: Reserve::default() })
     }
 
-    /// Removes what a first run has created, if it has not reached a server.
+    /// Removes what a first run has created, if it has not contacted a server.
     pub(super) fn remove_if_unused(&self) {
         // Errors only skip the cleanup: the caller is about to report why the run has failed.
         let is_unused = self.identity.metadata().is_ok_and(|file| file.len() == 0)
@@ -135,11 +135,12 @@ impl BackupDir {
         let mut inventory = Inventory::default();
         // A listing is not atomic, and a run may add files and replace the marker meanwhile.
         for _ in 0..ATTEMPTS {
-            inventory = Inventory::of(names(&self.path).with_context(|| format!("reading {}", self.path.display()))?);
+            inventory =
+                Inventory::from_names(names(&self.path).with_context(|| format!("reading {}", self.path.display()))?);
             let marker = inventory.markers.iter().max().map(|zxid| fs::read(self.path.join(marker_name(*zxid))));
             if let Some(Ok(text)) = marker {
                 inventory.reported = parse_marker(&text);
-                if inventory.newest().last() == inventory.reached {
+                if inventory.newest_chain().last() == inventory.reached {
                     break;
                 }
             }
@@ -254,7 +255,7 @@ impl BackupDir {
         written.with_context(|| format!("writing {}", path.display()))
     }
 
-    /// Removes a file, if it exists, and its marker.
+    /// Removes a file, if it exists, and its corruption marker.
     pub(super) fn remove(&self, name: &str) -> anyhow::Result<()> {
         let path = self.path.join(name);
         match fs::remove_file(&path) {

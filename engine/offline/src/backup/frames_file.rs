@@ -121,22 +121,22 @@ pub fn read_frames(file: impl Read, each: &mut impl FnMut(&Frame<'_>) -> anyhow:
     let header = read_head(&mut file)?;
     let mut last = header.prev;
     let mut at = HEADER_LEN as u64;
-    let mut frame = FrameBuf::new();
+    let mut buffer = FrameBuf::new();
     for _ in 0..header.frames {
-        let offset = || format!("at offset {at}, after transaction {last}");
-        let mut len = [0; LENGTH_BYTES];
-        read_exact(&mut file, &mut len).with_context(offset)?;
-        let frame_len = u32::from_le_bytes(len) as usize;
+        let location = || format!("at offset {at}, after transaction {last}");
+        let mut len_field = [0; LENGTH_BYTES];
+        read_exact(&mut file, &mut len_field).with_context(location)?;
+        let frame_len = u32::from_le_bytes(len_field) as usize;
         anyhow::ensure!(
             (LENGTH_BYTES..=MAX_LEN).contains(&frame_len),
             "{}: invalid transaction length of {frame_len} bytes",
-            offset()
+            location()
         );
-        frame.clear();
-        frame.extend_from_slice(&len);
-        frame.resize(frame_len, 0);
-        read_exact(&mut file, &mut frame[LENGTH_BYTES..]).with_context(offset)?;
-        let parsed = Frame::parse(&frame).with_context(offset)?;
+        buffer.clear();
+        buffer.extend_from_slice(&len_field);
+        buffer.resize(frame_len, 0);
+        read_exact(&mut file, &mut buffer[LENGTH_BYTES..]).with_context(location)?;
+        let parsed = Frame::parse(&buffer).with_context(location)?;
         let (prev, zxid) = (parsed.prev_zxid(), parsed.zxid());
         anyhow::ensure!(prev == last, "at offset {at}: transaction {zxid} follows {prev}, not {last}");
         if !each(&parsed)? {

@@ -1,6 +1,6 @@
 //! The status that a running server writes into its lock file, so that a backup of its directory can tell whether the
-//! server is current, or how it has stopped. The file is not part of the stored state: it is never synced, and no start
-//! reads it.
+//! server is current, or how it has stopped. The file is not part of the stored state: it is never synced, and is not
+//! read at startup.
 
 use super::Checkpoint;
 use ringkeeper_core::ids::Zxid;
@@ -97,8 +97,8 @@ impl Shutdown {
     pub(crate) fn read(data_dir: &Path) -> Shutdown {
         let Ok(text) = fs::read_to_string(data_dir.join(LOCK)) else { return Shutdown::Unknown };
         let Some(heartbeat) = parse(&text) else { return Shutdown::Unknown };
-        let running = text.lines().find_map(|line| line.strip_prefix(RUNNING));
-        if text.lines().next().zip(running).is_some_and(|(first, crc)| first.ends_with(crc)) {
+        let running_crc = text.lines().find_map(|line| line.strip_prefix(RUNNING));
+        if text.lines().next().zip(running_crc).is_some_and(|(first_line, crc)| first_line.ends_with(crc)) {
             return Shutdown::Crashed;
         }
         Shutdown::Graceful(heartbeat.at.elapsed().unwrap_or_default())

@@ -18,11 +18,12 @@ pub(super) fn read_identity(mut file: &File, dir: &Path) -> anyhow::Result<u64> 
     file.read_to_end(&mut text)?;
     let identity: Value = match serde_json::from_slice(&text) {
         Ok(identity) => identity,
-        Err(error) => {
+        Err(parse_error) => {
             if let Some(error) = lost_identity_error(dir) {
                 return Err(error);
             }
-            return if text.is_empty() { Ok(0) } else { Err(error.into()) };
+            // An empty file without any transactions next to it belongs to a new backup.
+            return if text.is_empty() { Ok(0) } else { Err(parse_error.into()) };
         }
     };
     let format = &identity["format"];
@@ -30,8 +31,8 @@ pub(super) fn read_identity(mut file: &File, dir: &Path) -> anyhow::Result<u64> 
     parse_hex(&identity["ensemble"]).context("the ensemble ID is missing or invalid")
 }
 
-pub(super) fn parse_hex(text: &Value) -> Option<u64> {
-    u64::from_str_radix(text.as_str()?, 16).ok()
+pub(super) fn parse_hex(value: &Value) -> Option<u64> {
+    u64::from_str_radix(value.as_str()?, 16).ok()
 }
 
 pub(super) fn identity_content(ensemble: u64) -> Value {

@@ -104,7 +104,7 @@ pub(super) struct Inventory {
 }
 
 impl Inventory {
-    pub(super) fn of(names: impl IntoIterator<Item = String>) -> Inventory {
+    pub(super) fn from_names(names: impl IntoIterator<Item = String>) -> Inventory {
         let mut inventory = Inventory::default();
         for name in names {
             match DataFile::parse(&name) {
@@ -187,7 +187,7 @@ impl Inventory {
     }
 
     /// Returns the chain of the newest snapshot, from which the newest state is restored.
-    pub(super) fn newest(&self) -> Chain {
+    pub(super) fn newest_chain(&self) -> Chain {
         self.chain(self.snapshots.last().copied())
     }
 
@@ -205,8 +205,8 @@ impl Inventory {
     /// Returns the files of transactions that no chain leads to, because an earlier file is lost.
     pub(super) fn unreachable_spans(&self) -> Vec<Span> {
         let ranges = self.ranges();
-        let is_reached = |span: &Span| ranges.iter().any(|range| (range.first()..=range.last()).contains(&span.last));
-        self.spans.iter().copied().filter(|span| !is_reached(span)).collect()
+        let is_reachable = |span: &Span| ranges.iter().any(|range| (range.first()..=range.last()).contains(&span.last));
+        self.spans.iter().copied().filter(|span| !is_reachable(span)).collect()
     }
 
     /// Returns the files that only states before `snapshot` need. They are in deletion order, so that the remaining
@@ -224,7 +224,7 @@ mod tests {
 
     fn inventory(snapshots: &[u64], spans: &[(u64, u64)]) -> Inventory {
         let spans = spans.iter().map(|&(prev, last)| Span { prev: Zxid(prev), last: Zxid(last) }.name());
-        Inventory::of(snapshots.iter().map(|zxid| snapshot_name(Zxid(*zxid))).chain(spans))
+        Inventory::from_names(snapshots.iter().map(|zxid| snapshot_name(Zxid(*zxid))).chain(spans))
     }
 
     fn ranges(snapshots: &[u64], spans: &[(u64, u64)]) -> Vec<(u64, u64)> {
@@ -257,7 +257,11 @@ mod tests {
         let mut backup = inventory(&[5, 12, 30], &[(4, 5), (5, 9), (9, 12), (12, 20), (20, 33), (33, 40)]);
         for file in backup.obsolete_files(Zxid(30)) {
             backup.exclude(file);
-            assert_eq!((backup.unreachable_spans(), backup.newest().last()), (vec![], Zxid(40)), "after {file:?}");
+            assert_eq!(
+                (backup.unreachable_spans(), backup.newest_chain().last()),
+                (vec![], Zxid(40)),
+                "after {file:?}"
+            );
         }
         assert_eq!(backup, inventory(&[30], &[(20, 33), (33, 40)]));
     }
@@ -265,7 +269,7 @@ mod tests {
     #[test]
     fn other_files_are_ignored() {
         let names = ["notes.tmp", "frames.tmp", "frames.1-2", ".nfs0001", "reached.0000000000000009", "corrupt.x"];
-        let found = Inventory::of(names.map(str::to_owned));
+        let found = Inventory::from_names(names.map(str::to_owned));
         assert_eq!((found.files().count(), found.reached), (0, Zxid(9)));
         assert_eq!([found.temporary, found.corrupt], [["frames.tmp"], ["x"]]);
     }

@@ -43,20 +43,20 @@ impl LocalSource<'_> {
     /// Returns true if there is one.
     fn try_snapshot_past_corruption(&self) -> bool {
         // Any error here yields false, and the caller then reports the corruption that it has found.
-        let newest =
+        let newest_snapshot =
             || with_log(self.from, |recovery| Ok(recovery.snapshots().last().map(|(_, zxid)| zxid))).ok().flatten();
         let is_intact_after = |zxid| read_log(self.from, zxid, &mut None, &mut |_| true).reach.is_ok();
-        let before = newest();
+        let before = newest_snapshot();
         let started_at = Instant::now();
         if before.is_some_and(is_intact_after) {
             return true;
         }
         // The request stays in effect while the returned file is open.
         let request = self.from.in_use().then(|| request_snapshot(&self.from.data));
-        while matches!(request, Some(Ok(_))) && newest() == before && started_at.elapsed() < SNAPSHOT_TIMEOUT {
+        while matches!(request, Some(Ok(_))) && newest_snapshot() == before && started_at.elapsed() < SNAPSHOT_TIMEOUT {
             std::thread::sleep(POLL_INTERVAL);
         }
-        newest().filter(|zxid| Some(*zxid) != before).is_some_and(is_intact_after)
+        newest_snapshot().filter(|zxid| Some(*zxid) != before).is_some_and(is_intact_after)
     }
 
     fn stopped_member_state(&self) -> ServerState {
@@ -117,12 +117,12 @@ impl Source for LocalSource<'_> {
 
     fn transactions(&mut self, after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched> {
         // A first backup begins with the newest snapshot, even if the log is still complete.
-        let begins_later = |recovery: &Recovery| {
+        let gone_if_snapshot_exists = |recovery: &Recovery| {
             let fetched = Fetched { ensemble: Some(recovery.epochs().ensemble), reach: Reach::Gone };
             Ok(recovery.snapshots().next().map(|_| fetched))
         };
         if after == Zxid::ZERO
-            && let Some(fetched) = with_log(self.from, begins_later)?
+            && let Some(fetched) = with_log(self.from, gone_if_snapshot_exists)?
         {
             return Ok(fetched);
         }
@@ -130,11 +130,11 @@ impl Source for LocalSource<'_> {
             (self.progress)();
             each(frame)
         };
-        let LogRead { ensemble, reach: read } = read_log(self.from, after, &mut self.omitted, &mut counted);
-        if read.as_ref().is_err_and(is_corrupt_or_unreadable) && self.try_snapshot_past_corruption() {
+        let LogRead { ensemble, reach } = read_log(self.from, after, &mut self.omitted, &mut counted);
+        if reach.as_ref().is_err_and(is_corrupt_or_unreadable) && self.try_snapshot_past_corruption() {
             return Ok(Fetched { ensemble, reach: Reach::Gone });
         }
-        let reach = read.or_else(|error| match error.downcast_ref() {
+        let reach = reach.or_else(|error| match error.downcast_ref() {
             Some(OpenError::LogBehind(_)) => Ok(Reach::Behind),
             Some(OpenError::LogDiverged(_)) => Ok(Reach::Diverged),
             _ => Err(error),
@@ -149,7 +149,7 @@ impl Source for LocalSource<'_> {
         // If the newest one is corrupt, the log also continues from an older one.
         for (name, zxid) in snapshots.into_iter().rev().take_while(|(_, zxid)| *zxid > after) {
             let path = self.from.data.join(name);
-            let copy = |copy: &mut dyn io::Write| Ok(io::copy(&mut File::open(&path)?, copy).map(drop)?);
+            let copy = |target: &mut dyn io::Write| Ok(io::copy(&mut File::open(&path)?, target).map(drop)?);
             match to.add_snapshot(zxid, copy).with_context(|| format!("copying {}", path.display())) {
                 Ok(()) => return Ok(zxid),
                 Err(failed) if is_disk_full(&failed) => return Err(failed),
@@ -187,13 +187,13 @@ pub fn export_log_after(from: &Directories, to: &Path, after: Zxid) -> LogExport
     let max_bytes = reserve.available() / 2;
     let (mut bytes, mut count) = (0, 0);
     let mut writer = FramesWriter::new(to, after, reserve);
-    let LogRead { ensemble, reach: read } = read_log(from, after, &mut None, &mut |frame| {
+    let LogRead { ensemble, reach } = read_log(from, after, &mut None, &mut |frame| {
         bytes += frame.as_bytes().len() as u64;
         count += 1;
         // A backup requests its last transaction again, so it needs at least two to make progress.
         (bytes <= max_bytes || count <= 2) && writer.add(frame)
     });
-    let header = match read {
+    let header = match reach {
         Ok(Reach::Continues) => writer.finish(ensemble.expect("a log that was read has an epoch record")).map(Some),
         Ok(_) => Ok(None),
         Err(error) if is_corrupt_or_unreadable(&error) => Ok(None),
@@ -207,9 +207,9 @@ fn is_corrupt_or_unreadable(error: &anyhow::Error) -> bool {
 }
 
 fn with_log<T>(from: &Directories, mut read: impl FnMut(&Recovery) -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let read =
+    let result =
         from.read_with_retries(|dirs| read(&Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default())?));
-    read.with_context(|| from.data.display().to_string())
+    result.with_context(|| from.data.display().to_string())
 }
 
 /// Result of [`read_log`].
@@ -233,7 +233,7 @@ fn read_log(
     let heartbeat = if from.in_use() { Heartbeat::wait_for_current(&from.data).ok().flatten() } else { None };
     let applied = heartbeat.filter(|beat| beat.serving).map(|beat| beat.applied.zxid);
     // A repeated attempt continues after the transactions that `each` already has.
-    let read = with_log(from, |recovery| {
+    let result = with_log(from, |recovery| {
         ensemble = Some(recovery.epochs().ensemble);
         let is_all_committed = from.is_committed(recovery.epochs());
         if is_all_committed {
@@ -245,7 +245,7 @@ fn read_log(
         let committed_through = newest_snapshot.max(applied);
         let mut is_stopped = false;
         *omitted = None;
-        let read = recovery.frames(Some(after), |frame, committed| {
+        let scanned = recovery.frames(Some(after), |frame, committed| {
             // Transactions that a leader may still truncate are left for the next backup.
             if committed || is_all_committed || committed_through.is_some_and(|through| frame.zxid() <= through) {
                 after = frame.zxid();
@@ -256,10 +256,10 @@ fn read_log(
             // An error is the only way to stop the iteration. It is discarded below.
             if is_stopped { Err(String::new()) } else { Ok(()) }
         });
-        let reach = if is_stopped || read?.is_some() { Reach::Continues } else { Reach::Gone };
+        let reach = if is_stopped || scanned?.is_some() { Reach::Continues } else { Reach::Gone };
         Ok((reach, is_all_committed))
     });
-    let checked = read.and_then(|(reach, is_all_committed)| {
+    let checked = result.and_then(|(reach, is_all_committed)| {
         anyhow::ensure!(!is_all_committed || !from.in_use(), "a server was started on the directory during the backup");
         Ok(reach)
     });

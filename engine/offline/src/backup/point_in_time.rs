@@ -1,11 +1,11 @@
 //! Maps a time to a transaction of a backup, tolerating leaders whose clocks were wrong.
 
-use super::frames_file::read;
+use super::frames_file;
 use super::inventory::DataFile;
 use super::{BackupDir, Contents};
 use ringkeeper_core::ids::{WallMs, Zxid};
 
-/// Last transaction before a given time.
+/// Last transaction at or before a given time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct TxnBeforeTime {
     pub(super) zxid: Zxid,
@@ -25,12 +25,12 @@ pub(super) fn find_txn_at_time(
     let mut states: Vec<(Zxid, WallMs)> =
         contents.inventory.snapshots.iter().map(|zxid| (*zxid, contents.snapshot_wall(*zxid))).collect();
     for span in contents.ranges().into_iter().flat_map(|range| range.spans) {
-        let read = read(&from.path.join(span.name()), |frame| {
+        let result = frames_file::read(&from.path.join(span.name()), |frame| {
             progress();
             states.push((frame.zxid(), frame.wall()));
             Ok(true)
         });
-        if let Err(error) = read {
+        if let Err(error) = result {
             // Excluding a file changes the ranges, so the search starts again.
             drop(states);
             contents.exclude(DataFile::Frames(span), error)?;
@@ -45,6 +45,7 @@ pub(super) fn find_txn_at_time(
 /// Finds the transaction that divides the history at a time with the fewest contradicting times. So a leader whose
 /// clock was wrong for a while is outvoted by the other transactions.
 fn split_at_time(states: &[(Zxid, WallMs)], wanted: WallMs) -> Option<TxnBeforeTime> {
+    // The split starts before the whole history, where every time up to `wanted` is on the wrong side of it.
     let mut contradicting = states.iter().filter(|(_, wall)| *wall <= wanted).count() as u64;
     let mut fewest = contradicting;
     let mut best = None;

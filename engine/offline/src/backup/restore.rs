@@ -1,6 +1,6 @@
 //! Rebuilds a state from a backup, and counts the later transactions that restoring it would drop.
 
-use super::frames_file::read;
+use super::frames_file::read as read_frames_file;
 use super::inventory::DataFile;
 use super::point_in_time::{TxnBeforeTime, find_txn_at_time};
 use super::{BackupDir, Chain, Checkpoint, Contents};
@@ -70,13 +70,13 @@ fn rebuild_from(
     target: Target,
     progress: &mut dyn FnMut(),
 ) -> anyhow::Result<Restored> {
-    let split = match target {
-        Target::Time(wanted) => Some(resolve_time(from, &mut contents, wanted, progress)?),
+    let txn_at_time = match target {
+        Target::Time(time) => Some(resolve_time(from, &mut contents, time, progress)?),
         _ => None,
     };
     let wanted = match target {
         Target::Zxid(zxid) => Some(zxid),
-        _ => split.map(|split| split.zxid),
+        _ => txn_at_time.map(|txn| txn.zxid),
     };
     let contains_target = |chain: &Chain| wanted.is_none_or(|zxid| (chain.first()..=chain.last()).contains(&zxid));
     let mut candidates =
@@ -92,7 +92,7 @@ fn rebuild_from(
         "{} was backed up through {reached}, but the transactions after {last} at {} are missing{}: look for the \
          missing files, or restore what is left with --to-zxid {last}",
         from.path.display(),
-        describe::moment(last_wall),
+        describe::utc_time(last_wall),
         describe_corrupt(&damaged)
     );
     // If a snapshot is corrupt, an older one with the same transactions after it leads to the same state.
@@ -104,14 +104,14 @@ fn rebuild_from(
         restored = replay(from, &older, wanted, reported.as_slice(), progress);
     }
     let restored = restored?;
-    if let Target::Time(wanted) = target
+    if let Target::Time(time) = target
         && targets_chain_end
-        && last_wall < wanted
+        && last_wall < time
     {
-        return Err(BackupTooShort { last, at: describe::moment(last_wall) }.into());
+        return Err(BackupTooShort { last, at: describe::utc_time(last_wall) }.into());
     }
     check_restored_zxid(restored.tree.last_zxid(), wanted)?;
-    Ok(Restored { contradicting: split.map_or(0, |split| split.contradicting), damaged, reached, ..restored })
+    Ok(Restored { contradicting: txn_at_time.map_or(0, |txn| txn.contradicting), damaged, reached, ..restored })
 }
 
 /// As [`find_txn_at_time`], but a time before the backup's history is an error.
@@ -162,7 +162,7 @@ pub fn count_after(from: &BackupDir, state: Zxid) -> anyhow::Result<Option<u64>>
     let mut last = state;
     let mut count = 0;
     for span in inventory.chain(Some(state)).spans {
-        read(&from.path.join(span.name()), |frame| {
+        read_frames_file(&from.path.join(span.name()), |frame| {
             count += u64::from(frame.zxid() > last);
             last = last.max(frame.zxid());
             Ok(true)
@@ -201,7 +201,7 @@ pub(super) fn replay(
         if done {
             break;
         }
-        read(&from.path.join(span.name()), |frame| {
+        read_frames_file(&from.path.join(span.name()), |frame| {
             progress();
             if frame.zxid() <= restored.tree.last_zxid() {
                 return Ok(true);
@@ -255,10 +255,10 @@ mod tests {
     fn restore_gives_exactly_the_requested_state_or_fails() {
         let tmp = tempfile::tempdir().unwrap();
         let backup = backup(&tmp.path().join("backup"));
-        let wanted = std::cell::Cell::new(0);
+        let attempts = std::cell::Cell::new(0);
         let restored = |target| {
-            wanted.set(wanted.get() + 1);
-            let to = Directories::new(&tmp.path().join(wanted.get().to_string()), None);
+            attempts.set(attempts.get() + 1);
+            let to = Directories::new(&tmp.path().join(attempts.get().to_string()), None);
             restore(&backup, target, &to, &mut || ()).map(|restored| (restored.tree.last_zxid(), restored.transactions))
         };
         let message = |target| format!("{:#}", restored(target).expect_err("it is not there"));

@@ -8,7 +8,8 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-/// Asks the server for a snapshot, until this process closes any of its descriptors of the file.
+/// Requests a snapshot from the server. The request lasts until this process closes the returned file, or any other
+/// descriptor of the lock file: either releases a POSIX record lock.
 pub(crate) fn request_snapshot(data_dir: &Path) -> io::Result<File> {
     let file = File::open(data_dir.join(LOCK))?;
     fcntl_lock(&file, FlockOperation::NonBlockingLockShared)?;

@@ -42,7 +42,7 @@ pub enum Reach {
 
 impl Reach {
     /// Recognizes a remote server's errors about an unknown zxid, which arrive over HTTP only as text.
-    pub fn of_error(text: &str) -> Option<Reach> {
+    pub fn from_error_text(text: &str) -> Option<Reach> {
         let reaches = [(ErrorPhrase::LogDiverged, Reach::Diverged), (ErrorPhrase::LogBehind, Reach::Behind)];
         reaches.into_iter().find_map(|(phrase, reach)| phrase.is_in(text).then_some(reach))
     }
@@ -63,6 +63,7 @@ pub struct NoNewerSnapshot(pub String);
 
 /// A server from which a backup fetches transactions and snapshots.
 pub trait Source {
+    /// Finds out whether the server is up to date.
     fn state(&mut self) -> anyhow::Result<ServerState>;
 
     /// Returns the server's directories, if they may be on this host.

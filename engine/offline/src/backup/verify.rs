@@ -26,7 +26,7 @@ pub struct Verified {
 
 /// Compares every checksum, replays every transaction, and compares the digests with those of the later snapshots and
 /// with the one that the server has reported. Marks corrupt files, so that the next run skips or replaces them. If
-/// intact files fail to replay, it marks the whole backup, and runs fail until it passes a verification.
+/// intact files fail to replay, it marks the whole backup, which blocks further backups until it is verified.
 ///
 /// # Errors
 /// A file is corrupt, unreadable or missing, a digest differs, or the backup is empty.
@@ -35,13 +35,13 @@ pub fn verify(dir: &BackupDir, progress: &mut dyn FnMut()) -> anyhow::Result<Ver
         let inventory = dir.inventory()?;
         let verified = check_files(dir, &inventory, progress).and_then(|()| {
             let replayed = replay_all(dir, &inventory, progress);
-            // No single file is at fault, so no run can repair the backup.
+            // Every file is intact, so a failed replay marks the whole backup, and a successful one clears the mark.
             if !replayed.as_ref().is_err_and(is_io_error) {
                 dir.set_corrupt_marker(IDENTITY_FILE, replayed.is_err());
             }
             replayed
         });
-        // A run may have deleted old files meanwhile.
+        // A concurrent backup may have caused the failure by pruning old files. If so, start again.
         let is_deleted = |file: DataFile| dir.path.join(file.name()).symlink_metadata().is_err();
         if verified.is_ok() || !inventory.files().any(is_deleted) {
             return verified;
@@ -61,7 +61,7 @@ fn check_files(dir: &BackupDir, inventory: &Inventory, progress: &mut dyn FnMut(
         let (first, last, missing) = (first.name(), last.name(), first.prev);
         problems.push(format!("transactions through {missing} are missing, so {first} to {last} cannot be restored"));
     }
-    let (last, reached) = (inventory.newest().last(), inventory.reached);
+    let (last, reached) = (inventory.newest_chain().last(), inventory.reached);
     if last < reached {
         problems.push(format!("it was backed up through {reached}, but the transactions after {last} are missing"));
     }
@@ -79,21 +79,22 @@ fn check_files(dir: &BackupDir, inventory: &Inventory, progress: &mut dyn FnMut(
 fn replay_all(dir: &BackupDir, inventory: &Inventory, progress: &mut dyn FnMut()) -> anyhow::Result<Verified> {
     let reported = inventory.reported;
     let mut bases = inventory.bases().peekable();
-    let mut newest = None;
+    let mut newest_tree = None;
     while let Some(base) = bases.next() {
         // One tree at a time is in memory.
-        drop(newest.take());
-        let next = bases.peek().copied().flatten();
+        drop(newest_tree.take());
+        let next_snapshot = bases.peek().copied().flatten();
         let snapshot_checkpoint = |zxid| {
             let reader = SnapshotReader::open(&*ViewDisk::new(&dir.path), &snapshot_name(zxid));
             reader.map(|reader| Checkpoint { zxid, digest: reader.head().digest })
         };
         let expected: Vec<Checkpoint> =
-            next.map(snapshot_checkpoint).transpose()?.into_iter().chain(reported).collect();
-        newest = Some(replay(dir, &inventory.chain(base), next, &expected, progress)?.tree);
+            next_snapshot.map(snapshot_checkpoint).transpose()?.into_iter().chain(reported).collect();
+        newest_tree = Some(replay(dir, &inventory.chain(base), next_snapshot, &expected, progress)?.tree);
     }
     let ranges = inventory.ranges();
     let is_replayed = |zxid: &Zxid| ranges.last().is_some_and(|range| (range.first()..=range.last()).contains(zxid));
     let compared = reported.map(|reported| reported.zxid).filter(is_replayed);
-    Ok(Verified { files: inventory.files().count(), tree: newest.context("the backup is empty")?, ranges, compared })
+    let tree = newest_tree.context("the backup is empty")?;
+    Ok(Verified { files: inventory.files().count(), tree, ranges, compared })
 }

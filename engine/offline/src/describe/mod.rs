@@ -32,9 +32,9 @@ pub fn zxid(zxid: impl Into<i128>) -> Value {
 }
 
 /// Formats a time in UTC, to the millisecond. Times before 1970 appear as its start, and those after 9999 as its end.
-pub fn moment(at: WallMs) -> String {
-    let since = Duration::from_millis(u64::try_from(at.0).unwrap_or(0).min(MAX_RFC3339_MS));
-    humantime::format_rfc3339_millis(UNIX_EPOCH + since).to_string()
+pub fn utc_time(at: WallMs) -> String {
+    let since_epoch = Duration::from_millis(u64::try_from(at.0).unwrap_or(0).min(MAX_RFC3339_MS));
+    humantime::format_rfc3339_millis(UNIX_EPOCH + since_epoch).to_string()
 }
 
 /// Returns data as text if it is printable, else in base 64.
@@ -49,7 +49,7 @@ fn data(bytes: Option<&[u8]>) -> Value {
 }
 
 /// Formats an ACL as ZooKeeper's shell does: `world:anyone:cdrwa`.
-fn acl<'a>(entries: impl Iterator<Item = (i32, &'a str, &'a str)>) -> Value {
+fn acl_entries<'a>(entries: impl Iterator<Item = (i32, &'a str, &'a str)>) -> Value {
     let letters =
         [(perms::CREATE, 'c'), (perms::DELETE, 'd'), (perms::READ, 'r'), (perms::WRITE, 'w'), (perms::ADMIN, 'a')];
     let text =
@@ -59,13 +59,13 @@ fn acl<'a>(entries: impl Iterator<Item = (i32, &'a str, &'a str)>) -> Value {
 }
 
 /// Formats a node's ACL; `None` is the open one.
-pub fn acl_of(entries: Option<&[Acl]>) -> Value {
+pub fn acl_or_open(entries: Option<&[Acl]>) -> Value {
     entries.map_or("world:anyone:cdrwa".into(), |entries| {
-        acl(entries.iter().map(|entry| (entry.perms, &*entry.scheme, &*entry.id)))
+        acl_entries(entries.iter().map(|entry| (entry.perms, &*entry.scheme, &*entry.id)))
     })
 }
 
-/// Returns a node's kind in one word, with its session or time to live.
+/// Returns a node's kind in one word, with its session or time to live. `None` is an unknown kind.
 pub fn kind(kind: Option<Kind>) -> (&'static str, Value) {
     match kind {
         Some(Kind::Persistent) => ("persistent", Value::Null),
@@ -89,13 +89,13 @@ pub fn node(path: &str, node: &Node<'_>, with_data: bool) -> Object {
         "czxid": zxid(stat.czxid),
         "mzxid": zxid(stat.mzxid),
         "pzxid": zxid(stat.pzxid),
-        "ctime": moment(WallMs(stat.ctime)),
-        "mtime": moment(WallMs(stat.mtime)),
+        "ctime": utc_time(WallMs(stat.ctime)),
+        "mtime": utc_time(WallMs(stat.mtime)),
         "version": stat.version,
         "cversion": stat.cversion,
         "aversion": stat.aversion,
         "created": node.create_count(),
-        "acl": acl_of(node.acl().as_deref()),
+        "acl": acl_or_open(node.acl().as_deref()),
     }));
     if with_data {
         fields.insert("data".to_owned(), data(node.data()));
@@ -117,8 +117,8 @@ mod tests {
 
     #[test]
     fn acls_are_formatted_as_in_zkcli() {
-        assert_eq!(acl_of(None), Value::from("world:anyone:cdrwa"));
+        assert_eq!(acl_or_open(None), Value::from("world:anyone:cdrwa"));
         let list = [Acl::new(perms::READ | perms::ADMIN, "digest", "u:h"), Acl::new(31, "ip", "::1")];
-        assert_eq!(acl_of(Some(&list)), Value::from("digest:u:h:ra,ip:::1:cdrwa"));
+        assert_eq!(acl_or_open(Some(&list)), Value::from("digest:u:h:ra,ip:::1:cdrwa"));
     }
 }

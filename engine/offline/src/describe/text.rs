@@ -5,7 +5,7 @@ use serde_json::Value;
 use std::io::{self, Write};
 
 /// Characters of the `data` field that a line of text shows. Other fields are not truncated.
-const MAX_VALUE_CHARS: usize = 60;
+const MAX_DATA_CHARS: usize = 60;
 
 /// Writes an object as one line: JSON, or text for people, in which long data is truncated.
 pub fn write(out: &mut impl Write, fields: Object, json: bool) -> io::Result<()> {
@@ -23,8 +23,8 @@ fn line(fields: &Object) -> String {
             Value::String(text) if name == "data" => format!("{:?}", truncate(text)),
             Value::String(text) => text.clone(),
             Value::Array(list) => {
-                let steps: Vec<String> = list.iter().map(|v| v.as_object().map_or(v.to_string(), line)).collect();
-                format!("[{}]", steps.join("; "))
+                let items: Vec<String> = list.iter().map(|v| v.as_object().map_or(v.to_string(), line)).collect();
+                format!("[{}]", items.join("; "))
             }
             other => other.to_string(),
         };
@@ -35,7 +35,7 @@ fn line(fields: &Object) -> String {
 }
 
 fn truncate(text: &str) -> String {
-    match text.char_indices().nth(MAX_VALUE_CHARS) {
+    match text.char_indices().nth(MAX_DATA_CHARS) {
         Some((at, _)) => format!("{}...", &text[..at]),
         None => text.to_owned(),
     }
@@ -44,7 +44,7 @@ fn truncate(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::describe::{moment, object, zxid};
+    use crate::describe::{object, utc_time, zxid};
     use ringkeeper_core::ids::WallMs;
     use serde_json::json;
 
@@ -55,12 +55,12 @@ mod tests {
             "zxid": zxid(26), "session": null, "type": "multi", "steps": steps, "data": "x".repeat(100),
         }));
         assert_eq!(line(&fields), format!("0x1a multi [delete /a] data=\"{}...\"", "x".repeat(60)));
-        assert_eq!(moment(WallMs(1_700_000_000_123)), "2023-11-14T22:13:20.123Z");
+        assert_eq!(utc_time(WallMs(1_700_000_000_123)), "2023-11-14T22:13:20.123Z");
     }
 
     #[test]
     fn times_out_of_range_are_clamped() {
-        assert_eq!(moment(WallMs(i64::MIN)), "1970-01-01T00:00:00.000Z");
-        assert_eq!(moment(WallMs(i64::MAX)), "9999-12-31T23:59:59.999Z");
+        assert_eq!(utc_time(WallMs(i64::MIN)), "1970-01-01T00:00:00.000Z");
+        assert_eq!(utc_time(WallMs(i64::MAX)), "9999-12-31T23:59:59.999Z");
     }
 }

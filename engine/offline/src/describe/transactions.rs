@@ -1,6 +1,6 @@
 //! Describes transactions as JSON objects, with the same fields for Ringkeeper's format as for ZooKeeper's.
 
-use super::{Object, acl, acl_of, data, kind, moment, object, zxid};
+use super::{Object, acl_entries, acl_or_open, data, kind, object, utc_time, zxid};
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::{SessionId, WallMs};
 use ringkeeper_core::tree::Kind;
@@ -29,8 +29,10 @@ pub fn entry(entry: &Entry) -> Object {
     fields
 }
 
-fn header_fields(number: i128, at: WallMs, session: i64, cxid: i32) -> Object {
-    object(json!({"zxid": zxid(number), "time": moment(at), "session": SessionId(session).to_string(), "cxid": cxid}))
+fn header_fields(raw_zxid: i128, at: WallMs, session: i64, cxid: i32) -> Object {
+    object(
+        json!({"zxid": zxid(raw_zxid), "time": utc_time(at), "session": SessionId(session).to_string(), "cxid": cxid}),
+    )
 }
 
 /// Returns `None` if the type is unknown or the body cannot be decoded, so that a dump continues past it.
@@ -43,7 +45,7 @@ fn body(frame: &Frame<'_>) -> Option<Value> {
         TxnType::SetAcl => {
             let txn = txn::read_set_acl(body).ok()?;
             let entries = txn.acl.iter().map(|entry| (entry.perms.to_native(), &*entry.scheme, &*entry.id));
-            set_acl(&txn.path, acl(entries), txn.aversion.to_native())
+            set_acl(&txn.path, acl_entries(entries), txn.aversion.to_native())
         }
         TxnType::Multi => {
             let steps = txn::read_multi(body).ok()?.ops.iter().map(|op| match op {
@@ -77,12 +79,13 @@ fn body(frame: &Frame<'_>) -> Option<Value> {
 }
 
 fn archived_create(txn: &v1::ArchivedCreate<'_>) -> Value {
-    let list = match txn.acl.is_empty() {
-        true => acl_of(None),
-        false => acl(txn.acl.iter().map(|entry| (entry.perms.to_native(), &*entry.scheme, &*entry.id))),
+    // The open ACL is stored as an empty list.
+    let acl = match txn.acl.is_empty() {
+        true => acl_or_open(None),
+        false => acl_entries(txn.acl.iter().map(|entry| (entry.perms.to_native(), &*entry.scheme, &*entry.id))),
     };
     let value = txn.data.as_ref().map(|data| &**data);
-    create(&txn.path, txn.owner.to_native(), txn.parent_cversion.to_native(), list, value)
+    create(&txn.path, txn.owner.to_native(), txn.parent_cversion.to_native(), acl, value)
 }
 
 fn archived_set_data(txn: &v1::ArchivedSetData<'_>) -> Value {
@@ -92,11 +95,11 @@ fn archived_set_data(txn: &v1::ArchivedSetData<'_>) -> Value {
 fn zookeeper_txn(txn: &Txn) -> Value {
     match txn {
         Txn::Create { path, data, acl, owner, parent_cversion } => {
-            create(path, *owner, *parent_cversion, acl_of(acl.as_deref()), data.as_deref())
+            create(path, *owner, *parent_cversion, acl_or_open(acl.as_deref()), data.as_deref())
         }
         Txn::Delete { path } => delete(path),
         Txn::SetData { path, data, version } => set_data(path, *version, data.as_deref()),
-        Txn::SetAcl { path, acl, aversion } => set_acl(path, acl_of(acl.as_deref()), *aversion),
+        Txn::SetAcl { path, acl, aversion } => set_acl(path, acl_or_open(acl.as_deref()), *aversion),
         Txn::Check { path, version } => json!({"type": "check", "path": path, "version": version}),
         Txn::CreateSession { timeout_ms } => json!({"type": "createSession", "timeout_ms": timeout_ms}),
         Txn::CloseSession { paths } => json!({"type": "closeSession", "paths": paths}),
@@ -105,11 +108,11 @@ fn zookeeper_txn(txn: &Txn) -> Value {
     }
 }
 
-fn create(path: &str, owner: i64, parent_created: i32, acl: Value, value: Option<&[u8]>) -> Value {
+fn create(path: &str, owner: i64, parent_cversion: i32, acl: Value, value: Option<&[u8]>) -> Value {
     let (kind_name, session_or_ttl) = kind(Kind::from_owner(owner));
     json!({
         "type": "create", "path": path, "kind": kind_name, "session_or_ttl": session_or_ttl,
-        "parent_created": parent_created, "acl": acl, "data": data(value),
+        "parent_created": parent_cversion, "acl": acl, "data": data(value),
     })
 }
 

@@ -20,6 +20,8 @@ use std::time::Duration;
 /// Limits the retries of a read that a running server interferes with.
 const MAX_READ_ATTEMPTS: u32 = 10;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Prefix of the names of log segments, including temporary ones.
+const SEGMENT_PREFIX: &str = "segment.";
 
 impl Directories {
     /// Opens the directories for reading, without a lock: a server can use them meanwhile.
@@ -58,7 +60,7 @@ impl Directories {
         let is_locked = |path: &Path| {
             File::open(path).is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
         };
-        // A server also locks the directory, in case the file is removed.
+        // A server also locks the directory, in case the lock file is removed.
         is_locked(&self.data.join(LOCK)) || is_locked(&self.data)
     }
 
@@ -84,12 +86,12 @@ impl Directories {
                     .to_owned(),
             )
         });
-        loss.into_iter().chain(recovering).chain(self.corrupt_segment_headers()).collect()
+        loss.into_iter().chain(recovering).chain(self.check_segment_headers()).collect()
     }
 
     /// Finds the segments that are truncated, or have a corrupt header. Recovery accepts both with a warning, and
     /// reports read errors itself. A running server is not checked, because it rewrites the headers of old segments.
-    fn corrupt_segment_headers(&self) -> Vec<Finding> {
+    fn check_segment_headers(&self) -> Vec<Finding> {
         if self.in_use() {
             return Vec::new();
         }
@@ -106,13 +108,13 @@ impl Directories {
 
     /// Returns true if the log's directory can be listed, and has a segment.
     pub fn has_log(&self) -> bool {
-        names(&self.log).is_ok_and(|names| names.iter().any(|name| name.starts_with("segment.")))
+        names(&self.log).is_ok_and(|names| names.iter().any(|name| name.starts_with(SEGMENT_PREFIX)))
     }
 
     /// Syncs the log's segments, but not their directory.
     pub(crate) fn sync_log(&self) -> anyhow::Result<()> {
         let names = names(&self.log).with_context(|| format!("reading {}", self.log.display()))?;
-        for path in names.iter().filter(|name| name.starts_with("segment.")).map(|name| self.log.join(name)) {
+        for path in names.iter().filter(|name| name.starts_with(SEGMENT_PREFIX)).map(|name| self.log.join(name)) {
             sync(&path).with_context(|| format!("syncing {}", path.display()))?;
         }
         Ok(())
@@ -129,7 +131,7 @@ impl Directories {
             unfinished::REMEDY
         );
         let is_data_file = |name: &String| name == EPOCHS || name.starts_with("snap.");
-        let is_log_file = |name: &String| name.starts_with("segment.");
+        let is_log_file = |name: &String| name.starts_with(SEGMENT_PREFIX);
         let list = |dir: &Path| {
             let names = names(dir).map_err(|e| anyhow::anyhow!("reading {}: {e}", dir.display()))?;
             if !names.iter().any(|name| is_data_file(name) || is_log_file(name)) {

@@ -29,8 +29,8 @@ pub fn bootstrap(directories: &Directories, tree: &mut Tree, epoch: Epoch) -> an
     tree.forget_ensemble();
     let unfinished = Unfinished::begin(directories)?;
     let written = write(&unfinished.staging, tree, epoch, Clock::start().wall());
-    let complete = written.and_then(|()| unfinished.complete());
-    complete.with_context(|| {
+    let result = written.and_then(|()| unfinished.complete());
+    result.with_context(|| {
         format!("{} is incomplete, and no server will start on it: run this command again", directories.data.display())
     })
 }
@@ -51,6 +51,7 @@ pub fn epoch_after_restore(known: Epoch) -> Epoch {
     Epoch(known.0.saturating_add(UNKNOWN_ELECTIONS).min(MAX_EPOCH)).max(known)
 }
 
+/// Writes an epoch record with a new ensemble ID, a snapshot of the tree, and an empty log.
 fn write(directories: &Directories, tree: &mut Tree, epoch: Epoch, wall: WallMs) -> anyhow::Result<()> {
     let clock = Clock::start();
     let (dirs, log_disk) = directories.open_locked()?;
@@ -79,15 +80,15 @@ fn install_snapshot(log: &mut Log, tree: &mut Tree, wall: WallMs, clock: Clock) 
     let (zxid, digest) = (head.zxid, head.digest);
     let head = SnapshotHead { zxid, digest, nodes: head.nodes, sessions: head.sessions, wall };
     log.begin_snapshot(head, Origin::Installed)?;
-    let mut complete = false;
+    let mut is_fully_submitted = false;
     let submit_work = |log: &mut Log| {
-        let more = !complete && log.poll_snapshot_ready();
-        if more {
+        let can_submit = !is_fully_submitted && log.poll_snapshot_ready();
+        if can_submit {
             let mut bytes = log.take_snapshot_buffer();
-            complete = tree.snapshot_slice(NODES_PER_POLL, &mut bytes);
-            log.push_snapshot_chunk(Chunk::State(bytes), complete);
+            is_fully_submitted = tree.snapshot_slice(NODES_PER_POLL, &mut bytes);
+            log.push_snapshot_chunk(Chunk::State(bytes), is_fully_submitted);
         }
-        more
+        can_submit
     };
     poll_until(log, clock, submit_work, |event| matches!(event, LogEvent::SnapshotDone { .. }))
 }
@@ -138,7 +139,7 @@ mod tests {
         fs::create_dir(&data).unwrap();
         fs::create_dir(&log).unwrap();
         fs::write(data.join("myid"), "1").unwrap();
-        directories.must_be_empty().expect("who the server is says nothing of its state");
+        directories.must_be_empty().expect("myid does not count as data");
         fs::write(log.join("segment.1"), "").unwrap();
         let message = directories.must_be_empty().unwrap_err().to_string();
         assert!(message.contains("log is not empty (it contains segment.1)"), "{message}");
@@ -158,7 +159,7 @@ mod tests {
         Directories::new(&data, Some(&log)).must_exist().unwrap();
         let message = Directories::new(&log, Some(&data)).must_exist().unwrap_err().to_string();
         assert!(message.ends_with("swap the two directories"), "{message}");
-        Directories::new(&log, None).must_exist().expect("a log alone can be looked at");
+        Directories::new(&log, None).must_exist().expect("a log can be inspected without its data");
     }
 
     #[test]

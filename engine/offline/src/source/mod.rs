@@ -17,7 +17,6 @@ use crate::zookeeper::{self, ZooKeeperDirs};
 use anyhow::Context as _;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_txnlog::snapshot::snapshot_zxid;
-use ringkeeper_zookeeper_files as files;
 use ringkeeper_zookeeper_files::Finding;
 use snapshot_file::zxid_in_header;
 use std::path::{Path, PathBuf};
@@ -49,7 +48,7 @@ impl Source {
             });
         }
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-        if files::snapshot_zxid(&name).is_some() {
+        if ringkeeper_zookeeper_files::snapshot_zxid(&name).is_some() {
             return Ok(Source::ZooKeeperSnapshot(path.to_owned()));
         }
         if snapshot_zxid(&name).is_some() || zxid_in_header(path)?.is_some() {
@@ -69,11 +68,11 @@ impl Source {
             Source::Directories(directories) => {
                 let stored = directories.read_committed()?;
                 let mut findings = directories.describe_losses(stored.loss.as_ref(), stored.epochs);
-                if let Some(end) = stored.uncommitted {
+                if let Some(uncommitted) = stored.uncommitted {
                     findings.push(Finding::warning(format!(
                         "{}: {}",
                         directories.data.display(),
-                        end.describe_omitted()
+                        uncommitted.describe_omitted()
                     )));
                 }
                 Ok((stored.tree, findings))

@@ -28,8 +28,8 @@ pub(super) fn zxid_in_header(path: &Path) -> anyhow::Result<Option<Zxid>> {
 /// # Errors
 /// The file is corrupt or unreadable, or is not a snapshot.
 pub fn read_snapshot(path: &Path, progress: &mut dyn FnMut()) -> anyhow::Result<Tree> {
-    let read = with_snapshot_name(path, |disk, name| Ok(load(disk, name, progress)?));
-    read.with_context(|| path.display().to_string())
+    let loaded = with_snapshot_name(path, |disk, name| Ok(load(disk, name, progress)?));
+    loaded.with_context(|| path.display().to_string())
 }
 
 /// Compares every checksum of a snapshot file and its digest, under any name, without loading it.
@@ -40,7 +40,8 @@ pub fn check_snapshot(path: &Path) -> anyhow::Result<()> {
     with_snapshot_name(path, verify_snapshot).with_context(|| path.display().to_string())
 }
 
-/// As [`check_snapshot`]. A server with corrupt memory can write a file whose checksums are right.
+/// As [`check_snapshot`], for a file that has a snapshot's name. The digest is checked too, because a server with
+/// corrupt memory can write a wrong state with valid checksums.
 pub(crate) fn verify_snapshot(disk: &dyn Disk, name: &str) -> anyhow::Result<()> {
     match ringkeeper_node::verify_state(&SnapshotReader::open(disk, name)?) {
         Err(OpenError::Rejected(reason)) => anyhow::bail!("{name} cannot be loaded: {reason}"),

@@ -18,6 +18,7 @@ pub struct Stored {
     pub tree: Tree,
     /// The server's epoch record.
     pub epochs: Epochs,
+    /// Transactions that may be uncommitted. `read` leaves them out of `tree`; the other readers apply them.
     pub uncommitted: Option<Uncommitted>,
     /// Corruption and missing parts that this state does not include.
     pub loss: Option<Loss>,
@@ -31,6 +32,7 @@ pub struct Uncommitted {
 }
 
 impl Uncommitted {
+    /// Returns the warning for a state that includes these transactions.
     pub fn describe_included(self) -> String {
         format!(
             "the transactions after {} through {} may be uncommitted. They are included, because clients may have \
@@ -40,6 +42,7 @@ impl Uncommitted {
         )
     }
 
+    /// Returns the warning for a state that omits these transactions.
     pub fn describe_omitted(self) -> String {
         format!(
             "the transactions after {} through {} are omitted, because the log does not show that they were committed; \
@@ -76,7 +79,7 @@ pub fn read_whole_log(from: &Directories) -> anyhow::Result<Stored> {
     ensure_stopped()?;
     let recovery = Recovery::open(from.open_read_only()?, LogConfig::default(), SnapshotConfig::default());
     let stored = recovery.and_then(|recovery| recover_state(recovery, UncommittedTail::Apply));
-    // No lock is held, because the directories may be read-only or full.
+    // A server may have started meanwhile: no lock is held, because the directories may be read-only or full.
     ensure_stopped()?;
     Ok(stored?)
 }
@@ -100,9 +103,9 @@ enum UncommittedTail {
 fn recover_state(mut recovery: Recovery, tail: UncommittedTail) -> Result<Stored, OpenError> {
     let epochs = recovery.epochs();
     let mut recovered = recover(&mut recovery)?;
-    let last = recovered.tail.last().map(|batch| batch.last());
+    let tail_end = recovered.tail.last().map(|batch| batch.last());
     let after = recovered.tree.last_zxid();
-    let uncommitted = if epochs.shared { last.map(|through| Uncommitted { after, through }) } else { None };
+    let uncommitted = if epochs.shared { tail_end.map(|through| Uncommitted { after, through }) } else { None };
     if tail == UncommittedTail::Apply || uncommitted.is_none() {
         let mut applied = Applied::default();
         for frame in recovered.tail.iter().flat_map(|batch| batch.frames()) {

@@ -64,6 +64,7 @@ pub(super) fn read_marker(data: &Path) -> io::Result<Option<Marker>> {
 }
 
 /// Writes the marker in place. No rename is needed, since even an empty record stops a server from starting.
+/// A complete marker is kept, because its ID identifies the leftovers of the interrupted run.
 pub(super) fn write_marker(data: &Path) -> io::Result<()> {
     let path = data.join(EPOCHS);
     let mut file = match read_marker(data)? {

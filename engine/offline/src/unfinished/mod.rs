@@ -57,13 +57,13 @@ fn leftovers(to: &Directories, dir: &Path, marker: Option<Marker>) -> anyhow::Re
         names => names.with_context(|| format!("reading {}", dir.display()))?,
     };
     names.retain(|name| !IGNORED_NAMES.contains(&name.as_str()) && !to.has_dir_within(&dir.join(name)));
-    let is_ours = match marker {
+    let belongs_to_run = match marker {
         Some(Marker::Written { id }) => dir == to.data || names.contains(&staging_name(id)),
         Some(Marker::Blank) => dir == to.data,
         None => false,
     };
     let is_leftover = |name: &str| match marker {
-        Some(_) if is_ours => LEFTOVER_PREFIXES.iter().any(|ours| name.starts_with(ours)),
+        Some(_) if belongs_to_run => LEFTOVER_PREFIXES.iter().any(|prefix| name.starts_with(prefix)),
         Some(_) => LOG_METADATA_FILES.contains(&name),
         None => false,
     };
@@ -106,8 +106,8 @@ impl Unfinished {
         for dir in to.each() {
             remove_leftovers(to, dir, id)?;
         }
-        let below = |dir: &Path| dir.join(staging_name(id));
-        let staging = Directories { data: below(&to.data), log: below(&to.log) };
+        let staging_in = |dir: &Path| dir.join(staging_name(id));
+        let staging = Directories { data: staging_in(&to.data), log: staging_in(&to.log) };
         Ok(Unfinished { to: to.clone(), staging, _locks: locks })
     }
 
@@ -137,11 +137,12 @@ fn move_file(name: &str, from_dir: &Path, to_dir: &Path) -> anyhow::Result<()> {
     fs::rename(&from, &to).with_context(|| format!("moving {} to {}", from.display(), to.display()))
 }
 
-/// Removes the remains of an interrupted run, except the record and the locks. The staging directory goes last, since
-/// it proves that the other files belong to that run.
+/// Removes the remains of an interrupted run, except the marker, the lock file and the probe file. The staging
+/// directory goes last, since it proves that the other files belong to that run.
 fn remove_leftovers(to: &Directories, dir: &Path, id: u64) -> anyhow::Result<()> {
     let mut names = leftovers(to, dir, Some(Marker::Written { id }))?;
-    names.retain(|name| !([LOCK, PROBE].contains(&name.as_str()) || dir == to.data && name == EPOCHS));
+    let is_marker = |name: &str| dir == to.data && name == EPOCHS;
+    names.retain(|name| ![LOCK, PROBE].contains(&name.as_str()) && !is_marker(name));
     names.sort_by_key(|name| name.starts_with(STAGING_PREFIX));
     for path in names.iter().map(|name| dir.join(name)) {
         let removed = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
@@ -198,10 +199,10 @@ mod tests {
     #[test]
     fn empty_epoch_record_marks_an_unfinished_run_only_if_it_is_the_sole_file() {
         let tmp = tempfile::tempdir().unwrap();
-        for lost in [0, BLOCK] {
-            let data = tmp.path().join(lost.to_string());
+        for record_len in [0, BLOCK] {
+            let data = tmp.path().join(record_len.to_string());
             fs::create_dir(&data).unwrap();
-            fs::write(data.join(EPOCHS), vec![0; lost]).unwrap();
+            fs::write(data.join(EPOCHS), vec![0; record_len]).unwrap();
             assert!(is_unfinished(&data), "the power failed while it was written");
             fs::write(data.join("snap.0000000000000001"), "").unwrap();
             assert!(!is_unfinished(&data) && Directories::new(&data, None).must_be_empty().is_err());

@@ -7,6 +7,7 @@ use ringkeeper_txnlog::epochs::EPOCHS;
 use ringkeeper_zookeeper_files::{log_zxid, snapshot_zxid};
 use std::path::{Path, PathBuf};
 
+/// Returns the directory with ZooKeeper's files. `dir` may be `version-2`, its parent, or a copy under another name.
 pub(super) fn find_version_dir(dir: &Path) -> anyhow::Result<PathBuf> {
     let version_dir = dir.join(VERSION);
     if version_dir.is_dir() {
@@ -38,8 +39,8 @@ fn has_name(dir: &Path, is_wanted: fn(&str) -> bool) -> bool {
     names(dir).is_ok_and(|names| names.iter().any(|name| is_wanted(name)))
 }
 
-/// Returns true if this is a directory of ZooKeeper, in any of the accepted forms. One that Ringkeeper uses is not,
-/// even if it still has the `version-2` that was imported, as in the container image.
+/// Returns true if this is a directory of ZooKeeper, in a form that `find_version_dir` accepts. One that Ringkeeper
+/// uses is not, even if it still has the `version-2` that was imported, as in the container image.
 pub fn is_zookeeper_dir(dir: &Path) -> bool {
     (dir.join(VERSION).is_dir() || dir.ends_with(VERSION) || has_zookeeper_files(dir)) && !has_ringkeeper_files(dir)
 }

@@ -10,7 +10,7 @@ use ringkeeper_zookeeper_files::write_snapshot;
 use std::io::{self, Write};
 use std::path::Path;
 
-/// Checks the target of an export: ZooKeeper would replay an old log onto it. The directories need not exist.
+/// Fails unless the target directories are empty or missing: ZooKeeper would replay an old log onto the export.
 pub fn must_be_empty(target: &Directories) -> anyhow::Result<()> {
     for dir in target.each() {
         let names = match names(dir) {
@@ -32,7 +32,7 @@ pub fn must_be_empty(target: &Directories) -> anyhow::Result<()> {
 
 /// Writes a directory that ZooKeeper can start from: a snapshot and epochs. Returns the size of the snapshot in bytes.
 /// Replaces files of the same names, so call `must_be_empty` first.
-pub fn write(dir: &Path, tree: &Tree, digest: bool) -> anyhow::Result<u64> {
+pub fn write(dir: &Path, tree: &Tree, with_digest: bool) -> anyhow::Result<u64> {
     let version_dir = dir.join(VERSION);
     std::fs::create_dir_all(&version_dir).with_context(|| format!("creating {}", version_dir.display()))?;
     let zxid = tree.last_zxid();
@@ -41,7 +41,7 @@ pub fn write(dir: &Path, tree: &Tree, digest: bool) -> anyhow::Result<u64> {
         write_atomically(&version_dir.join(name), |file| file.write_all(epoch.as_bytes()))?;
     }
     let name = format!("snapshot.{:x}", zxid.0);
-    let bytes = write_atomically(&version_dir.join(name), |file| write_snapshot(tree, digest, file))?;
+    let bytes = write_atomically(&version_dir.join(name), |file| write_snapshot(tree, with_digest, file))?;
     for dir in [&version_dir, dir] {
         sync(dir).with_context(|| format!("syncing {}", dir.display()))?;
     }

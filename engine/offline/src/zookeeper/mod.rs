@@ -6,7 +6,7 @@ mod export;
 pub use detect::is_zookeeper_dir;
 pub use export::{must_be_empty, unresumable_sessions, write};
 
-use crate::describe::moment;
+use crate::describe::utc_time;
 use crate::files::names;
 use anyhow::Context as _;
 use detect::find_version_dir;
@@ -53,20 +53,20 @@ impl ZooKeeperDirs {
         let read_names = |dir: &Path| names(dir).with_context(|| format!("reading {}", dir.display()));
         let (mut in_snapshots, in_logs) = (read_names(&snapshots)?, read_names(&logs)?);
         in_snapshots.retain(|name| !name.ends_with(REPAIRED_SUFFIX));
-        let any = |names: &[String], zxid: fn(&str) -> Option<i64>| names.iter().any(|name| zxid(name).is_some());
+        let has_any = |names: &[String], zxid: fn(&str) -> Option<i64>| names.iter().any(|name| zxid(name).is_some());
         let resolve = |dir: &Path| dir.canonicalize().with_context(|| format!("resolving {}", dir.display()));
         // ZooKeeper does not start either if a file is in the wrong directory.
         if resolve(&logs)? != resolve(&snapshots)? {
             let (snapshots, logs) = (snapshots.display(), logs.display());
-            let has_misplaced_logs = any(&in_snapshots, log_zxid);
-            let has_misplaced_snapshots = any(&in_logs, snapshot_zxid);
-            let is_swapped = has_misplaced_logs && has_misplaced_snapshots && !any(&in_snapshots, snapshot_zxid);
+            let has_misplaced_logs = has_any(&in_snapshots, log_zxid);
+            let has_misplaced_snapshots = has_any(&in_logs, snapshot_zxid);
+            let is_swapped = has_misplaced_logs && has_misplaced_snapshots && !has_any(&in_snapshots, snapshot_zxid);
             anyhow::ensure!(
                 !is_swapped,
                 "{snapshots} has the transaction logs and {logs} the snapshots: swap the two directories"
             );
             let hint = "move away those that are not needed";
-            // A dataLogDir was added later, or was once forgotten.
+            // This happens if ZooKeeper has at some time run without its dataLogDir.
             anyhow::ensure!(
                 !has_misplaced_logs,
                 "there are transaction logs (log.*) in {snapshots}, which belong in {logs}: {hint}"
@@ -82,7 +82,7 @@ impl ZooKeeperDirs {
 
     /// Reads the state after the last transaction, or after `through`. Calls `progress` at irregular intervals.
     pub fn convert(&self, through: Option<i64>, progress: &mut dyn FnMut()) -> anyhow::Result<Converted> {
-        let newest = self.newest_snapshot();
+        let newest_before_load = self.newest_snapshot();
         let Loaded { tree, mut report } =
             load(self, through, progress).with_context(|| self.describe_with_ignored())?;
         let (tree, repairs) = into_tree(tree).map_err(Unsupported).with_context(|| self.describe())?;
@@ -90,7 +90,7 @@ impl ZooKeeperDirs {
         if !report.skipped_snapshots.is_empty() {
             // Only waiting shows whether the skipped snapshot is still growing.
             std::thread::sleep(SNAPSHOT_GROWTH_WAIT);
-            if self.newest_snapshot() != newest {
+            if self.newest_snapshot() != newest_before_load {
                 let skipped = report.skipped_snapshots.remove(0);
                 findings
                     .push(Finding::warning(format!("ZooKeeper is running, and still writing a snapshot: {skipped}")));
@@ -113,7 +113,7 @@ impl ZooKeeperDirs {
 
     fn describe_missing_logs(&self, report: &Report) -> String {
         let age = match report.last_change {
-            Some(at) => format!("whose last change is from {}", moment(WallMs(at))),
+            Some(at) => format!("whose last change is from {}", utc_time(WallMs(at))),
             None => "which is empty".to_owned(),
         };
         let advice = if self.logs == self.snapshots {
@@ -158,7 +158,7 @@ impl ZooKeeperDirs {
 #[error("{0}")]
 pub struct Unsupported(FileError);
 
-/// Returns the original's name if this is the repaired copy of a log that still exists.
+/// If `name` is the repaired copy of a log, returns the name of the original, provided that it is in `names`.
 fn original_of<'a>(name: &'a str, names: &[String]) -> Option<&'a str> {
     name.strip_suffix(REPAIRED_SUFFIX).filter(|original| names.iter().any(|name| name == original))
 }
@@ -170,8 +170,9 @@ fn describe_ignored_log(name: &str, names: &[String]) -> Option<String> {
     if let Some(original) = original_of(name, names) {
         return Some(format!("{name} was ignored: to use this repaired copy, move {original} out of the directory"));
     }
-    let is_read = names.iter().any(|name| log_zxid(name) == Some(zxid));
-    (!is_read).then(|| format!("{name} was ignored: a transaction log must be uncompressed, and named {stem}"))
+    let has_readable_copy = names.iter().any(|name| log_zxid(name) == Some(zxid));
+    (!has_readable_copy)
+        .then(|| format!("{name} was ignored: a transaction log must be uncompressed, and named {stem}"))
 }
 
 impl Files for ZooKeeperDirs {

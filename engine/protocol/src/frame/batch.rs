@@ -1,7 +1,7 @@
 //! A batch of consecutive frames in one buffer.
 
 use super::{CHECKED_FROM, Frame, FrameBuf, FrameError, field, u32_at};
-use crate::checksum::{self, DERIVED_BYTES};
+use crate::checksum::{self, MIN_DERIVE_LEN};
 use crate::ids::Zxid;
 use core::ops::Range;
 use std::sync::Arc;
@@ -78,16 +78,16 @@ impl FrameBatch {
         self.bytes.capacity()
     }
 
-    /// Continues `crc` over the whole frames in this range. If the batch's frames are long on average, their stored
-    /// checksums are combined instead of scanning their bytes.
+    /// Continues `crc` over the whole frames in this byte range. If the batch's frames are long on average, their
+    /// stored checksums are combined instead of scanning their bytes.
     pub fn append_checksum(&self, crc: u32, range: Range<usize>) -> u32 {
         let rest = &self.bytes[range];
-        if self.bytes.len() < DERIVED_BYTES * self.count as usize {
+        if self.bytes.len() < MIN_DERIVE_LEN * self.count as usize {
             return checksum::append(crc, rest);
         }
         Frames { rest }.fold(crc, |crc, Frame { bytes }| {
-            let (front, checked) = bytes.split_at(CHECKED_FROM);
-            checksum::combine(checksum::append(crc, front), u32_at(front, field::CRC.start), checked.len() as u32)
+            let (prefix, checked) = bytes.split_at(CHECKED_FROM);
+            checksum::combine(checksum::append(crc, prefix), u32_at(prefix, field::CRC.start), checked.len() as u32)
         })
     }
 
@@ -129,6 +129,7 @@ impl FrameBatch {
         self.filtered(|zxid| zxid > after)
     }
 
+    /// Copies the frames that `keep` accepts, which must be consecutive.
     fn filtered(&self, keep: impl Fn(Zxid) -> bool) -> Option<Arc<FrameBatch>> {
         let mut bytes = FrameBuf::new();
         for frame in self.frames().filter(|frame| keep(frame.zxid())) {
@@ -167,6 +168,7 @@ impl core::hash::Hash for FrameBatch {
 /// Walks frames that this process has built or verified.
 #[derive(Clone, Debug)]
 pub struct Frames<'a> {
+    /// Whole frames that have not been returned yet.
     pub rest: &'a [u8],
 }
 

@@ -31,7 +31,7 @@ mod fingerprint;
 pub use batch::{BatchError, FrameBatch, Frames};
 pub use fingerprint::Fingerprint;
 
-use crate::checksum::{self, DERIVED_BYTES};
+use crate::checksum::{self, MIN_DERIVE_LEN};
 use crate::ids::{SessionId, Tag, WallMs, Zxid};
 use core::ops::Range;
 use rkyv::util::AlignedVec;
@@ -142,6 +142,9 @@ impl<'a> Frame<'a> {
     }
 
     /// Returns the frame at the start of `bytes`, which this process has built or verified before.
+    ///
+    /// # Panics
+    /// If its length is less than a header, or exceeds `bytes`.
     #[inline]
     pub fn trusted(bytes: &'a [u8]) -> Frame<'a> {
         let need = u32_at(bytes, field::LEN.start) as usize;
@@ -160,13 +163,13 @@ impl<'a> Frame<'a> {
         &self.bytes[HEADER_LEN..HEADER_LEN + u32_at(self.bytes, field::BODY_LEN.start) as usize]
     }
 
-    /// Returns the CRC-32C of `value`. If that is a slice of this frame, most of it, and at least `DERIVED_BYTES` long,
-    /// it is derived from the frame's checksum: the value is not scanned again, and has the checksum that the leader
-    /// gave it.
+    /// Returns the CRC-32C of `value`. If it lies within this frame, fills about half of it or more, and has at least
+    /// `MIN_DERIVE_LEN` bytes, the result is derived from the frame's checksum. That saves a scan, and yields the
+    /// checksum of the value as the leader wrote it.
     #[inline]
     pub fn checksum_of(&self, value: &[u8]) -> u32 {
         let checked = &self.bytes[CHECKED_FROM..];
-        let is_worth_deriving = value.len() >= DERIVED_BYTES.max(checked.len() / 2);
+        let is_worth_deriving = value.len() >= MIN_DERIVE_LEN.max(checked.len() / 2);
         match is_worth_deriving.then(|| range_within(checked, value)).flatten() {
             Some(Range { start, end }) => checksum::derive_middle(
                 u32_at(self.bytes, field::CRC.start),
@@ -287,7 +290,7 @@ mod tests {
         }
     }
 
-    fn one(zxid: u64, body: &[u8]) -> FrameBuf {
+    fn encoded_frame(zxid: u64, body: &[u8]) -> FrameBuf {
         let mut buf = FrameBuf::new();
         encode(&mut buf, &header(zxid), |out| out.extend_from_slice(body));
         buf
@@ -295,7 +298,7 @@ mod tests {
 
     #[test]
     fn a_frame_reads_back_as_it_was_written() {
-        let buf = one(7, b"some body");
+        let buf = encoded_frame(7, b"some body");
         let frame = Frame::parse(&buf).unwrap();
         assert_eq!(frame.zxid(), Zxid(7));
         assert_eq!(frame.prev_zxid(), Zxid(6));
@@ -308,7 +311,7 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_is_detected() {
-        let buf = one(7, b"some body");
+        let buf = encoded_frame(7, b"some body");
         for bit in 0..buf.len() * 8 {
             let mut bad = buf.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
@@ -316,11 +319,11 @@ mod tests {
         }
     }
 
-    /// The flipped bit shows that the checksums are not those of a second scan, and that it is still caught.
+    /// A bit is flipped after encoding. Derived checksums still match the original bytes, which a rescan would not.
     #[test]
     fn long_frames_are_not_scanned_again_for_values_and_batches() {
         let value = ringkeeper_base::rng::SplitMix64::new(56).bytes(20_001);
-        let mut buf = one(7, &[b"path", &value[..], b"fields"].concat());
+        let mut buf = encoded_frame(7, &[b"path", &value[..], b"fields"].concat());
         let (first_len, at) = (buf.len(), HEADER_LEN + 4..HEADER_LEN + 4 + value.len());
         encode(&mut buf, &header(8), |out| out.extend_from_slice(b"short"));
         let (both, second) = (crc32c::crc32c_append(9, &buf), crc32c::crc32c_append(9, &buf[first_len..]));
@@ -336,7 +339,7 @@ mod tests {
 
     #[test]
     fn every_truncation_is_detected() {
-        let buf = one(7, b"some body");
+        let buf = encoded_frame(7, b"some body");
         for len in 0..buf.len() {
             assert!(matches!(Frame::parse(&buf[..len]), Err(FrameError::Short { .. })), "{len}");
         }
@@ -344,7 +347,7 @@ mod tests {
 
     #[test]
     fn batch_reports_its_zxid_range() {
-        let mut buf = one(7, b"a");
+        let mut buf = encoded_frame(7, b"a");
         encode(&mut buf, &header(8), |out| out.extend_from_slice(b"bb"));
         let batch = FrameBatch::new(buf);
         assert_eq!((batch.prev(), batch.first(), batch.last(), batch.count()), (Zxid(6), Zxid(7), Zxid(8), 2));
@@ -353,7 +356,7 @@ mod tests {
 
     #[test]
     fn body_that_exceeds_its_frame_is_reported_with_its_length() {
-        let mut buf = one(7, b"a");
+        let mut buf = encoded_frame(7, b"a");
         buf[field::BODY_LEN].copy_from_slice(&17u32.to_le_bytes());
         let crc = checksum::crc32c(&buf[CHECKED_FROM..]);
         buf[field::CRC].copy_from_slice(&crc.to_le_bytes());

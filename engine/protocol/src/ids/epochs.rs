@@ -58,6 +58,7 @@ impl fmt::Debug for Epochs {
 }
 
 impl Epochs {
+    /// Returns true if the server may vote, as far as its disk is concerned. A standalone server can be a member too.
     #[inline]
     pub fn is_member(&self) -> bool {
         self.standing == Standing::Member
@@ -77,7 +78,7 @@ impl Epochs {
     }
 
     /// Returns true if the history belongs to no set of voters: it was restored, has left an ensemble, or is a
-    /// standalone server's. Replicated members in it are those of another ensemble.
+    /// standalone server's. Any `server.N` entries stored in that history describe another ensemble.
     #[inline]
     pub fn has_no_voters(&self) -> bool {
         self.is_member() && !self.shared && self.voter_sets.is_empty()

@@ -13,17 +13,17 @@ pub struct Stat {
     pub ctime: i64,
     /// Wall clock of the last change of its data, milliseconds since 1970.
     pub mtime: i64,
-    /// Changes of its data.
+    /// Number of changes of its data.
     pub version: i32,
     /// Children created plus children deleted.
     pub cversion: i32,
-    /// Changes of its ACL.
+    /// Number of changes of its ACL.
     pub aversion: i32,
     /// Session that owns the node; 0 unless it is ephemeral.
     pub ephemeral_owner: i64,
     /// Bytes of data; 0 for null data.
     pub data_length: i32,
-    /// Direct children.
+    /// Number of direct children.
     pub num_children: i32,
     /// Zxid of the last creation or deletion of a direct child.
     pub pzxid: i64,

@@ -20,6 +20,7 @@ impl Instant {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
+    /// Returns the whole milliseconds since the clock's origin.
     #[inline]
     pub fn millis(self) -> u64 {
         self.0 / 1_000_000

@@ -14,7 +14,7 @@ pub struct ConnectRequest<'a> {
     pub timeout_ms: i32,
     /// Session to resume; 0 asks for a new one.
     pub session_id: i64,
-    /// Password of that session: 16 bytes when it is one that a server made.
+    /// Password of that session: servers issue 16 bytes, but any length is decoded.
     pub passwd: Option<&'a [u8]>,
     /// True if the client accepts a read-only server. `None`: the client left the byte out, and expects none in the
     /// response.
@@ -31,6 +31,7 @@ impl<'a> ConnectRequest<'a> {
     pub fn decode(payload: &'a [u8]) -> Result<ConnectRequest<'a>, ReadError> {
         let mut r = Reader::new(payload);
         let protocol_version = r.i32()?;
+        // Skips the options of ClickHouse's client, which `handshake` returns.
         Handshake::read(protocol_version, &mut r)?;
         Ok(ConnectRequest {
             protocol_version,

@@ -30,7 +30,7 @@ impl RequestHeader {
 /// Header of every reply and notification.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplyHeader {
-    /// The request's number, or one of the constants below.
+    /// The request's number, or one of the reserved xids below.
     pub xid: i32,
     /// The zxid of a write, or else usually the last one that the server has applied.
     pub zxid: i64,
@@ -47,8 +47,11 @@ impl ReplyHeader {
     pub const AUTH: i32 = -4;
     /// Xid that clients use for setWatches.
     pub const SET_WATCHES: i32 = -8;
+
+    /// Size of the encoded header, in bytes.
     pub const LEN: usize = 16;
 
+    /// Splits a payload into header and body.
     pub fn decode(payload: &[u8]) -> Result<(ReplyHeader, &[u8]), ReadError> {
         let mut r = Reader::new(payload);
         Ok((ReplyHeader { xid: r.i32()?, zxid: r.i64()?, err: r.i32()? }, r.rest()))

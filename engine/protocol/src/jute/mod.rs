@@ -38,7 +38,7 @@ pub use multi::{MultiOp, MultiRead, MultiResult};
 pub use opcode::OpCode;
 pub use primitive::{ReadError, Reader, STAT_LEN, Writer};
 pub use refusal::Refusal;
-pub use reply::{Part as ReplyPart, ReplyFrame, Vector, append_connect_response, append_notification};
+pub use reply::{ReplyFrame, ReplyPart, Vector, append_connect_response, append_notification};
 pub use request::{AuthPacket, Create, DecodeError, Reconfig, Request, SetData, SetWatches};
 pub use response::Response;
 pub use watcher_event::WatcherEvent;

@@ -17,7 +17,7 @@ use crate::ids::Stat;
 use std::borrow::Cow;
 
 pub(super) const HEADER_LEN: usize = 9;
-/// The error field of a header that precedes no result.
+/// The error field of an operation's header, and of the closing header.
 pub(super) const NO_RESULT: i32 = -1;
 
 /// Reads operations or results up to the closing header. An operation's null path is reported only if there is no other
@@ -33,6 +33,7 @@ pub(super) fn read<'a, T: Item<'a>>(r: &mut Reader<'a>) -> Result<List<'a, T>, R
             return if has_null_path { Err(ReadError::Null) } else { Ok(List::checked(count, items)) };
         }
         match T::skip(r) {
+            // An operation reads all its fields before it reports a null path, so `r` is at the next header.
             Err(ReadError::Null) => has_null_path = true,
             other => other?,
         }
@@ -74,7 +75,7 @@ pub(super) fn write_header(w: &mut Writer<'_>, op: OpCode, err: i32) {
     w.i32(err);
 }
 
-/// One operation of a multi. Others are malformed: ZooKeeper fails the whole request with `MarshallingError`.
+/// One operation of a multi. For any other opcode, ZooKeeper fails the whole request with `MarshallingError`.
 /// `version`: version that the node must have; -1 for any.
 #[derive(Clone, PartialEq, Debug)]
 pub enum MultiOp<'a> {
@@ -186,7 +187,7 @@ impl<'a> Item<'a> for MultiOp<'a> {
     }
 }
 
-/// One operation of a multiRead. Others are malformed: ZooKeeper fails the whole request with `MarshallingError`.
+/// One operation of a multiRead. For any other opcode, ZooKeeper fails the whole request with `MarshallingError`.
 /// `watch` is on the wire but has no effect.
 #[derive(Clone, PartialEq, Debug)]
 pub enum MultiRead<'a> {
@@ -248,7 +249,8 @@ pub enum MultiResult<'a> {
     CreatedIfNotExists { path: Cow<'a, str> },
     /// Result of another of ClickHouse Keeper's requests. It has no body.
     Done(OpCode),
-    /// An error code. In a failed multi, the operations before the failing one have 0, and those after it -2.
+    /// An error code. In a failed multi, the operations before the failing one have 0, and those after it
+    /// `RuntimeInconsistency` (-2).
     Error(i32),
 }
 

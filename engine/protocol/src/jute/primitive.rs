@@ -16,6 +16,7 @@ use crate::ids::Stat;
 use std::borrow::Cow;
 use thiserror::Error;
 
+/// Length of an encoded `Stat`, in bytes.
 pub const STAT_LEN: usize = 68;
 
 /// Error in the encoding of a record. A server usually responds with -5 (`MarshallingError`); `refusal.rs` has the
@@ -222,7 +223,7 @@ impl<'o> Writer<'o> {
     }
 
     pub fn stat(&mut self, stat: &Stat) {
-        // Laid out first, so that the vector grows once.
+        // Encoded on the stack, so that the vector grows only once. Each pair is a byte offset and the field there.
         let mut bytes = [0; STAT_LEN];
         let longs = [
             (0, stat.czxid),

@@ -32,12 +32,12 @@ pub struct ReplyFrame<'o> {
     /// Offset of the reply's length prefix in the output.
     start: usize,
     /// The reply is complete or suspended, so dropping this value does not remove it.
-    finished: bool,
+    keep_on_drop: bool,
 }
 
 /// The position of one result in the reply to ClickHouse Keeper's multiRead.
 #[derive(Debug)]
-pub struct Part {
+pub struct ReplyPart {
     /// Offset of the result's body in the reply.
     body_offset: usize,
 }
@@ -56,21 +56,22 @@ impl<'o> ReplyFrame<'o> {
     pub fn begin(out: &'o mut Vec<u8>, xid: i32) -> ReplyFrame<'o> {
         let start = out.len();
         let mut writer = Writer::new(out);
+        // `finish` fills in the length, the zxid and the error.
         writer.i32(0);
         ReplyHeader { xid, zxid: 0, err: 0 }.encode(&mut writer);
-        ReplyFrame { writer, start, finished: false }
+        ReplyFrame { writer, start, keep_on_drop: false }
     }
 
     /// Continues a suspended reply, which is all that `out` holds.
     #[inline]
     pub fn resume(out: &'o mut Vec<u8>) -> ReplyFrame<'o> {
-        ReplyFrame { writer: Writer::new(out), start: 0, finished: false }
+        ReplyFrame { writer: Writer::new(out), start: 0, keep_on_drop: false }
     }
 
     /// Leaves the unfinished reply in its buffer. Offsets within it stay valid if it is moved to another one.
     #[inline]
     pub fn suspend(mut self) {
-        self.finished = true;
+        self.keep_on_drop = true;
     }
 
     /// Returns bytes of the reply, by their offsets.
@@ -166,13 +167,13 @@ impl<'o> ReplyFrame<'o> {
 
     /// Begins a part of ClickHouse Keeper's multiRead; its body follows.
     #[inline]
-    pub fn begin_part(&mut self, op: OpCode) -> Part {
+    pub fn begin_part(&mut self, op: OpCode) -> ReplyPart {
         multi::write_header(&mut self.writer, op, 0);
-        Part { body_offset: self.len() }
+        ReplyPart { body_offset: self.len() }
     }
 
     /// Replaces the body of the last part by an error.
-    pub fn fail_part(&mut self, part: Part, error: impl Into<i32>) {
+    pub fn fail_part(&mut self, part: ReplyPart, error: impl Into<i32>) {
         self.truncate(part.body_offset);
         // The error code is the last field of the part's header.
         self.writer.patch_i32(self.start + part.body_offset - size_of::<i32>(), error.into());
@@ -180,7 +181,7 @@ impl<'o> ReplyFrame<'o> {
 
     /// Removes the last part, with its header.
     #[inline]
-    pub fn remove_part(&mut self, part: Part) {
+    pub fn remove_part(&mut self, part: ReplyPart) {
         self.truncate(part.body_offset - multi::HEADER_LEN);
     }
 
@@ -206,7 +207,7 @@ impl<'o> ReplyFrame<'o> {
     /// Completes length and header. A reply above 2 GiB, the most that a length can state, turns into the bare error
     /// `SystemError`.
     pub fn finish(mut self, zxid: i64, err: impl Into<i32>) {
-        self.finished = true;
+        self.keep_on_drop = true;
         let ReplyFrame { writer, start, .. } = &mut self;
         let start = *start;
         let mut err = err.into();
@@ -231,7 +232,7 @@ impl<'o> ReplyFrame<'o> {
 impl Drop for ReplyFrame<'_> {
     #[inline]
     fn drop(&mut self) {
-        if !self.finished {
+        if !self.keep_on_drop {
             self.writer.truncate(self.start);
         }
     }

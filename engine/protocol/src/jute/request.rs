@@ -24,10 +24,10 @@ pub enum DecodeError {
 /// A path is required except where it is an `Option`: ZooKeeper treats a null path like an undecodable body. Null data
 /// differs from empty data; the server rejects a null ACL (`InvalidACL`).
 ///
-/// | Field | |
+/// | Field | Meaning |
 /// |---|---|
-/// | `version` | that the node, or its ACL, must have; -1 for any |
-/// | `watch` | leave a watch |
+/// | `version` | version that the node, or its ACL, must have; -1 for any |
+/// | `watch` | whether to set a watch |
 /// | `mode` | 0 persistent, 1 persistent recursive; not checked |
 /// | `kind` | 1 children, 2 data, 3 any, 4 persistent, 5 persistent recursive; not checked |
 /// | `prefix` | null means all |
@@ -113,7 +113,7 @@ pub enum Request<'a> {
         version: i32,
     },
     CheckStat(CheckStat<'a>),
-    /// Deletes a node and all below it, unless these are more than `limit`.
+    /// Deletes a node and all below it, unless that would delete more than `limit` nodes.
     RemoveRecursive {
         path: Cow<'a, str>,
         limit: u32,
@@ -224,19 +224,13 @@ pub struct SetWatches<'a> {
 
 impl<'a> SetWatches<'a> {
     fn read(op: OpCode, r: &mut Reader<'a>) -> Result<SetWatches<'a>, ReadError> {
-        let mut watches = SetWatches {
-            relative_zxid: r.i64()?,
-            data: List::read_required(r)?,
-            exist: List::read_required(r)?,
-            child: List::read_required(r)?,
-            persistent: List::new(&[]),
-            persistent_recursive: List::new(&[]),
+        let relative_zxid = r.i64()?;
+        let (data, exist, child) = (List::read_required(r)?, List::read_required(r)?, List::read_required(r)?);
+        let (persistent, persistent_recursive) = match op {
+            OpCode::SetWatches2 => (List::read_required(r)?, List::read_required(r)?),
+            _ => (List::new(&[]), List::new(&[])),
         };
-        if op == OpCode::SetWatches2 {
-            watches.persistent = List::read_required(r)?;
-            watches.persistent_recursive = List::read_required(r)?;
-        }
-        Ok(watches)
+        Ok(SetWatches { relative_zxid, data, exist, child, persistent, persistent_recursive })
     }
 
     #[inline]
@@ -279,7 +273,7 @@ impl<'a> AuthPacket<'a> {
 pub struct Reconfig<'a> {
     /// Servers to add or change.
     pub joining: Option<Cow<'a, str>>,
-    /// Numbers of servers to remove.
+    /// IDs of the servers to remove.
     pub leaving: Option<Cow<'a, str>>,
     /// The whole new membership, instead of the two above.
     pub new_members: Option<Cow<'a, str>>,

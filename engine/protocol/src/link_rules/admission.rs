@@ -15,6 +15,7 @@ use crate::ids::ServerId;
 #[derive(Clone, Copy, Debug)]
 pub struct InboundConnection {
     pub peer: ServerId,
+    /// Identifies the peer's process. It changes when the peer restarts.
     pub incarnation: u64,
     /// The peer's ID is in this server's member list.
     pub is_member: bool,
@@ -28,9 +29,8 @@ pub enum LinkState {
     Down,
     /// A connection that this server has dialled is in its handshake.
     Handshaking,
-    Up {
-        incarnation: u64,
-    },
+    /// The process with this incarnation has the link.
+    Up { incarnation: u64 },
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -51,7 +51,7 @@ enum State {
     /// The next attempt is due at this time.
     Waiting(Instant),
     /// No address is known yet.
-    Resolving,
+    AwaitingAddresses,
     /// An attempt is in progress, or the link is up.
     Active,
 }
@@ -64,8 +64,7 @@ pub struct Dialler<A> {
     /// Addresses that this round has not tried.
     untried: VecDeque<A>,
     has_names: bool,
-    /// A lookup is running.
-    resolving: bool,
+    is_lookup_running: bool,
     up_since: Option<Instant>,
     /// Failed rounds since the last stable link.
     failed_rounds: u32,
@@ -85,7 +84,7 @@ impl<A: Copy> Dialler<A> {
             known,
             untried: VecDeque::new(),
             has_names: config.has_names,
-            resolving: false,
+            is_lookup_running: false,
             up_since: None,
             failed_rounds: 0,
             connect_timeout: config.connect_timeout,
@@ -120,7 +119,7 @@ impl<A: Copy> Dialler<A> {
     pub fn due(&self) -> Option<Instant> {
         match self.state {
             State::Waiting(until) => Some(until),
-            State::Resolving | State::Active => None,
+            State::AwaitingAddresses | State::Active => None,
         }
     }
 
@@ -136,25 +135,25 @@ impl<A: Copy> Dialler<A> {
             self.untried.extend(&self.known);
         }
         let address = self.untried.pop_front();
-        self.state = if address.is_some() { State::Active } else { State::Resolving };
+        self.state = if address.is_some() { State::Active } else { State::AwaitingAddresses };
         address.map(DialStep::Connect)
     }
 
     /// Returns true if there are names and no lookup is running. The caller must then start one, and report its result
     /// to [`Dialler::on_resolved`].
     pub fn try_begin_resolve(&mut self) -> bool {
-        self.has_names && !std::mem::replace(&mut self.resolving, true)
+        self.has_names && !std::mem::replace(&mut self.is_lookup_running, true)
     }
 
     /// Replaces the known addresses. An empty list means that the lookup has failed, and keeps the old ones.
     pub fn on_resolved(&mut self, addresses: Vec<A>, now: Instant) {
-        self.resolving = false;
+        self.is_lookup_running = false;
         let found = !addresses.is_empty();
         if found {
             self.known = addresses;
         }
-        if self.state == State::Resolving {
-            // The new addresses are tried without another look-up.
+        if self.state == State::AwaitingAddresses {
+            // The new addresses are tried without another lookup.
             self.untried.extend(&self.known);
             self.state = State::Waiting(if found { now } else { now.plus(self.next_backoff()) });
         }
@@ -218,7 +217,7 @@ mod tests {
     fn each_address_is_tried_once_in_a_round_and_pauses_grow() {
         let mut now = Instant(0);
         let mut dialler = Dialler::new(ADDRESSES.to_vec(), CONFIG, now);
-        let mut last = Duration::ZERO;
+        let mut previous_pause = Duration::ZERO;
         for round in 0..12 {
             assert_eq!(dialler.step(now), Some(DialStep::Connect("10.0.0.1:1")));
             assert_eq!(dialler.step(now), None, "one at a time");
@@ -228,9 +227,9 @@ mod tests {
             let pause = dialler.due().unwrap().since(now);
             let full = Duration::from_millis((20 << round.min(10)).min(250));
             assert!(pause >= full / 2 && pause <= full, "{pause:?} after round {round}");
-            assert!(pause > last / 2);
+            assert!(pause > previous_pause / 2);
             assert_eq!(dialler.step(now), None, "pausing");
-            (now, last) = (now.plus(pause), pause);
+            (now, previous_pause) = (now.plus(pause), pause);
         }
         for (lasted, longest) in
             [(STABLE_LINK_AGE, 20), (Duration::ZERO, 40), (Duration::ZERO, 80), (STABLE_LINK_AGE, 20)]
@@ -249,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn every_fourth_round_has_time_for_a_far_server() {
+    fn every_fourth_round_has_a_long_connect_timeout() {
         let mut now = Instant(0);
         let mut dialler = Dialler::new(ADDRESSES.to_vec(), CONFIG, now);
         for round in 1..=8 {

@@ -14,8 +14,8 @@ const SERVICE: &str = "zookeeper/zk-sasl-md5";
 const PEER_SERVICE: &str = "zookeeper-quorum/zk-quorum-sasl-md5";
 /// A nonce is used once, so its count is always 1.
 const FIRST_NONCE_COUNT: &str = "00000001";
-/// Longest response, as in Java. The limit applies to a server's challenges too.
-const MAX_RESPONSE_BYTES: usize = 4096;
+/// Longest token of either side. The value is Java's limit for responses.
+const MAX_TOKEN_BYTES: usize = 4096;
 
 /// Passwords by user.
 #[derive(Clone, Default)]
@@ -142,21 +142,13 @@ impl Initiator for DigestMd5Login {
         let directives =
             directives.chain(unquoted.iter().map(|(name, value)| ((*name).to_owned(), value.as_bytes().to_vec())));
         let proofs =
-            Directives { message: "response", values: directives.collect() }.proofs(&self.user, &self.password)?;
+            Directives { message_name: "response", values: directives.collect() }.proofs(&self.user, &self.password)?;
         let mut response = Vec::new();
         for (name, value) in quoted {
-            response.extend_from_slice(name.as_bytes());
-            response.extend_from_slice(b"=\"");
-            for byte in value {
-                if matches!(byte, b'"' | b'\\') {
-                    response.push(b'\\');
-                }
-                response.push(*byte);
-            }
-            response.extend_from_slice(b"\",");
+            push_quoted_directive(&mut response, name, value);
         }
-        let rest = unquoted.map(|(name, value)| format!("{name}={value},")).concat();
-        response.extend_from_slice(format!("{rest}response={}", proofs.client).as_bytes());
+        let unquoted_text = unquoted.map(|(name, value)| format!("{name}={value},")).concat();
+        response.extend_from_slice(format!("{unquoted_text}response={}", proofs.client).as_bytes());
         self.server_proof = Some(proofs.server);
         Ok(response)
     }
@@ -166,9 +158,9 @@ impl Initiator for DigestMd5Login {
     }
 
     fn finish(&mut self, token: &[u8]) -> Result<(), String> {
-        let last = Directives::parse("server's last token", token)?;
+        let directives = Directives::parse("server's last token", token)?;
         match &self.server_proof {
-            Some(expected) if constant_time_eq(expected.as_bytes(), last.required("rspauth")?) => Ok(()),
+            Some(expected) if constant_time_eq(expected.as_bytes(), directives.required("rspauth")?) => Ok(()),
             _ => Err("the server did not prove that it knows the password".to_owned()),
         }
     }
@@ -176,8 +168,8 @@ impl Initiator for DigestMd5Login {
 
 /// Directives of a client's response, or of a server's challenge.
 struct Directives {
-    /// What errors call the message that has these directives.
-    message: &'static str,
+    /// Name of the SASL message, for error texts.
+    message_name: &'static str,
     values: BTreeMap<String, Vec<u8>>,
 }
 
@@ -188,21 +180,21 @@ struct Proofs {
 }
 
 impl Directives {
-    fn parse(message: &'static str, token: &[u8]) -> Result<Directives, String> {
-        if token.len() > MAX_RESPONSE_BYTES {
-            return Err(format!("the {message} has {} bytes, more than {MAX_RESPONSE_BYTES}", token.len()));
+    fn parse(message_name: &'static str, token: &[u8]) -> Result<Directives, String> {
+        if token.len() > MAX_TOKEN_BYTES {
+            return Err(format!("the {message_name} has {} bytes, more than {MAX_TOKEN_BYTES}", token.len()));
         }
         let mut directives = BTreeMap::new();
         let mut rest = skip_separators(token);
         while !rest.is_empty() {
             let (name, value, remainder) = parse_directive(rest)
-                .ok_or_else(|| format!("the {message} is not a valid list of DIGEST-MD5 directives"))?;
+                .ok_or_else(|| format!("the {message_name} is not a valid list of DIGEST-MD5 directives"))?;
             if directives.insert(name.to_ascii_lowercase(), value).is_some() {
-                return Err(format!("the {message} has a duplicate directive {name:?}"));
+                return Err(format!("the {message_name} has a duplicate directive {name:?}"));
             }
             rest = skip_separators(remainder);
         }
-        Ok(Directives { message, values: directives })
+        Ok(Directives { message_name, values: directives })
     }
 
     fn get(&self, name: &str) -> Option<&[u8]> {
@@ -210,7 +202,7 @@ impl Directives {
     }
 
     fn required(&self, name: &str) -> Result<&[u8], String> {
-        self.get(name).ok_or_else(|| format!("the {} has no {name}", self.message))
+        self.get(name).ok_or_else(|| format!("the {} has no {name}", self.message_name))
     }
 
     /// Returns the directive as text, in the encoding that the client states. A missing directive is empty.
@@ -276,6 +268,19 @@ fn md5_hex(bytes: &[u8]) -> String {
         write!(digits, "{byte:02x}").expect("writing to a String cannot fail");
         digits
     })
+}
+
+/// Appends `name="value",`, with quotes and backslashes in the value escaped.
+fn push_quoted_directive(response: &mut Vec<u8>, name: &str, value: &[u8]) {
+    response.extend_from_slice(name.as_bytes());
+    response.extend_from_slice(b"=\"");
+    for byte in value {
+        if matches!(byte, b'"' | b'\\') {
+            response.push(b'\\');
+        }
+        response.push(*byte);
+    }
+    response.extend_from_slice(b"\",");
 }
 
 fn skip_separators(rest: &[u8]) -> &[u8] {

@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 /// PBKDF2 iterations for a password, which is the RFC's minimum.
 const ITERATIONS: u32 = 4096;
+/// Most iterations that a challenge may demand of the initiator.
 const MAX_ITERATIONS: u32 = 1_000_000;
 const SALT_BYTES: usize = 16;
 /// The header for no channel binding and no authorization identity. The client's final message repeats it in Base64.
@@ -28,8 +29,8 @@ pub struct Scram(Arc<Users>);
 
 struct Users {
     keys: BTreeMap<String, Keys>,
-    /// Salts are derived from it. Unknown names get one, too, which is always the same, so that clients cannot find out
-    /// which users exist.
+    /// Salts are derived from it. Unknown users get a stable salt too, so that clients cannot find out which users
+    /// exist.
     secret: Hash,
 }
 
@@ -86,7 +87,7 @@ fn sha256(bytes: &[u8]) -> Hash {
 }
 
 fn hmac_sha256(key: &[u8], text: &[u8]) -> Hash {
-    let mac = Hmac::<Sha256>::new_from_slice(key).expect("a key of any length will do");
+    let mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC accepts keys of any length");
     mac.chain_update(text).finalize().into_bytes().into()
 }
 
@@ -313,10 +314,7 @@ mod tests {
         let mut second = users().begin("two".to_owned());
         second.step(b"n,,n=zk,r=client").unwrap();
         assert!(second.step(&client_final).unwrap_err().contains("another exchange"), "a replayed answer");
-        assert!(
-            client.finish(b"v=AAAA").is_err() && client.finish(b"").is_err(),
-            "somebody else in the server's place"
-        );
+        assert!(client.finish(b"v=AAAA").is_err() && client.finish(b"").is_err(), "an impostor has no valid signature");
         let mut client = ScramLogin::new("zk", "secret", "client".to_owned());
         client.answer(b"").unwrap();
         for invalid in

@@ -44,6 +44,9 @@ pub struct Shareable<'a> {
 
 impl<'a> Shareable<'a> {
     /// Returns a range of these bytes.
+    ///
+    /// # Panics
+    /// If the range reaches beyond them.
     #[must_use]
     #[inline]
     pub fn slice(self, range: Range<usize>) -> Shareable<'a> {
@@ -57,7 +60,7 @@ impl<'a> Shareable<'a> {
         self.bytes.into()
     }
 
-    /// Returns the same bytes with an owner: their buffer, or else a copy.
+    /// Returns owned bytes. Copies them if they have no shared buffer, or are a small part of a long one.
     #[inline]
     pub fn keep(self) -> SharedBytes {
         let buffer = self.buffer.filter(|buffer| buffer.len() <= LONG_BUFFER_BYTES.max(MAX_BUFFER_RATIO * self.len()));

@@ -12,6 +12,7 @@ use std::sync::Arc;
 /// equal, however they are divided.
 #[derive(Clone, Default, Debug)]
 pub struct Payload {
+    /// No part is empty, which `is_empty` relies on.
     parts: Vec<SharedBytes>,
 }
 

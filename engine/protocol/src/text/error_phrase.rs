@@ -17,7 +17,7 @@ pub enum ErrorPhrase {
     /// The log ends before the requested transaction.
     #[error("is not in the transaction log, which ends at")]
     LogBehind,
-    /// The sessions of a ZooKeeper server cannot be held, because of its ID.
+    /// The sessions of a ZooKeeper server cannot be taken over, because of its ID.
     #[error("renumber that ZooKeeper server")]
     UnusableServerId,
 }

@@ -14,7 +14,7 @@ mod tests;
 pub use error_phrase::ErrorPhrase;
 pub use member_ids::MemberIds;
 pub use not_serving::{
-    Cause, DIVERGENCE_ADVICE, LAGS, LEAVE_FLAG, NEEDS_ALL_VOTERS, NO_QUORUM, NotServing, SLOW_DISK_PREFIX,
+    Cause, DIVERGENCE_ADVICE, LAGGING_PREFIX, LEAVE_FLAG, NEEDS_ALL_VOTERS, NO_QUORUM, NotServing, SLOW_DISK_PREFIX,
 };
 pub use notice::Notice;
 pub use risk::Risk;

@@ -10,13 +10,13 @@ pub const NO_QUORUM: &str = "no quorum: a majority of the voters must be running
 pub const NEEDS_ALL_VOTERS: &str = "bootstrapping a new ensemble requires all of its voters: start the others";
 
 /// Beginning of the reason of a server that has a leader, and does not keep up with it.
-pub const LAGS: &str = "this server lags behind the committed transactions";
+pub const LAGGING_PREFIX: &str = "this server lags behind the committed transactions";
 /// Beginning of the advice of a server whose quorum is running, and is storing the result of an election.
 pub const SLOW_DISK_PREFIX: &str = "waiting for a slow disk on";
 
 /// Advice where servers have different data.
-pub const DIVERGENCE_ADVICE: &str = "keep the directories of all servers, since each may have the only copy of acknowledged \
-    writes, and see docs/guides/backup-and-recovery.md#servers-have-diverged";
+pub const DIVERGENCE_ADVICE: &str = "keep the directories of all servers, since each may have the only copy of \
+    acknowledged writes, and see docs/guides/backup-and-recovery.md#servers-have-diverged";
 
 const MOVED_PREFIX: &str = "this server's data last ran at another address, so it may be a copy: ";
 
@@ -113,7 +113,7 @@ impl<'a> Cause<'a> {
 
     /// Returns true if the server has a leader, but is too far behind it to serve.
     pub fn lags(self) -> bool {
-        self.mentions(LAGS)
+        self.mentions(LAGGING_PREFIX)
     }
 
     /// Returns true if an election waits for a slow disk.

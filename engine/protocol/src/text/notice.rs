@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-/// One such line.
+/// A line that Ringkeeper adds to the response to `srvr`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Notice<'a> {
     /// A problem of a server that serves, with how to fix it.

@@ -9,7 +9,7 @@ pub use voter_set::VoterSet;
 use core::fmt;
 
 /// The active voter sets. A decision needs a quorum of each. There is usually one, and more during a membership change.
-/// It is empty in records that were written before voter sets were stored.
+/// It is empty in records that were written before voter sets were stored. Unused slots hold empty sets.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct VoterSets([VoterSet; VoterSets::MAX_SETS]);
 
@@ -83,7 +83,7 @@ impl VoterSets {
         bytes
     }
 
-    /// Returns the voter sets with these groups and weights; `None` if they do not fit the voter sets.
+    /// Decodes the output of `to_bytes` and `rules_to_bytes`; `None` if a rule is invalid for its voter set.
     #[inline]
     pub fn from_bytes(voter_sets: &[u8; VoterSets::BYTES], rules: &[u8; VoterSets::RULE_BYTES]) -> Option<VoterSets> {
         let sets = voter_sets.as_chunks::<{ ServerSet::BYTES }>().0.iter().map(|bytes| ServerSet::from_bytes(*bytes));
@@ -139,12 +139,12 @@ mod tests {
 
     #[test]
     fn groups_and_weights_are_normalized() {
-        let weighed = |shares: &[(u8, i64, u32)]| {
+        let weighted = |shares: &[(u8, i64, u32)]| {
             let share_of =
                 |id: ServerId| shares.iter().find(|share| share.0 == id.0).map(|share| (share.1, share.2)).unwrap();
             VoterSet::weighted(shares.iter().map(|share| ServerId(share.0)).collect(), share_of)
         };
-        let voter_set = weighed(&[(2, 70, 300), (5, -1, 600), (9, 70, 0)]).unwrap();
+        let voter_set = weighted(&[(2, 70, 300), (5, -1, 600), (9, 70, 0)]).unwrap();
         assert_eq!(
             voter_set.shares().map(|(id, group, weight)| (id.0, group, weight)).collect::<Vec<_>>(),
             [(2, 0, 1), (5, 1, 2), (9, 0, 0)]
@@ -157,11 +157,11 @@ mod tests {
         let voter_sets = VoterSets::only(set(&[1, 2])).and(voter_set).unwrap();
         assert_eq!(VoterSets::from_bytes(&voter_sets.to_bytes(), &voter_sets.rules_to_bytes()), Some(voter_sets));
 
-        assert_eq!(weighed(&[(1, 3, 4), (2, 3, 4)]), Some(set(&[1, 2]).into()), "a majority decides");
-        assert_eq!(weighed(&[(1, 0, 0), (2, 1, 0)]), None, "nobody could decide");
-        assert_eq!(weighed(&[(1, 0, 1), (2, 0, 256)]), None);
+        assert_eq!(weighted(&[(1, 3, 4), (2, 3, 4)]), Some(set(&[1, 2]).into()), "a majority decides");
+        assert_eq!(weighted(&[(1, 0, 0), (2, 1, 0)]), None, "nobody could decide");
+        assert_eq!(weighted(&[(1, 0, 1), (2, 0, 256)]), None);
         let many: Vec<_> = (0..17).map(|id| (id, i64::from(id), 1)).collect();
-        assert!(weighed(&many).is_none() && weighed(&many[1..]).is_some());
+        assert!(weighted(&many).is_none() && weighted(&many[1..]).is_some());
         let mut bytes = voter_set.rule_to_bytes();
         bytes[2] = 1;
         assert_ne!(VoterSet::with_rule(*voter_set, bytes), Some(voter_set));

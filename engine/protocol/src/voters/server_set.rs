@@ -49,7 +49,7 @@ impl ServerSet {
         self.0.iter().map(|word| word.count_ones() as usize).sum()
     }
 
-    /// Returns the servers in the order of their numbers.
+    /// Returns the servers in ascending order of ID.
     pub fn iter(self) -> impl Iterator<Item = ServerId> {
         let mut words = self.0;
         core::iter::from_fn(move || {
@@ -87,7 +87,7 @@ impl FromIterator<ServerId> for ServerSet {
     }
 }
 
-/// Writes the server IDs, separated by spaces.
+/// Writes the server IDs, separated by spaces, or `none`.
 impl fmt::Display for ServerSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_empty() {

@@ -8,7 +8,7 @@ use core::fmt;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct VoterSet {
     voters: ServerSet,
-    /// Group of each voter by rising server number; groups are numbered from 0 by their first voter.
+    /// Group of each voter, in ascending order of server ID. Groups are numbered from 0 as they first appear.
     groups: [u8; VoterSet::MAX_WEIGHTED],
     /// Weight of each voter within its group. All are 0 if a majority of the voters decides.
     weights: [u8; VoterSet::MAX_WEIGHTED],
@@ -32,11 +32,11 @@ impl VoterSet {
         let mut voter_set = VoterSet { voters, ..VoterSet::default() };
         let mut group_ids: Vec<i64> = Vec::new();
         for (index, (group, weight)) in shares.into_iter().enumerate() {
-            let number = group_ids.iter().position(|known| *known == group).unwrap_or(group_ids.len());
-            if number == group_ids.len() {
+            let group_index = group_ids.iter().position(|known| *known == group).unwrap_or(group_ids.len());
+            if group_index == group_ids.len() {
                 group_ids.push(group);
             }
-            voter_set.groups[index] = number as u8;
+            voter_set.groups[index] = group_index as u8;
             voter_set.weights[index] = u8::try_from(weight / divisor).ok()?;
         }
         let is_majority = group_ids.len() == 1 && voter_set.weights[..voters.len()].iter().all(|weight| *weight == 1);
@@ -84,6 +84,7 @@ impl VoterSet {
         let share_of = |id| Some((i64::from(*groups.get(index(id))?), u32::from(*weights.get(index(id))?)));
         // A share is missing only if there are too many voters, which `weighted` rejects.
         let voter_set = VoterSet::weighted(voters, |id| share_of(id).unwrap_or_default())?;
+        // Only the normalized encoding is valid, so that equal voter sets have equal bytes.
         (voter_set.rule_to_bytes() == bytes).then_some(voter_set)
     }
 }

@@ -95,9 +95,9 @@ fn check(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCode, Failu
     let local = match Config::load(&inputs, available_cores()) {
         Ok((config, problems)) => {
             // This is not part of `machine::check`, because `doctor` has a separate rule for the runtime.
-            let runtime = start::check_runtime(&config).err().map(|error| (error.status(), error.to_string()));
+            let runtime_error = start::check_runtime(&config).err().map(|error| (error.status(), error.to_string()));
             let mut findings = machine::check(&config);
-            findings.errors.extend(runtime);
+            findings.errors.extend(runtime_error);
             (problems, findings)
         }
         Err(problems) => (problems, Findings::default()),
@@ -147,9 +147,9 @@ fn format_settings(config: &Config) -> String {
     let width = |column: fn(&Setting) -> &str| {
         settings.iter().map(|setting| column(setting).chars().count()).max().unwrap_or(0).min(MAX_COLUMN_WIDTH)
     };
-    let (names, values) = (width(|setting| &setting.name), width(|setting| &setting.value));
+    let (name_width, value_width) = (width(|setting| &setting.name), width(|setting| &setting.value));
     settings
         .iter()
-        .map(|setting| format!("{:names$}  {:values$}  {}\n", setting.name, setting.value, setting.source))
+        .map(|setting| format!("{:name_width$}  {:value_width$}  {}\n", setting.name, setting.value, setting.source))
         .collect()
 }

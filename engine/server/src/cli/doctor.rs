@@ -87,9 +87,9 @@ pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCo
         eprintln!("interrupted");
         return Ok(ExitCode::from(EXIT_INTERRUPTED));
     }
-    let printed = print(&if arguments.json { report.json() } else { report.text() });
+    let print_status = print(&if arguments.json { report.json() } else { report.text() });
     Ok(match report.highest_severity() {
-        _ if printed != ExitCode::SUCCESS => printed,
+        _ if print_status != ExitCode::SUCCESS => print_status,
         Severity::Error => ExitCode::from(EXIT_ERROR),
         Severity::Warning if arguments.fail_if == "warning" => ExitCode::from(EXIT_WARNING),
         _ => ExitCode::SUCCESS,
@@ -99,8 +99,8 @@ pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCo
 /// Loads the configuration and runs `machine::check`, so call it before any thread starts. Returns the results as input
 /// for `examine`.
 fn run_config_checks(arguments: &Arguments, mut inputs: Inputs, stop: &Arc<AtomicBool>) -> DoctorOptions {
-    // Problems are ignored here, because loading the configuration below reports them. The directories may still be
-    // right.
+    // Problems are ignored here, because loading the configuration below reports them. The directories are examined
+    // even if other settings are invalid.
     let settings = Settings::resolve(&inputs, &mut Problems::default());
     let path_setting = |key| settings.text(key).map(PathBuf::from);
     let data_dir = path_setting(&keys::DATA_DIR).unwrap_or_else(|| {

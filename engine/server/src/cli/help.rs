@@ -18,23 +18,23 @@ pub(super) fn reflow_help(mut command: Command) -> Command {
 }
 
 fn reflow(help: &str) -> String {
-    let (mut text, mut is_paragraph) = (String::new(), false);
+    let (mut text, mut is_in_paragraph) = (String::new(), false);
     for line in help.lines() {
         let is_prose = !line.is_empty() && !line.starts_with(' ');
-        let continues_paragraph = is_paragraph && is_prose && !line.starts_with("Exit status");
+        let continues_paragraph = is_in_paragraph && is_prose && !line.starts_with("Exit status");
         text.push(if continues_paragraph { ' ' } else { '\n' });
         text.push_str(&if is_prose { line.to_owned() } else { wrap_command(line) });
-        is_paragraph = is_prose && !line.ends_with(':');
+        is_in_paragraph = is_prose && !line.ends_with(':');
     }
     text.trim_start().to_owned()
 }
 
 /// Breaks a long command into several lines.
 fn wrap_command(line: &str) -> String {
-    let is_command = line.starts_with("    ") && line.len() > COMMAND_WIDTH;
+    let is_long_command = line.starts_with("    ") && line.len() > COMMAND_WIDTH;
     match line.get(..COMMAND_WIDTH).and_then(|start| start.rfind(" --")) {
         // A break before the line's first word would not shorten it.
-        Some(at) if is_command && !line[..at].trim().is_empty() => {
+        Some(at) if is_long_command && !line[..at].trim().is_empty() => {
             format!("{} \\\n{}", &line[..at], wrap_command(&format!("       {}", &line[at..])))
         }
         _ => line.to_owned(),

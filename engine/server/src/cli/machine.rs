@@ -91,15 +91,15 @@ fn check_audit_file(config: &Config) -> Option<String> {
 fn check_secret_permissions(config: &Config) -> Vec<String> {
     let settings = config.settings.effective();
     // A key store whose key is in a separate file has only certificates.
-    let has_key_file = |store: &str| {
+    let has_key_file = |prefix: &str| {
         settings
             .iter()
-            .any(|setting| setting.name == format!("{store}keyStore.keyPath") && Path::new(&setting.value).is_file())
+            .any(|setting| setting.name == format!("{prefix}keyStore.keyPath") && Path::new(&setting.value).is_file())
     };
     let has_secrets = |name: &str| {
         name == keys::JAAS_FILE.name
             || name.ends_with("keyStore.keyPath")
-            || name.strip_suffix("keyStore.location").is_some_and(|store| !has_key_file(store))
+            || name.strip_suffix("keyStore.location").is_some_and(|prefix| !has_key_file(prefix))
     };
     let secret_files = settings.iter().filter(|setting| has_secrets(&setting.name));
     // A file that cannot be examined is reported by the check that loads it.
@@ -134,9 +134,9 @@ fn host_names(config: &Config) -> Vec<HostName> {
     }
     if let Some(ensemble) = &config.ensemble {
         for member in &ensemble.members {
-            let line = format!("{}{}", keys::SERVER.name, member.id);
-            let entry = config.settings.members(&keys::SERVER).find(|entry| entry.name == line);
-            let setting = entry.map_or(line, ToString::to_string);
+            let key = format!("{}{}", keys::SERVER.name, member.id);
+            let entry = config.settings.members(&keys::SERVER).find(|entry| entry.name == key);
+            let setting = entry.map_or(key, ToString::to_string);
             let is_listener = member.id == ensemble.id && !ensemble.listen_on_all;
             names.extend(member.peer.iter().map(|(host, _)| HostName {
                 host: host.clone(),
@@ -173,21 +173,21 @@ mod tests {
 
     #[test]
     fn unusable_host_is_an_error_for_this_server_and_a_warning_for_peers() {
-        let load = |own: &str, other: &str| {
+        let check_hosts = |own: &str, other: &str| {
             let dir = std::env::temp_dir();
             let text = format!("dataDir={}\nserver.1={own}:1:2\nserver.2={other}:1:2\nserver.id=1\n", dir.display());
             let file = Some(("zoo.cfg".into(), text.into_bytes()));
             check(&Config::load(&Inputs { file, ..Inputs::default() }, 1).unwrap().0)
         };
-        assert_eq!(load("127.0.0.1", "127.0.0.2"), Findings::default());
-        let other = load("127.0.0.1", "nowhere.invalid");
+        assert_eq!(check_hosts("127.0.0.1", "127.0.0.2"), Findings::default());
+        let other = check_hosts("127.0.0.1", "nowhere.invalid");
         assert_eq!(other.errors, []);
         assert!(other.warnings[0].starts_with("zoo.cfg:3: server.2=nowhere.invalid:1:2: the name"), "{other:?}");
-        let own = load("nowhere.invalid", "127.0.0.1");
+        let own = check_hosts("nowhere.invalid", "127.0.0.1");
         assert_eq!(own.errors[0].0, Status::Name);
-        let (status, elsewhere) = &load("192.0.2.1", "127.0.0.1").errors[0];
+        let (status, elsewhere) = &check_hosts("192.0.2.1", "127.0.0.1").errors[0];
         assert!(*status == Status::Address && elsewhere.contains("server ID (myid)"), "{elsewhere}");
-        let anywhere = load("nowhere.invalid", "127.0.0.1:1:2\nquorumListenOnAllIPs=true\nserver.3=127.0.0.3");
+        let anywhere = check_hosts("nowhere.invalid", "127.0.0.1:1:2\nquorumListenOnAllIPs=true\nserver.3=127.0.0.3");
         assert_eq!((anywhere.errors, anywhere.warnings.len()), (vec![], 1), "only the others need that name");
     }
 }

@@ -106,7 +106,7 @@ fn with_tip(mut error: clap::Error, arguments: &[OsString]) -> clap::Error {
 
 /// `ringkeeper help serve` lists the flags of all settings, as the manual pages do; `--help` only the common ones.
 fn parse(arguments: &[OsString]) -> Result<ArgMatches, clap::Error> {
-    let lists_all = arguments.get(1).is_some_and(|word| word == "help");
+    let lists_all = arguments.get(1).is_some_and(|argument| argument == "help");
     (if lists_all { command() } else { command().mut_subcommands(with_common_settings) })
         .try_get_matches_from(arguments)
 }
@@ -138,17 +138,17 @@ mod tests {
         command().debug_assert();
     }
 
-    /// A new command must either take the options, or be added here.
+    /// A new command must either take the options, or be added to `EXEMPT`.
     #[test]
     fn every_command_that_connects_has_the_shared_options() {
         // `doctor` and `takeover check` connect as a server would, and `dev` only to its own.
-        const NO_CLIENTS: &str = "serve,config,doctor,dev,takeover check,import,export,log,snapshot,man,completions";
+        const EXEMPT: &str = "serve,config,doctor,dev,takeover check,import,export,log,snapshot,man,completions";
         fn check(command: &Command, path: &str) {
-            if command.get_name() == "help" || NO_CLIENTS.split(',').any(|name| name == path) {
+            if command.get_name() == "help" || EXEMPT.split(',').any(|name| name == path) {
                 return;
             }
             command.get_subcommands().for_each(|sub| check(sub, format!("{path} {}", sub.get_name()).trim()));
-            // These name admin servers instead.
+            // These take the URL of an admin server, so the first shared flag, `--server`, is skipped.
             let has_urls = ["backup", "restore", "takeover"].iter().any(|name| path.starts_with(name));
             let shared = ringkeeper_connect::FLAGS.iter().zip(ringkeeper_connect::VARIABLES).skip(has_urls.into());
             for (flag, variable) in shared.filter(|_| !command.is_subcommand_required_set()) {

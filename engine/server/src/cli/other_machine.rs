@@ -20,7 +20,7 @@ pub(super) fn check(inputs: &Inputs) -> Option<(Problems, Findings)> {
     if !lacks_myid || myid.with_file_name("owner").exists() || can_bind_any_address(&members) {
         return None;
     }
-    // Without an ID, the file must be right for one of its servers.
+    // Unless an ID is given, check the file as each server would read it. It passes if it is valid for any of them.
     let (mut results, mut failing_ids) = (Vec::new(), Vec::new());
     for member in &members {
         let mut inputs = inputs.clone();
@@ -37,13 +37,14 @@ pub(super) fn check(inputs: &Inputs) -> Option<(Problems, Findings)> {
     if (1..results.len()).contains(&failing_ids.len()) {
         eprintln!("note: the file is not valid for the servers {}; pass --id to see why", failing_ids.join(" "));
     }
-    let best = results.into_iter().min_by_key(|(problems, _)| (problems.errors.len(), problems.warnings.len()))?;
+    let fewest_problems =
+        results.into_iter().min_by_key(|(problems, _)| (problems.errors.len(), problems.warnings.len()))?;
     eprintln!(
         "note: only the file was checked, because no server.N entry has an address of this machine and {} does not \
          exist; not checked: directories, key stores, the JAAS file, host names, addresses and the runtime",
         myid.display()
     );
-    Some(best)
+    Some(fewest_problems)
 }
 
 /// Resolves the members' host names, and tries to bind each address. A name that does not resolve counts as remote.
@@ -52,6 +53,7 @@ fn can_bind_any_address(members: &[Member]) -> bool {
     resolve_all(&hosts).into_iter().flatten().flatten().any(|address| UdpSocket::bind(address).is_ok())
 }
 
+/// Loads the configuration, and returns its problems, except those that depend on a JAAS file.
 fn check_file(inputs: &Inputs, has_jaas_file: bool) -> (Problems, Findings) {
     match Config::load(inputs, available_cores()) {
         Ok((config, problems)) => {

@@ -71,7 +71,7 @@ fn write_pages(command: &Command, directory: &Path) -> io::Result<()> {
     let man = Man::new(command.clone())
         .source(format!("ringkeeper {}", version::NUMBER))
         .manual("Ringkeeper")
-        .date(version::day());
+        .date(version::commit_date());
     let mut page = BufWriter::new(File::create(directory.join(man.get_filename()))?);
     man.render_title(&mut page)?;
     man.render_name_section(&mut page)?;

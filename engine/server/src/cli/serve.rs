@@ -33,6 +33,7 @@ at run time, and logs which ones changed and which need a restart.";
 
 pub(super) fn run(file: ConfigFile, flags: Vec<SettingFlag>) -> Result<ExitCode, Failure> {
     let mut inputs = Inputs { file: file.read()?, env: ringkeeper_connect::settings_environment(), flags };
+    // In a container, the image's entry point may select other directories, depending on all of these inputs.
     inputs.env = directories::server_environment(inputs.clone());
     let (config, problems) = load_config(&inputs)?;
     let kerberos_warning = configure_kerberos(&config);

@@ -20,14 +20,14 @@ pub(super) type SettingFlag = (String, String, String);
 /// Returns the settings of the command line: those of `--set` in order, and then those of dedicated flags.
 pub(super) fn collect(arguments: &ArgMatches) -> Vec<SettingFlag> {
     let set = arguments.get_many::<KeyValue>(SET).into_iter().flatten();
-    let mut all: Vec<_> =
+    let mut flags: Vec<_> =
         set.map(|KeyValue { key, value }| (key.clone(), value.clone(), format!("--{SET} {key}"))).collect();
     for key in keys::all().filter(|key| !key.family) {
         if let (Some(value), Some(flag)) = (arguments.get_one::<String>(key.name), key.flag()) {
-            all.push((key.name.to_owned(), value.clone(), format!("--{flag}")));
+            flags.push((key.name.to_owned(), value.clone(), format!("--{flag}")));
         }
     }
-    all
+    flags
 }
 
 fn define_flag(key: &'static Key) -> Option<Arg> {
@@ -40,10 +40,10 @@ pub(super) fn with_common_settings(command: Command) -> Command {
     if !["serve", "config"].contains(&command.get_name()) {
         return command;
     }
-    let after = command.get_after_help().cloned().unwrap_or_default();
-    let pointer =
+    let after_help = command.get_after_help().cloned().unwrap_or_default();
+    let full_help_hint =
         format!("`ringkeeper help {}` lists all settings, as does docs/reference/settings.md.", command.get_name());
-    command.after_help(format!("{after}\n\n{pointer}")).mut_args(|arg| {
+    command.after_help(format!("{after_help}\n\n{full_help_hint}")).mut_args(|arg| {
         let Some(key) = keys::find(arg.get_id().as_str()) else { return arg };
         match common::summary(key) {
             Some(summary) => arg.help(format!("{summary}{}", default_suffix(key))).help_heading("Common settings"),

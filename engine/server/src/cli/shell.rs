@@ -81,6 +81,7 @@ pub(super) struct Arguments {
 
 fn parse_milliseconds(text: &str) -> Result<u32, String> {
     let number = units::parse(text, "ms").map_err(|error| format!("it {error}"))?;
+    // The protocol carries the session timeout as an `i32`.
     let positive = i32::try_from(number).ok().filter(|number| *number > 0);
     positive.map(i32::unsigned_abs).ok_or_else(|| format!("it is not from 1 to {} ms", i32::MAX))
 }
@@ -143,15 +144,15 @@ fn command_source(arguments: &Arguments) -> Result<Source, String> {
     if !arguments.command.is_empty() {
         return Ok(Source::Arguments(arguments.command.clone()));
     }
-    let input = || Source::Lines(Box::new(BufReader::new(std::io::stdin())));
+    let stdin_lines = || Source::Lines(Box::new(BufReader::new(std::io::stdin())));
     match &arguments.file {
-        Some(file) if file.as_os_str() == "-" => Ok(input()),
-        Some(file) => match File::open(file) {
-            Ok(lines) => Ok(Source::Lines(Box::new(BufReader::new(lines)))),
-            Err(error) => Err(format!("cannot read the commands in {}: {error}", file.display())),
+        Some(path) if path.as_os_str() == "-" => Ok(stdin_lines()),
+        Some(path) => match File::open(path) {
+            Ok(file) => Ok(Source::Lines(Box::new(BufReader::new(file)))),
+            Err(error) => Err(format!("cannot read the commands in {}: {error}", path.display())),
         },
         None if std::io::stdin().is_terminal() => Ok(Source::Terminal),
-        None => Ok(input()),
+        None => Ok(stdin_lines()),
     }
 }
 

@@ -49,9 +49,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
         Targets::resolve(&arguments.ensemble, arguments.properties.client_configuration.as_deref())?;
     let health = health::check(&servers, scope, &credentials, arguments.timeout);
     let text = if arguments.json { format!("{}\n", health.json()) } else { health.text() };
-    let printed = super::print(&text);
+    let print_status = super::print(&text);
     Ok(match health.status {
-        HealthStatus::Healthy => printed,
+        HealthStatus::Healthy => print_status,
         HealthStatus::Impaired => ExitCode::from(EXIT_IMPAIRED),
         HealthStatus::Down => ExitCode::from(EXIT_NOT_SERVING),
     })

@@ -3,7 +3,7 @@
 use ringkeeper_config::key_type::parse_int;
 use ringkeeper_config::{keys, properties, units};
 use ringkeeper_core::tree::Tree;
-use ringkeeper_core::zookeeper_settings::{ValueSyntax, find};
+use ringkeeper_core::zookeeper_settings::{self, ValueSyntax};
 use ringkeeper_zookeeper_files::nodes;
 use std::path::Path;
 
@@ -51,9 +51,12 @@ pub(super) fn unsupported_znode_types(tree: &Tree) -> impl Iterator<Item = Unsup
                or it deletes them with their children";
     let container = "the data contains container znodes: use ZooKeeper 3.5 or later, because 3.4 deletes them with \
                      their children";
-    [UnsupportedType { name: "TTL", advice: ttl }, UnsupportedType { name: "container", advice: container }]
-        .into_iter()
-        .filter(move |kind| present.contains_key(&*kind.name.to_lowercase()))
+    [
+        ("ttl", UnsupportedType { name: "TTL", advice: ttl }),
+        ("container", UnsupportedType { name: "container", advice: container }),
+    ]
+    .into_iter()
+    .filter_map(move |(kind, unsupported)| present.contains_key(kind).then_some(unsupported))
 }
 
 /// Describes each value in a `zoo.cfg` that has a unit, where ZooKeeper expects a plain number.
@@ -67,9 +70,10 @@ pub(super) fn values_with_units(file: &Path) -> Vec<String> {
             return None;
         }
         let key = keys::find(&entry.key)?;
-        let effect = match find(key.name)?.1 {
+        let (_, syntax) = zookeeper_settings::find(key.name)?;
+        let effect = match syntax {
             ValueSyntax::Decimal => "does not start with",
-            ValueSyntax::Number => "ignores",
+            ValueSyntax::AnyRadix => "ignores",
             _ => return None,
         };
         let number = units::parse(&entry.value, key.unit);

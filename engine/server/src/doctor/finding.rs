@@ -23,7 +23,7 @@ impl Severity {
     }
 }
 
-/// The serialized names are keys of `doctor --json`, and must stay stable.
+/// The outcome of a check. The serialized names are keys of `doctor --json`, and must stay stable.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct CheckResult {
     pub severity: Severity,
@@ -71,7 +71,7 @@ impl CheckResult {
         self
     }
 
-    /// Returns this result if there is a problem, otherwise only its value, as ok.
+    /// Returns this result if there is a problem, otherwise an ok result with the same `found` text.
     pub(super) fn only_if(self, is_problem: bool) -> CheckResult {
         if is_problem { self } else { CheckResult::ok(self.found) }
     }

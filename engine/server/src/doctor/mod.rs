@@ -50,7 +50,7 @@ pub(crate) struct DoctorOptions {
     pub(crate) stop: Arc<AtomicBool>,
 }
 
-/// The output of `doctor`. It serializes to that of `--json`.
+/// The output of `doctor`. `--json` prints its serialized form.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
     version: &'static str,
@@ -76,12 +76,12 @@ pub(crate) fn examine(options: &DoctorOptions, progress: impl FnMut(u32, u32)) -
 
 /// Times log writes. Skips a log directory that is not writable: there is a finding for that already.
 fn measure_log_latency(facts: &mut Facts, options: &DoctorOptions, progress: impl FnMut(u32, u32)) {
-    let Some(dir) = facts.log_storage().filter(|storage| storage.write_error.is_none()) else { return };
+    let Some(storage) = facts.log_storage().filter(|storage| storage.write_error.is_none()) else { return };
     if options.writes == 0 {
         return;
     }
-    match timing::measure(dir.examined.as_ref(), options.writes, &options.stop, progress) {
-        Ok(log) => facts.log = log,
+    match timing::measure(storage.examined.as_ref(), options.writes, &options.stop, progress) {
+        Ok(timings) => facts.log = timings,
         Err(error) => facts.log_failure = Some(format!("{error:#}")),
     }
 }

@@ -4,13 +4,14 @@ use super::facts::{Cpus, Facts, Reachability};
 use super::rules::{TIMEOUT_STEP_MS, fastest_driver};
 use super::timing::Percentiles;
 use super::units::format_micros;
+use ringkeeper_config::Profile;
 use ringkeeper_daemon::executor::DEDICATED_CORES;
 use serde::Serialize;
 
 /// Largest number of client executors that has been tested.
 const MAX_CLIENT_CORES: usize = 4;
 /// Another driver is recommended only if its writes take less than this share of the time with uring-dsync, the first
-/// choice of `auto`. It also takes more CPU time (bench-results/README.md).
+/// choice of `auto`. The margin makes up for the higher CPU use of the other drivers (bench-results/README.md).
 const DRIVER_SWITCH_RATIO: f64 = 0.6;
 /// With less memory than this, the second copy of the tree's index that client executors need is too expensive.
 const CLIENT_EXECUTOR_MIN_MEMORY: u64 = 2 << 30;
@@ -21,6 +22,7 @@ const SMALL_HISTORY_BYTES: u64 = 16 << 20;
 const SLOW_SYNC_US: f64 = 5_000.0;
 /// Snapshot rate for such a disk, in bytes per second.
 const THROTTLED_SNAPSHOT_RATE: u64 = 32 << 20;
+/// Recommended value of `log.batch.max.bytes`.
 const BATCH_BYTES: u64 = 4 << 20;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -46,12 +48,12 @@ pub(super) struct Advice {
 }
 
 pub(super) fn recommend(facts: &Facts) -> Recommendation {
-    let (profile, reason) = profile(&facts.cpus);
+    let (profile, reason) = choose_profile(&facts.cpus);
     let mut settings = vec![log_driver(facts)];
     settings.extend(batching());
-    if profile == "dedicated" {
+    if profile == Profile::Dedicated {
         let reason = "pins each executor to a CPU; use it only if no other process needs them";
-        settings.push(advice("profile", profile, reason));
+        settings.push(advice("profile", profile.name(), reason));
     }
     settings.push(client_cores(facts));
     settings.extend(history_size(facts).into_iter().chain(snapshot_rate(facts)).chain(failure_timeout(facts)));
@@ -59,20 +61,20 @@ pub(super) fn recommend(facts: &Facts) -> Recommendation {
         let effective = facts.requirements.effective.get(advice.key).cloned();
         advice.effective = effective.filter(|value| *value != advice.value);
     }
-    Recommendation { profile, why: reason, settings }
+    Recommendation { profile: profile.name(), why: reason, settings }
 }
 
 fn advice(key: &'static str, value: impl ToString, reason: impl Into<String>) -> Advice {
     Advice { key, value: value.to_string(), why: reason.into(), effective: None }
 }
 
-/// Returns the name of the recommended profile, and the reason for it.
-fn profile(cpus: &Cpus) -> (&'static str, String) {
+/// Returns the recommended profile, and the reason for it.
+fn choose_profile(cpus: &Cpus) -> (Profile, String) {
     let usable = cpus.usable();
     let cores = if usable == 1 { "1 core".to_owned() } else { format!("{usable} cores") };
     match usable < DEDICATED_CORES {
-        true => ("shared", format!("{cores}, shared by the server, disk I/O completions and all other work")),
-        false => ("dedicated", format!("{cores}, enough to dedicate some to client connections")),
+        true => (Profile::Shared, format!("{cores}, shared by the server, disk I/O completions and all other work")),
+        false => (Profile::Dedicated, format!("{cores}, enough to dedicate some to client connections")),
     }
 }
 
@@ -195,14 +197,14 @@ mod tests {
 
     #[test]
     fn profile_is_recommended_by_usable_cores() {
-        let of = |facts: &Facts| (recommend(facts).profile, value(facts, "client.cores").unwrap());
+        let profile_and_cores = |facts: &Facts| (recommend(facts).profile, value(facts, "client.cores").unwrap());
         let small = machine(include_str!("fixtures/virtual-machine.txt"));
-        assert_eq!(of(&small), ("shared", "0".to_owned()));
-        assert_eq!(of(&machine(include_str!("fixtures/arm.txt"))), ("dedicated", "3".to_owned()));
+        assert_eq!(profile_and_cores(&small), ("shared", "0".to_owned()));
+        assert_eq!(profile_and_cores(&machine(include_str!("fixtures/arm.txt"))), ("dedicated", "3".to_owned()));
         let mut pod = machine(include_str!("fixtures/pod.txt"));
-        assert_eq!(of(&pod), ("shared", "0".to_owned()), "32 cores, of which half a one may be used");
+        assert_eq!(profile_and_cores(&pod), ("shared", "0".to_owned()), "32 cores, of which half a one may be used");
         pod.cpus.quota = None;
-        assert_eq!(of(&pod), ("dedicated", "0".to_owned()), "there is no memory for a second tree");
+        assert_eq!(profile_and_cores(&pod), ("dedicated", "0".to_owned()), "there is no memory for a second tree");
     }
 
     #[test]

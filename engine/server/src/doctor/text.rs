@@ -60,7 +60,7 @@ fn display_name(name: &str) -> &str {
 
 fn format_finding(finding: &Finding) -> String {
     let result = &finding.result;
-    let mut text = format!("  {:<INDENT$}", result.severity.name(), INDENT = INDENT - 2);
+    let mut text = format!("  {:<width$}", result.severity.name(), width = INDENT - 2);
     text += wrap(&format!("{}: {}", display_name(finding.check), result.found), INDENT, INDENT).trim_start();
     if !result.why.is_empty() {
         text += &wrap(&to_sentence(&result.why), INDENT, INDENT);
@@ -93,13 +93,13 @@ fn to_sentence(text: &str) -> String {
     first.into_iter().flatten().chain(chars).chain(['.']).collect()
 }
 
-fn format_timings(log: &[Timing]) -> String {
-    if log.iter().all(|timing| timing.latency_us.is_none()) {
+fn format_timings(timings: &[Timing]) -> String {
+    if timings.iter().all(|timing| timing.latency_us.is_none()) {
         return String::new();
     }
     let mut text = "\ntransaction log: latency of one small durable write\n".to_owned();
     let _ = writeln!(text, "  {:<18}{:>10}{:>10}{:>10}{:>10}{:>9}", "driver", "p50", "p90", "p99", "max", "writes");
-    for timing in log {
+    for timing in timings {
         let Some(times) = timing.latency_us else { continue };
         let cells =
             [times.p50, times.p90, times.p99, times.max].map(|us| format!("{:>10}", format_micros(us))).concat();
@@ -108,9 +108,9 @@ fn format_timings(log: &[Timing]) -> String {
     text
 }
 
-fn format_recommendation(advice: &Recommendation) -> String {
-    let mut text = format!("\nrecommended configuration; profile {}: {}\n", advice.profile, advice.why);
-    for setting in &advice.settings {
+fn format_recommendation(recommendation: &Recommendation) -> String {
+    let mut text = format!("\nrecommended configuration; profile {}: {}\n", recommendation.profile, recommendation.why);
+    for setting in &recommendation.settings {
         let _ = writeln!(text, "  {}={}", setting.key, setting.value);
         let mut reason = to_sentence(&setting.why);
         if let Some(value) = &setting.effective {
@@ -164,12 +164,12 @@ mod tests {
 
     #[test]
     fn summary_counts_findings_by_severity() {
-        let of = |result| Finding { area: "a", check: "b", result };
+        let finding = |result| Finding { area: "a", check: "b", result };
         let findings = [
-            of(CheckResult::error("x")),
-            of(CheckResult::note("y")),
-            of(CheckResult::note("z")),
-            of(CheckResult::ok("")),
+            finding(CheckResult::error("x")),
+            finding(CheckResult::note("y")),
+            finding(CheckResult::note("z")),
+            finding(CheckResult::ok("")),
         ];
         assert_eq!(format_summary(&findings), "\n1 error, 0 warnings, 2 notes, 1 ok\n");
     }

@@ -59,10 +59,10 @@ impl Percentiles {
         latencies_us.sort_by(f64::total_cmp);
         let max = *latencies_us.last()?;
         // Returns the smallest time that at least this share of the writes did not exceed.
-        let at = |share: f64| {
+        let quantile = |share: f64| {
             latencies_us[((latencies_us.len() as f64 * share).ceil() as usize).clamp(1, latencies_us.len()) - 1]
         };
-        Some(Percentiles { p50: at(0.5), p90: at(0.9), p99: at(0.99), max })
+        Some(Percentiles { p50: quantile(0.5), p90: quantile(0.9), p99: quantile(0.99), max })
     }
 }
 
@@ -106,25 +106,25 @@ pub(super) fn measure(
 
 async fn measure_drivers(dir: &Path, writes: u32, stop: &AtomicBool, sender: &Sender<u32>) -> Vec<Timing> {
     let started_at = std::time::Instant::now();
-    let mut timed = Vec::new();
+    let mut logs = Vec::new();
     for kind in DRIVERS {
         let name = driver_name(kind);
-        timed.push((name, TimedLog::open(&dir.join(name), kind).await));
+        logs.push((name, TimedLog::open(&dir.join(name), kind).await));
     }
     let mut done = 0;
     for round in 0..ROUNDS {
         // The rounds add up to `writes`, even if it is not a multiple of `ROUNDS`.
-        let share = |round: u32| writes * round / ROUNDS;
-        for (_, driver) in &mut timed {
-            for _ in share(round)..share(round + 1) {
+        let writes_before = |round: u32| writes * round / ROUNDS;
+        for (_, log) in &mut logs {
+            for _ in writes_before(round)..writes_before(round + 1) {
                 // The flag guards no other data, so relaxed ordering is enough.
                 if stop.load(Ordering::Relaxed) || started_at.elapsed() > MAX_DURATION {
                     break;
                 }
-                if let Ok(open) = driver
-                    && let Err(error) = open.write().await
+                if let Ok(timed) = log
+                    && let Err(error) = timed.write().await
                 {
-                    *driver = Err(error);
+                    *log = Err(error);
                 }
                 done += 1;
             }
@@ -133,8 +133,8 @@ async fn measure_drivers(dir: &Path, writes: u32, stop: &AtomicBool, sender: &Se
         }
     }
     let mut timings = Vec::new();
-    for (driver, timed) in timed {
-        timings.push(match timed {
+    for (driver, log) in logs {
+        timings.push(match log {
             Ok(timed) => {
                 let (writes, latency_us) = (timed.latencies_us.len(), Percentiles::from_samples(timed.latencies_us));
                 // The log is deleted anyway, so an error while closing does no harm.
@@ -175,12 +175,12 @@ impl TimedLog {
     async fn write(&mut self) -> Result<()> {
         let frame = build_frame(self.last_counter, self.last_counter + 1);
         self.last_counter += 1;
-        let last = Zxid::new(EPOCH, self.last_counter);
+        let zxid = Zxid::new(EPOCH, self.last_counter);
         let started_at = std::time::Instant::now();
         self.log.append(frame);
-        poll_until(&mut self.log, |log, _| log.durable() >= last).await?;
+        poll_until(&mut self.log, |log, _| log.durable() >= zxid).await?;
         self.latencies_us.push(started_at.elapsed().as_nanos() as f64 / 1e3);
-        self.log.set_committed(last);
+        self.log.set_committed(zxid);
         Ok(())
     }
 }

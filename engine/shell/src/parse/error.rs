@@ -6,8 +6,21 @@ use crate::table::{self, COMMANDS};
 use thiserror::Error;
 
 /// Flags of the program, which users often write after the command.
-const PROGRAM_FLAGS: &str =
-    "server timeout read-only waitforconnection client-configuration file stop json tls-ca tls-cert tls-key login auth";
+const PROGRAM_FLAGS: &[&str] = &[
+    "server",
+    "timeout",
+    "read-only",
+    "waitforconnection",
+    "client-configuration",
+    "file",
+    "stop",
+    "json",
+    "tls-ca",
+    "tls-cert",
+    "tls-key",
+    "login",
+    "auth",
+];
 
 /// An invalid command. Where a variant has two fields, the first is the command's name.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
@@ -95,7 +108,7 @@ fn is_whole_command(text: &str) -> bool {
 
 fn is_program_flag(flag: &str) -> bool {
     let name = flag.trim_start_matches('-').split('=').next();
-    name.is_some_and(|name| PROGRAM_FLAGS.split(' ').any(|known| known == name))
+    name.is_some_and(|name| PROGRAM_FLAGS.contains(&name))
 }
 
 /// Returns the name that is nearest to `input`, ignoring case: within two typos, or one for a short input.

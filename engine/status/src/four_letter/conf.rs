@@ -21,8 +21,6 @@ const RINGKEEPER_KEYS: [&Key; 10] = [
 /// conf: ZooKeeper's lines in their order, then Ringkeeper's.
 pub(super) fn conf(server: &ServerStatus, out: &mut String) {
     let directories = &server.storage.directories;
-    let value = |key: &Key| server.settings.text(key).unwrap_or_default().to_owned();
-    let setting = |key: &Key, out: &mut String| line!(out, "{}={}", key.name, value(key));
     // As in ZooKeeper, -1 stands for a port that is not open.
     line!(out, "{}={}", keys::CLIENT_PORT.name, server.clients.client_port.map_or(-1, i32::from));
     line!(out, "{}={}", keys::SECURE_CLIENT_PORT.name, server.clients.secure_client_port.map_or(-1, i32::from));
@@ -37,20 +35,26 @@ pub(super) fn conf(server: &ServerStatus, out: &mut String) {
         &keys::MAX_SESSION_TIMEOUT,
         &keys::CLIENT_PORT_LISTEN_BACKLOG,
     ] {
-        setting(key, out);
+        write_setting(key, server, out);
     }
     line!(out, "serverId={}", server.consensus.server_id);
     if let Some(members) = &server.consensus.members {
         write_members(members, server, out);
     }
-    RINGKEEPER_KEYS.iter().for_each(|key| setting(key, out));
+    for key in RINGKEEPER_KEYS {
+        write_setting(key, server, out);
+    }
+}
+
+fn write_setting(key: &Key, server: &ServerStatus, out: &mut String) {
+    line!(out, "{}={}", key.name, server.settings.text(key).unwrap_or_default());
 }
 
 /// Adds the lines of an ensemble's member: its limits and ports, and the list of all members.
 fn write_members(members: &Members, server: &ServerStatus, out: &mut String) {
     let me = &members.me;
     for key in [&keys::INIT_LIMIT, &keys::SYNC_LIMIT] {
-        line!(out, "{}={}", key.name, server.settings.text(key).unwrap_or_default());
+        write_setting(key, server, out);
     }
     // Tools expect this line. 3 is ZooKeeper's fast leader election.
     line!(out, "electionAlg=3");

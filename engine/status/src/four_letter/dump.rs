@@ -7,16 +7,16 @@ use ringkeeper_host::date;
 
 pub(super) fn dump(server: &ServerStatus, out: &mut String) {
     line!(out, "SessionTracker dump:");
-    let session = |session: &SessionId, out: &mut String| line!(out, "\t{session}");
+    let write_session = |session: &SessionId, out: &mut String| line!(out, "\t{session}");
     if let Some(local_sessions) = &server.listings.local_sessions {
-        write_expiry_sets("Local Session", local_sessions, out, session);
+        write_expiry_sets("Local Session", local_sessions, out, write_session);
     }
     match server.mode {
         Mode::Standalone | Mode::Leader => {
             let title = if server.listings.local_sessions.is_some() { "Global Session" } else { "Session" };
-            write_expiry_sets(title, &server.listings.sessions, out, session);
+            write_expiry_sets(title, &server.listings.sessions, out, write_session);
         }
-        // Only the leader knows when a session ends.
+        // Only the leader knows when a session expires.
         Mode::Follower | Mode::Observer | Mode::ReadOnly => {
             line!(out, "Global Sessions({}):", server.listings.session_timeouts.len());
             for (session, timeout_ms) in &server.listings.session_timeouts {

@@ -6,8 +6,8 @@ use ringkeeper_core::ids::ServerId;
 use ringkeeper_node::Learner;
 
 impl ServerStatus {
-    /// Returns the servers that may take the leadership because of this word, the best one first. rqld: this one, if it
-    /// is a follower. ydld: its voting followers that have caught up, if it leads.
+    /// Returns the servers that may take the leadership because of this word, in ascending order of lag. For rqld, that
+    /// is this server, if it is a follower. For ydld on a leader, they are the voting followers that have caught up.
     pub fn successors(&self, word: Word) -> Vec<ServerId> {
         match (word, self.mode) {
             (Word::Rqld, Mode::Follower) => vec![ServerId(self.consensus.server_id)],

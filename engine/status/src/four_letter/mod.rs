@@ -43,7 +43,7 @@ pub const TRACE_MASK: u64 = 306;
 
 /// Returns the response to a word. `mask` is the argument of stmk. `server` is `None` while the server does not serve.
 ///
-/// The caller does the resets that the word asks for ([`crate::Reset::of`]), and only if the word is admitted.
+/// The caller does the resets that the word asks for ([`crate::Reset::for_word`]), and only if the word is admitted.
 pub fn format_response(
     word: Word,
     mask: u64,

@@ -220,7 +220,7 @@ fn leader() -> ServerStatus {
         settings: Arc::new(config.settings),
         consensus: ConsensusStatus {
             server_id: 1,
-            members: config.ensemble.map(|ensemble| Members::of(&ensemble, None)),
+            members: config.ensemble.map(|ensemble| Members::effective(&ensemble, None)),
             ..ConsensusStatus::default()
         },
         ..ServerStatus::default()

@@ -119,7 +119,7 @@ impl Family {
         label: &'static str,
         values: impl IntoIterator<Item = (impl ToString, u64)>,
     ) -> Family {
-        let values = values.into_iter().map(|(value, count)| (value, count as f64));
+        let values = values.into_iter().map(|(label_value, count)| (label_value, count as f64));
         Family { name, help, series: Series::Counter(labelled(label, values)) }
     }
 
@@ -145,7 +145,7 @@ impl Family {
         label: &'static str,
         values: impl IntoIterator<Item = (&'static str, &'a Histogram)>,
     ) -> Family {
-        let values = values.into_iter().map(|(value, histogram)| (value, histogram.clone()));
+        let values = values.into_iter().map(|(label_value, histogram)| (label_value, histogram.clone()));
         Family { name, help, series: Series::Histogram(labelled(label, values), unit) }
     }
 
@@ -167,5 +167,5 @@ impl Family {
 
 /// Makes a series of each pair of a label's value and a sample.
 pub fn labelled<T>(label: &'static str, values: impl IntoIterator<Item = (impl ToString, T)>) -> Vec<(Labels, T)> {
-    values.into_iter().map(|(value, number)| (vec![(label, value.to_string())], number)).collect()
+    values.into_iter().map(|(label_value, sample)| (vec![(label, label_value.to_string())], sample)).collect()
 }

@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     fn leader_change_is_exported_as_a_timestamp_and_durations() {
-        let times = LeaderChangeTimes::of(CHANGE, Instant(20_000_000), 1_000_000).unwrap();
+        let times = LeaderChangeTimes::from_change(CHANGE, Instant(20_000_000), 1_000_000).unwrap();
         let lines: Vec<_> = mntr_lines(Some(times)).into_iter().map(|(_, value)| value).collect();
         assert_eq!(lines, [985_000, 2_000, 1_500, 500]);
         let text = crate::metrics::prometheus::text(&families(Some(times)));
@@ -58,9 +58,13 @@ mod tests {
 
     #[test]
     fn unfinished_leader_change_phases_are_omitted() {
-        let without_commit = LeaderChangeTimes::of(LeaderChange { committed: None, ..CHANGE }, Instant(20_000_000), 1);
+        let without_commit =
+            LeaderChangeTimes::from_change(LeaderChange { committed: None, ..CHANGE }, Instant(20_000_000), 1);
         assert_eq!(mntr_lines(without_commit).len(), 3);
-        assert_eq!(LeaderChangeTimes::of(LeaderChange { established: None, ..CHANGE }, Instant(20_000_000), 1), None);
+        assert_eq!(
+            LeaderChangeTimes::from_change(LeaderChange { established: None, ..CHANGE }, Instant(20_000_000), 1),
+            None
+        );
         assert!(mntr_lines(None).is_empty());
     }
 }

@@ -41,7 +41,7 @@ pub fn families(server: &ServerStatus) -> Vec<Family> {
     all
 }
 
-/// Returns ZooKeeper's counters, quota metrics and summaries: all that `gauges` does not.
+/// Returns ZooKeeper's counters, quota metrics and summaries. Its other metrics come from `gauges`.
 pub fn zookeeper_families(server: &ServerStatus) -> Vec<Family> {
     let mut all = zookeeper::counters(server);
     all.extend(zookeeper::quotas(server));
@@ -52,7 +52,7 @@ pub fn zookeeper_families(server: &ServerStatus) -> Vec<Family> {
 /// Returns the lines of mntr that ZooKeeper lacks.
 pub fn extra_mntr_lines(server: &ServerStatus) -> Vec<(String, i64)> {
     let Measurements { limits, memory, sockets, executors, .. } = &*server.measures;
-    let counts = [
+    let unsigned = [
         ("connections_rejected_by_rate", limits.connects_throttled),
         ("sessions_rejected", limits.sessions_refused),
         ("watches_rejected", limits.watches_refused),
@@ -67,9 +67,9 @@ pub fn extra_mntr_lines(server: &ServerStatus) -> Vec<(String, i64)> {
         ("epoch", server.consensus.epoch.0.into()),
         ("clock_us", server.process.clock_us),
     ];
-    let counts = counts.map(|(name, count)| (name.to_owned(), count));
-    let lines = counts.into_iter().chain(leader_change::mntr_lines(server.consensus.leader_change));
-    let lines = lines.map(|(name, count)| (name, count.cast_signed()));
+    let unsigned = unsigned.map(|(name, value)| (name.to_owned(), value));
+    let lines = unsigned.into_iter().chain(leader_change::mntr_lines(server.consensus.leader_change));
+    let lines = lines.map(|(name, value)| (name, value.cast_signed()));
     let certificate =
         server.measures.certificate_expiry_seconds.map(|seconds| ("tls_certificate_expiry_seconds", seconds));
     let crl = server.measures.crl_expiry_seconds.map(|seconds| ("tls_crl_expiry_seconds", seconds));

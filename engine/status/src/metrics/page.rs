@@ -119,13 +119,15 @@ pub(super) fn page(families: &[Family], missing: &[(&str, Vec<&str>)]) -> String
     page
 }
 
-/// Adds a section with the chosen families, by name.
+/// Adds a section with the chosen families, sorted by name.
 fn write_table(page: &mut String, head: &str, families: &[Family], is_chosen: impl Fn(&str) -> bool) {
     page.push_str(head);
     page.push_str("| Name | Kind | Meaning |\n|---|---|---|\n");
     let mut chosen: Vec<&Family> = families.iter().filter(|family| is_chosen(family.name)).collect();
     chosen.sort_unstable_by_key(|family| family.name);
-    chosen.iter().for_each(|family| write_row(page, &[&format!("`{}`", family.name), &kind(family), family.help]));
+    chosen
+        .iter()
+        .for_each(|family| write_row(page, &[&format!("`{}`", family.name), &kind_and_labels(family), family.help]));
 }
 
 fn write_row(page: &mut String, cells: &[&str]) {
@@ -133,7 +135,7 @@ fn write_row(page: &mut String, cells: &[&str]) {
 }
 
 /// Returns the type, and the labels that distinguish the series.
-fn kind(family: &Family) -> String {
+fn kind_and_labels(family: &Family) -> String {
     let labels = match &family.series {
         Series::Counter(all) | Series::Gauge(all) => all.first().map(|(labels, _)| labels),
         Series::Histogram(all, _) => all.first().map(|(labels, _)| labels),

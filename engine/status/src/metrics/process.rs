@@ -55,16 +55,16 @@ struct Process {
 impl Process {
     /// Parses the texts of /proc/self/stat and /proc/stat.
     fn parse(process_stat: &str, system_stat: &str, ticks_per_second: f64, page_bytes: f64) -> Process {
-        // The second field is a name in brackets, which may contain anything.
+        // The second field is the command name in parentheses, which may contain anything.
         let rest: Vec<&str> = process_stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace().collect();
         let field = |number: usize| {
             rest.get(number - FIRST_AFTER_NAME).and_then(|text| text.parse::<f64>().ok()).unwrap_or(0.0)
         };
-        let boot = system_stat.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse::<f64>().ok());
+        let boot_seconds = system_stat.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse::<f64>().ok());
         Process {
             cpu_seconds: (field(UTIME) + field(STIME)) / ticks_per_second,
             threads: field(NUM_THREADS),
-            start_seconds: boot.unwrap_or(0.0) + field(STARTTIME) / ticks_per_second,
+            start_seconds: boot_seconds.unwrap_or(0.0) + field(STARTTIME) / ticks_per_second,
             virtual_bytes: field(VSIZE),
             resident_bytes: field(RSS) * page_bytes,
         }

@@ -6,10 +6,10 @@ use ringkeeper_core::progress::{Progress, Stage};
 /// Returns series for all stages. Of several transfers, the least advanced is shown.
 pub(super) fn families(running: &[Progress]) -> [Family; 2] {
     let stages = ["sending", "receiving", "loading"].map(|name| {
-        let all = running.iter().filter(|progress| label(progress.stage) == name);
-        (name, least_advanced(all))
+        let transfers = running.iter().filter(|progress| label(progress.stage) == name);
+        (name, least_advanced(transfers))
     });
-    let values = |value: fn(&Progress) -> f64| stages.map(|(name, stage)| (name, stage.map_or(0.0, value)));
+    let values = |value: fn(&Progress) -> f64| stages.map(|(name, progress)| (name, progress.map_or(0.0, value)));
     [
         Family::gauges(
             "ringkeeper_snapshot_progress_ratio",

@@ -93,13 +93,13 @@ fn tls_expiry(stats: &Measurements) -> Vec<Family> {
         Family::gauge("ringkeeper_tls_certificate_expiry_seconds", help, seconds as f64)
     });
     let crl = stats.crl_expiry_seconds.into_iter().flat_map(|seconds| {
-        let expiry = "Seconds until the earliest expiry of a certificate revocation list (CRL); negative once it has \
-                      expired. Exported only if a CRL is in use.";
-        let overdue = "1 if a CRL has expired, or has less than 5% of its validity and less than 14 days left. \
-                       Exported only if a CRL is in use.";
+        let expiry_help = "Seconds until the earliest expiry of a certificate revocation list (CRL); negative once it \
+                           has expired. Exported only if a CRL is in use.";
+        let overdue_help = "1 if a CRL has expired, or has less than 5% of its validity and less than 14 days left. \
+                            Exported only if a CRL is in use.";
         [
-            Family::gauge("ringkeeper_tls_crl_expiry_seconds", expiry, seconds as f64),
-            Family::gauge("ringkeeper_tls_crl_overdue", overdue, stats.is_crl_overdue),
+            Family::gauge("ringkeeper_tls_crl_expiry_seconds", expiry_help, seconds as f64),
+            Family::gauge("ringkeeper_tls_crl_overdue", overdue_help, stats.is_crl_overdue),
         ]
     });
     certificate.into_iter().chain(crl).collect()
@@ -182,7 +182,7 @@ fn ensemble(server: &ServerStatus) -> Vec<Family> {
              (TRUNC), which also counts as memory or log; state: it sent a snapshot (SNAP).",
             "method",
             [
-                ("memory", synced.diff - synced.from_log.min(synced.diff)),
+                ("memory", synced.diff.saturating_sub(synced.from_log)),
                 ("log", synced.from_log),
                 ("cut", synced.trunc),
                 ("state", synced.snap),

@@ -24,12 +24,12 @@ pub(super) fn families(takeover: TakeoverMetrics) -> [Family; 5] {
         Family::gauge(
             "ringkeeper_takeover_digest_mismatch",
             "1 while the digest of the copy differs from ZooKeeper's.",
-            takeover.differs,
+            takeover.digest_mismatch,
         ),
         Family::gauge(
             "ringkeeper_takeover_fenced_servers",
             "ZooKeeper servers whose fence receipt this server has.",
-            takeover.fenced as f64,
+            takeover.fenced_servers as f64,
         ),
     ]
 }

@@ -286,8 +286,13 @@ fn leader_with_all_metrics() -> ServerStatus {
     };
     measures.frontend.quota_exceeded.insert("app".into(), 1);
     let stage = crate::model::TakeoverStage::Copying;
-    measures.takeover =
-        Some(crate::model::TakeoverMetrics { stage, is_following: true, lag: 1, differs: false, fenced: 1 });
+    measures.takeover = Some(crate::model::TakeoverMetrics {
+        stage,
+        is_following: true,
+        lag: 1,
+        digest_mismatch: false,
+        fenced_servers: 1,
+    });
     let (name, busy) = ("replica".to_owned(), Duration::ZERO);
     measures.executors.push(ExecutorLoad { name, iterations: 1, busy, long_iterations: 0, long_time: Duration::ZERO });
     measures.io.heartbeat_gaps.insert(ServerId(2), 1);
@@ -301,7 +306,7 @@ fn leader_with_all_metrics() -> ServerStatus {
         consensus: ConsensusStatus {
             role: Some(RoleChange::Leading { epoch: Epoch(1) }),
             learners: vec![learner(2, true, true)],
-            members: config.ensemble.map(|ensemble| Members::of(&ensemble, None)),
+            members: config.ensemble.map(|ensemble| Members::effective(&ensemble, None)),
             leader_change: Some(change),
             ..leader().consensus
         },

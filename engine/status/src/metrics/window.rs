@@ -22,22 +22,22 @@ impl QuantileWindow {
     /// Takes a sample if one is due. Call it every few seconds, whether or not anyone scrapes the metrics.
     pub fn observe(&mut self, server: &ServerStatus) {
         let now = server.process.uptime_ms;
-        let Some((last, _)) = self.samples.back() else {
+        let Some((last_sample_at, _)) = self.samples.back() else {
             // All that was recorded since the start or a reset is recent.
             self.samples.push_back((now, BTreeMap::new()));
             return;
         };
-        if now < last + STEP_MS {
+        if now < last_sample_at + STEP_MS {
             return;
         }
-        let frequent = |family: Family| match family.series {
+        let windowed_histogram = |family: Family| match family.series {
             Series::Summary(observations, ..) if !RARE_EVENTS.contains(&family.name) => {
                 Some((family.name, observations.all))
             }
             _ => None,
         };
-        // A leader has all of them, and this server may become one.
-        let sample = summaries(Mode::Leader, &server.measures).into_iter().filter_map(frequent).collect();
+        // Sample the leader's summaries, which include those of all other roles: this server may become the leader.
+        let sample = summaries(Mode::Leader, &server.measures).into_iter().filter_map(windowed_histogram).collect();
         self.samples.retain(|(at, _)| now <= at + WINDOW_MS);
         self.samples.push_back((now, sample));
     }

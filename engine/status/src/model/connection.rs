@@ -50,7 +50,7 @@ pub struct ConnectionSession {
 impl Connection {
     /// Converts the frontend's record of a connection. `reading` is true if the server takes more requests from it at
     /// the moment.
-    pub fn of(info: &ConnInfo, reading: bool, clocks: Clocks) -> Connection {
+    pub fn from_info(info: &ConnInfo, reading: bool, clocks: Clocks) -> Connection {
         let session = ConnectionSession {
             id: info.session,
             last_operation: OpCode::from_wire(info.last_op).map_or("NA", OpCode::short_name),

@@ -15,7 +15,7 @@ impl<T> Default for Deadlines<T> {
 }
 
 impl<T> Deadlines<T> {
-    /// Groups items by wall clock time, rounded up to the next second.
+    /// Groups items by the first whole second after their deadline.
     pub fn by_second(deadlines: impl IntoIterator<Item = (WallMs, T)>) -> Deadlines<T> {
         let mut seconds: BTreeMap<i64, Vec<T>> = BTreeMap::new();
         for (at, item) in deadlines {
@@ -24,8 +24,8 @@ impl<T> Deadlines<T> {
         Deadlines(seconds.into_iter().map(|(second, items)| (WallMs(second * 1000), items)).collect())
     }
 
-    /// Converts times of the monotonic clock.
-    pub fn of(buckets: impl IntoIterator<Item = (Instant, Vec<T>)>, clocks: Clocks) -> Deadlines<T> {
+    /// Converts the deadlines of existing groups from the monotonic clock to the wall clock.
+    pub fn from_monotonic(buckets: impl IntoIterator<Item = (Instant, Vec<T>)>, clocks: Clocks) -> Deadlines<T> {
         Deadlines(buckets.into_iter().map(|(at, items)| (clocks.wall_at(at), items)).collect())
     }
 }

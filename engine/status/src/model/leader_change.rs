@@ -18,14 +18,14 @@ pub struct LeaderChangeTimes {
 }
 
 impl LeaderChangeTimes {
-    /// Converts a change of leaders; `None` if it is not completed. `now` and `now_us` are readings of both clocks at
-    /// the same time.
-    pub fn of(change: LeaderChange, now: Instant, now_us: u64) -> Option<LeaderChangeTimes> {
+    /// Converts a change of leaders; `None` if it is not completed. `now` and `wall_us` are simultaneous readings of
+    /// the monotonic clock and the wall clock.
+    pub fn from_change(change: LeaderChange, now: Instant, wall_us: u64) -> Option<LeaderChangeTimes> {
         let LeaderChange { noticed, elected: Some(elected), established: Some(established), committed } = change else {
             return None;
         };
         Some(LeaderChangeTimes {
-            noticed_us: now_us.saturating_sub(micros(now.since(noticed))),
+            noticed_us: wall_us.saturating_sub(micros(now.since(noticed))),
             elect: elected.since(noticed),
             synchronise: established.since(elected),
             first_commit: committed.map(|committed| committed.since(established)),

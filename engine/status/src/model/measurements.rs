@@ -51,8 +51,9 @@ pub struct ExecutorLoad {
     pub iterations: u64,
     /// CPU time of its thread.
     pub busy: Duration,
-    /// Number of long iterations, and their total duration.
+    /// Number of long iterations.
     pub long_iterations: u64,
+    /// Total duration of the long iterations.
     pub long_time: Duration,
 }
 
@@ -95,7 +96,7 @@ pub struct Loaded {
 }
 
 impl Loaded {
-    pub fn of(recovered: &Recovered, took: Duration) -> Loaded {
+    pub fn new(recovered: &Recovered, took: Duration) -> Loaded {
         Loaded { took, transactions: recovered.summary.frames }
     }
 }

@@ -20,7 +20,7 @@ pub struct Members {
 
 impl Members {
     /// Returns the members that the ensemble has agreed on or, before it has, those of this server's configuration.
-    pub fn of(ensemble: &Ensemble, replicated: Option<&CurrentMembership>) -> Members {
+    pub fn effective(ensemble: &Ensemble, replicated: Option<&CurrentMembership>) -> Members {
         let (all, version, group_lines): (Vec<Member>, _, _) = match replicated {
             Some(CurrentMembership { members, version }) => (
                 members.members().map(|(id, member)| to_config_member(id.0, member)).collect(),
@@ -71,12 +71,12 @@ mod tests {
         let file = "dataDir=/nowhere\nserver.id=4\nserver.1=a:1:2\nserver.2=b:1:2\nserver.4=d:5:6:observer;7\n";
         let inputs = Inputs { file: Some(("zoo.cfg".into(), file.into())), ..Inputs::default() };
         let ensemble: Ensemble = Config::load(&inputs, 2).unwrap().0.ensemble.unwrap();
-        let configured = Members::of(&ensemble, None);
+        let configured = Members::effective(&ensemble, None);
         assert_eq!(configured.text(), ensemble.zookeeper_text());
         let text = "server.1=a:1:2:participant\nserver.2=b:1:2:observer;0.0.0.0:2181\ngroup.1=1\nweight.1=1\nversion=100000003";
         let (members, version) = Membership::read(text).unwrap();
         let replicated = CurrentMembership { members: Arc::new(members), version: version.unwrap() };
-        let members = Members::of(&ensemble, Some(&replicated));
+        let members = Members::effective(&ensemble, Some(&replicated));
         assert_eq!(members.text(), text);
         assert_eq!((members.voters().count(), members.get(4)), (1, None));
         assert_eq!((members.me.id, members.me.votes, members.me.elections[0]), (4, false, 6));

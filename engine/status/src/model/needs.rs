@@ -26,7 +26,7 @@ pub struct Needs {
 
 impl Needs {
     /// Returns the expensive parts that the response to `word` needs.
-    pub const fn of(word: Word) -> Needs {
+    pub const fn for_word(word: Word) -> Needs {
         Needs {
             connections: matches!(word, Word::Cons | Word::Stat),
             watches: matches!(word, Word::Wchc | Word::Wchp),

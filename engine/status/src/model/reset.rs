@@ -13,7 +13,7 @@ pub enum Reset {
 
 impl Reset {
     /// Returns the counters to reset before the response is sent.
-    pub const fn of(word: Word) -> Option<Reset> {
+    pub const fn for_word(word: Word) -> Option<Reset> {
         match word {
             Word::Crst => Some(Reset::Connections),
             Word::Srst => Some(Reset::Server),

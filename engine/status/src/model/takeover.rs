@@ -37,7 +37,7 @@ pub struct TakeoverMetrics {
     /// Transactions that ZooKeeper's leader has proposed and the copy lacks.
     pub lag: i64,
     /// True if the copy's digest differs from ZooKeeper's.
-    pub differs: bool,
+    pub digest_mismatch: bool,
     /// Number of ZooKeeper servers whose fence receipt this server has.
-    pub fenced: usize,
+    pub fenced_servers: usize,
 }

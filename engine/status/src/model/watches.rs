@@ -11,8 +11,9 @@ pub struct Watches {
 }
 
 impl Watches {
-    /// Converts the sessions that watch each path, over all client executors.
-    pub fn of<'a>(by_path: impl IntoIterator<Item = (&'a str, Vec<SessionId>)>) -> Watches {
+    /// Regroups watches by session. A path may occur more than once in `by_path`, which must be sorted by path:
+    /// only adjacent duplicates are removed.
+    pub fn from_sorted_paths<'a>(by_path: impl IntoIterator<Item = (&'a str, Vec<SessionId>)>) -> Watches {
         let mut by_session: BTreeMap<SessionId, Vec<String>> = BTreeMap::new();
         for (path, sessions) in by_path {
             for session in sessions {
@@ -43,7 +44,7 @@ mod tests {
     #[test]
     fn watches_are_grouped_by_session_without_duplicate_paths() {
         let (a, b) = (SessionId(1), SessionId(2));
-        let watches = Watches::of([("/x", vec![b, a]), ("/x", vec![a]), ("/y", vec![a])]);
+        let watches = Watches::from_sorted_paths([("/x", vec![b, a]), ("/x", vec![a]), ("/y", vec![a])]);
         assert_eq!(watches.by_session, [(a, vec!["/x".to_owned(), "/y".to_owned()]), (b, vec!["/x".to_owned()])]);
     }
 }

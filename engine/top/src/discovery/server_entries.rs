@@ -1,13 +1,13 @@
 //! Derives client addresses from the `server.N` entries of a configuration.
 
 use ringkeeper_client::address_name;
-use ringkeeper_protocol::server_line::{RawLine, id_of};
+use ringkeeper_protocol::server_line::{RawLine, id_from_key};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the client addresses in a configuration: `server.1=host:2888:3888:participant;address:2181`. A wildcard
-/// address is replaced by the server's host. If no line has a client address, each host gets the port of the server
-/// that reported the lines, unless several servers share a host: then there are none.
-pub(super) fn client_addresses_by_id(config: &str, port: u16) -> BTreeMap<u64, String> {
+/// address is replaced by the server's host. If no line has a client address, each host gets `fallback_port`, the port
+/// of the server that reported the lines. If several servers share a host in that case, the result is empty.
+pub(super) fn client_addresses_by_id(config: &str, fallback_port: u16) -> BTreeMap<u64, String> {
     let mut found = BTreeMap::new();
     let mut without_client_port = BTreeMap::new();
     for (id, line) in entries(config) {
@@ -21,7 +21,7 @@ pub(super) fn client_addresses_by_id(config: &str, port: u16) -> BTreeMap<u64, S
     }
     let hosts: BTreeSet<&&str> = without_client_port.values().collect();
     if found.is_empty() && hosts.len() == without_client_port.len() {
-        return without_client_port.iter().map(|(id, host)| (*id, address_name(host, port))).collect();
+        return without_client_port.iter().map(|(id, host)| (*id, address_name(host, fallback_port))).collect();
     }
     found
 }
@@ -29,7 +29,7 @@ pub(super) fn client_addresses_by_id(config: &str, port: u16) -> BTreeMap<u64, S
 /// Returns the `server.N` entries of a configuration, with their IDs.
 pub(super) fn entries(config: &str) -> impl Iterator<Item = (u64, RawLine<'_>)> {
     let lines = config.lines().filter_map(|line| line.split_once('='));
-    lines.filter_map(|(key, value)| Some((id_of(key)?, RawLine::split(value))))
+    lines.filter_map(|(key, value)| Some((id_from_key(key)?, RawLine::split(value))))
 }
 
 #[cfg(test)]

@@ -9,9 +9,9 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns `/zookeeper/config`, and the ID of the server that created the session. `credentials.auth` is sent only
 /// after a first attempt was denied; SASL is always used if it is configured.
-pub(super) fn read_config(known: &HostList, credentials: &Credentials) -> Result<(String, u64), Error> {
+pub(super) fn read_config(servers: &HostList, credentials: &Credentials) -> Result<(String, u64), Error> {
     let read = |auth: Option<&(String, Vec<u8>)>| {
-        let client = open(known.clone(), credentials);
+        let client = open(servers.clone(), credentials);
         auth.iter().try_for_each(|(scheme, credential)| client.add_auth(scheme, credential))?;
         let (data, _) = client.config(false)?;
         Ok((String::from_utf8_lossy(&data.unwrap_or_default()).into_owned(), connected_server_id(&client)))

@@ -45,7 +45,7 @@ impl Health {
 
     /// Formats the health for scripts. Keys and values are a released interface, in which `well` means healthy.
     pub fn json(&self) -> Value {
-        let server = |(name, result): &(String, PollResult)| {
+        let server_json = |(name, result): &(String, PollResult)| {
             let sample = result.sample();
             let zxid = sample.and_then(|sample| sample.zxid).map(|zxid| format!("{zxid:#x}"));
             // The JSON value of a server without a known role differs from the displayed one.
@@ -63,7 +63,7 @@ impl Health {
                 HealthStatus::Down => "down",
             },
             "summary": self.summary,
-            "servers": self.servers.iter().map(server).collect::<Vec<_>>(),
+            "servers": self.servers.iter().map(server_json).collect::<Vec<_>>(),
             "next": self.next,
             "notes": self.notes(),
             "upgradePending": self.samples().any(|sample| sample.is_upgrade_pending),

@@ -99,12 +99,13 @@ impl Health {
 
     /// As [`Health::from_results`], but the summary counts only members, and missing voters are reported.
     fn from_membership(servers: Vec<(String, PollResult)>, discovery: &Discovery) -> Health {
-        let mut counted: Vec<_> = servers.iter().filter(|(_, result)| may_be_member(result)).cloned().collect();
-        if counted.is_empty() {
-            counted.clone_from(&servers);
+        let mut members: Vec<_> = servers.iter().filter(|(_, result)| may_be_member(result)).cloned().collect();
+        // If only non-members were polled, the summary describes those.
+        if members.is_empty() {
+            members.clone_from(&servers);
         }
-        let step = incomplete_list_step(&counted, discovery);
-        let mut health = Health::evaluate(counted, step);
+        let step = incomplete_list_step(&members, discovery);
+        let mut health = Health::evaluate(members, step);
         for (name, _) in servers.iter().filter(|(_, result)| !may_be_member(result)) {
             let step = format!("{name} follows without being a member: run `ringkeeper members add`, or stop it");
             health.next.push(step);
@@ -285,9 +286,9 @@ mod tests {
             ),
             (vec![serving_as("leader")], HealthStatus::Impaired, "zk0:2181 is serving", "specify the other"),
         ] {
-            let found = health_of(&results);
-            assert!(found.status == status && found.summary.starts_with(summary), "{found:?}");
-            assert!(found.next.first().map_or(next.is_empty(), |step| step.contains(next)), "{found:?}");
+            let health = health_of(&results);
+            assert!(health.status == status && health.summary.starts_with(summary), "{health:?}");
+            assert!(health.next.first().map_or(next.is_empty(), |step| step.contains(next)), "{health:?}");
         }
         let text = health_of(&[serving_as("leader"), full()]).text();
         assert!(
@@ -298,9 +299,9 @@ mod tests {
 
     #[test]
     fn healthy_in_text_is_well_in_json() {
-        let found = health_of(&[serving_as("standalone")]);
-        assert!(found.text().starts_with("healthy: zk0:2181 is serving\n"), "{found:?}");
-        assert_eq!(found.json()["health"], "well");
+        let health = health_of(&[serving_as("standalone")]);
+        assert!(health.text().starts_with("healthy: zk0:2181 is serving\n"), "{health:?}");
+        assert_eq!(health.json()["health"], "well");
     }
 
     fn not_serving(reason: &str) -> PollResult {
@@ -315,10 +316,10 @@ mod tests {
     fn one_more_server_restores_the_quorum_of_three() {
         // ZooKeeper gives no reason.
         for reason in ["", "no leader: no quorum"] {
-            let found = health_of(&[not_serving(reason), stopped(), stopped()]);
-            assert!(found.text().starts_with("down: quorum lost, 1 of 3 servers running\n"), "{found:?}");
+            let health = health_of(&[not_serving(reason), stopped(), stopped()]);
+            assert!(health.text().starts_with("down: quorum lost, 1 of 3 servers running\n"), "{health:?}");
             assert_eq!(
-                found.next,
+                health.next,
                 [
                     "start zk1:2181 or zk2:2181; if it exits, check its log",
                     "if they are running, check the network between the quorum ports (server.N in zoo.cfg)",
@@ -341,8 +342,8 @@ mod tests {
             (vec![up(), not_serving("disk full"), stopped()], "free up disk space on zk1:2181"),
             (vec![not_serving("no leader: restart with --leave 1"), stopped()], "zk0:2181 suggests a recovery command"),
         ] {
-            let found = health_of(&results);
-            assert!(found.summary.starts_with("quorum lost") && found.next[0].starts_with(step), "{found:?}");
+            let health = health_of(&results);
+            assert!(health.summary.starts_with("quorum lost") && health.next[0].starts_with(step), "{health:?}");
         }
     }
 
@@ -373,8 +374,8 @@ mod tests {
             (vec![copying(), copying()], "takeover in progress, 2 of 2", "run `ringkeeper takeover status`"),
             (vec![not_serving("no leader: (takeover back)")], "no server is serving", "stop zk0:2181"),
         ] {
-            let found = health_of(&results);
-            assert!(found.summary.starts_with(summary) && found.next[0].starts_with(step), "{found:?}");
+            let health = health_of(&results);
+            assert!(health.summary.starts_with(summary) && health.next[0].starts_with(step), "{health:?}");
         }
     }
 

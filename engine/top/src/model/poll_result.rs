@@ -33,7 +33,7 @@ impl PollResult {
         matches!(self, PollResult::Rejected(..) | PollResult::Unavailable(Tls | NotAllowed | TooManyConnections))
     }
 
-    /// Returns the cause that a running server gives for having no leader for its clients.
+    /// Returns why a running server has no leader; `None` if it does not report that it lacks one.
     pub fn cause(&self) -> Option<Cause<'_>> {
         let PollResult::Unavailable(ProbeError::NotServing(reason)) = self else { return None };
         if let NotServing::NoLeader(cause) = NotServing::parse(reason) { Some(cause) } else { None }

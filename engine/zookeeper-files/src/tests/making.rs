@@ -235,7 +235,7 @@ fn exported_tree_imports_unchanged() {
         let files = Memory::with(&[("snapshot.300000123", &snapshot(&tree))]);
         let loaded = files.load().unwrap();
         assert!(matches!(loaded.report.digest, DigestCheck::Agrees(_)), "seed {seed}: {:?}", loaded.report);
-        assert_eq!(crate::of_tree(&tree), loaded.tree.digest());
+        assert_eq!(crate::tree_digest(&tree), loaded.tree.digest());
         let back = imported(loaded.tree);
         assert_eq!((back.digest(), back.last_zxid()), (tree.digest(), tree.last_zxid()), "seed {seed}");
         assert_eq!(snapshot(&back), snapshot(&tree), "seed {seed}");

@@ -43,7 +43,8 @@ impl Authentication {
         !matches!(self.awaited, Awaited::ConnectResponse)
     }
 
-    /// Appends the first request for the next credential to `out`. Returns true if none is left.
+    /// Appends the first request for the next credential to `out`. Returns true if there was none to send: the
+    /// connection is authenticated.
     pub fn send_next(&mut self, out: &mut Vec<u8>) -> Result<bool> {
         if let Some(start_sasl) = self.remaining.login.take() {
             let mut initiator = start_sasl(&self.remaining.host(self.server));

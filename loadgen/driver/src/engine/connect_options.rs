@@ -8,7 +8,8 @@ use std::time::Duration;
 /// Servers, limits and credentials of new connections.
 #[derive(Clone, Debug)]
 pub struct ConnectOptions {
-    /// Servers at which a session continues when it loses its connection.
+    /// Servers at which a session continues when it loses its connection. With fewer than two, an `Engine` does not
+    /// reconnect.
     pub servers: Vec<SocketAddr>,
     pub session_timeout: Nanos,
     /// Timeout of each attempt, including the handshake: a paused server accepts connections but never responds.

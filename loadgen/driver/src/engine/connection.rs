@@ -96,7 +96,7 @@ pub struct Connection {
     /// `None` without credentials, and after the handshake.
     authentication: Option<Box<Authentication>>,
     /// Session timeout: the requested one, then the granted one.
-    timeout: Nanos,
+    session_timeout: Nanos,
     /// Encoded requests that have not been written completely.
     out: Vec<u8>,
     /// Bytes of `out` that have been written to the stream.
@@ -139,7 +139,7 @@ impl Connection {
             started_at: now,
             identity,
             authentication: Authentication::new(server, &connect_options.security),
-            timeout: connect_options.session_timeout,
+            session_timeout: connect_options.session_timeout,
             out: Vec::new(),
             written: 0,
             partial: Vec::new(),
@@ -167,7 +167,7 @@ impl Connection {
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: self.identity.last_zxid,
-            timeout_ms: i32::try_from(self.timeout / MILLISECOND).unwrap_or(i32::MAX),
+            timeout_ms: i32::try_from(self.session_timeout / MILLISECOND).unwrap_or(i32::MAX),
             session_id: self.identity.session,
             passwd: Some(if self.identity.session == 0 { &NO_PASSWORD } else { &self.identity.passwd }),
             read_only: Some(false),
@@ -314,10 +314,9 @@ impl Connection {
     ) -> Result<usize> {
         let mut rest = bytes;
         while let Some((prefix, tail)) = rest.split_first_chunk::<LENGTH_PREFIX_BYTES>() {
-            let len = i32::from_be_bytes(*prefix);
-            let len = usize::try_from(len).ok().filter(|&len| len <= MAX_FRAME_BYTES);
-            let len =
-                len.ok_or_else(|| self.protocol_violation(format!("frame of {} bytes", i32::from_be_bytes(*prefix))))?;
+            let stated_len = i32::from_be_bytes(*prefix);
+            let len = usize::try_from(stated_len).ok().filter(|&len| len <= MAX_FRAME_BYTES);
+            let len = len.ok_or_else(|| self.protocol_violation(format!("frame of {stated_len} bytes")))?;
             let Some((payload, tail)) = tail.split_at_checked(len) else { break };
             rest = tail;
             let event = if self.state != State::Handshaking {
@@ -407,7 +406,7 @@ impl Connection {
         }
         self.identity.session = response.session_id;
         self.identity.passwd = response.passwd.to_vec();
-        self.timeout = response.timeout_ms as Nanos * MILLISECOND;
+        self.session_timeout = response.timeout_ms as Nanos * MILLISECOND;
         Ok(())
     }
 
@@ -429,7 +428,7 @@ impl Connection {
     /// Sends a ping if nothing was sent for a third of the session timeout, as client libraries do. At most one is in
     /// flight.
     fn keep_alive(&mut self, now: Nanos) -> io::Result<()> {
-        if self.ping_sent_at.is_some() || now.saturating_sub(self.last_sent_at) < self.timeout / 3 {
+        if self.ping_sent_at.is_some() || now.saturating_sub(self.last_sent_at) < self.session_timeout / 3 {
             return Ok(());
         }
         self.ping(now);
@@ -448,7 +447,7 @@ impl Connection {
     /// Returns a failure if nothing was received for two thirds of the session timeout.
     fn read_timeout_failure(&self, now: Nanos) -> Option<Failure> {
         let idle = now.saturating_sub(self.last_received_at);
-        (idle > self.timeout / 3 * 2).then(|| Failure::Unresponsive {
+        (idle > self.session_timeout / 3 * 2).then(|| Failure::Unresponsive {
             server: self.server.to_string(),
             in_flight: self.in_flight.len(),
             millis: idle / MILLISECOND,
@@ -461,9 +460,10 @@ impl Connection {
 
     /// Returns the session timeout; after the handshake, the negotiated one.
     pub fn timeout(&self) -> Nanos {
-        self.timeout
+        self.session_timeout
     }
 
+    /// Sends the request to close the session. Its response arrives as a `SessionClosed` event.
     pub fn close_session(&mut self) -> io::Result<()> {
         append_request(&mut self.out, self.next_xid, &Request::CloseSession);
         self.state = State::Closing;

@@ -66,7 +66,7 @@ impl RequestIssuer {
             }
     }
 
-    /// Sends one operation. Returns false if the job had none.
+    /// Appends one operation to the connection's output. Returns false if the job had none.
     fn issue(
         &mut self,
         connection: &mut Connection,
@@ -111,9 +111,9 @@ impl Engine {
     pub fn drive(&mut self, drive: Drive<'_>, mut recorder: Option<&mut Recorder>) -> Result<LoadEnd> {
         let Drive { job, pacer, end_condition } = drive;
         let issuer = RequestIssuer { depth: self.depth, end_condition, measured: 0, is_stopped: false, issued: 0 };
-        let initial = self.pool.observations;
+        let counters_at_start = self.pool.observations;
         // The load begins at its scheduled time: a thread that starts late still gets the full length.
-        let started_at = pacer.as_ref().map_or_else(|| self.pool.now(), Pacer::next);
+        let started_at = pacer.as_ref().map_or_else(|| self.pool.now(), Pacer::peek);
         let backpressure =
             Backpressure { measured_from: recorder.as_deref().map_or(0, Recorder::window_start), ..Default::default() };
         let is_closed_loop = pacer.is_none();
@@ -143,11 +143,11 @@ impl Engine {
             load.check_interrupt(&self.stop, now);
             load.issue_due(self, job)?;
             let Counters { finished, lost, reconnected, .. } = self.pool.observations;
-            let in_flight = load.issuer.issued - (finished - initial.finished);
+            let in_flight = load.issuer.issued - (finished - counters_at_start.finished);
             load.backpressure.is_saturated = in_flight >= (self.depth * self.pool.clients.len()) as u64;
             if let Some(ended) = load.outcome(now, in_flight) {
-                let lost = lost - initial.lost;
-                let reconnected = reconnected - initial.reconnected;
+                let lost = lost - counters_at_start.lost;
+                let reconnected = reconnected - counters_at_start.reconnected;
                 return Ok(LoadEnd { unanswered: ended.unanswered + lost, reconnected, ..ended });
             }
             self.pool.wait(now, load.next_wakeup(self.next_check_at, now, recorder.as_deref()))?;
@@ -243,12 +243,13 @@ impl RunningLoad {
         let mut in_group = 0;
         while skipped_in_a_row < connections
             && !is_catch_up_over
-            && pacer.next() <= now
-            && self.issuer.may_issue(pacer.next())
+            && pacer.peek() <= now
+            && self.issuer.may_issue(pacer.peek())
         {
             let index = self.next_connection;
-            let available =
-                engine.pool.clients[index].ready_connection().filter(|ready| ready.in_flight.len() < self.issuer.depth);
+            let available = engine.pool.clients[index]
+                .ready_connection()
+                .filter(|connection| connection.in_flight.len() < self.issuer.depth);
             in_group += 1;
             if available.is_none() || in_group == group_size {
                 self.next_connection = (index + 1) % connections;
@@ -260,7 +261,7 @@ impl RunningLoad {
             };
             skipped_in_a_row = 0;
             self.backpressure.held_back += u64::from(
-                (self.backpressure.measured_from..self.backpressure.last_saturated_at).contains(&pacer.next()),
+                (self.backpressure.measured_from..self.backpressure.last_saturated_at).contains(&pacer.peek()),
             );
             self.issuer.issue(connection, index, pacer.take(), now, job);
             if self.unflushed.last() != Some(&index) {
@@ -308,7 +309,7 @@ impl RunningLoad {
         let (Some(pacer), EndCondition::Deadline(end)) = (&self.pacer, self.issuer.end_condition) else { return 0 };
         let mut pacer = pacer.clone();
         let mut overdue = 0;
-        while pacer.next() < end.min(now) {
+        while pacer.peek() < end.min(now) {
             pacer.take();
             overdue += 1;
         }
@@ -326,9 +327,9 @@ impl RunningLoad {
         }
         if let Some(pacer) = &self.pacer
             && !self.backpressure.is_saturated
-            && self.issuer.may_issue(pacer.next())
+            && self.issuer.may_issue(pacer.peek())
         {
-            wakeup = wakeup.min(pacer.next());
+            wakeup = wakeup.min(pacer.peek());
         }
         wakeup
     }

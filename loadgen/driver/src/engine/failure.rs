@@ -31,8 +31,8 @@ pub enum Failure {
         "{server} rejected --auth (RINGKEEPER_AUTH): it must be digest:user:password, or of another enabled scheme"
     )]
     AuthRejected { server: String },
-    #[error("only {open} of {all} sessions are connected: {cause}")]
-    NotAllConnected { open: usize, all: usize, cause: String },
+    #[error("only {connected} of {total} sessions are connected: {cause}")]
+    NotAllConnected { connected: usize, total: usize, cause: String },
     #[error("{server} reports that session 0x{session:x} has expired")]
     SessionExpired { server: String, session: i64 },
     #[error("lost the connection to {server} with {in_flight} operations in flight: {cause}")]

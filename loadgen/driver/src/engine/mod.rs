@@ -143,10 +143,10 @@ impl Engine {
 
     fn add_session(&mut self, server: SocketAddr) -> Result<()> {
         let index = self.pool.clients.len();
-        let known = &mut self.pool.connect_options.servers;
-        let home = known.iter().position(|known| *known == server).unwrap_or_else(|| {
-            known.push(server);
-            known.len() - 1
+        let servers = &mut self.pool.connect_options.servers;
+        let home = servers.iter().position(|known| *known == server).unwrap_or_else(|| {
+            servers.push(server);
+            servers.len() - 1
         });
         let random = Random::stream(u64::from(std::process::id()), index as u64);
         let session =
@@ -169,9 +169,9 @@ impl Engine {
         let interval = CHECK_INTERVAL.min(self.pool.connect_options.session_timeout / MIN_CHECKS_PER_TIMEOUT);
         self.next_check_at = now + interval / batches as Nanos;
         let all_read = self.pool.has_all_events();
-        let from = if self.next_check_index < count { self.next_check_index } else { 0 };
-        self.next_check_index = (from + count.div_ceil(batches)).min(count);
-        (from..self.next_check_index).try_for_each(|index| self.pool.check_liveness(index, now, all_read))
+        let batch_start = if self.next_check_index < count { self.next_check_index } else { 0 };
+        self.next_check_index = (batch_start + count.div_ceil(batches)).min(count);
+        (batch_start..self.next_check_index).try_for_each(|index| self.pool.check_liveness(index, now, all_read))
     }
 
     /// Closes the connected sessions, and leaves the others to expire. It waits up to two seconds for the responses.

@@ -43,18 +43,18 @@ impl Pacer {
     }
 
     /// Returns the intended time of the next operation, without removing it from the schedule.
-    pub fn next(&self) -> Nanos {
+    pub fn peek(&self) -> Nanos {
         self.origin + self.offset_ns as Nanos
     }
 
     /// Estimates the number of operations that are due at `now`, not counting the next one.
     pub fn overdue_count(&self, now: Nanos) -> u64 {
-        (now.saturating_sub(self.next()) as f64 / self.mean_gap_ns) as u64
+        (now.saturating_sub(self.peek()) as f64 / self.mean_gap_ns) as u64
     }
 
     /// Removes the next operation from the schedule and returns its intended time.
     pub fn take(&mut self) -> Nanos {
-        let intended = self.next();
+        let intended = self.peek();
         self.issued += 1;
         self.offset_ns = match self.arrival {
             // Multiplied, not summed: the rate must not drift.

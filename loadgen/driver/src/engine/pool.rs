@@ -105,7 +105,7 @@ impl<T: SessionHandler> SessionPool<T> {
     pub(super) fn connect_due(&mut self, now: Nanos) -> Result<Nanos> {
         let mut connecting =
             self.clients.iter().filter(|client| client.is_in_state(&[State::Connecting, State::Handshaking])).count();
-        let mut next = Nanos::MAX;
+        let mut next_attempt_at = Nanos::MAX;
         for index in 0..self.clients.len() {
             let client = &self.clients[index];
             if client.connection.is_some() || connecting >= self.max_handshakes {
@@ -116,10 +116,10 @@ impl<T: SessionHandler> SessionPool<T> {
                 self.connect(index, now)?;
             }
             if let ReconnectingSession { connection: None, reconnector, .. } = &self.clients[index] {
-                next = next.min(reconnector.next_attempt_at());
+                next_attempt_at = next_attempt_at.min(reconnector.next_attempt_at());
             }
         }
-        Ok(next)
+        Ok(next_attempt_at)
     }
 
     pub(super) fn connect(&mut self, index: usize, now: Nanos) -> Result<()> {
@@ -163,12 +163,12 @@ impl<T: SessionHandler> SessionPool<T> {
         self.events.iter().count() < MAX_EVENTS
     }
 
-    /// Reads the sockets that the last wait reported. `receive` is called with the session's index for every frame
+    /// Reads the sockets that the last wait reported. `visit` is called with the session's index for every frame
     /// after the handshake, and with `None` after each read. The end of a handshake goes to the handler's
     /// `on_established`.
     pub(super) fn process_events(
         &mut self,
-        mut receive: impl FnMut(usize, &mut T, &mut Connection, Incoming<'_>, Nanos, &mut T::Observations) -> CheckResult,
+        mut visit: impl FnMut(usize, &mut T, &mut Connection, Incoming<'_>, Nanos, &mut T::Observations) -> CheckResult,
     ) -> Result<()> {
         // Events are taken out of `self` meanwhile, because a failure changes the pool.
         let events = std::mem::replace(&mut self.events, Events::with_capacity(0));
@@ -188,7 +188,7 @@ impl<T: SessionHandler> SessionPool<T> {
                         Some(ConnectionEvent::SessionClosed { .. }) => connection.state = State::Closed,
                         _ => {}
                     }
-                    let received = receive(index, handler, connection, incoming, now, &mut self.observations);
+                    let received = visit(index, handler, connection, incoming, now, &mut self.observations);
                     received.map_err(|violation| connection.protocol_violation(violation))
                 });
             handled.or_else(|failure| self.drop_connection(index, failure))
@@ -255,29 +255,32 @@ impl<T: SessionHandler> SessionPool<T> {
 
     /// Runs the pool until all sessions are connected, and reports each increase of their number, except the last, to
     /// `progress`. It fails on an interrupt, on a failure that is not retried, after `timeout`, or when a session has
-    /// failed `attempts` times in a row.
+    /// failed `max_failures` times in a row.
     pub fn connect_all(
         &mut self,
         timeout: Nanos,
-        attempts: usize,
+        max_failures: usize,
         stop: &Stop,
         mut progress: impl FnMut(usize),
     ) -> Result<()> {
         let deadline = self.now() + timeout;
-        let all = self.clients.len();
+        let total = self.clients.len();
         let mut reported = 0;
-        while let Some(most_failed) =
-            self.clients.iter().filter(|client| !client.is_connected()).max_by_key(|client| client.attempts())
+        while let Some(most_failed) = self
+            .clients
+            .iter()
+            .filter(|client| !client.is_connected())
+            .max_by_key(|client| client.consecutive_failures())
         {
-            let open = self.clients.iter().filter(|client| client.is_connected()).count();
+            let connected = self.clients.iter().filter(|client| client.is_connected()).count();
             if stop.is_set() {
                 return Err(Failure::Interrupted);
-            } else if most_failed.attempts() >= attempts || self.now() > deadline {
+            } else if most_failed.consecutive_failures() >= max_failures || self.now() > deadline {
                 let cause = most_failed.last_error().unwrap_or("no reply within the timeout");
-                return Err(Failure::NotAllConnected { open, all, cause: cause.into() });
+                return Err(Failure::NotAllConnected { connected, total, cause: cause.into() });
             }
-            progress(open.saturating_sub(reported));
-            reported = reported.max(open);
+            progress(connected.saturating_sub(reported));
+            reported = reported.max(connected);
             self.run_once(self.now() + CONDITION_POLL_INTERVAL)?;
         }
         Ok(())

@@ -139,6 +139,11 @@ impl Reconnector {
         self.next_attempt_at = Nanos::MAX;
     }
 
+    /// Returns true if further attempts were cancelled.
+    pub fn is_stopped(&self) -> bool {
+        self.next_attempt_at == Nanos::MAX
+    }
+
     /// Starts the next attempt. The connection's events come with `token`.
     pub fn connect(
         &self,
@@ -189,8 +194,8 @@ impl Reconnector {
 
 /// Returns all servers in random order, as client libraries try them, so that clients do not all go to the same one.
 /// The lost server is the last.
-fn rotation(lost: usize, servers: usize, random: &mut Random) -> Vec<usize> {
-    let mut order: Vec<usize> = (0..servers).filter(|server| *server != lost).collect();
+fn rotation(lost: usize, server_count: usize, random: &mut Random) -> Vec<usize> {
+    let mut order: Vec<usize> = (0..server_count).filter(|server| *server != lost).collect();
     for last in (1..order.len()).rev() {
         order.swap(last, random.below(last as u64 + 1) as usize);
     }
@@ -280,7 +285,7 @@ mod tests {
             fail(&mut session, lost(), 1_000).unwrap();
             fail(&mut session, lost(), 1_110).unwrap();
             assert_eq!(fail(&mut session, lost(), 1_111).is_err(), stops, "{policy:?}");
-            assert_eq!(session.next_attempt_at() == Nanos::MAX, stops, "{policy:?}");
+            assert_eq!(session.is_stopped(), stops, "{policy:?}");
         }
     }
 

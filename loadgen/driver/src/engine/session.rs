@@ -73,7 +73,7 @@ impl<T: SessionHandler> ReconnectingSession<T> {
     }
 
     /// Returns the number of failures since the session was connected, including the loss of that connection.
-    pub fn attempts(&self) -> usize {
+    pub fn consecutive_failures(&self) -> usize {
         self.reconnector.failures()
     }
 
@@ -92,8 +92,7 @@ impl<T: SessionHandler> ReconnectingSession<T> {
 
     /// Returns true if the session was closed, or lost its connection while it was being closed.
     pub fn is_closed(&self) -> bool {
-        self.is_in_state(&[State::Closed])
-            || self.connection.is_none() && self.reconnector.next_attempt_at() == Nanos::MAX
+        self.is_in_state(&[State::Closed]) || (self.connection.is_none() && self.reconnector.is_stopped())
     }
 
     /// Returns the number of operations that await a response.

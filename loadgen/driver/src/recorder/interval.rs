@@ -29,14 +29,10 @@ impl Interval {
         Interval { phase: Phase::Warmup, index: 0, from: 0, to: 0, completed: 0, events: 0, kinds }
     }
 
-    pub fn phase(&self) -> Phase {
-        self.phase
-    }
-
-    /// Converts the times to another clock, on which the instant `from` is `to`.
-    pub fn move_origin(&mut self, from: Nanos, to: Nanos) {
-        self.from = self.from.saturating_sub(from) + to;
-        self.to = self.to.saturating_sub(from) + to;
+    /// Converts the times to another clock, on which the instant `old_origin` is `new_origin`.
+    pub fn move_origin(&mut self, old_origin: Nanos, new_origin: Nanos) {
+        self.from = self.from.saturating_sub(old_origin) + new_origin;
+        self.to = self.to.saturating_sub(old_origin) + new_origin;
     }
 
     /// Resets the counts, and keeps the histograms for reuse.

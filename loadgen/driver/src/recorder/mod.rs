@@ -70,7 +70,7 @@ impl Recorder {
         while now >= self.interval_end {
             let (phase, index) = self.next_interval();
             let end = self.interval_end;
-            self.send(end);
+            self.finish_interval(end);
             self.start_interval(phase, index, end);
         }
     }
@@ -78,7 +78,7 @@ impl Recorder {
     /// Sends the counts since the end of the last interval.
     pub fn finish(&mut self, now: Nanos) {
         self.tick(now);
-        self.send(now);
+        self.finish_interval(now);
     }
 
     pub fn interval_end(&self) -> Nanos {
@@ -90,6 +90,7 @@ impl Recorder {
         self.window.from
     }
 
+    /// Returns the time of the last reply that was counted, or the start of the load if there was none.
     pub fn last_reply(&self) -> Nanos {
         self.last_reply
     }
@@ -147,7 +148,8 @@ impl Recorder {
         }
     }
 
-    fn send(&mut self, to: Nanos) {
+    /// Ends the current interval at `to`, sends it to the reporting thread, and replaces it with an empty one.
+    fn finish_interval(&mut self, to: Nanos) {
         self.current.to = to;
         // If no emptied interval has come back yet, allocate one instead of blocking the load.
         let fresh = self.recycled.try_recv().unwrap_or_else(|_| {

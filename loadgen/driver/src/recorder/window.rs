@@ -27,9 +27,10 @@ pub struct Window {
 }
 
 impl Window {
-    /// Returns the window on another clock, on which the instant `from` is `to`.
-    pub fn rebased(self, from: Nanos, to: Nanos) -> Window {
-        let rebased = |time: Nanos| if time == Nanos::MAX { time } else { time.saturating_sub(from) + to };
+    /// Returns the window on another clock, on which the instant `old_origin` is `new_origin`.
+    pub fn rebased(self, old_origin: Nanos, new_origin: Nanos) -> Window {
+        let rebased =
+            |time: Nanos| if time == Nanos::MAX { time } else { time.saturating_sub(old_origin) + new_origin };
         Window { start: rebased(self.start), from: rebased(self.from), until: rebased(self.until) }
     }
 }

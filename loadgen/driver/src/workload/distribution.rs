@@ -82,39 +82,40 @@ fn parse_percentage(text: &str) -> Result<f64, String> {
 #[derive(Clone, Debug)]
 pub struct KeyChooser {
     keys: u64,
-    rank: Rank,
+    ranks: RankDistribution,
     /// Distance between successive ranks among the keys, so that popular keys are spread over the parents.
     stride: u64,
 }
 
 #[derive(Clone, Debug)]
-enum Rank {
+enum RankDistribution {
     Uniform,
     Zipf(Zipf),
-    Hot { hot: u64, operations: f64 },
+    Hot { hot_keys: u64, operation_share: f64 },
 }
 
 impl KeyChooser {
     pub fn new(distribution: Distribution, keys: u64) -> KeyChooser {
-        let rank = match distribution {
-            Distribution::Uniform => Rank::Uniform,
-            Distribution::Zipfian(exponent) => Rank::Zipf(Zipf::new(keys, exponent)),
-            Distribution::Hot { keys: share, operations } => {
-                Rank::Hot { hot: ((keys as f64 * share).ceil() as u64).clamp(1, keys), operations }
-            }
+        let ranks = match distribution {
+            Distribution::Uniform => RankDistribution::Uniform,
+            Distribution::Zipfian(exponent) => RankDistribution::Zipf(Zipf::new(keys, exponent)),
+            Distribution::Hot { keys: share, operations } => RankDistribution::Hot {
+                hot_keys: ((keys as f64 * share).ceil() as u64).clamp(1, keys),
+                operation_share: operations,
+            },
         };
-        KeyChooser { keys, rank, stride: stride(keys) }
+        KeyChooser { keys, ranks, stride: stride(keys) }
     }
 
     pub fn draw(&self, random: &mut Random) -> u64 {
-        let rank = match &self.rank {
-            Rank::Uniform => return random.below(self.keys),
-            Rank::Zipf(zipf) => zipf.draw(random) - 1,
-            Rank::Hot { hot, operations } => {
-                if random.unit() < *operations || *hot == self.keys {
-                    random.below(*hot)
+        let rank = match &self.ranks {
+            RankDistribution::Uniform => return random.below(self.keys),
+            RankDistribution::Zipf(zipf) => zipf.draw(random) - 1,
+            RankDistribution::Hot { hot_keys, operation_share } => {
+                if random.unit() < *operation_share || *hot_keys == self.keys {
+                    random.below(*hot_keys)
                 } else {
-                    hot + random.below(self.keys - hot)
+                    hot_keys + random.below(self.keys - hot_keys)
                 }
             }
         };
@@ -140,7 +141,7 @@ fn stride(keys: u64) -> u64 {
 #[derive(Clone, Debug)]
 struct Zipf {
     keys: f64,
-    exponent: f64,
+    curve: PowerLaw,
     /// Bounds of the uniform variable to which the inverse of the integral is applied.
     low: f64,
     high: f64,
@@ -150,24 +151,32 @@ struct Zipf {
 
 impl Zipf {
     fn new(keys: u64, exponent: f64) -> Zipf {
-        let mut zipf = Zipf { keys: keys as f64, exponent, low: 0.0, high: 0.0, squeeze: 0.0 };
-        zipf.low = zipf.integral(1.5) - 1.0;
-        zipf.high = zipf.integral(zipf.keys + 0.5);
-        zipf.squeeze = 2.0 - zipf.inverse(zipf.integral(2.5) - zipf.weight(2.0));
-        zipf
+        let (keys, curve) = (keys as f64, PowerLaw { exponent });
+        let low = curve.integral(1.5) - 1.0;
+        let high = curve.integral(keys + 0.5);
+        let squeeze = 2.0 - curve.inverse_integral(curve.integral(2.5) - curve.weight(2.0));
+        Zipf { keys, curve, low, high, squeeze }
     }
 
     fn draw(&self, random: &mut Random) -> u64 {
         loop {
             let u = self.high + random.unit() * (self.low - self.high);
-            let x = self.inverse(u);
+            let x = self.curve.inverse_integral(u);
             let rank = x.round().clamp(1.0, self.keys);
-            if rank - x <= self.squeeze || u >= self.integral(rank + 0.5) - self.weight(rank) {
+            if rank - x <= self.squeeze || u >= self.curve.integral(rank + 0.5) - self.curve.weight(rank) {
                 return rank as u64;
             }
         }
     }
+}
 
+/// The weight 1 / x^exponent, as a continuous function of the rank.
+#[derive(Clone, Debug)]
+struct PowerLaw {
+    exponent: f64,
+}
+
+impl PowerLaw {
     fn weight(&self, x: f64) -> f64 {
         (-self.exponent * x.ln()).exp()
     }
@@ -178,7 +187,7 @@ impl Zipf {
         exp_m1_over_x((1.0 - self.exponent) * log) * log
     }
 
-    fn inverse(&self, y: f64) -> f64 {
+    fn inverse_integral(&self, y: f64) -> f64 {
         let t = (y * (1.0 - self.exponent)).max(-1.0);
         (ln_1p_over_x(t) * y).exp()
     }

@@ -29,7 +29,8 @@ impl Mix {
         self.multi_len
     }
 
-    /// Returns the kinds of the mix, and those that may replace or undo them.
+    /// Returns the kinds of the mix, and those that they imply: a delete becomes a create if there is nothing to
+    /// delete, and each ephemeral node is released.
     pub fn kinds(&self) -> Vec<OpKind> {
         let mut kinds: Vec<OpKind> = self.weights.iter().map(|(kind, _)| *kind).collect();
         if kinds.contains(&OpKind::Delete) && !kinds.contains(&OpKind::Create) {
@@ -57,8 +58,9 @@ impl Mix {
             sum += weight;
             cumulative_weights.push(((sum / total * f64::from(u32::MAX)) as u32, *kind));
         }
-        if let Some((last, _)) = cumulative_weights.last_mut() {
-            *last = u32::MAX;
+        // Every random number must select a kind, whatever the rounding.
+        if let Some((last_bound, _)) = cumulative_weights.last_mut() {
+            *last_bound = u32::MAX;
         }
         cumulative_weights
     }

@@ -30,12 +30,11 @@ pub struct Workload {
     key_chooser: KeyChooser,
     values: Values,
     random: Random,
-    /// Indexed by connection.
-    connections: Vec<Nodes>,
+    nodes_by_connection: Vec<Nodes>,
     /// Path of the current request. It is reused to avoid allocations.
     path: String,
     /// Paths of a multi.
-    paths: Vec<String>,
+    multi_paths: Vec<String>,
 }
 
 /// Nodes that a connection's operations create and delete.
@@ -56,13 +55,13 @@ impl Nodes {
 }
 
 impl Workload {
-    /// Makes the workload of a thread with these connections.
+    /// Makes the workload of one thread.
     pub fn new(
         mix: &Mix,
         keys: KeySpace,
         (distribution, sizes): (Distribution, &Sizes),
         mut random: Random,
-        connections: Vec<Nodes>,
+        nodes_by_connection: Vec<Nodes>,
     ) -> Workload {
         Workload {
             cumulative_weights: mix.cumulative_weights(),
@@ -70,19 +69,19 @@ impl Workload {
             keys,
             values: Values::new(sizes, &mut random),
             random,
-            connections,
+            nodes_by_connection,
             path: String::new(),
-            paths: vec![String::new(); mix.multi_len()],
+            multi_paths: vec![String::new(); mix.multi_len()],
         }
     }
 
-    /// Draws the next operation of a connection, and writes its path to `self.path`, or `self.paths` for a multi. A
-    /// delete becomes a create if there is nothing to delete.
+    /// Draws the next operation of a connection, and writes its path to `self.path`, or `self.multi_paths` for a
+    /// multi. A delete becomes a create if there is nothing to delete.
     fn draw(&mut self, conn: usize) -> OpKind {
         let drawn = (self.random.bits() >> 32) as u32;
         let found = self.cumulative_weights.iter().find(|(bound, _)| drawn <= *bound);
         let kind = found.expect("the last bound is the highest number").1;
-        let nodes = &mut self.connections[conn];
+        let nodes = &mut self.nodes_by_connection[conn];
         match kind {
             OpKind::Delete if nodes.created.next_to_delete(&mut self.path) => return OpKind::Delete,
             OpKind::Delete | OpKind::Create => {
@@ -95,7 +94,7 @@ impl Workload {
                 self.keys.parent(parent, &mut self.path);
             }
             OpKind::Multi => {
-                for path in &mut self.paths {
+                for path in &mut self.multi_paths {
                     self.keys.key(self.key_chooser.draw(&mut self.random), path);
                 }
             }
@@ -119,10 +118,10 @@ impl Job for Workload {
             OpKind::Children => Request::GetChildren { path, watch: false },
             OpKind::Delete | OpKind::Release => Request::Delete { path, version: ANY_VERSION },
             OpKind::Create => create(path, self.values.draw(&mut self.random)),
-            OpKind::Ephemeral => create_with(EPHEMERAL, path, self.values.draw(&mut self.random)),
+            OpKind::Ephemeral => create_with_flags(EPHEMERAL, path, self.values.draw(&mut self.random)),
             OpKind::Multi => {
                 let (values, random) = (&self.values, &mut self.random);
-                sets = self.paths.iter().map(|path| MultiOp::SetData(set(path, values.draw(random)))).collect();
+                sets = self.multi_paths.iter().map(|path| MultiOp::SetData(set(path, values.draw(random)))).collect();
                 Request::Multi(List::new(&sets))
             }
             OpKind::CheckSet => {
@@ -151,10 +150,10 @@ fn set<'a>(path: &'a str, data: &'a [u8]) -> SetData<'a> {
 
 /// Returns the create request for a persistent node with an open ACL.
 pub fn create<'a>(path: Cow<'a, str>, data: &'a [u8]) -> Request<'a> {
-    create_with(PERSISTENT, path, data)
+    create_with_flags(PERSISTENT, path, data)
 }
 
-fn create_with<'a>(flags: i32, path: Cow<'a, str>, data: &'a [u8]) -> Request<'a> {
+fn create_with_flags<'a>(flags: i32, path: Cow<'a, str>, data: &'a [u8]) -> Request<'a> {
     let acl = Some(OPEN_ACL);
     Request::Create(Create { op: OpCode::Create, path: Some(path), data: Some(data), acl, flags, ttl: None })
 }

@@ -37,14 +37,14 @@ fn describe_effects(effects: &Effects<'_>) -> String {
         match (finding.outcome(), finding.ratio) {
             (Outcome::Better | Outcome::Worse, Some(ratio)) => {
                 let direction = if ratio.estimate > 1.0 { "higher" } else { "lower" };
-                format!("{load}: {label} is {direction}, {}.", finding.numbers())
+                format!("{load}: {label} is {direction}, {}.", finding.format_values())
             }
-            (Outcome::Equivalent, _) => format!("{load}: {label} is equivalent{}.", finding.interval()),
+            (Outcome::Equivalent, _) => format!("{load}: {label} is equivalent{}.", finding.format_interval()),
             (_, Some(Ratio { low, high, .. })) if (high - 1.0).max(1.0 - low) < MAX_SMALL_DIFFERENCE => {
                 let percent = (100.0 * (high - 1.0).max(1.0 - low)).ceil();
-                format!("{load}: {label} differs by at most {percent} %, if at all{}.", finding.interval())
+                format!("{load}: {label} differs by at most {percent} %, if at all{}.", finding.format_interval())
             }
-            _ => format!("{load}: cannot tell whether {label} differs{}.", finding.interval()),
+            _ => format!("{load}: cannot tell whether {label} differs{}.", finding.format_interval()),
         }
     });
     sentences.join(" ")
@@ -55,13 +55,14 @@ struct Adviser<'c> {
     cells: &'c [Cell],
     definition: &'c Definition,
     baseline: usize,
-    /// The other durable variants.
+    /// The durable variants, except the baseline.
     durable: Vec<usize>,
     /// Variants that differ from the baseline only in not being durable. Never empty.
     not_durable: Vec<usize>,
 }
 
 /// Returns `None` unless a durable baseline is compared with a variant that differs from it only in not being durable.
+/// If the results are not reliable, the only advice is to measure again.
 pub fn advise(cells: &[Cell], definition: &Definition, is_reliable: bool) -> Option<Advice> {
     let variants = &definition.variants;
     let baseline = definition.baseline?;
@@ -91,6 +92,7 @@ impl<'c> Adviser<'c> {
         let cells = |(variant, disk): (usize, Disk)| {
             let workloads = &self.definition.workloads;
             let cells = self.cells;
+            // The cells of a variant are consecutive, and in the order of the workloads.
             let of_variant = cells[variant * workloads.len()..].iter().zip(workloads);
             of_variant.filter(move |(_, workload)| workload.sync_delay_us == disk).map(|(cell, _)| cell)
         };
@@ -205,7 +207,7 @@ impl<'c> Adviser<'c> {
 mod tests {
     use super::*;
     use crate::commands::compare::conclusions::tests::{measured, variant};
-    use crate::commands::compare::workload::Workload;
+    use crate::commands::compare::workload::{Pacing, Workload};
     use crate::commands::compare::{results::CompareResults, summary};
     use serde_json::json;
     use std::time::Duration;
@@ -221,15 +223,9 @@ mod tests {
             Variant { name: "shorter delay".into(), ..variant("", &[("log.batch.max.delay.us", "9")]) },
             Variant { name: "os".into(), ..variant("", &[(FORCE_SYNC, "no")]) },
         ];
-        let load = |name: &str, is_single_client| Workload {
-            name: name.into(),
-            load: name.into(),
-            command: "run",
-            is_single_client,
-            ..Workload::default()
-        };
+        let load = |name: &str, pacing| Workload::for_test(name, 1, pacing);
         let on_disk = |ms| {
-            [load("1 client", true), load("saturated", false)]
+            [load("1 client", Pacing::SingleClient), load("saturated", Pacing::Concurrent)]
                 .map(|load| load.with_sync_delay(Duration::from_millis(ms)))
         };
         let definition = Definition {

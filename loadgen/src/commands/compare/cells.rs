@@ -57,17 +57,17 @@ impl Cell {
         self.repetitions.push(result);
         self.repetition_numbers.push(repetition);
         for metric in of_command(self.command) {
-            let values = self.repetitions.iter().filter_map(|result| metric.of(result));
-            let Some(sample) = Spread::of(values) else { continue };
+            let values = self.repetitions.iter().filter_map(|result| metric.value_in(result));
+            let Some(spread) = Spread::of(values) else { continue };
             let overall = match metric.summary {
-                Summary::Median => sample.median,
-                Summary::Maximum => sample.max,
+                Summary::Median => spread.median,
+                Summary::Maximum => spread.max,
                 Summary::OfRounds(_) => {
                     Quantiles::of(self.repetitions.iter().flat_map(|result| metric.samples(result))).p50
                 }
             };
-            self.median.insert(&metric.key, sample.median);
-            self.spread.insert(&metric.key, sample);
+            self.median.insert(&metric.key, spread.median);
+            self.spread.insert(&metric.key, spread);
             self.overall.insert(&metric.key, overall);
         }
     }
@@ -97,20 +97,20 @@ impl Cell {
     /// Returns the values of this cell and another one, for each repetition in which both have the metric.
     fn pairs_with(&self, other: &Cell, metric: &Metric) -> Vec<(f64, f64)> {
         let value = |cell: &Cell, number: &u32| {
-            metric.of(&cell.repetitions[cell.repetition_numbers.iter().position(|known| known == number)?])
+            metric.value_in(&cell.repetitions[cell.repetition_numbers.iter().position(|known| known == number)?])
         };
         self.repetition_numbers.iter().filter_map(|number| value(self, number).zip(value(other, number))).collect()
     }
 }
 
 /// Returns an empty cell for each variant and workload, at the index `variant * workloads + workload`.
-pub fn cells(definition: &Definition) -> Vec<Cell> {
+pub fn empty_cells(definition: &Definition) -> Vec<Cell> {
     let of_variant = |variant: &Variant| {
-        let cell = |load: &Workload| Cell {
-            load: load.load.clone(),
-            disk: load.sync_delay_us.map(|us| disk_name(Some(us))),
-            curve: load.curve.clone(),
-            ..Cell::new(&variant.name, &load.name, load.command)
+        let cell = |workload: &Workload| Cell {
+            load: workload.base_name.clone(),
+            disk: workload.sync_delay_us.map(|us| disk_name(Some(us))),
+            curve: workload.curve.clone(),
+            ..Cell::new(&variant.name, &workload.name, workload.command.name())
         };
         definition.workloads.iter().map(cell).collect::<Vec<_>>()
     };

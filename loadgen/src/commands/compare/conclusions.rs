@@ -3,7 +3,7 @@
 use super::cells::Cell;
 use super::definition::Definition;
 use crate::results::metric::{Better, of_command};
-use crate::results::verdict::{Finding, Outcome, Ratio, Verdict, describe, listed};
+use crate::results::verdict::{Finding, Outcome, Ratio, Verdict, describe, join_abbreviated};
 use itertools::Itertools;
 use serde::Serialize;
 
@@ -74,7 +74,8 @@ pub fn conclude(cells: &mut [Cell], definition: &Definition) -> Conclusions {
         let baseline =
             definition.baseline.map(|index| cells[index]).filter(|cell| cell.overall(cell.primary()).is_some());
         let primary_verdict = baseline.or_else(|| best(&cells)).and_then(|reference| short_verdict(&cells, reference));
-        let overload = (!overloaded.is_empty()).then(|| format!("Below the offered rate: {}.", listed(&overloaded)));
+        let overload =
+            (!overloaded.is_empty()).then(|| format!("Below the offered rate: {}.", join_abbreviated(&overloaded)));
         let verdict = primary_verdict.into_iter().chain(overload).join(" ");
         if !verdict.is_empty() {
             conclusions.verdicts.push(with_workload(verdict));
@@ -109,10 +110,9 @@ fn pairs(definition: &Definition) -> Vec<(usize, usize)> {
         return (0..count).filter(|&one| one != baseline).map(|one| (one, baseline)).collect();
     }
     let comparable = |&(one, other): &(usize, usize)| {
-        let (a, b) = (&definition.variants[one].axes, &definition.variants[other].axes);
-        let same_matrix =
-            !a.0.is_empty() && definition.variants[one].entry_name == definition.variants[other].entry_name;
-        !same_matrix || a.0.iter().filter(|(key, value)| b.0.get(*key) != Some(value)).count() == 1
+        let (one, other) = (&definition.variants[one], &definition.variants[other]);
+        let same_matrix = !one.axes.0.is_empty() && one.entry_name == other.entry_name;
+        !same_matrix || one.axes.0.iter().filter(|(key, value)| other.axes.0.get(*key) != Some(value)).count() == 1
     };
     (0..count).tuple_combinations().filter(comparable).collect()
 }
@@ -147,17 +147,18 @@ fn short_verdict(cells: &[&Cell], reference: &Cell) -> Option<String> {
     let metric = reference.primary();
     let others = cells.iter().filter(|cell| cell.label != reference.label);
     let findings = others.filter_map(|cell| Some((cell, cell.compare_with(reference, metric)?)));
-    let others =
-        Outcome::group(findings.map(|(cell, finding)| (finding.outcome(), cell.label.clone() + &finding.interval())));
+    let outcomes = Outcome::group(
+        findings.map(|(cell, finding)| (finding.outcome(), cell.label.clone() + &finding.format_interval())),
+    );
     let value = metric.unit.show(reference.overall(metric)?);
-    (!others.is_empty()).then(|| format!("{} is {value} with {}. {others}", metric.label, reference.label))
+    (!outcomes.is_empty()).then(|| format!("{} is {value} with {}. {outcomes}", metric.label, reference.label))
 }
 
 #[cfg(test)]
 pub mod tests {
     use super::*;
-    use crate::commands::compare::cells::cells;
-    use crate::commands::compare::workload::Workload;
+    use crate::commands::compare::cells::empty_cells;
+    use crate::commands::compare::workload::{Pacing, Workload};
     use crate::servers::settings::Settings;
     use crate::servers::variant::{System, Variant};
     use serde_json::{Value, json};
@@ -171,7 +172,7 @@ pub mod tests {
 
     /// Concludes from three repetitions; `result` gets the indices of the variant and the workload, and the repetition.
     pub fn measured(definition: &Definition, result: impl Fn(usize, usize, u32) -> Value) -> (Vec<Cell>, Conclusions) {
-        let (mut cells, loads) = (cells(definition), definition.workloads.len());
+        let (mut cells, loads) = (empty_cells(definition), definition.workloads.len());
         for (index, cell) in cells.iter_mut().enumerate() {
             (1..=3).for_each(|repetition| cell.add(repetition, result(index / loads, index % loads, repetition)));
         }
@@ -182,7 +183,7 @@ pub mod tests {
     /// Concludes on the variants a, b, ... under one workload; `result` gets the variant and the repetition.
     fn concluded(variants: usize, baseline: Option<usize>, result: impl Fn(usize, u32) -> Value) -> Conclusions {
         let variants = ["a", "b", "c", "d", "e"][..variants].iter().map(|name| variant(name, &[])).collect();
-        let workloads = vec![Workload { name: "w".into(), command: "run", ..Workload::default() }];
+        let workloads = vec![Workload::for_test("w", 1, Pacing::Concurrent)];
         let definition = Definition { baseline, variants, workloads, ..Definition::default() };
         measured(&definition, |variant, _, repetition| result(variant, repetition)).1
     }

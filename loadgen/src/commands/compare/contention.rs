@@ -48,11 +48,11 @@ impl CpuUse {
     /// Sums the `cpuN` lines of `/proc/stat` for `cores`. `benchmark_us` is the CPU time of the servers and of
     /// loadgen's finished child processes.
     fn parse(stat: &str, cores: &[usize], benchmark_us: Option<f64>) -> CpuUse {
-        let tick = 1e6 / rustix::param::clock_ticks_per_second() as f64;
+        let tick_us = 1e6 / rustix::param::clock_ticks_per_second() as f64;
         let mut times = [0.0; 8];
         for mut fields in stat.lines().filter_map(|line| line.strip_prefix("cpu")).map(|line| line.split(' ')) {
             if fields.next().and_then(|core| core.parse().ok()).is_some_and(|core| cores.contains(&core)) {
-                times.iter_mut().zip(fields).for_each(|(sum, ticks)| *sum += ticks.parse().unwrap_or(0.0) * tick);
+                times.iter_mut().zip(fields).for_each(|(sum, ticks)| *sum += ticks.parse().unwrap_or(0.0) * tick_us);
             }
         }
         let [user, nice, system, _idle, _iowait, irq, softirq, stolen] = times;
@@ -75,16 +75,16 @@ impl CpuUse {
         if self.total < MIN_SAMPLE_US * cores {
             return Vec::new();
         }
-        let stolen = self.stolen / self.total;
-        let others = self.others.unwrap_or(0.0) / self.total * cores;
+        let steal_share = self.stolen / self.total;
+        let other_cores = self.others.unwrap_or(0.0) / self.total * cores;
         let mut warnings = Vec::new();
-        if others > (MAX_OTHER_SHARE * cores).min(MAX_OTHER_CORES) {
+        if other_cores > (MAX_OTHER_SHARE * cores).min(MAX_OTHER_CORES) {
             warnings.push(format!(
-                "The machine was busy: other processes used {others:.1} of its {cores} cores. Stop them."
+                "The machine was busy: other processes used {other_cores:.1} of its {cores} cores. Stop them."
             ));
         }
-        if stolen > MAX_STEAL_SHARE {
-            let percent = stolen * 100.0;
+        if steal_share > MAX_STEAL_SHARE {
+            let percent = steal_share * 100.0;
             warnings.push(format!(
                 "The host was busy: CPU steal time was {percent:.0} %. Use a machine with dedicated cores."
             ));
@@ -116,13 +116,11 @@ pub fn find_warnings(cpu_use: &CpuUse, cells: &[Cell], definition: &Definition, 
 }
 
 fn saturated_generator(cells: &[Cell], definition: &Definition) -> Option<String> {
-    // Only `run` workloads have load threads.
-    let loads = cells.iter().zip(definition.workloads.iter().cycle()).filter(|(_, workload)| workload.threads > 0);
-    let mut saturated = loads.filter(|(cell, workload)| {
+    let (cell, _) = cells.iter().zip(definition.workloads.iter().cycle()).find(|(cell, workload)| {
+        let Some(load) = workload.run_load else { return false };
         let cores = Spread::of(cell.repetitions.iter().flat_map(|result| select(result, "/loadgen/cores")));
-        cores.is_some_and(|cores| cores.median > SATURATED_UTILISATION * workload.threads as f64)
-    });
-    let (cell, _) = saturated.next()?;
+        cores.is_some_and(|cores| cores.median > SATURATED_UTILISATION * load.threads as f64)
+    })?;
     Some(format!(
         "The load generator was saturated ({}, {}), so it may have limited the result. Add --threads to the workload.",
         cell.workload, cell.label
@@ -132,7 +130,7 @@ fn saturated_generator(cells: &[Cell], definition: &Definition) -> Option<String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::compare::workload::Workload;
+    use crate::commands::compare::workload::{Pacing, Workload};
     use serde_json::json;
 
     /// Returns the warnings after 10 s on two of three cores, which had these ticks of user and steal time each.
@@ -160,7 +158,7 @@ mod tests {
         let warning = |threads, cores| {
             let mut cell = Cell::new("a", "w", "run");
             cell.add(1, json!({"loadgen": {"cores": cores}}));
-            let workloads = vec![Workload { threads, ..Workload::default() }];
+            let workloads = vec![Workload::for_test("w", threads, Pacing::Concurrent)];
             saturated_generator(&[cell], &Definition { workloads, ..Definition::default() })
         };
         assert!(warning(1, 0.97).is_some_and(|text| text.contains("saturated (w, a)")));

@@ -2,10 +2,11 @@
 
 use super::args::CompareArgs;
 use super::disk::{Disk, SYNC_DELAY, parse_sync_delay};
-use super::workload::{Workload, WorkloadFile};
+use super::workload::{Workload, WorkloadEntry};
+use super::workload_command::CommandKind;
 use crate::arguments::credentials::{Credentials, Variables};
 use crate::servers::settings::Settings;
-use crate::servers::variant::{Software, System, Variant, VariantFile, expand, file_name};
+use crate::servers::variant::{Software, System, Variant, VariantEntry, expand, file_name};
 use anyhow::{Context, Result, bail, ensure};
 use itertools::Itertools;
 use serde::{Deserialize, Serialize};
@@ -53,9 +54,9 @@ struct File {
     #[serde(default)]
     settings: toml::Table,
     #[serde(default)]
-    variant: Vec<VariantFile>,
+    variant: Vec<VariantEntry>,
     #[serde(default)]
-    workload: Vec<WorkloadFile>,
+    workload: Vec<WorkloadEntry>,
 }
 
 impl Definition {
@@ -71,21 +72,24 @@ impl Definition {
     /// Merges the TOML `text` with the flags, checks that the result can run here, and reads its credentials.
     fn load(text: &str, args: &CompareArgs) -> Result<Definition> {
         let file: File = toml::from_str(text)?;
-        let common = Settings::flatten(&file.settings).context("[settings]")?;
-        let flags =
-            args.variant.iter().map(|text| VariantFile::from_flag(text).with_context(|| format!("--variant {text:?}")));
+        let common = Settings::from_table(&file.settings).context("[settings]")?;
+        let flags = args
+            .variant
+            .iter()
+            .map(|text| VariantEntry::from_flag(text).with_context(|| format!("--variant {text:?}")));
         let mut variants = Vec::new();
         for variant in file.variant.into_iter().map(Ok).chain(flags) {
             variants.extend(expand(variant?, &common)?);
         }
         shorten_names(&mut variants);
-        let flags = args.run.iter().map(|options| WorkloadFile::from_flag("run", options));
-        let flags = flags.chain(args.failover.iter().map(|options| WorkloadFile::from_flag("failover", options)));
+        let flags = args.run.iter().map(|options| WorkloadEntry::from_flag(CommandKind::Run, options));
+        let flags =
+            flags.chain(args.failover.iter().map(|options| WorkloadEntry::from_flag(CommandKind::Failover, options)));
         let mut workloads = Vec::new();
         for workload in file.workload.into_iter().chain(flags) {
             workloads.extend(workload.expand(&file.generators)?);
         }
-        if !file.generators.is_empty() && workloads.iter().all(|workload| workload.command != "run") {
+        if !file.generators.is_empty() && workloads.iter().all(|workload| workload.command != CommandKind::Run) {
             bail!("generators has no effect: only run workloads use it");
         }
         let delays = if args.sync_delay.is_empty() { &file.sync_delays } else { &args.sync_delay };
@@ -131,7 +135,8 @@ impl Definition {
         Ok(())
     }
 
-    /// Returns no credentials for the servers that loadgen configures itself: it uses their plaintext ports.
+    /// Returns the credentials for a variant's servers. They are empty for the servers that loadgen configures itself,
+    /// because it uses their plaintext ports.
     pub fn credentials_for(&self, variant: &Variant) -> Credentials {
         if matches!(variant.system, System::Command(_)) { self.credentials.clone() } else { Credentials::default() }
     }
@@ -142,7 +147,7 @@ impl Definition {
     }
 
     /// Returns a variant as it is started on one of the [`Definition::disks`].
-    pub fn on_disk(&self, variant: usize, disk: Disk) -> Variant {
+    pub fn variant_on_disk(&self, variant: usize, disk: Disk) -> Variant {
         let mut variant = self.variants[variant].clone();
         variant.settings.0.extend(disk.map(|us| (SYNC_DELAY.into(), us.to_string())));
         variant
@@ -171,7 +176,7 @@ impl Definition {
                 );
             }
             let name = &variant.name;
-            let servers = variant.servers(self.servers);
+            let servers = variant.server_count(self.servers);
             if let Some(Workload { name: workload, .. }) =
                 self.workloads.iter().find(|workload| workload.injects_faults)
             {
@@ -263,14 +268,14 @@ mod tests {
 
     #[test]
     fn a_variant_of_settings_alone_is_a_ringkeeper_named_after_them() {
-        let flag = VariantFile::from_flag("log.durability=interval:10 tickTime=500").unwrap();
+        let flag = VariantEntry::from_flag("log.durability=interval:10 tickTime=500").unwrap();
         let variant = expand(flag, &Settings::default()).unwrap().remove(0);
         assert_eq!(
             (variant.system.software(), variant.settings.to_redacted_line()),
             (Software::Ringkeeper, variant.name)
         );
-        assert!(VariantFile::from_flag("forceSync=no").is_ok());
-        assert!(VariantFile::from_flag("zk=zookeper").unwrap_err().to_string().contains("the kind must be"));
+        assert!(VariantEntry::from_flag("forceSync=no").is_ok());
+        assert!(VariantEntry::from_flag("zk=zookeper").unwrap_err().to_string().contains("the kind must be"));
     }
 
     #[test]

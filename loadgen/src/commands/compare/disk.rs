@@ -6,8 +6,9 @@ use crate::units::parse_duration;
 use anyhow::{Context, Result, bail};
 use std::time::Duration;
 
-/// Ringkeeper's setting that emulates a slower disk, and its maximum.
+/// Ringkeeper's setting that emulates a slower disk.
 pub const SYNC_DELAY: &str = "log.sync.delay.us";
+/// The largest value that the setting accepts.
 const MAX_SYNC_DELAY: Duration = Duration::from_millis(100);
 
 /// An emulated disk: the microseconds that are added to every fsync. `None` is the real disk.
@@ -22,7 +23,7 @@ pub fn parse_sync_delay(text: &str) -> Result<Duration> {
 }
 
 pub fn format_sync_delay(us: u64) -> String {
-    format!("fsync +{}", if us == 0 { "0 ms".into() } else { Unit::MICROS.short(us as f64) })
+    format!("fsync +{}", if us == 0 { "0 ms".into() } else { Unit::MICROS.show_compact(us as f64) })
 }
 
 /// Names the disk whose fsyncs take this many microseconds longer.

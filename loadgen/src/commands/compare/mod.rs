@@ -68,7 +68,7 @@ fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
     for dir in [&output.join("runs"), &output.join("logs"), &args.dir] {
         fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
-    let results = CompareResults { cells: cells::cells(&definition), ..CompareResults::default() };
+    let results = CompareResults { cells: cells::empty_cells(&definition), ..CompareResults::default() };
     let mut comparison = ComparisonRun {
         args,
         definition: &definition,
@@ -77,8 +77,9 @@ fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
         progress: Progress::new(&definition),
         cpu_use: CpuUse::default(),
     };
-    let is_local = definition.variants.iter().any(Variant::uses_local_disk);
-    let baseline_latencies = is_local.then(|| probe::measure(&args.dir, PROBE_WRITES, stop)).transpose();
+    let has_local_variant = definition.variants.iter().any(Variant::uses_local_disk);
+    // A failed probe does not prevent the comparison: `conclude` reports its error.
+    let baseline_latencies = has_local_variant.then(|| probe::measure(&args.dir, PROBE_WRITES, stop)).transpose();
     let outcome = comparison.run_repetitions();
     let results = comparison.conclude(outcome, baseline_latencies)?;
     publish(args, &definition, started, results)
@@ -86,9 +87,10 @@ fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
 
 /// Removes each common setting from the variants that would ignore it, with a warning. Fails on an invalid setting.
 fn omit_ignored_settings(definition: &mut Definition) -> Result<()> {
+    // The disks differ only in their sync delay, so one of them is enough to check the settings.
     let longest_delay = definition.disks().into_iter().max().flatten();
     let effective_variants: Vec<Variant> =
-        (0..definition.variants.len()).map(|index| definition.on_disk(index, longest_delay)).collect();
+        (0..definition.variants.len()).map(|index| definition.variant_on_disk(index, longest_delay)).collect();
     for IgnoredSetting { variant, key, reason } in
         check_settings(&effective_variants, &definition.common, definition.servers.into())?
     {

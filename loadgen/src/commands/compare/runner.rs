@@ -9,7 +9,8 @@ use super::disk::Disk;
 use super::results::{CompareResults, InitialWarmUp};
 use super::schedule::{Part, Progress};
 use super::warm_up::WarmUpTimes;
-use super::workload::{RunContext, Workload, WorkloadFile};
+use super::workload::{RunContext, Workload, WorkloadEntry};
+use super::workload_command::CommandKind;
 use super::{advice, conclusions};
 use crate::commands::probe;
 use crate::results::metric::{self, Metric};
@@ -81,14 +82,14 @@ impl ComparisonRun<'_> {
     /// Starts one variant, and measures it under all workloads of one disk.
     fn measure(&mut self, repetition: u32, variant_index: usize, disk: Disk) -> Result<()> {
         let definition = self.definition;
-        let variant = &definition.on_disk(variant_index, disk);
+        let variant = &definition.variant_on_disk(variant_index, disk);
         self.progress.start_part();
-        let on_disk = disk.map_or_else(String::new, |us| format!("-fsync-{us}us"));
-        let name = format!("{}{on_disk}-{repetition}", file_name(&variant.name));
+        let disk_suffix = disk.map_or_else(String::new, |us| format!("-fsync-{us}us"));
+        let name = format!("{}{disk_suffix}-{repetition}", file_name(&variant.name));
         ensemble::check_addresses_free(variant)?;
         let dir = recreate_dir(&self.args.dir, &name)?;
         let log = self.args.output.join("logs").join(&name);
-        let plan = Plan::prepare(variant, variant.servers(definition.servers), &dir, &log)?;
+        let plan = Plan::prepare(variant, variant.server_count(definition.servers), &dir, &log)?;
         let ensemble = Ensemble::start(variant, plan, definition.credentials_for(variant), self.stop)?;
         let warm_up_times = self.record_server_info(variant, &ensemble);
         let mut is_cold = true;
@@ -98,15 +99,18 @@ impl ComparisonRun<'_> {
             // A fault restarts servers in every round, so only the first round can find them all warm. Ringkeeper needs
             // no more than the warm-up that `run` does itself.
             let needs_warm_up = (number == 0 || !workload.injects_faults)
-                && (warm_up_times == WarmUpTimes::OTHER || workload.command != "run");
+                && (warm_up_times == WarmUpTimes::OTHER || workload.command != CommandKind::Run);
             if definition.steady_warmup && is_cold && needs_warm_up {
                 is_cold = !self.warm_up(&ensemble, cell, repetition, warm_up_times.initial)?;
             }
             if number == 0 {
                 self.progress.finish_part(Part::Startup { variant: variant_index });
             }
-            let minimum =
-                definition.steady_warmup.then_some(if is_cold { warm_up_times.initial } else { warm_up_times.each });
+            let min_warm_up = definition.steady_warmup.then_some(if is_cold {
+                warm_up_times.initial
+            } else {
+                warm_up_times.per_workload
+            });
             self.print_progress(&format!(
                 "{} repetition {repetition}: {}: {}",
                 self.progress.prefix(),
@@ -115,11 +119,11 @@ impl ComparisonRun<'_> {
             ));
             self.progress.start_part();
             let name = format!("{}-{}-{repetition}", file_name(&variant.name), file_name(&workload.name));
-            let outcome = self.run_workload(&ensemble, workload, "runs", &name, repetition, minimum)?;
+            let outcome = self.run_workload(&ensemble, workload, "runs", &name, repetition, min_warm_up)?;
             self.progress.finish_part(Part::Workload { variant: variant_index, workload: workload_index });
             self.record_outcome(cell, repetition, outcome)?;
             // A fault leaves a restarted, cold server. `run` warms the servers up; other commands change nothing.
-            is_cold = workload.injects_faults || is_cold && workload.command != "run";
+            is_cold = workload.injects_faults || is_cold && workload.command != CommandKind::Run;
         }
         Ok(())
     }
@@ -144,7 +148,7 @@ impl ComparisonRun<'_> {
         let at_least = duration(minimum.as_nanos() as f64);
         self.print_progress(&format!("{} warming up {variant}, for at least {at_least}", self.progress.prefix()));
         let name = format!("{}-warm-up-for-{}-{repetition}", file_name(&variant), file_name(next_workload));
-        let workload = WorkloadFile::from_flag("run", WARM_UP_OPTIONS).expand(&[])?.remove(0);
+        let workload = WorkloadEntry::from_flag(CommandKind::Run, WARM_UP_OPTIONS).expand(&[])?.remove(0);
         match self.run_workload(ensemble, &workload, "logs", &name, repetition, Some(minimum))? {
             Outcome::Measured(mut result) => {
                 let warnings = result["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
@@ -199,7 +203,7 @@ impl ComparisonRun<'_> {
         match outcome {
             Outcome::Measured(result) => {
                 let format_metric =
-                    |metric: &Metric| Some(format!("{} {}", metric.label, metric.unit.show(metric.of(&result)?)));
+                    |metric: &Metric| Some(format!("{} {}", metric.label, metric.unit.show(metric.value_in(&result)?)));
                 let headline = metric::of_command(cell.command)
                     .iter()
                     .filter(|metric| metric.is_headline)

@@ -2,6 +2,7 @@
 
 use super::definition::Definition;
 use super::warm_up::WarmUpTimes;
+use super::workload_command::CommandKind;
 use crate::servers::variant::System;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -50,7 +51,8 @@ impl Progress {
             let duration = START_STOP_TIME + warm_up(times.initial, is_jvm);
             parts.insert(Part::Startup { variant }, Estimate { duration, runs_left: starts });
             for (index, workload) in definition.workloads.iter().enumerate() {
-                let duration = workload.estimated_duration + warm_up(times.each, workload.command == "run");
+                let duration =
+                    workload.estimated_duration + warm_up(times.per_workload, workload.command == CommandKind::Run);
                 parts
                     .insert(Part::Workload { variant, workload: index }, Estimate { duration, runs_left: repetitions });
             }
@@ -85,12 +87,12 @@ impl Progress {
         self.parts.values().map(|estimate| estimate.duration * estimate.runs_left).sum()
     }
 
-    /// Returns the progress in brackets: the current measurement, the number of all, the remaining time.
+    /// Returns the progress in brackets: the current measurement's number, the total, and the remaining time.
     pub fn prefix(&self) -> String {
         let workloads = || self.parts.iter().filter(|(part, _)| matches!(part, Part::Workload { .. }));
-        let all = workloads().count() as u32 * self.repetitions;
+        let total = workloads().count() as u32 * self.repetitions;
         let left: u32 = workloads().map(|(_, estimate)| estimate.runs_left).sum();
-        format!("[{}/{all}, {} left]", all - left + 1, format_estimate(self.remaining()))
+        format!("[{}/{total}, {} left]", total - left + 1, format_estimate(self.remaining()))
     }
 }
 

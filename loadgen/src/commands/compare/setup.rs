@@ -28,7 +28,10 @@ pub fn describe(definition: &Definition, results: &CompareResults, environment: 
         ));
     }
     facts.extend(
-        definition.workloads.iter().map(|load| format!("{}: {} {}", load.name, load.command, load.options.join(" "))),
+        definition
+            .workloads
+            .iter()
+            .map(|workload| format!("{}: {} {}", workload.name, workload.command, workload.options.join(" "))),
     );
     let row = |variant: &Variant| {
         let jvm = if let System::ZooKeeper { jvm, .. } = &variant.system {
@@ -43,7 +46,12 @@ pub fn describe(definition: &Definition, results: &CompareResults, environment: 
         };
         let version = results.versions.get(&variant.name).cloned().unwrap_or_default();
         let settings = format!("{} {jvm}", variant.settings.to_redacted_line()).trim().to_owned();
-        vec![variant.name.clone(), version, settings, format!("{} {location}", variant.servers(definition.servers))]
+        vec![
+            variant.name.clone(),
+            version,
+            settings,
+            format!("{} {location}", variant.server_count(definition.servers)),
+        ]
     };
     let header = ["variant", "version", "settings", "servers"].map(String::from);
     let rows = definition.variants.iter().map(row);

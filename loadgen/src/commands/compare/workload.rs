@@ -3,7 +3,7 @@
 
 use super::disk::format_sync_delay;
 use super::workload_command::{
-    COMMANDS, EXPECTED_ONE_COMMAND, Requirements, SETUP_TIME, WorkloadCommand, requirements,
+    CommandKind, EXPECTED_ONE_COMMAND, Requirements, SETUP_TIME, WorkloadCommand, requirements,
 };
 use crate::arguments::parse_error::error_message;
 use crate::reports::curve_position::CurvePosition;
@@ -17,29 +17,24 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-#[derive(Clone, Debug, Default, Serialize)]
+/// A validated command that is measured on every variant.
+#[derive(Clone, Debug, Serialize)]
 pub struct Workload {
     pub name: String,
-    /// The command: `run`, `failover`, `watch`, `sessions`, `verify` or `neighbours`.
-    pub command: &'static str,
+    pub command: CommandKind,
     pub options: Vec<String>,
     /// Time that the servers add to every fsync, if a slower disk is emulated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sync_delay_us: Option<u64>,
-    /// The name without the disk.
+    /// `name` without the suffix for the emulated disk, such as ", fsync +2 ms".
     #[serde(skip)]
-    pub load: String,
-    /// Threads that generate the load of `run`.
+    pub base_name: String,
+    /// `None` unless the command is `run`.
     #[serde(skip)]
-    pub threads: usize,
-    /// One client waits for each reply.
-    #[serde(skip)]
-    pub is_single_client: bool,
+    pub run_load: Option<RunLoad>,
     /// Position on a throughput/latency curve; only for `run`.
     #[serde(skip)]
     pub curve: Option<CurvePosition>,
-    #[serde(skip)]
-    pub is_open_loop: bool,
     #[serde(skip)]
     pub estimated_duration: Duration,
     /// Injects faults, and so needs an ensemble that survives them.
@@ -47,9 +42,30 @@ pub struct Workload {
     pub injects_faults: bool,
 }
 
-/// A workload in a file: a name, and a command with its options.
+/// How a `run` workload generates its load.
+#[derive(Clone, Copy, Debug)]
+pub struct RunLoad {
+    /// Number of threads of all generators together.
+    pub threads: usize,
+    pub pacing: Pacing,
+}
+
+/// What determines when a request is sent.
+#[derive(Clone, Copy, Debug)]
+pub enum Pacing {
+    /// Requests are sent at an offered rate.
+    OpenLoop,
+    /// A closed loop with one request in flight.
+    SingleClient,
+    /// A closed loop with several requests in flight.
+    Concurrent,
+}
+
+/// A `[[workload]]` table of the file, or a `--run` or `--failover` flag, before validation.
 #[derive(Clone, Debug, Deserialize)]
-pub struct WorkloadFile {
+// Sets the text of the parse error for an entry that is not a table.
+#[serde(expecting = "struct WorkloadFile")]
+pub struct WorkloadEntry {
     name: String,
     /// Offered rates: a workload for each.
     rates: Option<Vec<f64>>,
@@ -74,15 +90,15 @@ pub struct RunContext<'a> {
     pub seed: u32,
 }
 
-impl WorkloadFile {
-    pub fn from_flag(command: &str, options: &str) -> WorkloadFile {
-        let commands = BTreeMap::from([(command.to_owned(), options.to_owned())]);
-        WorkloadFile { name: format!("{command} {options}"), rates: None, commands }
+impl WorkloadEntry {
+    pub fn from_flag(command: CommandKind, options: &str) -> WorkloadEntry {
+        let commands = BTreeMap::from([(command.to_string(), options.to_owned())]);
+        WorkloadEntry { name: format!("{command} {options}"), rates: None, commands }
     }
 
     /// Returns the workloads of this entry, one for each rate. `generators` apply only to `run`.
     pub fn expand(self, generators: &[String]) -> Result<Vec<Workload>> {
-        // The message omits the name, which may be the options.
+        // The message omits the name, which for a flag contains the options, and so the password.
         let mut options = self.commands.values().filter_map(|options| shlex::split(options)).flatten();
         ensure!(
             options.all(|option| option.split('=').next() != Some("--auth")),
@@ -93,12 +109,12 @@ impl WorkloadFile {
         let Some(rates) = &self.rates else {
             return Ok(vec![Workload::new(self.clone(), &generators).with_context(error_context)?]);
         };
-        if rates.is_empty() || !self.commands.contains_key("run") {
+        if rates.is_empty() || !self.commands.contains_key(CommandKind::Run.name()) {
             bail!("{}: rates needs `run`, and at least one rate", error_context());
         }
         let at_rate = |rate: &f64| {
-            let file = WorkloadFile { name: format!("{}, {}/s offered", self.name, exact(*rate)), ..self.clone() };
-            Workload::new(file, &[&generators[..], &[format!("--rate={rate}")]].concat()).with_context(error_context)
+            let entry = WorkloadEntry { name: format!("{}, {}/s offered", self.name, exact(*rate)), ..self.clone() };
+            Workload::new(entry, &[&generators[..], &[format!("--rate={rate}")]].concat()).with_context(error_context)
         };
         rates.iter().map(at_rate).collect()
     }
@@ -107,38 +123,64 @@ impl WorkloadFile {
 impl Workload {
     /// Validates an entry by parsing its command line, which reads any files that it names. `run_options` are added if
     /// the command is `run`.
-    fn new(file: WorkloadFile, run_options: &[String]) -> Result<Workload> {
-        let known = |command: &String| COMMANDS.into_iter().find(|known| known == command);
-        let given = file.commands.iter().map(|(command, options)| Some((known(command)?, options)));
+    fn new(entry: WorkloadEntry, run_options: &[String]) -> Result<Workload> {
+        let given = entry.commands.iter().map(|(name, options)| Some((CommandKind::from_name(name)?, options)));
         let [(command, options)] = given.collect::<Option<Vec<_>>>().context(EXPECTED_ONE_COMMAND)?[..] else {
             bail!(EXPECTED_ONE_COMMAND);
         };
         let mut options = shlex::split(options).context("unterminated quote")?;
-        if command == "run" {
+        if command == CommandKind::Run {
             options.extend_from_slice(run_options);
         }
-        let mut workload =
-            Workload { load: file.name.clone(), name: file.name, command, options, ..Workload::default() };
         // The options are only parsed here, so placeholders stand in for the servers and files.
         let addresses = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"].map(str::to_owned);
         let context =
             RunContext { addresses: &addresses, pids: &[1], json: "-", hdr_log: "-", seed: 1, ..RunContext::default() };
-        let line = std::iter::once("loadgen".to_owned()).chain(workload.arguments(&context));
+        let line = std::iter::once("loadgen".to_owned()).chain(build_arguments(command, &options, &context));
         let mut parsed =
             WorkloadCommand::try_parse_from(line).map_err(|error| anyhow::anyhow!("{}", error_message(&error)))?;
         parsed.resolve_connection().map_err(anyhow::Error::msg)?;
-        let Requirements { servers, estimated_duration, injects_faults } = requirements(&parsed)?;
-        ensure!(servers == addresses.len(), "remove -s: the variants determine the servers");
-        workload.estimated_duration = estimated_duration + SETUP_TIME;
-        workload.injects_faults = injects_faults;
-        if let WorkloadCommand::Run(args) = &parsed {
+        let Requirements { server_count, estimated_duration, injects_faults } = requirements(&parsed)?;
+        ensure!(server_count == addresses.len(), "remove -s: the variants determine the servers");
+        let (run_load, curve) = if let WorkloadCommand::Run(args) = &parsed {
             let plan = args.plan().map_err(anyhow::Error::msg)?;
-            workload.is_open_loop = plan.rate.is_some();
-            workload.threads = plan.all_threads();
-            workload.is_single_client = !workload.is_open_loop && plan.connections * plan.depth == 1;
-            workload.curve = serde_json::to_value(&plan)?.as_object().map(CurvePosition::of);
+            let pacing = match plan.rate {
+                Some(_) => Pacing::OpenLoop,
+                None if plan.connections * plan.depth == 1 => Pacing::SingleClient,
+                None => Pacing::Concurrent,
+            };
+            let curve = serde_json::to_value(&plan)?.as_object().map(CurvePosition::from_settings);
+            (Some(RunLoad { threads: plan.all_threads(), pacing }), curve)
+        } else {
+            (None, None)
+        };
+        Ok(Workload {
+            name: entry.name.clone(),
+            command,
+            options,
+            sync_delay_us: None,
+            base_name: entry.name,
+            run_load,
+            curve,
+            estimated_duration: estimated_duration + SETUP_TIME,
+            injects_faults,
+        })
+    }
+
+    /// Returns a `run` workload without options.
+    #[cfg(test)]
+    pub fn for_test(name: &str, threads: usize, pacing: Pacing) -> Workload {
+        Workload {
+            name: name.into(),
+            command: CommandKind::Run,
+            options: Vec::new(),
+            sync_delay_us: None,
+            base_name: name.into(),
+            run_load: Some(RunLoad { threads, pacing }),
+            curve: None,
+            estimated_duration: Duration::ZERO,
+            injects_faults: false,
         }
-        Ok(workload)
     }
 
     /// Returns this workload on a disk whose fsyncs take `delay` longer.
@@ -149,42 +191,44 @@ impl Workload {
         Workload { name: self.name.clone() + &suffix, sync_delay_us: Some(sync_delay_us), curve, ..self.clone() }
     }
 
-    /// Returns the key of the metric by which the verdict is made.
+    /// Returns the key of the metric by which the verdict is made. `all_kept_up`: no variant missed the offered rate.
     pub fn primary_metric(&self, all_kept_up: bool) -> &'static str {
-        match self.command {
+        match (self.command, self.run_load.map(|load| load.pacing)) {
             // At a fixed rate only latency can differ. Under overload, however, latency only reflects the length of the
             // run.
-            "run" if self.is_open_loop && all_kept_up => "p99_us",
-            "run" if self.is_single_client => "p50_us",
-            "neighbours" => "read_p99_us",
-            command => &of_command(command)[0].key,
+            (_, Some(Pacing::OpenLoop)) if all_kept_up => "p99_us",
+            (_, Some(Pacing::SingleClient)) => "p50_us",
+            (CommandKind::Neighbours, _) => "read_p99_us",
+            (command, _) => &of_command(command.name())[0].key,
         }
-    }
-
-    fn has_option(&self, name: &str) -> bool {
-        self.options.iter().any(|option| option.split('=').next() == Some(name))
     }
 
     /// Returns the command line, without the program.
     pub fn arguments(&self, context: &RunContext<'_>) -> Vec<String> {
-        let mut line = vec![self.command.to_owned(), "-s".into(), context.addresses.join(",")];
-        line.extend(self.options.iter().cloned());
-        if ["run", "watch", "sessions"].contains(&self.command) && !context.pids.is_empty() {
-            line.extend(["--server-pid".into(), context.pids.iter().join(",")]);
-        }
-        if self.command == "run" {
-            if !self.has_option("--server-metrics") {
-                line.extend(context.metrics.iter().map(|source| format!("--server-metrics={}", source.argument())));
-            }
-            if !self.has_option("--steady-warmup") {
-                line.extend(context.steady_warmup.map(|time| format!("--steady-warmup={}s", time.as_secs_f64())));
-            }
-        }
-        if ["run", "failover", "verify"].contains(&self.command) && !self.has_option("--seed") {
-            line.extend(["--seed".into(), context.seed.to_string()]);
-        }
-        line.extend(["--quiet".into(), "--json".into(), context.json.into()]);
-        line.extend(["--hdr-log".into(), context.hdr_log.into()]);
-        line
+        build_arguments(self.command, &self.options, context)
     }
+}
+
+/// Joins a workload's own options with the arguments from `context` that its command takes.
+fn build_arguments(command: CommandKind, options: &[String], context: &RunContext<'_>) -> Vec<String> {
+    let has_option = |name: &str| options.iter().any(|option| option.split('=').next() == Some(name));
+    let mut line = vec![command.to_string(), "-s".into(), context.addresses.join(",")];
+    line.extend_from_slice(options);
+    if command.takes_server_pids() && !context.pids.is_empty() {
+        line.extend(["--server-pid".into(), context.pids.iter().join(",")]);
+    }
+    if command == CommandKind::Run {
+        if !has_option("--server-metrics") {
+            line.extend(context.metrics.iter().map(|source| format!("--server-metrics={}", source.argument())));
+        }
+        if !has_option("--steady-warmup") {
+            line.extend(context.steady_warmup.map(|time| format!("--steady-warmup={}s", time.as_secs_f64())));
+        }
+    }
+    if command.takes_seed() && !has_option("--seed") {
+        line.extend(["--seed".into(), context.seed.to_string()]);
+    }
+    line.extend(["--quiet".into(), "--json".into(), context.json.into()]);
+    line.extend(["--hdr-log".into(), context.hdr_log.into()]);
+    line
 }

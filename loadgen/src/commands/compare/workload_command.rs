@@ -10,6 +10,8 @@ use crate::commands::verify::args::VerifyArgs;
 use crate::commands::watch::args::WatchArgs;
 use anyhow::{Result, bail};
 use clap::Parser;
+use serde::Serialize;
+use std::fmt;
 use std::time::Duration;
 
 /// Estimated time to prepare a run.
@@ -30,6 +32,7 @@ pub enum WorkloadCommand {
 }
 
 impl WorkloadCommand {
+    /// Loads the servers and credentials. Environment variables are ignored, because the comparison supplies both.
     pub fn resolve_connection(&mut self) -> Result<(), String> {
         match self {
             WorkloadCommand::Run(args) => args.resolve_connection(Variables::Ignore),
@@ -42,14 +45,59 @@ impl WorkloadCommand {
     }
 }
 
-pub const COMMANDS: [&str; 6] = ["run", "failover", "watch", "sessions", "verify", "neighbours"];
+/// A `WorkloadCommand` without its options.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum CommandKind {
+    Run,
+    Failover,
+    Watch,
+    Sessions,
+    Verify,
+    Neighbours,
+}
+
+impl CommandKind {
+    const ALL: [Self; 6] = [Self::Run, Self::Failover, Self::Watch, Self::Sessions, Self::Verify, Self::Neighbours];
+
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.name() == name)
+    }
+
+    /// Returns the name on the command line, which is also the key in a `[[workload]]` table.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Run => "run",
+            Self::Failover => "failover",
+            Self::Watch => "watch",
+            Self::Sessions => "sessions",
+            Self::Verify => "verify",
+            Self::Neighbours => "neighbours",
+        }
+    }
+
+    pub fn takes_server_pids(self) -> bool {
+        matches!(self, Self::Run | Self::Watch | Self::Sessions)
+    }
+
+    pub fn takes_seed(self) -> bool {
+        matches!(self, Self::Run | Self::Failover | Self::Verify)
+    }
+}
+
+impl fmt::Display for CommandKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
 pub const EXPECTED_ONE_COMMAND: &str =
     "either `run`, `failover`, `watch`, `sessions`, `verify` or `neighbours` is needed, with options";
 
 /// What a comparison must know about a command before it runs.
 pub struct Requirements {
     /// Number of servers on the command line.
-    pub servers: usize,
+    pub server_count: usize,
     pub estimated_duration: Duration,
     pub injects_faults: bool,
 }
@@ -60,7 +108,7 @@ pub fn requirements(command: &WorkloadCommand) -> Result<Requirements> {
         WorkloadCommand::Run(args) => {
             let plan = args.plan().map_err(anyhow::Error::msg)?;
             Requirements {
-                servers: plan.target.servers.len(),
+                server_count: plan.target.servers.len(),
                 estimated_duration: plan.warmup + plan.duration,
                 injects_faults: false,
             }
@@ -69,15 +117,21 @@ pub fn requirements(command: &WorkloadCommand) -> Result<Requirements> {
             args.faults.check(&args.servers).map_err(anyhow::Error::msg)?;
             // The load before a fault lasts 1.5 times `--lead` on average.
             let round = args.lead.mul_f64(1.5) + args.faults.downtime + args.settle + ROUND_OVERHEAD;
-            Requirements { servers: args.servers.len(), estimated_duration: round * args.rounds, injects_faults: true }
+            Requirements {
+                server_count: args.servers.len(),
+                estimated_duration: round * args.rounds,
+                injects_faults: true,
+            }
         }
-        WorkloadCommand::Watch(args) => {
-            Requirements { servers: args.target.servers.len(), estimated_duration: SETUP_TIME, injects_faults: false }
-        }
+        WorkloadCommand::Watch(args) => Requirements {
+            server_count: args.target.servers.len(),
+            estimated_duration: SETUP_TIME,
+            injects_faults: false,
+        },
         WorkloadCommand::Sessions(args) => {
             args.faults.check_if_chosen(&args.servers).map_err(anyhow::Error::msg)?;
             Requirements {
-                servers: args.servers.len(),
+                server_count: args.servers.len(),
                 estimated_duration: args.duration + args.faults.downtime,
                 injects_faults: args.faults.chosen().is_some(),
             }
@@ -85,13 +139,13 @@ pub fn requirements(command: &WorkloadCommand) -> Result<Requirements> {
         WorkloadCommand::Verify(args) => {
             args.faults.check_if_chosen(&args.servers).map_err(anyhow::Error::msg)?;
             Requirements {
-                servers: args.servers.len(),
+                server_count: args.servers.len(),
                 estimated_duration: args.duration,
                 injects_faults: args.faults.chosen().is_some(),
             }
         }
         WorkloadCommand::Neighbours(args) if args.loads().len() == 1 => Requirements {
-            servers: args.servers.len(),
+            server_count: args.servers.len(),
             estimated_duration: args.estimated_duration(),
             injects_faults: false,
         },

@@ -8,7 +8,7 @@ use crate::arguments::serialize::seconds;
 use crate::arguments::values::rate;
 use crate::results::threshold::Thresholds;
 use crate::servers::settings::Settings;
-use crate::servers::variant::{Variant, VariantFile, expand};
+use crate::servers::variant::{Variant, VariantEntry, expand};
 use crate::units::parse_duration;
 use anyhow::{Context, Result, bail};
 use clap::Args;
@@ -95,7 +95,7 @@ pub struct DistanceArgs {
     /// ringkeeper and zookeeper. May be given several times: the runs of the systems are interleaved. [default:
     /// ringkeeper]
     #[arg(long, value_name = "[NAME=]KIND [KEY=VALUE ...]")]
-    #[serde(serialize_with = "crate::servers::settings::flags_without_passwords")]
+    #[serde(serialize_with = "crate::servers::settings::serialize_variant_flags")]
     pub variant: Vec<String>,
     /// Number of runs of each system.
     #[arg(short = 'n', long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000), value_name = "N")]
@@ -151,8 +151,8 @@ impl DistanceArgs {
         let named = if self.variant.is_empty() { &default } else { self.variant.as_slice() };
         let mut variants: Vec<Variant> = Vec::new();
         for text in named {
-            let file = VariantFile::from_flag(text).with_context(|| format!("--variant {text:?}"))?;
-            for variant in expand(file, &Settings::default())? {
+            let entry = VariantEntry::from_flag(text).with_context(|| format!("--variant {text:?}"))?;
+            for variant in expand(entry, &Settings::default())? {
                 variant.check()?;
                 if variants.iter().any(|other| other.name == variant.name) {
                     bail!("two systems are named {:?}: give them different names, as in a=ringkeeper", variant.name);

@@ -13,13 +13,13 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest time between two checks of a condition.
 pub const POLL_INTERVAL: Nanos = SECOND / 100;
 const VALUE: [u8; 100] = [b'x'; 100];
+/// Parent of the znodes of all regions.
+pub const PREFIX: &str = "/distance";
 
 /// The znode that the clients of a region write and read.
 pub fn znode_path(region: usize) -> String {
     format!("{PREFIX}/{region}")
 }
-
-pub const PREFIX: &str = "/distance";
 
 /// All clients, with the schedule of each.
 pub struct Clients {
@@ -72,8 +72,8 @@ impl Clients {
             if now >= deadline || stop.is_set() {
                 return Ok(false);
             }
-            let next = enqueue_due(&mut self.pool, &mut self.pacers);
-            self.pool.run_once(next.min(deadline).min(now + POLL_INTERVAL))?;
+            let next_due_at = enqueue_due(&mut self.pool, &mut self.pacers);
+            self.pool.run_once(next_due_at.min(deadline).min(now + POLL_INTERVAL))?;
         }
     }
 }

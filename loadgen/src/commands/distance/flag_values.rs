@@ -19,6 +19,7 @@ pub struct RoundTrips {
     pub table: Table,
 }
 
+/// The parsed value of `--rtt`.
 #[derive(Clone, Debug)]
 pub enum Table {
     Same(Nanos),
@@ -136,10 +137,10 @@ impl Regions {
     /// Parses the number of regions (`5`) or their names (`eu,us,asia`).
     pub fn parse(text: &str) -> Result<Regions, String> {
         if let Ok(count) = text.trim().parse() {
-            return check_count(count).map(|()| Regions::Count(count));
+            return check_region_count(count).map(|()| Regions::Count(count));
         }
         let names: Vec<String> = text.split(',').map(parse_name).collect::<Result<_, String>>()?;
-        check_count(names.len())?;
+        check_region_count(names.len())?;
         match names.iter().enumerate().find(|(index, name)| names[..*index].contains(name)) {
             Some((_, duplicate)) => Err(format!("{duplicate:?} is named twice")),
             None => Ok(Regions::Names(names)),
@@ -147,7 +148,7 @@ impl Regions {
     }
 }
 
-pub fn check_count(count: usize) -> Result<(), String> {
+pub fn check_region_count(count: usize) -> Result<(), String> {
     match REGION_COUNTS.contains(&count) {
         true => Ok(()),
         false => Err(format!(

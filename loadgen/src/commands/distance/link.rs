@@ -5,7 +5,7 @@ use super::topology::Topology;
 use loadgen_driver::engine::{Nanos, SECOND};
 use loadgen_driver::random::Random;
 
-/// Minimum time until TCP retransmits; otherwise it is a round trip.
+/// Linux's minimum TCP retransmission timeout. Lost data is delayed by this or by one round trip, whichever is longer.
 const MIN_RETRANSMIT_DELAY: Nanos = SECOND / 5;
 
 /// Round-trip times, jitter and loss of the links between regions.

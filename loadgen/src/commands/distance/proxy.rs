@@ -43,7 +43,7 @@ struct Route {
     /// Port at which the first server reaches the other one.
     proxy_port: u16,
     /// Port on which the other server listens.
-    port: u16,
+    server_port: u16,
     listener: TcpListener,
 }
 
@@ -53,11 +53,11 @@ pub struct Routes(Vec<Route>);
 
 impl Routes {
     /// Adds a route to a port of server `to`. Returns the proxy port at which server `from` reaches it.
-    pub fn add(&mut self, from: usize, to: usize, port: u16) -> Result<u16> {
+    pub fn add(&mut self, from: usize, to: usize, server_port: u16) -> Result<u16> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0).into())
             .context("cannot open a proxy port between two servers")?;
         let proxy_port = listener.local_addr().context("cannot read the address of a proxy port")?.port();
-        self.0.push(Route { from, to, proxy_port, port, listener });
+        self.0.push(Route { from, to, proxy_port, server_port, listener });
         Ok(proxy_port)
     }
 
@@ -69,7 +69,7 @@ impl Routes {
         let (from, to) = (self.0[route].from, self.0[route].to);
         for reverse in self.0.iter().filter(|other| (other.from, other.to) == (to, from)) {
             let [announced, replacement] =
-                [reverse.port, reverse.proxy_port].map(|port| format!("{}:{port}", Ipv4Addr::LOCALHOST));
+                [reverse.server_port, reverse.proxy_port].map(|port| format!("{}:{port}", Ipv4Addr::LOCALHOST));
             let offset = handshake.windows(announced.len()).position(|part| part == announced.as_bytes());
             if let Some(index) = offset
                 && announced.len() == replacement.len()
@@ -89,21 +89,21 @@ struct DelayQueue {
     /// Bytes of the first chunk that were already delivered.
     delivered: usize,
     /// The end of the stream was read from the sender.
-    closed: bool,
+    input_closed: bool,
     /// The end of the stream was delivered, or the receiver is gone.
-    finished: bool,
+    output_closed: bool,
 }
 
 impl DelayQueue {
     fn has_capacity(&self) -> bool {
-        !self.closed && self.bytes < MAX_BYTES_IN_TRANSIT
+        !self.input_closed && self.bytes < MAX_BYTES_IN_TRANSIT
     }
 
     /// Queues bytes that arrive at `arrival`, but never before bytes that were sent earlier.
     fn send(&mut self, arrival: Nanos, bytes: &[u8]) {
         let latest = self.chunks.back().map_or(0, |(latest, _)| *latest);
         self.bytes += bytes.len();
-        self.closed |= bytes.is_empty();
+        self.input_closed |= bytes.is_empty();
         self.chunks.push_back((arrival.max(latest), bytes.to_vec()));
     }
 
@@ -116,7 +116,7 @@ impl DelayQueue {
     fn deliver(&mut self, now: Nanos, out: &mut impl Write) -> io::Result<bool> {
         while let Some((_, chunk)) = self.chunks.front().filter(|(arrival, _)| *arrival <= now) {
             if chunk.is_empty() {
-                self.finished = true;
+                self.output_closed = true;
                 return Ok(true);
             }
             match out.write(&chunk[self.delivered..]) {
@@ -136,7 +136,7 @@ impl DelayQueue {
 
     /// Returns the arrival time of the next bytes; `Nanos::MAX` if there are none.
     fn next_arrival(&self) -> Nanos {
-        if self.finished {
+        if self.output_closed {
             return Nanos::MAX;
         }
         self.chunks.front().map_or(Nanos::MAX, |(arrival, _)| *arrival)
@@ -258,13 +258,13 @@ impl Forwarder {
         let mut wake_at = Nanos::MAX;
         let mut finished = Vec::new();
         for (token, connection) in &mut self.connections {
-            let Route { from, to, port, .. } = self.routes.0[connection.route];
+            let Route { from, to, server_port, .. } = self.routes.0[connection.route];
             if [from, to].map(Some).contains(&self.partitioned) {
                 continue;
             }
             let now = self.event_loop.clock.now();
             if connection.server.is_none() && connection.connect_at <= now {
-                let socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port).into());
+                let socket = TcpStream::connect((Ipv4Addr::LOCALHOST, server_port).into());
                 match socket.and_then(|socket| Endpoint::new(socket, self.event_loop.poll.registry(), Token(token + 1)))
                 {
                     Ok(server) => connection.server = Some(server),
@@ -272,10 +272,10 @@ impl Forwarder {
                     Err(_) => finished.push(*token),
                 }
             }
-            let mut arrival =
+            let mut draw_arrival =
                 |now| now + self.event_loop.properties.draw_delivery_time(from, to, &mut self.event_loop.random);
             let Connection { client, server, to_server, to_client, is_first_read, route, .. } = connection;
-            read_into_queue(client, to_server, &mut self.scratch, self.event_loop.clock, &mut arrival, |bytes| {
+            read_into_queue(client, to_server, &mut self.scratch, self.event_loop.clock, &mut draw_arrival, |bytes| {
                 if std::mem::take(is_first_read) {
                     self.routes.rewrite_announced_address(*route, bytes);
                 }
@@ -284,7 +284,7 @@ impl Forwarder {
                 wake_at = wake_at.min(connection.connect_at);
                 continue;
             };
-            read_into_queue(server, to_client, &mut self.scratch, self.event_loop.clock, &mut arrival, |_| {});
+            read_into_queue(server, to_client, &mut self.scratch, self.event_loop.clock, &mut draw_arrival, |_| {});
             write_arrived(to_server, server, self.event_loop.clock.now());
             write_arrived(to_client, client, self.event_loop.clock.now());
             for (queue, endpoint) in [(&*to_server, &*server), (&*to_client, &*client)] {
@@ -298,7 +298,7 @@ impl Forwarder {
             if client.readable && to_server.has_capacity() || server.readable && to_client.has_capacity() {
                 wake_at = now;
             }
-            if to_server.finished && to_client.finished {
+            if to_server.output_closed && to_client.output_closed {
                 finished.push(*token);
             }
         }
@@ -315,33 +315,33 @@ fn read_into_queue(
     queue: &mut DelayQueue,
     scratch: &mut [u8],
     clock: Clock,
-    arrival: &mut impl FnMut(Nanos) -> Nanos,
+    draw_arrival: &mut impl FnMut(Nanos) -> Nanos,
     mut rewrite: impl FnMut(&mut [u8]),
 ) {
     while endpoint.readable && queue.has_capacity() {
         match endpoint.socket.read(scratch) {
             Ok(read) if read > 0 => {
                 rewrite(&mut scratch[..read]);
-                queue.send(arrival(clock.now()), &scratch[..read]);
+                queue.send(draw_arrival(clock.now()), &scratch[..read]);
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => endpoint.readable = false,
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             // The server is gone. The other one learns of it with the same delay as of any data.
-            Ok(_) | Err(_) => queue.send(arrival(clock.now()), &[]),
+            Ok(_) | Err(_) => queue.send(draw_arrival(clock.now()), &[]),
         }
     }
 }
 
 fn write_arrived(queue: &mut DelayQueue, endpoint: &mut Endpoint, now: Nanos) {
-    if !endpoint.writable || queue.finished {
+    if !endpoint.writable || queue.output_closed {
         return;
     }
     match queue.deliver(now, &mut endpoint.socket) {
-        Ok(all) => endpoint.writable = all,
+        Ok(wrote_all) => endpoint.writable = wrote_all,
         // The receiver is gone.
-        Err(_) => queue.finished = true,
+        Err(_) => queue.output_closed = true,
     }
-    if queue.finished {
+    if queue.output_closed {
         // The socket may be closed already.
         let _ = endpoint.socket.shutdown(Shutdown::Write);
     }
@@ -378,9 +378,9 @@ mod tests {
         assert!(queue.deliver(99, &mut out).unwrap() && out.0.is_empty(), "nothing is early");
         assert!(queue.deliver(100, &mut out).unwrap());
         assert_eq!((out.0.as_slice(), queue.bytes, queue.next_arrival()), (b"first, second".as_slice(), 0, 200));
-        assert!(!queue.finished);
+        assert!(!queue.output_closed);
         assert!(queue.deliver(200, &mut out).unwrap());
-        assert!(queue.finished, "the end comes last");
+        assert!(queue.output_closed, "the end comes last");
     }
 
     #[test]

@@ -25,7 +25,8 @@ pub struct RegionSpread {
     #[serde(rename = "place")]
     pub region: String,
     /// Runs that began with the leader in this region.
-    pub led: usize,
+    #[serde(rename = "led")]
+    pub runs_as_leader: usize,
     pub round_trip_ms: Option<Spread>,
     pub writes_p50_ms: Option<Spread>,
     pub writes_p99_ms: Option<Spread>,
@@ -51,7 +52,7 @@ impl System {
         let spread_of = |metric: fn(&RegionResult) -> Option<f64>| Spread::of(regions().filter_map(metric));
         RegionSpread {
             region: name.to_owned(),
-            led: self.runs.iter().filter(|run| run.leader == name).count(),
+            runs_as_leader: self.runs.iter().filter(|run| run.leader == name).count(),
             round_trip_ms: spread_of(|region| Some(region.round_trip_ms)),
             writes_p50_ms: spread_of(|region| Some(region.writes_us.percentiles()?.p50 / 1e3)),
             writes_p99_ms: spread_of(|region| Some(region.writes_us.percentiles()?.p99 / 1e3)),
@@ -106,7 +107,7 @@ impl DistanceResults {
                 for (kind, times_of) in [("writes", writes as fn(&RegionResult) -> &Times), ("reads", reads)] {
                     let mut times = Times::default();
                     system.runs.iter().for_each(|run| times.add(times_of(&run.regions[index])));
-                    // A tag of the log must contain neither spaces nor commas.
+                    // A tag in an HdrHistogram log must contain neither spaces nor commas.
                     series.push((format!("{}.{}.{kind}", system.name, region.region).replace([' ', ','], "-"), times));
                 }
             }
@@ -268,7 +269,7 @@ mod tests {
         let writes = found.systems[0].regions[0].writes_p50_ms.unwrap();
         let near = |value: f64, to: f64| (value - to).abs() < to / 500.0;
         assert!(near(writes.median, 88.0) && near(writes.min, 80.0) && near(writes.max, 120.0), "{writes:?}");
-        assert_eq!(found.systems[0].regions.iter().map(|region| region.led).collect::<Vec<_>>(), [0, 3]);
+        assert_eq!(found.systems[0].regions.iter().map(|region| region.runs_as_leader).collect::<Vec<_>>(), [0, 3]);
         let ratios: Vec<_> = found.ratios.iter().map(|ratio| (ratio.region.as_str(), ratio.writes_p50)).collect();
         assert!(ratios[0].0 == "eu" && near(ratios[0].1, 0.5) && near(ratios[1].1, 1.0), "{ratios:?}");
         assert_eq!(found.latencies().iter().map(|(_, times)| times.0.len()).sum::<u64>(), 3 * 4 + 4);
@@ -278,7 +279,7 @@ mod tests {
     fn thresholds_use_the_worst_result_of_the_first_system() {
         let found = found();
         let (result, metrics) = (serde_json::to_value(found).unwrap(), DistanceResults::metrics());
-        let metric = |name: &str| metrics.iter().find(|metric| metric.key == name).unwrap().of(&result).unwrap();
+        let metric = |name: &str| metrics.iter().find(|metric| metric.key == name).unwrap().value_in(&result).unwrap();
         assert_eq!((metric("round-trips"), metric("leader-changes"), metric("lost")), (1.5, 0.0, 1.0));
         assert_eq!((metric("without-leader"), metric("without-follower")), (500.0, 20.0));
         assert!((metric("writes.p99") - 120e3).abs() < 1e3);

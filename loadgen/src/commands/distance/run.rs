@@ -120,7 +120,7 @@ impl Experiment<'_> {
         let regions = (0..self.topology.regions.len()).map(|region| self.region_result(region, leader, &measured));
         let regions = regions.collect();
         let leader_changes = self.clients.pool.observations.epoch - epoch;
-        let leader = self.name(leader);
+        let leader = self.region_name(leader);
         let mut result = RunResult {
             leader,
             leader_changes,
@@ -145,7 +145,7 @@ impl Experiment<'_> {
         Ok(result)
     }
 
-    fn name(&self, region: usize) -> String {
+    fn region_name(&self, region: usize) -> String {
         self.topology.regions[region].clone()
     }
 
@@ -193,7 +193,7 @@ impl Experiment<'_> {
             _ => None,
         };
         RegionResult {
-            region: self.name(region),
+            region: self.region_name(region),
             round_trip_ms: millis(round_trip),
             writes_us,
             write_round_trips,
@@ -207,6 +207,7 @@ impl Experiment<'_> {
         let query = std::thread::spawn(move || await_leader(&servers, timeout, &stop));
         while !query.is_finished() {
             let poll_until = self.clock.now() + POLL_INTERVAL;
+            // The query thread reacts to an interrupt. With `self.stop` here, this loop would spin until it has.
             self.clients.run_until(poll_until, &Stop::default(), |_, _| false)?;
         }
         check_interrupt(self.stop)?;
@@ -231,7 +232,7 @@ impl Experiment<'_> {
         let healed_at = self.clock.now();
         self.network.heal()?;
         check_interrupt(self.stop)?;
-        let (name, seconds) = (self.name(region), self.args.timeout.as_secs());
+        let (name, seconds) = (self.region_name(region), self.args.timeout.as_secs());
         if !have_others_written {
             bail!("{name} was partitioned, and not all other regions could write within {seconds} s");
         }
@@ -264,7 +265,7 @@ impl Experiment<'_> {
             connections_lost: count_in_region(&observations.losses),
             sessions_expired: count_in_region(&observations.expired),
             back_ms: millis(recovered_at - healed_at),
-            leader_afterwards: self.name(leader_afterwards),
+            leader_afterwards: self.region_name(leader_afterwards),
         })
     }
 }

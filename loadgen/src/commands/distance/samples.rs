@@ -45,7 +45,7 @@ mod tests {
         assert_eq!(
             longest_gap(&writes, 0, 101, 200),
             60,
-            "from the last before the cut; that of place 0 does not count"
+            "the gap starts at the last write before the partition; writes of region 0 do not count"
         );
         assert_eq!(longest_gap(&writes, 1, 101, 200), 65);
         assert_eq!(longest_gap(&writes, 1, 171, 200), 29, "nothing was written");

@@ -42,8 +42,8 @@ pub fn summary(args: &DistanceArgs, results: &DistanceResults) -> String {
             push_partitions(&mut text, system, role);
         }
         let mut codes = BTreeMap::new();
-        for (code, n) in system.runs.iter().flat_map(|run| &run.errors) {
-            *codes.entry(code.clone()).or_default() += n;
+        for (code, occurrences) in system.runs.iter().flat_map(|run| &run.errors) {
+            *codes.entry(code.clone()).or_default() += occurrences;
         }
         let _ = writeln!(text, "  {}", format_errors(&codes));
     }
@@ -56,18 +56,18 @@ fn push_table(text: &mut String, system: &System) {
     let heading = ["", "RTT to leader", "writes p50", "p99", "round trips", "reads p50", "p99"].map(str::to_owned);
     let mut rows = vec![heading];
     for region in &system.regions {
-        let leader_suffix = match region.led {
+        let leader_suffix = match region.runs_as_leader {
             0 => String::new(),
             led if led == system.runs.len() => ", leader".into(),
             led => format!(", leader in {led} of {} runs", system.runs.len()),
         };
-        let quorum = if region.led > 0 { " (quorum)" } else { "" };
+        let quorum = if region.runs_as_leader > 0 { " (quorum)" } else { "" };
         rows.push([
             format!("{}{leader_suffix}", region.region),
             format_median(region.round_trip_ms, duration_ms) + quorum,
             format_median(region.writes_p50_ms, duration_ms),
             format_median(region.writes_p99_ms, duration_ms),
-            format_median(region.write_round_trips, |times| format!("{times:.2}")),
+            format_median(region.write_round_trips, |ratio| format!("{ratio:.2}")),
             format_median(region.reads_p50_ms, duration_ms),
             format_median(region.reads_p99_ms, duration_ms),
         ]);

@@ -1,6 +1,6 @@
 //! The matrix of round-trip times between the regions.
 
-use super::flag_values::{Pair, REGION_COUNTS, Regions, RoundTrips, Table, check_count};
+use super::flag_values::{Pair, REGION_COUNTS, Regions, RoundTrips, Table, check_region_count};
 use loadgen_driver::engine::Nanos;
 
 /// Regions with the round trip between each pair.
@@ -39,7 +39,7 @@ impl Topology {
         if let Some(missing) = rtt_regions.iter().find(|name| !regions.contains(name)) {
             return Err(format!("--rtt names {missing:?}, but --places does not"));
         }
-        check_count(regions.len())?;
+        check_region_count(regions.len())?;
         let round_trip = |one: &String, other: &String| {
             let matches =
                 |pair: &&Pair| (&pair.one, &pair.other) == (one, other) || (&pair.one, &pair.other) == (other, one);

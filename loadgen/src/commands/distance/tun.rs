@@ -20,9 +20,10 @@ pub fn create_in_new_namespace() -> Result<File> {
         let error = io::Error::last_os_error();
         bail!("--packets needs a network namespace: {error}; run it as root, or after `unshare --map-root-user --net`");
     }
-    let options = OpenOptions::new().read(true).write(true).custom_flags(libc::O_NONBLOCK).open("/dev/net/tun");
-    let file = options.context("--packets needs /dev/net/tun")?;
+    let opened = OpenOptions::new().read(true).write(true).custom_flags(libc::O_NONBLOCK).open("/dev/net/tun");
+    let file = opened.context("--packets needs /dev/net/tun")?;
     attach(&file).context("--packets needs a TUN device")?;
+    // The prefix covers both ranges of the NAT: 198.18.0.0/16 (outbound) and 198.19.0.0/16 (return traffic).
     let address = format!("{SERVER_ADDRESS}/15");
     ip(&["link", "set", "lo", "up"])?;
     ip(&["address", "add", &address, "dev", DEVICE])?;

@@ -70,7 +70,7 @@ impl Accumulator {
         verification: Option<Verification>,
         loadgen_cores: f64,
     ) -> FailoverResults {
-        failures.extend(verification.iter().flat_map(|verification| verification.breaches.iter().cloned()));
+        failures.extend(verification.iter().flat_map(|verification| verification.violations.iter().cloned()));
         failures.extend(self.stale_reads.first().map(|first| {
             format!("{} reads did not return what the same client had written before: {first}", self.stale_reads.len())
         }));

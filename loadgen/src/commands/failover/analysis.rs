@@ -26,16 +26,18 @@ pub const SERIES: [&str; 6] =
 impl RoundResults {
     pub fn of(record: &Record, servers: &[Server]) -> RoundResults {
         let acks = |client| record.write_ack_times(client);
-        let (span, window) = (record.started_at..record.ended_at, record.fault_at..record.undo_started_at);
-        let gap = longest(acks(None), &span, &window);
-        let before = record.started_at..record.fault_at;
-        let after = record.undo_started_at..record.ended_at;
-        let steady = longest(acks(None), &before, &before);
+        let (round, during_fault) = (record.started_at..record.ended_at, record.fault_at..record.undo_started_at);
+        let gap = longest(acks(None), &round, &during_fault);
+        let before_fault = record.started_at..record.fault_at;
+        let after_undo = record.undo_started_at..record.ended_at;
+        let steady_gap = longest(acks(None), &before_fault, &before_fault);
         let recovery_ms = record.recovered_at.map(|at| millis(at - record.undo_started_at));
-        let rejoin_gap = if recovery_ms.is_some() { longest(acks(None), &after, &after) } else { None };
+        let rejoin_gap = if recovery_ms.is_some() { longest(acks(None), &after_undo, &after_undo) } else { None };
         let gaps_of = |group: ClientGroup| -> Vec<f64> {
             let clients = (0..record.client_servers.len()).filter(|&client| record.group_of(client) == group);
-            clients.filter_map(|client| Some(millis(longest(acks(Some(client)), &span, &window)?.length()))).collect()
+            clients
+                .filter_map(|client| Some(millis(longest(acks(Some(client)), &round, &during_fault)?.length())))
+                .collect()
         };
         RoundResults {
             server: servers[record.target].to_string(),
@@ -46,7 +48,7 @@ impl RoundResults {
             write_gap_open: gap.is_some_and(|gap| gap.open),
             phases_ms: record.phases(),
             first_write_after_ms: gap.map_or(0.0, |gap| millis(gap.to.saturating_sub(record.fault_at))),
-            steady_gap_ms: steady.as_ref().map_or(0.0, |gap| millis(gap.length())),
+            steady_gap_ms: steady_gap.map_or(0.0, |gap| millis(gap.length())),
             return_gap_ms: rejoin_gap.map(|gap| millis(gap.length())),
             back_ms: recovery_ms,
             survivor_gap_ms: gaps_of(ClientGroup::Survivors),
@@ -55,7 +57,7 @@ impl RoundResults {
             displaced: record.client_errors(ClientGroup::Displaced),
             lost_between: record.losses_before_round,
             late_ms: millis(record.recording.max_lateness),
-            timeline: Timeline::of(record),
+            timeline: Timeline::from_record(record),
         }
     }
 }
@@ -70,7 +72,7 @@ impl Record {
             .established_at(self.fault_at)
             .map_or(self.undo_started_at, |established| established.max(self.fault_at + 1));
         let gap = longest(self.write_ack_times(None), &(self.started_at..self.ended_at), &(self.fault_at..end))?;
-        Some(Phases::of(&gap, self.fault_at, change))
+        Some(Phases::from_gap(&gap, self.fault_at, change))
     }
 
     fn group_of(&self, client: usize) -> ClientGroup {

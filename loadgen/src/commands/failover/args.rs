@@ -105,7 +105,7 @@ pub struct FailoverArgs {
     #[arg(long, default_value = "600", value_name = "PER_SECOND", value_parser = rate)]
     pub write_rate: f64,
     /// Total reads per second of all clients; 0 disables reads.
-    #[arg(long, default_value = "300", value_name = "PER_SECOND", value_parser = rate_or_none)]
+    #[arg(long, default_value = "300", value_name = "PER_SECOND", value_parser = rate_or_zero)]
     pub read_rate: f64,
     /// Duration of the load before each fault: a random time between this value and twice this value.
     #[arg(long, default_value = "1s", value_parser = parse_duration, value_name = "TIME")]
@@ -136,6 +136,6 @@ pub struct FailoverArgs {
     pub output: SummaryArgs,
 }
 
-fn rate_or_none(text: &str) -> Result<f64, String> {
+fn rate_or_zero(text: &str) -> Result<f64, String> {
     if text.trim() == "0" { Ok(0.0) } else { rate(text) }
 }

@@ -147,8 +147,8 @@ mod tests {
     fn phase_times_are_read_from_the_new_leader() {
         let after = [ElectionMetrics::default(), ElectionMetrics::parse(RINGKEEPER, 5_000_000.0, 5_001_000.0)];
         let phase_times = PhaseTimes { detect_ms: 2.0, synchronise_ms: 2.5, first_commit_ms: Some(0.7) };
-        let times = LeaderChange { elect_ms: 1.5, phase_times: Some(phase_times) };
-        assert_eq!(leader_change(&[ElectionMetrics::default(); 2], &after, 4_000_000.0), Some(times));
+        let change = LeaderChange { elect_ms: 1.5, phase_times: Some(phase_times) };
+        assert_eq!(leader_change(&[ElectionMetrics::default(); 2], &after, 4_000_000.0), Some(change));
         assert_eq!(
             leader_change(&[ElectionMetrics::default(); 2], &after, 4_900_000.0),
             None,
@@ -172,7 +172,7 @@ mod tests {
         let election = LeaderChange { elect_ms: 25.0, phase_times: None };
         assert_eq!(leader_change(&before, &after(2, 255), 0.0), Some(election));
         assert_eq!(leader_change(&before, &after(1, 230), 0.0), None, "there was none");
-        assert_eq!(leader_change(&before, &after(3, 270), 0.0), None, "of several it does not tell the last");
+        assert_eq!(leader_change(&before, &after(3, 270), 0.0), None, "the duration of the last election is unknown");
     }
 
     #[test]

@@ -26,13 +26,13 @@ impl Fleet {
     }
 
     /// Starts the load at `origin`, with these rates per second over all clients.
-    pub fn start_load(&mut self, writes: f64, reads: f64, origin: Nanos) {
+    pub fn start_load(&mut self, write_rate: f64, read_rate: f64, origin: Nanos) {
         let pacer = |rate, origin| Pacer::new(Arrival::Fixed, rate, 0, 1, origin, Random::new(0));
-        self.schedules = vec![Schedule { kind: OpKind::Create, pacer: pacer(writes, origin), next_client: 0 }];
-        if reads > 0.0 {
+        self.schedules = vec![Schedule { kind: OpKind::Create, pacer: pacer(write_rate, origin), next_client: 0 }];
+        if read_rate > 0.0 {
             // Reads fall between the writes.
-            let origin = origin + (SECOND as f64 / reads / 2.0) as Nanos;
-            self.schedules.push(Schedule { kind: OpKind::Get, pacer: pacer(reads, origin), next_client: 0 });
+            let origin = origin + (SECOND as f64 / read_rate / 2.0) as Nanos;
+            self.schedules.push(Schedule { kind: OpKind::Get, pacer: pacer(read_rate, origin), next_client: 0 });
         }
     }
 
@@ -62,14 +62,14 @@ impl Fleet {
         let now = self.pool.now();
         let mut wake_at = until;
         for schedule in &mut self.schedules {
-            while schedule.pacer.next() <= now {
+            while schedule.pacer.peek() <= now {
                 let intended = schedule.pacer.take();
                 let max_lateness = &mut self.pool.observations.recording.max_lateness;
                 *max_lateness = now.saturating_sub(intended).max(*max_lateness);
                 self.pool.clients[schedule.next_client].handler.enqueue(schedule.kind, intended);
                 schedule.next_client = (schedule.next_client + 1) % self.pool.clients.len();
             }
-            wake_at = wake_at.min(schedule.pacer.next());
+            wake_at = wake_at.min(schedule.pacer.peek());
         }
         self.pool.run_once(wake_at)
     }

@@ -47,14 +47,14 @@ mod tests {
     fn longest_gap_overlapping_the_window_counts_in_full() {
         let acks = [10, 20, 29, 75, 80, 90];
         for (acks, span, window, gap, reason) in [
-            (&acks[..], 0..100, 30..95, (29, 75, false), "that of a fault begins before it"),
+            (&acks[..], 0..100, 30..95, (29, 75, false), "the gap begins before the fault"),
             // The fault is at 30; the server's last acknowledgements arrive at 31 and 32.
-            (&[28, 31, 32, 70, 72], 0..80, 30..80, (32, 70, false), "replies that were on their way do not hide it"),
+            (&[28, 31, 32, 70, 72], 0..80, 30..80, (32, 70, false), "replies in flight do not hide the gap"),
             (&[5, 40, 42, 44, 90], 0..100, 41..43, (40, 42, false), "neither 5..40 nor 44..90"),
             (&[10, 20], 0..100, 30..100, (20, 100, true), "the service does not come back"),
-            (&[], 0..100, 30..100, (0, 100, true), "there was none"),
-            (&[10, 20, 30, 40], 0..45, 12..40, (10, 20, false), "of equal length the first counts"),
-            (&[1, 2, 50, 98, 99], 10..60, 10..60, (10, 50, false), "what is outside the span is none"),
+            (&[], 0..100, 30..100, (0, 100, true), "no write was acknowledged"),
+            (&[10, 20, 30, 40], 0..45, 12..40, (10, 20, false), "the first of equally long gaps counts"),
+            (&[1, 2, 50, 98, 99], 10..60, 10..60, (10, 50, false), "replies outside the span are ignored"),
         ] {
             let (from, to, open) = gap;
             assert_eq!(longest(acks.iter().copied(), &span, &window), Some(Gap { from, to, open }), "{reason}");

@@ -81,9 +81,9 @@ impl WriteHistory {
     }
 
     pub fn set_outcome(&mut self, id: WriteId, outcome: WriteOutcome) {
-        let known = &mut self.outcomes[id.client][id.number as usize];
-        debug_assert_eq!(*known, WriteOutcome::InFlight, "{id:?} is settled once");
-        *known = outcome;
+        let recorded = &mut self.outcomes[id.client][id.number as usize];
+        debug_assert_eq!(*recorded, WriteOutcome::InFlight, "{id:?} already has an outcome");
+        *recorded = outcome;
     }
 
     pub fn writes(&self) -> impl Iterator<Item = (WriteId, WriteOutcome)> + '_ {

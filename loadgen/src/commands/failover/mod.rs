@@ -50,6 +50,7 @@ impl Command for FailoverArgs {
 fn failover(args: &FailoverArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let seed = args.seed.unwrap_or_else(|| seed_from(started));
+    // Independent of `--seed`, so that runs with the same seed create different znodes.
     let run_id = (seed_from(started) >> 8) as u32;
     let mut run = FailoverRun::set_up(args, run_id, seed, stop)?;
     let clock_origin = SystemTime::now() - Duration::from_nanos(run.clock.now());

@@ -18,7 +18,7 @@ use loadgen_driver::engine::Nanos;
 impl Phases<f64> {
     /// Divides the gap around the leader change into phases, in milliseconds. `fault_at` and the ends of the gap are by
     /// loadgen's clock.
-    pub fn of(gap: &Gap, fault_at: Nanos, change: &LeaderChange) -> Phases<f64> {
+    pub fn from_gap(gap: &Gap, fault_at: Nanos, change: &LeaderChange) -> Phases<f64> {
         // Milliseconds from the fault.
         let from_fault = |at: Nanos| (at as f64 - fault_at as f64) / 1e6;
         let (from, to) = (from_fault(gap.from), from_fault(gap.to));
@@ -80,10 +80,10 @@ mod tests {
     #[test]
     fn phases_add_up_to_the_write_gap() {
         // The fault is at 1,000 ms; noticed after 2, elected at 5, established at 9, a commit at 10, a reply at 12.
-        let phases = Phases::of(&gap(998, 1_012), 1_000 * MS, &leader_change(2.0, Some(1.0)));
+        let phases = Phases::from_gap(&gap(998, 1_012), 1_000 * MS, &leader_change(2.0, Some(1.0)));
         assert_eq!(parts(&phases), [2.0, 2.0, 3.0, 4.0, 1.0, 2.0, 0.0].map(Some));
-        // Answers came until 1 ms after the fault.
-        let phases = Phases::of(&gap(1_001, 1_012), 1_000 * MS, &leader_change(2.0, Some(1.0)));
+        // Replies arrived until 1 ms after the fault.
+        let phases = Phases::from_gap(&gap(1_001, 1_012), 1_000 * MS, &leader_change(2.0, Some(1.0)));
         assert_eq!(parts(&phases), [0.0, 1.0, 3.0, 4.0, 1.0, 2.0, 0.0].map(Some));
     }
 
@@ -91,28 +91,29 @@ mod tests {
     fn total_equals_the_gap_without_rounding_error() {
         // 21.353293 + 12.730155 is 34.083448000000004 in floating point.
         let gap = Gap { from: 987_269_845, to: 1_021_353_293, open: false };
-        let phases = Phases::of(&gap, 1_000 * MS, &leader_change(2.0, Some(1.0)));
+        let phases = Phases::from_gap(&gap, 1_000 * MS, &leader_change(2.0, Some(1.0)));
         assert_eq!(phases.0[0], Some(34.083_448));
     }
 
     #[test]
     fn a_write_of_the_former_leader_is_answered_before_the_first_commit() {
-        let phases = Phases::of(&gap(998, 1_010), 1_000 * MS, &leader_change(2.0, Some(500.0)));
+        let phases = Phases::from_gap(&gap(998, 1_010), 1_000 * MS, &leader_change(2.0, Some(500.0)));
         assert_eq!(parts(&phases), [2.0, 2.0, 3.0, 4.0, 1.0, 0.0, 0.0].map(Some));
-        let phases = Phases::of(&gap(998, 1_010), 1_000 * MS, &leader_change(2.0, None));
+        let phases = Phases::from_gap(&gap(998, 1_010), 1_000 * MS, &leader_change(2.0, None));
         let expected = [Some(2.0), Some(2.0), Some(3.0), Some(4.0), None, None, Some(1.0)];
-        assert_eq!(parts(&phases), expected, "what is not told is unexplained");
+        assert_eq!(parts(&phases), expected, "unreported phases count as unexplained");
     }
 
     #[test]
     fn server_times_that_contradict_the_clients_leave_a_negative_remainder() {
-        let phases = Phases::of(&gap(998, 1_006), 1_000 * MS, &leader_change(2.0, Some(1.0)));
+        let phases = Phases::from_gap(&gap(998, 1_006), 1_000 * MS, &leader_change(2.0, Some(1.0)));
         assert_eq!(parts(&phases), [2.0, 2.0, 3.0, 4.0, 0.0, 0.0, -3.0].map(Some), "a write before it was established");
     }
 
     #[test]
     fn remainder_is_unexplained_if_only_the_election_time_is_known() {
-        let phases = Phases::of(&gap(990, 1_200), 1_000 * MS, &LeaderChange { elect_ms: 30.0, phase_times: None });
+        let phases =
+            Phases::from_gap(&gap(990, 1_200), 1_000 * MS, &LeaderChange { elect_ms: 30.0, phase_times: None });
         let expected = [Some(10.0), None, Some(30.0), None, None, None, Some(170.0)];
         assert_eq!(parts(&phases), expected);
     }

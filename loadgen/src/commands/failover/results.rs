@@ -106,6 +106,7 @@ pub struct ClientErrors {
     pub unknown_writes: u64,
     /// Reads whose connection was lost before the reply.
     pub unanswered_reads: u64,
+    /// Error replies, by operation and error name.
     pub errors: BTreeMap<String, u64>,
 }
 
@@ -128,14 +129,14 @@ impl ClientErrors {
 
 impl Metrics for FailoverResults {
     fn metrics() -> Vec<Metric> {
-        let of_all = |field: &str| format!("/survivors/{field} /displaced/{field}");
+        let of_both_groups = |field: &str| format!("/survivors/{field} /displaced/{field}");
         let mut metrics = vec![
             Metric::sum("survivor-losses", "/survivors/connections_lost"),
             Metric::sum("survivor-unknown", "/survivors/unknown_writes"),
-            Metric::sum("losses", &(of_all("connections_lost") + " /lost_between")),
-            Metric::sum("unknown", &of_all("unknown_writes")),
-            Metric::sum("expired", &of_all("sessions_expired")),
-            Metric::sum("errors", &of_all("errors/*")),
+            Metric::sum("losses", &(of_both_groups("connections_lost") + " /lost_between")),
+            Metric::sum("unknown", &of_both_groups("unknown_writes")),
+            Metric::sum("expired", &of_both_groups("sessions_expired")),
+            Metric::sum("errors", &of_both_groups("errors/*")),
         ];
         let gaps = ["write-gap", "steady-gap", "return-gap", "survivor-gap", "displaced-gap", "back"]
             .map(|gap| (gap, format!("/{gap}_ms")));

@@ -32,7 +32,7 @@ impl FailoverRun<'_> {
     /// be too short. A round with a failure is returned even then.
     pub fn run_round(&mut self) -> Result<Option<FinishedRound>> {
         // Reap the servers that loadgen restarted and then killed again, or they stay as zombies.
-        self.processes.retain_mut(|process| matches!(process.try_wait(), Ok(None)));
+        self.restarted_servers.retain_mut(|process| matches!(process.try_wait(), Ok(None)));
         let leader = self.await_leader()?;
         let metrics_before = self.query_election_metrics()?;
         let target = self.args.faults.target.choose(leader, self.servers.len(), &mut self.random);
@@ -56,16 +56,19 @@ impl FailoverRun<'_> {
         record.fault_at = self.clock.now();
         record.fault_unix_us = now_unix_us();
         // A leader's fault is confirmed by the election. A follower's can only be observed while it lasts.
-        let watch = (target != leader && self.args.faults.needs_effect_watch()).then(|| state_before.clone().watch());
+        let effect_watch =
+            (target != leader && self.args.faults.needs_effect_watch()).then(|| state_before.clone().watch());
         let injection = fault.inject()?;
-        let mut failure = self.await_recovery(injection, &mut record).err();
+        let mut failure = self.await_client_recovery(injection, &mut record).err();
         let interrupted = self.stop.is_set();
         let needs_election = target == leader && !self.args.faults.allow_no_effect;
         let effect = match failure {
             None if !interrupted && needs_election => {
                 self.poll_until_done(spawn(move || state_before.require_new_leader()))
             }
-            None if !interrupted => self.poll_until_done(spawn(move || watch.map_or(Ok(()), EffectWatch::finish))),
+            None if !interrupted => {
+                self.poll_until_done(spawn(move || effect_watch.map_or(Ok(()), EffectWatch::finish)))
+            }
             _ => Ok(()),
         };
         record.undo_started_at = self.clock.now();
@@ -90,7 +93,7 @@ impl FailoverRun<'_> {
     /// Waits until the fault is undone and the ensemble is healthy, and records that time.
     fn await_rejoin(&mut self, undo_task: Task<Option<Child>>, record: &mut Record) -> Result<()> {
         let restarted = self.poll_until_done(undo_task)?;
-        self.processes.extend(restarted);
+        self.restarted_servers.extend(restarted);
         // A leader that was paused or partitioned claims to serve until it learns of its successor.
         match self.await_leader() {
             Ok(_) => record.recovered_at = Some(self.clock.now()),
@@ -140,7 +143,7 @@ impl FailoverRun<'_> {
 
     /// Waits until the fault has taken effect, and every client has had a write acknowledged that it sent after that.
     /// Also waits out `--downtime`. Returns `Ok` early on an interrupt.
-    fn await_recovery(&mut self, injection: Task<()>, record: &mut Record) -> Result<()> {
+    fn await_client_recovery(&mut self, injection: Task<()>, record: &mut Record) -> Result<()> {
         while !injection.is_finished() {
             if self.stop.is_set() {
                 return Ok(());
@@ -148,9 +151,9 @@ impl FailoverRun<'_> {
             self.fleet.run_once(self.clock.now() + POLL_INTERVAL)?;
         }
         task::join(injection).context("injecting the fault")?;
-        let since = self.clock.now();
-        record.fault_effective_at = Some(since);
-        let recovered = |client: &ReconnectingSession<FailoverClient>| client.handler.has_written_since(since);
+        let effective_at = self.clock.now();
+        record.fault_effective_at = Some(effective_at);
+        let recovered = |client: &ReconnectingSession<FailoverClient>| client.handler.has_written_since(effective_at);
         let earliest_undo_at = record.fault_at + nanos(self.args.faults.downtime);
         while !self.fleet.pool.all(recovered) || self.clock.now() < earliest_undo_at {
             if self.stop.is_set() {

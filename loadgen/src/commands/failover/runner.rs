@@ -40,7 +40,7 @@ pub struct FailoverRun<'a> {
     pub random: Random,
     pub accumulator: Accumulator,
     /// Servers that loadgen started. They continue after loadgen has ended.
-    pub processes: Vec<Child>,
+    pub restarted_servers: Vec<Child>,
     /// loadgen's CPU time at `started_at`.
     cpu_us_at_start: f64,
     started_at: Nanos,
@@ -60,8 +60,8 @@ impl<'a> FailoverRun<'a> {
         let credentials = args.servers.credentials().clone();
         let target =
             TargetArgs::new(&addresses, credentials, args.timeouts.session_timeout.max(SETUP_TIMEOUT), SETUP_TIMEOUT);
-        let leader = &[servers[leader].address];
-        let setup = TreeSetup { target: &target, servers: leader, keys: &keys, clock, quiet: args.output.quiet };
+        let leader_only = &[servers[leader].address];
+        let setup = TreeSetup { target: &target, servers: leader_only, keys: &keys, clock, quiet: args.output.quiet };
         setup.prepare(&Stop::default(), |tree| {
             tree.create_prefix()?;
             tree.create(&[history.root().to_owned()])?;
@@ -86,7 +86,7 @@ impl<'a> FailoverRun<'a> {
         let started_at = clock.now();
         let random = Random::new(seed);
         let accumulator = Accumulator::default();
-        let processes = Vec::new();
+        let restarted_servers = Vec::new();
         Ok(FailoverRun {
             args,
             servers,
@@ -97,7 +97,7 @@ impl<'a> FailoverRun<'a> {
             fleet,
             random,
             accumulator,
-            processes,
+            restarted_servers,
             cpu_us_at_start,
             started_at,
         })
@@ -130,9 +130,8 @@ impl<'a> FailoverRun<'a> {
     /// Verifies all writes, and returns the results. Deletes the znodes unless `--keep` is set, or the run failed.
     pub fn finish(mut self, mut failures: Vec<String>) -> FailoverResults {
         let interrupted = self.stop.is_set();
-
-        let loadgen_cores = (cpu::of_self().total_us() - self.cpu_us_at_start) * 1e3
-            / (self.clock.now() - self.started_at).max(1) as f64;
+        let cpu_ns = (cpu::of_self().total_us() - self.cpu_us_at_start) * 1e3;
+        let loadgen_cores = cpu_ns / (self.clock.now() - self.started_at).max(1) as f64;
         // Errors of a session that is being closed do not matter.
         let _ = self.fleet.pool.close(SECOND);
         let history = &self.fleet.pool.observations.history;

@@ -2,7 +2,7 @@
 
 use super::args::FailoverArgs;
 use super::results::{ClientErrors, FailoverResults, RoundResults};
-use crate::arguments::server_list::names;
+use crate::arguments::server_list::format_addresses;
 use crate::results::phases::PHASE_NAMES;
 use crate::results::spread::Quantiles;
 use crate::results::summary::footer;
@@ -22,12 +22,12 @@ pub fn round_line(number: u32, rounds: u32, round: &RoundResults) -> String {
          failed server: max {}; {recovery}",
         round.server,
         worst(&round.survivor_gap_ms),
-        losses(&round.survivors),
+        format_losses(&round.survivors),
         worst(&round.displaced_gap_ms),
     )
 }
 
-fn losses(client_errors: &ClientErrors) -> String {
+fn format_losses(client_errors: &ClientErrors) -> String {
     match client_errors.connections_lost {
         0 => "no connection lost".into(),
         1 => "1 connection lost".into(),
@@ -37,7 +37,7 @@ fn losses(client_errors: &ClientErrors) -> String {
 
 fn title(args: &FailoverArgs) -> String {
     let (fault, target) = (args.faults.kind().noun(), args.faults.target.noun());
-    let servers = names(&args.servers);
+    let servers = format_addresses(&args.servers);
     let clients = args.clients * args.servers.len();
     let (writes, reads) = (count(args.write_rate), count(args.read_rate));
     let timeout = duration(args.timeouts.session_timeout.as_secs_f64() * 1e9);
@@ -70,7 +70,7 @@ fn push_row(text: &mut String, name: &str, cells: [String; 5]) {
 fn push_gaps(text: &mut String, results: &FailoverResults) {
     push_row(text, "", ["samples", "p50", "p90", "p99", "max"].map(str::to_owned));
     if results.write_gap_ms.count > 0 {
-        push_row(text, "write downtime, around the fault", quantiles(&results.write_gap_ms));
+        push_row(text, "write downtime, around the fault", quantile_cells(&results.write_gap_ms));
         push_phases(text, results);
     }
     for (name, gaps) in [
@@ -81,7 +81,7 @@ fn push_gaps(text: &mut String, results: &FailoverResults) {
         ("server recovery time", &results.back_ms),
     ] {
         if gaps.count > 0 {
-            push_row(text, name, quantiles(gaps));
+            push_row(text, name, quantile_cells(gaps));
         }
     }
 }
@@ -95,13 +95,13 @@ fn push_phases(text: &mut String, results: &FailoverResults) {
         return;
     }
     for ((key, name), quantiles) in PHASE_NAMES.iter().zip(&results.phases_ms.0) {
-        let cells = quantiles.as_ref().map_or_else(|| [const { "-" }; 5].map(str::to_owned), self::quantiles);
+        let cells = quantiles.as_ref().map_or_else(|| [const { "-" }; 5].map(str::to_owned), quantile_cells);
         let indent = if *key == "whole" { "  " } else { "    " };
         push_row(text, &format!("{indent}{name}"), cells);
     }
 }
 
-fn quantiles(gaps: &Quantiles) -> [String; 5] {
+fn quantile_cells(gaps: &Quantiles) -> [String; 5] {
     [
         count(gaps.count as f64),
         duration_ms(gaps.p50),
@@ -158,7 +158,7 @@ fn push_verification(text: &mut String, results: &FailoverResults) {
         format!("{} ARE MISSING", count(verification.lost as f64))
     };
     let [writes, unknown, applied] =
-        [verification.acknowledged, verification.unknown, verification.unknown_done].map(|n| count(n as f64));
+        [verification.acknowledged, verification.unknown, verification.unknown_applied].map(|n| count(n as f64));
     let _ =
         write!(text, "{writes} acknowledged writes, read back from each of {} servers: {lost}", verification.servers);
     if verification.unknown > 0 {
@@ -180,12 +180,12 @@ mod tests {
         results.displaced.connections_lost = 2;
         let holds = |text: &str| Threshold::parse::<FailoverResults>(text).unwrap().holds(&results);
         assert_eq!(holds("write-gap.p99 > 150ms"), Some(true));
-        assert_eq!(holds("write-gap.max > 151ms"), Some(false), "as much is allowed");
+        assert_eq!(holds("write-gap.max > 151ms"), Some(false), "the bound itself is allowed");
         assert_eq!(holds("write-gap.p50 > 0.03s"), Some(false));
         assert_eq!(holds("survivor-losses > 0"), Some(false));
         assert_eq!(holds("losses > 1"), Some(true));
-        assert_eq!(holds("back.p99 > 1s"), None, "nobody came back");
-        assert_eq!(holds("first-commit.p99 > 1s"), None, "nobody tells");
+        assert_eq!(holds("back.p99 > 1s"), None, "no server recovered");
+        assert_eq!(holds("first-commit.p99 > 1s"), None, "no server reports the phase");
         results.phases_ms.0[5] = Some(Quantiles::of([2.0]));
         let threshold = Threshold::parse::<FailoverResults>("first-commit.max > 1s").unwrap();
         assert_eq!(threshold.describe(&results), "first-commit.max is 2.00 ms");

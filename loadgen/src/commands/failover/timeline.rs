@@ -7,7 +7,7 @@ use serde::Serialize;
 /// Minimum length of a step. Shorter steps would contain too few writes for a stable count.
 const MIN_STEP: Nanos = 20_000_000;
 /// Approximate maximum of steps in a round.
-const MAX_STEPS: Nanos = 200;
+const MAX_STEPS: u64 = 200;
 
 /// Acknowledged writes, step by step. Times in milliseconds from the fault.
 #[derive(Clone, Debug, Serialize)]
@@ -26,7 +26,7 @@ pub struct Timeline {
 
 impl Timeline {
     /// Creates the timeline of a round. Incomplete steps at both ends are left out.
-    pub fn of(record: &Record) -> Timeline {
+    pub fn from_record(record: &Record) -> Timeline {
         let (before, after) =
             (record.fault_at.saturating_sub(record.started_at), record.ended_at.saturating_sub(record.fault_at));
         let step = ((before + after) / MAX_STEPS).next_multiple_of(MIN_STEP).max(MIN_STEP);

@@ -50,9 +50,11 @@ pub struct Verification {
     /// Writes with unknown outcome.
     pub unknown: u64,
     /// Writes with unknown outcome that were applied, according to the first server that could be read.
-    pub unknown_done: u64,
+    #[serde(rename = "unknown_done")]
+    pub unknown_applied: u64,
     /// A message for each kind of consistency violation on each server.
-    pub breaches: Vec<String>,
+    #[serde(rename = "breaches")]
+    pub violations: Vec<String>,
 }
 
 impl Verification {
@@ -67,12 +69,12 @@ impl Verification {
         }
         if let Some((first, stored)) = servers.first() {
             verification.unknown = stored.unknown.len() as u64;
-            verification.unknown_done = stored.unknown.iter().filter(|is_applied| **is_applied).count() as u64;
+            verification.unknown_applied = stored.unknown.iter().filter(|is_applied| **is_applied).count() as u64;
             for (server, others) in &servers[1..] {
                 let differences = stored.unknown.iter().zip(&others.unknown).filter(|(a, b)| a != b).count();
                 if differences > 0 {
                     let violation = format!("{server} and {first} differ in {differences} writes with unknown outcome");
-                    verification.breaches.push(violation);
+                    verification.violations.push(violation);
                 }
             }
         }
@@ -85,10 +87,11 @@ impl Verification {
         }
         let examples: Vec<String> = writes.iter().take(MAX_EXAMPLES).map(|id| history.path(*id)).collect();
         let more = if writes.len() > MAX_EXAMPLES { ", ..." } else { "" };
-        self.breaches.push(format!("{server}: {} {description}: {}{more}", writes.len(), examples.join(", ")));
+        self.violations.push(format!("{server}: {} {description}: {}{more}", writes.len(), examples.join(", ")));
     }
 }
 
+/// Reads every write of `history` from one server, after a `sync()` has brought that server up to date.
 pub fn read_back(history: &WriteHistory, server: SocketAddr, options: &Options, clock: Clock) -> Result<StoredWrites> {
     let writes: Vec<(WriteId, WriteOutcome)> = history.writes().collect();
     let mut job = ReadBack { history, writes: &writes, next: None, stored: StoredWrites::default() };
@@ -172,8 +175,8 @@ mod tests {
         for (numbers, is_applied) in [(vec![0, 3], 0), (vec![0, 2, 3], 1)] {
             let found = Verification::of(&history, &[holding(&history, &numbers), holding(&history, &numbers)]);
             assert_eq!((found.acknowledged, found.servers, found.lost), (2, 2, 0));
-            assert_eq!((found.unknown, found.unknown_done), (1, is_applied));
-            assert!(found.breaches.is_empty(), "{found:?}");
+            assert_eq!((found.unknown, found.unknown_applied), (1, is_applied));
+            assert!(found.violations.is_empty(), "{found:?}");
         }
     }
 
@@ -182,22 +185,22 @@ mod tests {
         let (history, _) = history();
         let found = Verification::of(&history, &[holding(&history, &[0, 3]), holding(&history, &[0])]);
         assert_eq!(found.lost, 1);
-        assert_eq!(found.breaches, ["s: 1 acknowledged writes are lost: /p/failover-00000001/c00/n00000003"]);
+        assert_eq!(found.violations, ["s: 1 acknowledged writes are lost: /p/failover-00000001/c00/n00000003"]);
     }
 
     #[test]
     fn rejected_write_that_is_present_is_a_violation() {
         let (history, _) = history();
         let found = Verification::of(&history, &[holding(&history, &[0, 1, 3])]);
-        assert_eq!((found.lost, found.breaches.len()), (0, 1), "{found:?}");
-        assert!(found.breaches[0].contains("rejected"));
+        assert_eq!((found.lost, found.violations.len()), (0, 1), "{found:?}");
+        assert!(found.violations[0].contains("rejected"));
     }
 
     #[test]
     fn servers_that_disagree_on_an_unknown_write_are_a_violation() {
         let (history, _) = history();
         let found = Verification::of(&history, &[holding(&history, &[0, 2, 3]), holding(&history, &[0, 3])]);
-        assert_eq!(found.breaches, ["s and s differ in 1 writes with unknown outcome"]);
+        assert_eq!(found.violations, ["s and s differ in 1 writes with unknown outcome"]);
     }
 
     #[test]
@@ -205,12 +208,12 @@ mod tests {
         let (history, _) = history();
         let writes: Vec<(WriteId, WriteOutcome)> = history.writes().collect();
         let mut job = ReadBack { history: &history, writes: &writes, next: None, stored: StoredWrites::default() };
-        let mut asked = || match job.next(0, &mut Vec::new(), 1) {
+        let mut next_request = || match job.next(0, &mut Vec::new(), 1) {
             Next::Request(kind, tag) => Some((kind, tag)),
             _ => None,
         };
-        assert_eq!(asked(), Some((OpKind::Sync, SYNC_TAG)));
-        let gets: Vec<_> = core::iter::from_fn(asked).collect();
+        assert_eq!(next_request(), Some((OpKind::Sync, SYNC_TAG)));
+        let gets: Vec<_> = core::iter::from_fn(next_request).collect();
         assert_eq!(gets, [0, 1, 2, 3].map(|index| (OpKind::Get, index)), "every write, whatever became of it");
     }
 

@@ -141,8 +141,8 @@ pub struct Clients<'a> {
 }
 
 impl<'a> Clients<'a> {
-    pub fn open(target: Target<'a>, server: usize, count: usize, timeout: Duration) -> Result<Clients<'a>> {
-        let pool = target.open_sessions(server, (0..count).map(|_| Client::default()), timeout)?;
+    pub fn open(target: Target<'a>, server: usize, count: usize, session_timeout: Duration) -> Result<Clients<'a>> {
+        let pool = target.open_sessions(server, (0..count).map(|_| Client::default()), session_timeout)?;
         Ok(Clients { target, pool })
     }
 

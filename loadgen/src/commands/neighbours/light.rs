@@ -36,12 +36,12 @@ impl LightClient {
             target.args.session_timeout,
         )?;
         let finish = Stop::default();
-        let stop = target.stop.clone();
+        let interrupt = target.stop.clone();
         let timeout = nanos(target.args.timeout);
         let thread_finish = finish.clone();
         let start = pool.now();
         let thread = std::thread::Builder::new().name("light client".into());
-        let thread = thread.spawn(move || run(pool, start, &thread_finish, &stop, timeout))?;
+        let thread = thread.spawn(move || run(pool, start, &thread_finish, &interrupt, timeout))?;
         Ok(LightClient { finish, thread: Some(thread) })
     }
 
@@ -73,11 +73,12 @@ impl Samples {
     }
 }
 
+/// Follows the schedule until `finish` is set. Then waits for the last replies, until `timeout` or `interrupt`.
 fn run(
     mut pool: SessionPool<ScheduledClient>,
     start: Nanos,
     finish: &Stop,
-    stop: &Stop,
+    interrupt: &Stop,
     timeout: Nanos,
 ) -> Result<Samples, Failure> {
     let rate = (2 * SECOND / INTERVAL) as f64;
@@ -91,7 +92,7 @@ fn run(
         }
         pool.run_once(next)?;
     }
-    pool.await_all(pool.now() + timeout, stop, |client| client.handler.due.is_empty() && client.in_flight() == 0)?;
+    pool.await_all(pool.now() + timeout, interrupt, |client| client.handler.due.is_empty() && client.in_flight() == 0)?;
     let ended_at = pool.now();
     let mut unanswered = 0;
     for client in &mut pool.clients {

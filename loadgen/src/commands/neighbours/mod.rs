@@ -76,13 +76,13 @@ fn neighbours(args: &NeighboursArgs, stop: &Stop) -> Result<Exit> {
     let results = &document.result;
     document.publish(
         &args.files,
-        &results.summary(&server_list::names(&args.servers)),
+        &results.summary(&server_list::format_addresses(&args.servers)),
         started,
         &results.latencies(),
     )?;
     Ok(match args.limits.check(results.status, results) {
         // A threshold for `errors` replaces the rule that any error reply changes the exit status.
-        Exit::Success if results.error_replies() > 0 && !args.limits.has("errors") => Exit::ErrorReplies,
+        Exit::Success if results.error_replies() > 0 && !args.limits.covers_metric("errors") => Exit::ErrorReplies,
         exit => exit,
     })
 }

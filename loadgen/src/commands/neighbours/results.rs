@@ -81,8 +81,8 @@ impl NeighboursResults {
         let mut text = format!("A light client and heavy clients at the leader of {servers}\n\n");
         if !self.rows.is_empty() {
             let headers = ["elections", "lost", "read p50", "p99", "max", "write p50", "p99", "max"];
-            text += &line("load", headers.map(str::to_owned));
-            self.rows.iter().for_each(|row| text += &line(row.load.name(), row.cells()));
+            text += &table_line("load", headers.map(str::to_owned));
+            self.rows.iter().for_each(|row| text += &table_line(row.load.name(), row.cells()));
             text.push('\n');
             self.rows.iter().for_each(|row| row.describe(&mut text));
         }
@@ -90,15 +90,17 @@ impl NeighboursResults {
     }
 }
 
-fn line(name: &str, cells: impl IntoIterator<Item = String>) -> String {
+fn table_line(name: &str, cells: impl IntoIterator<Item = String>) -> String {
     cells.into_iter().fold(format!("{name:<7}"), |line, cell| format!("{line}{cell:>11}")) + "\n"
 }
 
 impl Row {
     fn cells(&self) -> impl Iterator<Item = String> {
-        let cells = |times: &Times| times.percentiles().map(|times| times.cells(["p50", "p99", "max"]));
-        let times = [&self.read_us, &self.write_us].map(|times| cells(times).unwrap_or(["-"; 3].map(str::to_owned)));
-        [count(self.elections as f64), count(self.connections_lost as f64)].into_iter().chain(times.concat())
+        let latency_cells = [&self.read_us, &self.write_us].map(|times| match times.percentiles() {
+            Some(percentiles) => percentiles.cells(["p50", "p99", "max"]),
+            None => ["-"; 3].map(str::to_owned),
+        });
+        [count(self.elections as f64), count(self.connections_lost as f64)].into_iter().chain(latency_cells.concat())
     }
 
     /// Appends what the heavy clients achieved, and anything unusual.

@@ -36,7 +36,7 @@ pub struct Scenario<'a> {
     /// Znode that the heavy clients use, and whose children they create.
     parent: Rc<str>,
     /// Znode of the light client.
-    light: Rc<str>,
+    light_path: Rc<str>,
     /// Connections lost so far, including setup and warm-up.
     connections_lost: Cell<u64>,
 }
@@ -52,8 +52,8 @@ struct Outcome {
 
 impl<'a> Scenario<'a> {
     pub fn new(target: Target<'a>, load: Load, parent: &str) -> Scenario<'a> {
-        let light = format!("{parent}-light").into();
-        Scenario { target, load, parent: parent.into(), light, connections_lost: Cell::new(0) }
+        let light_path = format!("{parent}-light").into();
+        Scenario { target, load, parent: parent.into(), light_path, connections_lost: Cell::new(0) }
     }
 
     pub fn run(&self) -> Result<Row> {
@@ -74,7 +74,7 @@ impl<'a> Scenario<'a> {
     fn set_up(&self) -> Result<i64> {
         let mut client = self.connect(self.target)?;
         let ancestors = self.parent.match_indices('/').skip(1).map(|(end, _)| self.parent[..end].into());
-        let paths: Vec<Rc<str>> = ancestors.chain([self.parent.clone(), self.light.clone()]).collect();
+        let paths: Vec<Rc<str>> = ancestors.chain([self.parent.clone(), self.light_path.clone()]).collect();
         client.run(1, |_| paths.iter().cloned().map(Step::Create).collect())?;
         let epoch = self.write_and_read_epoch()?;
         if !self.load.has_ephemerals() {
@@ -89,8 +89,8 @@ impl<'a> Scenario<'a> {
         let Target { args, clock, .. } = self.target;
         let until = clock.now().saturating_add(nanos(args.warmup));
         while clock.now() < until {
-            // An error ends the scenario. Failures in a row are ignored, unless the warm-up may have left ephemeral
-            // znodes that the measurement must create again.
+            // An error ends the scenario. The failures that a measurement lists are ignored, unless the warm-up may
+            // have left ephemeral znodes that the next measurement must create again.
             let failures = self.measure(load, clock.until(until))?.failures;
             if let Some(failure) = failures.into_iter().next()
                 && load.has_ephemerals()
@@ -106,7 +106,7 @@ impl<'a> Scenario<'a> {
     fn measure(&self, load: Load, length: Duration) -> Result<Row> {
         let Target { args, clock, stop } = self.target;
         let leader = await_leader(&args.servers, args.timeout, stop)?;
-        let light = LightClient::start(self.target, leader, &self.light)?;
+        let light = LightClient::start(self.target, leader, &self.light_path)?;
         let timeout = if load == Load::Expire { args.expire_timeout } else { args.session_timeout };
         let mut heavy = Clients::open(self.target, leader, load.clients(), timeout)?;
         if load.has_ephemerals() {
@@ -169,14 +169,15 @@ impl<'a> Scenario<'a> {
         let period = started_at..clock.now();
         let per_second = |n: u64| n as f64 * 1e9 / (period.end - period.start) as f64;
         let operations = completed.iter().sum();
-        let heavy = completed.iter().min().map(|slowest| HeavyResults {
+        let results = completed.iter().min().map(|slowest| HeavyResults {
             operations,
             per_second: per_second(operations),
             slowest_client_per_second: per_second(*slowest),
             latency_us: heavy.replies().latency.clone(),
         });
-        let failure = (heavy.is_some() && operations == 0).then(|| "no request of the heavy clients succeeded".into());
-        Ok(Outcome { period, heavy, gone_ms: None, failure })
+        let failure =
+            (results.is_some() && operations == 0).then(|| "no request of the heavy clients succeeded".into());
+        Ok(Outcome { period, heavy: results, gone_ms: None, failure })
     }
 
     fn create_ephemerals(&self, heavy: &mut Clients<'_>) -> Result<()> {
@@ -198,29 +199,29 @@ impl<'a> Scenario<'a> {
         if expiry.is_none() {
             heavy.close_sessions()?;
         }
-        let (remaining, now) = loop {
+        let (remaining, checked_at) = loop {
             let remaining = self.count_children(&mut monitor)?;
-            let now = clock.now();
-            if remaining == 0 || now > from + nanos(args.timeout) {
-                break (remaining, now);
+            let checked_at = clock.now();
+            if remaining == 0 || checked_at > from + nanos(args.timeout) {
+                break (remaining, checked_at);
             }
             heavy.poll(0)?;
             monitor.poll(POLL_INTERVAL)?;
         };
         let failure = if remaining > 0 {
             let remaining = count(f64::from(remaining));
-            let waited = duration((now - from) as f64);
+            let waited = duration((checked_at - from) as f64);
             Some(format!("{remaining} ephemeral znodes still exist after {waited} (--timeout)"))
-        } else if now + EXPIRY_TOLERANCE < from {
-            Some(format!("the sessions expired {} before their timeout", duration((from - now) as f64)))
+        } else if checked_at + EXPIRY_TOLERANCE < from {
+            Some(format!("the sessions expired {} before their timeout", duration((from - checked_at) as f64)))
         } else {
             None
         };
-        let gone_ms = failure.is_none().then(|| now.saturating_sub(from) as f64 / 1e6);
-        while clock.now() < now + TRAILING_TIME {
+        let gone_ms = failure.is_none().then(|| checked_at.saturating_sub(from) as f64 / 1e6);
+        while clock.now() < checked_at + TRAILING_TIME {
             heavy.poll(POLL_INTERVAL)?;
         }
-        Ok(Outcome { period: from.min(now)..now + TRAILING_TIME, heavy: None, gone_ms, failure })
+        Ok(Outcome { period: from.min(checked_at)..checked_at + TRAILING_TIME, heavy: None, gone_ms, failure })
     }
 
     /// Removes the znodes of the load, and the prefix if it is empty then. An interrupt does not stop this.
@@ -240,7 +241,7 @@ impl<'a> Scenario<'a> {
             client.run(BATCH_DEPTH, |_| deletes())?;
             client.poll(POLL_INTERVAL)?;
         }
-        let paths = [self.parent.clone(), self.light.clone(), target.args.prefix.as_str().into()];
+        let paths = [self.parent.clone(), self.light_path.clone(), target.args.prefix.as_str().into()];
         client.run(1, |_| paths.iter().cloned().map(Step::Delete).collect())
     }
 
@@ -253,7 +254,7 @@ impl<'a> Scenario<'a> {
     /// Returns the current epoch, from the zxid of a write: a leader that was just deposed could still answer `srvr`.
     fn write_and_read_epoch(&self) -> Result<i64> {
         let mut client = self.connect(self.target)?;
-        client.run(1, |_| vec![Step::Write(self.light.clone(), &[])])?;
+        client.run(1, |_| vec![Step::Write(self.light_path.clone(), &[])])?;
         Ok(client.replies().zxid >> 32)
     }
 

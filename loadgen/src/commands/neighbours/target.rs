@@ -29,13 +29,13 @@ impl Target<'_> {
         &self,
         server: usize,
         handlers: impl Iterator<Item = T>,
-        timeout: Duration,
+        session_timeout: Duration,
     ) -> Result<SessionPool<T>> {
         let sessions =
             handlers.zip(0..).map(|(handler, n)| ReconnectingSession::new(handler, server, Random::stream(1, n)));
         let servers = &self.args.servers;
         let connect_options =
-            ConnectOptions::new(server_list::addresses(servers), servers.security(), timeout, CONNECT_TIMEOUT);
+            ConnectOptions::new(server_list::addresses(servers), servers.security(), session_timeout, CONNECT_TIMEOUT);
         let mut pool = SessionPool::new(connect_options, sessions, T::Observations::default(), self.clock)?;
         pool.max_handshakes = MAX_HANDSHAKES;
         if let Err(error) = pool.connect_all(nanos(self.args.timeout), MAX_CONNECT_ATTEMPTS, self.stop, |_| {}) {

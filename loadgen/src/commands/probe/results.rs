@@ -40,13 +40,13 @@ impl ProbeResults {
 
 impl Metrics for ProbeResults {
     fn metrics() -> Vec<Metric> {
-        let of_method = |name| Metric::latencies(&[(name, &format!("/disk/ways/*/way={name}/latency_us"))]);
+        let method_metrics = |name| Metric::latencies(&[(name, &format!("/disk/ways/*/way={name}/latency_us"))]);
         let others = [
             ("loopback", "/loopback/latency_us"),
             ("wake", "/wake/other_core_us"),
             ("timer", "/wake/timer_us"),
             ("server", "/servers/*/latency_us"),
         ];
-        WRITE_METHODS.iter().flat_map(|method| of_method(method.name)).chain(Metric::latencies(&others)).collect()
+        WRITE_METHODS.iter().flat_map(|method| method_metrics(method.name)).chain(Metric::latencies(&others)).collect()
     }
 }

@@ -29,6 +29,7 @@ pub fn summary(dir: &Path, results: &ProbeResults) -> String {
     text + &footer(results.status, &results.failures)
 }
 
+/// Appends the percentiles of `times`. Without samples, the row shows `fallback`, or else a dash.
 fn append_row(text: &mut String, name: &str, times: Option<&Times>, fallback: Option<&str>) {
     let cells = times.and_then(Times::percentiles).map(|times| times.cells(["p50", "p90", "p99", "p99.9", "max"]));
     let cells = cells.map(|cells| cells.map(|cell| format!("{cell:>11}")).concat());

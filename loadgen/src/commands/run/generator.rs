@@ -46,7 +46,7 @@ pub fn relay(
     let mut worker = Worker::start(command).map_err(local_failure)?;
     worker.send(assignment);
     let thread = assignment.worker;
-    let mut start = 0;
+    let mut window_start = 0;
     let mut cpu_time = CpuTime::default();
     loop {
         // Without a receiver the measurement has failed already.
@@ -59,22 +59,24 @@ pub fn relay(
                 forward(Message::Ready);
                 // The channel closes if the measurement is abandoned before it starts.
                 let Ok(window) = window.recv() else { return Ok(cpu_time) };
-                start = window.start;
-                let now = load_spec.clock.now().min(start);
+                window_start = window.start;
+                // The worker has its own clock, so it gets times relative to now.
+                let now = load_spec.clock.now().min(window_start);
                 worker.send(&Start(window.rebased(now, 0)));
             }
             Report::Interval { mut interval, cpu } => {
-                if interval.phase() == Phase::Measure {
+                if interval.phase == Phase::Measure {
                     cpu_time.add(&cpu);
                 }
-                interval.move_origin(0, start);
+                // The worker reports times relative to the start of the window.
+                interval.move_origin(0, window_start);
                 forward(Message::Interval { thread, interval });
             }
             Report::Done { ended, .. } if ended.interrupted && !load_spec.stop.is_set() => {
                 return Err(failed("it was interrupted".into(), ended.unanswered as usize));
             }
             Report::Done { ended, last_reply } => {
-                forward(Message::Done { thread, ended: Ok(ended), last_reply: start + last_reply });
+                forward(Message::Done { thread, ended: Ok(ended), last_reply: window_start + last_reply });
                 return Ok(cpu_time);
             }
             Report::Failed { error, in_flight } => return Err(failed(error, in_flight)),

@@ -3,7 +3,7 @@
 
 use super::args::{RunArgs, RunOptions};
 use super::workload_settings::WorkloadSettings;
-use crate::arguments::credentials::{Credentials, DEFAULT_SERVER, Variables};
+use crate::arguments::credentials::{DEFAULT_SERVER, Variables};
 use crate::arguments::output::OutputArgs;
 use crate::arguments::serialize::seconds;
 use crate::arguments::target::TargetArgs;
@@ -62,7 +62,7 @@ pub struct Plan {
 }
 
 impl RunArgs {
-    /// Completes the flags from the workload file, then loads the credentials: see [`Credentials::load_with_servers`].
+    /// Completes the flags from the workload file, then loads the credentials: see `Credentials::load_with_servers`.
     /// The servers of the file override `RINGKEEPER_SERVERS`. Only this method reads the file, so it may be a pipe.
     pub fn load_workload_and_credentials(&mut self, variables: Variables) -> Result<(), String> {
         if let Some(path) = &self.run_options.workload {
@@ -76,8 +76,7 @@ impl RunArgs {
 
     /// Applies the defaults, and validates the result. Call [`RunArgs::load_workload_and_credentials`] first.
     pub fn plan(&self) -> Result<Plan, String> {
-        let mut plan = Plan::new(self.settings.clone(), self.run_options.clone(), self.output.clone())?;
-        plan.target.credentials = self.credentials.clone();
+        let plan = Plan::new(self.clone())?;
         let (threads, connections) = (plan.all_threads(), plan.connections);
         if threads > connections {
             return Err(format!(
@@ -92,7 +91,8 @@ impl RunArgs {
 }
 
 impl Plan {
-    fn new(settings: WorkloadSettings, run_options: RunOptions, output: OutputArgs) -> Result<Plan, String> {
+    fn new(args: RunArgs) -> Result<Plan, String> {
+        let RunArgs { settings, credentials, run_options, output } = args;
         let searching = run_options.until_saturated.is_some();
         if settings.arrival.is_some() && settings.rate.is_none() && !searching {
             return Err("--arrival applies only to an open loop: it needs --rate".into());
@@ -110,7 +110,7 @@ impl Plan {
                 servers: settings.servers.unwrap_or_else(|| vec![DEFAULT_SERVER.into()]),
                 session_timeout: settings.session_timeout.unwrap_or(DEFAULT_SESSION_TIMEOUT),
                 connect_timeout: settings.connect_timeout.unwrap_or(DEFAULT_CONNECT_TIMEOUT),
-                credentials: Credentials::default(),
+                credentials,
             },
             connections: settings.connections.unwrap_or(DEFAULT_CONNECTIONS),
             depth: settings.depth.unwrap_or(if searching || settings.rate.is_some() { OPEN_LOOP_DEPTH } else { 1 }),
@@ -170,7 +170,7 @@ impl Plan {
     }
 
     pub fn title(&self) -> String {
-        let connections = if self.connections == 1 { "connection" } else { "connections" };
+        let noun = if self.connections == 1 { "connection" } else { "connections" };
         let arrival = format!("{:?}", self.arrival).to_lowercase();
         let schedule = match (&self.run_options.until_saturated, self.rate) {
             (Some(bound), _) => format!("open loop ({arrival}) at the highest rate with {bound}"),
@@ -181,9 +181,11 @@ impl Plan {
             Distribution::Uniform => String::new(),
             other => format!("; keys {other}"),
         };
-        let Plan { connections: n, depth, mix, value_size, .. } = self;
+        let Plan { connections, depth, mix, value_size, .. } = self;
         let servers = self.target.servers.join(",");
-        format!("{n} {connections} x depth {depth} to {servers}; {mix}; values of {value_size} bytes{keys}; {schedule}")
+        format!(
+            "{connections} {noun} x depth {depth} to {servers}; {mix}; values of {value_size} bytes{keys}; {schedule}"
+        )
     }
 }
 

@@ -31,7 +31,7 @@ impl Run<'_> {
     /// steps share the keys.
     pub fn measure(&mut self, rate: Option<f64>, step: u32) -> RunOutput {
         let mut load_spec = self.load_spec(rate, self.plan.warmup, self.plan.span());
-        load_spec.keeps_log = self.plan.output.files.hdr_log.is_some();
+        load_spec.keeps_latency_log = self.plan.output.files.hdr_log.is_some();
         // `execute` borrows all of `self`, so a quiet placeholder stands in for the progress line.
         let mut live = std::mem::replace(&mut self.live, LiveLine::new(true, None));
         let outcome = self.execute(&load_spec, step, &mut live);
@@ -102,7 +102,7 @@ impl Run<'_> {
             seed: self.seed,
             pids: plan.output.server_pid.clone(),
             metrics: plan.run_options.server_metrics.clone(),
-            keeps_log: false,
+            keeps_latency_log: false,
             clock: self.setup.clock,
             stop: self.stop.clone(),
         }

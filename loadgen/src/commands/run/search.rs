@@ -23,29 +23,29 @@ const MAX_STEPS: u32 = 20;
 #[derive(Clone, Debug)]
 pub struct Search {
     /// Next rate to try; `None` at the end.
-    next: Option<f64>,
+    next_rate: Option<f64>,
     steps: u32,
     /// The highest rate at which the bound held.
-    held: Option<f64>,
+    held_rate: Option<f64>,
     /// The lowest rate at which it did not hold.
-    failed: Option<f64>,
+    failed_rate: Option<f64>,
 }
 
 impl Search {
     pub fn new(rate: f64) -> Search {
-        Search { next: Some(rate), steps: 0, held: None, failed: None }
+        Search { next_rate: Some(rate), steps: 0, held_rate: None, failed_rate: None }
     }
 
-    /// Records whether the rate [`Search::next`] held.
+    /// Records whether the bound held at `next_rate`.
     pub fn record(&mut self, held: bool) {
-        let Some(rate) = self.next else { return };
+        let Some(rate) = self.next_rate else { return };
         self.steps += 1;
         if held {
-            self.held = Some(rate);
+            self.held_rate = Some(rate);
         } else {
-            self.failed = Some(rate);
+            self.failed_rate = Some(rate);
         }
-        self.next = match (self.held, self.failed) {
+        self.next_rate = match (self.held_rate, self.failed_rate) {
             _ if self.steps == MAX_STEPS => None,
             (Some(held), Some(failed)) if failed / held <= PRECISION => None,
             (Some(held), Some(failed)) => Some(round_to_three_digits((held * failed).sqrt())),
@@ -80,7 +80,7 @@ pub fn saturate(run: &mut Run<'_>, bound: &Threshold) -> RunOutput {
         if is_complete {
             search.record(step.held);
         }
-        let next = if is_complete { search.next } else { None };
+        let next = if is_complete { search.next_rate } else { None };
         let held = step.held;
         steps.push(step);
         match (held, next) {
@@ -95,7 +95,7 @@ pub fn saturate(run: &mut Run<'_>, bound: &Threshold) -> RunOutput {
         }
     };
     output.measured.saturation =
-        Some(Saturation { bound: bound.to_string(), rate: search.held, broke_at: search.failed, steps });
+        Some(Saturation { bound: bound.to_string(), rate: search.held_rate, broke_at: search.failed_rate, steps });
     output
 }
 
@@ -156,7 +156,7 @@ mod tests {
     fn search(begin: f64, limit: f64) -> (Search, Vec<f64>) {
         let mut search = Search::new(begin);
         let mut tried = Vec::new();
-        while let Some(rate) = search.next {
+        while let Some(rate) = search.next_rate {
             tried.push(rate);
             search.record(rate <= limit);
         }
@@ -167,29 +167,29 @@ mod tests {
     fn rate_doubles_until_saturation_and_then_bisects() {
         let (search, tried) = search(1_000.0, 5_100.0);
         assert_eq!(tried, [1_000.0, 2_000.0, 4_000.0, 8_000.0, 5_660.0, 4_760.0, 5_190.0, 4_970.0]);
-        assert_eq!((search.held, search.failed), (Some(4_970.0), Some(5_190.0)));
+        assert_eq!((search.held_rate, search.failed_rate), (Some(4_970.0), Some(5_190.0)));
     }
 
     #[test]
     fn rate_falls_if_the_first_one_is_too_high() {
         let (search, tried) = search(10_000.0, 700.0);
         assert_eq!(tried[..3], [10_000.0, 2_500.0, 625.0]);
-        assert!(search.held.is_some_and(|held| (660.0..=700.0).contains(&held)), "{search:?}");
+        assert!(search.held_rate.is_some_and(|held| (660.0..=700.0).contains(&held)), "{search:?}");
     }
 
     #[test]
     fn search_terminates_for_any_saturation_rate() {
         let (nothing, tried) = search(1_000.0, 0.0);
-        assert_eq!((nothing.held, tried.len()), (None, 5), "{tried:?}");
+        assert_eq!((nothing.held_rate, tried.len()), (None, 5), "{tried:?}");
         let (everything, tried) = search(1_000.0, f64::INFINITY);
-        assert_eq!((everything.failed, tried.len()), (None, MAX_STEPS as usize));
+        assert_eq!((everything.failed_rate, tried.len()), (None, MAX_STEPS as usize));
         for exponent in 0..60 {
             let limit = 1.3f64.powi(exponent);
             let (found, tried) = search(1_000.0, limit);
             assert!(tried.len() <= MAX_STEPS as usize);
             let close = |held: f64| held <= limit && limit / held < PRECISION * 1.01;
-            assert!(found.held.is_none_or(close), "{limit}: {found:?}");
-            assert!(found.held.is_some() || limit < 4.0, "{limit}: {found:?}");
+            assert!(found.held_rate.is_none_or(close), "{limit}: {found:?}");
+            assert!(found.held_rate.is_some() || limit < 4.0, "{limit}: {found:?}");
         }
     }
 
@@ -200,7 +200,7 @@ mod tests {
             let mut search = Search::new(100.0);
             let mut tried: Vec<f64> = Vec::new();
             for step in 0..MAX_STEPS {
-                let Some(rate) = search.next else { break };
+                let Some(rate) = search.next_rate else { break };
                 assert!(!tried.contains(&rate), "{outcomes:b}: {rate} after {tried:?}");
                 tried.push(rate);
                 search.record(outcomes >> (step % 12) & 1 == 1);
@@ -212,8 +212,8 @@ mod tests {
     #[test]
     fn operations_at_the_end_of_a_window_need_not_complete_within_it() {
         assert!(keeps_up(9_710, 10_000, 10.0) && !keeps_up(9_690, 10_000, 10.0));
-        assert!(keeps_up(860, 1_000, 1.0) && !keeps_up(840, 1_000, 1.0), "what comes in 150 ms");
+        assert!(keeps_up(860, 1_000, 1.0) && !keeps_up(840, 1_000, 1.0), "the last 150 ms are exempt");
         assert!(keeps_up(3, 4, 60.0), "one operation is no backlog");
-        assert!(keeps_up(0, 10, 0.1) && keeps_up(0, 0, 0.0), "too short to tell: the bound judges");
+        assert!(keeps_up(0, 10, 0.1) && keeps_up(0, 0, 0.0), "the window is too short to show a backlog");
     }
 }

@@ -20,8 +20,8 @@ const TOLERANCE: f64 = 0.05;
 const LIMIT_FACTOR: u32 = 6;
 const MIN_TIME_LIMIT: Duration = Duration::from_secs(10);
 /// Bounds for the length of one sample, which is a third of the minimum.
-const MIN_SAMPLE: Duration = Duration::from_millis(200);
-const MAX_SAMPLE: Duration = Duration::from_secs(1);
+const MIN_SAMPLE_TIME: Duration = Duration::from_millis(200);
+const MAX_SAMPLE_TIME: Duration = Duration::from_secs(1);
 /// Step number of the first sample. Created znodes are named after their step, so it is above those of the
 /// measurements.
 const FIRST_STEP: u32 = 1_000;
@@ -30,13 +30,13 @@ const SAMPLES_PER_PROGRESS_LINE: u32 = 5;
 /// Warms the servers up for `minimum` or longer, at `rate` or in a closed loop. Reaching the time limit is not an
 /// error: `steady` is false then.
 pub fn warm_up(run: &mut Run<'_>, rate: Option<f64>, minimum: Duration) -> Result<WarmUp> {
-    let sample = (minimum / 3).clamp(MIN_SAMPLE, MAX_SAMPLE);
+    let sample_time = (minimum / 3).clamp(MIN_SAMPLE_TIME, MAX_SAMPLE_TIME);
     let limit = minimum.saturating_mul(LIMIT_FACTOR).max(MIN_TIME_LIMIT);
     let mut warm_up = WarmUp { steady: false, seconds: 0.0, basis: Basis::Latency, cost_us: Vec::new() };
     let mut elapsed = Duration::ZERO;
     let mut step = FIRST_STEP;
     while !warm_up.steady && elapsed < limit {
-        let measured = run.sample(rate, Span::Time(sample), step);
+        let measured = run.sample(rate, Span::Time(sample_time), step);
         if let Some(failure) = measured.failures.first() {
             bail!("during the warm-up: {failure}");
         }
@@ -52,7 +52,7 @@ pub fn warm_up(run: &mut Run<'_>, rate: Option<f64>, minimum: Duration) -> Resul
             warm_up.basis = Basis::Cpu;
         }
         warm_up.cost_us.extend(cost_us(warm_up.basis, &measured).map(|us| (us * 1e3).round() / 1e3));
-        elapsed += sample;
+        elapsed += sample_time;
         step += 1;
         warm_up.seconds = elapsed.as_secs_f64();
         warm_up.steady = elapsed >= minimum && is_steady(&warm_up.cost_us);

@@ -18,6 +18,7 @@ use loadgen_driver::keyspace::KeySpace;
 use loadgen_driver::recorder::{Message, Window};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
+// Parses `Assignment::options`.
 #[derive(Parser)]
 #[command(no_binary_name = true)]
 struct Options {
@@ -56,8 +57,8 @@ fn run_assignment(stop: &Stop) -> Result<()> {
         .map_err(|error| anyhow!("{}", crate::arguments::parse_error::error_message(&error)))?;
     // Kerberos is configured while there is only one thread.
     options.run.load_workload_and_credentials(Variables::Ignore).map_err(anyhow::Error::msg)?;
-    let closed = stop.clone();
-    let input = &spawn_line_reader(std::io::stdin(), move || closed.set());
+    let stop_at_eof = stop.clone();
+    let input = &spawn_line_reader(std::io::stdin(), move || stop_at_eof.set());
     let mut plan = options.run.plan().map_err(anyhow::Error::msg)?;
     plan.threads = workers;
     raise_open_file_limit(plan.connections.div_ceil(workers))?;
@@ -68,10 +69,11 @@ fn run_assignment(stop: &Stop) -> Result<()> {
     let live = LiveLine::new(true, None);
     let run = Run { plan: &plan, setup: &setup, seed, id, stop, live };
     let load_spec = run.load_spec(plan.rate, plan.warmup, plan.span());
+    // The step is 0 because the coordinator has already added it to `id`.
     let new_workload = run.workload_factory(0);
-    let (out, messages) = channel();
+    let (sender, messages) = channel();
     std::thread::scope(|scope| {
-        let thread = load_spec.spawn(scope, worker, out, &new_workload);
+        let thread = load_spec.spawn(scope, worker, sender, &new_workload);
         let reported = forward_messages(&messages, &thread.start_signal, input, load_spec.clock);
         // Also ends a load whose coordinator is gone.
         stop.set();
@@ -87,7 +89,7 @@ fn forward_messages(
     clock: Clock,
 ) -> Result<()> {
     let out = &mut std::io::stdout();
-    let mut start = 0;
+    let mut window_start = 0;
     let mut cpu_before = cpu::of_self();
     for message in messages {
         match message {
@@ -97,18 +99,19 @@ fn forward_messages(
                 send(out, &Report::Ready {})?;
                 let Ok(line) = input.recv() else { break };
                 let window = serde_json::from_str::<Start>(&line)?.0.rebased(0, clock.now());
-                start = window.start;
+                window_start = window.start;
                 cpu_before = cpu::of_self();
                 start_signal.send(window)?;
             }
             Message::Interval { mut interval, .. } => {
                 let cpu_now = cpu::of_self();
                 let cpu = cpu_now.since(&std::mem::replace(&mut cpu_before, cpu_now));
-                interval.move_origin(start, 0);
+                interval.move_origin(window_start, 0);
                 send(out, &Report::Interval { interval, cpu })?;
             }
             Message::Done { ended, last_reply, .. } => {
-                return send(out, &Report::Done { ended: ended?, last_reply: last_reply.saturating_sub(start) });
+                let last_reply = last_reply.saturating_sub(window_start);
+                return send(out, &Report::Done { ended: ended?, last_reply });
             }
         }
     }

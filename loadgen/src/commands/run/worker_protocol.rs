@@ -50,13 +50,14 @@ pub enum Report {
     Failed { error: String, in_flight: usize },
 }
 
+/// Writes a message as one line of JSON, and flushes it.
 pub fn send(out: &mut impl Write, message: &impl Serialize) -> Result<()> {
     out.write_all((serde_json::to_string(message)? + "\n").as_bytes())?;
     Ok(out.flush()?)
 }
 
-/// Forwards the lines of a stream to a channel, which is closed at its end. Calls `at_end` at that point, or when it
-/// finds that the receiver is gone.
+/// Forwards the lines of a stream to a channel. When the stream ends, or a line finds the receiver gone, the thread
+/// calls `at_end` and closes the channel.
 pub fn spawn_line_reader(
     stream: impl Read + Send + 'static,
     at_end: impl FnOnce() + Send + 'static,

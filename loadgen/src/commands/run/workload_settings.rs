@@ -113,31 +113,31 @@ impl WorkloadSettings {
         Ok(settings)
     }
 
-    /// Returns these settings, completed by those of `other`. `mix` and `read_ratio` count as one setting, and so do
-    /// `ops` and `duration`.
-    pub fn or(self, other: WorkloadSettings) -> WorkloadSettings {
+    /// Returns these settings, completed by those of `fallback`. `mix` and `read_ratio` count as one setting, and so
+    /// do `ops` and `duration`.
+    pub fn or(self, fallback: WorkloadSettings) -> WorkloadSettings {
         let sets_mix = self.mix.is_some() || self.read_ratio.is_some();
         let sets_length = self.ops.is_some() || self.duration.is_some();
         WorkloadSettings {
-            servers: self.servers.or(other.servers),
-            session_timeout: self.session_timeout.or(other.session_timeout),
-            connect_timeout: self.connect_timeout.or(other.connect_timeout),
-            connections: self.connections.or(other.connections),
-            depth: self.depth.or(other.depth),
-            value_size: self.value_size.or(other.value_size),
-            read_ratio: if sets_mix { self.read_ratio } else { other.read_ratio },
-            mix: if sets_mix { self.mix } else { other.mix },
-            keys: self.keys.or(other.keys),
-            key_distribution: self.key_distribution.or(other.key_distribution),
-            keys_per_parent: self.keys_per_parent.or(other.keys_per_parent),
-            prefix: self.prefix.or(other.prefix),
-            rate: self.rate.or(other.rate),
-            arrival: self.arrival.or(other.arrival),
-            duration: if sets_length { self.duration } else { other.duration },
-            ops: if sets_length { self.ops } else { other.ops },
-            warmup: self.warmup.or(other.warmup),
-            threads: self.threads.or(other.threads),
-            seed: self.seed.or(other.seed),
+            servers: self.servers.or(fallback.servers),
+            session_timeout: self.session_timeout.or(fallback.session_timeout),
+            connect_timeout: self.connect_timeout.or(fallback.connect_timeout),
+            connections: self.connections.or(fallback.connections),
+            depth: self.depth.or(fallback.depth),
+            value_size: self.value_size.or(fallback.value_size),
+            read_ratio: if sets_mix { self.read_ratio } else { fallback.read_ratio },
+            mix: if sets_mix { self.mix } else { fallback.mix },
+            keys: self.keys.or(fallback.keys),
+            key_distribution: self.key_distribution.or(fallback.key_distribution),
+            keys_per_parent: self.keys_per_parent.or(fallback.keys_per_parent),
+            prefix: self.prefix.or(fallback.prefix),
+            rate: self.rate.or(fallback.rate),
+            arrival: self.arrival.or(fallback.arrival),
+            duration: if sets_length { self.duration } else { fallback.duration },
+            ops: if sets_length { self.ops } else { fallback.ops },
+            warmup: self.warmup.or(fallback.warmup),
+            threads: self.threads.or(fallback.threads),
+            seed: self.seed.or(fallback.seed),
         }
     }
 }
@@ -151,8 +151,8 @@ enum Scalar {
     Decimal(f64),
 }
 
-/// Readers for the values of a file. They use the parser of the flag.
-macro_rules! readers {
+/// Defines `deserialize_with` functions that parse a value of a file with the parser of its flag.
+macro_rules! deserializers {
     ($($name:ident: $type:ty = $parse:expr;)*) => {$(
         fn $name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<$type>, D::Error> {
             let parse: fn(&str) -> Result<$type, String> = $parse;
@@ -166,7 +166,7 @@ macro_rules! readers {
     )*};
 }
 
-readers! {
+deserializers! {
     deserialize_time: Duration = parse_duration;
     deserialize_connections: usize = connections;
     deserialize_depth: usize = depth;
@@ -208,7 +208,8 @@ mod tests {
     fn workload_file_accepts_the_same_settings_as_flags() {
         let settings = read(
             "servers = \"a:1,b:2\"\nconnections = 8\nkeys = \"10k\"\nvalue-size = \"100=3,1k..2k=1\"\nwarmup = 2\n\
-             key-distribution = \"zipfian:1.1\"\nduration = \"1m\"\nrate = 1.5\narrival = \"fixed\"\n[mix]\nget = 3\n\"multi:2\" = 0.5\n",
+             key-distribution = \"zipfian:1.1\"\nduration = \"1m\"\nrate = 1.5\narrival = \"fixed\"\n\
+             [mix]\nget = 3\n\"multi:2\" = 0.5\n",
         )
         .unwrap();
         assert_eq!(settings.servers.unwrap(), ["a:1", "b:2"]);
@@ -222,7 +223,7 @@ mod tests {
 
     #[test]
     fn workload_file_errors_name_the_line() {
-        for (text, line, says) in [
+        for (text, line, reason) in [
             ("depth = 4\nsesions = 5\n", "line 2", "unknown field `sesions`, expected one of"),
             ("depth = \"x\"\n", "line 1", "not a number"),
             ("\nvalue-size = \"2m\"\n", "line 2", "at most"),
@@ -239,7 +240,10 @@ mod tests {
             ("mix = \"get=1\"\nread-ratio = 0.5\n", "", "mix and read-ratio"),
         ] {
             let error = format!("{:#}", read(text).unwrap_err());
-            assert!(error.starts_with("workload /") && error.contains(line) && error.contains(says), "{text}: {error}");
+            assert!(
+                error.starts_with("workload /") && error.contains(line) && error.contains(reason),
+                "{text}: {error}"
+            );
         }
         assert!(
             format!("{:#}", WorkloadSettings::read(Path::new("/no/such/file")).unwrap_err()).contains("/no/such/file")
@@ -253,7 +257,7 @@ mod tests {
         let file = read("depth = 9\nconnections = 9\nmix = \"get=1\"\nduration = 5\n").unwrap();
         let settings = flags.or(file);
         assert_eq!((settings.depth, settings.connections), (Some(3), Some(9)));
-        assert!(settings.mix.is_none() && settings.duration.is_none(), "the flags say something else about it");
+        assert!(settings.mix.is_none() && settings.duration.is_none(), "conflicting flags override the file");
         assert_eq!((settings.read_ratio, settings.ops), (Some(0.1), Some(7)));
     }
 }

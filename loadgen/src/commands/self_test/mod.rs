@@ -128,7 +128,7 @@ impl NullServerProcess {
             seed: 1,
             pids: vec![self.process.id()],
             metrics: Vec::new(),
-            keeps_log: false,
+            keeps_latency_log: false,
             clock: Clock::start(),
             stop: stop.clone(),
         };

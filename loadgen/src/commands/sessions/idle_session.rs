@@ -14,7 +14,7 @@ pub struct IdleSession {
 pub struct Observations {
     /// Time from the sending of each ping to its reply.
     pub pings: Times,
-    /// Time from the loss of each connection to the next one.
+    /// Time from the loss of each connection until its session was connected again.
     pub reconnect_times: Times,
     pub lost: u64,
     pub expired: u64,

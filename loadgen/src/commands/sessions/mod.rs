@@ -98,13 +98,14 @@ fn finish_results(args: &SessionsArgs, results: &mut SessionsResults, pool: &Ses
         [("expired", *expired, "sessions expired"), ("lost", results.lost_while_held, unexpected_loss)]
     {
         // A threshold for the metric replaces this check.
-        if occurrences > 0 && !args.limits.has(metric) {
+        if occurrences > 0 && !args.limits.covers_metric(metric) {
             results.failures.push(format!("{} {description}", count(occurrences as f64)));
         }
     }
     results.status = Status::of(&results.failures, stop.is_set());
 }
 
+/// Opens all sessions and holds them. A failure to open them is an error; a later one is listed in the results.
 fn open_and_hold(args: &SessionsArgs, pool: &mut SessionPool<IdleSession>, stop: &Stop) -> Result<SessionsResults> {
     let pids = &args.output.server_pid;
     // The process IDs were valid at the start. If a server has exited since, CPU and memory are left out.
@@ -114,13 +115,14 @@ fn open_and_hold(args: &SessionsArgs, pool: &mut SessionPool<IdleSession>, stop:
     let mut progress = Progress::new("opening sessions", args.sessions, args.output.quiet);
     pool.max_handshakes = MAX_HANDSHAKES;
     pool.connect_all(nanos(args.faults.timeout), MAX_CONNECT_ATTEMPTS, stop, |opened| progress.advance(opened as u64))?;
+    // After a fault all sessions reconnect at once, as independent clients would.
     pool.max_handshakes = usize::MAX;
     progress.finish();
     let opening_ns = (pool.now() - started_at).max(1);
-    let before = read_usage();
+    let before_hold = read_usage();
     let opened_at = pool.now();
     let failure = hold(pool, nanos(args.duration), stop).err();
-    let after = read_usage();
+    let after_hold = read_usage();
     let held_ns = (pool.now() - opened_at).max(1);
     // Only the attempts after a fault are reported.
     pool.clients.iter_mut().for_each(|client| client.failed_attempts = 0);
@@ -133,20 +135,20 @@ fn open_and_hold(args: &SessionsArgs, pool: &mut SessionPool<IdleSession>, stop:
         opened_per_second: args.sessions as f64 * 1e9 / opening_ns as f64,
         rss_bytes_before: without_sessions.map(|usage| usage.rss_bytes),
         rss_bytes_per_session: without_sessions
-            .zip(after)
+            .zip(after_hold)
             .map(|(before, after)| growth(before, after) / args.sessions as f64),
-        server_core_percent: before.zip(after).map(|(before, after)| core_percent(before, after)),
+        server_core_percent: before_hold.zip(after_hold).map(|(before, after)| core_percent(before, after)),
         lost_while_held: pool.observations.lost,
         ..SessionsResults::default()
     })
 }
 
-/// Holds all sessions for `time`. Fails if all of them are disconnected and cannot reconnect.
-fn hold(pool: &mut SessionPool<IdleSession>, time: Nanos, stop: &Stop) -> Result<()> {
-    let until = pool.now() + time;
+/// Holds all sessions for `duration`. Fails if all of them are disconnected and cannot reconnect.
+fn hold(pool: &mut SessionPool<IdleSession>, duration: Nanos, stop: &Stop) -> Result<()> {
+    let until = pool.now() + duration;
     while pool.now() < until && !stop.is_set() {
         pool.run_once(pool.now() + POLL_INTERVAL)?;
-        if pool.all(|client| !client.is_connected() && client.attempts() >= MAX_CONNECT_ATTEMPTS) {
+        if pool.all(|client| !client.is_connected() && client.consecutive_failures() >= MAX_CONNECT_ATTEMPTS) {
             bail!("all sessions are disconnected: {}", pool.clients[0].last_error().unwrap_or("no reply"));
         }
     }

@@ -29,7 +29,7 @@ pub struct SessionsResults {
     /// Time from the fault until every session was connected; 0 if none was seen disconnected. `None` without a fault,
     /// or if that step did not complete.
     pub all_back_ms: Option<f64>,
-    /// Time from the loss of a session's connection to the next one, in microseconds.
+    /// Time from the loss of a session's connection until it was connected again, in microseconds.
     pub back_us: Times,
     /// Attempts to connect that failed after the fault.
     pub failed_attempts: u64,

@@ -8,10 +8,11 @@ use crate::units::{bytes, count, duration};
 use loadgen_driver::times::Times;
 
 pub fn summary(args: &SessionsArgs, results: &SessionsResults) -> String {
-    let mut text = format!("{} sessions at {}\n\n", count(args.sessions as f64), server_list::names(&args.servers));
+    let mut text =
+        format!("{} sessions at {}\n\n", count(args.sessions as f64), server_list::format_addresses(&args.servers));
     text += &format!("{} sessions opened, {}/s", count(results.opened as f64), count(results.opened_per_second));
-    if let Some(each) = results.rss_bytes_per_session {
-        text += &format!("; {} of server memory each", bytes(each));
+    if let Some(per_session) = results.rss_bytes_per_session {
+        text += &format!("; {} of server memory each", bytes(per_session));
     }
     if let Some(percent) = results.server_core_percent {
         text += &format!("; holding them used {percent:.2} % of a core");

@@ -21,11 +21,12 @@ pub struct Client {
     /// Operations in flight, with the time of sending.
     in_flight: VecDeque<(Nanos, OpRequest)>,
     /// Operations that wait to be sent.
-    waiting: VecDeque<OpRequest>,
+    unsent: VecDeque<OpRequest>,
     /// Watches that have not fired. The value is true if the node existed when the watch was set.
     watches: BTreeMap<(String, WatchKind), bool>,
     /// The watches must be set again on the new connection.
     watches_lost: bool,
+    /// Newest zxid of any response in this session; `setWatches` asks for the events after it.
     newest_zxid: i64,
     script: Option<Script>,
     /// The client reads the data and the children of each node that it finds in a list.
@@ -33,7 +34,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Creates a client that follows a script, one dispatched step at a time. It starts at `server`.
+    /// Creates a client that follows a script, advanced by `queue_next_step`. It connects to `server` first.
     pub fn with_script(number: u32, server: usize, script: Script, random: Random) -> ReconnectingSession<Client> {
         let mut client =
             ReconnectingSession::new(Client { number, script: Some(script), ..Client::default() }, server, random);
@@ -43,7 +44,7 @@ impl Client {
 
     /// Creates a client that sends these operations to `server`.
     pub fn with_requests(number: u32, server: usize, requests: Vec<OpRequest>) -> ReconnectingSession<Client> {
-        let client = Client { number, waiting: requests.into(), ..Client::default() };
+        let client = Client { number, unsent: requests.into(), ..Client::default() };
         ReconnectingSession::new(client, server, Random::new(0))
     }
 
@@ -54,12 +55,12 @@ impl Client {
 
     pub fn queue_next_step(&mut self, now: Nanos) {
         if let Some(script) = &mut self.script {
-            self.waiting.extend(script.next(now));
+            self.unsent.extend(script.next(now));
         }
     }
 
     pub fn discard_unsent(&mut self) {
-        self.waiting.clear();
+        self.unsent.clear();
     }
 
     /// Tracks a `closeSession`, which the pool sends on the client's behalf.
@@ -67,9 +68,9 @@ impl Client {
         self.in_flight.push_back((now, OpRequest::Close));
     }
 
-    /// Returns the number of operations that are waiting or in flight.
+    /// Returns the number of operations that are unsent or in flight.
     pub fn unfinished(&self) -> usize {
-        self.waiting.len() + self.in_flight.len()
+        self.unsent.len() + self.in_flight.len()
     }
 
     /// Returns the request that restores the watches on a new connection.
@@ -134,7 +135,7 @@ impl Client {
         {
             for name in names {
                 let path = format!("{path}/{name}");
-                self.waiting.extend([
+                self.unsent.extend([
                     OpRequest::Get { path: path.clone(), watch: false },
                     OpRequest::Children { path, watch: false },
                 ]);
@@ -164,9 +165,9 @@ impl SessionHandler for Client {
 
     fn send_requests(&mut self, connection: &mut Connection, now: Nanos, _: &mut History) {
         if std::mem::take(&mut self.watches_lost) {
-            self.waiting.push_front(self.set_watches_request());
+            self.unsent.push_front(self.set_watches_request());
         }
-        while let Some(request) = self.waiting.pop_front() {
+        while let Some(request) = self.unsent.pop_front() {
             let (out, xid) = connection.request_buffer();
             wire::encode_request(out, xid, &request);
             // The kind and the tag are unused: `self.in_flight` identifies the reply.

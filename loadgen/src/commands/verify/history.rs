@@ -47,6 +47,11 @@ impl Op {
         self.returned.is_some() && self.err == 0
     }
 
+    /// Returns true for an error response. Without a response, neither this nor `is_ok` holds.
+    pub fn is_error(&self) -> bool {
+        self.returned.is_some() && self.err != 0
+    }
+
     /// Returns true if the response reflects the state at its zxid.
     pub fn reveals_state(&self) -> bool {
         if self.request.is_write() {
@@ -62,10 +67,6 @@ impl Op {
             OpResponse::Results(results) => results,
             single => std::slice::from_ref(single),
         }
-    }
-
-    pub fn is_error(&self) -> bool {
-        self.returned.is_some() && self.err != 0
     }
 }
 
@@ -92,6 +93,7 @@ impl OpRequest {
         OpRequest::Create { path, data, ephemeral: false, sequential: false }
     }
 
+    /// Returns true if a successful request is a transaction with its own zxid. That includes `closeSession`.
     pub fn is_write(&self) -> bool {
         matches!(self, Self::Create { .. } | Self::Set { .. } | Self::Delete { .. } | Self::Multi(_) | Self::Close)
     }

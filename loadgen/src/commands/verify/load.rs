@@ -35,8 +35,9 @@ pub fn run_load(
     let started_at = pool.now();
     let fault_every = nanos(args.fault_every);
     let mut pacer = Pacer::new(Arrival::Poisson, args.rate, 0, 1, started_at, Random::stream(seed, ARRIVAL_STREAM));
-    let mut random = Random::stream(seed, FAULT_DELAY_STREAM);
-    let mut fault_delay = move || fault_every / 2 + random.below(fault_every.max(1));
+    let mut delay_random = Random::stream(seed, FAULT_DELAY_STREAM);
+    // Uniform from 0.5 to 1.5 times `--fault-every`.
+    let mut fault_delay = move || fault_every / 2 + delay_random.below(fault_every.max(1));
     let mut step_random = Random::stream(seed, STEP_STREAM);
     let mut active_fault: Option<Task<InjectedFault>> = None;
     let mut next_fault_at = injector.is_some().then(|| started_at + fault_delay());
@@ -59,7 +60,7 @@ pub fn run_load(
         {
             active_fault = Some(injector.spawn(Random::stream(seed, now)));
         }
-        while pacer.next() <= now {
+        while pacer.peek() <= now {
             pacer.take();
             let index = step_random.below(pool.clients.len() as u64) as usize;
             let client = &mut pool.clients[index];
@@ -76,7 +77,7 @@ pub fn run_load(
                 }
             }
         }
-        if let Err(failure) = pool.run_once(pacer.next().min(now + POLL_INTERVAL)) {
+        if let Err(failure) = pool.run_once(pacer.peek().min(now + POLL_INTERVAL)) {
             // Without this wait, loadgen could exit while a server is still paused or down.
             injected.extend(active_fault.map(task::join));
             return Err(failure.into());

@@ -62,9 +62,11 @@ fn verify(args: &VerifyArgs, stop: &Stop) -> Result<Exit> {
     let document = Document::new("verify", started, Settings { args, fault: args.faults.chosen(), seed }, results);
     let results = &document.result;
     let latencies: Vec<_> = results.latency_us.iter().map(|(name, times)| ((*name).to_owned(), times)).collect();
-    let (mut total, mut log) = (Times::default(), LatencyLog::default());
+    let mut total = Times::default();
     latencies.iter().for_each(|(_, times)| total.add(times));
+    let mut log = LatencyLog::default();
     log.add_interval(Duration::ZERO, started.elapsed().unwrap_or_default(), &total, &latencies);
     document.publish_log(&args.output.files, &summary(args, results), started, &log)?;
+    // `verify` has no thresholds that could be violated.
     Ok(Exit::of(results.status, false))
 }

@@ -20,14 +20,15 @@ pub fn run_clients(
     work: impl FnOnce(&mut SessionPool<Client>) -> Result<()>,
 ) -> Result<()> {
     let mut pool = SessionPool::new(connect_options.clone(), clients, std::mem::take(history), clock)?;
-    let finished = work(&mut pool).and_then(|()| drain_and_close(&mut pool).map_err(Into::into));
+    let outcome = work(&mut pool).and_then(|()| drain_and_close(&mut pool).map_err(Into::into));
     *history = pool.observations;
-    finished
+    outcome
 }
 
 fn drain_and_close(pool: &mut SessionPool<Client>) -> Result<(), Failure> {
-    let done = |client: &ReconnectingSession<Client>| client.handler.unfinished() == 0 || client.is_closed();
-    pool.await_all(pool.now() + DRAIN_TIMEOUT, &Stop::default(), done)?;
+    let is_drained = |client: &ReconnectingSession<Client>| client.handler.unfinished() == 0 || client.is_closed();
+    // The last responses are awaited after an interrupt too, because the history is still checked.
+    pool.await_all(pool.now() + DRAIN_TIMEOUT, &Stop::default(), is_drained)?;
     let now = pool.now();
     pool.clients.iter_mut().for_each(|client| close_session(client, now));
     pool.close(CLOSE_TIMEOUT)?;

@@ -29,10 +29,8 @@ pub fn check_created(creates: &[OpRequest], entries: &[Entry], prefix_entries: &
 /// parents.
 pub fn cleanup_requests(entries: &[Entry], root: &str) -> Vec<OpRequest> {
     let mut paths = BTreeSet::from([root.to_owned()]);
-    for entry in entries {
-        if let Entry::Op(op) = entry
-            && let (OpRequest::Get { path, .. }, 0) = (&op.request, op.err)
-        {
+    for op in ops(entries).filter(|op| op.err == 0) {
+        if let OpRequest::Get { path, .. } = &op.request {
             paths.insert(path.clone());
         }
     }
@@ -54,6 +52,7 @@ fn ops(entries: &[Entry]) -> impl DoubleEndedIterator<Item = &Op> {
     entries.iter().filter_map(|entry| if let Entry::Op(op) = entry { Some(op) } else { None })
 }
 
+/// Returns the error for an operation that was rejected or got no response.
 fn failure(op: &Op) -> Error {
     let reason = if op.is_error() { error_name(op.err) } else { "the connection was lost".into() };
     anyhow!("cannot {}: {reason}", describe(&op.request))

@@ -22,8 +22,9 @@ use loadgen_driver::random::Random;
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
-/// Timeout for reading back all nodes (unless `--timeout` is shorter), and for deleting them.
+/// Timeout for reading back all nodes (unless `--timeout` is shorter).
 const READ_BACK_TIMEOUT: Nanos = 30 * SECOND;
+const CLEANUP_TIMEOUT: Nanos = 30 * SECOND;
 
 // These make a client's two random streams independent.
 const SCRIPT_SALT: u64 = 1;
@@ -45,8 +46,8 @@ pub struct Run<'a> {
 /// What the history does not record about the load.
 struct FinishedLoad {
     started_at: Nanos,
-    /// Length of the load, without the wait for its last responses.
-    seconds: f64,
+    /// End of the load, before the wait for its last responses.
+    ended_at: Nanos,
     injected: Vec<Result<InjectedFault>>,
 }
 
@@ -91,6 +92,7 @@ impl<'a> Run<'a> {
         let load = self.generate_load(&mut failures);
         failures.extend(self.read_back().err().map(|error| format!("cannot read back: {error:#}")));
         let interrupted = self.stop.is_set();
+        let load_seconds = load.seconds_until(load.ended_at);
         let faults = self.fault_records(&load);
         // An interrupted fault is not a failure of the servers.
         if !interrupted {
@@ -115,30 +117,32 @@ impl<'a> Run<'a> {
             eprintln!("loadgen: deleting znodes: {error:#}");
         }
         report_restarted_servers(&self.servers);
-        VerifyResults { status, failures, seconds: Some(load.seconds), faults, ..checked }
+        VerifyResults { status, failures, seconds: Some(load_seconds), faults, ..checked }
     }
 
     /// Runs the scripted clients and the faults. Errors of the clients are appended to `failures`, because the history
     /// up to an error is still worth checking.
     fn generate_load(&mut self, failures: &mut Vec<String>) -> FinishedLoad {
         let Run { args, seed, .. } = *self;
-        let servers = self.connect_options.servers.len();
+        let server_count = self.connect_options.servers.len();
         let clients = (0..args.clients).map(|index| {
             let number = index as u32 + 1;
             let random = |salt| Random::stream(seed ^ salt, u64::from(number));
             let script = Script::new(args.load, &self.root, args.keys as u64, number, random(SCRIPT_SALT));
-            Client::with_script(number, index % servers, script, random(RECONNECT_SALT))
+            Client::with_script(number, index % server_count, script, random(RECONNECT_SALT))
         });
-        let mut load = FinishedLoad { started_at: self.clock.now(), seconds: 0.0, injected: Vec::new() };
+        let started_at = self.clock.now();
+        let mut ended_at = started_at;
+        let mut injected = Vec::new();
         let finished = run_clients(&self.connect_options, clients, self.clock, &mut self.history, |pool| {
-            let outcome = run_load(pool, args, seed, self.injector.as_ref(), &mut load.injected, self.stop);
+            let outcome = run_load(pool, args, seed, self.injector.as_ref(), &mut injected, self.stop);
             // Returning this error would leave the operations in flight out of the history.
             failures.extend(outcome.err().map(|error| format!("{error:#}")));
-            load.seconds = load.seconds_until(pool.now());
+            ended_at = pool.now();
             Ok(())
         });
         failures.extend(finished.err().map(|error| format!("{error:#}")));
-        load
+        FinishedLoad { started_at, ended_at, injected }
     }
 
     /// Describes the faults that were injected and undone without an error.
@@ -154,15 +158,15 @@ impl<'a> Run<'a> {
 
     /// Reads all nodes from every server.
     fn read_back(&mut self) -> Result<()> {
-        let path = || self.root.clone();
+        let root = || self.root.clone();
         let first_reader = self.args.clients as u32 + 1;
         let get = |path: String| OpRequest::Get { path, watch: false };
         // Registers are read by path, not found by listing: a per-key checker detects a lost znode only from a read.
         let is_recursive = self.args.load != Load::Registers;
-        let register_paths = if is_recursive { BTreeSet::new() } else { self.history.created_paths() };
+        let register_paths = if is_recursive { BTreeSet::new() } else { self.history.attempted_create_paths() };
         let reader = |server: usize| {
             let mut requests =
-                vec![OpRequest::Sync { path: path() }, get(path()), OpRequest::Children { path: path(), watch: false }];
+                vec![OpRequest::Sync { path: root() }, get(root()), OpRequest::Children { path: root(), watch: false }];
             requests.extend(register_paths.iter().cloned().map(get));
             let mut reader = Client::with_requests(first_reader + server as u32, server, requests);
             if is_recursive {
@@ -181,7 +185,7 @@ impl<'a> Run<'a> {
         let mut requests = cleanup_requests(self.history.entries(), &self.root);
         // The server rejects this if the prefix has other nodes.
         requests.push(OpRequest::Delete { path: self.args.znodes.prefix.clone(), version: ANY_VERSION });
-        let work = |pool: &mut _| await_responses(pool, READ_BACK_TIMEOUT, &Stop::default()).context("cleanup");
+        let work = |pool: &mut _| await_responses(pool, CLEANUP_TIMEOUT, &Stop::default()).context("cleanup");
         let client = Client::with_requests(0, 0, requests);
         let mut deletes = History::default();
         run_clients(&self.connect_options, [client], self.clock, &mut deletes, work)?;

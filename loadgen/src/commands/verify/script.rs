@@ -20,7 +20,7 @@ use serde::Serialize;
 use std::collections::HashMap;
 
 /// A client with more sequential nodes than this deletes its oldest one instead of creating another.
-const MAX_QUEUED: usize = 5;
+const MAX_SEQUENTIAL_NODES: usize = 5;
 /// Number of ephemeral nodes that the clients compete for.
 const LOCKS: u64 = 3;
 const BRANCHES: u64 = 2;
@@ -54,14 +54,14 @@ pub struct Script {
     /// Version of each node in the client's last successful get or set, not counting multis.
     versions: HashMap<String, i32>,
     /// Sequential nodes that the client has created and not yet deleted, oldest first.
-    queued: Vec<String>,
+    sequential_nodes: Vec<String>,
 }
 
 impl Script {
-    /// Makes the script of a client on `keys` keys.
+    /// Makes the script of a client on `keys` keys. A multi needs at least two.
     pub fn new(load: Load, root: &str, keys: u64, client: u32, random: Random) -> Script {
-        let (versions, queued) = (HashMap::new(), Vec::new());
-        Script { load, root: root.to_owned(), keys, client, values_written: 0, random, versions, queued }
+        let (versions, sequential_nodes) = (HashMap::new(), Vec::new());
+        Script { load, root: root.to_owned(), keys, client, values_written: 0, random, versions, sequential_nodes }
     }
 
     /// Returns the creates of the nodes that all scripts need.
@@ -93,19 +93,19 @@ impl Script {
     }
 
     pub fn record_sequential(&mut self, path: &str) {
-        self.queued.push(path.to_owned());
+        self.sequential_nodes.push(path.to_owned());
     }
 
     /// Returns the next operations, which are sent together.
     pub fn next(&mut self, now: Nanos) -> Vec<OpRequest> {
         match self.load {
-            Load::Mixed => vec![self.mixed_request()],
-            Load::Registers => self.register_requests(now),
+            Load::Mixed => vec![self.draw_mixed_step()],
+            Load::Registers => self.draw_register_step(now),
         }
     }
 
     /// Draws a step of [`Load::Registers`]. The ranges are percentages.
-    fn register_requests(&mut self, now: Nanos) -> Vec<OpRequest> {
+    fn draw_register_step(&mut self, now: Nanos) -> Vec<OpRequest> {
         let slot = self.random.below(self.keys);
         // Slots replace their nodes at staggered times.
         let generation = (now + slot * REGISTER_LIFETIME / self.keys) / REGISTER_LIFETIME;
@@ -124,7 +124,7 @@ impl Script {
     }
 
     /// Draws a step of [`Load::Mixed`]. The ranges are percentages.
-    fn mixed_request(&mut self) -> OpRequest {
+    fn draw_mixed_step(&mut self) -> OpRequest {
         let watch = self.random.below(3) == 0;
         match self.random.below(100) {
             0..18 => self.set(),
@@ -163,8 +163,8 @@ impl Script {
     }
 
     fn sequential_request(&mut self) -> OpRequest {
-        if self.queued.len() > MAX_QUEUED {
-            return OpRequest::Delete { path: self.queued.remove(0), version: ANY_VERSION };
+        if self.sequential_nodes.len() > MAX_SEQUENTIAL_NODES {
+            return OpRequest::Delete { path: self.sequential_nodes.remove(0), version: ANY_VERSION };
         }
         let data = self.unique_value();
         let path = format!("{}/q/{data}-", self.root);
@@ -186,15 +186,15 @@ impl Script {
 
     /// Returns a multi that checks the version of one key and changes another.
     fn multi(&mut self) -> OpRequest {
-        let first = self.random.below(self.keys);
-        let second = (first + 1 + self.random.below(self.keys - 1)) % self.keys;
-        let [first, second] = [first, second].map(|key| format!("{}/k{key}", self.root));
-        let version = self.expected_version(&first);
-        let other = match self.random.below(3) {
-            0 => OpRequest::create(second, self.unique_value()),
-            1 => OpRequest::Delete { path: second, version: ANY_VERSION },
-            _ => OpRequest::Set { path: second, data: self.unique_value(), version: ANY_VERSION },
+        let checked = self.random.below(self.keys);
+        let written = (checked + 1 + self.random.below(self.keys - 1)) % self.keys;
+        let [checked, written] = [checked, written].map(|key| format!("{}/k{key}", self.root));
+        let version = self.expected_version(&checked);
+        let write = match self.random.below(3) {
+            0 => OpRequest::create(written, self.unique_value()),
+            1 => OpRequest::Delete { path: written, version: ANY_VERSION },
+            _ => OpRequest::Set { path: written, data: self.unique_value(), version: ANY_VERSION },
         };
-        OpRequest::Multi(vec![OpRequest::Check { path: first, version }, other])
+        OpRequest::Multi(vec![OpRequest::Check { path: checked, version }, write])
     }
 }

@@ -31,12 +31,12 @@ impl History {
     }
 
     /// Returns the requested paths of all creates outside multis, whatever their outcome.
-    pub fn created_paths(&self) -> BTreeSet<String> {
-        let created = |entry: &Entry| match entry {
+    pub fn attempted_create_paths(&self) -> BTreeSet<String> {
+        let create_path = |entry: &Entry| match entry {
             Entry::Op(Op { request: OpRequest::Create { path, .. }, .. }) => Some(path.clone()),
             _ => None,
         };
-        self.entries.iter().filter_map(created).collect()
+        self.entries.iter().filter_map(create_path).collect()
     }
 
     /// Appends an entry. A write error is deferred until [`History::close_file`], so that the load continues.
@@ -68,9 +68,9 @@ pub fn read_history(path: &Path) -> Result<Vec<Entry>> {
     let name = path.display();
     let file = File::open(path).with_context(|| format!("cannot read {name}"))?;
     let mut entries = Vec::new();
-    for (number, line) in BufReader::new(file).lines().enumerate() {
+    for (index, line) in BufReader::new(file).lines().enumerate() {
         let line = line.with_context(|| format!("cannot read {name}"))?;
-        let number = number + 1;
+        let number = index + 1;
         let entry = serde_json::from_str(&line)
             .with_context(|| format!("{name}, line {number}: not a history written by `loadgen verify`"))?;
         entries.push(entry);

@@ -13,7 +13,8 @@ fn title(args: &VerifyArgs) -> String {
         return format!("the history in {}", path.display());
     }
     let VerifyArgs { clients, depth, keys, .. } = args;
-    let (servers, rate, target) = (server_list::names(&args.servers), count(args.rate), args.faults.target.noun());
+    let (servers, rate, target) =
+        (server_list::format_addresses(&args.servers), count(args.rate), args.faults.target.noun());
     let faults = args.faults.chosen().map_or("no faults".into(), |kind| format!("{} for {target}", kind.noun()));
     format!(
         "{clients} clients x depth {depth} at {servers}; {rate} operations per second offered on {keys} keys; {faults}"

@@ -20,7 +20,7 @@ fn set<'a>(path: &'a str, data: &'a str, version: i32) -> SetData<'a> {
 }
 
 /// Translates an operation of a multi. It uses `create`, because ZooKeeper releases differ in their responses to
-/// `create2` within a multi.
+/// `create2` within a multi. Returns `None` for a request that a multi of writes cannot contain.
 fn multi_op(request: &OpRequest) -> Option<MultiOp<'_>> {
     Some(match request {
         OpRequest::Create { path, data, ephemeral, sequential } => {
@@ -33,7 +33,7 @@ fn multi_op(request: &OpRequest) -> Option<MultiOp<'_>> {
     })
 }
 
-fn strings(paths: &[String]) -> Vec<Cow<'_, str>> {
+fn borrow_paths(paths: &[String]) -> Vec<Cow<'_, str>> {
     paths.iter().map(|path| Cow::Borrowed(path.as_str())).collect()
 }
 
@@ -56,7 +56,7 @@ pub fn encode_request(out: &mut Vec<u8>, xid: i32, request: &OpRequest) {
         OpRequest::Exists { path, watch } => Request::Exists { path: Cow::Borrowed(path), watch: *watch },
         OpRequest::Children { path, watch } => Request::GetChildren2 { path: Cow::Borrowed(path), watch: *watch },
         OpRequest::SetWatches { since, data, exist, child } => {
-            lists = [data, exist, child].map(|paths| strings(paths));
+            lists = [data, exist, child].map(|paths| borrow_paths(paths));
             let [data, exist, child] = lists.each_ref().map(|paths| List::new(paths));
             let none = List::new(&[]);
             let (persistent, persistent_recursive) = (none, none);
@@ -80,7 +80,7 @@ pub fn error_code(err: i32, response: &OpResponse) -> i32 {
     failed.unwrap_or(err)
 }
 
-/// Translates a reply.
+/// Decodes the body of the reply to `request`. `err` is the error code in the reply's header.
 pub fn decode_response(request: &OpRequest, err: i32, body: &[u8]) -> Result<OpResponse, ReadError> {
     let op = match request {
         OpRequest::Create { .. } => OpCode::Create2,
@@ -117,6 +117,7 @@ fn multi_response(result: MultiResult<'_>) -> OpResponse {
         MultiResult::Created { path } => OpResponse::Created(path.into_owned(), None),
         MultiResult::Created2 { path, stat } => OpResponse::Created(path.into_owned(), Some(history_stat(&stat))),
         MultiResult::SetData(stat) => OpResponse::Stat(history_stat(&stat)),
+        // In a failed multi, the operations before the failed one have an error result with code 0.
         MultiResult::Error(err) if err != 0 => OpResponse::Error(err),
         _ => OpResponse::Nothing,
     }

@@ -8,6 +8,8 @@ use std::borrow::Cow;
 
 /// ZooKeeper's `AddWatchMode.PERSISTENT`.
 const PERSISTENT_MODE: i32 = 0;
+/// The version of an unconditional write.
+const ANY_VERSION: i32 = -1;
 
 /// What a session does in each round.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,10 +37,12 @@ impl Client {
         Client { role, has_request: false, replied_at: None, sent_at: 0, notified_at: None }
     }
 
+    /// Returns true if the watch is set. The writer is always ready.
     pub fn is_ready_for_change(&self) -> bool {
         self.role == Role::Writer || self.replied_at.is_some()
     }
 
+    /// Returns true if the writer has its reply, or a watcher its event.
     pub fn has_seen_change(&self) -> bool {
         if self.role == Role::Writer { self.replied_at.is_some() } else { self.notified_at.is_some() }
     }
@@ -52,10 +56,11 @@ impl SessionHandler for Client {
         if std::mem::take(&mut self.has_request) {
             let path = Cow::Borrowed(node.as_str());
             let request = match self.role {
-                Role::Writer => Request::SetData(SetData { path, data: Some(b"changed"), version: -1 }),
+                Role::Writer => Request::SetData(SetData { path, data: Some(b"changed"), version: ANY_VERSION }),
                 Role::PersistentWatcher => Request::AddWatch { path, mode: PERSISTENT_MODE },
                 Role::OneShotWatcher => Request::GetData { path, watch: true },
             };
+            // The kind and the tag are unused: the role identifies the reply.
             connection.send(&request, InFlight { intended: now, sent: now, tag: 0, kind: OpKind::Get });
             self.sent_at = now;
         }

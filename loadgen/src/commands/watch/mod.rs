@@ -20,13 +20,15 @@ use anyhow::Result;
 use args::WatchArgs;
 use client::{Client, Role};
 use loadgen_driver::engine::pool::{ReconnectingSession, SessionPool};
-use loadgen_driver::engine::{Clock, MAX_HANDSHAKES, SECOND, Stop};
+use loadgen_driver::engine::{Clock, MAX_HANDSHAKES, Nanos, SECOND, Stop};
 use loadgen_driver::keyspace::KeySpace;
 use loadgen_driver::random::Random;
 use results::WatchResults;
 use round::{WRITER_INDEX, run_round};
 use std::time::SystemTime;
 use summary::summary;
+
+const CLOSE_TIMEOUT: Nanos = SECOND;
 
 impl Command for WatchArgs {
     fn resolve_connection(&mut self, variables: Variables) -> Result<(), String> {
@@ -63,7 +65,7 @@ fn watch(args: &WatchArgs, stop: &Stop) -> Result<Exit> {
     pool.reconnects = false;
     let results = measure(args, &mut pool, stop);
     // Errors of a session that is being closed do not matter.
-    let _ = pool.close(SECOND);
+    let _ = pool.close(CLOSE_TIMEOUT);
     // An interrupt that ended the rounds must not stop the cleanup.
     let removed = setup.prepare(&Stop::default(), |tree| {
         tree.remove(std::slice::from_ref(&node))?;
@@ -87,17 +89,17 @@ fn measure(args: &WatchArgs, pool: &mut SessionPool<Client>, stop: &Stop) -> Wat
     let mut results = WatchResults::default();
     // The process IDs were valid at the start. If a server has exited since, the CPU time is left out.
     let read_server_usage = || cpu::of_processes(&args.output.server_pid).ok();
-    let mut before = None;
-    let mut delivery_time = 0;
+    let mut usage_after_warmup = None;
+    let mut total_delivery_time = 0;
     let mut progress = Progress::new("changes", args.warmup + args.rounds, args.output.quiet);
     for number in 0..args.warmup + args.rounds {
         if number == args.warmup {
-            before = read_server_usage();
+            usage_after_warmup = read_server_usage();
         }
         match run_round(pool, stop) {
             Ok(round) if number >= args.warmup => {
                 results.add(&round);
-                delivery_time += round.delivery_time();
+                total_delivery_time += round.delivery_time();
             }
             Ok(_) => {}
             // The interrupt is the cause of this error.
@@ -112,10 +114,10 @@ fn measure(args: &WatchArgs, pool: &mut SessionPool<Client>, stop: &Stop) -> Wat
     progress.finish();
     let events = results.events as f64;
     results.status = Status::of(&results.failures, stop.is_set());
-    results.events_per_second = if delivery_time > 0 { events * 1e9 / delivery_time as f64 } else { 0.0 };
+    results.events_per_second = if total_delivery_time > 0 { events * 1e9 / total_delivery_time as f64 } else { 0.0 };
     if !args.output.server_pid.is_empty()
         && results.events > 0
-        && let Some((before, after)) = before.zip(read_server_usage())
+        && let Some((before, after)) = usage_after_warmup.zip(read_server_usage())
     {
         results.server_cpu_us_per_event = Some(after.cpu.since(&before.cpu).total_us() / events);
     }

@@ -25,12 +25,12 @@ struct ResourceSample {
 }
 
 impl LoadSpec {
-    /// Runs the measurement. `job` makes the job of a thread from its number and its connections.
-    pub fn execute<J: Job>(&self, live: &mut LiveLine, job: impl Fn(usize, Range<usize>) -> J + Sync) -> Outcome {
+    /// Runs the measurement. `make_job` makes the job of a thread from its number and its connections.
+    pub fn execute<J: Job>(&self, live: &mut LiveLine, make_job: impl Fn(usize, Range<usize>) -> J + Sync) -> Outcome {
         let (out, messages) = channel();
         scope(|scope| {
             let threads: Vec<ThreadChannels> =
-                (0..self.threads).map(|number| self.spawn(scope, number, out.clone(), &job)).collect();
+                (0..self.threads).map(|number| self.spawn(scope, number, out.clone(), &make_job)).collect();
             drop(out);
             self.coordinate(&threads, &messages, live)
         })
@@ -84,7 +84,7 @@ impl LoadSpec {
 
     fn empty_outcome(&self, window: Window) -> Outcome {
         let mut totals = Totals::new(&self.kinds, self.threads, window);
-        totals.log = self.keeps_log.then(LatencyLog::default);
+        totals.log = self.keeps_latency_log.then(LatencyLog::default);
         let ended = LoadEnd { interrupted: true, ..LoadEnd::default() };
         Outcome { totals, servers: None, scrapes: None, loadgen_cpu: CpuTime::default(), ended, failures: Vec::new() }
     }
@@ -92,12 +92,12 @@ impl LoadSpec {
     /// Starts the threads together, and collects their messages.
     fn coordinate(&self, threads: &[ThreadChannels], messages: &Receiver<Message>, live: &mut LiveLine) -> Outcome {
         let all_open = self.await_sessions(threads.len(), messages, live.quiet);
-        let ready = matches!(all_open, Ok(true)) && !self.stop.is_set();
+        let can_start = matches!(all_open, Ok(true)) && !self.stop.is_set();
         let window = self.plan_window();
         let mut outcome = self.empty_outcome(window);
         outcome.failures.extend(all_open.err());
-        outcome.ended.interrupted = !ready && outcome.failures.is_empty();
-        if ready {
+        outcome.ended.interrupted = !can_start && outcome.failures.is_empty();
+        if can_start {
             for thread in threads {
                 // A thread that has ended has sent the reason.
                 let _ = thread.start_signal.send(window);
@@ -113,11 +113,11 @@ impl LoadSpec {
     /// Waits until all sessions are open. Returns false if the threads exited without reporting a failure.
     fn await_sessions(&self, threads: usize, messages: &Receiver<Message>, quiet: bool) -> Result<bool, Failure> {
         let mut progress = Progress::new("opening sessions", self.servers.len() as u64, quiet);
-        let mut ready = 0;
-        while ready < threads {
+        let mut ready_threads = 0;
+        while ready_threads < threads {
             let Ok(message) = messages.recv() else { return Ok(false) };
             match message {
-                Message::Ready => ready += 1,
+                Message::Ready => ready_threads += 1,
                 Message::Opened(n) => progress.advance(n as u64),
                 Message::Done { ended: Err(failure), .. } => return Err(failure),
                 Message::Done { .. } | Message::Interval { .. } => {}
@@ -137,8 +137,8 @@ impl LoadSpec {
     ) {
         // Samples at both ends of the measured window.
         let mut samples: Vec<ResourceSample> = Vec::new();
-        let mut done = 0;
-        while done < threads.len() {
+        let mut finished_threads = 0;
+        while finished_threads < threads.len() {
             let now = self.clock.now();
             let sample_times = [window.from, window.until, Nanos::MAX];
             if now >= sample_times[samples.len()] {
@@ -149,15 +149,15 @@ impl LoadSpec {
                 Ok(Message::Interval { thread, mut interval }) => {
                     let known_seconds = outcome.totals.timeline.len();
                     outcome.totals.add(thread, &interval);
-                    outcome.totals.timeline[known_seconds..]
-                        .iter()
-                        .for_each(|second| live.show(second, &outcome.totals));
+                    for second in &outcome.totals.timeline[known_seconds..] {
+                        live.show(second, &outcome.totals);
+                    }
                     interval.clear();
                     // A thread that has ended needs no empty intervals.
                     let _ = threads[thread].recycle.send(interval);
                 }
                 Ok(Message::Done { thread, ended, last_reply }) => {
-                    done += 1;
+                    finished_threads += 1;
                     outcome.totals.finish_thread(thread, last_reply);
                     self.record_thread_end(ended, outcome);
                 }

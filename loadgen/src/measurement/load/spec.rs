@@ -23,7 +23,7 @@ pub struct LoadSpec {
     pub options: Options,
     /// The kinds of operation that are recorded.
     pub kinds: Vec<OpKind>,
-    /// Operations per second of an open loop, over all threads.
+    /// Operations per second of an open loop, over all threads; `None` for a closed loop.
     pub rate: Option<(f64, Arrival)>,
     pub warmup: Duration,
     pub span: Span,
@@ -36,7 +36,7 @@ pub struct LoadSpec {
     /// Sources of the servers' metrics.
     pub metrics: Vec<Source>,
     /// Keep the latencies of every second.
-    pub keeps_log: bool,
+    pub keeps_latency_log: bool,
     pub clock: Clock,
     /// Ends the measurement early. The measurement also sets it when a thread fails.
     pub stop: Stop,

@@ -26,8 +26,8 @@ impl LoadSpec {
     }
 
     fn connections_of(&self, thread: usize) -> Range<usize> {
-        let share = |n: usize| n * self.servers.len() / self.threads;
-        share(thread)..share(thread + 1)
+        let share_start = |n: usize| n * self.servers.len() / self.threads;
+        share_start(thread)..share_start(thread + 1)
     }
 
     /// Starts the load thread with this number. It opens its sessions, and then waits for its window.
@@ -36,16 +36,16 @@ impl LoadSpec {
         scope: &'s Scope<'s, '_>,
         number: usize,
         out: Sender<Message>,
-        job: &'s (impl Fn(usize, Range<usize>) -> J + Sync),
+        make_job: &'s (impl Fn(usize, Range<usize>) -> J + Sync),
     ) -> ThreadChannels {
-        let (start_signal, window) = channel();
+        let (start_signal, start_receiver) = channel();
         let (recycle, emptied) = channel();
         for _ in 0..SPARE_INTERVALS {
             // The receiving end still exists here.
             let _ = recycle.send(Box::new(Interval::new(self.kinds.len(), self.rate.is_some())));
         }
         scope.spawn(move || {
-            if let Err(failure) = self.run_thread(number, &out, &window, emptied, job) {
+            if let Err(failure) = self.run_thread(number, &out, &start_receiver, emptied, make_job) {
                 self.send_failure(number, &out, failure);
             }
         });
@@ -56,9 +56,9 @@ impl LoadSpec {
         &self,
         number: usize,
         out: &Sender<Message>,
-        window: &Receiver<Window>,
+        start_receiver: &Receiver<Window>,
         emptied: Receiver<Box<Interval>>,
-        job: &impl Fn(usize, Range<usize>) -> J,
+        make_job: &impl Fn(usize, Range<usize>) -> J,
     ) -> Result<(), Failure> {
         let connections = self.connections_of(number);
         let report = |message| {
@@ -71,10 +71,10 @@ impl LoadSpec {
         if let Some(path) = &self.catch_up {
             catch_up(&mut engine, servers.len(), path)?;
         }
-        let mut job = job(number, connections);
+        let mut job = make_job(number, connections);
         report(Message::Ready);
         // The channel is closed without a window if the measurement is cancelled before it starts.
-        if let Ok(window) = window.recv() {
+        if let Ok(window) = start_receiver.recv() {
             let open_loop = self.rate.is_some();
             let mut recorder = Recorder::new(number, &self.kinds, open_loop, window, out.clone(), emptied);
             std::thread::sleep(self.clock.until(window.start));
@@ -99,8 +99,11 @@ impl LoadSpec {
         match self.span {
             Span::Time(_) => EndCondition::Deadline(window.until),
             Span::Operations(total) => {
-                let share = |n: usize| total * n as u64 / self.threads as u64;
-                EndCondition::Operations { count: share(thread + 1) - share(thread), measured_from: window.from }
+                let share_start = |n: usize| total * n as u64 / self.threads as u64;
+                EndCondition::Operations {
+                    count: share_start(thread + 1) - share_start(thread),
+                    measured_from: window.from,
+                }
             }
         }
     }

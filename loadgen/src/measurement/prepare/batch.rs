@@ -8,26 +8,26 @@ use ringkeeper_protocol::jute::{Request, SetData, append_request};
 use std::borrow::Cow;
 
 /// Requests of one kind, numbered `0..total`, pipelined over all connections, with a check of each reply.
-pub struct Batch<'v, Path, Check> {
+pub struct Batch<'v, WritePath, Check> {
     /// `Create`, `Set`, `Delete`, `Exists` or `Children`.
     pub kind: OpKind,
     pub total: u64,
     pub sent: u64,
     /// Writes the path of the request with this number.
-    pub path: Path,
+    pub path: WritePath,
     pub path_buffer: String,
     /// Source of the data of creates and sets; without it, the data is empty.
     pub values: Option<(&'v Values, &'v mut Random)>,
     /// Checks the reply to the request with this number. Returns a description of the request if the reply is an error.
     pub check: Check,
     pub progress: Option<Progress>,
-    /// First rejected request, with its error code.
+    /// First rejected request, with its error code. No further requests are sent once it is set.
     pub rejected: Option<(String, i32)>,
 }
 
-impl<Path, Check> Job for Batch<'_, Path, Check>
+impl<WritePath, Check> Job for Batch<'_, WritePath, Check>
 where
-    Path: Fn(u64, &mut String),
+    WritePath: Fn(u64, &mut String),
     Check: FnMut(u64, i32, &[u8]) -> Option<String>,
 {
     fn next(&mut self, _: usize, out: &mut Vec<u8>, xid: i32) -> Next {

@@ -36,8 +36,8 @@ impl TreeSetup<'_> {
     pub fn prepare<T>(&self, stop: &Stop, work: impl FnOnce(&mut Preparation<'_>) -> Result<T>) -> Result<T> {
         let servers = round_robin(self.servers, MIN_SESSIONS.max(self.servers.len()));
         let mut engine = Engine::open(&servers, self.target.options(DEPTH), self.clock, stop.clone(), |_| {})?;
-        let tree = &mut Preparation { engine: &mut engine, sessions: servers.len(), setup: self };
-        let result = if stop.is_set() { Err(Failure::Interrupted) } else { work(tree) };
+        let preparation = &mut Preparation { engine: &mut engine, sessions: servers.len(), setup: self };
+        let result = if stop.is_set() { Err(Failure::Interrupted) } else { work(preparation) };
         engine.close();
         result
     }
@@ -180,7 +180,7 @@ impl Preparation<'_> {
         Ok(attempted)
     }
 
-    /// Removes the children of the prefix with the given names, and their children. Deeper znodes stay, and so do their
+    /// Removes the children of the prefix whose names match, and their children. Deeper znodes stay, and so do their
     /// ancestors. Returns the number of attempted deletes.
     pub fn remove_children(&mut self, matches_name: impl Fn(&str) -> bool) -> Result<u64> {
         let prefix = self.setup.keys.prefix().to_owned();

@@ -41,15 +41,15 @@ mod tests {
     use std::net::TcpListener;
     use std::time::Instant;
 
-    /// Starts a server that gives this answer to every word.
-    fn server_replying(answer: &'static str) -> SocketAddr {
+    /// Starts a server that sends this response to every four-letter command.
+    fn server_replying(response: &'static str) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         std::thread::spawn(move || {
             for stream in listener.incoming() {
                 let mut stream = stream.unwrap();
                 let _ = stream.read_exact(&mut [0; 4]);
-                let _ = stream.write_all(answer.as_bytes());
+                let _ = stream.write_all(response.as_bytes());
             }
         });
         address
@@ -61,13 +61,13 @@ mod tests {
         let (found, started_at) = (Leader::default(), Instant::now());
         track_leader(&[follower, leader, leader], &Security::default(), &found);
         while found.lock().unwrap().is_none() {
-            assert!(started_at.elapsed() < Duration::from_secs(60), "in vain");
+            assert!(started_at.elapsed() < Duration::from_secs(60), "no leader was found");
             std::thread::sleep(Duration::from_millis(5));
         }
         assert_eq!(*found.lock().unwrap(), Some(leader));
         let forbidden = server_replying("srvr is not executed because it is not in the whitelist.\n");
         while query_roles(&[forbidden].into(), &Security::default()).is_some() {
-            assert!(started_at.elapsed() < Duration::from_secs(60), "in vain");
+            assert!(started_at.elapsed() < Duration::from_secs(60), "polling would never stop");
         }
         assert!(query_roles(&[forbidden, follower].into(), &Security::default()).is_some());
     }

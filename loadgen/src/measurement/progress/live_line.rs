@@ -17,7 +17,7 @@ pub struct LiveLine {
     is_terminal: bool,
     pub quiet: bool,
     /// Seconds between two updates.
-    interval: u64,
+    interval_seconds: u64,
     seconds_seen: u64,
     /// The line is on the terminal, and must be erased before other output.
     is_visible: bool,
@@ -28,8 +28,8 @@ impl LiveLine {
     /// Shows a line every `interval` seconds; by default every second on a terminal, and every five seconds elsewhere.
     pub fn new(quiet: bool, interval: Option<u64>) -> LiveLine {
         let is_terminal = std::io::stderr().is_terminal();
-        let interval = interval.unwrap_or(if is_terminal { 1 } else { 5 }).max(1);
-        LiveLine { is_terminal, quiet, interval, seconds_seen: 0, is_visible: false, leader: Leader::default() }
+        let interval_seconds = interval.unwrap_or(if is_terminal { 1 } else { 5 }).max(1);
+        LiveLine { is_terminal, quiet, interval_seconds, seconds_seen: 0, is_visible: false, leader: Leader::default() }
     }
 
     /// Adds the leader among these servers to the line, if they report it.
@@ -40,10 +40,10 @@ impl LiveLine {
         self
     }
 
-    /// Takes each second of a measurement, and shows one in every `interval`, unless `quiet` is set.
+    /// Takes each second of a measurement, and shows one in every `interval_seconds`, unless `quiet` is set.
     pub fn show(&mut self, second: &Point, totals: &Totals) {
         self.seconds_seen += 1;
-        if self.quiet || !self.seconds_seen.is_multiple_of(self.interval) {
+        if self.quiet || !self.seconds_seen.is_multiple_of(self.interval_seconds) {
             return;
         }
         let mut text = describe(second, totals);

@@ -49,7 +49,7 @@ pub fn overview(sections: &[Section], with_verdicts: bool) -> Option<Chart> {
         Some(((first.load.as_ref().unwrap_or(&section.title), &primary_series(first)?.metric), section))
     });
     let compared = compared.collect_vec();
-    let loads = compared.iter().map(|(load, _)| *load).unique_by(|(name, metric)| (*name, &metric.key)).collect_vec();
+    let loads = compared.iter().map(|(key, _)| *key).unique_by(|(name, metric)| (*name, &metric.key)).collect_vec();
     let has_ratios =
         sections.iter().flat_map(Section::measurements).any(|measurement| measurement.baseline_ratio.is_some());
     let subtitle = if loads.len() > MAX_OVERVIEW_LOADS {
@@ -62,9 +62,9 @@ pub fn overview(sections: &[Section], with_verdicts: bool) -> Option<Chart> {
     let mut svg = ChartBuilder::with_width(NARROW_WIDTH, &format!("Medians and ranges{ratios}"), &subtitle);
     let mut descriptions = Vec::new();
     for &(load, metric) in loads.iter().take(MAX_OVERVIEW_LOADS) {
-        let disks =
+        let disk_sections =
             compared.iter().filter(|(key, _)| *key == (load, metric)).map(|(_, section)| *section).collect_vec();
-        let bars = Bars { with_verdicts, ..Bars::new(metric, &disks, MARGIN) };
+        let bars = Bars { with_verdicts, ..Bars::new(metric, &disk_sections, MARGIN) };
         let heading = format!("{load}: {}", label_with_direction(metric));
         if text_width(&heading) > NARROW_WIDTH {
             bars.draw_caption(&mut svg, "strong", load);
@@ -72,7 +72,7 @@ pub fn overview(sections: &[Section], with_verdicts: bool) -> Option<Chart> {
         } else {
             bars.draw_caption(&mut svg, "strong", &heading);
         }
-        for section in disks {
+        for section in disk_sections {
             if let Some(disk) = section.measurements().find_map(|measurement| measurement.disk.as_ref()) {
                 bars.draw_caption(&mut svg, "soft", disk);
             }

@@ -1,6 +1,6 @@
 //! Draws the charts of a failover: the distribution of write downtimes (gaps), and the write rate around the fault.
 
-use crate::reports::draw::{Axis, Canvas, Chart, ChartBuilder, Panel};
+use crate::reports::draw::{Axis, Canvas, Chart, ChartBuilder, Panel, Stroke};
 use crate::reports::model::RoundTimeline;
 use crate::reports::sections::{Section, System};
 use crate::results::metric::Unit;
@@ -14,8 +14,8 @@ const MAX_RATE_TO_MEDIAN: f64 = 3.0;
 
 /// Draws one chart for each group of clients.
 pub fn draw_gaps(section: &Section, name: &dyn Fn(&str) -> String) -> Vec<Chart> {
-    let first = section.measurements().find(|measurement| !measurement.gaps.is_empty());
-    let groups = first.into_iter().flat_map(|measurement| &measurement.gaps).enumerate();
+    let first_with_gaps = section.measurements().find(|measurement| !measurement.gaps.is_empty());
+    let groups = first_with_gaps.into_iter().flat_map(|measurement| &measurement.gaps).enumerate();
     groups.filter_map(|(index, (clients, _))| gaps_chart(section, clients, name(&format!("gaps-{index}")))).collect()
 }
 
@@ -28,13 +28,13 @@ fn sorted_gaps(system: &System, clients: &str) -> Vec<f64> {
 
 fn gaps_chart(section: &Section, clients: &str, name: String) -> Option<Chart> {
     let lines = section.items_by_system(1, |system| sorted_gaps(system, clients));
-    let all = || lines.iter().flat_map(|(_, lengths)| lengths.iter().copied());
+    let all_gaps = || lines.iter().flat_map(|(_, lengths)| lengths.iter().copied());
     if lines.is_empty() {
         return None;
     }
     let mut svg = ChartBuilder::new(&format!("Write downtime seen by {clients}"), &section.title);
     svg.legend(lines.iter().map(|(system, gaps)| (system.style, format!("{} ({} samples)", system.label, gaps.len()))));
-    let x = Axis::log("write downtime around the fault", Unit::NANOS, all());
+    let x = Axis::log("write downtime around the fault", Unit::NANOS, all_gaps());
     let panel = svg.panel(
         GAPS_PANEL_HEIGHT,
         x,
@@ -44,11 +44,11 @@ fn gaps_chart(section: &Section, clients: &str, name: String) -> Option<Chart> {
         let share = |n: usize| n as f64 / lengths.len() as f64;
         let step = |(index, ns): (usize, &f64)| [(*ns, share(index)), (*ns, share(index + 1))];
         let path = panel.path(lengths.iter().enumerate().flat_map(step));
-        svg.canvas.polyline(system.style, "main", &path);
+        svg.canvas.polyline(system.style, Stroke::Main, &path);
         for quantile in [0.5, 0.9, 1.0] {
             let rank = ((quantile * lengths.len() as f64).ceil() as usize).clamp(1, lengths.len());
             let ns = lengths[rank - 1];
-            let percent = Unit::Share.short(quantile);
+            let percent = Unit::Share.show_compact(quantile);
             let tip = format!("{}: {percent} within {}", system.label, Unit::NANOS.show(ns));
             svg.canvas.marker(system.style, panel.to_pixels(ns, share(rank)), &tip);
         }
@@ -89,9 +89,9 @@ pub fn draw_rounds(section: &Section, name: String) -> Option<Chart> {
     for (system, rounds) in &lines {
         let median = *lower_median(rounds);
         for round in rounds.iter().take(MAX_FAINT_ROUNDS).filter(|round| !std::ptr::eq(**round, median)) {
-            svg.canvas.polyline(system.style, "faint", &panel.path(round.writes.iter().copied()));
+            svg.canvas.polyline(system.style, Stroke::Faint, &panel.path(round.writes.iter().copied()));
         }
-        svg.canvas.polyline(system.style, "main", &panel.path(median.writes.iter().copied()));
+        svg.canvas.polyline(system.style, Stroke::Main, &panel.path(median.writes.iter().copied()));
     }
     mark_events(&mut svg.canvas, &panel, &lines);
     let mut sentences = lines.iter().map(|(system, rounds)| {

@@ -1,7 +1,7 @@
 //! Draws latency by percentile.
 
-use crate::reports::draw::{Axis, Chart, ChartBuilder};
-use crate::reports::model::Curve;
+use crate::reports::draw::{Axis, Chart, ChartBuilder, Stroke};
+use crate::reports::model::{ALL_KINDS, Curve};
 use crate::reports::sections::{Section, System};
 use crate::results::metric::Unit;
 use itertools::Itertools;
@@ -31,19 +31,22 @@ pub fn draw_curves(section: &Section, name: &dyn Fn(&str) -> String) -> Vec<Char
     }
     let curves = section.measurements().flat_map(|measurement| &measurement.curves);
     let mut kinds = curves.map(|curve| curve.name.as_str()).unique().collect_vec();
-    let kind_count = kinds.iter().filter(|kind| **kind != "all").count();
+    let kind_count = kinds.iter().filter(|kind| **kind != ALL_KINDS).count();
     if kind_count > MAX_KINDS {
-        kinds.retain(|kind| *kind == "all");
+        kinds.retain(|kind| *kind == ALL_KINDS);
     } else if kind_count > 0 {
-        kinds.retain(|kind| *kind != "all");
+        kinds.retain(|kind| *kind != ALL_KINDS);
     }
-    let of_kind = |(index, kind): (usize, &&str)| {
+    let chart_for_kind = |(index, kind): (usize, &&str)| {
         let lines = lines_by_system(section, kind);
-        let title =
-            if *kind == "all" { "Latency by percentile".into() } else { format!("Latency of {kind} by percentile") };
+        let title = if *kind == ALL_KINDS {
+            "Latency by percentile".into()
+        } else {
+            format!("Latency of {kind} by percentile")
+        };
         curves_chart(&lines, &title, section, name(&format!("latency-{index}")))
     };
-    kinds.iter().enumerate().filter_map(of_kind).collect()
+    kinds.iter().enumerate().filter_map(chart_for_kind).collect()
 }
 
 /// Returns the curves of a system's median repetition, one for each kind.
@@ -86,13 +89,10 @@ fn curves_chart(lines: &[Line<'_>], title: &str, section: &Section, name: String
         // The last point is the maximum. Its position on the axis follows from the number of values.
         let max_quantile = 1.0 - 1.0 / sample_count(line.curve).max(2) as f64;
         let points = panel.path(line.curve.points.iter().map(|(quantile, ns)| (quantile.min(max_quantile), *ns)));
-        let kind = if line.is_highlighted { "main" } else { "faint" };
-        svg.canvas.polyline(line.series, kind, &points);
+        let stroke = if line.is_highlighted { Stroke::Main } else { Stroke::Faint };
+        svg.canvas.polyline(line.series, stroke, &points);
         for (&(quantile, ns), pixel) in line.curve.points.iter().zip(points) {
-            if line.is_highlighted
-                && (quantile >= 1.0
-                    || MARKED_QUANTILES.iter().any(|marked| (quantile - marked).abs() < QUANTILE_TOLERANCE))
-            {
+            if line.is_highlighted && has_marker(quantile) {
                 let percentile = if quantile >= 1.0 {
                     "maximum".to_owned()
                 } else {
@@ -104,6 +104,10 @@ fn curves_chart(lines: &[Line<'_>], title: &str, section: &Section, name: String
         }
     }
     Some(svg.finish(name, lines.iter().filter(|line| line.is_highlighted).map(describe_curve).join(" ")))
+}
+
+fn has_marker(quantile: f64) -> bool {
+    quantile >= 1.0 || MARKED_QUANTILES.iter().any(|marked| (quantile - marked).abs() < QUANTILE_TOLERANCE)
 }
 
 /// Returns the number of values of a curve. If it is not known, ten values are assumed above the highest quantile below

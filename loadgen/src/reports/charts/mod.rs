@@ -16,18 +16,18 @@ const MAX_COMMAND_CHARS: usize = 20;
 
 /// Returns all charts for which a section has the data.
 pub fn of_section(section: &Section, number: usize) -> Vec<Chart> {
-    let named = |suffix: &str| name(number, section, suffix);
+    let name_with = |suffix: &str| chart_name(number, section, suffix);
     let mut charts = Vec::new();
-    charts.extend(bars::headlines(section, named("compared")));
-    charts.extend(failover::draw_gaps(section, &named));
-    charts.extend(failover::draw_rounds(section, named("around-the-fault")));
-    charts.extend(latency::draw_curves(section, &named));
-    charts.extend(timeline::draw_timeline(section, named("over-time")));
+    charts.extend(bars::headlines(section, name_with("compared")));
+    charts.extend(failover::draw_gaps(section, &name_with));
+    charts.extend(failover::draw_rounds(section, name_with("around-the-fault")));
+    charts.extend(latency::draw_curves(section, &name_with));
+    charts.extend(timeline::draw_timeline(section, name_with("over-time")));
     charts
 }
 
 /// Returns a unique name for each chart, for files and for references on a page: letters, digits and hyphens.
-fn name(number: usize, section: &Section, suffix: &str) -> String {
+fn chart_name(number: usize, section: &Section, suffix: &str) -> String {
     let plain: String =
         section.title.chars().map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' }).collect();
     let words: Vec<&str> = plain.split('-').filter(|word| !word.is_empty()).take(MAX_TITLE_WORDS).collect();
@@ -44,9 +44,13 @@ mod tests {
     use crate::reports::sections::sections;
 
     #[test]
-    fn names_are_safe_for_files_and_pages() {
+    fn report_without_sources_has_no_sections() {
         assert_eq!(sections(&[]).len(), 0);
-        let section = crate::reports::sections::Section::of_title("run", "1 × 1 deep, set/../\"<x>");
-        assert_eq!(name(3, &section, "compared"), "03-run-1-1-deep-set-x-compared");
+    }
+
+    #[test]
+    fn names_are_safe_for_files_and_pages() {
+        let section = Section::of_title("run", "1 × 1 deep, set/../\"<x>");
+        assert_eq!(chart_name(3, &section, "compared"), "03-run-1-1-deep-set-x-compared");
     }
 }

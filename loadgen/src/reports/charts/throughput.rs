@@ -1,7 +1,7 @@
 //! Throughput/latency curves: p50 and p99 against the achieved rate, over measurements that differ only in their load.
 
 use crate::reports::curve_position::CurvePosition;
-use crate::reports::draw::{Axis, Chart, ChartBuilder};
+use crate::reports::draw::{Axis, Chart, ChartBuilder, Stroke};
 use crate::reports::model::LoadPoint;
 use crate::reports::sections::{Section, find_or_push};
 use crate::results::metric::Unit;
@@ -42,15 +42,15 @@ pub fn charts(sections: &[Section]) -> Vec<Chart> {
     for system in sections.iter().flat_map(|section| &section.systems) {
         for measurement in &system.measurements {
             let Some(position) = &measurement.position else { continue };
-            let index = find_or_push(&mut families, CurveFamily { position, lines: Vec::new() }, |known| {
+            let family_index = find_or_push(&mut families, CurveFamily { position, lines: Vec::new() }, |known| {
                 &known.position.family
             });
-            let lines = &mut families[index].lines;
+            let lines = &mut families[family_index].lines;
             let line = Line { style: system.style, label: &system.label, levels: Levels::new() };
-            let index = find_or_push(lines, line, |line| &line.style);
+            let line_index = find_or_push(lines, line, |line| &line.style);
             for point in &measurement.load_points {
                 let level = point.offered.unwrap_or(position.level);
-                lines[index].levels.entry(level.abs().to_bits()).or_default().push(*point);
+                lines[line_index].levels.entry(level.abs().to_bits()).or_default().push(*point);
             }
         }
     }
@@ -76,15 +76,15 @@ impl CurveFamily<'_> {
         let overload =
             if points().any(LoadPoint::is_overloaded) { " (circled: the offered rate was not reached)" } else { "" };
         let x_title = format!("achieved operations per second{overload}");
-        let axis = if is_wide { Axis::log } else { Axis::from_zero };
-        let x = axis(&x_title, Unit::Rate, rates());
+        let make_axis = if is_wide { Axis::log } else { Axis::from_zero };
+        let x = make_axis(&x_title, Unit::Rate, rates());
         let percentiles: [(&str, LatencyGetter); 2] = [("p50", |point| point.p50), ("p99", |point| point.p99)];
         for (percentile, latency) in percentiles {
             let y = Axis::log(&format!("{percentile} latency"), Unit::NANOS, points().map(latency));
             let panel = svg.panel(PANEL_HEIGHT, x.clone(), y);
             for (style, label, points) in &lines {
                 let path = panel.path(points.iter().map(|point| (point.achieved, latency(point))));
-                svg.canvas.polyline(*style, "main", &path);
+                svg.canvas.polyline(*style, Stroke::Main, &path);
                 for (point, pixel) in points.iter().zip(path) {
                     if point.is_overloaded() {
                         svg.canvas.ring(*style, pixel);

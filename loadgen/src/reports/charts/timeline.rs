@@ -1,6 +1,6 @@
 //! Draws throughput and latency over time.
 
-use crate::reports::draw::{Axis, Canvas, Chart, ChartBuilder, Panel};
+use crate::reports::draw::{Axis, Canvas, Chart, ChartBuilder, Panel, Stroke};
 use crate::reports::model::Point;
 use crate::reports::sections::{Section, System};
 use crate::results::metric::Unit;
@@ -42,10 +42,10 @@ pub fn draw_timeline(section: &Section, name: String) -> Option<Chart> {
         latency.shade(&mut svg.canvas, 0.0, warmup_end, "warm-up");
         for (system, timeline) in &timelines {
             // `Point::latencies` returns p50, which gets the thick line, and then p99.
-            for (percentile, kind) in ["main", "light"].into_iter().enumerate() {
+            for (index, stroke) in [Stroke::Main, Stroke::Light].into_iter().enumerate() {
                 let points =
-                    timeline.iter().filter_map(|interval| Some((interval.end_ns(), interval.latencies()[percentile]?)));
-                svg.canvas.polyline(system.style, kind, &latency.path(points));
+                    timeline.iter().filter_map(|interval| Some((interval.end_ns(), interval.latencies()[index]?)));
+                svg.canvas.polyline(system.style, stroke, &latency.path(points));
             }
         }
     }
@@ -54,11 +54,11 @@ pub fn draw_timeline(section: &Section, name: String) -> Option<Chart> {
 
 fn draw_rate(canvas: &mut Canvas, panel: &Panel, system: &System, timeline: &[Point]) {
     let path = panel.path(timeline.iter().map(|interval| (interval.end_ns(), interval.rate)));
-    canvas.polyline(system.style, "main", &path);
+    canvas.polyline(system.style, Stroke::Main, &path);
     // At most ten marks, and one at each point with errors.
     let marker_step = timeline.len().div_ceil(10);
     for (index, (interval, pixel)) in timeline.iter().zip(path).enumerate() {
-        let when = format!("{}, {}", system.label, Unit::NANOS.short(interval.end_ns()));
+        let when = format!("{}, {}", system.label, Unit::NANOS.show_compact(interval.end_ns()));
         if interval.errors > 0 {
             let tip = format!("{when}: {} errors", Unit::Count.show(interval.errors as f64));
             canvas.polygon("mark-warn", pixel, &ERROR_MARKER, &tip);

@@ -80,7 +80,9 @@ impl Axis {
         let positive = values.into_iter().filter(|v| v.is_finite() && *v > 0.0);
         let (low, high) = positive.fold((f64::MAX, f64::MIN_POSITIVE), |(low, high), v| (low.min(v), high.max(v)));
         let (low, high) = if low <= high { (low, high) } else { (1.0, 10.0) };
+        // Bounded, so that rounding outwards gives finite, positive ends.
         let (low, high) = (low.clamp(1e-250, 1e250), high.clamp(1e-250, 1e250));
+        // The ends must differ, even if all values are equal.
         let (low, high) = (low.max(high / MAX_LOG_RANGE), high.max(low * 1.01));
         Axis { title: title.to_owned(), unit, scale: Scale::Log { low: round_below(low), high: round_above(high) } }
     }
@@ -112,11 +114,15 @@ impl Axis {
     }
 
     fn tick(&self, value: f64, is_labelled: bool) -> Tick {
-        Tick { position: self.position(value), text: if is_labelled { self.unit.short(value) } else { String::new() } }
+        Tick {
+            position: self.position(value),
+            text: if is_labelled { self.unit.show_compact(value) } else { String::new() },
+        }
     }
 
     fn linear_ticks(&self, low: f64, high: f64, step: f64) -> Vec<Tick> {
         let first = (low / step).ceil();
+        // The tolerance keeps the last tick despite rounding errors.
         let ticks = (0..MAX_LINEAR_TICKS)
             .map(|n| (first + f64::from(n)) * step)
             .take_while(|value| *value <= high + step * 1e-9);
@@ -134,6 +140,7 @@ impl Axis {
         for exponent in (first..=last).filter(|exponent| (exponent - first) % decade_step == 0) {
             for &digit in digits {
                 let value = digit * 10_f64.powi(exponent);
+                // The tolerance keeps the ticks at both ends despite rounding errors.
                 let is_in_range = (low * 0.999..=high * 1.001).contains(&value);
                 if is_in_range && (digit == 1.0 || decades <= MAX_DECADES_FOR_MINOR_TICKS) {
                     ticks.push(self.tick(value, digit == 1.0 || decades <= MAX_DECADES_FOR_MINOR_LABELS));
@@ -149,8 +156,8 @@ impl Axis {
             1 => "90 %".to_owned(),
             n => format!("99{}{} %", if n > 2 { "." } else { "" }, "9".repeat(n as usize - 2)),
         };
-        let whole = (0..=nines.floor() as i32).map(|n| (f64::from(n), percent(n)));
-        let with_median = whole.chain([(0.5_f64.log10().abs(), "50 %".to_owned())]);
+        let at_each_nine = (0..=nines.floor() as i32).map(|n| (f64::from(n), percent(n)));
+        let with_median = at_each_nine.chain([(0.5_f64.log10().abs(), "50 %".to_owned())]);
         with_median.map(|(at, text)| Tick { position: at / nines, text }).collect()
     }
 }

@@ -38,6 +38,27 @@ pub enum Anchor {
     End,
 }
 
+/// How prominently a line is drawn.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Stroke {
+    /// Thick, with the dash pattern of its series.
+    Main,
+    /// Thinner than the main line.
+    Light,
+    /// Thin and translucent.
+    Faint,
+}
+
+impl Stroke {
+    fn css_class(self) -> &'static str {
+        match self {
+            Stroke::Main => "main",
+            Stroke::Light => "light",
+            Stroke::Faint => "faint",
+        }
+    }
+}
+
 impl Canvas {
     pub fn into_svg(self) -> String {
         self.0
@@ -53,12 +74,12 @@ impl Canvas {
         let _ = writeln!(self.0, r#"<rect class="{class}" {position}>{}</rect>"#, tooltip(tip));
     }
 
-    /// Draws a line of a series, if there are at least two points. `kind` is `main` (dashed as the series is), `light`
-    /// or `faint`.
-    pub fn polyline(&mut self, series: usize, kind: &str, points: &[(f64, f64)]) {
+    /// Draws a line of a series, if there are at least two points.
+    pub fn polyline(&mut self, series: usize, stroke: Stroke, points: &[(f64, f64)]) {
         if points.len() >= 2 {
+            let class = stroke.css_class();
             let points = points.iter().map(|(x, y)| format!("{x:.1},{y:.1}")).join(" ");
-            let _ = writeln!(self.0, r#"<polyline class="l{} {kind}" points="{points}"/>"#, series % SERIES_STYLES);
+            let _ = writeln!(self.0, r#"<polyline class="l{} {class}" points="{points}"/>"#, series % SERIES_STYLES);
         }
     }
 
@@ -105,10 +126,10 @@ pub fn ellipsize(text: &str, width: f64) -> String {
     if text.chars().count() <= max_chars {
         return text.to_owned();
     }
-    let back = (max_chars - 1) / 2;
-    let front = max_chars - 1 - back;
-    let end = text.chars().count() - back;
-    text.chars().take(front).chain(['…']).chain(text.chars().skip(end)).collect()
+    let tail_chars = (max_chars - 1) / 2;
+    let head_chars = max_chars - 1 - tail_chars;
+    let tail_start = text.chars().count() - tail_chars;
+    text.chars().take(head_chars).chain(['…']).chain(text.chars().skip(tail_start)).collect()
 }
 
 #[cfg(test)]

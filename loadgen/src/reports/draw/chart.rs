@@ -1,7 +1,7 @@
 //! Assembles an SVG chart from a title, a legend and panels.
 
 use super::axis::Axis;
-use super::canvas::{Anchor, Canvas, ellipsize, escape, text_width};
+use super::canvas::{Anchor, Canvas, Stroke, ellipsize, escape, text_width};
 use super::layout::{
     BOTTOM_PADDING, CENTRE_TO_BASELINE, HEADER_HEIGHT, LEGEND_ENTRY_GAP, LEGEND_LABEL_LEFT, LEGEND_LINE_WIDTH,
     LEGEND_ROW_HEIGHT, MARGIN, MAX_LEGEND_LABEL_WIDTH, PANEL_LEFT, PANEL_RIGHT_MARGIN, STANDALONE_SCALE,
@@ -73,26 +73,17 @@ impl ChartBuilder {
         ChartBuilder::with_width(WIDTH, title, subtitle)
     }
 
+    /// As `new`, with another width. `legend` and `panel` still assume the default width.
     pub fn with_width(width: f64, title: &str, subtitle: &str) -> ChartBuilder {
         let mut canvas = Canvas::default();
         canvas.text("head", (MARGIN, TITLE_BASELINE), Anchor::Start, &ellipsize(title, width * TITLE_WIDTH_SHARE));
-        if subtitle.is_empty() {
-            return ChartBuilder {
-                canvas,
-                title: title.into(),
-                width,
-                bottom: HEADER_HEIGHT - LEGEND_ROW_HEIGHT,
-                has_single_series: false,
-            };
-        }
-        canvas.text("soft", (MARGIN, SUBTITLE_BASELINE), Anchor::Start, &ellipsize(subtitle, width - 2.0 * MARGIN));
-        ChartBuilder {
-            canvas,
-            title: format!("{title}: {subtitle}"),
-            width,
-            bottom: HEADER_HEIGHT,
-            has_single_series: false,
-        }
+        let (title, bottom) = if subtitle.is_empty() {
+            (title.to_owned(), HEADER_HEIGHT - LEGEND_ROW_HEIGHT)
+        } else {
+            canvas.text("soft", (MARGIN, SUBTITLE_BASELINE), Anchor::Start, &ellipsize(subtitle, width - 2.0 * MARGIN));
+            (format!("{title}: {subtitle}"), HEADER_HEIGHT)
+        };
+        ChartBuilder { canvas, title, width, bottom, has_single_series: false }
     }
 
     /// Draws the legend of colours, dashes and marks. An entry is the index of a series and its label.
@@ -107,7 +98,7 @@ impl ChartBuilder {
                 self.bottom += LEGEND_ROW_HEIGHT;
             }
             let y = self.bottom + MARGIN;
-            self.canvas.polyline(series, "main", &[(x, y), (x + LEGEND_LINE_WIDTH, y)]);
+            self.canvas.polyline(series, Stroke::Main, &[(x, y), (x + LEGEND_LINE_WIDTH, y)]);
             self.canvas.marker(series, (x + LEGEND_LINE_WIDTH / 2.0, y), "");
             self.canvas.text("", (x + LEGEND_LABEL_LEFT, y + CENTRE_TO_BASELINE), Anchor::Start, &text);
             x += width;

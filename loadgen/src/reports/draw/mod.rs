@@ -8,7 +8,7 @@ mod panel;
 mod style;
 
 pub use axis::Axis;
-pub use canvas::{Anchor, Canvas, ellipsize, escape, text_width};
+pub use canvas::{Anchor, Canvas, Stroke, ellipsize, escape, text_width};
 pub use chart::{Chart, ChartBuilder};
 pub use layout::NARROW_WIDTH;
 pub use panel::Panel;

@@ -65,12 +65,12 @@ impl Panel {
         for tick in self.x.ticks() {
             let x = self.left + tick.position * self.width;
             canvas.line("grid", (x, self.top), (x, bottom));
-            let half = text_width(&tick.text) / 2.0 + LABEL_GAP;
+            let half_width = text_width(&tick.text) / 2.0 + LABEL_GAP;
             // Skip a label that would overlap an earlier one.
-            if label_spans.iter().all(|(from, to)| x + half < *from || x - half > *to) {
-                let inside = x.min(WIDTH - half);
-                canvas.text("soft", (inside, bottom + X_LABEL_BASELINE), Anchor::Middle, &tick.text);
-                label_spans.push((x - half, x + half));
+            if label_spans.iter().all(|(from, to)| x + half_width < *from || x - half_width > *to) {
+                let label_x = x.min(WIDTH - half_width);
+                canvas.text("soft", (label_x, bottom + X_LABEL_BASELINE), Anchor::Middle, &tick.text);
+                label_spans.push((x - half_width, x + half_width));
             }
         }
         canvas.line("axis", (self.left, bottom), (right, bottom));

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 /// Returns what a reader of the metrics must know about the repetitions of a measurement.
 pub fn caveats(results: &[Value]) -> Vec<String> {
+    // Each counter is the sum of the values at its paths, which are separated by spaces.
     let counters = [
         ("/unsent", "scheduled operations were never sent: the latencies are lower bounds"),
         ("/unanswered", "operations were sent but received no response"),
@@ -16,14 +17,18 @@ pub fn caveats(results: &[Value]) -> Vec<String> {
         ("/verification/lost", "ACKNOWLEDGED WRITES LOST"),
     ];
     let counter_remarks = counters.into_iter().filter_map(|(paths, description)| {
-        let sum: f64 = results.iter().filter_map(|result| Metric::sum("", paths).of(result)).sum();
+        let sum: f64 = results.iter().filter_map(|result| Metric::sum("", paths).value_in(result)).sum();
         (sum > 0.0).then(|| format!("{} {description}", Unit::Count.show(sum)))
     });
-    let warning_lists = results.iter().filter_map(|result| result["warnings"].as_array()).filter(|all| !all.is_empty());
+    let warning_lists =
+        results.iter().filter_map(|result| result["warnings"].as_array()).filter(|list| !list.is_empty());
     let with_warnings = warning_lists.clone().count();
-    let all = results.len();
-    let how_often =
-        if all > 1 { format!(" ({with_warnings} of {all} repetitions had warnings)") } else { String::new() };
+    let repetitions = results.len();
+    let how_often = if repetitions > 1 {
+        format!(" ({with_warnings} of {repetitions} repetitions had warnings)")
+    } else {
+        String::new()
+    };
     // Repetitions tend to repeat their warnings, so only the first list is included.
     let warnings =
         warning_lists.take(1).flatten().filter_map(Value::as_str).map(|warning| format!("{warning}{how_often}"));
@@ -46,7 +51,8 @@ mod tests {
     #[test]
     fn caveats_add_up_over_the_repetitions() {
         let results = [
-            json!({"unsent": 1_200, "all": {"errors": {"NoNode": 2, "BadVersion": 1}}, "status": "failed", "failures": ["no disk"]}),
+            json!({"unsent": 1_200, "all": {"errors": {"NoNode": 2, "BadVersion": 1}},
+                   "status": "failed", "failures": ["no disk"]}),
             json!({"unsent": 0, "all": {"errors": {"NoNode": 1}}, "warnings": ["behind"], "verification": {"lost": 1}}),
         ];
         let unsent = "1,200 scheduled operations were never sent: the latencies are lower bounds";

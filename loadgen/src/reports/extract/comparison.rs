@@ -37,7 +37,7 @@ struct Cell {
     baseline_ratio: Option<Ratio>,
 }
 
-/// Reads a result of `compare`: every repetition is a measurement.
+/// Reads a result of `compare`: every repetition is a measurement. Merges its conclusions into `conclusions`.
 pub fn from_comparison(result: &Value, conclusions: &mut Conclusions) -> Result<Vec<Measurement>, serde_json::Error> {
     let comparison = Comparison::deserialize(result)?;
     conclusions.warnings.extend(comparison.conclusions.warnings.into_iter().chain(status_remarks(result)));

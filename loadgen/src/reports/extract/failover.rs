@@ -25,8 +25,11 @@ struct Round {
 struct Timeline {
     from_ms: f64,
     step_ms: f64,
+    /// Time at which loadgen began to undo the fault.
     undone_ms: f64,
+    /// Time at which the ensemble was healthy again.
     returned_ms: Option<f64>,
+    /// Number of acknowledged writes in each step.
     writes: Vec<u64>,
 }
 
@@ -51,8 +54,10 @@ pub fn from_failover(result: &Value) -> Result<Measurement, serde_json::Error> {
 impl Round {
     fn timeline(&self) -> Option<RoundTimeline> {
         let timeline = self.timeline.as_ref().filter(|timeline| timeline.step_ms > 0.0)?;
-        let point = |(index, n): (usize, &u64)| {
-            ((timeline.from_ms + index as f64 * timeline.step_ms) * NANOS_PER_MILLI, *n as f64 * 1e3 / timeline.step_ms)
+        let point = |(index, writes): (usize, &u64)| {
+            let start_ns = (timeline.from_ms + index as f64 * timeline.step_ms) * NANOS_PER_MILLI;
+            let writes_per_second = *writes as f64 * 1e3 / timeline.step_ms;
+            (start_ns, writes_per_second)
         };
         Some(RoundTimeline {
             downtime_ns: self.write_gap_ms * NANOS_PER_MILLI,

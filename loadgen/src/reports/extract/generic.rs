@@ -2,7 +2,7 @@
 //!
 //! A metric's name is its path in the document. Its unit follows from a suffix such as `_ms`.
 
-use super::load::points_of;
+use super::load::quantile_points_us;
 use crate::reports::model::{Curve, Measurement, NANOS_PER_MICRO, Series, series};
 use crate::results::guarantees::with_display_names;
 use crate::results::metric::{Metric, Unit, of_command};
@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 
 /// A report shows only this many metrics, which already fill several tables. The result file has all of them.
 const MAX_METRICS: usize = 40;
+/// A metric with one of these words in its name is summarized by its worst repetition.
+const WORST_CASE_WORDS: [&str; 5] = ["max", "missing", "lost", "expired", "elections"];
 
 pub fn from_any_result(result: &Value) -> Measurement {
     let mut measurement = Measurement::default();
@@ -26,41 +28,50 @@ pub fn from_any_result(result: &Value) -> Measurement {
 /// Adds all numbers and latency histograms in `value`, recursively. `path` has the keys that lead to it, separated by
 /// spaces; inside a list, it starts again with the item's name.
 fn collect_metrics(measurement: &mut Measurement, path: &str, value: &Value) {
-    if let Value::Array(items) = value {
-        // Only lists of uniquely named items hold metrics. If names repeat, the list is a timeline or a log.
-        let named: BTreeMap<&str, &Value> = items.iter().filter_map(|item| Some((name_of(item)?, item))).collect();
-        if named.len() == items.len() {
-            named.into_iter().for_each(|(name, item)| collect_metrics(measurement, name, item));
+    match value {
+        Value::Array(items) => {
+            // Only lists of uniquely named items hold metrics. If names repeat, the list is a timeline or a log.
+            let named: BTreeMap<&str, &Value> = items.iter().filter_map(|item| Some((name_of(item)?, item))).collect();
+            if named.len() == items.len() {
+                named.into_iter().for_each(|(name, item)| collect_metrics(measurement, name, item));
+            }
         }
-        return;
+        Value::Object(fields) => {
+            if let Ok(times) = Percentiles::deserialize(value) {
+                add_histogram(measurement, path, times);
+                return;
+            }
+            for (key, value) in fields {
+                let path = if path.is_empty() { key.clone() } else { format!("{path} {key}") };
+                collect_metrics(measurement, &path, value);
+            }
+        }
+        _ => {
+            if let Some(number) = value.as_f64().filter(|number| number.is_finite()) {
+                add_number(measurement, path, number);
+            }
+        }
     }
-    let Value::Object(fields) = value else {
-        if let Some(number) = value.as_f64().filter(|number| number.is_finite()) {
-            let (name, unit) = split_unit(path);
-            let is_worst =
-                name.split(' ').any(|word| ["max", "missing", "lost", "expired", "elections"].contains(&word));
-            let metric = Metric::new(&name, "", unit).descriptive();
-            measurement
-                .metrics
-                .push(Series { metric: if is_worst { metric.worst() } else { metric }, values: vec![number] });
-        }
-        return;
-    };
-    if let Ok(times) = Percentiles::deserialize(value) {
-        let (name, _) = split_unit(path);
-        let points = points_of(times).into_iter().map(|(q, us)| (q, us * NANOS_PER_MICRO)).collect();
-        measurement.curves.push(Curve { name: name.clone(), count: None, points });
-        // Wrapping the percentiles as a result of `run` reuses its latency metrics.
-        for mut series in series(of_command("run"), &json!({"all": {"latency_us": times}})) {
-            series.metric.label = format!("{name} {}", series.metric.label.trim_end_matches(" latency"));
-            series.metric.key = series.metric.label.clone();
-            measurement.metrics.push(series);
-        }
-        return;
-    }
-    for (key, value) in fields {
-        let path = if path.is_empty() { key.clone() } else { format!("{path} {key}") };
-        collect_metrics(measurement, &path, value);
+}
+
+fn add_number(measurement: &mut Measurement, path: &str, number: f64) {
+    let (name, unit) = split_unit(path);
+    let shows_worst_case = name.split(' ').any(|word| WORST_CASE_WORDS.contains(&word));
+    let metric = Metric::new(&name, "", unit).descriptive();
+    let metric = if shows_worst_case { metric.worst() } else { metric };
+    measurement.metrics.push(Series { metric, values: vec![number] });
+}
+
+/// Adds the curve and the latency metrics of a histogram in microseconds.
+fn add_histogram(measurement: &mut Measurement, path: &str, times: Percentiles) {
+    let (name, _) = split_unit(path);
+    let points = quantile_points_us(times).into_iter().map(|(q, us)| (q, us * NANOS_PER_MICRO)).collect();
+    measurement.curves.push(Curve { name: name.clone(), count: None, points });
+    // Wrapping the percentiles as a result of `run` reuses its latency metrics.
+    for mut series in series(of_command("run"), &json!({"all": {"latency_us": times}})) {
+        series.metric.label = format!("{name} {}", series.metric.label.trim_end_matches(" latency"));
+        series.metric.key = series.metric.label.clone();
+        measurement.metrics.push(series);
     }
 }
 

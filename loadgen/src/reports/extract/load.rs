@@ -1,6 +1,6 @@
 //! Extracts the measurement from a result of `run` or `fill`.
 
-use crate::reports::model::{Curve, LoadPoint, Measurement, NANOS_PER_MICRO, Point, Series, series};
+use crate::reports::model::{ALL_KINDS, Curve, LoadPoint, Measurement, NANOS_PER_MICRO, Point, Series, series};
 use crate::results::metric::of_command;
 use loadgen_driver::times::Percentiles;
 use serde::Deserialize;
@@ -49,7 +49,7 @@ pub fn from_load(result: &Value) -> Result<Measurement, serde_json::Error> {
     let mut curves: Vec<Curve> = load.kinds.iter().filter_map(|(name, kind)| kind.curve(name)).collect();
     // With a single kind, the curve of all operations would be a duplicate.
     if curves.len() != 1 {
-        curves.extend(load.all.curve("all"));
+        curves.extend(load.all.curve(ALL_KINDS));
     }
     let kinds = if load.kinds.len() > 1 {
         load.kinds.iter().map(|(name, kind)| (name.clone(), kind.metrics(load.rate, load.all.operations))).collect()
@@ -79,16 +79,15 @@ impl LoadResult {
 }
 
 impl KindResult {
-    /// Returns the metrics of `run` for only this kind. Without a recorded rate, it gets its share of the total
-    /// `rate`.
-    fn metrics(&self, rate: f64, total_operations: u64) -> Vec<Series> {
+    /// Returns the metrics of `run` for only this kind. Without a recorded rate, it gets its share of `total_rate`.
+    fn metrics(&self, total_rate: f64, total_operations: u64) -> Vec<Series> {
         let share = if total_operations > 0 { self.operations as f64 / total_operations as f64 } else { 0.0 };
-        let as_run = json!({"rate": self.rate.unwrap_or(rate * share), "all": {"latency_us": self.latency_us}});
+        let as_run = json!({"rate": self.rate.unwrap_or(total_rate * share), "all": {"latency_us": self.latency_us}});
         series(of_command("run"), &as_run)
     }
 
     fn curve(&self, name: &str) -> Option<Curve> {
-        let coarse = || self.latency_us.map(points_of).unwrap_or_default();
+        let coarse = || self.latency_us.map(quantile_points_us).unwrap_or_default();
         let points = if self.distribution.is_empty() { coarse() } else { self.distribution.clone() };
         let points: Vec<(f64, f64)> = points
             .into_iter()
@@ -99,8 +98,8 @@ impl KindResult {
     }
 }
 
-/// Returns the percentiles as points of a curve: older documents have no others.
-pub fn points_of(latency: Percentiles) -> Vec<(f64, f64)> {
+/// Returns the percentiles as pairs of quantile and microseconds, for results that lack a full distribution.
+pub fn quantile_points_us(latency: Percentiles) -> Vec<(f64, f64)> {
     let values = [latency.min, latency.p50, latency.p90, latency.p99, latency.p99_9, latency.p99_99, latency.max];
     [0.0, 0.5, 0.9, 0.99, 0.999, 0.9999, 1.0].into_iter().zip(values).collect()
 }

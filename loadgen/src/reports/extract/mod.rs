@@ -24,26 +24,22 @@ pub fn measurements(file: &Path, document: &Document, conclusions: &mut Conclusi
     let command = document.command.as_str();
     let extracted = match command {
         "run" | "fill" => {
-            let position = (command == "run").then(|| CurvePosition::of(&document.settings));
-            from_load(&document.result).map(|load| vec![Measurement { position, ..load }])
+            let position = (command == "run").then(|| CurvePosition::from_settings(&document.settings));
+            from_load(&document.result).map(|load| Measurement { position, ..load })
         }
-        "failover" => from_failover(&document.result).map(|failover| vec![failover]),
+        "failover" => from_failover(&document.result),
         "compare" => {
             // These warnings are optional: a document without a valid list of them can still be reported.
             conclusions.omissions.extend(
                 Vec::deserialize(document.settings.get("warnings").unwrap_or(&Value::Null)).unwrap_or_default(),
             );
-            from_comparison(&document.result, conclusions)
+            return from_comparison(&document.result, conclusions).with_context(|| malformed_message(file, command));
         }
-        _ => Ok(vec![from_any_result(&document.result)]),
+        _ => Ok(from_any_result(&document.result)),
     };
-    let mut measurements = extracted.with_context(|| malformed_message(file, command))?;
-    if command == "compare" {
-        return Ok(measurements);
-    }
-    // Every other command yields exactly one measurement.
-    measurements[0].remarks = caveats(std::slice::from_ref(&document.result));
-    let has_results = !measurements[0].metrics.is_empty();
+    let mut measurement = extracted.with_context(|| malformed_message(file, command))?;
+    measurement.remarks = caveats(std::slice::from_ref(&document.result));
+    let has_results = !measurement.metrics.is_empty();
     ensure!(has_results, "{}: the output of `loadgen {command}` has no results to show", file.display());
-    Ok(measurements)
+    Ok(vec![measurement])
 }

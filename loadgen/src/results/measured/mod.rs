@@ -88,7 +88,7 @@ impl Measured {
         });
         // A failed scrape becomes a warning below.
         let scrapes = outcome.scrapes.as_ref().and_then(|scrapes| scrapes.as_ref().ok());
-        let kind = |counts: &Counts| KindResult::new(counts, totals.seconds());
+        let kind_result = |counts: &Counts| KindResult::new(counts, totals.seconds());
         let mut measured = Measured {
             status: Status::of(&failures, outcome.ended.interrupted),
             failures,
@@ -104,8 +104,8 @@ impl Measured {
             unanswered: outcome.ended.unanswered + lost_in_flight as u64,
             reconnections: outcome.ended.reconnected,
             events: totals.events,
-            all: kind(&all),
-            kinds: totals.kinds.iter().map(|(op, counts)| (op.name(), kind(counts))).collect(),
+            all: kind_result(&all),
+            kinds: totals.kinds.iter().map(|(op, counts)| (op.name(), kind_result(counts))).collect(),
             server: server.or_else(|| ServerCost::of_metrics(scrapes?, totals)),
             fsync: scrapes.and_then(Scrapes::fsyncs),
             warm_up: None,
@@ -197,6 +197,6 @@ pub fn keeps_up(completed: u64, scheduled: u64, seconds: f64) -> bool {
     const MAX_LATE_SHARE: f64 = 0.03;
     /// Minimum of that share, in seconds of the schedule: in a short window the share alone would be almost nothing.
     const MIN_GRACE_SECONDS: f64 = 0.15;
-    let late = MAX_LATE_SHARE.max(MIN_GRACE_SECONDS / seconds).min(1.0);
-    completed as f64 >= scheduled as f64 * (1.0 - late) - 1.0
+    let tolerated_share = MAX_LATE_SHARE.max(MIN_GRACE_SECONDS / seconds).min(1.0);
+    completed as f64 >= scheduled as f64 * (1.0 - tolerated_share) - 1.0
 }

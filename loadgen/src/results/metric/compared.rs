@@ -7,10 +7,10 @@ fn metric(key: &str, label: &str, path: &str, unit: Unit) -> Metric {
     Metric::new(key, path, unit).labelled(label)
 }
 
-/// Defines the median of a time over the rounds of a failover. `field` holds its quantiles, and `rounds` is the path of
+/// Defines the median of a time over the rounds of a failover. `field` holds its quantiles, and `rounds_path` leads to
 /// the individual values.
-fn of_rounds(key: &str, label: &str, field: &str, rounds: &'static str) -> Metric {
-    Metric { summary: Summary::OfRounds(rounds), ..metric(key, label, &format!("/{field}/p50"), Unit::MILLIS) }
+fn of_rounds(key: &str, label: &str, field: &str, rounds_path: &'static str) -> Metric {
+    Metric { summary: Summary::OfRounds(rounds_path), ..metric(key, label, &format!("/{field}/p50"), Unit::MILLIS) }
 }
 
 static RUN: LazyLock<Vec<Metric>> = LazyLock::new(|| {
@@ -33,7 +33,6 @@ static RUN: LazyLock<Vec<Metric>> = LazyLock::new(|| {
 static FAILOVER: LazyLock<Vec<Metric>> = LazyLock::new(|| {
     let survivors = "/rounds/*/survivor_gap_ms/*";
     let displaced = "/rounds/*/displaced_gap_ms/*";
-    let losses = "max connections lost at";
     let unknown = "/survivors/unknown_writes /displaced/unknown_writes";
     vec![
         of_rounds("write_gap_p50_ms", "write downtime p50", "write_gap_ms", "/rounds/*/write_gap_ms").headline(),
@@ -42,12 +41,22 @@ static FAILOVER: LazyLock<Vec<Metric>> = LazyLock::new(|| {
         of_rounds("displaced_gap_p50_ms", "downtime at the failed server, p50", "displaced_gap_ms", displaced)
             .headline(),
         of_rounds("back_p50_ms", "server recovery time, p50", "back_ms", "/rounds/*/back_ms"),
-        metric("survivor_losses", &format!("{losses} surviving servers"), "/survivors/connections_lost", Unit::Count)
-            .worst(),
+        metric(
+            "survivor_losses",
+            "max connections lost at surviving servers",
+            "/survivors/connections_lost",
+            Unit::Count,
+        )
+        .worst(),
         metric("lost_writes", "max acknowledged writes lost", "/verification/lost", Unit::Count).worst(),
-        metric("displaced_losses", &format!("{losses} the failed server"), "/displaced/connections_lost", Unit::Count)
-            .worst()
-            .descriptive(),
+        metric(
+            "displaced_losses",
+            "max connections lost at the failed server",
+            "/displaced/connections_lost",
+            Unit::Count,
+        )
+        .worst()
+        .descriptive(),
         Metric::sum("unknown_writes", unknown).labelled("writes with unknown outcome").descriptive(),
         of_rounds("steady_gap_p50_ms", "write gap before the fault", "steady_gap_ms", "/rounds/*/steady_gap_ms")
             .descriptive(),

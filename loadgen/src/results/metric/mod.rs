@@ -110,7 +110,7 @@ impl Metric {
     }
 
     /// Returns the value in a result; `None` if it was not measured. A sum is then 0, never `None`.
-    pub fn of(&self, result: &Value) -> Option<f64> {
+    pub fn value_in(&self, result: &Value) -> Option<f64> {
         let values = self.paths.split(' ').flat_map(|path| select(result, path));
         if self.is_sum { Some(values.fold(0.0, |sum, value| sum + value)) } else { values.reduce(f64::max) }
     }
@@ -119,7 +119,7 @@ impl Metric {
     pub fn samples(&self, result: &Value) -> Vec<f64> {
         match self.summary {
             Summary::OfRounds(path) => select(result, path),
-            Summary::Median | Summary::Maximum => self.of(result).into_iter().collect(),
+            Summary::Median | Summary::Maximum => self.value_in(result).into_iter().collect(),
         }
     }
 }
@@ -132,10 +132,10 @@ mod tests {
     #[test]
     fn several_values_give_their_maximum_or_their_sum() {
         let result = json!({"a": [1, 4], "b": 2});
-        assert_eq!(Metric::new("m", "/a/* /b", Unit::Count).of(&result), Some(4.0));
-        assert_eq!(Metric::sum("m", "/a/* /b").of(&result), Some(7.0));
+        assert_eq!(Metric::new("m", "/a/* /b", Unit::Count).value_in(&result), Some(4.0));
+        assert_eq!(Metric::sum("m", "/a/* /b").value_in(&result), Some(7.0));
         assert_eq!(
-            (Metric::new("m", "/c", Unit::Count).of(&result), Metric::sum("m", "/c/*").of(&result)),
+            (Metric::new("m", "/c", Unit::Count).value_in(&result), Metric::sum("m", "/c/*").value_in(&result)),
             (None, Some(0.0))
         );
     }

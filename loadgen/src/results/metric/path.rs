@@ -17,7 +17,8 @@ fn apply_path_step<'v>(value: &'v Value, step: &str) -> Vec<&'v Value> {
         (_, Some((field, wanted))) => {
             let is_equal = value[field.trim_end_matches('!')].to_string().trim_matches('"') == wanted;
             let is_negated = field.ends_with('!');
-            if is_equal == is_negated { Vec::new() } else { vec![value] }
+            let holds = is_equal != is_negated;
+            if holds { vec![value] } else { Vec::new() }
         }
         (Value::Array(items), _) if step == "*" => items.iter().collect(),
         (Value::Object(fields), _) if step == "*" => fields.values().collect(),

@@ -29,12 +29,12 @@ impl Unit {
             Unit::Rate => format!("{}/s", three_digits(value)),
             Unit::Count if value.fract() == 0.0 => count(value),
             Unit::Count | Unit::Plain => three_digits(value),
-            Unit::Bytes | Unit::Share => self.short(value),
+            Unit::Bytes | Unit::Share => self.show_compact(value),
         }
     }
 
     /// Formats a value for an axis, with no more digits than needed.
-    pub fn short(self, value: f64) -> String {
+    pub fn show_compact(self, value: f64) -> String {
         let scaled = |value: f64, scales: &[(f64, &str)]| {
             // The tolerance keeps a rounding error from selecting the smaller unit.
             let fits = scales.iter().rev().find(|(scale, _)| value.abs() >= scale * 0.9999);
@@ -66,11 +66,14 @@ mod tests {
 
     #[test]
     fn axis_labels_have_no_superfluous_digits() {
-        let time = [500.0, 1e3, 2.5e6, 1e7, 1e9, 1.2e11].map(|ns| Unit::NANOS.short(ns));
+        let time = [500.0, 1e3, 2.5e6, 1e7, 1e9, 1.2e11].map(|ns| Unit::NANOS.show_compact(ns));
         assert_eq!(time, ["500 ns", "1 µs", "2.5 ms", "10 ms", "1 s", "120 s"]);
-        assert_eq!([0.0, 20.0, 2_500.0, 1e4, 3e6].map(|n| Unit::Rate.short(n)), ["0", "20", "2.5 k", "10 k", "3 M"]);
-        assert_eq!(Unit::Bytes.short(1_572_864.0), "1.5 MiB");
-        assert_eq!([0.999, 0.5, 1.0].map(|share| Unit::Share.short(share)), ["99.9 %", "50 %", "100 %"]);
+        assert_eq!(
+            [0.0, 20.0, 2_500.0, 1e4, 3e6].map(|n| Unit::Rate.show_compact(n)),
+            ["0", "20", "2.5 k", "10 k", "3 M"]
+        );
+        assert_eq!(Unit::Bytes.show_compact(1_572_864.0), "1.5 MiB");
+        assert_eq!([0.999, 0.5, 1.0].map(|share| Unit::Share.show_compact(share)), ["99.9 %", "50 %", "100 %"]);
     }
 
     #[test]

@@ -54,7 +54,7 @@ impl Outcome {
             format!(
                 "{}{rest}{qualifier}: {}.",
                 initial.to_uppercase(),
-                listed(&texts.map(|(_, text)| text).collect_vec())
+                join_abbreviated(&texts.map(|(_, text)| text).collect_vec())
             )
         });
         sentences.join(" ")
@@ -62,8 +62,9 @@ impl Outcome {
 }
 
 /// Joins names with semicolons, and abbreviates a long list.
-pub fn listed(names: &[String]) -> String {
+pub fn join_abbreviated(names: &[String]) -> String {
     match names.len() {
+        // "and 1 more" would be no shorter than the name that it replaces.
         count if count > MAX_LISTED + 1 => {
             format!("{}; and {} more", names[..MAX_LISTED].join("; "), count - MAX_LISTED)
         }
@@ -92,7 +93,7 @@ impl Finding<'_> {
     }
 
     /// Formats the ratio and its interval, in parentheses after a space; empty if a value is 0.
-    pub fn interval(&self) -> String {
+    pub fn format_interval(&self) -> String {
         match (self.values, self.ratio) {
             ([first, second], _) if first <= 0.0 || second <= 0.0 => String::new(),
             ([first, second], None) => format!(" ({}×)", format_ratio(first / second)),
@@ -103,9 +104,9 @@ impl Finding<'_> {
     }
 
     /// Formats both values and their ratio.
-    pub fn numbers(&self) -> String {
+    pub fn format_values(&self) -> String {
         let [first, second] = self.values.map(|value| self.metric.unit.show(value));
-        format!("{first} vs. {second}{}", self.interval())
+        format!("{first} vs. {second}{}", self.format_interval())
     }
 }
 
@@ -127,7 +128,7 @@ pub fn describe<'m>([first, second]: [&str; 2], findings: impl Iterator<Item = F
     // Skip descriptive metrics, and counters that are zero for both variants.
     let findings = findings.filter(|finding| finding.metric.better != Better::Neither && finding.values != [0.0, 0.0]);
     let text = Outcome::group(
-        findings.map(|finding| (finding.outcome(), format!("{} {}", finding.metric.label, finding.numbers()))),
+        findings.map(|finding| (finding.outcome(), format!("{} {}", finding.metric.label, finding.format_values()))),
     );
     (!text.is_empty()).then(|| format!("{first} vs. {second}. {text}"))
 }

@@ -5,5 +5,5 @@ mod ratio;
 #[cfg(test)]
 mod tests;
 
-pub use finding::{Finding, Outcome, describe, format_ratio, listed};
+pub use finding::{Finding, Outcome, describe, format_ratio, join_abbreviated};
 pub use ratio::{MIN_REPETITIONS_TO_STOP, RULE, Ratio, Verdict};

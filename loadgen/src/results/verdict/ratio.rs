@@ -69,13 +69,13 @@ impl TrimmedMean {
     /// Leaves out the highest and the lowest sixth, as Yuen's test does: one stall of a shared disk would otherwise
     /// hide any difference. For a maximum the worst value matters most, so nothing is trimmed. Returns `None` for fewer
     /// than two values.
-    fn of(logarithms: impl Iterator<Item = f64>, summary: Summary) -> Option<TrimmedMean> {
+    fn from_logarithms(logarithms: impl Iterator<Item = f64>, summary: Summary) -> Option<TrimmedMean> {
         let all = logarithms.sorted_by(f64::total_cmp).collect_vec();
         let trimmed = if summary == Summary::Maximum { 0 } else { all.len() / 6 };
         let kept = &all[trimmed..all.len() - trimmed];
         let degrees_of_freedom = kept.len().checked_sub(1).filter(|degrees| *degrees > 0)?;
         let mean = |values: &[f64]| values.iter().sum::<f64>() / values.len() as f64;
-        let winsorized = all.iter().map(|value| value.clamp(kept[0], kept[degrees_of_freedom])).collect_vec();
+        let winsorized = all.iter().map(|value| value.clamp(kept[0], kept[kept.len() - 1])).collect_vec();
         let centre = mean(&winsorized);
         let squares: f64 = winsorized.iter().map(|value| (value - centre).powi(2)).sum();
         Some(TrimmedMean {
@@ -87,6 +87,7 @@ impl TrimmedMean {
 
     /// Converts this difference of logarithms to a ratio with its confidence interval.
     fn ratio(&self) -> Option<Ratio> {
+        // Between two rows, the one with fewer degrees of freedom gives the wider, safer interval.
         let (_, quantile) = T_QUANTILES.into_iter().rfind(|row| row.0 <= self.degrees_of_freedom)?;
         let margin = quantile * self.variance.sqrt();
         let is_likely_different = self.value.abs() >= MIN_DIFFERENT_RATIO.ln().max(margin);
@@ -109,13 +110,17 @@ impl Ratio {
     /// Compares values that were measured in pairs, which cancels a drift of the machine. `None` with fewer than two
     /// pairs.
     pub fn paired(pairs: impl IntoIterator<Item = (f64, f64)>, summary: Summary) -> Option<Ratio> {
-        TrimmedMean::of(pairs.into_iter().map(|(first, second)| logarithm(first) - logarithm(second)), summary)?.ratio()
+        TrimmedMean::from_logarithms(
+            pairs.into_iter().map(|(first, second)| logarithm(first) - logarithm(second)),
+            summary,
+        )?
+        .ratio()
     }
 
     /// Compares independent values. `None` with fewer than two on a side.
     pub fn unpaired(first: &[f64], second: &[f64], summary: Summary) -> Option<Ratio> {
         let [first, second] =
-            [first, second].map(|values| TrimmedMean::of(values.iter().copied().map(logarithm), summary));
+            [first, second].map(|values| TrimmedMean::from_logarithms(values.iter().copied().map(logarithm), summary));
         let (first, second) = first.zip(second)?;
         let degrees_of_freedom = 2 * first.degrees_of_freedom.min(second.degrees_of_freedom);
         TrimmedMean {

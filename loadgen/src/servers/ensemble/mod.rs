@@ -25,7 +25,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(90);
 /// Timeout for each wait of a shutdown: after SIGTERM, after SIGKILL, and for the addresses to become free.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for all servers to be serving in [`Ensemble::await_healthy`].
-const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(10);
 /// An address that accepts no connection in this time counts as free.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -63,8 +63,7 @@ impl<'a> Ensemble<'a> {
         loop {
             let roles: Vec<Role> =
                 self.servers.iter().map(|server| query_role(*server, &self.credentials.security)).collect();
-            // A server that does not allow `srvr` cannot be checked further, and counts as serving.
-            if roles.iter().all(|role| role.serves() || *role == Role::Forbidden) {
+            if roles.iter().all(counts_as_serving) {
                 return Ok(());
             }
             check_tls_accepted(self.servers.iter().copied(), &roles).with_context(|| name.clone())?;
@@ -93,8 +92,8 @@ impl<'a> Ensemble<'a> {
         let mut tails = self.plan.start_commands.iter().filter_map(|StartCommand { log, .. }| {
             let text = String::from_utf8_lossy(&fs::read(log).ok()?).into_owned();
             let lines: Vec<&str> = text.lines().collect();
-            let last = &lines[lines.len().saturating_sub(LOG_TAIL_LINES)..];
-            (!last.is_empty()).then(|| format!("--- {}\n{}", log.display(), last.join("\n")))
+            let tail = &lines[lines.len().saturating_sub(LOG_TAIL_LINES)..];
+            (!tail.is_empty()).then(|| format!("--- {}\n{}", log.display(), tail.join("\n")))
         });
         tails.join("\n")
     }
@@ -103,17 +102,17 @@ impl<'a> Ensemble<'a> {
         &self.plan.addresses
     }
 
-    /// Fails unless each server is serving or does not allow `srvr`. Queries are retried for [`CHECK_TIMEOUT`] in
+    /// Fails unless each server is serving or does not allow `srvr`. Queries are retried for [`HEALTH_TIMEOUT`] in
     /// total, to allow for an election or a busy server.
     pub fn await_healthy(&self) -> Result<()> {
         let started_at = Instant::now();
         for server in &self.servers {
             loop {
                 let role = query_role(*server, &self.credentials.security);
-                if role.serves() || role == Role::Forbidden {
+                if counts_as_serving(&role) {
                     break;
                 }
-                if started_at.elapsed() > CHECK_TIMEOUT {
+                if started_at.elapsed() > HEALTH_TIMEOUT {
                     bail!("{}: {server} {role}\n{}", self.variant.name, self.log_tail());
                 }
                 std::thread::sleep(POLL_INTERVAL);
@@ -179,6 +178,11 @@ impl Drop for Ensemble<'_> {
         // A stop command may return before its server has exited.
         wait_while(STOP_TIMEOUT, || !self.plan.stop_commands.is_empty() && check_addresses_free(self.variant).is_err());
     }
+}
+
+/// A server that does not allow `srvr` cannot be checked further, so it is assumed to be serving.
+fn counts_as_serving(role: &Role) -> bool {
+    role.serves() || *role == Role::Forbidden
 }
 
 fn wait_while(timeout: Duration, mut condition: impl FnMut() -> bool) {

@@ -38,18 +38,18 @@ impl Scrape {
             }
             values.insert(name, value);
         }
-        let first = |names: &[&str]| names.iter().find_map(|name| values.get(name).copied());
-        // A standalone ZooKeeper counts reads among the requests in a batch.
-        let replicated = ["proposal_count", "learner_proposal_received_count"];
-        let is_positive = |name: &str| first(&[name, &format!("zk_{name}")]).is_some_and(|count| count > 0.0);
+        let first_exported = |names: &[&str]| names.iter().find_map(|name| values.get(name).copied());
+        // A standalone ZooKeeper counts reads among the requests in a batch. Only a replicated one has proposals.
+        let proposal_counters = ["proposal_count", "learner_proposal_received_count"];
+        let is_positive = |name: &str| first_exported(&[name, &format!("zk_{name}")]).is_some_and(|count| count > 0.0);
         Scrape {
             taken_at,
-            counts_only_writes: text.contains(PRODUCT) || replicated.into_iter().any(is_positive),
-            cpu_seconds: first(&["process_cpu_seconds_total"]),
-            rss_bytes: first(&["process_resident_memory_bytes", "zk_process_resident_memory_bytes"]),
-            threads: first(&["process_threads", "jvm_threads_current"]),
-            fsyncs: first(&["fsynctime_count", "zk_cnt_fsynctime"]),
-            transactions: first(&["sync_processor_batch_size_sum", "zk_sum_sync_processor_batch_size"]),
+            counts_only_writes: text.contains(PRODUCT) || proposal_counters.into_iter().any(is_positive),
+            cpu_seconds: first_exported(&["process_cpu_seconds_total"]),
+            rss_bytes: first_exported(&["process_resident_memory_bytes", "zk_process_resident_memory_bytes"]),
+            threads: first_exported(&["process_threads", "jvm_threads_current"]),
+            fsyncs: first_exported(&["fsynctime_count", "zk_cnt_fsynctime"]),
+            transactions: first_exported(&["sync_processor_batch_size_sum", "zk_sum_sync_processor_batch_size"]),
             fsync_buckets,
         }
     }

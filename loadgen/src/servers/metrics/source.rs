@@ -55,7 +55,7 @@ impl fmt::Display for Source {
 }
 
 /// Serializes a URL with its credentials masked.
-pub fn url_without_credentials<S: Serializer>(url: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {
+pub fn serialize_optional_url<S: Serializer>(url: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {
     url.as_deref().map(without_credentials).serialize(serializer)
 }
 
@@ -95,8 +95,8 @@ impl Source {
         };
         let scrape = Scrape::parse(&text, Instant::now());
         if scrape.fsyncs.or(scrape.cpu_seconds).or(scrape.rss_bytes).is_none() {
-            let start: String = text.trim().chars().take(MAX_EXCERPT_CHARS).collect();
-            bail!("the response has neither CPU time, memory nor fsync counts; it begins with {start:?}");
+            let excerpt: String = text.trim().chars().take(MAX_EXCERPT_CHARS).collect();
+            bail!("the response has neither CPU time, memory nor fsync counts; it begins with {excerpt:?}");
         }
         Ok(scrape)
     }

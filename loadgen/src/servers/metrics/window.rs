@@ -77,9 +77,14 @@ impl Scrapes {
             bounds.filter_map(|bound| Some((bound, sum(&self.after, bound)? - sum(&self.before, bound)?))).collect();
         let rank = quantile * buckets.last().filter(|(_, total)| *total > 0.0)?.1;
         let index = buckets.iter().position(|(_, count)| *count >= rank)?;
-        let (low, below) = if index == 0 { (0.0, 0.0) } else { buckets[index - 1] };
-        let (high, through) = buckets[index];
-        Some(if high.is_finite() { low + (high - low) * (rank - below) / (through - below) } else { low })
+        let (low, count_to_low) = if index == 0 { (0.0, 0.0) } else { buckets[index - 1] };
+        let (high, count_to_high) = buckets[index];
+        // The last bucket has no upper bound to interpolate towards.
+        Some(if high.is_finite() {
+            low + (high - low) * (rank - count_to_low) / (count_to_high - count_to_low)
+        } else {
+            low
+        })
     }
 }
 

@@ -103,6 +103,8 @@ impl EventLoop {
                 Ok(0) => at_eof = true,
                 Ok(n) => {
                     client.input.extend_from_slice(&scratch[..n]);
+                    // A short read has drained the socket. If the peer has closed it, no further event will
+                    // come, so reading continues until the end of the stream.
                     if n < scratch.len() && !is_read_closed {
                         break;
                     }
@@ -147,12 +149,12 @@ impl EventLoop {
         let Some((xid, rest)) = split_int(payload) else { return false };
         let Some((op, body)) = split_int(rest) else { return false };
         let counts = &self.counts;
-        let count = |counter: &AtomicU64| counter.fetch_add(1, Ordering::Relaxed) + 1;
+        let increment = |counter: &AtomicU64| counter.fetch_add(1, Ordering::Relaxed) + 1;
         match op {
             SET_DATA => {
-                let number = count(&counts.sets);
-                if let Some((at, fault)) = self.behaviour.fault
-                    && at == number
+                let number = increment(&counts.sets);
+                if let Some((faulty_set, fault)) = self.behaviour.fault
+                    && faulty_set == number
                 {
                     return self.inject_fault(client, xid, fault);
                 }
@@ -160,37 +162,37 @@ impl EventLoop {
             }
             EXISTS => reply(client, xid, &self.replies.stat),
             GET_DATA => {
-                count(&counts.gets);
+                increment(&counts.gets);
                 reply(client, xid, &self.replies.data);
                 // The last byte is the watch flag.
                 if let Some((&1, path)) = body.split_last() {
-                    count(&counts.watches);
+                    increment(&counts.watches);
                     reply(client, NOTIFICATION_XID, &[&DATA_CHANGED[..], path].concat());
                 }
             }
             CREATE | SYNC => {
                 if op == CREATE {
-                    count(&counts.creates);
+                    increment(&counts.creates);
                 }
                 let Some((path, _)) = split_buffer(body) else { return false };
                 reply(client, xid, &[&OK_HEADER, path].concat());
             }
             DELETE => {
-                count(&counts.deletes);
+                increment(&counts.deletes);
                 reply(client, xid, &self.replies.empty);
             }
             MULTI => {
-                count(&counts.multis);
+                increment(&counts.multis);
                 let Some(results) = self.replies.multi(body) else { return false };
                 reply(client, xid, &results);
             }
             GET_CHILDREN => reply(client, xid, &self.replies.children),
             PING => {
-                count(&counts.pings);
+                increment(&counts.pings);
                 reply(client, PING_XID, &self.replies.empty);
             }
             CLOSE => {
-                count(&counts.closes);
+                increment(&counts.closes);
                 reply(client, xid, &self.replies.empty);
             }
             _ => return false,
@@ -237,6 +239,7 @@ impl EventLoop {
     }
 }
 
+/// Queues a frame. `rest` is everything after the xid.
 fn reply(client: &mut Client, xid: i32, rest: &[u8]) {
     client.output.extend_from_slice(&(rest.len() as i32 + 4).to_be_bytes());
     client.output.extend_from_slice(&xid.to_be_bytes());

@@ -94,7 +94,7 @@ pub fn split_int(bytes: &[u8]) -> Option<(i32, &[u8])> {
     Some((i32::from_be_bytes(*head), tail))
 }
 
-/// Splits off the first text or buffer, with its length.
+/// Splits off the first string or buffer. The part that is split off includes its length prefix.
 pub fn split_buffer(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (len, _) = split_int(bytes)?;
     bytes.split_at_checked(4usize.checked_add(usize::try_from(len).ok()?)?)

@@ -4,11 +4,11 @@ use anyhow::{Context, Result, anyhow};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 
-/// Returns true if a process has ended, even if its parent has not waited for it yet. A process whose `/proc` entry
-/// cannot be read also counts as ended.
+/// Returns true if a process has exited, even if its parent has not waited for it yet. A process whose `/proc` entry
+/// cannot be read also counts as exited.
 pub fn has_exited(pid: u32) -> bool {
     let Ok(stat) = fs::read_to_string(format!("/proc/{pid}/stat")) else { return true };
-    // The state follows the name, which is in brackets and may contain any character.
+    // The state follows the name, which is in parentheses and may contain any character.
     let is_zombie = stat.rsplit_once(')').is_some_and(|(_, rest)| rest.trim_start().starts_with(['Z', 'X']));
     // The state is that of the first thread. Other threads may still hold the sockets and the files.
     is_zombie && fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count) <= 1
@@ -22,5 +22,6 @@ pub fn signal(pid: u32, signal: Signal) -> Result<()> {
 /// Returns the ID of the parent process; `None` if the process is gone or its `/proc` entry cannot be read.
 pub fn parent(pid: u32) -> Option<u32> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    // The fields after the name are the state and then the parent's ID.
     stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(1)?.parse().ok()
 }

@@ -10,7 +10,7 @@ use crate::servers::settings::Settings;
 use crate::servers::variant::{Software, System, Variant};
 use anyhow::{Context, Result, ensure};
 use problem::Problem;
-use ringkeeper::query_ringkeeper;
+use ringkeeper::ringkeeper_problems;
 use zookeeper::zookeeper_problems;
 
 /// Servers on one machine cannot share these.
@@ -26,8 +26,8 @@ pub struct IgnoredSetting {
     pub reason: String,
 }
 
-/// Checks the settings of all variants. A setting in `common` must affect at least one variant; the result lists those
-/// that ignore it.
+/// Checks the settings of all variants. A setting in `common` must affect at least one variant; the result lists the
+/// variants that ignore it.
 pub fn check_settings(variants: &[Variant], common: &Settings, servers: usize) -> Result<Vec<IgnoredSetting>> {
     let mut messages = Vec::new();
     let mut ignored = Vec::new();
@@ -44,13 +44,13 @@ pub fn check_settings(variants: &[Variant], common: &Settings, servers: usize) -
             }
         }
     }
-    let configurable = variants.iter().filter(|variant| variant.system.takes_settings()).count();
+    let configurable_count = variants.iter().filter(|variant| variant.system.takes_settings()).count();
     for key in common.0.keys() {
         let reasons: Vec<&String> =
             ignored.iter().filter(|setting| setting.key == *key).map(|setting| &setting.reason).collect();
-        if configurable == 0 {
+        if configurable_count == 0 {
             messages.push(format!("[settings]: {key} has no effect: no command takes settings"));
-        } else if reasons.len() >= configurable {
+        } else if reasons.len() >= configurable_count {
             messages.push(format!("[settings]: {}", reasons[0]));
         }
     }
@@ -62,7 +62,7 @@ pub fn check_settings(variants: &[Variant], common: &Settings, servers: usize) -
 fn problems(variant: &Variant, servers: usize) -> Result<Vec<(String, Problem)>> {
     let mut problems = match variant.system.software() {
         Software::Ringkeeper if variant.settings.0.is_empty() => Vec::new(),
-        Software::Ringkeeper => query_ringkeeper(variant, servers)?,
+        Software::Ringkeeper => ringkeeper_problems(variant, servers)?,
         Software::ZooKeeper => zookeeper_problems(variant),
         Software::Other => Vec::new(),
     };
@@ -77,10 +77,9 @@ fn problems(variant: &Variant, servers: usize) -> Result<Vec<(String, Problem)>>
         ));
     }
     // Port 0 is not a fixed port, so it cannot collide.
+    let is_fixed_port = |key: &str| setting(key).is_some_and(|port| port != "0");
     let shares_machine = servers > 1 && !matches!(variant.system, System::Command(_));
-    for key in
-        PORT_KEYS.iter().filter(|key| shares_machine && variant.settings.0.get(**key).is_some_and(|port| port != "0"))
-    {
+    for key in PORT_KEYS.iter().filter(|key| shares_machine && is_fixed_port(key)) {
         let reason = format!("{key}: {servers} servers on one machine cannot share a port");
         problems.push(((*key).to_owned(), Problem::Invalid(reason)));
     }

@@ -9,8 +9,8 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 /// Validates the settings with `ringkeeper config` of the variant's binary, because builds differ in their settings. A
-/// command variant is checked with the local default binary.
-pub(super) fn query_ringkeeper(variant: &Variant, servers: usize) -> Result<Vec<(String, Problem)>> {
+/// command variant is checked with the local default binary. Returns each problem with the key of its setting.
+pub(super) fn ringkeeper_problems(variant: &Variant, servers: usize) -> Result<Vec<(String, Problem)>> {
     const FILE: &str = "/dev/stdin";
     let (binary, servers) = match &variant.system {
         System::Ringkeeper { binary } => (binary.clone(), servers),
@@ -42,7 +42,7 @@ pub(super) fn query_ringkeeper(variant: &Variant, servers: usize) -> Result<Vec<
     let keys: Vec<&String> = settings.keys().collect();
     // A diagnostic has the form `LEVEL: FILE:LINE: REASON`, and line N of the file has the Nth key. Other output is
     // skipped.
-    let problem = |line: &str| {
+    let parse_problem = |line: &str| {
         let (level, rest) = line.split_once(&format!(": {FILE}:"))?;
         let (number, reason) = rest.split_once(": ")?;
         let key = *keys.get(number.parse::<usize>().ok()?.checked_sub(1)?)?;
@@ -55,7 +55,7 @@ pub(super) fn query_ringkeeper(variant: &Variant, servers: usize) -> Result<Vec<
             _ => None,
         }
     };
-    let problems: Vec<_> = messages.lines().filter_map(problem).collect();
+    let problems: Vec<_> = messages.lines().filter_map(parse_problem).collect();
     // The settings of a command variant are meant for other hosts, so a failure here proves nothing about them.
     if problems.is_empty() && !output.status.success() && !matches!(variant.system, System::Command(_)) {
         bail!("{} rejects the settings ({}): {}", binary.display(), output.status, messages.trim());

@@ -4,10 +4,10 @@ use super::problem::Problem;
 use crate::servers::variant::{System, Variant};
 use ringkeeper_protocol::zookeeper_settings::{self, SettingLocation, ValueSyntax};
 
-/// System properties that ZooKeeper's scripts and logging use.
-const LOGGING_PROPERTIES: [&str; 5] = ["log.", "root.logger", "jmx.", "auditlog.", "console."];
+/// Prefixes of the system properties that ZooKeeper's scripts and logging use.
+const SCRIPT_PROPERTY_PREFIXES: [&str; 5] = ["log.", "root.logger", "jmx.", "auditlog.", "console."];
 
-/// Checks the settings against loadgen's own list, because ZooKeeper silently ignores unknown names and most invalid
+/// Checks the settings against a built-in list, because ZooKeeper silently ignores unknown names and most invalid
 /// values.
 pub(super) fn zookeeper_problems(variant: &Variant) -> Vec<(String, Problem)> {
     let in_file =
@@ -22,8 +22,8 @@ pub(super) fn zookeeper_problems(variant: &Variant) -> Vec<(String, Problem)> {
 
 /// Looks up a setting. Numbered keys such as `server.1` are listed as `server.N`.
 fn zookeeper_setting(name: &str) -> Option<(SettingLocation, ValueSyntax)> {
-    let of_family = || zookeeper_settings::find(&format!("{}.N", name.split_once('.')?.0));
-    zookeeper_settings::find(name).or_else(of_family)
+    let find_numbered = || zookeeper_settings::find(&format!("{}.N", name.split_once('.')?.0));
+    zookeeper_settings::find(name).or_else(find_numbered)
 }
 
 fn zoo_cfg_problem(key: &str, value: &str) -> Option<String> {
@@ -40,7 +40,7 @@ fn property_problem(flag: &str) -> Option<String> {
     let property = flag.strip_prefix("-Dzookeeper.")?;
     let (name, value) = property.split_once('=').unwrap_or((property, ""));
     match zookeeper_setting(name) {
-        _ if LOGGING_PROPERTIES.iter().any(|prefix| name.starts_with(prefix)) => None,
+        _ if SCRIPT_PROPERTY_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) => None,
         None => Some(format!("{flag} is not a setting of ZooKeeper")),
         Some((SettingLocation::File, _)) => Some(format!("{flag} has no effect: put {name} into settings")),
         Some((SettingLocation::Bare, _)) => Some(format!("{flag} has no effect: write -D{property}")),
@@ -53,8 +53,8 @@ fn syntax_problem(name: &str, value: &str, syntax: ValueSyntax) -> Option<String
     let (is_valid, form) = match syntax {
         ValueSyntax::Text => return None,
         ValueSyntax::Decimal => (value.parse::<i64>().is_ok(), "an integer"),
-        ValueSyntax::Number => (value.parse::<i64>().is_ok() || value.starts_with("0x"), "an integer"),
-        ValueSyntax::Switch | ValueSyntax::True => (is_boolean, "true or false"),
+        ValueSyntax::AnyRadix => (value.parse::<i64>().is_ok() || value.starts_with("0x"), "an integer"),
+        ValueSyntax::StrictBool | ValueSyntax::LenientBool => (is_boolean, "true or false"),
         ValueSyntax::Word("yes" | "no") => (["yes", "no"].contains(&value), "yes or no"),
         ValueSyntax::Word(_) => (["true", "false"].contains(&value), "true or false"),
     };
@@ -70,14 +70,14 @@ mod tests {
         for (key, value) in [("flushDelay", "10"), ("forceSync", "no"), ("authProvider.1", "x"), ("snapCount", "9")] {
             assert_eq!(zoo_cfg_problem(key, value), None);
         }
-        for (key, value, says) in [
+        for (key, value, expected) in [
             ("log.durability", "os", "not a setting of ZooKeeper"),
             ("flushdelay", "10", "not a setting"),
             ("forceSync", "false", "yes or no"),
             ("snapCount", "500k", "an integer"),
             ("jute.maxbuffer", "9", "-Djute.maxbuffer=9"),
         ] {
-            assert!(zoo_cfg_problem(key, value).is_some_and(|reason| reason.contains(says)), "{key}={value}");
+            assert!(zoo_cfg_problem(key, value).is_some_and(|reason| reason.contains(expected)), "{key}={value}");
         }
         for flag in ["-Xmx2g", "-Dzookeeper.forceSync=no", "-Dzookeeper.log.dir=/x"] {
             assert_eq!(property_problem(flag), None);

@@ -3,7 +3,8 @@
 use super::software::Software;
 use crate::arguments::addresses::resolve;
 use crate::arguments::placeholder;
-use crate::servers::metrics::{Source, url_without_credentials};
+use crate::arguments::server_list::with_default_ids;
+use crate::servers::metrics::{Source, serialize_optional_url};
 use anyhow::{Context, Result, ensure};
 use itertools::Itertools;
 use serde::{Deserialize, Serialize};
@@ -24,7 +25,7 @@ pub struct Commands {
     /// Command that prints the process IDs of the servers.
     pub pids: Option<String>,
     /// URL of a server's metrics, with the placeholders of `start_each`.
-    #[serde(serialize_with = "url_without_credentials")]
+    #[serde(serialize_with = "serialize_optional_url")]
     pub metrics: Option<String>,
     #[serde(default)]
     pub software: Software,
@@ -55,7 +56,7 @@ impl Commands {
     /// Returns a text for each server, with `{id}`, `{host}`, `{port}` and `{server}` replaced.
     pub fn expand_for_each_server(&self, template: &str) -> Result<Vec<String>> {
         let servers: Result<Vec<_>, String> = self.addresses.iter().map(|address| address.parse()).collect();
-        let servers = crate::arguments::server_list::with_default_ids(&servers.map_err(anyhow::Error::msg)?);
+        let servers = with_default_ids(&servers.map_err(anyhow::Error::msg)?);
         Ok(servers.iter().map(|server| server.expand_placeholders(template, None)).collect())
     }
 

@@ -12,7 +12,8 @@ use toml::{Table, Value};
 
 /// An entry of a file, or a value of `--variant`, before its matrix is expanded.
 #[derive(Debug, Default, Deserialize)]
-pub struct VariantFile {
+#[serde(expecting = "struct VariantFile")] // Keeps the released error message.
+pub struct VariantEntry {
     name: String,
     #[serde(default)]
     settings: Table,
@@ -24,30 +25,16 @@ pub struct VariantFile {
 }
 
 /// Returns the variants of an entry: one, or one for each combination of its matrix.
-pub fn expand(file: VariantFile, common: &Settings) -> Result<Vec<Variant>> {
-    let name = file.name.clone();
-    expand_named(file, common).with_context(|| format!("variant {name:?}"))
+pub fn expand(entry: VariantEntry, common: &Settings) -> Result<Vec<Variant>> {
+    let name = entry.name.clone();
+    validate_and_expand(entry, common).with_context(|| format!("variant {name:?}"))
 }
 
-fn expand_named(file: VariantFile, common: &Settings) -> Result<Vec<Variant>> {
-    ensure!(!file.name.trim().is_empty(), "it needs a name");
-    let specific = Settings::flatten(&file.settings).context("settings")?;
-    let mut combinations = vec![Settings::default()];
-    for (key, value) in leaves(&file.matrix) {
-        check_key(&key)?;
-        let Value::Array(values) = value else { bail!("matrix: {key}: a list is needed") };
-        if values.is_empty() || specific.0.contains_key(&key) {
-            bail!("matrix: {key}: it needs at least one value, and must not be in settings too");
-        }
-        let values: Result<Vec<String>> = values.iter().map(scalar_to_string).collect();
-        let values = values.with_context(|| format!("matrix: {key}"))?;
-        let single_setting = |value: &String| Settings(BTreeMap::from([(key.clone(), value.clone())]));
-        combinations = combinations
-            .iter()
-            .flat_map(|so_far| values.iter().map(|value| so_far.with(&single_setting(value))))
-            .collect();
-    }
-    let VariantFile { name, matrix, mut system, .. } = file;
+fn validate_and_expand(entry: VariantEntry, common: &Settings) -> Result<Vec<Variant>> {
+    ensure!(!entry.name.trim().is_empty(), "it needs a name");
+    let specific = Settings::from_table(&entry.settings).context("settings")?;
+    let combinations = matrix_combinations(&entry.matrix, &specific)?;
+    let VariantEntry { name, matrix, mut system, .. } = entry;
     system.entry("kind").or_insert_with(|| "ringkeeper".into());
     let system: System = system.try_into()?;
     let has_settings = !matrix.is_empty() || !specific.0.is_empty();
@@ -74,43 +61,66 @@ fn expand_named(file: VariantFile, common: &Settings) -> Result<Vec<Variant>> {
     Ok(combinations.into_iter().map(variant).collect())
 }
 
+/// Returns every combination of the matrix's values; a single empty one for an empty matrix. Fails if a key is also in
+/// `specific`, the entry's own settings.
+fn matrix_combinations(matrix: &Table, specific: &Settings) -> Result<Vec<Settings>> {
+    let mut combinations = vec![Settings::default()];
+    for (key, value) in leaves(matrix) {
+        check_key(&key)?;
+        let Value::Array(values) = value else { bail!("matrix: {key}: a list is needed") };
+        if values.is_empty() || specific.0.contains_key(&key) {
+            bail!("matrix: {key}: it needs at least one value, and must not be in settings too");
+        }
+        let values: Result<Vec<String>> = values.iter().map(scalar_to_string).collect();
+        let values = values.with_context(|| format!("matrix: {key}"))?;
+        let single_setting = |value: &String| Settings(BTreeMap::from([(key.clone(), value.clone())]));
+        combinations = combinations
+            .iter()
+            .flat_map(|so_far| values.iter().map(|value| so_far.with(&single_setting(value))))
+            .collect();
+    }
+    Ok(combinations)
+}
+
 /// Returns true for keys that differ between servers: loadgen sets them itself.
 fn is_reserved(key: &str) -> bool {
     ["dataDir", "clientPort", "clientPortAddress"].contains(&key) || key.starts_with("server.")
 }
 
-impl VariantFile {
+fn looks_like_setting(name: &str) -> bool {
+    name.contains('.') || ["runtime", "profile"].contains(&name) || zookeeper_settings::find(name).is_some()
+}
+
+impl VariantEntry {
     /// Parses a value of `--variant`: `[NAME=]KIND[:PROGRAM] [KEY=VALUE ...]`. A value that begins with a setting
     /// defines a Ringkeeper variant, with the settings as its name.
-    pub fn from_flag(text: &str) -> Result<VariantFile> {
+    pub fn from_flag(text: &str) -> Result<VariantEntry> {
         let mut words = text.split_ascii_whitespace();
         let first_word = words.next().unwrap_or_default();
         let (name, system) = first_word.split_once('=').unwrap_or(("", first_word));
         let (kind, program) = system.split_once(':').map_or((system, None), |(kind, program)| (kind, Some(program)));
-        let mut file = VariantFile { name: if name.is_empty() { kind } else { name }.to_owned(), ..Default::default() };
+        let mut entry =
+            VariantEntry { name: if name.is_empty() { kind } else { name }.to_owned(), ..Default::default() };
         let program_key = match kind {
             "ringkeeper" => "binary",
             "zookeeper" => "java",
             "command" => bail!("a variant of kind command must be defined in a file: see `loadgen compare --help`"),
             // The first word is a setting (`KEY=VALUE`), not `NAME=KIND`.
-            _ if name.contains('.')
-                || ["runtime", "profile"].contains(&name)
-                || zookeeper_settings::find(name).is_some() =>
-            {
-                return Ok(VariantFile {
+            _ if looks_like_setting(name) => {
+                return Ok(VariantEntry {
                     name: redact_words(text.trim()),
-                    ..VariantFile::from_flag(&format!("ringkeeper {text}"))?
+                    ..VariantEntry::from_flag(&format!("ringkeeper {text}"))?
                 });
             }
             _ => bail!("the kind must be ringkeeper or zookeeper, not {kind:?}"),
         };
-        file.system.insert("kind".into(), kind.into());
-        file.system.extend(program.map(|program| (program_key.to_owned(), program.into())));
+        entry.system.insert("kind".into(), kind.into());
+        entry.system.extend(program.map(|program| (program_key.to_owned(), program.into())));
         for word in words {
             let (key, value) =
                 word.split_once('=').with_context(|| format!("{word:?} is not of the form KEY=VALUE"))?;
-            ensure!(file.settings.insert(key.into(), value.into()).is_none(), "{key} is given twice");
+            ensure!(entry.settings.insert(key.into(), value.into()).is_none(), "{key} is given twice");
         }
-        Ok(file)
+        Ok(entry)
     }
 }

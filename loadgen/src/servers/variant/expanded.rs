@@ -31,7 +31,7 @@ impl Variant {
     }
 
     /// Returns the number of servers: `default_count`, unless a command's addresses determine it.
-    pub fn servers(&self, default_count: u8) -> usize {
+    pub fn server_count(&self, default_count: u8) -> usize {
         match &self.system {
             System::Command(commands) => commands.addresses.len(),
             _ => usize::from(default_count),

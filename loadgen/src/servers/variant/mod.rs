@@ -8,7 +8,7 @@ mod software;
 mod system;
 
 pub use commands::{CONFIG_PLACEHOLDER, Commands, DIR_PLACEHOLDER, SETTINGS_PLACEHOLDER};
-pub use definition::{VariantFile, expand};
+pub use definition::{VariantEntry, expand};
 pub use expanded::Variant;
 pub use file_names::file_name;
 pub use software::Software;

@@ -2,13 +2,13 @@
 
 use super::commands::Commands;
 use super::software::Software;
-use crate::servers::settings::jvm_without_passwords;
+use crate::servers::settings::serialize_jvm_flags;
 use anyhow::{Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
 /// Class path of Debian's packages, unless the environment sets another.
-const CLASS_PATH: &str = "/usr/share/java/slf4j-simple.jar:/usr/share/java/zookeeper.jar:/usr/share/java/*";
+const DEFAULT_CLASS_PATH: &str = "/usr/share/java/slf4j-simple.jar:/usr/share/java/zookeeper.jar:/usr/share/java/*";
 const CLASS_PATH_VARIABLE: &str = "ZOOKEEPER_CLASS_PATH";
 
 /// The software of a variant, and how it is started.
@@ -24,7 +24,7 @@ pub enum System {
         java: PathBuf,
         #[serde(default = "default_class_path")]
         class_path: String,
-        #[serde(default, serialize_with = "jvm_without_passwords")]
+        #[serde(default, serialize_with = "serialize_jvm_flags")]
         jvm: Vec<String>,
     },
     Command(Commands),
@@ -69,7 +69,7 @@ fn default_java() -> PathBuf {
 }
 
 fn default_class_path() -> String {
-    std::env::var(CLASS_PATH_VARIABLE).unwrap_or_else(|_| CLASS_PATH.into())
+    std::env::var(CLASS_PATH_VARIABLE).unwrap_or_else(|_| DEFAULT_CLASS_PATH.into())
 }
 
 /// Returns the `ringkeeper` in the directory of this executable, or else the one on the PATH.

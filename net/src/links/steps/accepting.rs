@@ -45,7 +45,7 @@ impl Links {
 
     fn on_accepted(&self, remote: SocketAddr, fd: OwnedFd) {
         let socket = socket2::Socket::from(fd);
-        if let Err(error) = self.set_options(&socket) {
+        if let Err(error) = self.set_socket_options(&socket) {
             return tracing::debug!(target: log_target::INBOUND, %remote, %error, "cannot set socket options");
         }
         let pending = self.connections.matching(|link| link.origin == Origin::Accepted && link.stage() < Stage::Up);

@@ -31,10 +31,10 @@ impl Links {
 
     /// Completes the handshake of a peer that has presented all its credentials, rejects the peer, or waits for DNS.
     pub(super) fn admit(&self, link: &Rc<Link>, peer_info: AcceptedPeer) {
-        let has_sasl = link.origin == Origin::Accepted && link.sasl.borrow().is_some();
+        let is_sasl_acceptor = link.origin == Origin::Accepted && link.sasl.borrow().is_some();
         match self.poll_admission(link, peer_info.peer) {
             Ok(Poll::Ready(())) => {
-                if has_sasl {
+                if is_sasl_acceptor {
                     self.accept_sasl(link);
                 }
                 self.establish(link, peer_info);
@@ -46,9 +46,9 @@ impl Links {
             Ok(Poll::Pending) => {
                 link.advance(Stage::Resolving);
                 link.deadline.set(Instant::now() + LOOKUP_TIMEOUT);
-                link.unresolved.set(Some(peer_info));
+                link.unresolved_peer.set(Some(peer_info));
             }
-            Err(error) if has_sasl => self.reject_sasl(link, error),
+            Err(error) if is_sasl_acceptor => self.reject_sasl(link, error),
             Err(error) if link.origin == Origin::Accepted => self.send_rejection(link, peer_info.peer, error),
             Err(error) => self.close(link, CloseReason::Handshake(error)),
         }
@@ -61,7 +61,7 @@ impl Links {
         }
         for link in self.connections.all() {
             if link.stage() == Stage::Resolving
-                && let Some(peer_info) = link.unresolved.get()
+                && let Some(peer_info) = link.unresolved_peer.get()
             {
                 self.admit(&link, peer_info);
             }
@@ -148,13 +148,13 @@ impl Links {
         }
         self.security.check_migration(link, &credentials)?;
         let peers = self.peers.all();
-        let listed = peers.iter().filter_map(|peer| peer.entry()).flat_map(|entry| to_strings(entry.names()));
-        let members: Vec<String> = listed.chain(rules.own_hosts.iter().cloned()).collect();
-        Ok(credentials.address_checks(&rules, link.remote.ip().to_canonical(), &members))
+        let listed_hosts = peers.iter().filter_map(|peer| peer.entry()).flat_map(|entry| to_strings(entry.names()));
+        let member_hosts: Vec<String> = listed_hosts.chain(rules.own_hosts.iter().cloned()).collect();
+        Ok(credentials.address_checks(&rules, link.remote.ip().to_canonical(), &member_hosts))
     }
 
-    /// Returns `Ready` if the peer is admitted, and `Pending` if that depends on a lookup that it has started or that
-    /// is still running.
+    /// Returns `Ready` if the peer is admitted, and `Pending` if that depends on a DNS lookup. Starts the lookup
+    /// unless it is already running.
     fn poll_admission(&self, link: &Link, id: ServerId) -> Result<Poll<()>, HandshakeError> {
         let mut admission = Poll::Ready(());
         for AddressCheck { names, failure } in self.check_credentials(link, id)? {

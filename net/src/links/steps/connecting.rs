@@ -30,7 +30,7 @@ impl Links {
 
     /// Passes the results of finished lookups to the diallers.
     pub(super) fn poll_resolver(&self) {
-        while let Some(resolved) = self.resolver.take() {
+        while let Some(resolved) = self.resolver.pop_result() {
             // The peer may have other addresses by now.
             let Some(peer) = self.peers.get(resolved.peer) else { continue };
             let Some(entry) = peer.entry().filter(|entry| *entry.address() == resolved.query) else { continue };
@@ -65,17 +65,18 @@ impl Links {
         link
     }
 
+    /// Starts a non-blocking connect. The socket becomes writable when the attempt has succeeded or failed.
     pub(super) fn start_connect(&self, address: SocketAddr) -> io::Result<Socket> {
         let kind = Type::STREAM.nonblocking().cloexec();
         let socket = Socket::new(Domain::for_address(address), kind, Some(Protocol::TCP))?;
-        self.set_options(&socket)?;
+        self.set_socket_options(&socket)?;
         match socket.connect(&address.into()) {
             Err(error) if error.raw_os_error() != Some(libc::EINPROGRESS) => Err(error),
             _ => Ok(socket),
         }
     }
 
-    pub(super) fn set_options(&self, socket: &Socket) -> io::Result<()> {
+    pub(super) fn set_socket_options(&self, socket: &Socket) -> io::Result<()> {
         // Messages are batched per iteration, so Nagle's algorithm could only delay them.
         socket.set_tcp_nodelay(true)?;
         if !self.limits.user_timeout.is_zero() {

@@ -94,19 +94,19 @@ impl Links {
     fn share_hints(&self, neighbours: &[Neighbour]) {
         // Hints stand in for DNS, so a list with only IP addresses needs none.
         let has_host_name = |entry: Rc<Entry>| entry.address().named_ports().next().is_some();
-        let has_names = self.peers.all().iter().filter_map(|peer| peer.entry()).any(has_host_name);
+        let uses_dns = self.peers.all().iter().filter_map(|peer| peer.entry()).any(has_host_name);
         // A server that waits to be dialled may run on a clone of another server's disk. It must not attract
         // connections, which it would take as proof that it is the original.
-        let shares_hints = has_names && self.peers.awaited().is_empty();
+        let shares_hints = uses_dns && self.peers.awaited().is_empty();
         let others: Vec<Hint> = neighbours.iter().filter_map(Neighbour::hint).collect();
         for receiver in neighbours {
             let others = others.iter().copied().filter(|hint| hint.server != receiver.peer.id());
-            let list = if shares_hints {
+            let outgoing = if shares_hints {
                 self.local_hint(&receiver.link).into_iter().chain(others).collect()
             } else {
                 Vec::new()
             };
-            self.send_hints(receiver, list);
+            self.send_hints(receiver, outgoing);
         }
     }
 
@@ -122,12 +122,12 @@ impl Links {
         Some(Hint { server: self.identity.id, address, incarnation: self.identity.incarnation, entry_crc: 0 })
     }
 
-    fn send_hints(&self, Neighbour { link, .. }: &Neighbour, list: Vec<Hint>) {
-        if *link.hints_sent.borrow() == list {
+    fn send_hints(&self, Neighbour { link, .. }: &Neighbour, outgoing: Vec<Hint>) {
+        if *link.hints_sent.borrow() == outgoing {
             return;
         }
-        let head = hints::encode(&list);
-        link.hints_sent.replace(list);
+        let head = hints::encode(&outgoing);
+        link.hints_sent.replace(outgoing);
         link.stream.lock().outbound.push_raw(&[&Envelope::encode_hints(&head)[..], &head].concat());
         if !link.blocked.get() {
             self.flush_link(link);
@@ -141,9 +141,9 @@ impl Links {
         }
         let entry = peer.entry()?;
         let due = entry.hints().due(|hint| is_useful(peer, &entry, hint))?;
-        let is_attempt =
+        let is_hinted_attempt =
             |link: &Link| link.origin == Origin::Dialled(peer.id()) && link.hinted_incarnation.get().is_some();
-        (!self.connections.any(is_attempt)).then_some(due)
+        (!self.connections.any(is_hinted_attempt)).then_some(due)
     }
 
     /// Starts the attempts at hinted addresses that are due.

@@ -6,7 +6,7 @@
 //!
 //! - If the new process loses, its connection is closed, and it keeps retrying with backoff. This server logs the
 //!   reason, and sends it in response to the hello, so that the other process logs it too.
-//! - If it wins, [`Links::replace_older`] closes the old link. The service sees that go down, and the new one come up.
+//! - If it wins, [`Links::close_old_link`] closes the old link. The service sees that go down, and the new one come up.
 //!
 //! The two processes never link with each other: a hello with the receiver's own ID is always rejected.
 
@@ -54,7 +54,7 @@ impl Links {
     }
 
     /// Closes the present link of a peer that has made a new connection.
-    pub(super) fn replace_older(&self, link: &Link, peer_info: &AcceptedPeer) {
+    pub(super) fn close_old_link(&self, link: &Link, peer_info: &AcceptedPeer) {
         let Some(peer) = self.peers.get(peer_info.peer) else { return };
         let Some(older) = peer.link() else { return };
         if let Some(up) = peer.up_link().filter(|up| up.incarnation != peer_info.incarnation) {

@@ -35,7 +35,7 @@ impl Links {
             self.readiness.wait().await;
             self.heartbeats.set_reading(true);
             self.handshakes.begin_pass();
-            if let Err(error) = self.readiness.poll_events(|event| self.handle(event)) {
+            if let Err(error) = self.readiness.poll_events(|event| self.handle_event(event)) {
                 tracing::error!(target: log_target::LINKS, %error, "epoll_wait failed");
             }
             self.poll_resolver();
@@ -54,7 +54,7 @@ impl Links {
         }
     }
 
-    fn handle(&self, event: Event) {
+    fn handle_event(&self, event: Event) {
         // Any event but a connection's may bring new deadlines. A change of the member list comes through the waker.
         self.needs_maintenance.set(self.needs_maintenance.get() || event.token >= LISTENER_TOKEN);
         match event.token {
@@ -103,9 +103,9 @@ impl Links {
             self.connections.next_deadline(),
             self.listeners.next_resume(),
         ];
-        let next = deadlines.into_iter().flatten().min();
-        self.timer.set(next.into_iter().chain(self.idle_check.due()).min());
-        self.needs_maintenance.set(next.is_some());
+        let next_deadline = deadlines.into_iter().flatten().min();
+        self.timer.set(next_deadline.into_iter().chain(self.idle_check.due()).min());
+        self.needs_maintenance.set(next_deadline.is_some());
     }
 
     /// Closes connections that take too long to become links.

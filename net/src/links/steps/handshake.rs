@@ -21,9 +21,10 @@ impl Links {
         link.deadline.set(Instant::now() + self.limits.hello_timeout);
     }
 
+    /// Sends the hello on a connection that this server has dialled. The accepting side only responds.
     pub(super) fn send_first_hello(&self, link: &Rc<Link>, peer: ServerId) {
         let uses_sasl = self.security.sasl().is_some_and(|sasl| sasl.dial);
-        link.stream.lock().outbound.push_raw(&self.identity.hello_to(
+        link.stream.lock().outbound.push_raw(&self.identity.hello_with_hint(
             link.hinted_incarnation.get(),
             peer,
             NO_REJECTION,
@@ -67,7 +68,7 @@ impl Links {
 
     /// Rejects a server, and tries to send it the reason, so that the operator finds it in that server's log too.
     pub(super) fn send_rejection(&self, link: &Rc<Link>, server: ServerId, error: HandshakeError) {
-        let hello = self.identity.hello_to(link.hinted_incarnation.get(), server, error.code(), false);
+        let hello = self.identity.hello_with_hint(link.hinted_incarnation.get(), server, error.code(), false);
         link.stream.lock().outbound.push_raw(&hello);
         // The connection is closed anyway, so a failure to send does not matter.
         let _ = link.send_queued(HELLO_BYTES);
@@ -85,7 +86,7 @@ impl Links {
         {
             return self.close(link, CloseReason::Handshake(error));
         }
-        self.replace_older(link, &peer_info);
+        self.close_old_link(link, &peer_info);
         // The service must see the old link go down before the new one comes up.
         self.reap_closed();
         if link.stage() == Stage::Closed {
@@ -147,6 +148,7 @@ impl Links {
         }
     }
 
+    /// Closes the connection. The sender of an inbound hello first gets the reason, if that has a rejection code.
     fn reject_hello(&self, link: &Rc<Link>, sender: Option<ServerId>, mut error: HandshakeError) {
         // This server's address helps the operator to find the two servers with the same ID.
         if let HandshakeError::SameId { local_address, .. } = &mut error {

@@ -60,6 +60,7 @@ pub struct Links {
     /// Received bytes that are still encrypted. Empty without TLS.
     pub(super) wire: RefCell<Vec<u8>>,
     pub(super) tail_checksums: RefCell<TailChecksums>,
+    /// Limits the TLS handshake steps of one pass.
     pub(super) handshakes: HandshakeSteps,
 
     pub(super) readiness: Readiness,
@@ -150,7 +151,8 @@ impl Links {
     /// Checks what holds whenever the task is about to wait. Only builds with debug assertions call it.
     ///
     /// - A server ID has at most one link that is up, and this server's own ID has none.
-    /// - A link that was reported up stays in the table until it is reported down, which precedes the next one's up.
+    /// - A link that was reported up stays in the table until it is reported down. Only then can the peer's next link
+    ///   be reported up.
     /// - Every closed connection is queued for removal, and every link with new messages for the next flush.
     pub(super) fn assert_invariants(&self) {
         self.peers.assert_invariants(&self.connections);

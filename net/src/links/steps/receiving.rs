@@ -121,24 +121,24 @@ impl Links {
         Some(ReadAttempt { received, wanted })
     }
 
-    /// Passes complete messages to the service, except address hints. An invalid message closes the link. `received`
-    /// also counts bytes that went straight into a tail.
-    fn deliver(&self, link: &Rc<Link>, mut chunk: &[u8], received: usize) {
+    /// Passes complete messages to the service, except address hints. An invalid message closes the link.
+    /// `received_len` also counts bytes that went straight into a tail.
+    fn deliver(&self, link: &Rc<Link>, mut chunk: &[u8], received_len: usize) {
         let Some(peer) = self.peers.for_link(link) else {
             return;
         };
-        let mut messages = 0;
+        let mut message_count = 0;
         let mut inbound = link.inbound.borrow_mut();
         let fault = loop {
             match inbound.next(&mut chunk) {
                 Ok(Some(message)) if message.has_hints => {
-                    messages += 1;
+                    message_count += 1;
                     if let Err(fault) = self.receive_hints(&peer, link, &message) {
                         break Some(fault);
                     }
                 }
                 Ok(Some(message)) => {
-                    messages += 1;
+                    message_count += 1;
                     self.service.notify().message(peer.id(), message.head, message.tail);
                 }
                 Ok(None) => break None,
@@ -148,7 +148,7 @@ impl Links {
                 break None;
             }
         };
-        if messages == 0 && received > 0 && fault.is_none() {
+        if message_count == 0 && received_len > 0 && fault.is_none() {
             self.service.notify().partial_message(peer.id());
         }
         if let Some(fault) = fault {

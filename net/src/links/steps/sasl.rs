@@ -66,14 +66,14 @@ impl Links {
             else {
                 continue;
             };
-            let mut session = link.sasl.borrow_mut();
-            let Some(state) = &mut *session else { continue };
-            let peer_info = state.peer();
-            let role = state.role_mut();
+            let mut slot = link.sasl.borrow_mut();
+            let Some(session) = &mut *slot else { continue };
+            let peer_info = session.peer();
+            let role = session.role_mut();
             match result {
                 StepResult::Initiator { initiator, result } => {
                     *role = Role::Initiator(Some(initiator));
-                    drop(session);
+                    drop(slot);
                     match result {
                         Ok(token) => self.send_token(&link, &token),
                         Err(reason) => self.fail_sasl(&link, reason),
@@ -81,7 +81,7 @@ impl Links {
                 }
                 StepResult::Acceptor { exchange, result } => {
                     *role = Role::Acceptor(Some(exchange));
-                    drop(session);
+                    drop(slot);
                     self.finish_acceptor_step(&link, peer_info, result);
                 }
             }
@@ -109,25 +109,25 @@ impl Links {
     }
 
     fn handle_sasl_frame(&self, link: &Rc<Link>, status: u8, token: Vec<u8>) {
-        let mut session = link.sasl.borrow_mut();
-        let Some(state) = &mut *session else { return };
-        let peer_info = state.peer();
-        let role = state.role_mut();
+        let mut slot = link.sasl.borrow_mut();
+        let Some(session) = &mut *slot else { return };
+        let peer_info = session.peer();
+        let role = session.role_mut();
         match role {
             Role::Acceptor(_) => {
-                drop(session);
+                drop(slot);
                 self.start_sasl_step(link, token);
             }
             Role::Initiator(Some(initiator)) if status == STATUS_ADMITTED => {
                 let finished = initiator.finish(&token);
-                drop(session);
+                drop(slot);
                 match finished {
                     Ok(()) => self.establish(link, peer_info),
                     Err(reason) => self.fail_sasl(link, reason),
                 }
             }
             Role::Initiator(_) => {
-                drop(session);
+                drop(slot);
                 match status {
                     STATUS_CONTINUE => self.start_sasl_step(link, token),
                     STATUS_REJECTED => self.close(link, CloseReason::Handshake(HandshakeError::SaslRejected)),

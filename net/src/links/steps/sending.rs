@@ -43,7 +43,7 @@ impl Links {
     }
 
     /// Returns the number of bytes that are queued for the peer, excluding those in the TLS session or the kernel; 0 if
-    /// there is no link. A caller with much more to send should wait until they are few.
+    /// there is no link. A caller with much more to send should wait for the queue to drain.
     pub fn queued_bytes(&self, to: ServerId) -> usize {
         self.peers.get(to).map_or(0, |peer| peer.queued_bytes())
     }
@@ -53,7 +53,7 @@ impl Links {
         match link.send_queued(FLUSH_BYTES) {
             Ok(false) => {}
             Ok(true) => {
-                // Continue at the next writable event, after the other links have been served.
+                // More is queued. Continue at the next writable event, after the other links have been served.
                 link.blocked.set(true);
                 self.rearm(link);
             }

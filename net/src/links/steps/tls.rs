@@ -80,11 +80,11 @@ impl Links {
     fn decrypt(&self, link: &Rc<Link>, wire: &[u8]) {
         let mut scratch = self.scratch.borrow_mut();
         let mut state = link.stream.lock();
-        let (plaintext, completed) = match &mut state.transport {
+        let (plaintext, handshake_outcome) = match &mut state.transport {
             Transport::Tls(session) => (session.decrypt(wire, &mut scratch), session.take_completion(link.remote.ip())),
             _ => unreachable!("only a connection with a TLS session is decrypted"),
         };
-        state.failed |= plaintext.is_err();
+        state.has_tls_failed |= plaintext.is_err();
         drop(state);
         // The output is sent after a failure too: an alert tells the other side the reason.
         let sent = link.send_tls();
@@ -100,9 +100,9 @@ impl Links {
         if let Err(error) = sent {
             return self.close(link, CloseReason::Down(error.into()));
         }
-        if let Some(outcome) = completed {
-            // With admission rules, the outcome always has the peer's certificate, if it sent one. Without them, it has
-            // none if its names do not match the source address; `check_tls_identity` still checks a member's names.
+        if let Some(outcome) = handshake_outcome {
+            // With admission rules, the outcome always has the peer's certificate, if it sent one. Without them, a
+            // certificate for another source address is withheld; `check_tls_identity` still checks a member's names.
             if let Some(der) = outcome.into_certificate() {
                 let Some(certificate) = PeerCertificate::parse(der) else {
                     let error = HandshakeError::Tls("the peer's certificate is malformed".to_owned());
@@ -113,9 +113,9 @@ impl Links {
             self.on_tls_established(link);
         }
         if link.stage() < Stage::Closed {
-            self.handle_bytes(link, &scratch[..plaintext.bytes]);
+            self.handle_bytes(link, &scratch[..plaintext.len]);
         }
-        if plaintext.ended {
+        if plaintext.is_eof {
             self.close(link, CloseReason::Down(LinkDown::Closed));
         }
     }

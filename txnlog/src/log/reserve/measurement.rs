@@ -21,16 +21,17 @@ pub struct Measurement {
 impl Measurement {
     /// Lists the data directory and queries both file systems, which may block.
     pub(super) fn take(dirs: &Dirs) -> Measurement {
-        let mut measurement = Measurement::default();
+        let mut snapshot_lens = BTreeMap::new();
+        let mut unfinished_bytes = 0;
         // The periodic check of the directories reports one that cannot be listed.
         for entry in dirs.data.list().unwrap_or_default() {
             if let Some(zxid) = snapshot_zxid(&entry.name) {
-                measurement.snapshot_lens.insert(zxid, entry.len);
+                snapshot_lens.insert(zxid, entry.len);
             } else if entry.name.strip_suffix(".tmp").and_then(snapshot_zxid).is_some() {
-                measurement.unfinished_bytes += entry.len;
+                unfinished_bytes += entry.len;
             }
         }
-        Measurement { log: dirs.log.space(), data: dirs.data.space(), ..measurement }
+        Measurement { log: dirs.log.space(), data: dirs.data.space(), snapshot_lens, unfinished_bytes }
     }
 
     pub(super) fn is_one_disk(&self) -> bool {

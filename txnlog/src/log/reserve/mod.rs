@@ -32,7 +32,8 @@ enum Phase {
     Idle,
     /// From `overdue_at` on, segments are made without the result: a stalled data disk must not stop the log.
     Measuring { overdue_at: Instant },
-    /// Old snapshots are being removed. The segments through this number, if any, go next.
+    /// Old snapshots are being removed. The segments through this number, if any, are deleted next. If
+    /// `allows_segment` is set, the log may then create its next segment.
     Releasing { through: Option<u64>, allows_segment: bool },
 }
 
@@ -40,7 +41,7 @@ enum Phase {
 pub(super) struct Reserve {
     phase: Phase,
     /// The snapshots that are being removed.
-    dropped: Vec<Zxid>,
+    dropped_snapshots: Vec<Zxid>,
     /// Time at which the next segment was requested.
     held_since: Instant,
     /// True if the last measurement is outdated.
@@ -134,8 +135,8 @@ impl Log {
     /// Starts a measurement or requests a snapshot, if one is due. Returns true if the writer may now make a segment
     /// that it had to wait for.
     pub(super) fn poll_reserve(&mut self, now: Instant, events: &mut Vec<LogEvent>) -> bool {
-        let is_time = self.reserve.measure_at.take_if(|at| *at <= now).is_some();
-        self.reserve.is_measurement_due |= is_time;
+        let is_timer_due = self.reserve.measure_at.take_if(|at| *at <= now).is_some();
+        self.reserve.is_measurement_due |= is_timer_due;
         if self.writer.segments.take_request() {
             self.reserve.is_measurement_due = true;
             self.reserve.held_since = now;
@@ -184,7 +185,7 @@ impl Log {
         let writer = &self.writer;
         let committed = writer.known_committed();
         self.reserve.wanted_snapshot.is_some_and(|wanted| wanted <= committed)
-            && (committed <= writer.written() || !writer.segments.is_full())
+            && (committed <= writer.written() || !writer.segments.is_disk_full())
             && !self.is_snapshot_in_progress()
             && !writer.is_resetting()
     }
@@ -232,26 +233,31 @@ impl Log {
     /// larger snapshot that is expected from the leader counts instead.
     fn next_snapshot_bytes(&self, measurement: &Measurement) -> u64 {
         let newest = self.snapshots.last();
-        let last = newest.map_or(0, |newest| measurement.snapshot_len(newest));
+        let newest_len = newest.map_or(0, |newest| measurement.snapshot_len(newest));
         let obsolete = newest.map_or(0, |newest| self.writer.segments_before(*newest));
         let logged: u64 = self.writer.segments.lengths().skip(obsolete).map(|(_, len)| len).sum();
-        let local = self.reserve.state_bytes.clamp(last, last + logged);
+        let local = self.reserve.state_bytes.clamp(newest_len, newest_len + logged);
         local.max(self.reserve.incoming_bytes.unwrap_or(0)).saturating_add(SNAPSHOT_OVERHEAD_BYTES)
     }
 
     /// Stores the measured space. Returns the bytes that are missing for the reserve and the next segment.
     fn update_disks(&mut self, measurement: &Measurement) -> Shortage {
         let (snapshot, segment) = (self.next_snapshot_bytes(measurement), self.log_config.segment_bytes);
-        let both = snapshot.saturating_add(RESERVE_SEGMENTS * segment);
-        let (log, data) = if measurement.is_one_disk() { (both, both) } else { (RESERVE_SEGMENTS * segment, snapshot) };
+        let combined_reserve = snapshot.saturating_add(RESERVE_SEGMENTS * segment);
+        let (log_reserve, data_reserve) = if measurement.is_one_disk() {
+            (combined_reserve, combined_reserve)
+        } else {
+            (RESERVE_SEGMENTS * segment, snapshot)
+        };
         let disk = |space: Option<Space>, reserve| space.map(|space| DiskUse { space, reserve });
-        self.reserve.disks = [disk(measurement.log, log), disk(measurement.data, data)];
+        self.reserve.disks = [disk(measurement.log, log_reserve), disk(measurement.data, data_reserve)];
         let missing = |space: Option<Space>, needed: u64| space.map_or(0, |space| needed.saturating_sub(space.free));
-        let log = missing(measurement.log, log.saturating_add(self.writer.segments.bytes_wanted(&self.log_config)));
+        let log_shortage =
+            missing(measurement.log, log_reserve.saturating_add(self.writer.segments.bytes_wanted(&self.log_config)));
         let written = measurement.unfinished_bytes.min(snapshot);
         match measurement.is_one_disk() {
-            true => Shortage { log: log.saturating_sub(written), data: None },
-            false => Shortage { log, data: Some(missing(measurement.data, data - written)) },
+            true => Shortage { log: log_shortage.saturating_sub(written), data: None },
+            false => Shortage { log: log_shortage, data: Some(missing(measurement.data, data_reserve - written)) },
         }
     }
 }

@@ -29,35 +29,45 @@ impl Log {
     /// Deletes files that recovery does not need, and requests a snapshot before there are no such files left.
     pub(super) fn free_space(&mut self, now: Instant, shortage: Shortage, measurement: &Measurement) {
         let (numbers, lens): (Vec<u64>, Vec<u64>) = self.writer.segments.lengths().unzip();
-        let spare = self.writer.segments.spare();
+        let spare_count = self.writer.segments.spare_count();
         let base = self.verified_snapshot();
-        let obsolete = base.map_or(spare, |base| self.writer.segments_before(base));
+        let obsolete_count = base.map_or(spare_count, |base| self.writer.segments_before(base));
         // The purge job would also delete a snapshot that is published while it runs.
         let is_blocked = self.is_publishing_snapshot() || self.purging.is_some();
-        let older = if base.is_some() && !is_blocked { &self.snapshots[..self.snapshots.len() - 1] } else { &[] };
+        let older_snapshots =
+            if base.is_some() && !is_blocked { &self.snapshots[..self.snapshots.len() - 1] } else { &[] };
         let plan = |segments: usize| {
             let old = |zxid| OldSnapshot {
                 len: measurement.snapshot_len(zxid),
                 first_segment: self.writer.segments_before(*zxid),
             };
-            space::plan(shortage, &lens[..if is_blocked { spare } else { segments }], older.iter().map(old))
+            space::plan(
+                shortage,
+                &lens[..if is_blocked { spare_count } else { segments }],
+                older_snapshots.iter().map(old),
+            )
         };
         // A new segment may take the part of the reserve that is meant for segments, but not the snapshot's.
         let leaves_snapshot_space =
             |release: &Release| release.shortage.log <= RESERVE_SEGMENTS * self.log_config.segment_bytes;
-        let for_learner = self.retention.kept_after.map(|kept| plan(self.writer.segments_before(kept).min(obsolete)));
-        let release = for_learner.filter(leaves_snapshot_space).unwrap_or_else(|| plan(obsolete));
+        // The log that is retained for a learner is spared, unless that leaves no space for the next snapshot.
+        let for_learner =
+            self.retention.kept_after.map(|kept| plan(self.writer.segments_before(kept).min(obsolete_count)));
+        let release = for_learner.filter(leaves_snapshot_space).unwrap_or_else(|| plan(obsolete_count));
 
         // A snapshot is requested once it would free more segments than can still be deleted without it.
-        let cuts_retention = release.segments > spare || release.snapshots > 0 || release.shortage.total() > 0;
-        let needs_log = release.segments > spare || release.shortage.log > 0;
-        let still_deletable = obsolete - release.segments;
-        let freed_by_snapshot = lens.len().saturating_sub(obsolete + 1);
+        let cuts_retention = release.segments > spare_count || release.snapshots > 0 || release.shortage.total() > 0;
+        let needs_log_space = release.segments > spare_count || release.shortage.log > 0;
+        let still_deletable = obsolete_count - release.segments;
+        let freed_by_snapshot = lens.len().saturating_sub(obsolete_count + 1);
         let wants_snapshot =
-            needs_log && still_deletable < freed_by_snapshot && now >= self.reserve.snapshots_paused_until;
-        let newer = self.snapshots.last().map_or(Zxid::ZERO, |newest| Zxid(newest.0 + 1));
-        let wanted =
-            if wants_snapshot { self.writer.segments.end_of(obsolete).map(|end| end.max(newer)) } else { None };
+            needs_log_space && still_deletable < freed_by_snapshot && now >= self.reserve.snapshots_paused_until;
+        let after_newest = self.snapshots.last().map_or(Zxid::ZERO, |newest| Zxid(newest.0 + 1));
+        let wanted = if wants_snapshot {
+            self.writer.segments.end_of(obsolete_count).map(|end| end.max(after_newest))
+        } else {
+            None
+        };
         let allows_segment = leaves_snapshot_space(&release) || wanted.is_none() && !is_blocked;
         self.reserve.wanted_snapshot = wanted;
         self.reserve.has_requested_snapshot = false;
@@ -66,8 +76,8 @@ impl Log {
         }
 
         let through = numbers[..release.segments].last().copied();
-        if release.segments > spare || release.snapshots > 0 {
-            self.reserve.dropped = self.snapshots.drain(..release.snapshots).collect();
+        if release.segments > spare_count || release.snapshots > 0 {
+            self.reserve.dropped_snapshots = self.snapshots.drain(..release.snapshots).collect();
             self.reserve.phase = Phase::Releasing { through, allows_segment };
             self.start_release();
         } else {
@@ -83,7 +93,7 @@ impl Log {
     fn start_release(&self) {
         // The newest snapshot may be weeks old. It is verified again before files that recovery could fall back on are
         // deleted.
-        let has_fallback = !self.reserve.dropped.is_empty() || self.reaches_back_to() == Some(Zxid::ZERO);
+        let has_fallback = !self.reserve.dropped_snapshots.is_empty() || self.reaches_back_to() == Some(Zxid::ZERO);
         let base = if has_fallback { self.verified_snapshot().map(snapshot_name) } else { None };
         let (disk, kept, bug) = (Arc::clone(&self.dirs.data), self.snapshots.clone(), self.log_config.bug);
         let job = Job::once("purge", Arc::clone(&self.completions), move || {
@@ -103,7 +113,7 @@ impl Log {
 
     pub(in crate::log) fn on_released(&mut self, result: Result<(), ReleaseError>, events: &mut Vec<LogEvent>) {
         let Phase::Releasing { through, allows_segment } = std::mem::take(&mut self.reserve.phase) else { return };
-        let dropped = std::mem::take(&mut self.reserve.dropped);
+        let dropped_snapshots = std::mem::take(&mut self.reserve.dropped_snapshots);
         match result {
             Ok(()) if self.verified_snapshot().is_some() => self.delete_segments(through, allows_segment),
             Ok(()) => self.schedule_measurement(),
@@ -117,7 +127,7 @@ impl Log {
                     error,
                     "the newest snapshot is missing or corrupt: taking a new one before older files are deleted"
                 );
-                self.snapshots.splice(..0, dropped);
+                self.snapshots.splice(..0, dropped_snapshots);
                 if let Some(base) = self.reserve.verified.take() {
                     self.forget_snapshot(base);
                 }

@@ -18,12 +18,12 @@ pub(super) fn inline_config(inputs: &Inputs, problems: &mut Problems) -> Option<
     // Messages name the last variable that contributed as the source.
     let mut source_variable = None;
     for (section, users_variable, passwords_variable) in SECTIONS {
-        let mut list = |variable| -> Vec<String> {
+        let mut read_list = |variable| -> Vec<String> {
             let list = read_variable(&inputs.env, variable, problems).unwrap_or_default();
-            list.split([',', ';', ' ']).filter(|one| !one.is_empty()).map(str::to_owned).collect()
+            list.split([',', ';', ' ']).filter(|item| !item.is_empty()).map(str::to_owned).collect()
         };
-        let names = list(users_variable);
-        let passwords = list(passwords_variable);
+        let names = read_list(users_variable);
+        let passwords = read_list(passwords_variable);
         if names.len() != passwords.len() {
             let reason =
                 format!("lists {} users, but {passwords_variable} has {} passwords", names.len(), passwords.len());

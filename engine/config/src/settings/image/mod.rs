@@ -50,7 +50,7 @@ const VARIABLES: &[(&str, &str)] = &[
     ("ZOO_TLS_QUORUM_TRUSTSTORE_PASSWORD", "ssl.quorum.trustStore.password"),
 ];
 /// Switch for `CLIENT_TLS_VARIABLES`: without it the images ignore those variables.
-const CLIENT_TLS: &str = "ZOO_TLS_CLIENT_ENABLE";
+const CLIENT_TLS_SWITCH: &str = "ZOO_TLS_CLIENT_ENABLE";
 const CLIENT_TLS_VARIABLES: &[(&str, &str)] = &[
     ("ZOO_TLS_PORT_NUMBER", "secureClientPort"),
     ("ZOO_TLS_CLIENT_AUTH", "ssl.clientAuth"),
@@ -59,15 +59,16 @@ const CLIENT_TLS_VARIABLES: &[(&str, &str)] = &[
     ("ZOO_TLS_CLIENT_TRUSTSTORE_FILE", "ssl.trustStore.location"),
     ("ZOO_TLS_CLIENT_TRUSTSTORE_PASSWORD", "ssl.trustStore.password"),
 ];
-const METRICS: &str = "ZOO_ENABLE_PROMETHEUS_METRICS";
-/// Log levels. The second variable also names the appenders: `INFO,CONSOLE`.
+const METRICS_SWITCH: &str = "ZOO_ENABLE_PROMETHEUS_METRICS";
+/// Variables for the log level. The second one also names the appenders: `INFO,CONSOLE`.
 const LOG_LEVEL_VARIABLES: [&str; 2] = ["ZOO_LOG_LEVEL", "ZOO_LOG4J_PROP"];
 /// Prefix for any setting, with `_` for the dots in its name.
 const GENERIC_PREFIX: &str = "ZOO_CFG_";
 /// The images' variables for the server ID. They apply even with a configuration file, unless `myid` exists.
 pub const SERVER_ID_VARIABLES: [&str; 2] = ["ZOO_MY_ID", "ZOO_SERVER_ID"];
-const EXTRA: &str = "ZOO_CFG_EXTRA";
-/// The ports that the images open if `CLIENT_TLS` is on.
+/// Holds additional `zoo.cfg` lines, separated by spaces.
+const EXTRA_VARIABLE: &str = "ZOO_CFG_EXTRA";
+/// The ports that the images open if `CLIENT_TLS_SWITCH` is on.
 const DEFAULT_TLS_PORT: &str = "3181";
 const DEFAULT_PLAIN_PORT: &str = "2181";
 
@@ -95,15 +96,15 @@ pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
 fn from_dedicated_variables(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
     let mut read_variable = |variable| read_variable(&inputs.env, variable, problems);
     let mut settings = Vec::new();
-    let tls_variables: &[_] = if read_variable(CLIENT_TLS).is_some_and(|value| is_yes(&value)) {
+    let tls_variables: &[_] = if read_variable(CLIENT_TLS_SWITCH).is_some_and(|value| is_yes(&value)) {
         let ports = [(keys::CLIENT_PORT.name, DEFAULT_PLAIN_PORT), (keys::SECURE_CLIENT_PORT.name, DEFAULT_TLS_PORT)];
-        settings.extend(ports.map(|(name, port)| image_default(CLIENT_TLS, name, port)));
+        settings.extend(ports.map(|(name, port)| image_default(CLIENT_TLS_SWITCH, name, port)));
         CLIENT_TLS_VARIABLES
     } else {
         &[]
     };
-    if read_variable(METRICS).is_some_and(|value| is_yes(&value)) {
-        settings.push(setting(METRICS, keys::METRICS_PROVIDER.name, PROMETHEUS));
+    if read_variable(METRICS_SWITCH).is_some_and(|value| is_yes(&value)) {
+        settings.push(setting(METRICS_SWITCH, keys::METRICS_PROVIDER.name, PROMETHEUS));
     }
     for (variable, name) in VARIABLES.iter().chain(tls_variables) {
         let Some(value) = read_variable(variable) else { continue };
@@ -115,13 +116,13 @@ fn from_dedicated_variables(inputs: &Inputs, problems: &mut Problems) -> Vec<Set
 /// Reads the `ZOO_CFG_` variables, which can hold any setting.
 fn from_generic_variables(inputs: &Inputs) -> Vec<Setting> {
     let mut settings = Vec::new();
-    for (variable, _) in inputs.env.iter().filter(|(variable, _)| variable != EXTRA) {
+    for (variable, _) in inputs.env.iter().filter(|(variable, _)| variable != EXTRA_VARIABLE) {
         let Some((name, value)) = variable.strip_prefix(GENERIC_PREFIX).zip(env_value(&inputs.env, variable)) else {
             continue;
         };
         settings.push(setting(variable, &name.replace('_', "."), value));
     }
-    settings.extend(parse_extra(env_value(&inputs.env, EXTRA).unwrap_or_default()));
+    settings.extend(parse_extra(env_value(&inputs.env, EXTRA_VARIABLE).unwrap_or_default()));
     settings
 }
 
@@ -132,7 +133,7 @@ fn parse_extra(text: &str) -> impl Iterator<Item = Setting> {
     unquoted(text).split_whitespace().filter_map(move |entry| {
         in_comment = !entry.contains('=') && (in_comment || entry.starts_with('#'));
         let (name, value) = entry.split_once('=').unwrap_or((entry, ""));
-        (!in_comment && !entry.starts_with('#')).then(|| setting(EXTRA, name, value))
+        (!in_comment && !entry.starts_with('#')).then(|| setting(EXTRA_VARIABLE, name, value))
     })
 }
 

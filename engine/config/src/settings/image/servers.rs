@@ -31,14 +31,15 @@ pub(super) fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting>
 
 /// Returns true if the server's own flags or variables name the members of the ensemble.
 fn has_explicit_members(inputs: &Inputs) -> bool {
-    let is_variable = |name: &str| {
+    let is_server_variable = |name: &str| {
         let number = name.strip_prefix("RINGKEEPER_SERVER_");
         number.is_some_and(|number| number.parse::<u8>().is_ok())
     };
-    inputs.flags.iter().any(|(name, ..)| is_member(name)) || inputs.env.iter().any(|(name, _)| is_variable(name))
+    inputs.flags.iter().any(|(name, ..)| is_server_key(name))
+        || inputs.env.iter().any(|(name, _)| is_server_variable(name))
 }
 
-fn is_member(name: &str) -> bool {
+fn is_server_key(name: &str) -> bool {
     name.strip_prefix(keys::SERVER.name).is_some_and(|number| number.parse::<u8>().is_ok())
 }
 
@@ -47,15 +48,15 @@ fn is_member(name: &str) -> bool {
 fn parse_servers(list: &str) -> Result<Vec<Setting>, String> {
     let list = unquoted(list);
     if list.contains('=') {
-        // A comma or semicolon before another server entry separates the two lines.
+        // A comma or semicolon before another server entry separates the two entries.
         let list = [",server.", ";server."]
             .iter()
             .fold(list.to_owned(), |list, separator| list.replace(separator, " server."));
-        let line = |entry: &str| match entry.split_once('=') {
-            Some((name, value)) if is_member(name) => Ok(setting(SERVERS, name, value)),
+        let parse_entry = |entry: &str| match entry.split_once('=') {
+            Some((name, value)) if is_server_key(name) => Ok(setting(SERVERS, name, value)),
             _ => Err(entry.to_owned()),
         };
-        return list.split_whitespace().map(line).collect();
+        return list.split_whitespace().map(parse_entry).collect();
     }
     let entries = list.split([' ', '\n', '\t', ',', ';']).filter(|entry| !entry.is_empty());
     let numbered = entries.zip(1..).map(|(entry, position): (&str, u32)| match entry.rsplit_once("::") {

@@ -10,6 +10,7 @@ pub(super) fn unquoted(text: &str) -> &str {
     within('"').or_else(|| within('\'')).unwrap_or(text)
 }
 
+/// Returns the setting `name`, with the environment variable as its source.
 pub(super) fn setting(variable: &str, name: &str, value: &str) -> Setting {
     Setting { name: name.to_owned(), value: value.to_owned(), source: Source::Env(variable.to_owned()) }
 }

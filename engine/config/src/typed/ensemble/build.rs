@@ -22,17 +22,17 @@ const READ_ONLY_GRACE: Duration = Duration::from_secs(2);
 pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Problems) -> Option<Ensemble> {
     let reconfig = Reconfig::from_settings(settings);
     let given = collect_entries(settings, data, reconfig, problems);
-    let lines = entries::parse(&given, reconfig, problems);
+    let servers = entries::parse(&given, reconfig, problems);
     // With `standaloneEnabled=false`, a single entry is an ensemble of one server.
     if given.len() < 2 && (reconfig.standalone || given.is_empty()) {
-        configure_standalone(settings, lines.first(), data, reconfig, problems);
+        configure_standalone(settings, servers.first(), data, reconfig, problems);
         return None;
     }
-    entries::check_ids(&lines, problems);
-    entries::check_addresses(&lines, problems);
-    let groups = build_quorum_rule(settings, &lines, reconfig, problems);
+    entries::check_ids(&servers, problems);
+    entries::check_addresses(&servers, problems);
+    let groups = build_quorum_rule(settings, &servers, reconfig, problems);
     let id = server_id::resolve_server_id(settings, data, problems);
-    let local = id.and_then(|id| find_local_entry(settings, id, &lines, reconfig, problems));
+    let local = id.and_then(|id| find_local_entry(settings, id, &servers, reconfig, problems));
     if let Some((line, member)) = local {
         check_peer_type(settings, line, member, problems);
         apply_client_address(settings, line, member.client.as_ref(), reconfig.enabled, problems);
@@ -40,12 +40,12 @@ pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Proble
     adjust_default_failure_timeout(settings);
     check_timeouts(settings, problems);
     let tls = tls::build_for_peers(settings, problems);
-    let (id, has_alternatives) = local.map(|(_, member)| (member.id, member.peer.len() > 1))?;
+    let (id, has_several_addresses) = local.map(|(_, member)| (member.id, member.peer.len() > 1))?;
     Some(Ensemble {
         id,
         name: settings.text(&keys::ENSEMBLE_NAME).unwrap_or_default().to_owned(),
         groups: groups.unwrap_or_default(),
-        members: lines.into_iter().map(|(_, member)| member).collect(),
+        members: servers.into_iter().map(|(_, member)| member).collect(),
         hold_clients: settings.millis(&keys::HOLD_CLIENTS),
         read_only_after: settings
             .is_on(&keys::READ_ONLY)
@@ -65,7 +65,7 @@ pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Proble
         local_sessions: settings.is_on(&keys::LOCAL_SESSIONS),
         upgrade_sessions: settings.is_on(&keys::LOCAL_SESSIONS_UPGRADING),
         reconfig,
-        listen_on_all: settings.is_on(&keys::QUORUM_LISTEN_ON_ALL) || has_alternatives,
+        listen_on_all: settings.is_on(&keys::QUORUM_LISTEN_ON_ALL) || has_several_addresses,
     })
 }
 
@@ -94,16 +94,17 @@ fn collect_entries(
 /// simple majority.
 fn build_quorum_rule(
     settings: &Settings,
-    lines: &[ServerEntry],
+    servers: &[ServerEntry],
     reconfig: Reconfig,
     problems: &mut Problems,
 ) -> Option<String> {
-    let voters: Vec<u8> = lines.iter().filter(|(_, member)| member.votes).map(|(_, member)| member.id).collect();
+    let voters: Vec<u8> = servers.iter().filter(|(_, member)| member.votes).map(|(_, member)| member.id).collect();
     // With reconfiguration the count may be off: a joining server lists itself before it is a member.
     if !reconfig.enabled || voters.is_empty() {
-        entries::check_voter_count(settings, lines, voters.len(), problems);
+        entries::check_voter_count(settings, servers, voters.len(), problems);
     }
-    let groups = reconfig.enabled.then(|| groups::entries(settings, lines.iter().map(|(_, member)| member))).flatten();
+    let groups =
+        reconfig.enabled.then(|| groups::entries(settings, servers.iter().map(|(_, member)| member))).flatten();
     if groups.is_none() {
         groups::warn_if_ignored(settings, &voters, problems);
     }
@@ -113,13 +114,13 @@ fn build_quorum_rule(
 fn find_local_entry<'a>(
     settings: &Settings,
     id: u8,
-    lines: &'a [ServerEntry],
+    servers: &'a [ServerEntry],
     reconfig: Reconfig,
     problems: &mut Problems,
 ) -> Option<&'a ServerEntry> {
-    let local = lines.iter().find(|(_, member)| member.id == id);
+    let local = servers.iter().find(|(_, member)| member.id == id);
     if local.is_none() {
-        let members = format_ids(lines.iter().map(|(_, member)| member.id));
+        let members = format_ids(servers.iter().map(|(_, member)| member.id));
         let reason = format!("is not among the configured server IDs ({members})");
         let problem = settings.problem(&keys::SERVER_ID, reason, reconfig.missing_entry_hint(id));
         problems.reject(problem.map(|problem| problem.with_status(Status::Identity)));

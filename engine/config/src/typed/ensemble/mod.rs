@@ -61,7 +61,7 @@ pub struct Ensemble {
     pub local_sessions: bool,
     /// A local session becomes global when it creates its first ephemeral znode.
     pub upgrade_sessions: bool,
-    /// Changes of the members while the servers run.
+    /// Settings of dynamic reconfiguration.
     pub reconfig: Reconfig,
     /// The server listens for peers on all local addresses. That is so with `quorumListenOnAllIPs`, and if its entry
     /// has several addresses, since some of them may be down or unresolvable.
@@ -77,7 +77,7 @@ impl Ensemble {
 
     /// Returns this server's entry.
     pub fn me(&self) -> &Member {
-        self.members.iter().find(|member| member.id == self.id).expect("the configuration was checked for it")
+        self.members.iter().find(|member| member.id == self.id).expect("validation ensures a local entry")
     }
 
     /// Lists the members in ZooKeeper's format, one per line.
@@ -110,10 +110,11 @@ impl Ensemble {
 
     /// Describes this server's role in the ensemble, for the startup log message.
     pub fn describe(&self) -> String {
-        let local = self.me().peer.iter().map(|(host, port)| match self.listen_on_all {
-            true => format!("*:{port}"),
-            false => address(host, *port),
-        });
+        let local = self
+            .me()
+            .peer
+            .iter()
+            .map(|(host, port)| if self.listen_on_all { format!("*:{port}") } else { address(host, *port) });
         let local: BTreeSet<String> = local.collect();
         format!(
             "server {} of ensemble {} (voters {}, observers {}), peers on {}{}",

@@ -14,12 +14,12 @@ use std::path::Path;
 /// standalone even if other settings describe an ensemble.
 pub(super) fn configure_standalone(
     settings: &mut Settings,
-    line: Option<&ServerEntry>,
+    entry: Option<&ServerEntry>,
     data: Option<&Path>,
     reconfig: Reconfig,
     problems: &mut Problems,
 ) {
-    if let Some((line, member)) = line {
+    if let Some((line, member)) = entry {
         if !member.votes {
             let hint = "make it a participant, or remove the line";
             problems.reject(Problem::new(line, "is an observer without an ensemble", hint));
@@ -36,7 +36,7 @@ pub(super) fn configure_standalone(
         } else if reconfig.enabled
             && let Some(id) = data.and_then(server_id::try_read_myid).filter(|id| *id != member.id)
         {
-            // A server that is to join would otherwise serve clients as a standalone server, without data.
+            // A joining server would otherwise serve clients as a standalone server, without data.
             let reason = format!("is the only server entry, but myid identifies this server as {id}");
             problems.reject(Problem::new(line, reason, reconfig.missing_entry_hint(id)).with_status(Status::Identity));
         }

@@ -18,13 +18,13 @@ pub(super) fn adjust_default_failure_timeout(settings: &mut Settings) {
 /// Checks heartbeat × 2 ≤ silence.min ≤ silence.max, so that one late message does not cost the connection to a peer.
 pub(super) fn check_timeouts(settings: &Settings, problems: &mut Problems) {
     let mut check = |smaller: &'static Key, factor: u64, larger: &'static Key, reason: &str| {
-        if settings.size(smaller).saturating_mul(factor) <= settings.size(larger) {
+        let (smaller_ms, larger_ms) = (settings.size(smaller), settings.size(larger));
+        if smaller_ms.saturating_mul(factor) <= larger_ms {
             return;
         }
-        // The defaults fit, so one of the two was given.
+        // The defaults pass this check, so one of the two was given.
         if let Some(given) = [larger, smaller].into_iter().find_map(|key| settings.given(key)) {
-            let (a, b) = (settings.size(smaller), settings.size(larger));
-            let reason = format!("{reason} ({}={a}, {}={b})", smaller.name, larger.name);
+            let reason = format!("{reason} ({}={smaller_ms}, {}={larger_ms})", smaller.name, larger.name);
             problems.reject(Problem::new(given, reason, "adjust one of the two settings"));
         }
     };

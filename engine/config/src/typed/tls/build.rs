@@ -99,13 +99,13 @@ fn key_for(peer_kind: PeerKind, name: &str) -> &'static Key {
 
 /// Returns the setting that enables TLS for these peers; `None` if TLS is off.
 fn enabling_key(settings: &Settings, peer_kind: PeerKind) -> Option<&'static Key> {
-    let enabling_keys = match peer_kind {
-        PeerKind::Clients => [&keys::SECURE_CLIENT_PORT, &keys::CLIENT_PORT_UNIFICATION],
-        PeerKind::Servers => [&keys::SSL_QUORUM, &keys::PORT_UNIFICATION],
-        PeerKind::Admin => [&keys::ADMIN_FORCE_HTTPS, &keys::ADMIN_PORT_UNIFICATION],
-        PeerKind::Metrics => [&keys::METRICS_HTTPS_PORT; 2],
+    let enabling_keys: &[&'static Key] = match peer_kind {
+        PeerKind::Clients => &[&keys::SECURE_CLIENT_PORT, &keys::CLIENT_PORT_UNIFICATION],
+        PeerKind::Servers => &[&keys::SSL_QUORUM, &keys::PORT_UNIFICATION],
+        PeerKind::Admin => &[&keys::ADMIN_FORCE_HTTPS, &keys::ADMIN_PORT_UNIFICATION],
+        PeerKind::Metrics => &[&keys::METRICS_HTTPS_PORT],
     };
-    enabling_keys.into_iter().find(|key| match key.kind {
+    enabling_keys.iter().copied().find(|key| match key.kind {
         Kind::Bool => settings.is_on(key),
         _ => settings.given(key).is_some(),
     })
@@ -144,11 +144,11 @@ fn reject_reverse_dns(settings: &Settings, peer_kind: PeerKind, problems: &mut P
 
 fn trust_store_hint(peer_kind: PeerKind) -> String {
     let (prefix, peers) = (peer_kind.prefix(), peer_kind.name());
-    let set = format!("set {prefix}trustStore.location to a PEM file with the CA certificates for {peers}");
+    let hint = format!("set {prefix}trustStore.location to a PEM file with the CA certificates for {peers}");
     match peer_kind {
-        PeerKind::Clients => format!("{set}, or set ssl.clientAuth=none if clients do not need certificates"),
-        PeerKind::Servers => set,
-        PeerKind::Admin => format!("{set}, or set admin.needClientAuth=false if they do not need certificates"),
+        PeerKind::Clients => format!("{hint}, or set ssl.clientAuth=none if clients do not need certificates"),
+        PeerKind::Servers => hint,
+        PeerKind::Admin => format!("{hint}, or set admin.needClientAuth=false if they do not need certificates"),
         PeerKind::Metrics => format!(
             "set {prefix}trustStore.location, or set {prefix}need.client.auth=false and {prefix}want.client.auth=false \
              if they do not need certificates"
@@ -189,7 +189,7 @@ struct Versions {
 fn enabled_versions(settings: &Settings, prefix: &str, problems: &mut Problems) -> Versions {
     let given = |name: &str| keys::find(&format!("{prefix}{name}")).and_then(|key| settings.given(key));
     let (enabled, newest) = (given("enabledProtocols"), given("protocol"));
-    // Java's name for all versions.
+    // `TLS` is Java's name for all versions, so it sets no limit.
     let newest = newest.filter(|given| !given.value.eq_ignore_ascii_case("TLS"));
     let Some(given) = enabled.or(newest) else { return Versions { v12: true, v13: true } };
     let is_known = |version: &&str| ["TLSv1.2", "TLSv1.3"].iter().any(|known| known.eq_ignore_ascii_case(version));
@@ -232,7 +232,7 @@ mod tests {
         ));
         assert_eq!(warnings, Vec::<String>::new());
         assert_eq!(config.clients.secure, Some(Address { host: Some("::1".to_owned()), port: 2281 }));
-        assert!(!config.clients.plain, "as in ZooKeeper, who gives only a TLS port gets no other");
+        assert!(!config.clients.plain, "as in ZooKeeper, secureClientPort alone opens no plaintext port");
         assert!(config.settings.effective().iter().all(|setting| !setting.value.contains("hunter2")));
         let tls = config.tls.unwrap();
         assert_eq!(tls.key_store.password, Password::Literal("hunter2".into()));
@@ -292,7 +292,7 @@ mod tests {
             assert_eq!(tls(text).1, Vec::<String>::new(), "{text}");
         }
         let other_types = tls("ssl.trustStore.type=jks\nssl.keyStore.type=JKS").1;
-        assert_eq!(other_types, Vec::<String>::new(), "the file tells what it is");
+        assert_eq!(other_types, Vec::<String>::new(), "the format is detected from the content");
         let errors = refused(&format!("dataDir=/d\n{STORES}ssl.trustStore.type=BCFKS"));
         assert!(errors[0].contains("keytool -importkeystore"), "{errors:?}");
         assert!(tls("ssl.sslProvider=OPENSSL").1[0].contains("has no effect"));
@@ -337,7 +337,7 @@ mod tests {
         assert_eq!(tls.trust_store.unwrap().password, Password::File("/p".into()));
         assert_eq!((tls.v12, tls.v13, tls.cipher_suites), (true, false, Some(vec!["X".to_owned()])));
         assert_eq!((tls.handshake_timeout, tls.max_handshakes), (Duration::from_millis(70), 0));
-        assert_eq!(tls.own_hosts, ["a"], "for which the others want its certificate to be");
+        assert_eq!(tls.own_hosts, ["a"], "the hosts that peers expect in the certificate");
     }
 
     #[test]

@@ -40,7 +40,7 @@ pub struct Tls {
     /// Hosts in this server's entry, which the other servers expect in its certificate. Empty except for TLS between
     /// servers.
     pub own_hosts: Vec<String>,
-    /// Pattern that the other servers expect a name in its certificate to match. Only for TLS between servers.
+    /// Pattern that a name in each server's certificate must match. Only for TLS between servers.
     pub server_names: Option<String>,
 }
 
@@ -104,7 +104,7 @@ pub struct Revocation {
     pub with_responders: bool,
     /// File with revocation lists. Lists are also fetched from the addresses in the certificates.
     pub file: Option<PathBuf>,
-    /// The setting with its source, for messages.
+    /// The `crl.location` setting with its source, for messages.
     pub setting: String,
 }
 

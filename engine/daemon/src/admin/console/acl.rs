@@ -22,7 +22,7 @@ pub(super) struct Entry {
     perms: String,
 }
 
-/// A JSON object and its field `acl`. As part of a [`Value`], each entry would take about 1 KiB.
+/// A JSON object and its field `acl`. The ACL is kept out of the [`Value`], where each entry would take about 1 KiB.
 #[derive(Serialize)]
 pub(super) struct WithAcl<A = Vec<Entry>> {
     #[serde(flatten)]
@@ -48,7 +48,7 @@ impl Entry {
     }
 
     /// Returns the approximate memory of the entry, in bytes.
-    pub(super) fn bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         size_of::<Entry>() + self.scheme.len() + self.id.len()
     }
 
@@ -68,6 +68,7 @@ pub(super) fn parse(entries: &[Entry]) -> Result<Vec<Acl>, Rejection> {
     entries.iter().map(Entry::parse).collect()
 }
 
+/// Converts an ACL to the form that a request carries.
 pub(super) fn items(acl: &[Acl]) -> Vec<AclItem<'_>> {
     acl.iter().map(|entry| AclItem::new(entry.perms, &entry.scheme, &entry.id)).collect()
 }

@@ -35,21 +35,21 @@ impl BrowserSession {
 /// All sessions, by the value of their cookie.
 #[derive(Default)]
 pub(crate) struct BrowserSessions {
-    open: Mutex<HashMap<String, BrowserSession>>,
+    by_key: Mutex<HashMap<String, BrowserSession>>,
 }
 
 /// Returns 128 random bits as text.
 fn random_token() -> String {
     let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).expect("Linux has random numbers");
+    getrandom::fill(&mut bytes).expect("the kernel provides random bytes");
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 impl BrowserSessions {
     /// Returns the session with this cookie, and resets its idle time.
     pub(super) fn resume(&self, key: &str) -> Option<BrowserSession> {
-        let mut open = self.open.lock();
-        let session = open.get_mut(key).filter(|session| session.last_used_at.elapsed() < IDLE_TIMEOUT)?;
+        let mut by_key = self.by_key.lock();
+        let session = by_key.get_mut(key).filter(|session| session.last_used_at.elapsed() < IDLE_TIMEOUT)?;
         session.last_used_at = Instant::now();
         Some(session.clone())
     }
@@ -57,21 +57,21 @@ impl BrowserSessions {
     pub(super) fn create(&self, identities: Vec<Id>) -> BrowserSession {
         let session =
             BrowserSession { key: random_token(), token: random_token(), identities, last_used_at: Instant::now() };
-        let mut open = self.open.lock();
-        open.retain(|_, session| session.last_used_at.elapsed() < IDLE_TIMEOUT);
-        if open.len() >= MAX_SESSIONS {
+        let mut by_key = self.by_key.lock();
+        by_key.retain(|_, session| session.last_used_at.elapsed() < IDLE_TIMEOUT);
+        if by_key.len() >= MAX_SESSIONS {
             let priority = |session: &&BrowserSession| (!session.identities.is_empty(), session.last_used_at);
-            let evicted = open.values().min_by_key(priority).map(|session| session.key.clone());
+            let evicted = by_key.values().min_by_key(priority).map(|session| session.key.clone());
             if let Some(key) = evicted {
-                open.remove(&key);
+                by_key.remove(&key);
             }
         }
-        open.insert(session.key.clone(), session.clone());
+        by_key.insert(session.key.clone(), session.clone());
         session
     }
 
     pub(super) fn remove(&self, session: &BrowserSession) {
-        self.open.lock().remove(&session.key);
+        self.by_key.lock().remove(&session.key);
     }
 }
 

@@ -56,7 +56,7 @@ impl ConsoleRequest<'_> {
         Ok(AllResponses { responses, is_complete })
     }
 
-    /// Returns a reader of this server's state. `label` names its reads in the log of long iterations.
+    /// Returns a reader of this server's state. `label` names its reads when a slow event-loop iteration is logged.
     pub(super) fn reader(&self, label: &'static str) -> Reader<'_> {
         self.context.executors.reader(label, READ_TIMEOUT)
     }

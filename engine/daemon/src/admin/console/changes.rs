@@ -81,7 +81,7 @@ impl Precondition<'_> {
                 "nothing was changed: invalid response to exists",
             ));
         };
-        let is_unchanged = self.czxid.is_none_or(|czxid| czxid == tree::zxid(stat.czxid))
+        let is_unchanged = self.czxid.is_none_or(|czxid| czxid == tree::format_zxid(stat.czxid))
             && self.aversion.is_none_or(|aversion| aversion == stat.aversion);
         if is_unchanged { Ok(()) } else { Err(ErrorCode::BadVersion.into()) }
     }
@@ -107,7 +107,7 @@ fn require_version(version: Option<i32>) -> Result<i32, Rejection> {
     version.filter(|version| *version >= 0).ok_or_else(|| Rejection::new(Status::BAD_REQUEST, "the version is missing"))
 }
 
-/// Body of `set` and `delete`.
+/// Body of `set` and `delete`. The latter ignores `data`.
 #[derive(Deserialize)]
 struct Change {
     path: String,
@@ -176,16 +176,16 @@ struct NewAcl {
 pub(super) fn set_acl(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let NewAcl { path, acl, aversion, czxid, dry_run } = parse(body)?;
     let (acl, version) = (acl::parse(&acl)?, require_version(aversion)?);
-    let user = Permissions::of(call, &tree::query_status(call)?)?;
+    let permissions = Permissions::for_user(call, &tree::query_status(call)?)?;
     // All schemes are accepted here: the leader rejects those that are not enabled.
     let schemes = Schemes { without_digest: false, x509: true, x509_names: true, sasl: true };
-    let permissions = user.granted(&fixup(&acl, &user.identities, schemes)?);
+    let granted = permissions.granted(&fixup(&acl, &permissions.identities, schemes)?);
     if !dry_run {
         let items = acl::items(&acl);
         let request = Request::SetAcl { path: (&path).into(), acl: Some(List::new(&items)), version };
         send(call, &request, &Precondition { path: &path, czxid: czxid.as_deref(), aversion: None })?;
     }
-    Ok(json!({ "permissions": permissions }))
+    Ok(json!({ "permissions": granted }))
 }
 
 #[cfg(test)]

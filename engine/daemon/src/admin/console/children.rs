@@ -27,17 +27,17 @@ const LARGE_LIST_LEN: i32 = 10_000;
 /// Length of the suffix of a sequential znode.
 const SEQUENCE_DIGITS: usize = 10;
 
-/// Names of a node's children, in byte order.
+/// Names of a znode's children, in byte order.
 type Names = Arc<[Box<str>]>;
 
 /// The most recently built child lists, newest last.
 #[derive(Debug, Default)]
-pub(super) struct ChildListCache(Mutex<VecDeque<List>>);
+pub(super) struct ChildListCache(Mutex<VecDeque<CachedList>>);
 
 #[derive(Debug)]
-struct List {
+struct CachedList {
     path: String,
-    /// Zxids of the node's creation and of the last change of its children.
+    /// Zxids of the znode's creation and of the last change of its children.
     zxids: (i64, i64),
     names: Names,
 }
@@ -47,7 +47,7 @@ impl ChildListCache {
         self.0.lock().iter().find(|list| list.path == path && list.zxids == zxids).map(|list| Arc::clone(&list.names))
     }
 
-    fn insert(&self, list: List) {
+    fn insert(&self, list: CachedList) {
         let mut child_lists = self.0.lock();
         child_lists.retain(|known| known.path != list.path);
         if child_lists.len() == MAX_CACHED_LISTS {
@@ -70,9 +70,9 @@ pub(super) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
     let identities = call.reader_identities()?;
     let stale = !query_status(call)?.serving;
     let names = sorted_names(call, &path, &identities)?;
-    let wanted = call.argument("find").to_lowercase();
-    let is_wanted = |name: &&str| wanted.is_empty() || name.to_lowercase().contains(&wanted);
-    let mut found: Vec<&str> = names.iter().map(|name| &**name).filter(is_wanted).collect();
+    let needle = call.argument("find").to_lowercase();
+    let is_match = |name: &&str| needle.is_empty() || name.to_lowercase().contains(&needle);
+    let mut found: Vec<&str> = names.iter().map(|name| &**name).filter(is_match).collect();
     if call.argument("order") == "newest" {
         found.sort_by_cached_key(|name| sequence_number(name).map(Reverse));
     }
@@ -113,17 +113,18 @@ fn sorted_names(call: &ConsoleRequest<'_>, path: &str, identities: &[Id]) -> Res
     }
     let _permit =
         (stat.num_children >= LARGE_LIST_LEN).then(|| call.context.acquire_lane(Lane::Children)).transpose()?;
-    let wanted = path.to_owned();
-    let slice = move |_: &Frontend, tree: &Tree, from: ChildCursor, budget: &mut Budget| {
+    let parent = path.to_owned();
+    let list_slice = move |_: &Frontend, tree: &Tree, from: ChildCursor, budget: &mut Budget| {
         // The user's permission was checked for this znode, not for a later one with its path.
-        match tree.get(&wanted).filter(|node| node.stat().czxid == stat.czxid) {
-            Some(node) => node.list_children(&wanted, &from, budget),
+        match tree.get(&parent).filter(|node| node.stat().czxid == stat.czxid) {
+            Some(node) => node.list_children(&parent, &from, budget),
             None => Slice { entries: Vec::new(), next: None },
         }
     };
     let mut names: Vec<Box<str>> = Vec::new();
-    let listed = reader
-        .list(ChildCursor::default(), slice, |batch| names.extend(batch.into_iter().map(|child| child.name.into())));
+    let listed = reader.list(ChildCursor::default(), list_slice, |batch| {
+        names.extend(batch.into_iter().map(|child| child.name.into()))
+    });
     listed.ok_or(StatusError::Unresponsive)?;
     names.sort_unstable();
     names.dedup();
@@ -131,7 +132,7 @@ fn sorted_names(call: &ConsoleRequest<'_>, path: &str, identities: &[Id]) -> Res
     // If the children have changed meanwhile, so has the pzxid, and this list is not used again.
     // Short lists are cheap to build, and an expanded tree has enough of them to displace the long ones.
     if names.len() > PAGE_SIZE {
-        child_lists.insert(List { path: path.to_owned(), zxids, names: Arc::clone(&names) });
+        child_lists.insert(CachedList { path: path.to_owned(), zxids, names: Arc::clone(&names) });
     }
     Ok(names)
 }
@@ -144,9 +145,9 @@ mod tests {
     fn only_the_most_recent_child_lists_are_cached() {
         let child_lists = ChildListCache::default();
         for n in 0..20 {
-            child_lists.insert(List { path: format!("/{n}"), zxids: (n, n), names: Arc::default() });
+            child_lists.insert(CachedList { path: format!("/{n}"), zxids: (n, n), names: Arc::default() });
         }
-        child_lists.insert(List { path: "/19".to_owned(), zxids: (19, 40), names: ["a".into()].into() });
+        child_lists.insert(CachedList { path: "/19".to_owned(), zxids: (19, 40), names: ["a".into()].into() });
         assert!(child_lists.find("/11", (11, 11)).is_none() && child_lists.find("/12", (12, 12)).is_some());
         assert!(child_lists.find("/19", (19, 19)).is_none());
         assert!(child_lists.find("/19", (19, 40)).is_some_and(|names| names.len() == 1));

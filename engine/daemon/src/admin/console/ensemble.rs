@@ -15,18 +15,18 @@ use std::time::Duration;
 
 /// Returns the servers, the quorum headroom and the problems, as this server sees them.
 pub(super) fn overview(call: &ConsoleRequest<'_>) -> JsonResult {
-    let mut latest = call.context.reports.latest();
+    let mut latest_reports = call.context.reports.latest();
     let status = call.context.query(Needs::default(), None);
     let local_id = call.server_id();
     let configured = call.context.server.ensemble.as_deref();
     let members = match &status {
         Ok(status) => status.consensus.members.clone(),
         // The error is listed among the problems below.
-        Err(_) => configured.map(|ensemble| Members::of(ensemble, None)),
+        Err(_) => configured.map(|ensemble| Members::effective(ensemble, None)),
     };
-    let voters = members.as_ref().map_or_else(|| [ServerId(local_id)].into_iter().collect(), voters);
+    let voters = members.as_ref().map_or_else(|| [ServerId(local_id)].into_iter().collect(), voter_set);
     let members = members.map(|members| members.all).unwrap_or_default();
-    let servers = servers(call, &members, |id| latest.remove(&id));
+    let servers = describe_servers(call, &members, |id| latest_reports.remove(&id));
     let not_serving = match &status {
         Ok(status) if status.serving => None,
         Ok(status) => Some(status.why_not_serving().unwrap_or_else(|| "it has no leader yet".to_owned())),
@@ -34,7 +34,7 @@ pub(super) fn overview(call: &ConsoleRequest<'_>) -> JsonResult {
     };
     let problems = problems::list(local_id, not_serving.as_deref(), servers.iter());
     let mode = status.as_ref().ok().filter(|status| status.serving).map(|status| status.mode);
-    let up = voters_up(local_id, mode, &servers);
+    let up = servers_up(local_id, mode, &servers);
     let has_oracle = configured.is_some_and(|ensemble| ensemble.oracle.is_some()) && voters.len() == 2;
     let headroom = quorum::headroom(&voters, |id| up.contains(&id.0));
     let quorum = json!({
@@ -72,7 +72,7 @@ pub(super) fn overview(call: &ConsoleRequest<'_>) -> JsonResult {
 }
 
 /// Describes each member, or only this server if it is standalone. `last_report` returns a report with its age.
-fn servers(
+fn describe_servers(
     call: &ConsoleRequest<'_>,
     members: &[Member],
     mut last_report: impl FnMut(u8) -> Option<(Duration, Report)>,
@@ -99,14 +99,14 @@ fn servers(
 }
 
 /// Returns the voters with their groups and weights.
-fn voters(members: &Members) -> VoterSet {
+fn voter_set(members: &Members) -> VoterSet {
     let weighted = Membership::read(&members.text()).and_then(|(membership, _)| membership.voter_list());
     weighted.unwrap_or_else(|| members.voters().map(|member| ServerId(member.id)).collect())
 }
 
 /// Returns the servers that count as up. They may include observers, which the caller ignores. `mode` is the role of
 /// this server while it serves.
-fn voters_up(local_id: u8, mode: Option<Mode>, servers: &[Server]) -> Vec<u8> {
+fn servers_up(local_id: u8, mode: Option<Mode>, servers: &[Server]) -> Vec<u8> {
     let reports = || servers.iter().filter_map(|server| server.report.as_ref());
     let leader = reports().filter(|report| report.role == "leader").max_by_key(|report| report.leader_rank());
     let is_up = |server: &&Server| match (&server.report, server.state, leader) {
@@ -147,12 +147,12 @@ mod tests {
         let voters = "server.1=a:1:2;2181\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer\n";
         let file = format!("dataDir=/nowhere\nserver.id=1\n{voters}{lines}");
         let inputs = Inputs { file: Some(("zoo.cfg".into(), file.into())), ..Inputs::default() };
-        Members::of(&Config::load(&inputs, 2).unwrap().0.ensemble.unwrap(), None)
+        Members::effective(&Config::load(&inputs, 2).unwrap().0.ensemble.unwrap(), None)
     }
 
     #[test]
     fn headroom_ignores_observers_and_respects_weights() {
-        let headroom = |lines, down| quorum::headroom(&voters(&members(lines)), |id| id.0 != down);
+        let headroom = |lines, down| quorum::headroom(&voter_set(&members(lines)), |id| id.0 != down);
         assert_eq!([4, 3].map(|down| headroom("", down)), [Some(1), Some(0)]);
         let weighted = "reconfigEnabled=true\ngroup.1=1:2:3\nweight.1=3\n";
         assert_eq!([4, 3, 1].map(|down| headroom(weighted, down)), [Some(0), Some(0), None]);
@@ -172,8 +172,8 @@ mod tests {
             (6, State::Reporting, Some(read_only)),
         ]
         .map(|(id, state, report)| Server { id, name: String::new(), votes: true, state, age: None, report });
-        assert_eq!(voters_up(1, Some(Mode::Follower), &servers), [1, 2, 3]);
-        assert_eq!(voters_up(1, None, &servers), [2, 3]);
+        assert_eq!(servers_up(1, Some(Mode::Follower), &servers), [1, 2, 3]);
+        assert_eq!(servers_up(1, None, &servers), [2, 3]);
     }
 
     #[test]

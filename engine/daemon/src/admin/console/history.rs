@@ -4,7 +4,7 @@ use super::ConsoleRequest;
 use crate::reports::Load;
 use serde_json::{Value, json};
 
-/// Returns the history from the point with index `after` on. Each load is an array, to keep the response small.
+/// Returns the points whose index is at least the argument `after`. Each load is an array, to keep the response small.
 pub(super) fn handle(call: &ConsoleRequest<'_>) -> Value {
     let (first, points) = call.context.reports.history(call.argument("after").parse().unwrap_or(0));
     let points = points.iter().map(|point| {

@@ -24,6 +24,7 @@ pub(super) fn error(status: Status, reason: impl ToString) -> Response {
     serialize::<()>(Err(Rejection::new(status, reason)))
 }
 
+/// Builds the response for a value or a rejection. A rejection's `header` is not sent.
 pub(super) fn serialize<T: Serialize>(result: Result<T, Rejection>) -> Response {
     let (status, body) = match result {
         Ok(value) => (Status::OK, serde_json::to_vec(&value)),

@@ -39,7 +39,7 @@ fn session_response(call: &ConsoleRequest<'_>, session: &BrowserSession) -> Resp
         "mayWrite": call.context.settings.console_writes,
         "hasSasl": call.context.server.live.current().sasl.is_some(),
         "needsSasl": needs_sasl(call.context, &identities),
-        "hasDigest": call.context.digest.is_some(),
+        "hasDigest": call.context.digest_algorithm.is_some(),
     })));
     let secure = if call.caller.secure { "; Secure" } else { "" };
     // Without `Path`, a browser returns the cookie only to this API, under whichever prefix a proxy serves it.
@@ -62,6 +62,7 @@ pub(super) fn start_session(call: &ConsoleRequest<'_>) -> Response {
     session_response(call, &session)
 }
 
+/// Body of `login`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Login {
@@ -70,6 +71,8 @@ struct Login {
     password: String,
 }
 
+/// Replaces the session with one that has the user's identities. Any scheme but `sasl` means `digest`, which accepts
+/// every password, as on the client port: a wrong one only yields a different identity.
 pub(super) fn log_in(call: &ConsoleRequest<'_>, session: &BrowserSession, body: &[u8]) -> Response {
     let context = call.context;
     if !context.console.login_attempts.try_acquire(call.caller.addr.ip(), Instant::now()) {

@@ -14,7 +14,7 @@ pub(super) struct Permissions {
 }
 
 impl Permissions {
-    pub(super) fn of(call: &ConsoleRequest<'_>, server: &ServerStatus) -> Result<Permissions, Rejection> {
+    pub(super) fn for_user(call: &ConsoleRequest<'_>, server: &ServerStatus) -> Result<Permissions, Rejection> {
         Ok(Permissions { identities: call.reader_identities()?, skip_acl: server.settings.is_on(&keys::SKIP_ACL) })
     }
 

@@ -1,7 +1,7 @@
 //! Lists the problems of the ensemble, most with a hint from the manual.
 
 use super::server_state::{Server, State};
-use crate::executor::TOLERATED_MS;
+use crate::executor::TOLERATED_SKEW_MS;
 use crate::tls::WARNING_DAYS;
 use serde_json::{Value, json};
 
@@ -92,7 +92,7 @@ fn server_problems(server: &Server, local_id: u8) -> Vec<Problem> {
     if report.memory_short {
         add(Severe, format!("{name} is under memory pressure"), Some(help::MEMORY));
     }
-    if report.clock_ms.abs() > TOLERATED_MS {
+    if report.clock_ms.abs() > TOLERATED_SKEW_MS {
         let side = if report.clock_ms > 0 { "ahead of" } else { "behind" };
         let seconds = report.clock_ms.unsigned_abs() as f64 / 1_000.0;
         add(Minor, format!("{name}: the clock is {seconds:.1} s {side} most other servers"), Some(help::CLOCK));

@@ -25,6 +25,7 @@ pub(super) fn headroom(voters: &VoterSet, is_up: impl Fn(ServerId) -> bool) -> O
         }
     }
     let half = groups.len() / 2;
+    // The cost of a group is the number of failures that end its majority; 0 if it has none now.
     let costs = groups.into_values().map(|group| failures_to_lose(group.total_weight, group.up_weights));
     let mut costs: Vec<usize> = costs.filter(|failures| *failures > 0).collect();
     costs.sort_unstable();
@@ -34,13 +35,13 @@ pub(super) fn headroom(voters: &VoterSet, is_up: impl Fn(ServerId) -> bool) -> O
 }
 
 /// Returns the fewest failures after which a group has no majority: those of its heaviest voters.
-fn failures_to_lose(total: u32, mut up: Vec<u32>) -> usize {
-    up.sort_unstable();
-    let before = up.len();
-    while up.iter().sum::<u32>() * 2 > total {
-        up.pop();
+fn failures_to_lose(total_weight: u32, mut up_weights: Vec<u32>) -> usize {
+    up_weights.sort_unstable();
+    let up_count = up_weights.len();
+    while up_weights.iter().sum::<u32>() * 2 > total_weight {
+        up_weights.pop();
     }
-    before - up.len()
+    up_count - up_weights.len()
 }
 
 #[cfg(test)]
@@ -50,7 +51,7 @@ mod tests {
     use ringkeeper_core::zab::Quorum;
 
     /// Tries every set of failures against the rule that the consensus protocol uses.
-    fn by_trial(voters: VoterSet, up: u32) -> Option<usize> {
+    fn brute_force(voters: VoterSet, up: u32) -> Option<usize> {
         let quorum = Quorum::of(voters);
         let is_lost = |failed: &u32| !quorum.is_reached_by(|id| (up & !failed) >> id.0 & 1 == 1);
         (0..1u32 << voters.len()).filter(is_lost).map(|failed| failed.count_ones() as usize).min()?.checked_sub(1)
@@ -73,7 +74,7 @@ mod tests {
             let ids: ServerSet = (0..shape.len() as u8).map(ServerId).collect();
             for voters in [ids.into(), VoterSet::weighted(ids, |id| shape[usize::from(id.0)]).unwrap()] {
                 for up in 0..1u32 << shape.len() {
-                    assert_eq!(headroom(&voters, |id| up >> id.0 & 1 == 1), by_trial(voters, up), "{voters} {up:b}");
+                    assert_eq!(headroom(&voters, |id| up >> id.0 & 1 == 1), brute_force(voters, up), "{voters} {up:b}");
                 }
             }
         }

@@ -17,8 +17,14 @@ const MAX_ENTRIES: usize = 100;
 /// Requests per second for one path.
 #[derive(Default)]
 struct Rates {
-    reads: f64,
-    writes: f64,
+    reads_per_second: f64,
+    writes_per_second: f64,
+}
+
+impl Rates {
+    fn total(&self) -> f64 {
+        self.reads_per_second + self.writes_per_second
+    }
 }
 
 pub(super) fn handle(call: &ConsoleRequest<'_>) -> JsonResult {
@@ -32,21 +38,21 @@ pub(super) fn handle(call: &ConsoleRequest<'_>) -> JsonResult {
     let mut clients = Vec::new();
     for (server, response) in responses {
         clients.extend(response.clients.into_iter().map(|client| (server, client)));
-        for path in response.hot {
-            let rates = paths.entry(path["path"].as_str().unwrap_or_default().to_owned()).or_default();
-            rates.reads += path["reads_per_second"].as_f64().unwrap_or(0.0);
-            rates.writes += path["writes_per_second"].as_f64().unwrap_or(0.0);
+        for entry in response.hot {
+            let rates = paths.entry(entry["path"].as_str().unwrap_or_default().to_owned()).or_default();
+            rates.reads_per_second += entry["reads_per_second"].as_f64().unwrap_or(0.0);
+            rates.writes_per_second += entry["writes_per_second"].as_f64().unwrap_or(0.0);
         }
         slow.extend(response.slow);
         rejections.extend(response.names.into_iter().map(|line| json!({ "server": server, "line": line })));
         changes.extend(response.changes.into_iter().flatten());
     }
     let mut paths: Vec<(String, Rates)> = paths.into_iter().collect();
-    paths.sort_by(|(_, one), (_, other)| (other.reads + other.writes).total_cmp(&(one.reads + one.writes)));
+    paths.sort_by(|(_, one), (_, other)| other.total().total_cmp(&one.total()));
     paths.truncate(MAX_ENTRIES);
-    let hot = paths
-        .into_iter()
-        .map(|(path, Rates { reads, writes })| json!({ "path": path, "reads": reads, "writes": writes }));
+    let hot = paths.into_iter().map(
+        |(path, rates)| json!({ "path": path, "reads": rates.reads_per_second, "writes": rates.writes_per_second }),
+    );
     clients.sort_by(|(_, one), (_, other)| other.load.total_cmp(&one.load));
     let clients = clients.into_iter().take(MAX_ENTRIES).map(|(server, ClientLoad { address, connections, load })| {
         json!({ "address": address, "server": server, "connections": connections, "load": load })
@@ -80,8 +86,8 @@ fn redact_paths(
 }
 
 /// Returns the newest entries, by the time in this field.
-fn newest(mut entries: Vec<Value>, field: &str) -> Vec<Value> {
-    entries.sort_by_key(|entry| std::cmp::Reverse(entry[field].as_i64()));
+fn newest(mut entries: Vec<Value>, time_field: &str) -> Vec<Value> {
+    entries.sort_by_key(|entry| std::cmp::Reverse(entry[time_field].as_i64()));
     entries.truncate(MAX_ENTRIES);
     entries
 }

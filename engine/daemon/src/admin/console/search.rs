@@ -23,7 +23,7 @@ struct Siblings {
     children: Vec<ListedChild>,
 }
 
-/// Znodes whose children are still to be listed, from the last to the first.
+/// Stack of znodes whose children are still to be listed, each with the position at which its listing continues.
 type Parents = Vec<(String, ChildCursor)>;
 
 pub(super) fn handle(call: &ConsoleRequest<'_>) -> JsonResult {
@@ -123,6 +123,6 @@ mod tests {
         assert!(left.is_empty() && listed(&groups[1]).contains(&("closed".to_owned(), true)));
 
         let (groups, left) = list_slice(&frontend, &tree, &[], parents()[..1].to_vec(), &mut Budget::new(1));
-        assert_eq!((groups[0].children.len(), left.len()), (1, 1), "the budget ends a slice within a family");
+        assert_eq!((groups[0].children.len(), left.len()), (1, 1), "the budget ends a slice between two siblings");
     }
 }

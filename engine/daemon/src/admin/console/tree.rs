@@ -47,20 +47,20 @@ pub(super) fn visible<'t>(
     identities: &[Id],
     budget: &mut Budget,
 ) -> Result<VisibleNode<'t>, ErrorCode> {
-    let entries = tree.get(path).and_then(|node| node.acl().as_ref()).map_or(1, |acl| acl.len());
+    let acl_len = tree.get(path).and_then(|node| node.acl().as_ref()).map_or(1, |acl| acl.len());
     // The path is looked up twice: above, and by the frontend.
-    budget.charge(2 * path_work(path) + entries as Work * ACL_ENTRY_COST);
+    budget.charge(2 * path_work(path) + acl_len as Work * ACL_ENTRY_COST);
     frontend.visible(tree, path, identities)
 }
 
 /// Formats a zxid of a stat as text: a JavaScript number cannot hold it exactly.
-pub(super) fn zxid(zxid: i64) -> String {
+pub(super) fn format_zxid(zxid: i64) -> String {
     Zxid(zxid.cast_unsigned()).to_string()
 }
 
 pub(super) fn stat_fields(stat: &Stat) -> Value {
     json!({
-        "czxid": zxid(stat.czxid), "mzxid": zxid(stat.mzxid), "pzxid": zxid(stat.pzxid),
+        "czxid": format_zxid(stat.czxid), "mzxid": format_zxid(stat.mzxid), "pzxid": format_zxid(stat.pzxid),
         "ctime": stat.ctime, "mtime": stat.mtime,
         "version": stat.version, "cversion": stat.cversion, "aversion": stat.aversion,
         "dataLength": stat.data_length, "numChildren": stat.num_children,

@@ -21,7 +21,7 @@ pub(super) fn handle(call: &ConsoleRequest<'_>) -> Result<WithAcl, Rejection> {
     require_tree(call)?;
     let server = query_status(call)?;
     let path = call.argument("path").to_owned();
-    let permissions = Permissions::of(call, &server)?;
+    let permissions = Permissions::for_user(call, &server)?;
     let read = move |frontend: &Frontend, tree: &Tree, budget: &mut Budget| {
         let node = visible(frontend, tree, &path, &permissions.identities, budget)?;
         let data = node.data.map(<[u8]>::to_vec);
@@ -31,17 +31,17 @@ pub(super) fn handle(call: &ConsoleRequest<'_>) -> Result<WithAcl, Rejection> {
             let paths = ["limits", "stats"].map(|leaf| format!("/zookeeper/quota{}/zookeeper_{leaf}", quota.root));
             paths.iter().all(|path| visible(frontend, tree, path, &permissions.identities, budget).is_ok())
         });
-        let mut fields = fields(&path, &node, quota);
+        let mut fields = metadata_fields(&path, &node, quota);
         fields["permissions"] = permissions.granted(node.node.acl()).into();
         Ok::<_, ErrorCode>((fields, Entry::list_for(&node), data))
     };
-    let (mut node, acl, data) = call.reader("console: znode").read(read).ok_or(StatusError::Unresponsive)??;
-    node["data"] = data.map(|data| BASE64.encode(data)).into();
-    node["stale"] = (!server.serving).into();
+    let (mut fields, acl, data) = call.reader("console: znode").read(read).ok_or(StatusError::Unresponsive)??;
+    fields["data"] = data.map(|data| BASE64.encode(data)).into();
+    fields["stale"] = (!server.serving).into();
     if call.argument("watchers") != "false" {
-        node["watchers"] = query_watchers(call)?.sessions.into();
+        fields["watchers"] = query_watchers(call)?.sessions.into();
     }
-    Ok(WithAcl { fields: node, acl })
+    Ok(WithAcl { fields, acl })
 }
 
 /// Returns the sessions that watch a znode. The page requests them separately, because peers may be slow.
@@ -69,7 +69,7 @@ fn query_watchers(call: &ConsoleRequest<'_>) -> Result<Watchers, Rejection> {
 pub(super) fn acl(call: &ConsoleRequest<'_>) -> Result<WithAcl, Rejection> {
     let server = query_status(call)?;
     let path = call.argument("path").to_owned();
-    let permissions = Permissions::of(call, &server)?;
+    let permissions = Permissions::for_user(call, &server)?;
     let read = call.reader("console: ACL").read(move |frontend, tree, budget| {
         let visible = visible(frontend, tree, &path, &permissions.identities, budget);
         let (node, entries) = match (visible, tree.get(&path)) {
@@ -86,7 +86,7 @@ pub(super) fn acl(call: &ConsoleRequest<'_>) -> Result<WithAcl, Rejection> {
 }
 
 /// Returns all but the data and the ACL, whose encoding would keep the executor busy.
-fn fields(path: &str, node: &VisibleNode<'_>, quota: Option<QuotaUse<'_>>) -> Value {
+fn metadata_fields(path: &str, node: &VisibleNode<'_>, quota: Option<QuotaUse<'_>>) -> Value {
     let kind = node.node.kind();
     json!({
         "path": path,

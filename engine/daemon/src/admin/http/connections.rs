@@ -35,7 +35,8 @@ struct Table {
 
 impl Table {
     /// Closes the oldest connection of the address with the greatest total weight, but not `spared` or one without
-    /// weight. Protected connections go last. Returns false if there is none.
+    /// weight. Protected connections go last. Returns false if no connection can be closed. `limit` names the exceeded
+    /// limit in the server log.
     fn evict(&mut self, spared: u64, weight: impl Fn(&Entry) -> usize, limit: &'static str) -> bool {
         let mut totals = HashMap::<IpAddr, usize>::new();
         for entry in self.entries.values() {

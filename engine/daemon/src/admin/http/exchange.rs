@@ -48,10 +48,10 @@ async fn handle(
     request: Request,
     mut body: PendingBody,
 ) -> Result<Response, Response> {
-    let route = Route::of(port.site, &request.path, &port.context.settings);
+    let route = Route::for_path(port.site, &request.path, &port.context.settings);
     if route.checks_origin() {
         port.hosts.check(&request.provenance, caller.secure).map_err(|foreign| {
-            let (host, origin) = request.provenance.names();
+            let (host, origin) = request.provenance.host_and_origin();
             warn!(peer = %caller.addr, host, origin, error = %foreign, "admin request rejected");
             route.reject(Status::FORBIDDEN, foreign)
         })?;
@@ -68,10 +68,10 @@ async fn handle(
             _ => route.reject(Status::BAD_REQUEST, format!("cannot receive the request body: {error}")),
         })?;
     }
-    // A handler may outlive its connection, whose slot must then be free.
     let context = Arc::clone(&port.context);
+    // A handler may outlive its connection, whose slot must then be free.
     let slot = Arc::downgrade(slot);
-    let target = route.clone();
+    let handler_route = route.clone();
     let handler = move || {
         let protect = || {
             if let Some(slot) = slot.upgrade() {
@@ -79,7 +79,7 @@ async fn handle(
             }
         };
         let mut upload = Upload::new(body, context.settings.idle, &protect);
-        target.handle(Call { request: &request, caller: &caller, context: &context }, &received, &mut upload)
+        handler_route.handle(Call { request: &request, caller: &caller, context: &context }, &received, &mut upload)
     };
     port.workers.run(route.pool(), handler).await.map_err(|error| match error {
         WorkerError::Overloaded => route.reject(Status::SERVICE_UNAVAILABLE, error),

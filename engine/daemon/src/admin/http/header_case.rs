@@ -10,8 +10,8 @@ use std::convert::Infallible;
 /// A request with the headers that are not written in title case.
 const TEMPLATE: &[u8] = b"GET / HTTP/1.0\r\nlast_zxid:\r\nsnapshot_size:\r\nensemble:\r\nWWW-Authenticate:\r\n\r\n";
 
-/// Returns the extensions that give a response our header names. hyper writes all names in lowercase or all in title
-/// case, unless a response carries the spellings that hyper recorded in a request.
+/// Returns the extensions that make a response spell its headers as `TEMPLATE` does. hyper writes all names in
+/// lowercase or all in title case, unless a response carries the spellings that hyper recorded in a request.
 pub(super) async fn record_spellings() -> Extensions {
     let recorded = RefCell::new(Extensions::new());
     let record = service_fn(|request: hyper::Request<_>| {

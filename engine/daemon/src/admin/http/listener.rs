@@ -134,7 +134,7 @@ async fn serve_socket(socket: TcpStream, addr: SocketAddr, port: &Port, slot: Ar
         None => None,
     };
     let context = &port.context;
-    let socket = PacedSocket::new(socket, port.context.settings.idle);
+    let socket = PacedSocket::new(socket, context.settings.idle);
     let caller = |certificate: Option<&[u8]>, is_tls| {
         let identities = context.server.certificate_names.identities(certificate);
         Caller { addr, identities, secure: is_tls }
@@ -180,7 +180,7 @@ async fn serve_request(
 ) -> io::Result<()> {
     let peer = caller.addr;
     let service = service_fn(|request| exchange::respond(port, slot, caller.clone(), request));
-    let served = http1::Builder::new()
+    let connection = http1::Builder::new()
         .keep_alive(false)
         // `nc` closes its sending side after the request.
         .half_close(true)
@@ -190,7 +190,8 @@ async fn serve_request(
         .header_read_timeout(port.request_timeout())
         .title_case_headers(true)
         .serve_connection(TokioIo::new(AlwaysHttp11::new(&mut stream)), service);
-    let served = served.await;
+    let served = connection.await;
+    // The connection holds no body any more, so it releases its share of the memory limit.
     slot.reserve_or_evict(0);
     match served {
         // hyper's message omits its causes; anyhow's alternate format appends them.

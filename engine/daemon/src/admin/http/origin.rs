@@ -3,7 +3,7 @@
 //! Programs can send any header, so these checks are no access control. They rely on what a page cannot make a
 //! browser do: send HTTP/1.0, set `Host`, `Origin`, `Via` or `Sec-Fetch-*`, or add a header to a cross-origin request.
 
-use super::request::values;
+use super::request::header_values;
 use hyper::Version;
 use hyper::header::{HOST, ORIGIN, VIA};
 use hyper::http::request::Parts;
@@ -48,19 +48,21 @@ pub(super) enum ForeignRequest {
 }
 
 impl Provenance {
+    /// Reads the headers that show where a request comes from.
+    ///
     /// # Errors
     /// The request names more than one host or origin.
-    pub(super) fn of(head: &Parts) -> Result<Provenance, &'static str> {
+    pub(super) fn from_head(head: &Parts) -> Result<Provenance, &'static str> {
         let headers = &head.headers;
         if [HOST, ORIGIN].iter().any(|name| headers.get_all(name).iter().count() > 1) {
             return Err("the request has more than one Host or Origin header");
         }
         let has_value = |name: &str, value: &str| headers.get(name).is_some_and(|given| given == value);
-        let host = head.uri.authority().map(Authority::to_string).or_else(|| values(headers, HOST).next());
+        let host = head.uri.authority().map(Authority::to_string).or_else(|| header_values(headers, HOST).next());
         Ok(Provenance {
             host: host.filter(|host| !host.is_empty()),
-            origin: values(headers, ORIGIN).next(),
-            site: values(headers, "sec-fetch-site").next(),
+            origin: header_values(headers, ORIGIN).next(),
+            site: header_values(headers, "sec-fetch-site").next(),
             is_navigation: has_value("sec-fetch-mode", "navigate") && has_value("sec-fetch-dest", "document"),
             is_relayed: head.version == Version::HTTP_10 || headers.contains_key(VIA),
             has_forwarding_header: FORWARDING_HEADERS.iter().any(|name| headers.contains_key(*name)),
@@ -69,7 +71,7 @@ impl Provenance {
     }
 
     /// Returns the host and the origin that the request names, for the log.
-    pub(super) fn names(&self) -> (Option<&str>, Option<&str>) {
+    pub(super) fn host_and_origin(&self) -> (Option<&str>, Option<&str>) {
         (self.host.as_deref(), self.origin.as_deref())
     }
 
@@ -108,18 +110,18 @@ impl HostPolicy {
     /// Stops DNS rebinding, in which a site's name is made to resolve to this server. On a port that the network can
     /// reach, only the operator knows the legitimate names. Over TLS, the certificate does not match such a name.
     fn accepts_host(&self, request: &Provenance, is_tls: bool) -> bool {
-        let is_checked = !self.allowed.is_empty() || self.is_loopback && !is_tls && !request.is_relayed;
+        let is_checked = !self.allowed.is_empty() || (self.is_loopback && !is_tls && !request.is_relayed);
         if !is_checked {
             return true;
         }
         let Some(host) = &request.host else { return true };
         let name = host.parse::<Authority>().map_or_else(|_| String::new(), |host| normalized(host.host()));
         // No public site has a name without a dot, but the upstreams of proxies and the services of containers do.
-        let is_local_name = !name.is_empty() && !host.contains('.');
+        let is_single_label = !name.is_empty() && !host.contains('.');
         // Public DNS does not delegate these domains: `localhost.localdomain`, `host.docker.internal`.
         let is_private = [".localdomain", ".internal"].iter().any(|domain| name.ends_with(domain));
-        is_local_name
-            || is_private && self.allowed.is_empty()
+        is_single_label
+            || (is_private && self.allowed.is_empty())
             || name.parse::<IpAddr>().is_ok()
             || name == "localhost"
             || name.ends_with(".localhost")
@@ -142,8 +144,8 @@ impl HostPolicy {
         // A proxy may drop the port from `Host`, or replace that header. A page of another origin cannot have sent the
         // console's header, because this server grants no CORS preflight.
         host.is_some_and(|host| normalized(host.host()) == name && host.port_u16() == origin.port_u16())
-            || request.has_console_token && is_proxied
-            || request.has_console_token && self.allowed.iter().any(|pattern| matches(pattern, &name))
+            || (request.has_console_token && is_proxied)
+            || (request.has_console_token && self.allowed.iter().any(|pattern| matches(pattern, &name)))
     }
 }
 
@@ -174,7 +176,7 @@ mod tests {
             };
         }
         let allowed: Vec<String> = allowed.iter().map(ToString::to_string).collect();
-        let provenance = Provenance::of(&request.body(()).unwrap().into_parts().0).unwrap();
+        let provenance = Provenance::from_head(&request.body(()).unwrap().into_parts().0).unwrap();
         HostPolicy::new(&allowed, ["zk1.test".to_owned()], bound.parse().unwrap()).check(&provenance, false)
     }
 

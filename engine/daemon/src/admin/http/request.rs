@@ -35,33 +35,33 @@ impl Request {
             return Err(Response::method_not_allowed("GET, HEAD, POST"));
         }
         let provenance =
-            Provenance::of(head).map_err(|reason| Response::text(Status::BAD_REQUEST, format!("{reason}\n")))?;
+            Provenance::from_head(head).map_err(|reason| Response::text(Status::BAD_REQUEST, format!("{reason}\n")))?;
         Ok(Request {
             method: head.method.clone(),
             path: percent_decode_str(head.uri.path()).decode_utf8_lossy().into_owned(),
             query: form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes()).into_owned().collect(),
-            authorization: values(&head.headers, AUTHORIZATION).next(),
-            token: values(&head.headers, "x-console-token").next(),
-            accepts_html: values(&head.headers, ACCEPT).any(|types| types.starts_with("text/html")),
+            authorization: header_values(&head.headers, AUTHORIZATION).next(),
+            token: header_values(&head.headers, "x-console-token").next(),
+            accepts_html: header_values(&head.headers, ACCEPT).any(|types| types.starts_with("text/html")),
             provenance,
-            cookies: values(&head.headers, COOKIE).collect(),
+            cookies: header_values(&head.headers, COOKIE).collect(),
         })
     }
 
     /// Returns the first value with this name from the query.
     pub fn argument(&self, name: &str) -> Option<&str> {
-        self.query.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+        self.query.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
     /// Returns the value of the cookie with this name. Browsers send the one with the most specific path first.
     pub fn cookie(&self, name: &str) -> Option<&str> {
         let pairs = self.cookies.iter().flat_map(|line| line.split(';'));
-        pairs.filter_map(|pair| pair.trim().split_once('=')).find(|(known, _)| *known == name).map(|(_, value)| value)
+        pairs.filter_map(|pair| pair.trim().split_once('=')).find(|(key, _)| *key == name).map(|(_, value)| value)
     }
 }
 
 /// Returns the values of a header. They are trimmed, and decoded as lossy UTF-8: passwords need not be ASCII.
-pub(super) fn values(headers: &HeaderMap, name: impl AsHeaderName) -> impl Iterator<Item = String> {
+pub(super) fn header_values(headers: &HeaderMap, name: impl AsHeaderName) -> impl Iterator<Item = String> {
     headers.get_all(name).into_iter().map(|value| String::from_utf8_lossy(value.as_bytes()).trim().to_owned())
 }
 

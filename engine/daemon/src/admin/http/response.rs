@@ -21,6 +21,7 @@ pub enum Body {
     File(File, u64),
 }
 
+/// A large body with the permit of its kind of listing, which is released when hyper drops the bytes.
 #[derive(Debug)]
 pub struct Listing {
     bytes: Vec<u8>,
@@ -75,6 +76,8 @@ impl Response {
         Response { body, ..self }
     }
 
+    /// Converts the response for hyper, and adds the headers that all responses have.
+    ///
     /// # Errors
     /// A header is invalid.
     pub(super) fn into_hyper(self) -> hyper::http::Result<hyper::Response<Outgoing>> {

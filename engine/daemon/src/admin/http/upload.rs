@@ -23,7 +23,7 @@ impl PendingBody {
     }
 
     /// Returns the next chunk; `None` at the end.
-    async fn next(&mut self, pace: &mut Pace) -> io::Result<Option<Bytes>> {
+    async fn next_chunk(&mut self, pace: &mut Pace) -> io::Result<Option<Bytes>> {
         let started_at = Instant::now();
         let frame = poll_fn(|context| Pin::new(&mut self.incoming).poll_frame(context));
         let frame = tokio::time::timeout(pace.remaining(), frame).await.map_err(|_| pace.timeout_error())?;
@@ -48,7 +48,7 @@ impl PendingBody {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         let (mut bytes, mut pace) = (Vec::new(), Pace::new(timeout));
-        while let Some(chunk) = self.next(&mut pace).await? {
+        while let Some(chunk) = self.next_chunk(&mut pace).await? {
             if bytes.len() + chunk.len() > limit {
                 return Err(io::ErrorKind::FileTooLarge.into());
             }
@@ -92,20 +92,20 @@ impl<'a> Upload<'a> {
         Upload { length: body.length, body, timeout, protect }
     }
 
-    /// Makes the connection the last to be evicted. The handler has checked that the caller may access all data.
+    /// Makes the connection the last to be evicted. Use it only for a caller who may access all data.
     pub fn protect_connection(&self) {
         (self.protect)();
     }
 
-    /// Protects the connection from eviction, and writes the whole body to `to`. The handler has checked
-    /// [`Upload::length`] against its limit.
+    /// Protects the connection from eviction, and blocks until the whole body is written to `to`. The handler must
+    /// first check [`Upload::length`] against its limit.
     pub fn save(&mut self, to: &mut impl Write) -> Result<(), SaveError> {
         if self.length.is_none() {
             return Err(SaveError::UnknownLength);
         }
         self.protect_connection();
         let (runtime, mut pace) = (Handle::current(), Pace::new(self.timeout));
-        while let Some(chunk) = runtime.block_on(self.body.next(&mut pace)).map_err(SaveError::Receive)? {
+        while let Some(chunk) = runtime.block_on(self.body.next_chunk(&mut pace)).map_err(SaveError::Receive)? {
             to.write_all(&chunk).map_err(SaveError::Store)?;
         }
         Ok(())

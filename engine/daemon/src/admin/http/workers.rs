@@ -44,13 +44,13 @@ impl Workers {
         pool: Pool,
         handler: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, WorkerError> {
-        let permit = Arc::clone(&self.0[pool as usize]).acquire_owned();
-        let permit = tokio::time::timeout(QUEUE_TIMEOUT, permit).await.map_err(|_| WorkerError::Overloaded)?;
-        let handled = tokio::task::spawn_blocking(move || {
+        let acquire = Arc::clone(&self.0[pool as usize]).acquire_owned();
+        let permit = tokio::time::timeout(QUEUE_TIMEOUT, acquire).await.map_err(|_| WorkerError::Overloaded)?;
+        let task = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             handler()
         });
         // The panic hook has already printed the cause.
-        handled.await.map_err(|_| WorkerError::Panicked)
+        task.await.map_err(|_| WorkerError::Panicked)
     }
 }

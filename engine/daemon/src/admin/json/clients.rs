@@ -10,11 +10,12 @@ use std::collections::BTreeMap;
 pub(in crate::admin) fn connections(input: &CommandInput<'_>) -> Fields {
     let (secure, plain): (Vec<_>, Vec<_>) =
         input.server.listings.connections.iter().partition(|connection| connection.secure);
-    let all = |connections: Vec<&Connection>| connections.into_iter().map(connection_details).collect::<Vec<Value>>();
-    Ok(json!({"connections": all(plain), "secure_connections": all(secure)}))
+    let details =
+        |connections: Vec<&Connection>| connections.into_iter().map(connection_details).collect::<Vec<Value>>();
+    Ok(json!({"connections": details(plain), "secure_connections": details(secure)}))
 }
 
-/// Formats a connection as stats shows it.
+/// Formats a connection for the command `stats`.
 pub(super) fn connection_summary(connection: &Connection) -> Value {
     json!({
         "remote_socket_address": four_letter::java_address(connection.peer).trim_start_matches('/'),
@@ -26,11 +27,11 @@ pub(super) fn connection_summary(connection: &Connection) -> Value {
 }
 
 fn connection_details(connection: &Connection) -> Value {
-    let mut all = connection_summary(connection);
-    if let (Some(all), Some(session)) = (all.as_object_mut(), &connection.session) {
-        all.extend(ringkeeper_offline::describe::object(session_fields(session)));
+    let mut fields = connection_summary(connection);
+    if let (Some(fields), Some(session)) = (fields.as_object_mut(), &connection.session) {
+        fields.extend(ringkeeper_offline::describe::object(session_fields(session)));
     }
-    all
+    fields
 }
 
 fn session_fields(session: &ConnectionSession) -> Value {

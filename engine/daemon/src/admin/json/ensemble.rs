@@ -28,7 +28,7 @@ pub(in crate::admin) fn observers(input: &CommandInput<'_>) -> Fields {
     let server = input.server;
     let observers = server.consensus.learners.iter().map(|learner| &learner.status);
     let observers = observers.filter(|learner| !learner.votes && server.is_member(learner.id));
-    let all = observers.clone().map(|observer| {
+    let entries = observers.clone().map(|observer| {
         let member = server.consensus.members.as_ref().and_then(|members| members.get(observer.id.0));
         json!({
             "sid": observer.id.0,
@@ -39,7 +39,7 @@ pub(in crate::admin) fn observers(input: &CommandInput<'_>) -> Fields {
     });
     Ok(json!({
         "synced_observers": observers.filter(|observer| observer.up_to_date).count(),
-        "observers": all.collect::<Vec<_>>(),
+        "observers": entries.collect::<Vec<_>>(),
     }))
 }
 
@@ -86,8 +86,8 @@ pub(in crate::admin) fn zab_state(input: &CommandInput<'_>) -> Fields {
     Ok(json!({
         "myid": me.id,
         "is_leader": matches!(server.consensus.role, Some(RoleChange::Leading { .. })),
-        "quorum_address": addresses(me.peer.iter().map(|(host, port)| (host.as_str(), *port))),
-        "election_address": addresses(election_addresses(me)),
+        "quorum_address": address_fields(me.peer.iter().map(|(host, port)| (host.as_str(), *port))),
+        "election_address": address_fields(election_addresses(me)),
         "client_address": client_address(server, me),
         "voting": members.voters().any(|voter| voter.id == me.id),
         "last_zxid": server.tree.zxid.to_string(),
@@ -98,15 +98,15 @@ pub(in crate::admin) fn zab_state(input: &CommandInput<'_>) -> Fields {
 }
 
 /// Formats the addresses of a member in all the ways in which ZooKeeper does, as far as this needs no name lookup.
-fn addresses<'a>(all: impl Iterator<Item = (&'a str, u16)>) -> Value {
-    let all: Vec<(&str, u16)> = all.collect();
-    let texts: Vec<String> = all.iter().map(|(host, port)| address(host, *port)).collect();
+fn address_fields<'a>(addresses: impl Iterator<Item = (&'a str, u16)>) -> Value {
+    let addresses: Vec<(&str, u16)> = addresses.collect();
+    let texts: Vec<String> = addresses.iter().map(|(host, port)| address(host, *port)).collect();
     json!({
-        "empty": all.is_empty(),
+        "empty": addresses.is_empty(),
         "all_addresses": texts,
-        "all_ports": all.iter().map(|(_, port)| *port).collect::<Vec<_>>(),
-        "all_host_strings": all.iter().map(|(host, _)| *host).collect::<Vec<_>>(),
+        "all_ports": addresses.iter().map(|(_, port)| *port).collect::<Vec<_>>(),
+        "all_host_strings": addresses.iter().map(|(host, _)| *host).collect::<Vec<_>>(),
         "one": texts.first(),
-        "wildcard_addresses": all.iter().map(|(_, port)| format!("0.0.0.0:{port}")).collect::<Vec<_>>(),
+        "wildcard_addresses": addresses.iter().map(|(_, port)| format!("0.0.0.0:{port}")).collect::<Vec<_>>(),
     })
 }

@@ -14,6 +14,6 @@ use crate::admin::command_io::{CommandInput, Fields};
 use serde_json::Value;
 
 /// Returns no fields, for commands whose response has only `command` and `error`.
-pub(super) fn nothing(_: &CommandInput<'_>) -> Fields {
+pub(super) fn no_fields(_: &CommandInput<'_>) -> Fields {
     Ok(Value::Null)
 }

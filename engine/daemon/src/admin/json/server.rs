@@ -90,7 +90,7 @@ pub(in crate::admin) fn server_stats(input: &CommandInput<'_>) -> Fields {
     let mut fields = json!({
         "version": version::zookeeper(),
         "read_only": server.mode == Mode::ReadOnly,
-        "server_stats": statistics(server),
+        "server_stats": counter_fields(server),
         "client_response": size_fields(server.clients.response_size),
     });
     if server.mode == Mode::Leader {
@@ -109,7 +109,8 @@ pub(in crate::admin) fn stats(input: &CommandInput<'_>) -> Fields {
     Ok(fields)
 }
 
-fn statistics(server: &ServerStatus) -> Value {
+/// Returns the object that responses have under the key `server_stats`.
+fn counter_fields(server: &ServerStatus) -> Value {
     let latency = &server.clients.latency;
     json!({
         "packets_sent": server.clients.sent,
@@ -142,7 +143,7 @@ pub(in crate::admin) fn trace_mask(_: &CommandInput<'_>) -> Fields {
     Ok(json!({"tracemask": TRACE_MASK}))
 }
 
-/// Repeats the mask and changes nothing: this server has no tracing by mask.
+/// Echoes the mask and changes nothing: this server has no tracing by mask.
 pub(in crate::admin) fn set_trace_mask(input: &CommandInput<'_>) -> Fields {
     const REQUIRED: &str = "setTraceMask requires long traceMask argument";
     let text = input.request.argument("traceMask").ok_or(REQUIRED)?;

@@ -11,8 +11,8 @@ use ringkeeper_status::MemoryUse;
 /// Checks that the disk of the data directory has space for twice the upload, which is stored as received and again in
 /// the transaction log. A separate log disk and the other servers need no check: they get the snapshot as ordinary
 /// writes, and the tree is replaced only after all of those have been committed.
-pub(super) fn check_disk_space(length: u64, server: &Directories) -> Result<(), Rejection> {
-    let free = Reserve::minimum(server, &server.data).available();
+pub(super) fn check_disk_space(length: u64, server_dirs: &Directories) -> Result<(), Rejection> {
+    let free = Reserve::minimum(server_dirs, &server_dirs.data).available();
     if length <= free / 2 {
         return Ok(());
     }
@@ -56,14 +56,14 @@ mod tests {
     fn restore_is_rejected_without_enough_free_memory() {
         let memory = |used, limit| MemoryUse { used, limit, short: false };
         assert!(check_headroom(400, memory(500, 1000), 90).is_ok());
-        let refused = check_headroom(401, memory(500, 1000), 90).unwrap_err();
+        let rejection = check_headroom(401, memory(500, 1000), 90).unwrap_err();
         assert!(
-            refused.reason.starts_with("about 401 bytes") && refused.reason.contains("400 are free"),
-            "{refused:?}"
+            rejection.reason.starts_with("about 401 bytes") && rejection.reason.contains("400 are free"),
+            "{rejection:?}"
         );
-        assert_eq!(refused.status, Status::PAYLOAD_TOO_LARGE);
-        assert!(check_headroom(1, memory(950, 1000), 90).is_err(), "more than the share is used");
-        assert!(check_headroom(u64::MAX, memory(500, 1000), 0).is_ok(), "no share is no limit");
-        assert!(check_headroom(u64::MAX, memory(500, 0), 90).is_ok(), "what is not known is no limit");
+        assert_eq!(rejection.status, Status::PAYLOAD_TOO_LARGE);
+        assert!(check_headroom(1, memory(950, 1000), 90).is_err(), "usage is already above the threshold");
+        assert!(check_headroom(u64::MAX, memory(500, 1000), 0).is_ok(), "0% disables the check");
+        assert!(check_headroom(u64::MAX, memory(500, 0), 90).is_ok(), "an unknown limit disables the check");
     }
 }

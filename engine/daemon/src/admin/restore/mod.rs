@@ -64,27 +64,29 @@ fn restore(call: Call<'_>, upload: &mut Upload<'_>) -> Result<Value, Rejection> 
 
 fn receive_and_replace(upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Rejection> {
     let tree = receive_snapshot(upload, &context.server.data.dir)?;
-    let snapshot = tree.last_zxid();
-    let current = context.query(Needs::default(), None)?.tree.zxid;
-    if snapshot > current {
+    let snapshot_zxid = tree.last_zxid();
+    let current_zxid = context.query(Needs::default(), None)?.tree.zxid;
+    if snapshot_zxid > current_zxid {
         let reason = format!(
-            "the snapshot is at zxid {snapshot}, but this ensemble is only at {current}: new transactions would get lower \
-             zxids than existing znodes. Stop the servers, create a data directory from the snapshot with `ringkeeper \
-             restore`, and bootstrap a new ensemble from it"
+            "the snapshot is at zxid {snapshot_zxid}, but this ensemble is only at {current_zxid}: new transactions \
+             would get lower zxids than existing znodes. Stop the servers, create a data directory from the snapshot \
+             with `ringkeeper restore`, and bootstrap a new ensemble from it"
         );
         return Err(Rejection::new(Status::CONFLICT, reason));
     }
     check_memory(&tree, context)?;
-    replace(tree, context)
+    replace_state(tree, context)
 }
 
-fn replace(tree: Tree, context: &AdminContext) -> Result<Value, Rejection> {
+/// Replaces the ensemble's state with `tree`, and returns the fields of the response. If the session is lost during the
+/// commit, the outcome is unknown; after any other error, nothing was replaced.
+fn replace_state(tree: Tree, context: &AdminContext) -> Result<Value, Rejection> {
     let max_buffer =
         usize::try_from(context.server.live.current().settings.int(&keys::MAX_BUFFER)).unwrap_or(CHUNK_BYTES);
     let nodes = tree.node_count();
     let sessions = tree.session_count();
     let ephemerals = tree.ephemeral_count();
-    let snapshot = tree.last_zxid();
+    let snapshot_zxid = tree.last_zxid();
     let nodes_digest = format!("{:016x}", tree.nodes_digest());
     let mut session = InternalSession::open(&context.server.progress).map_err(nothing_replaced)?;
     let mut staging = Staging::clear_and_begin(&mut session).map_err(nothing_replaced)?;
@@ -105,7 +107,7 @@ fn replace(tree: Tree, context: &AdminContext) -> Result<Value, Rejection> {
     };
     Ok(json!({
         "last_zxid": committed.zxid,
-        "snapshot_zxid": snapshot.0,
+        "snapshot_zxid": snapshot_zxid.0,
         "digest": committed.digest,
         "nodes_digest": nodes_digest,
         "nodes": nodes,

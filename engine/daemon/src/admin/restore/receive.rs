@@ -11,7 +11,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::Path;
 
-/// Subdirectory of the data directory; it exists while an upload is received and read, or after a crash then.
+/// Subdirectory of the data directory that holds an upload while it is received and read. A crash leaves it behind.
 const TEMP_DIR: &str = "restore.tmp";
 /// Length of a snapshot's header in bytes.
 const HEADER_BYTES: usize = 4096;
@@ -43,9 +43,9 @@ pub(super) fn receive_snapshot(upload: &mut Upload<'_>, data_dir: &Path) -> Resu
         bad_request(if header.starts_with(ZOOKEEPER_MAGIC) { from_zookeeper } else { unknown_format }.to_owned())
     })?;
     // A snapshot file is read under the name that its zxid gives it.
-    let named = temp_dir.path().join(snapshot_name(zxid));
-    fs::rename(&path, &named).map_err(file_error("rename", &path))?;
-    let tree = read_snapshot(&named, &mut || {}).map_err(|error| read_error(&error))?;
+    let snapshot_path = temp_dir.path().join(snapshot_name(zxid));
+    fs::rename(&path, &snapshot_path).map_err(file_error("rename", &path))?;
+    let tree = read_snapshot(&snapshot_path, &mut || {}).map_err(|error| read_error(&error))?;
     tree.check_zxids().map_err(|error| bad_request(format!("the snapshot is corrupt: {error}")))?;
     Ok(tree)
 }

@@ -32,7 +32,7 @@ pub(super) struct Staging<'a> {
     /// The node whose children are the chunks.
     pub(super) path: String,
     /// Number of chunks sent so far, and so the index of the next one.
-    chunks: usize,
+    chunk_count: usize,
     /// Number of creates whose replies have not been read yet.
     in_flight: usize,
 }
@@ -43,12 +43,12 @@ impl<'a> Staging<'a> {
     pub(super) fn clear_and_begin(session: &'a mut InternalSession) -> Result<Staging<'a>, InternalSessionError> {
         deny_clients(session, RESTORE_PATH)?;
         for name in session.children(RESTORE_PATH)? {
-            remove(session, &format!("{RESTORE_PATH}/{name}"))?;
+            remove_subtree(session, &format!("{RESTORE_PATH}/{name}"))?;
         }
         let path = format!("{RESTORE_PATH}/{:016x}", session.id);
-        let mut staging = Staging { session, path: path.clone(), chunks: 0, in_flight: 0 };
+        let mut staging = Staging { session, path: path.clone(), chunk_count: 0, in_flight: 0 };
         for path in [RESTORE_PATH, &path] {
-            match staging.create(path, &[]).and_then(|()| staging.await_replies(0)) {
+            match staging.send_create(path, &[]).and_then(|()| staging.await_replies(0)) {
                 Err(InternalSessionError::Rejected { code: Some(ErrorCode::NodeExists), .. })
                     if path == RESTORE_PATH => {}
                 other => other?,
@@ -67,9 +67,9 @@ impl<'a> Staging<'a> {
             let is_last = tree.snapshot_slice(SLICE_NODES, &mut bytes);
             while bytes.len() >= chunk_bytes || is_last && !bytes.is_empty() {
                 let rest = bytes.split_off(chunk_bytes.min(bytes.len()));
-                let path = format!("{}/{:010}", self.path, self.chunks);
-                self.chunks += 1;
-                self.create(&path, &bytes)?;
+                let path = format!("{}/{:010}", self.path, self.chunk_count);
+                self.chunk_count += 1;
+                self.send_create(&path, &bytes)?;
                 self.await_replies(MAX_IN_FLIGHT)?;
                 bytes = rest;
             }
@@ -102,10 +102,10 @@ impl<'a> Staging<'a> {
                 return Err(lost);
             }
         }
-        remove(self.session, &self.path)
+        remove_subtree(self.session, &self.path)
     }
 
-    fn create(&mut self, path: &str, data: &[u8]) -> Result<(), InternalSessionError> {
+    fn send_create(&mut self, path: &str, data: &[u8]) -> Result<(), InternalSessionError> {
         let (path, acl) = (Some(Cow::Borrowed(path)), Some(DENY_ALL));
         let create = Create { op: OpCode::Create, path, data: Some(data), acl, flags: 0, ttl: None };
         self.session.send(&jute::Request::Create(create))?;
@@ -124,7 +124,7 @@ impl<'a> Staging<'a> {
 }
 
 /// Removes a node and everything below it, if they exist.
-fn remove(session: &mut InternalSession, path: &str) -> Result<(), InternalSessionError> {
+fn remove_subtree(session: &mut InternalSession, path: &str) -> Result<(), InternalSessionError> {
     let mut remaining = vec![path.to_owned()];
     while let Some(path) = remaining.last().cloned() {
         session.send(&jute::Request::Delete { path: Cow::Borrowed(&path), version: ANY_VERSION })?;
@@ -166,7 +166,7 @@ mod tests {
     struct Server {
         nodes: BTreeSet<String>,
         /// Path, data and permissions of each created node.
-        made: Vec<(String, Vec<u8>, Vec<i32>)>,
+        created: Vec<(String, Vec<u8>, Vec<i32>)>,
     }
 
     impl Server {
@@ -204,7 +204,7 @@ mod tests {
                     let path = create.path.unwrap().into_owned();
                     let perms = create.acl.unwrap().iter().map(|item| item.perms).collect();
                     let is_new = self.nodes.insert(path.clone());
-                    self.made.push((path, create.data.unwrap().to_vec(), perms));
+                    self.created.push((path, create.data.unwrap().to_vec(), perms));
                     (if is_new { 0 } else { ErrorCode::NodeExists.wire() }, None)
                 }
                 jute::Request::SetAcl { .. } => (0, None),
@@ -238,7 +238,7 @@ mod tests {
         let mut staging = Staging::clear_and_begin(&mut session).unwrap();
         // The server rejects the duplicate.
         for name in ["a", "a", "b"] {
-            staging.create(&format!("{}/{name}", staging.path), &[]).unwrap();
+            staging.send_create(&format!("{}/{name}", staging.path), &[]).unwrap();
         }
         staging.abort().unwrap();
         drop(session);
@@ -251,7 +251,7 @@ mod tests {
         // An earlier restore was interrupted, and a client has created nodes there.
         let remaining =
             ["", "/5", "/5/0000000000", "/a", "/a/b", "/a/b/c"].map(|below| format!("{RESTORE_PATH}{below}"));
-        let server = Server { nodes: remaining.into(), made: Vec::new() };
+        let server = Server { nodes: remaining.into(), created: Vec::new() };
         let server = std::thread::spawn(move || server.serve(theirs));
         let mut session = InternalSession::over(ours, 7);
         let mut staging = Staging::clear_and_begin(&mut session).unwrap();
@@ -265,9 +265,9 @@ mod tests {
         tree.snapshot_begin();
         while !tree.snapshot_slice(SLICE_NODES, &mut whole) {}
         let chunks: Vec<_> =
-            server.made.iter().filter(|(path, ..)| path.starts_with(&format!("{RESTORE_PATH}/"))).collect();
+            server.created.iter().filter(|(path, ..)| path.starts_with(&format!("{RESTORE_PATH}/"))).collect();
         let data: Vec<u8> = chunks.iter().flat_map(|(_, data, _)| data.clone()).collect();
         assert!(data == whole && chunks.iter().all(|(_, data, _)| data.len() <= 300), "{}", chunks.len());
-        assert!(server.made.iter().all(|(.., perms)| perms == &[0]), "{:?}", server.made);
+        assert!(server.created.iter().all(|(.., perms)| perms == &[0]), "{:?}", server.created);
     }
 }

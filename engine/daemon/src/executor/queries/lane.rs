@@ -19,11 +19,13 @@ pub(crate) enum Lane {
 }
 
 impl Lane {
+    /// `Metrics` must remain the last variant.
     pub(crate) const COUNT: usize = Lane::Metrics as usize + 1;
 
     /// Returns the lane of a request; `None` if [`super::Executors::query`] alone can serve it.
-    pub(crate) fn of(needs: Needs, command: Option<AdminCommand>) -> Option<Lane> {
+    pub(crate) fn for_request(needs: Needs, command: Option<AdminCommand>) -> Option<Lane> {
         let Needs { connections, watches, watch_counts, sessions, directories, metrics, paths, root_acl: _ } = needs;
+        // A request with several needs takes the first lane that matches.
         let lanes = [
             (watches, Lane::Watches),
             (sessions, Lane::Sessions),

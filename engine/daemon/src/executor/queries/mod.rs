@@ -54,7 +54,7 @@ pub(crate) struct Executors {
 /// The queries that wait for one executor.
 #[derive(Default)]
 struct Mailbox {
-    queries: SegQueue<Arc<StatusQuery>>,
+    status_queries: SegQueue<Arc<StatusQuery>>,
     /// Reads, each with its name for the log of long iterations.
     reads: SegQueue<(&'static str, Read)>,
     wake: Notify,
@@ -83,9 +83,9 @@ impl Executors {
     /// the listings.
     pub(crate) fn query(&self, needs: Needs, command: Option<AdminCommand>) -> Arc<StatusQuery> {
         let query = Arc::new(StatusQuery::new(needs, command, self.mailboxes.len()));
-        for executor in &*self.mailboxes {
-            executor.queries.push(Arc::clone(&query));
-            executor.wake.notify_one();
+        for mailbox in &*self.mailboxes {
+            mailbox.status_queries.push(Arc::clone(&query));
+            mailbox.wake.notify_one();
         }
         query
     }
@@ -114,12 +114,12 @@ impl Executors {
         view: &mut View<'_>,
         mut report_status: impl FnMut(&mut View<'_>, &StatusQuery) -> Work,
     ) -> ServedQueries {
-        let Mailbox { queries, reads, .. } = &self.mailboxes[executor];
-        let has_more = || !queries.is_empty() || !reads.is_empty();
+        let Mailbox { status_queries, reads, .. } = &self.mailboxes[executor];
+        let has_more = || !status_queries.is_empty() || !reads.is_empty();
         let mut budget = Budget::new(ITERATION_BUDGET);
         let mut heaviest = None;
         while has_more() && !budget.is_exhausted() {
-            let query = queries.pop().map(|query| (report_status(view, &query), "status query"));
+            let query = status_queries.pop().map(|query| (report_status(view, &query), "status query"));
             let read = reads.pop().map(|(name, read)| {
                 let mut slice = Budget::new(READ_BUDGET);
                 read(view, &mut slice);
@@ -133,8 +133,8 @@ impl Executors {
         ServedQueries { heaviest: heaviest.map(|(_, name)| name), has_more: has_more() }
     }
 
-    /// Returns the numbers of the executors with clients: the replica's has them all if there are no others.
-    pub(crate) fn with_clients(&self) -> Range<usize> {
+    /// Returns the indexes of the executors with clients: the replica's has them all if there are no others.
+    pub(crate) fn indexes_with_clients(&self) -> Range<usize> {
         usize::from(self.mailboxes.len() > 1)..self.mailboxes.len()
     }
 
@@ -154,11 +154,11 @@ impl Executors {
     }
 
     /// Records that a client executor has stopped.
-    pub(in crate::executor) fn note_client_stopped(&self) {
+    pub(in crate::executor) fn note_client_executor_stopped(&self) {
         self.serving_executors.fetch_sub(1, Ordering::AcqRel);
     }
 
-    pub(in crate::executor) fn clients_have_stopped(&self) -> bool {
+    pub(in crate::executor) fn client_executors_have_stopped(&self) -> bool {
         self.serving_executors.load(Ordering::Acquire) == 0
     }
 }
@@ -202,8 +202,8 @@ mod tests {
         let executors = Executors::new(1);
         let query = executors.query(Needs::default(), None);
         let answering = std::thread::spawn(move || {
-            executors.mailboxes[1].queries.pop().unwrap().respond([StatusPart::Clients(Box::default())]);
-            executors.mailboxes[0].queries.pop().unwrap().respond([StatusPart::Replica(Box::default())]);
+            executors.mailboxes[1].status_queries.pop().unwrap().respond([StatusPart::Clients(Box::default())]);
+            executors.mailboxes[0].status_queries.pop().unwrap().respond([StatusPart::Replica(Box::default())]);
         });
         assert!(query.wait(LONG).is_some());
         answering.join().unwrap();
@@ -213,7 +213,7 @@ mod tests {
     fn query_times_out_if_an_executor_is_stuck() {
         let executors = Executors::new(1);
         let query = executors.query(Needs::default(), None);
-        executors.mailboxes[0].queries.pop().unwrap().respond([StatusPart::Replica(Box::default())]);
+        executors.mailboxes[0].status_queries.pop().unwrap().respond([StatusPart::Replica(Box::default())]);
         assert!(query.wait(Duration::from_millis(10)).is_none());
     }
 

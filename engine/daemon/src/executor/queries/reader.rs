@@ -28,13 +28,13 @@ impl<'a> Reader<'a> {
         executor: usize,
         read: impl FnOnce(&mut View<'_>, &mut Budget) -> T + Send + 'static,
     ) -> Option<T> {
-        let (sender, result) = channel();
+        let (sender, receiver) = channel();
         // The thread may have timed out.
         let read = move |view: &mut View<'_>, budget: &mut Budget| drop(sender.send(read(view, budget)));
         let mailbox = &self.executors.mailboxes[executor];
         mailbox.reads.push((self.name, Box::new(read)));
         mailbox.wake.notify_one();
-        result.recv_timeout(self.timeout).ok()
+        receiver.recv_timeout(self.timeout).ok()
     }
 
     /// Runs one read of the tree, on the first executor with clients.
@@ -42,7 +42,7 @@ impl<'a> Reader<'a> {
         self,
         read: impl FnOnce(&Frontend, &Tree, &mut Budget) -> T + Send + 'static,
     ) -> Option<T> {
-        self.read_at(self.executors.with_clients().start, move |view, budget| {
+        self.read_at(self.executors.indexes_with_clients().start, move |view, budget| {
             let (frontend, tree) = view.event_loop.prepare_reads();
             read(frontend, &tree, budget)
         })
@@ -57,7 +57,7 @@ impl<'a> Reader<'a> {
             let read = read.clone();
             self.read_at(executor, move |view, budget| read(view.event_loop.prepare_reads().0, budget))
         };
-        self.executors.with_clients().map(read_at).collect()
+        self.executors.indexes_with_clients().map(read_at).collect()
     }
 
     /// Runs a listing on an executor, one slice per read, and passes the entries of each slice to `on_entries`.
@@ -65,13 +65,13 @@ impl<'a> Reader<'a> {
         self,
         executor: usize,
         start: C,
-        slice: impl FnOnce(&mut View<'_>, C, &mut Budget) -> Slice<T, C> + Clone + Send + 'static,
+        read_slice: impl FnOnce(&mut View<'_>, C, &mut Budget) -> Slice<T, C> + Clone + Send + 'static,
         mut on_entries: impl FnMut(Vec<T>),
     ) -> Option<()> {
         let mut next = Some(start);
         while let Some(cursor) = next {
-            let slice = slice.clone();
-            let slice = self.read_at(executor, move |view, budget| slice(view, cursor, budget))?;
+            let read_slice = read_slice.clone();
+            let slice = self.read_at(executor, move |view, budget| read_slice(view, cursor, budget))?;
             on_entries(slice.entries);
             next = slice.next;
         }
@@ -82,14 +82,14 @@ impl<'a> Reader<'a> {
     pub(crate) fn list<T: Send + 'static, C: Send + 'static>(
         self,
         start: C,
-        slice: impl FnOnce(&Frontend, &Tree, C, &mut Budget) -> Slice<T, C> + Clone + Send + 'static,
+        read_slice: impl FnOnce(&Frontend, &Tree, C, &mut Budget) -> Slice<T, C> + Clone + Send + 'static,
         on_entries: impl FnMut(Vec<T>),
     ) -> Option<()> {
-        let slice = move |view: &mut View<'_>, cursor, budget: &mut Budget| {
+        let read_slice = move |view: &mut View<'_>, cursor, budget: &mut Budget| {
             let (frontend, tree) = view.event_loop.prepare_reads();
-            slice(frontend, &tree, cursor, budget)
+            read_slice(frontend, &tree, cursor, budget)
         };
-        self.list_at(self.executors.with_clients().start, start, slice, on_entries)
+        self.list_at(self.executors.indexes_with_clients().start, start, read_slice, on_entries)
     }
 
     /// Looks up each item in the tree, in slices, and returns the results that are not `None`.
@@ -98,7 +98,7 @@ impl<'a> Reader<'a> {
         items: Vec<I>,
         look_up: impl Fn(&Frontend, &Tree, I, &mut Budget) -> Option<T> + Clone + Send + 'static,
     ) -> Option<Vec<T>> {
-        let slice =
+        let read_slice =
             move |frontend: &Frontend, tree: &Tree, mut remaining: std::vec::IntoIter<I>, budget: &mut Budget| {
                 let mut entries = Vec::new();
                 while !budget.is_exhausted()
@@ -111,7 +111,7 @@ impl<'a> Reader<'a> {
             };
         let mut all = Vec::new();
         if !items.is_empty() {
-            self.list(items.into_iter(), slice, |entries| all.extend(entries))?;
+            self.list(items.into_iter(), read_slice, |entries| all.extend(entries))?;
         }
         Some(all)
     }

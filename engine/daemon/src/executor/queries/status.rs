@@ -28,20 +28,20 @@ pub(crate) struct StatusQuery {
     pub(crate) command: Option<AdminCommand>,
     pub(super) parts: SegQueue<StatusPart>,
     /// Number of executors that have not responded. Its `AcqRel` updates order all parts before the notification.
-    missing_parts: AtomicUsize,
+    pending_executors: AtomicUsize,
     complete: Notify,
 }
 
 impl StatusQuery {
     pub(super) fn new(needs: Needs, command: Option<AdminCommand>, executor_count: usize) -> StatusQuery {
-        let missing_parts = AtomicUsize::new(executor_count);
-        StatusQuery { needs, command, parts: SegQueue::new(), missing_parts, complete: Notify::new() }
+        let pending_executors = AtomicUsize::new(executor_count);
+        StatusQuery { needs, command, parts: SegQueue::new(), pending_executors, complete: Notify::new() }
     }
 
     /// Adds the response of one executor.
     pub(crate) fn respond(&self, parts: impl IntoIterator<Item = StatusPart>) {
         parts.into_iter().for_each(|part| self.parts.push(part));
-        if self.missing_parts.fetch_sub(1, Ordering::AcqRel) == 1 {
+        if self.pending_executors.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.complete.notify_one();
         }
     }

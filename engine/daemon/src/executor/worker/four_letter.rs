@@ -37,7 +37,7 @@ const CONNECTION_POLL_INTERVAL: Duration = Duration::from_millis(250);
 struct Request {
     word: Word,
     /// Argument of stmk.
-    mask: u64,
+    trace_mask: u64,
     whitelist: Whitelist,
     command: Option<AdminCommand>,
 }
@@ -46,7 +46,8 @@ impl Request {
     fn response(self, context: &ServerContext, server: Option<ServerStatus>) -> Vec<u8> {
         let reason = server.as_ref().filter(|server| !server.serves_reads).and_then(ServerStatus::why_not_serving);
         let server = server.filter(|server| server.serves_reads);
-        let mut text = format_response(self.word, self.mask, self.whitelist, &context.environment, server.as_ref());
+        let mut text =
+            format_response(self.word, self.trace_mask, self.whitelist, &context.environment, server.as_ref());
         // ZooKeeper's tools read only the first line, so an additional one is safe.
         if self.word == Word::Srvr
             && let Some(reason) = reason
@@ -60,20 +61,20 @@ impl Request {
 impl Worker {
     /// Runs the word's command, if it has one, collects the status, responds, and closes the connection. No command
     /// runs if the word is not whitelisted, or the server is stopping.
-    pub(super) async fn serve_word(self: Rc<Self>, conn: ConnId, name: [u8; 4], mask: u64) {
-        let Some(word) = Word::from_bytes(name) else { unreachable!("the sockets know the words of the same table") };
+    pub(super) async fn serve_word(self: Rc<Self>, conn: ConnId, name: [u8; 4], trace_mask: u64) {
+        let Some(word) = Word::from_bytes(name) else { unreachable!("the sockets pass on only known commands") };
         let context = &self.context;
         let snapshot = (word == Word::Csnp).then_some(AdminCommand::TakeSnapshot);
-        let command = Reset::of(word).map(AdminCommand::Reset).or(snapshot);
-        let request = Request { word, mask, whitelist: context.live.current().words, command };
+        let command = Reset::for_word(word).map(AdminCommand::Reset).or(snapshot);
+        let request = Request { word, trace_mask, whitelist: context.live.current().words, command };
         let mut last_chunk = if !request.whitelist.admits(word) || self.is_stopping.get() {
             request.response(context, None)
-        } else if let Some(lane) = Lane::of(Needs::of(word), command) {
+        } else if let Some(lane) = Lane::for_request(Needs::for_word(word), command) {
             // Without a last chunk, the connection is only closed.
             self.send_full_chunks(conn, request, lane).await.unwrap_or_default()
         } else {
-            let server = self.executors.query(Needs::of(word), command).response().await;
-            let server = server.map(|server| context.add_process_status(server, Needs::of(word)));
+            let server = self.executors.query(Needs::for_word(word), command).response().await;
+            let server = server.map(|server| context.add_process_status(server, Needs::for_word(word)));
             let successors = server.as_ref().map(|server| server.successors(word)).unwrap_or_default();
             if !successors.is_empty() {
                 context.monitoring.transfer_leadership(successors, &context.progress);
@@ -95,7 +96,7 @@ impl Worker {
         let executors = self.executors.clone();
         let build = move || {
             let bypasses_acls = request.whitelist.bypasses_acls(request.word);
-            let needs = Needs::of(request.word);
+            let needs = Needs::for_word(request.word);
             let command = request.command;
             let status_request = StatusRequest { needs, command, bypasses_acls, timeout: EXECUTOR_TIMEOUT };
             let server = context.monitoring.collect(&context, &executors, status_request);
@@ -136,8 +137,8 @@ impl Worker {
     async fn while_open<T>(&self, conn: ConnId, future: impl Future<Output = T>) -> Option<T> {
         let mut future = pin!(future);
         loop {
-            let first = race(future.as_mut(), sleep(CONNECTION_POLL_INTERVAL)).await;
-            match first {
+            let outcome = race(future.as_mut(), sleep(CONNECTION_POLL_INTERVAL)).await;
+            match outcome {
                 _ if !self.keep_open(conn) => return None,
                 Either::Left(output) => return Some(output),
                 Either::Right(()) => {}

@@ -136,15 +136,15 @@ impl Iterations {
     /// `STALL_THRESHOLD`.
     pub(in crate::executor) fn begin(&mut self, now: Instant) -> Option<Duration> {
         self.count += 1;
-        let began_at = std::mem::replace(&mut self.phase_ends[Phase::Input as usize], now);
+        let previous_began_at = std::mem::replace(&mut self.phase_ends[Phase::Input as usize], now);
         let reading_since = self.reading_since.take();
-        let ended_at = self.last_ended_at?;
+        let previous_ended_at = self.last_ended_at?;
         let awake_since = reading_since.unwrap_or(now);
-        let start = ended_at.plus(self.extra_sleep).min(awake_since);
+        let start = previous_ended_at.plus(self.extra_sleep).min(awake_since);
         self.last_ended_at = Some(start);
         // A tick would have ended an idle wait of this length.
         let busy_since = if now.since(start) > 2 * TICK { start } else { awake_since };
-        Some(ended_at.since(began_at) + now.since(busy_since)).filter(|busy| *busy >= STALL_THRESHOLD)
+        Some(previous_ended_at.since(previous_began_at) + now.since(busy_since)).filter(|busy| *busy >= STALL_THRESHOLD)
     }
 
     /// Ends a phase. A later one that is left out takes no time.
@@ -180,12 +180,7 @@ impl Iterations {
         }
         self.last_logged_at = Some(now);
         let cpu = self.cpu_sample.saturating_sub(cpu_before).min(wall);
-        let starts = std::iter::once(start).chain(self.phase_ends);
-        let phases = Phase::ALL
-            .into_iter()
-            .zip(starts)
-            .map(|(phase, start)| (phase, self.phase_ends[phase as usize].since(start)));
-        let (phase, _) = phases.max_by_key(|(_, took)| *took)?;
+        let phase = self.longest_phase(start)?;
         let (cause, request) = match phase {
             _ if cpu < wall / BLOCKED_RATIO => ("the thread was blocked or not scheduled", None),
             Phase::Snapshot => ("snapshot", None),
@@ -200,6 +195,16 @@ impl Iterations {
             request,
             suppressed_count: std::mem::take(&mut self.suppressed_count),
         })
+    }
+
+    /// Returns the phase that took longest in the iteration that began at `start`.
+    fn longest_phase(&self, start: Instant) -> Option<Phase> {
+        let starts = std::iter::once(start).chain(self.phase_ends);
+        let phases = Phase::ALL
+            .into_iter()
+            .zip(starts)
+            .map(|(phase, start)| (phase, self.phase_ends[phase as usize].since(start)));
+        phases.max_by_key(|(_, took)| *took).map(|(phase, _)| phase)
     }
 }
 

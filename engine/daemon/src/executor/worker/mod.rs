@@ -229,6 +229,7 @@ impl Worker {
         if let Some(EnsembleThreads { watchdog, .. }) = self.role.ensemble() {
             let is_tick = replica.io.inputs.iter().any(|input| matches!(input, Input::Tick));
             if is_tick && let Some(time) = restore_time(&replica.tree()) {
+                // A restore may block the loop for this long, and heartbeats must continue meanwhile.
                 watchdog.allow(time);
             }
             replica.io.set_busy_period(watchdog.begin_iteration());
@@ -305,7 +306,7 @@ impl Worker {
         let is_idle = match &*self.event_loop.borrow() {
             EventLoop::Clients(clients) => clients.frontend.stats().outstanding == 0,
             EventLoop::Combined(replica, _) | EventLoop::Replica(replica) => {
-                self.executors.clients_have_stopped() && replica.io.replica.is_idle()
+                self.executors.client_executors_have_stopped() && replica.io.replica.is_idle()
             }
         };
         self.is_stopping.get() && is_idle && self.role.sockets().is_none_or(|sockets| sockets.is_drained())
@@ -384,15 +385,15 @@ mod tests {
     /// Longer than any iteration takes; elapses only if a test fails.
     const LONG: Duration = Duration::from_secs(60);
 
-    /// Runs a test on either runtime.
-    fn on_both<F: Future<Output = ()> + 'static>(test: fn() -> F) {
+    /// Runs a test on each available runtime.
+    fn on_each_runtime<F: Future<Output = ()> + 'static>(test: fn() -> F) {
         for runtime in crate::available::runtimes("the wait for the next iteration") {
             Executor::start(runtime, "test", test).expect("an executor").join().expect("the test passes");
         }
     }
 
     /// Returns true if `wait_until_due` ends by itself.
-    async fn ends(deadline: Option<Duration>, timeout: Duration) -> bool {
+    async fn wakes_before_timeout(deadline: Option<Duration>, timeout: Duration) -> bool {
         let due = Signal::default();
         let wait = wait_until_due(&due, deadline.map(|d| NOW.plus(d)), NOW);
         matches!(race(wait, sleep(timeout)).await, Either::Left(()))
@@ -400,23 +401,23 @@ mod tests {
 
     #[test]
     fn log_deadline_wakes_an_idle_executor() {
-        on_both(|| async {
-            assert!(ends(Some(Duration::from_micros(200)), LONG).await);
-            assert!(ends(Some(Duration::ZERO), LONG).await, "what is overdue is due");
+        on_each_runtime(|| async {
+            assert!(wakes_before_timeout(Some(Duration::from_micros(200)), LONG).await);
+            assert!(wakes_before_timeout(Some(Duration::ZERO), LONG).await, "an expired deadline wakes it at once");
         });
     }
 
     #[test]
     fn deadlines_beyond_a_tick_set_no_timer() {
-        on_both(|| async {
-            assert!(!ends(Some(TICK), Duration::from_millis(40)).await);
-            assert!(!ends(None, Duration::from_millis(40)).await);
+        on_each_runtime(|| async {
+            assert!(!wakes_before_timeout(Some(TICK), Duration::from_millis(40)).await);
+            assert!(!wakes_before_timeout(None, Duration::from_millis(40)).await);
         });
     }
 
     #[test]
     fn signal_interrupts_the_wait_for_a_deadline() {
-        on_both(|| async {
+        on_each_runtime(|| async {
             let due = Rc::new(Signal::default());
             let raised = Rc::clone(&due);
             ringkeeper_runtime::spawn_local(async move { raised.raise() }).detach();

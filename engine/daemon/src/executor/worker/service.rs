@@ -41,6 +41,7 @@ impl Service for Worker {
         self.iterations.borrow_mut().note_reading(now);
         self.ticks.on_activity();
         let mut next = frames.next();
+        // Unread input on the links may hold commits, which a read must wait for.
         if let EventLoop::Clients(clients) = event_loop
             && next.as_deref().is_some_and(Frontend::may_hold)
             && let Role::Clients(_, Some(probe)) = &self.role
@@ -66,8 +67,8 @@ impl Service for Worker {
     fn on_four_letter_word(&self, conn: ConnId, word: [u8; 4], rest: &[u8]) {
         // Only stmk has an argument: a trace mask.
         let mask = rest.first_chunk::<8>().map_or(0, |mask| u64::from_be_bytes(*mask));
-        let this = self.weak_self.upgrade().expect("the executor holds it while sockets are read");
-        spawn_local(this.serve_word(conn, word, mask)).detach();
+        let worker = self.weak_self.upgrade().expect("the executor holds it while sockets are read");
+        spawn_local(worker.serve_word(conn, word, mask)).detach();
     }
 
     fn on_activity(&self, conn: ConnId) {

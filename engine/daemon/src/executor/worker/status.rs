@@ -35,9 +35,10 @@ impl Worker {
             if query.command == Some(AdminCommand::Reset(Reset::Server)) {
                 frontend.reset_stats();
             }
-            let mut clients = FrontendStatus::of(event_loop.prepare_reads().0, query.needs, self.clock.now());
+            let mut clients = FrontendStatus::collect(event_loop.prepare_reads().0, query.needs, self.clock.now());
             clients.is_stopping = self.is_stopping.get();
             clients.sockets = self.role.sockets().map(|sockets| sockets.stats()).unwrap_or_default();
+            // The load of the replica's executor is reported in the replica's part below.
             if self.index != REPLICA && query.needs.metrics {
                 clients.executors.push(self.load());
             }

@@ -21,19 +21,19 @@ impl Worker {
         event_loop.tick(now);
         if let Some(replica) = event_loop.replica() {
             self.live.set_freed_memory(replica.tree().freed_memory());
-            self.context.progress.set_loading(replica.io.loading());
+            self.context.progress.set_loading(replica.io.load_progress());
         }
         let memory = self.live.measure_memory();
-        let pressure_change = self.live.take_memory_change(&memory);
+        let pressure_change = self.live.take_pressure_change(&memory);
         if let Some(audit) = &self.context.audit {
             audit.set_headroom(memory.bound.headroom(memory.used));
         }
         if let Some(replica) = event_loop.replica() {
             self.live.set_leader_knows_clickhouse(replica.io.replica.leader_knows_clickhouse());
             // Shared client ports stay with ZooKeeper during a takeover, after a rollback, and if nothing was copied.
-            let is_unused = self.context.takeover.as_ref().is_some_and(|takeover| takeover.is_unused());
+            let has_no_copy = self.context.takeover.as_ref().is_some_and(|takeover| takeover.is_unused());
             let replica = &replica.io.replica;
-            self.context.shared_ports.set_should_listen(!(replica.is_copying() || replica.has_ended() || is_unused));
+            self.context.shared_ports.set_should_listen(!(replica.is_copying() || replica.has_ended() || has_no_copy));
         }
         if let (Some(clients), Some(frontend)) = (self.role.clients(), event_loop.frontend()) {
             self.tick_clients(clients, frontend, &memory, pressure_change);
@@ -57,7 +57,8 @@ impl Worker {
         }
     }
 
-    /// Runs the periodic work of connections. `pressure_change` is set if memory pressure has begun or ended.
+    /// Runs the periodic work of connections. `pressure_change` is `Some(true)` if memory pressure has begun since the
+    /// last tick, and `Some(false)` if it has ended.
     fn tick_clients(
         &self,
         clients: &ClientState,
@@ -90,19 +91,19 @@ impl Worker {
 
     /// Applies the configured limits, and this executor's share of the memory that is left.
     fn apply_limits(&self, frontend: &mut Frontend, sockets: &Sockets, memory: &Measurement) {
-        let frontends = usize::from(self.executors.client_executor_count());
+        let frontend_count = usize::from(self.executors.client_executor_count());
         let max_data_bytes = MAX_DATA_BYTES.min(sockets.max_frame());
         let budgets =
-            Budgets::of(memory.bound.headroom(memory.used), frontends, max_data_bytes, frontend.pending_bytes());
+            Budgets::of(memory.bound.headroom(memory.used), frontend_count, max_data_bytes, frontend.pending_bytes());
         let budgets @ Budgets { input, input_per_tick, .. } =
-            budgets.with_reply_floor(&memory.bound, memory.used, frontends);
-        frontend.set_limits(self.context.live.current().limits.clients.share(frontends));
+            budgets.with_reply_floor(&memory.bound, memory.used, frontend_count);
+        frontend.set_limits(self.context.live.current().limits.clients.share(frontend_count));
         frontend.set_memory_budgets(&budgets);
         frontend.set_memory_exhausted(memory.bound.is_exhausted(memory.used));
-        let watch_bytes = frontend.watch_bytes().saturating_mul(frontends.max(1));
+        let watch_bytes = frontend.watch_bytes().saturating_mul(frontend_count.max(1));
         frontend.set_watches_fill_memory(memory.bound.is_filled_by_watches(memory.used, watch_bytes));
         // A client reads the announced request size only once, so it must not follow the memory in use.
-        frontend.set_usual_input(memory.bound.usual_input(frontends));
+        frontend.set_usual_input(memory.bound.usual_input(frontend_count));
         let accepts_long_frames = budgets.accepts_long_requests(frontend.submitted_bytes());
         sockets.set_memory_limits(MemoryLimits { input, input_per_tick, accepts_long_frames });
     }

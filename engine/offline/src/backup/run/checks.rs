@@ -27,7 +27,7 @@ impl Run<'_> {
             let file = DataFile::Frames(newest);
             let read = self.dir.file_info(file).and_then(|_| {
                 frames_file::read(&self.dir.path.join(newest.name()), |frame| {
-                    self.anchor = Some(Anchor::of(frame));
+                    self.anchor = Some(Anchor::from_frame(frame));
                     Ok(true)
                 })
             });
@@ -63,7 +63,7 @@ impl Run<'_> {
     /// a file changes that chain, so the check is repeated.
     fn check_newest_chain(&mut self) -> anyhow::Result<()> {
         loop {
-            let chain = self.inventory.newest();
+            let chain = self.inventory.newest_chain();
             let excluded_before = self.excluded.len();
             self.sizes = Sizes::default();
             let recent = chain.spans.iter().rev().take(MAX_CHAIN_FILES).copied().map(DataFile::Frames);

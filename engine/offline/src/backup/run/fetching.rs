@@ -11,7 +11,7 @@ use ringkeeper_core::ids::Zxid;
 impl Run<'_> {
     /// Adds what the server has and the newest chain lacks. Returns false if the server is behind the backup.
     pub(super) fn extend(&mut self) -> anyhow::Result<bool> {
-        let base = self.inventory.newest().first();
+        let base = self.inventory.newest_chain().first();
         // The backup's end is fetched first, even if no chain leads there, so the histories are compared before
         // anything is added.
         let end = self.anchor.map_or(base, |anchor| anchor.span.last);
@@ -29,8 +29,9 @@ impl Run<'_> {
             reach = self.fetch(base, None)?;
         }
         // That matters only if transactions were added to an earlier run's snapshot.
-        self.is_unverified |= is_unverified && self.result.snapshot.is_none() && self.inventory.newest().last() > base;
-        let chain_end = self.inventory.newest().last();
+        self.is_unverified |=
+            is_unverified && self.result.snapshot.is_none() && self.inventory.newest_chain().last() > base;
+        let chain_end = self.inventory.newest_chain().last();
         let mut after = self.anchor.map_or(base, |anchor| anchor.span.prev.max(base));
         // A lost or corrupt file has left a gap before the anchor, which the server may be able to fill.
         if reach == Reach::Continues && self.anchor.is_some_and(|anchor| anchor.span.last > chain_end) {
@@ -45,14 +46,14 @@ impl Run<'_> {
 
     /// Continues from a new snapshot, because the server's log no longer goes back to `after`.
     fn begin_chain(&mut self, after: Zxid) -> anyhow::Result<Reach> {
-        let before = self.inventory.newest().last();
+        let previous_end = self.inventory.newest_chain().last();
         let zxid = self.source.snapshot(after, &self.dir).context("the backup needs a new snapshot")?;
         self.record_snapshot(zxid)?;
-        if Zxid::ZERO < before && before < zxid {
+        if Zxid::ZERO < previous_end && previous_end < zxid {
             (self.warn)(format!(
-                "the transaction log no longer goes back to {before}: a new snapshot was taken, and states between \
-                 the two cannot be restored; run backups more often, and check the server's free disk space, and its \
-                 log for corruption (`ringkeeper log check`)"
+                "the transaction log no longer goes back to {previous_end}: a new snapshot was taken, and states \
+                 between the two cannot be restored; run backups more often, and check the server's free disk space, \
+                 and its log for corruption (`ringkeeper log check`)"
             ));
         }
         let reach = self.fetch(zxid, None)?;
@@ -73,14 +74,14 @@ impl Run<'_> {
         let mut writer = FramesWriter::new(&self.dir.path, after, self.dir.reserve.clone());
         // The server's transaction at the position of the anchor.
         let mut server_anchor = None;
-        let mut last = None;
-        let request = anchor.map_or(after, |anchor| anchor.span.prev);
-        let Fetched { ensemble, reach } = self.source.transactions(request, &mut |frame| {
+        let mut last_added = None;
+        let request_after = anchor.map_or(after, |anchor| anchor.span.prev);
+        let Fetched { ensemble, reach } = self.source.transactions(request_after, &mut |frame| {
             if anchor.is_some() && server_anchor.is_none() {
-                server_anchor = Some(Anchor::of(frame));
+                server_anchor = Some(Anchor::from_frame(frame));
                 return server_anchor == anchor;
             }
-            last = Some(Anchor::of(frame));
+            last_added = Some(Anchor::from_frame(frame));
             writer.add(frame)
         })?;
         if let Some(ensemble) = ensemble {
@@ -98,11 +99,11 @@ impl Run<'_> {
             return Ok(reach);
         }
         let header = writer.finish(self.dir.ensemble)?;
-        if let Some(last) = last {
+        if let Some(last_added) = last_added {
             self.record_frames(header.into())?;
-            self.anchor = self.anchor.into_iter().chain([last]).max_by_key(|anchor| anchor.span.last);
+            self.anchor = self.anchor.into_iter().chain([last_added]).max_by_key(|anchor| anchor.span.last);
             // Transactions that this run's new snapshot covers serve only as an anchor, and are not counted.
-            if header.last > self.inventory.newest().first() || self.result.snapshot.is_none() {
+            if header.last > self.inventory.newest_chain().first() || self.result.snapshot.is_none() {
                 self.sizes.log += header.file_length();
                 self.result.transactions += header.frames;
                 self.result.bytes += header.bytes;

@@ -76,7 +76,7 @@ pub fn take(
     let dir = BackupDir::open_for_writing(to)?;
     let inventory = dir.inventory()?;
     let mut run = Run {
-        server: source.directories(),
+        server_dirs: source.directories(),
         source,
         dir,
         keep_from,
@@ -122,7 +122,7 @@ struct Anchor {
 }
 
 impl Anchor {
-    fn of(frame: &Frame<'_>) -> Anchor {
+    fn from_frame(frame: &Frame<'_>) -> Anchor {
         let span = Span { prev: frame.prev_zxid(), last: frame.zxid() };
         Anchor { span, wall: frame.wall(), session: frame.session().0, cxid: frame.cxid(), txn_type: frame.txn_type() }
     }
@@ -139,7 +139,7 @@ struct Sizes {
 struct Run<'a> {
     source: &'a mut dyn Source,
     /// The server's directories, if they may be on this host.
-    server: Option<Directories>,
+    server_dirs: Option<Directories>,
     dir: BackupDir,
     /// States before this time may be deleted; `None` keeps all.
     keep_from: Option<WallMs>,
@@ -178,7 +178,7 @@ impl Run<'_> {
         let wanted = reported.map_or(before, |reported| reported.zxid.max(before));
         let is_current = loop {
             let reached = self.inventory.reached;
-            let is_current = self.extend()? && self.inventory.newest().last() >= wanted;
+            let is_current = self.extend()? && self.inventory.newest_chain().last() >= wanted;
             // A server that is low on disk space sends its transactions in several parts.
             if reached < self.inventory.reached && reached < wanted {
                 progress_at = Instant::now();

@@ -11,8 +11,8 @@ const FIRST_RETRY_BYTES: u64 = 64 << 10;
 
 impl Run<'_> {
     fn update_reserve(&mut self) {
-        let Some(server) = &self.server else { return };
-        let mut reserve = Reserve::for_backups(server, &self.dir.path);
+        let Some(server_dirs) = &self.server_dirs else { return };
+        let mut reserve = Reserve::for_backups(server_dirs, &self.dir.path);
         reserve.grow(self.inventory.files().map(|file| self.dir.disk_bytes(file)));
         self.dir.reserve = reserve;
     }
@@ -68,14 +68,14 @@ impl Run<'_> {
     /// would fail, too. Deletes the states before that snapshot. Returns false if nothing was deleted: without
     /// `keep_from`, if no snapshot could be fetched, or if that would not help.
     pub(super) fn replace_newest_chain(&mut self) -> anyhow::Result<bool> {
-        let (chain, reserve) = (self.inventory.newest(), &self.dir.reserve);
+        let (chain, reserve) = (self.inventory.newest_chain(), &self.dir.reserve);
         let may_help = self.keep_from.is_some() && reserve.bytes > 0 && reserve.shortage(0) <= self.sizes.log;
         if !may_help || chain.last() == Zxid::ZERO {
             return Ok(false);
         }
-        let Some(server) = &self.server else { return Ok(false) };
+        let Some(server_dirs) = &self.server_dirs else { return Ok(false) };
         // The old chain is about to be deleted, so it does not count.
-        self.dir.reserve = Reserve::for_backups(server, &self.dir.path);
+        self.dir.reserve = Reserve::for_backups(server_dirs, &self.dir.path);
         // If this fails, the caller reports the full disk that led here.
         let Ok(zxid) = self.source.snapshot(chain.first(), &self.dir) else { return Ok(false) };
         self.record_snapshot(zxid)?;
@@ -115,17 +115,17 @@ impl Run<'_> {
     /// Deletes the files that only states before a snapshot need. Returns true if it deleted any. Deletes nothing
     /// unless the newest chain is complete, and fails if that chain or the snapshot does not pass a verification.
     fn delete_before(&mut self, oldest_kept: Zxid) -> anyhow::Result<bool> {
-        let mut expired = self.inventory.obsolete_files(oldest_kept);
-        expired.splice(..0, self.excluded.iter().copied().filter(|file| file.last() < oldest_kept));
-        let newest = self.inventory.newest();
-        if expired.is_empty() || newest.last() < self.inventory.reached {
+        let mut obsolete = self.inventory.obsolete_files(oldest_kept);
+        obsolete.splice(..0, self.excluded.iter().copied().filter(|file| file.last() < oldest_kept));
+        let newest = self.inventory.newest_chain();
+        if obsolete.is_empty() || newest.last() < self.inventory.reached {
             return Ok(false);
         }
         // The older files are the only substitute for a corrupt snapshot.
         let kept = (newest.base != Some(oldest_kept)).then_some(DataFile::Snapshot(oldest_kept));
         self.verify_and_mark_files(newest.files().chain(kept))?;
-        self.result.deleted += expired.len() as u64;
-        expired.into_iter().try_for_each(|file| self.dir.remove(&file.name()))?;
+        self.result.deleted += obsolete.len() as u64;
+        obsolete.into_iter().try_for_each(|file| self.dir.remove(&file.name()))?;
         self.excluded.retain(|file| file.last() >= oldest_kept);
         self.inventory.forget_before(oldest_kept);
         Ok(true)

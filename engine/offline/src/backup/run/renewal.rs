@@ -21,15 +21,15 @@ impl Run<'_> {
     /// whose history is unverified is replayed to check it, or replaced if it is too large for that. If the server
     /// provides no newer snapshot, the chain stays as it is, even if unverified.
     pub(super) fn renew_snapshot(&mut self) -> anyhow::Result<()> {
-        let chain = self.inventory.newest();
-        let Sizes { snapshot, log } = self.sizes;
-        let is_long = log > snapshot.max(SMALL_LOG_BYTES) || chain.spans.len() > MAX_CHAIN_FILES;
-        if self.result.snapshot.is_some() || !is_long && !self.is_unverified {
+        let chain = self.inventory.newest_chain();
+        let Sizes { snapshot: snapshot_bytes, log: log_bytes } = self.sizes;
+        let is_long = log_bytes > snapshot_bytes.max(SMALL_LOG_BYTES) || chain.spans.len() > MAX_CHAIN_FILES;
+        if self.result.snapshot.is_some() || (!is_long && !self.is_unverified) {
             return Ok(());
         }
         let mut replayed = None;
-        if snapshot <= MAX_REPLAY_SNAPSHOT_BYTES && log <= MAX_REPLAY_LOG_BYTES {
-            let restored = self.replay(&chain)?;
+        if snapshot_bytes <= MAX_REPLAY_SNAPSHOT_BYTES && log_bytes <= MAX_REPLAY_LOG_BYTES {
+            let restored = self.replay_or_mark_corrupt(&chain)?;
             if !is_long {
                 return Ok(());
             }
@@ -40,7 +40,7 @@ impl Run<'_> {
             Ok(zxid) => self.record_snapshot(zxid)?,
             Err(error) if error.is::<NoNewerSnapshot>() => {}
             Err(error) if is_disk_full(&error) => return Err(error),
-            // The backup is current without it.
+            // The backup is up to date even without a new snapshot.
             Err(error) => (self.warn)(format!("cannot add a new snapshot: {error:#}")),
         }
         if self.inventory.reached > chain.last() {
@@ -53,7 +53,7 @@ impl Run<'_> {
 
     /// Replays a chain. If that fails although its files are intact, the backup mixes two histories, and is marked as
     /// corrupt.
-    fn replay(&self, chain: &Chain) -> anyhow::Result<Restored> {
+    fn replay_or_mark_corrupt(&self, chain: &Chain) -> anyhow::Result<Restored> {
         replay(&self.dir, chain, None, self.inventory.reported.as_slice(), &mut || ()).or_else(|error| {
             self.verify_and_mark_files(chain.files())?;
             if is_io_error(&error) {

@@ -8,6 +8,9 @@ use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_node::WRITE_BACK;
 
+/// Later than every transaction.
+const NO_TIME_LIMIT: WallMs = WallMs(i64::MAX);
+
 /// The server's history does not continue that of the backup.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Discontinued {
@@ -20,6 +23,9 @@ pub(super) enum Discontinued {
 impl Run<'_> {
     /// Rolls the backup back to the history that it shares with the server. Returns false, and changes nothing, if
     /// neither a power failure nor joining an ensemble explains the error.
+    ///
+    /// After a power failure, the dropped files are renamed to `lost.*`. After joining an ensemble they are deleted,
+    /// because they hold no client data.
     pub(super) fn roll_back_for(&mut self, error: &anyhow::Error) -> anyhow::Result<bool> {
         match error.downcast_ref() {
             Some(Discontinued::OtherEnsemble(_)) if self.has_only_sessions() => {
@@ -48,7 +54,7 @@ impl Run<'_> {
     /// Returns true if no client has written a znode, so that the backup may be discarded. One that cannot be replayed
     /// is kept.
     fn has_only_sessions(&self) -> bool {
-        let chain = self.inventory.newest();
+        let chain = self.inventory.newest_chain();
         let is_small = self.sizes.snapshot <= MAX_REPLAY_SNAPSHOT_BYTES && self.sizes.log <= MAX_REPLAY_LOG_BYTES;
         let is_complete =
             self.excluded.is_empty() && chain.last() == self.inventory.reached && self.inventory.ranges().len() == 1;
@@ -58,18 +64,19 @@ impl Run<'_> {
                 .is_ok_and(|restored| restored.tree.is_unwritten() && !restored.tree.was_restored())
     }
 
-    /// Returns the end of the newest file whose last transaction the server is not known to lack, or else the start of
-    /// the oldest file. Returns `None` if there is nothing to roll back, or if the server lacks transactions that are
-    /// too old to be lost in a power failure.
+    /// Returns the zxid to roll back to. Files are dropped, newest first, as long as the server is known to lack their
+    /// last transaction. Returns `None` if no file is dropped, or if the server lacks transactions that are too old to
+    /// be lost in a power failure.
     fn end_before_power_failure(&mut self) -> anyhow::Result<Option<Zxid>> {
         let spans =
             self.inventory.files().filter_map(|file| if let DataFile::Frames(span) = file { Some(span) } else { None });
         let spans: Vec<Span> = spans.collect();
         let Some(newest) = spans.last() else { return Ok(None) };
+        // Older transactions had been written back to the disk even without an fsync.
         let synced_until =
             WallMs(self.dir.file_info(DataFile::Frames(*newest))?.wall.0 - WRITE_BACK.as_millis() as i64);
         for span in spans.iter().rev() {
-            if !self.server_lacks_last_of(*span, WallMs(i64::MAX))? {
+            if !self.server_lacks_last_of(*span, NO_TIME_LIMIT)? {
                 return Ok((span != newest).then_some(span.last));
             }
             if self.server_lacks_last_of(*span, synced_until)? {
@@ -79,18 +86,19 @@ impl Run<'_> {
         Ok(spans.first().map(|oldest| oldest.prev))
     }
 
-    /// Returns true if the server is known to lack a file's last transaction from before a time.
+    /// Finds the file's last transaction that is older than `before`. Returns true if the server is known to lack it,
+    /// and false if there is none, or the server's log no longer reaches back that far.
     fn server_lacks_last_of(&mut self, span: Span, before: WallMs) -> anyhow::Result<bool> {
         let (mut in_backup, mut on_server) = (None, None);
         frames_file::read(&self.dir.path.join(span.name()), |frame| {
             if frame.wall() < before {
-                in_backup = Some(Anchor::of(frame));
+                in_backup = Some(Anchor::from_frame(frame));
             }
             Ok(true)
         })?;
         let Some(in_backup) = in_backup else { return Ok(false) };
         let fetched = self.source.transactions(in_backup.span.prev, &mut |frame| {
-            on_server = Some(Anchor::of(frame));
+            on_server = Some(Anchor::from_frame(frame));
             false
         })?;
         Ok(on_server != Some(in_backup) && fetched.reach != Reach::Gone)

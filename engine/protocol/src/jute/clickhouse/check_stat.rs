@@ -43,21 +43,21 @@ impl<'a> CheckStat<'a> {
 
     /// Returns true if a node with this stat fulfils the condition.
     pub fn holds_for(&self, stat: &Stat) -> bool {
-        let long = |expected: i64, actual: i64| expected == -1 || expected == actual;
-        let int = |expected: i32, actual: i32| expected == -1 || expected == actual;
+        let matches_i64 = |expected: i64, actual: i64| expected == -1 || expected == actual;
+        let matches_i32 = |expected: i32, actual: i32| expected == -1 || expected == actual;
         let expected = &self.stat;
-        int(self.version, stat.version)
-            && long(expected.czxid, stat.czxid)
-            && long(expected.mzxid, stat.mzxid)
-            && long(expected.ctime, stat.ctime)
-            && long(expected.mtime, stat.mtime)
-            && int(expected.version, stat.version)
-            && int(expected.cversion, stat.cversion)
-            && int(expected.aversion, stat.aversion)
-            && long(expected.ephemeral_owner, stat.ephemeral_owner)
-            && int(expected.data_length, stat.data_length)
-            && int(expected.num_children, stat.num_children)
-            && long(expected.pzxid, stat.pzxid)
+        matches_i32(self.version, stat.version)
+            && matches_i64(expected.czxid, stat.czxid)
+            && matches_i64(expected.mzxid, stat.mzxid)
+            && matches_i64(expected.ctime, stat.ctime)
+            && matches_i64(expected.mtime, stat.mtime)
+            && matches_i32(expected.version, stat.version)
+            && matches_i32(expected.cversion, stat.cversion)
+            && matches_i32(expected.aversion, stat.aversion)
+            && matches_i64(expected.ephemeral_owner, stat.ephemeral_owner)
+            && matches_i32(expected.data_length, stat.data_length)
+            && matches_i32(expected.num_children, stat.num_children)
+            && matches_i64(expected.pzxid, stat.pzxid)
     }
 }
 

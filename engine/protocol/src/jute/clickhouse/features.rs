@@ -76,12 +76,12 @@ impl Feature {
     }
 }
 
-/// Set of features, as the node [`FEATURE_FLAGS`](super::FEATURE_FLAGS) has it.
+/// Set of features, encoded like the data of the znode [`FEATURE_FLAGS`](super::FEATURE_FLAGS).
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Features([u8; 2]);
 
 impl Features {
-    /// Reads the node's data. Servers may know more features than this program.
+    /// Reads the znode's data. Missing bytes count as 0, and extra ones, from a newer server, are ignored.
     pub fn read(data: &[u8]) -> Features {
         Features(core::array::from_fn(|at| data.get(at).copied().unwrap_or_default()))
     }
@@ -96,17 +96,17 @@ impl Features {
     }
 
     pub const fn has(self, feature: Feature) -> bool {
-        let (byte, bit) = Features::byte_and_mask(feature);
-        self.0[byte] & bit != 0
+        let (byte, mask) = Features::byte_and_mask(feature);
+        self.0[byte] & mask != 0
     }
 }
 
 impl FromIterator<Feature> for Features {
     fn from_iter<I: IntoIterator<Item = Feature>>(features: I) -> Features {
-        features.into_iter().fold(Features::default(), |mut all, feature| {
-            let (byte, bit) = Features::byte_and_mask(feature);
-            all.0[byte] |= bit;
-            all
+        features.into_iter().fold(Features::default(), |mut set, feature| {
+            let (byte, mask) = Features::byte_and_mask(feature);
+            set.0[byte] |= mask;
+            set
         })
     }
 }

@@ -52,8 +52,10 @@ impl Address {
         let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
         let is_usable = !authority.is_empty() && !authority.contains([' ', '?', '#']);
         anyhow::ensure!(is_usable, "{url}: expected an address such as http://host:8080");
-        let has_port = authority.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-        let host = if has_port { authority.rsplit_once(':').map_or(authority, |(host, _)| host) } else { authority };
+        let (host, has_port) = match authority.rsplit_once(':') {
+            Some((host, port)) if port.parse::<u16>().is_ok() => (host, true),
+            _ => (authority, false),
+        };
         let tls = is_secure.then(|| tls_for(url, host, credentials)).transpose()?;
         Ok(Address {
             tls,

@@ -62,6 +62,7 @@ pub(super) fn request(
 ) -> anyhow::Result<HttpResponse> {
     let needs_credentials = AUTHENTICATED_COMMANDS.contains(&command.split('?').next().unwrap_or_default());
     let authorization = if needs_credentials { to.authorization.as_ref().map(Secret::expose) } else { None };
+    // Credentials with a password contain `user:password`.
     let has_password = authorization.is_some_and(|text| text.contains(':'));
     if has_password {
         identify(to)?;

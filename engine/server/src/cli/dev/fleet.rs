@@ -108,15 +108,15 @@ impl Fleet {
     }
 
     fn handle_exit(&mut self, index: usize, pid: u32, status: ExitStatus) -> anyhow::Result<()> {
+        let stopping = self.is_stopping();
         let server = &mut self.servers[index];
-        let stopping = self.kill_at.is_some();
         let restart_at = (!stopping && self.plan.restart && server.has_served).then(|| Instant::now() + RESTART_DELAY);
         server.state = State::Dead { restart_at };
         if stopping && status.success() {
             return Ok(());
         }
-        let next = if restart_at.is_some() { "; restarting it" } else { "" };
-        print_line(&format!("server {} (pid {pid}) {}{next}", server.id, describe_exit(status)));
+        let restart_note = if restart_at.is_some() { "; restarting it" } else { "" };
+        print_line(&format!("server {} (pid {pid}) {}{restart_note}", server.id, describe_exit(status)));
         if stopping || restart_at.is_some() {
             return Ok(());
         }
@@ -151,7 +151,7 @@ impl Fleet {
 
     /// Polls the servers that are still starting, and prints their progress.
     fn probe(&mut self) {
-        if self.kill_at.is_some() {
+        if self.is_stopping() {
             return;
         }
         let mut has_rejoined = false;
@@ -198,9 +198,13 @@ impl Fleet {
         }
     }
 
+    fn is_stopping(&self) -> bool {
+        self.kill_at.is_some()
+    }
+
     /// Asks all servers to stop. The second call kills them.
     fn stop_or_kill(&mut self) -> anyhow::Result<()> {
-        if self.kill_at.is_some() {
+        if self.is_stopping() {
             self.kill_at = Some(Instant::now());
             return self.kill_if_overdue();
         }
@@ -233,12 +237,12 @@ impl Fleet {
 
     /// Returns the time until the next probe, restart or kill is due.
     fn time_until_next_task(&self) -> Duration {
-        let wake = |server: &Server| match server.state {
-            State::Running { mode: None, .. } if self.kill_at.is_none() => Some(Instant::now() + PROBE_INTERVAL),
+        let due_at = |server: &Server| match server.state {
+            State::Running { mode: None, .. } if !self.is_stopping() => Some(Instant::now() + PROBE_INTERVAL),
             State::Dead { restart_at } => restart_at,
             State::Running { .. } => None,
         };
-        let next = self.servers.iter().filter_map(wake).chain(self.kill_at).min();
+        let next = self.servers.iter().filter_map(due_at).chain(self.kill_at).min();
         next.map_or(IDLE_TIMEOUT, |at| at.saturating_duration_since(Instant::now()))
     }
 }

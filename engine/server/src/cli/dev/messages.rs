@@ -20,15 +20,15 @@ pub(super) fn print_line(line: &str) {
 
 /// Returns the instructions that are printed once all servers are ready. `servers` is in ID order, and not empty.
 pub(super) fn welcome_message(plan: &Plan, servers: &[ReadyServer<'_>]) -> String {
-    let connect = plan.connection_string();
-    let mut text = format!("\nConnect to {connect}\n\n");
+    let hosts = plan.connection_string();
+    let mut text = format!("\nConnect to {hosts}\n\n");
     for (id, ReadyServer { pid, mode }) in (1..).zip(servers) {
         text += &format!("  server {id}: pid {pid}, {mode}, log in {}\n", plan.log_path(id).display());
     }
     let admin_port = plan.ports_of(1).admin;
     let leader = servers.iter().find(|server| server.mode == "leader");
     let pid_to_kill = leader.or(servers.last()).expect("there is at least one server").pid;
-    let kill = if leader.is_some() { "Kill leader: " } else { "Kill it:     " };
+    let kill_label = if leader.is_some() { "Kill leader: " } else { "Kill it:     " };
     let outcome = match (servers.len(), plan.restart) {
         (1, true) => "It restarts after a second, with all acknowledged writes.",
         (1, false) => "All acknowledged writes are still there when you restart it.",
@@ -37,14 +37,14 @@ pub(super) fn welcome_message(plan: &Plan, servers: &[ReadyServer<'_>]) -> Strin
     };
     text += &format!(
         "\n\
-         Shell:        ringkeeper cli --server {connect}\n\
-         Live view:    ringkeeper top {connect}\n\
+         Shell:        ringkeeper cli --server {hosts}\n\
+         Live view:    ringkeeper top {hosts}\n\
          Console:      http://127.0.0.1:{admin_port}/console/\n\
          Metrics:      curl http://127.0.0.1:{admin_port}/metrics, and more at http://127.0.0.1:{admin_port}/commands\n\
-         From Python:  python3 -c 'from kazoo.client import KazooClient; zk = KazooClient(\"{connect}\"); zk.start(); \
+         From Python:  python3 -c 'from kazoo.client import KazooClient; zk = KazooClient(\"{hosts}\"); zk.start(); \
          print(zk.get_children(\"/\"))'\n\
-         Load test:    loadgen run --servers {connect} --connections 64 --depth 16 --duration 10s\n\
-         {kill} kill -9 {pid_to_kill}\n              {outcome}\n\
+         Load test:    loadgen run --servers {hosts} --connections 64 --depth 16 --duration 10s\n\
+         {kill_label} kill -9 {pid_to_kill}\n              {outcome}\n\
          Stop all:     Ctrl-C\n"
     );
     text

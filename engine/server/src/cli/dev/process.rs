@@ -10,9 +10,9 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 
 pub(super) fn spawn(plan: &Plan, id: u8) -> anyhow::Result<Child> {
-    let log = plan.log_path(id);
-    let open = || File::options().create(true).append(true).open(&log);
-    let file = open().with_context(|| format!("{} cannot be written", log.display()))?;
+    let log_path = plan.log_path(id);
+    let opened = File::options().create(true).append(true).open(&log_path);
+    let file = opened.with_context(|| format!("{} cannot be written", log_path.display()))?;
     let mut command = Command::new(&plan.program);
     command.args(plan.command_line(id)).stdin(Stdio::null()).stdout(Stdio::null());
     // A separate process group keeps Ctrl-C from the server, so that this program controls the shutdown.

@@ -22,15 +22,15 @@ pub(super) fn client_address(member: &Member) -> Option<String> {
 /// Returns the client addresses by server ID. If no entry has a client port, all members are assumed to use the first
 /// port in `servers`, unless several share a host.
 pub(super) fn client_addresses(members: &[(u8, &Member)], servers: &HostList) -> BTreeMap<u8, String> {
-    let named: BTreeMap<u8, String> =
+    let configured: BTreeMap<u8, String> =
         members.iter().filter_map(|(id, member)| Some((*id, client_address(member)?))).collect();
     let host = |member: &Member| member.peers.first().map(|peer| peer.host.clone());
     let hosts: BTreeMap<u8, String> = members.iter().filter_map(|(id, member)| Some((*id, host(member)?))).collect();
-    let is_shared = hosts.values().collect::<BTreeSet<_>>().len() < hosts.len();
+    let has_shared_host = hosts.values().collect::<BTreeSet<_>>().len() < hosts.len();
     match servers.hosts().next() {
-        Some((_, port)) if named.is_empty() && !is_shared => {
+        Some((_, port)) if configured.is_empty() && !has_shared_host => {
             hosts.into_iter().map(|(id, host)| (id, address_name(&host, port))).collect()
         }
-        _ => named,
+        _ => configured,
     }
 }

@@ -29,19 +29,19 @@ const MAX_STALLED_ROUNDS: u64 = 2 * SHED_DIVISOR;
 
 /// Moves clients off overloaded servers, until the load is even or stops improving. Both count as success.
 pub(super) fn balance(connector: &Connector) -> Result<Report, String> {
-    let current: CommittedConfig = fetch_config(&connector.connect_with_diagnosis()?)?;
+    let config: CommittedConfig = fetch_config(&connector.connect_with_diagnosis()?)?;
     let (mut lowest_surplus, mut stalled_rounds) = (u64::MAX, 0);
     loop {
-        let survey = Survey::collect(connector, &current);
-        let surplus: Vec<(&Server, u64)> = surplus_by_server(&survey)?;
-        let total: u64 = surplus.iter().map(|(_, surplus)| surplus).sum();
+        let survey = Survey::collect(connector, &config);
+        let surpluses: Vec<(&Server, u64)> = surplus_by_server(&survey)?;
+        let total: u64 = surpluses.iter().map(|(_, surplus)| surplus).sum();
         stalled_rounds = if total < lowest_surplus { 0 } else { stalled_rounds + 1 };
         lowest_surplus = lowest_surplus.min(total);
         if total == 0 || stalled_rounds == MAX_STALLED_ROUNDS {
             let connections = Some(survey.format_connections());
             return Ok(Report { survey, connections, ..Report::default() });
         }
-        for (server, surplus) in surplus.into_iter().filter(|(_, surplus)| *surplus > 0) {
+        for (server, surplus) in surpluses.into_iter().filter(|(_, surplus)| *surplus > 0) {
             let connections = server.connections().expect("a surplus is derived from a connection count");
             let clients: u64 = surplus.min(connections.div_ceil(SHED_DIVISOR));
             shed_clients(connector, server, u16::try_from(clients).unwrap_or(u16::MAX)).map_err(|error| {
@@ -63,8 +63,8 @@ fn surplus_by_server(survey: &Survey) -> Result<Vec<(&Server, u64)>, String> {
     let total: u64 = serving.iter().map(|(_, clients)| clients).sum();
     let share: u64 = total.div_ceil(serving.len() as u64);
     let tolerated: u64 = share + (share / TOLERANCE_DIVISOR).max(MIN_TOLERANCE);
-    let excess = |clients: u64| if clients > tolerated { clients - share } else { 0 };
-    Ok(serving.into_iter().map(|(server, clients)| (server, excess(clients))).collect())
+    let surplus = |clients: u64| if clients > tolerated { clients - share } else { 0 };
+    Ok(serving.into_iter().map(|(server, clients)| (server, surplus(clients))).collect())
 }
 
 fn shed_clients(connector: &Connector, server: &Server, clients: u16) -> Result<(), Error> {

@@ -64,7 +64,9 @@ impl Change {
     pub(super) fn plan(requested: RequestedChange, members: &MembersById) -> Result<Change, String> {
         let mut change = Change::default();
         match requested {
-            RequestedChange::Add(new) => change.joining.extend(new.into_iter().map(|line| (line.id, line.value))),
+            RequestedChange::Add(entries) => {
+                change.joining.extend(entries.into_iter().map(|entry| (entry.id, entry.value)));
+            }
             RequestedChange::Replace(old, new) => {
                 find_member(members, old)?;
                 change.leaving.insert(old);
@@ -113,10 +115,10 @@ impl Change {
     /// new quorum, but does count a non-member that follows the leader. Returns `None` if no joining server is an
     /// observer now.
     pub(super) fn split_promotion(&self, current: &Membership) -> Option<[Change; 2]> {
-        let observes = |id: &u8| current.observers().contains(ServerId(*id));
-        let promoted: BTreeSet<u8> = self.joining.keys().copied().filter(observes).collect();
-        let first = Change { leaving: promoted, ..Change::default() };
-        (!first.leaving.is_empty()).then(|| [first, self.clone()])
+        let is_observer = |id: &u8| current.observers().contains(ServerId(*id));
+        let promoted: BTreeSet<u8> = self.joining.keys().copied().filter(is_observer).collect();
+        let removal = Change { leaving: promoted, ..Change::default() };
+        (!removal.leaving.is_empty()).then(|| [removal, self.clone()])
     }
 }
 
@@ -136,17 +138,17 @@ mod tests {
         Membership::read(text).unwrap().0.members().map(|(id, member)| (id.0, member.clone())).collect()
     }
 
-    fn three() -> MembersById {
+    fn three_members() -> MembersById {
         members("server.1=a:1:2;3\nserver.2=b:1:2;3\nserver.3=c:1:2:observer;3")
     }
 
-    fn line(text: &str) -> ServerEntry {
+    fn entry(text: &str) -> ServerEntry {
         ServerEntry::parse(text).unwrap()
     }
 
     #[test]
     fn entries_need_a_server_id_and_a_client_port() {
-        assert_eq!(line("server.4=d:1:2;3"), line("4=d:1:2;3"));
+        assert_eq!(entry("server.4=d:1:2;3"), entry("4=d:1:2;3"));
         for (bad, why) in [
             ("d:1:2;3", "starting with the server ID"),
             ("x=d:1:2;3", "server ID"),
@@ -159,9 +161,9 @@ mod tests {
 
     #[test]
     fn each_change_is_one_request_and_has_an_undo_command() {
-        for (requested, joining, leaving, back) in [
+        for (requested, joining, leaving, undo) in [
             (
-                RequestedChange::Add(vec![line("4=d:1:2;3"), line("5=e:1:2;3")]),
+                RequestedChange::Add(vec![entry("4=d:1:2;3"), entry("5=e:1:2;3")]),
                 "server.4=d:1:2;3,server.5=e:1:2;3",
                 "",
                 "remove 4 5",
@@ -173,7 +175,7 @@ mod tests {
                 "add 2=b:1:2:participant;0.0.0.0:3 3=c:1:2:observer;0.0.0.0:3",
             ),
             (
-                RequestedChange::Replace(2, line("4=d:1:2;3")),
+                RequestedChange::Replace(2, entry("4=d:1:2;3")),
                 "server.4=d:1:2;3",
                 "2",
                 "replace 4 2=b:1:2:participant;0.0.0.0:3",
@@ -181,29 +183,29 @@ mod tests {
             (RequestedChange::Promote(vec![3]), "server.3=c:1:2:participant;0.0.0.0:3", "", "demote 3"),
             (RequestedChange::Demote(vec![2]), "server.2=b:1:2:observer;0.0.0.0:3", "", "promote 2"),
             (
-                RequestedChange::Add(vec![line("2=x:1:2;3")]),
+                RequestedChange::Add(vec![entry("2=x:1:2;3")]),
                 "server.2=x:1:2;3",
                 "",
                 "add 2=b:1:2:participant;0.0.0.0:3",
             ),
             (
-                RequestedChange::Add(vec![line("2=x:1:2;3"), line("4=d:1:2;3")]),
+                RequestedChange::Add(vec![entry("2=x:1:2;3"), entry("4=d:1:2;3")]),
                 "server.2=x:1:2;3,server.4=d:1:2;3",
                 "",
                 "replace 4 2=b:1:2:participant;0.0.0.0:3",
             ),
         ] {
-            let change = Change::plan(requested.clone(), &three()).unwrap();
+            let change = Change::plan(requested.clone(), &three_members()).unwrap();
             let texts = (change.joining_text().unwrap_or_default(), change.leaving_text().unwrap_or_default());
             assert_eq!(texts, (joining.to_owned(), leaving.to_owned()), "{requested:?}");
-            let mut after = three();
+            let mut after = three_members();
             after.retain(|id, _| !change.leaving.contains(id));
             after.extend(change.joining_text().map(|text| members(&text)).unwrap_or_default());
             let commands: Vec<String> =
-                undo_commands(&three(), &after).iter().map(|arguments| arguments.join(" ")).collect();
-            assert_eq!(commands.join("; "), back, "{requested:?}");
+                undo_commands(&three_members(), &after).iter().map(|arguments| arguments.join(" ")).collect();
+            assert_eq!(commands.join("; "), undo, "{requested:?}");
         }
-        assert!(undo_commands(&three(), &three()).is_empty());
+        assert!(undo_commands(&three_members(), &three_members()).is_empty());
     }
 
     #[test]
@@ -213,7 +215,7 @@ mod tests {
             (RequestedChange::Promote(vec![1]), "already a participant"),
             (RequestedChange::Demote(vec![3]), "already an observer"),
         ] {
-            assert!(Change::plan(requested, &three()).unwrap_err().contains(why), "{why}");
+            assert!(Change::plan(requested, &three_members()).unwrap_err().contains(why), "{why}");
         }
         let without_port = members("server.1=a:1:2\nserver.2=b:1:2");
         assert!(Change::plan(RequestedChange::Demote(vec![1]), &without_port).unwrap_err().contains("no client port"));

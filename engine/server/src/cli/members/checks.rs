@@ -21,7 +21,7 @@ pub(super) fn check(
     next: &Membership,
     change: &Change,
 ) -> Result<(), String> {
-    let mut ready = ServerSet::default();
+    let mut running = ServerSet::default();
     let current_ids: ServerSet = current.members.members().map(|(id, _)| id).collect();
     // An existing member that becomes an observer may be down, because no quorum needs it.
     let must_follow =
@@ -32,27 +32,23 @@ pub(super) fn check(
         if current_ids.contains(id) && matches!(connector.poll(&address).cause(), Some(Cause::Moved(_))) {
             continue;
         }
-        let mut other_addresses =
-            survey.servers.iter().filter(|server| server.id != id.0).filter_map(|server| server.address.as_deref());
-        if connector.probe_is_plaintext(&address)
-            && !other_addresses.any(|address| connector.probe_is_plaintext(address))
-        {
-            eprintln!(
-                "warning: {address} is a plaintext port, but the other members have TLS ports; to close it, put that \
-                 server's secureClientPort into its entry, here and in its zoo.cfg"
-            );
-        }
+        warn_if_only_plaintext_port(connector, survey, id, &address);
         check_joining_server(connector, id, &address, current.version)
             .map_err(|reason| format!("server {} cannot join yet: {reason}; --force skips this check", id.0))?;
-        ready.insert(id);
+        running.insert(id);
     }
     // The servers that are running already also count toward the new quorum.
     for server in survey.servers.iter().filter(|server| server.counts_for_quorum()) {
-        ready.insert(ServerId(server.id));
+        running.insert(ServerId(server.id));
     }
+    check_majority(next, running)
+}
+
+/// Fails unless a majority of the new voters is running.
+fn check_majority(next: &Membership, running: ServerSet) -> Result<(), String> {
     let voters = next.voters();
     let needed = voters.len() / 2 + 1;
-    let missing: ServerSet = voters.iter().filter(|id| !ready.contains(*id)).collect();
+    let missing: ServerSet = voters.iter().filter(|id| !running.contains(*id)).collect();
     if voters.len() - missing.len() >= needed {
         return Ok(());
     }
@@ -62,10 +58,22 @@ pub(super) fn check(
     ))
 }
 
+/// Warns if the command uses TLS, and server `id` would be the only one with a plaintext client port.
+fn warn_if_only_plaintext_port(connector: &Connector, survey: &Survey, id: ServerId, address: &str) {
+    let mut other_addresses =
+        survey.servers.iter().filter(|server| server.id != id.0).filter_map(|server| server.address.as_deref());
+    if connector.probe_is_plaintext(address) && !other_addresses.any(|other| connector.probe_is_plaintext(other)) {
+        eprintln!(
+            "warning: {address} is a plaintext port, but the other members have TLS ports; to close it, put that \
+             server's secureClientPort into its entry, here and in its zoo.cfg"
+        );
+    }
+}
+
 /// Checks that the server at this address has this ID, and this configuration version after a `sync()`. Equal versions
 /// are taken to mean the same ensemble.
 fn check_joining_server(connector: &Connector, id: ServerId, address: &str, version: Zxid) -> Result<(), String> {
-    let client: Client = connector.connect_to(address).map_err(|error| match error {
+    let client: Client = connector.connect_with_fallback(address).map_err(|error| match error {
         Error::NoServer { tried, .. } if !tried.is_empty() => {
             format!("{tried}; start it with the members' server.N entries and its own")
         }
@@ -78,7 +86,7 @@ fn check_joining_server(connector: &Connector, id: ServerId, address: &str, vers
     let caught_up = client.sync("/").and_then(|()| client.config(false));
     let (text, _) = caught_up.map_err(|error| format!("{address}: {}", errors::describe(&error)))?;
     match CommittedConfig::parse(text) {
-        Some(current) if current.version == version => Ok(()),
+        Some(reported) if reported.version == version => Ok(()),
         Some(_) => Err(format!("{address} follows another ensemble, or has reconfigEnabled=false")),
         None => {
             Err(format!("{address} is a standalone server; start it with the members' server.N entries and its own"))

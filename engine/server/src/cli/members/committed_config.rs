@@ -16,15 +16,15 @@ pub(super) struct CommittedConfig {
 impl CommittedConfig {
     /// Parses the data of `/zookeeper/config`. Returns `None` if it has no valid member list, as on a standalone
     /// server.
-    pub(super) fn parse(text: Option<Vec<u8>>) -> Option<CommittedConfig> {
-        let text: Vec<u8> = text.unwrap_or_default();
-        let (members, version) = Membership::read(&String::from_utf8_lossy(&text))?;
+    pub(super) fn parse(data: Option<Vec<u8>>) -> Option<CommittedConfig> {
+        let data = data.unwrap_or_default();
+        let (members, version) = Membership::read(&String::from_utf8_lossy(&data))?;
         Some(CommittedConfig { members, version: version.unwrap_or(Zxid::ZERO) })
     }
 }
 
 /// Fetches the configuration. A standalone server has none, and gives the same error as for a `reconfig` request.
 pub(super) fn fetch_config(client: &Client) -> Result<CommittedConfig, String> {
-    let (text, _) = client.config(false).map_err(|error| errors::describe(&error))?;
-    CommittedConfig::parse(text).ok_or_else(|| errors::describe(&Error::refused(code::UNIMPLEMENTED, None)))
+    let (data, _) = client.config(false).map_err(|error| errors::describe(&error))?;
+    CommittedConfig::parse(data).ok_or_else(|| errors::describe(&Error::refused(code::UNIMPLEMENTED, None)))
 }

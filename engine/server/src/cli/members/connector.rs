@@ -75,7 +75,7 @@ impl Connector {
 
     /// Opens a session at the server with this address. If TLS fails, plaintext is tried without credentials, because
     /// the client port in a `server.N` entry is often plaintext. `auth` is sent only over TLS.
-    pub(super) fn connect_to(&self, address: &str) -> Result<Client, Error> {
+    pub(super) fn connect_with_fallback(&self, address: &str) -> Result<Client, Error> {
         let server: HostList = HostList::parse(address)?;
         match self.open(&server, self.tls.clone(), Access::ReadWrite) {
             Ok(client) if self.tls.is_some() => self.authenticate(client),
@@ -90,7 +90,8 @@ impl Connector {
             Options::new(servers.clone()).with_session_timeout(SESSION_TIMEOUT).with_connection_timeout(self.timeout);
         options.read_only = access == Access::AllowReadOnly;
         // Never send SASL credentials over the plaintext fallback.
-        options.login = if tls.is_some() == self.tls.is_some() { self.login.clone() } else { None };
+        let is_fallback = tls.is_some() != self.tls.is_some();
+        options.login = if is_fallback { None } else { self.login.clone() };
         options.tls = tls;
         let client = Client::open(options, |_| ());
         client.wait_connected(self.timeout)?;
@@ -101,7 +102,7 @@ impl Connector {
     pub(super) fn query_server_id(&self, address: &str) -> Option<u8> {
         let by_conf =
             discovery::fetch_server_id(address, self.tls.as_ref(), self.timeout).and_then(|id| u8::try_from(id).ok());
-        by_conf.or_else(|| self.connect_to(address).ok().map(|client| session_server_id(&client)))
+        by_conf.or_else(|| self.connect_with_fallback(address).ok().map(|client| session_server_id(&client)))
     }
 
     /// Polls a server's status. Falls back to plaintext if the port does not accept TLS.

@@ -10,16 +10,16 @@ use ringkeeper_top::sample::Sample;
 
 pub(super) fn finalize(connector: &Connector) -> Result<Report, String> {
     let client: Client = connector.connect_with_diagnosis()?;
-    let current = match fetch_config(&client) {
+    let committed = match fetch_config(&client) {
         // A standalone server has no members, but it may have taken over.
         Err(_) if poll_any_server(connector, |sample| sample.is_takeover_pending) => None,
         // There is nothing to finalize, or an earlier run has done it. The transaction would only prevent a downgrade.
         Err(_) if poll_any_server(connector, |sample| sample.role.as_deref() == Some("standalone")) => {
             return Ok(Report::default());
         }
-        current => Some(current?),
+        committed => Some(committed?),
     };
-    let survey = || current.as_ref().map_or_else(Survey::default, |current| Survey::collect(connector, current));
+    let survey = || committed.as_ref().map_or_else(Survey::default, |committed| Survey::collect(connector, committed));
     match client.finalize_upgrade() {
         Ok(()) => Ok(Report { survey: survey(), ..Report::default() }),
         Err(Error::Refused { code: code::NO_NODE, .. }) => Err(format!(

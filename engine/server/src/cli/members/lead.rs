@@ -9,20 +9,20 @@ use ringkeeper_client::{Client, Error, code};
 /// Transfers the leadership to server `id`, and polls until it reports that it leads. Once the transfer is
 /// acknowledged, a timeout of that polling is not an error.
 pub(super) fn lead(connector: &Connector, id: u8) -> Result<Report, String> {
-    let current: CommittedConfig = fetch_config(&connector.connect_with_diagnosis()?)?;
-    let before = Survey::collect(connector, &current);
+    let committed: CommittedConfig = fetch_config(&connector.connect_with_diagnosis()?)?;
+    let before = Survey::collect(connector, &committed);
     before.check_voter(id)?;
     if let Err(error) = request_transfer(connector, id) {
         // An earlier release may report an error although the transfer has succeeded.
-        let survey = Survey::collect(connector, &current);
+        let survey = Survey::collect(connector, &committed);
         if survey.leader() != Some(id) {
             return Err(errors::describe_transfer_error(&error, id, &survey));
         }
     }
     let survey: Survey =
-        retry_while(connector, || Survey::collect(connector, &current), |survey| survey.leader() != Some(id));
-    let former: Option<u8> = before.leader().filter(|former| *former != id);
-    let undo = former.map(|former| vec!["lead".to_owned(), former.to_string()]);
+        retry_while(connector, || Survey::collect(connector, &committed), |survey| survey.leader() != Some(id));
+    let former_leader: Option<u8> = before.leader().filter(|leader| *leader != id);
+    let undo = former_leader.map(|leader| vec!["lead".to_owned(), leader.to_string()]);
     Ok(Report { survey, undo: undo.into_iter().collect(), ..Report::default() })
 }
 

@@ -54,7 +54,7 @@ docs/guides/operations.md for the procedures.
 Exit status: 0 success, 1 rejected or failed, 2 invalid command line.";
 
 const ID_HELP: &str = "Server ID of a member";
-const LINE_HELP: &str = "Server ID and entry, in quotes: '4=HOST:2888:3888;2181', or '4=HOST:2888:3888:observer;2181' \
+const ENTRY_HELP: &str = "Server ID and entry, in quotes: '4=HOST:2888:3888;2181', or '4=HOST:2888:3888:observer;2181' \
      for an observer; the last port means TLS if it is that server's secureClientPort";
 
 /// List, add, remove or replace the servers of a running ensemble, transfer the leadership, or rebalance clients
@@ -80,7 +80,7 @@ enum Action {
         #[command(flatten)]
         checks: Checks,
         #[arg(id = "line", value_name = "ID=ENTRY", required = true)]
-        #[arg(value_parser = ServerEntry::parse, help = LINE_HELP)]
+        #[arg(value_parser = ServerEntry::parse, help = ENTRY_HELP)]
         lines: Vec<ServerEntry>,
     },
     /// Remove servers
@@ -91,7 +91,7 @@ enum Action {
         checks: Checks,
         #[arg(help = ID_HELP)]
         id: u8,
-        #[arg(value_name = "ID=ENTRY", value_parser = ServerEntry::parse, help = LINE_HELP)]
+        #[arg(value_name = "ID=ENTRY", value_parser = ServerEntry::parse, help = ENTRY_HELP)]
         line: ServerEntry,
     },
     /// Promote observers to voters
@@ -160,8 +160,8 @@ fn list(connector: &Connector) -> Result<Report, String> {
     Ok(Report { survey: Survey::collect(connector, &fetch_config(&client)?), ..Report::default() })
 }
 
-/// Repeats an attempt while `is_pending` holds for its result. The timeout is checked only after each attempt; once it
-/// has passed, the last result is returned even if it is pending.
+/// Repeats an attempt while `is_pending` holds for its result. `connector.timeout` is checked only after each attempt;
+/// once it has passed, the last result is returned even if it is pending.
 fn retry_while<T>(connector: &Connector, attempt: impl Fn() -> T, is_pending: impl Fn(&T) -> bool) -> T {
     let deadline: Instant = Instant::now() + connector.timeout;
     loop {

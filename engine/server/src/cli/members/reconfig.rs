@@ -23,7 +23,7 @@ pub(super) fn change_members(connector: &Connector, requested: RequestedChange, 
     if !force {
         checks::check(connector, &survey, &current, &next, &change)?;
     }
-    let result: CommittedConfig = match reconfigure(&client, &change, &current) {
+    let committed: CommittedConfig = match reconfigure(&client, &change, &current) {
         Err(Error::Refused { code: code::NEW_CONFIG_NO_QUORUM, .. })
             if let Some(steps) = change.split_promotion(&current.members) =>
         {
@@ -34,7 +34,7 @@ pub(super) fn change_members(connector: &Connector, requested: RequestedChange, 
     let remaining_servers: Option<String> = survey.resolve_remaining_servers(&change.leaving, &connector.servers);
     // A new voter set may have to elect a leader first.
     let survey: Survey =
-        retry_while(connector, || Survey::collect(connector, &result), |survey| survey.leader().is_none());
+        retry_while(connector, || Survey::collect(connector, &committed), |survey| survey.leader().is_none());
     let undo = undo_commands(&before, &survey.members_by_id());
     Ok(Report { survey, undo, remaining_servers, connections: None })
 }
@@ -53,7 +53,8 @@ fn members_after(current: &Membership, change: &Change) -> Result<Membership, St
     if next.voters().is_empty() { Err("the change would leave no voters".to_owned()) } else { Ok(next) }
 }
 
-/// Sends a change, and returns the configuration once it is committed.
+/// Sends a change, and returns the configuration once it is committed. The servers reject the change if `current` is no
+/// longer their configuration.
 fn reconfigure(client: &Client, change: &Change, current: &CommittedConfig) -> Result<CommittedConfig, Error> {
     let (joining, leaving) = (change.joining_text(), change.leaving_text());
     let request = client::Change { joining: joining.as_deref(), leaving: leaving.as_deref(), members: None };

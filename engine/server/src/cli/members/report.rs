@@ -12,7 +12,7 @@ pub(super) struct Report {
     pub(super) survey: Survey,
     /// Arguments of the `ringkeeper members` commands that undo the change.
     pub(super) undo: Vec<Vec<String>>,
-    /// Servers for these commands, if those of the command line have left the ensemble.
+    /// Servers for the undo commands, if those of the command line have left the ensemble.
     pub(super) remaining_servers: Option<String>,
     /// Number of connections of each server, if the command is about them.
     pub(super) connections: Option<String>,
@@ -26,7 +26,7 @@ impl Report {
             Some(file @ Servers::File(..)) => Some(file.to_string()),
             hosts => self.remaining_servers.clone().or_else(|| hosts.as_ref().map(ToString::to_string)),
         };
-        let files: Vec<String> = connection.credentials.file_flags();
+        let file_flags: Vec<String> = connection.credentials.file_flags();
         let mut text: String = format_table(&self.survey);
         text.extend(self.connections.iter().map(|connections| format!("connections {connections}\n")));
         if !self.undo.is_empty() && connection.credentials.auth.is_some() {
@@ -34,7 +34,7 @@ impl Report {
         }
         for arguments in &self.undo {
             let servers = servers.iter().flat_map(|servers| ["-s", servers]);
-            let arguments: Vec<&str> = servers.chain(files.iter().chain(arguments).map(String::as_str)).collect();
+            let arguments: Vec<&str> = servers.chain(file_flags.iter().chain(arguments).map(String::as_str)).collect();
             let quoted = shlex::try_join(arguments).unwrap_or_else(|error| format!("({error})"));
             text += &format!("undo: ringkeeper members {quoted}\n");
         }
@@ -84,10 +84,10 @@ fn survey_json(survey: &Survey) -> Value {
 }
 
 fn table_row(server: &Server) -> [String; 5] {
-    let text = |text: Option<&str>| text.unwrap_or("-").to_owned();
-    let line: Option<String> = server.member.as_ref().map(ToString::to_string);
+    let cell = |text: Option<&str>| text.unwrap_or("-").to_owned();
+    let entry: Option<String> = server.member.as_ref().map(ToString::to_string);
     let role: Option<&str> = server.role().or(server.configured_role());
-    [server.id.to_string(), text(role), text(server.release()), text(line.as_deref()), server.display_state()]
+    [server.id.to_string(), cell(role), cell(server.release()), cell(entry.as_deref()), server.display_state()]
 }
 
 fn server_json(server: &Server) -> Value {

@@ -35,13 +35,14 @@ impl Server {
         self.sample()?.role.as_deref()
     }
 
-    /// Returns true if the server leads; with `leaderServes=no` it does not serve then.
+    /// Returns true if the server leads, even if `leaderServes=no` keeps it from serving clients.
     pub(super) fn is_leader(&self) -> bool {
         self.role() == Some("leader")
             || self.poll_result.as_ref().and_then(PollResult::cause) == Some(Cause::LeaderOnly)
     }
 
-    /// Returns true if the server leads, is serving as follower or observer, or has no poll result.
+    /// Returns true if the server leads, is serving as follower or observer, or has no poll result. A server that
+    /// cannot be polled is assumed to be running.
     pub(super) fn counts_for_quorum(&self) -> bool {
         self.poll_result.is_none() || self.is_leader() || matches!(self.role(), Some("follower" | "observer"))
     }
@@ -50,6 +51,7 @@ impl Server {
         self.member.as_ref().map(|member| if member.votes { "participant" } else { "observer" })
     }
 
+    /// Returns the state for the JSON output.
     pub(super) fn state(&self) -> String {
         match &self.poll_result {
             None => match self.responder_id {
@@ -67,6 +69,7 @@ impl Server {
         if self.sample().is_some() && self.member.is_some() { "serving".to_owned() } else { self.state() }
     }
 
+    /// Returns the Ringkeeper release in the server's version string, or the whole string if it names none.
     pub(super) fn release(&self) -> Option<&str> {
         let version: &str = self.sample()?.version.as_deref()?;
         Some(version.split_once(&format!("-{PRODUCT}-")).map_or(version, |(_, release)| release))

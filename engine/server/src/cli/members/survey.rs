@@ -30,24 +30,16 @@ impl Survey {
         let mut addresses: BTreeMap<u8, String> = client_addresses(&members, &connector.servers);
         let known: BTreeSet<SocketAddr> = addresses.values().flat_map(|address| resolve(address)).collect();
         // An address that no entry lists (a TLS port, or a non-member) is identified by opening a session there.
-        let unknown = |name: &String| !resolve(name).iter().any(|address| known.contains(address));
-        let others: Vec<String> = connector.servers.names().into_iter().filter(unknown).collect();
+        let is_unlisted = |name: &String| !resolve(name).iter().any(|address| known.contains(address));
+        let unlisted_addresses: Vec<String> = connector.servers.names().into_iter().filter(is_unlisted).collect();
         let poll_results: Vec<(u8, PollResult)> =
             in_parallel(&addresses, |(id, address)| (*id, connector.poll(address)));
         let mut poll_results: BTreeMap<u8, PollResult> = poll_results.into_iter().collect();
         let misrouted = find_misrouted(connector, &addresses, &poll_results);
         poll_results.retain(|id, _| !misrouted.contains_key(id));
         addresses.retain(|id, _| !misrouted.contains_key(id));
-        let others: Vec<Option<Server>> = in_parallel(&others, |name| {
-            // A server that grants no session cannot be identified, and is left out.
-            let id: u8 = session_server_id(&connector.connect_to(name).ok()?);
-            Some(Server {
-                id,
-                address: Some(name.clone()),
-                poll_result: Some(connector.poll(name)),
-                ..Server::default()
-            })
-        });
+        let identified: Vec<Option<Server>> =
+            in_parallel(&unlisted_addresses, |address| identify_and_poll(connector, address));
         let server = |(id, member): &(u8, &Member)| Server {
             id: *id,
             member: Some((*member).clone()),
@@ -56,7 +48,8 @@ impl Survey {
             responder_id: misrouted.get(id).copied(),
         };
         let mut servers: Vec<Server> = members.iter().map(server).collect();
-        for other in others.into_iter().flatten() {
+        // An address from the command line replaces that of the entry, unless the member serves at the latter.
+        for other in identified.into_iter().flatten() {
             match servers.iter_mut().find(|server| server.id == other.id) {
                 Some(server) if server.sample().is_some() => {}
                 Some(server) => (server.address, server.poll_result) = (other.address, other.poll_result),
@@ -111,8 +104,8 @@ impl Survey {
         let leaving_addresses: BTreeSet<SocketAddr> =
             removed.iter().filter_map(|server| server.address.as_deref()).flat_map(resolve).collect();
         let leaves = |name: &String| resolve(name).iter().any(|address| leaving_addresses.contains(address));
-        let others: Vec<&str> = remaining.iter().filter_map(|server| server.address.as_deref()).collect();
-        (!others.is_empty() && named.names().iter().all(leaves)).then(|| others.join(","))
+        let remaining_addresses: Vec<&str> = remaining.iter().filter_map(|server| server.address.as_deref()).collect();
+        (!remaining_addresses.is_empty() && named.names().iter().all(leaves)).then(|| remaining_addresses.join(","))
     }
 
     /// Returns the number of non-members that follow the leader and are missing from this survey. It is 0 if no server
@@ -123,6 +116,17 @@ impl Survey {
             .unwrap_or(0)
             .saturating_sub(self.servers.iter().filter(|server| server.member.is_none()).count() as u64)
     }
+}
+
+/// Polls the server at an address that no entry lists; `None` if it grants no session, which would reveal its ID.
+fn identify_and_poll(connector: &Connector, address: &str) -> Option<Server> {
+    let id: u8 = session_server_id(&connector.connect_with_fallback(address).ok()?);
+    Some(Server {
+        id,
+        address: Some(address.to_owned()),
+        poll_result: Some(connector.poll(address)),
+        ..Server::default()
+    })
 }
 
 /// Maps each member whose client address reaches a different server to the ID of that server. An address such as

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 /// client address gets the placeholder `CLIENT_PORT`, for the operator to fill in.
 pub(super) fn undo_commands(before: &MembersById, after: &MembersById) -> Vec<Vec<String>> {
     let added: Vec<String> = after.keys().filter(|id| !before.contains_key(id)).map(u8::to_string).collect();
+    // The former entries of the members that were modified or removed.
     let changed: BTreeMap<&u8, &Member> = before.iter().filter(|(id, member)| after.get(id) != Some(member)).collect();
     let only_role_changed =
         changed.iter().all(|(id, member)| after.get(id) == Some(&Member { votes: !member.votes, ..(*member).clone() }));
@@ -26,7 +27,7 @@ pub(super) fn undo_commands(before: &MembersById, after: &MembersById) -> Vec<Ve
         ([], _) if were_promoted => vec![command("demote", ids())],
         ([], _) => vec![command("add", entries)],
         (_, 0) => vec![command("remove", added)],
-        ([one], 1) => vec![command("replace", vec![one.clone(), entries.remove(0)])],
+        ([added_id], 1) => vec![command("replace", vec![added_id.clone(), entries.remove(0)])],
         _ => vec![command("add", entries), command("remove", added)],
     }
 }

@@ -89,7 +89,7 @@ fn parse_age(text: &str) -> Result<i64, String> {
 
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let now_ms = jiff::Timestamp::now().as_millisecond();
-    let keep_from = arguments.keep.map(|age| WallMs(now_ms.saturating_sub(age)));
+    let keep_from = arguments.keep.map(|age_ms| WallMs(now_ms.saturating_sub(age_ms)));
     let (to, outcome, snapshot_field) = match (arguments.remote.address()?, &arguments.into) {
         (Some(server), None) => return download_snapshot(&server, arguments),
         (Some(server), Some(to)) => (to, take_backup(&mut RemoteSource(&server), to, keep_from), "snapshot_received"),
@@ -101,7 +101,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     };
     let stale = outcome.as_ref().err().and_then(anyhow::Error::downcast_ref::<StaleBackup>);
     // With `--json`, the result of a stale backup is printed before the command fails.
-    let (result, error) = match stale {
+    let (result, stale_error) = match stale {
         Some(stale) if arguments.json => (stale.result.clone(), outcome.err()),
         _ => (outcome?, None),
     };
@@ -114,7 +114,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         "deleted_files": keep_from.is_some().then_some(result.deleted),
     });
     let status = print_result([summary, written_directories([to])], arguments.json)?;
-    error.map_or(Ok(status), Err)
+    stale_error.map_or(Ok(status), Err)
 }
 
 fn take_local_backup(from: &Directories, to: &Path, keep_from: Option<WallMs>) -> anyhow::Result<BackupResult> {

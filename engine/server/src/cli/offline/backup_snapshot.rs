@@ -39,7 +39,7 @@ pub(super) fn build_snapshot(from: &Path, target: Target, dir: &Path) -> anyhow:
 }
 
 /// As [`build_snapshot`], for a time after the end of the backup: first adds the transactions that the ensemble has
-/// since.
+/// committed since then.
 pub(super) fn extend_and_build_snapshot(
     server: &Address,
     from: &Path,
@@ -63,7 +63,7 @@ pub(super) fn extend_backup(server: &Address, to: &Path) -> anyhow::Result<Zxid>
     Ok(super::backup::take_backup(&mut RemoteSource(server), to, None)?.last)
 }
 
-pub(super) fn create_scratch_dir(purpose: &str) -> anyhow::Result<TempDir> {
+pub(super) fn create_scratch_dir(name_prefix: &str) -> anyhow::Result<TempDir> {
     let parent = std::env::temp_dir();
-    private_dir(&parent, purpose).with_context(|| format!("creating a directory in {}", parent.display()))
+    private_dir(&parent, name_prefix).with_context(|| format!("creating a directory in {}", parent.display()))
 }

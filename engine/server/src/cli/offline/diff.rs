@@ -35,16 +35,16 @@ pub(super) fn print_diff(left: &Tree, right: &Tree, json: bool) -> anyhow::Resul
 /// Writes the differences. Returns true if there are none.
 fn write_diff(out: &mut impl Write, left: &Tree, right: &Tree, json: bool) -> io::Result<bool> {
     let mut is_identical = true;
+    // For a session, `path` is the text `session ID`.
     let mut print_change = |sign: &str, path: &str, changes: Vec<FieldChange>| {
         is_identical = false;
         let path = client_path(path);
-        match json {
-            true => writeln!(out, "{}", json!({"change": sign, "path": path, "fields": changes})),
-            false => {
-                let changes: Vec<String> = changes.iter().map(format_change).collect();
-                let gap = if changes.is_empty() { "" } else { "  " };
-                writeln!(out, "{sign} {path}{gap}{}", changes.join(" "))
-            }
+        if json {
+            writeln!(out, "{}", json!({"change": sign, "path": path, "fields": changes}))
+        } else {
+            let changes: Vec<String> = changes.iter().map(format_change).collect();
+            let gap = if changes.is_empty() { "" } else { "  " };
+            writeln!(out, "{sign} {path}{gap}{}", changes.join(" "))
         }
     };
     let sessions =

@@ -27,11 +27,11 @@ impl Source for RemoteSource<'_> {
         // A proxy may allow only the commands that download data.
         let is_denied = (400..500).contains(&response.status);
         // The checkpoint is optional, so a response that is not JSON does not fail the backup.
-        let hash = response.json().unwrap_or_default();
-        if hash["error"].is_string() && !is_denied {
+        let body = response.json().unwrap_or_default();
+        if body["error"].is_string() && !is_denied {
             return Ok(ServerState::Stale("was not serving when the run began".to_owned()));
         }
-        let number = |name| hash["digests"][0][name].as_u64();
+        let number = |name| body["digests"][0][name].as_u64();
         let reported = number("zxid").zip(number("digest"));
         Ok(ServerState::Serving(reported.map(|(zxid, digest)| Checkpoint { zxid: Zxid(zxid), digest })))
     }
@@ -45,13 +45,16 @@ impl Source for RemoteSource<'_> {
 
     fn transactions(&mut self, after: Zxid, on_frame: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched> {
         let response = self.0.get(&format!("transactions?after={after}"))?;
+        // The header has the ensemble ID, in hexadecimal.
         let ensemble = response.header("ensemble").and_then(|text| u64::from_str_radix(text, 16).ok());
         if response.status == GONE {
             return Ok(Fetched { ensemble, reach: Reach::Gone });
         }
         let response = match response.error_for_status() {
             Ok(response) => response,
-            Err(error) => return Ok(Fetched { ensemble, reach: Reach::of_error(&error.to_string()).ok_or(error)? }),
+            Err(error) => {
+                return Ok(Fetched { ensemble, reach: Reach::from_error_text(&error.to_string()).ok_or(error)? });
+            }
         };
         anyhow::ensure!(ensemble.is_some(), "the response has no valid ensemble header");
         // There is nothing to read if the server has no newer transaction.

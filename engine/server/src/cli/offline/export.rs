@@ -76,8 +76,8 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         from.data.display()
     );
     let bytes = target::write(&target_dirs, "zookeeper", || {
-        if let Some(logs) = target_dirs.separate_log().map(|log| log.join(zookeeper::VERSION)) {
-            std::fs::create_dir_all(&logs).with_context(|| format!("creating {}", logs.display()))?;
+        if let Some(log_dir) = target_dirs.separate_log().map(|log| log.join(zookeeper::VERSION)) {
+            std::fs::create_dir_all(&log_dir).with_context(|| format!("creating {}", log_dir.display()))?;
         }
         zookeeper::write(to, &stored.tree, with_digest)
     })?;
@@ -91,8 +91,10 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     if let Some(end) = stored.uncommitted {
         eprintln!("warning: {}", end.describe_included());
     }
-    let types = unsupported_znode_types(&stored.tree).map(|kind| kind.advice.to_owned());
-    for warning in types.chain(oversized_znode(&stored.tree, None)).chain(values_with_units(&arguments.zookeeper_dir)) {
+    let type_warnings = unsupported_znode_types(&stored.tree).map(|kind| kind.advice.to_owned());
+    for warning in
+        type_warnings.chain(oversized_znode(&stored.tree, None)).chain(values_with_units(&arguments.zookeeper_dir))
+    {
         eprintln!("warning: {warning}");
     }
     let expiring = zookeeper::unresumable_sessions(&stored.tree);

@@ -8,9 +8,9 @@ use super::{locate, target};
 use crate::cli::progress::Progress;
 use clap::Args;
 use ringkeeper_core::ids::{Epoch, WallMs, Zxid};
-use ringkeeper_core::jute::clickhouse::SERVED;
+use ringkeeper_core::jute::clickhouse;
 use ringkeeper_core::tree::Tree;
-use ringkeeper_offline::describe::moment;
+use ringkeeper_offline::describe::utc_time;
 use ringkeeper_offline::zookeeper::{Converted, ZooKeeperDirs};
 use ringkeeper_zookeeper_files::{DigestCheck, Report, advance_to_epoch};
 use serde_json::{Value, json};
@@ -69,27 +69,27 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut progress = Progress::new("reading znodes and transactions:");
     let Converted { mut tree, report, repairs, findings } =
         from.convert(through.map(Zxid::wire), &mut || progress.step())?;
-    let last = tree.last_zxid();
-    if last == Zxid::ZERO {
+    let last_zxid = tree.last_zxid();
+    if last_zxid == Zxid::ZERO {
         drop(progress);
         print_findings(&findings);
         anyhow::bail!("{}: there are no transactions to import", from.describe());
     }
     let lockout = Lockout::scan(&tree);
     let mut warnings: Vec<String> = lockout.warning().into_iter().chain(shadowed_znodes_warning(&tree)).collect();
-    if let Some(through) = through.filter(|through| *through > last) {
-        warnings.push(format!("there is no transaction {through}: the last one is {last}"));
+    if let Some(through) = through.filter(|through| *through > last_zxid) {
+        warnings.push(format!("there is no transaction {through}: the last one is {last_zxid}"));
     }
     // A full disk leaves these files empty. That only warns: the new ensemble is not bound by the old one's epochs.
-    let [accepted, current] = ["acceptedEpoch", "currentEpoch"]
+    let [accepted_epoch, current_epoch] = ["acceptedEpoch", "currentEpoch"]
         .map(|name| from.read_epoch(name).inspect_err(|error| warnings.push(format!("{error:#}"))).unwrap_or(Epoch(0)));
     let imported = tree_summary(&tree);
     // With `--through`, keep the old zxid: clients that have seen the current epoch really are ahead of this state.
     if through.is_none() {
-        advance_to_epoch(&mut tree, current);
+        advance_to_epoch(&mut tree, current_epoch);
     }
     drop(progress);
-    target::bootstrap(&to, &mut tree, accepted.max(current).max(last.epoch()))?;
+    target::bootstrap(&to, &mut tree, accepted_epoch.max(current_epoch).max(last_zxid.epoch()))?;
 
     let source = json!({
         "imported": from.describe(),
@@ -97,7 +97,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         "snapshot": report.snapshot,
         "log_files": report.logs,
         "transactions_after_the_snapshot": report.transactions,
-        "last_change_at": report.last_change.map(|at| moment(WallMs(at))),
+        "last_change_at": report.last_change.map(|at| utc_time(WallMs(at))),
     });
     let checks = json!({
         "agrees_with_zookeepers_digest": digest_result(&report, arguments.json),
@@ -123,7 +123,7 @@ fn digest_result(report: &Report, json: bool) -> Value {
 
 /// Returns a warning if imported znodes are shadowed by those that the server provides for ClickHouse.
 fn shadowed_znodes_warning(tree: &Tree) -> Option<String> {
-    let paths: Vec<&str> = SERVED.into_iter().filter(|path| tree.get(path).is_some()).collect();
+    let paths: Vec<&str> = clickhouse::SERVED.into_iter().filter(|path| tree.get(path).is_some()).collect();
     (!paths.is_empty()).then(|| {
         let paths = paths.join(", ");
         format!(

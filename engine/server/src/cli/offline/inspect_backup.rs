@@ -4,7 +4,7 @@ use super::output::print_result;
 use super::tree::tree_summary;
 use crate::cli::progress::with_progress;
 use ringkeeper_offline::backup::{self, BackupDir, Verified};
-use ringkeeper_offline::describe::moment;
+use ringkeeper_offline::describe::utc_time;
 use serde_json::json;
 use std::process::ExitCode;
 
@@ -18,8 +18,8 @@ pub(super) fn list(from: &BackupDir, json: bool) -> anyhow::Result<ExitCode> {
         let summary = json!({
             "from_zxid": range.first().to_string(),
             "through_zxid": range.last().to_string(),
-            "snapshot_at": range.base.map(|base| moment(contents.snapshot_wall(base))),
-            "last_transaction_at": moment(contents.last_wall(range)),
+            "snapshot_at": range.base.map(|base| utc_time(contents.snapshot_wall(base))),
+            "last_transaction_at": utc_time(contents.last_wall(range)),
             "transactions": contents.transactions(range),
             "missing_through_zxid": has_missing_tail.then(|| reached.to_string()),
         });

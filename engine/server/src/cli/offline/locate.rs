@@ -17,9 +17,9 @@ const MAX_CONFIG_BYTES: u64 = 1 << 20;
 /// Returns the directories of a Ringkeeper server. `log` is the directory of the log, if the command line has one.
 /// Prints a note if the environment overrides the configuration file.
 pub(super) fn ringkeeper_dirs(path: &Path, log: Option<&Path>) -> anyhow::Result<Directories> {
-    let Some(file) = read_configuration(path)? else { return Ok(Directories::new(path, log)) };
-    let in_file = configured_dirs(path, &file, log);
-    let effective = configured_dirs(path, &command_inputs(file.file, Vec::new()).map_err(anyhow::Error::msg)?, log)?;
+    let Some(inputs) = read_configuration(path)? else { return Ok(Directories::new(path, log)) };
+    let in_file = configured_dirs(path, &inputs, log);
+    let effective = configured_dirs(path, &command_inputs(inputs.file, Vec::new()).map_err(anyhow::Error::msg)?, log)?;
     // A file without a dataDir has nothing that the environment could override.
     if in_file.is_ok_and(|in_file| in_file != effective) {
         let dirs: Vec<String> = effective.each().map(display_absolute).collect();
@@ -34,7 +34,8 @@ pub(super) fn ringkeeper_dirs(path: &Path, log: Option<&Path>) -> anyhow::Result
 
 /// Returns the directories of a ZooKeeper server, for which the environment is ignored.
 pub(super) fn zookeeper_dirs(path: &Path, log: Option<&Path>) -> anyhow::Result<Directories> {
-    read_configuration(path)?.map_or_else(|| Ok(Directories::new(path, log)), |file| configured_dirs(path, &file, log))
+    read_configuration(path)?
+        .map_or_else(|| Ok(Directories::new(path, log)), |inputs| configured_dirs(path, &inputs, log))
 }
 
 /// Returns true for a file that is not a snapshot, and is named like a configuration or sets `dataDir`.

@@ -27,9 +27,9 @@ impl Lockout {
     pub(in crate::cli) fn scan(tree: &Tree) -> Lockout {
         let mut lockout = Lockout::default();
         for (path, node) in nodes(tree) {
-            let list = node.acl();
+            let acl = node.acl();
             let (mut other_perms, mut sasl_perms) = (0, 0);
-            for entry in list.as_deref().unwrap_or_default() {
+            for entry in acl.as_deref().unwrap_or_default() {
                 let granted = entry.perms & perms::ALL;
                 if has_built_in_scheme(entry) {
                     other_perms |= granted;
@@ -48,7 +48,8 @@ impl Lockout {
                 };
                 if examples.len() < MAX_EXAMPLES {
                     let path = client_path(&path);
-                    examples.push(format!("{path} {}", describe::acl_of(list.as_deref()).as_str().unwrap_or_default()));
+                    let acl_text = describe::acl_or_open(acl.as_deref());
+                    examples.push(format!("{path} {}", acl_text.as_str().unwrap_or_default()));
                 }
             }
         }
@@ -76,12 +77,12 @@ impl Lockout {
 
     /// Returns the first paths and ACLs, and the number of further ones.
     fn format_examples(&self) -> Vec<String> {
-        let mut names: Vec<String> =
+        let mut lines: Vec<String> =
             self.sasl_only_examples.iter().chain(&self.partly_sasl_examples).take(MAX_EXAMPLES).cloned().collect();
-        if let more @ 1.. = self.sasl_only + self.partly_sasl - names.len() {
-            names.push(format!("and {more} more"));
+        if let more @ 1.. = self.sasl_only + self.partly_sasl - lines.len() {
+            lines.push(format!("and {more} more"));
         }
-        names
+        lines
     }
 }
 
@@ -124,7 +125,7 @@ mod tests {
     #[test]
     fn list_of_locked_out_znodes_is_truncated() {
         let list = [Acl::new(perms::ALL, "sasl", "kafka")];
-        let names = lockout(&[&list[..]; 50]).format_examples();
-        assert_eq!((names.len(), names[20].as_str()), (21, "and 30 more"));
+        let lines = lockout(&[&list[..]; 50]).format_examples();
+        assert_eq!((lines.len(), lines[20].as_str()), (21, "and 30 more"));
     }
 }

@@ -18,6 +18,9 @@ use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+/// Remark on a gap in the log if the snapshots were not examined.
+const UNCHECKED_GAP_REMARK: &str = "the transactions in between are missing, unless a snapshot has them";
+
 const EXAMPLES: &str = "\
 Examples:
   Find out who deleted a znode, and when:
@@ -77,11 +80,11 @@ pub(super) fn run(action: &Action) -> anyhow::Result<ExitCode> {
 
 fn dump(input: &Input, from: u64, through: u64) -> anyhow::Result<ExitCode> {
     let mut out = BufWriter::new(io::stdout().lock());
-    let read = read_log(&locate_log(input)?, &mut |zxid, describe| {
+    let read = read_log(&locate_log(input)?, &mut |zxid, to_object| {
         if zxid < from || zxid > through {
             return Ok(());
         }
-        describe::write(&mut out, describe(), input.json)
+        describe::write(&mut out, to_object(), input.json)
     });
     // Transactions that were read before an error are printed, too. A broken pipe must not hide that error.
     let flushed = out.flush();
@@ -126,7 +129,7 @@ fn check_history(location: &Location, scan: &LogScan) -> anyhow::Result<(Option<
     };
     let Location { log, data } = location;
     if log.is_file() {
-        return Ok((None, gaps("the transactions in between are missing, unless a snapshot has them")));
+        return Ok((None, gaps(UNCHECKED_GAP_REMARK)));
     }
     if !zookeeper::is_zookeeper_dir(log) {
         let (end, findings) = verify_history(&location.directories()).with_context(|| log.display().to_string())?;
@@ -136,7 +139,7 @@ fn check_history(location: &Location, scan: &LogScan) -> anyhow::Result<(Option<
     let names = dirs.names()?;
     // A separate dataLogDir has no snapshots, so their absence is a defect only if the dataDir is known.
     if names.is_empty() || data.is_none() && !names.iter().any(|name| snapshot_zxid(name).is_some()) {
-        let mut findings = gaps("the transactions in between are missing, unless a snapshot has them");
+        let mut findings = gaps(UNCHECKED_GAP_REMARK);
         let unchecked =
             "no snapshots were found, so only the logs were checked: pass ZooKeeper's zoo.cfg, or --data-dir";
         findings.push(Finding::warning(unchecked.to_owned()));
@@ -150,7 +153,9 @@ fn check_history(location: &Location, scan: &LogScan) -> anyhow::Result<(Option<
             Some(converted.tree.last_zxid())
         }
         Err(error) => {
-            findings.push(Finding::warning(format!("an import will fail: {}", error.downcast::<Unsupported>()?)));
+            // Unsupported data is not corrupt. Any other error fails the check.
+            let unsupported = error.downcast::<Unsupported>()?;
+            findings.push(Finding::warning(format!("an import will fail: {unsupported}")));
             None
         }
     };

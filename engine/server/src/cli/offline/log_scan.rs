@@ -69,7 +69,10 @@ pub(super) fn read_log(location: &Location, visit: Visitor<'_>) -> anyhow::Resul
         // A file of frames: part of a backup, or a `lost.*` file.
         let read = read_frames(open()?, &mut |frame| {
             scan.record(frame.zxid().0);
-            Ok(visit(frame.zxid().0, &|| describe::frame(frame, true)).map(|()| true)?)
+            let committed = true;
+            visit(frame.zxid().0, &|| describe::frame(frame, committed))?;
+            // Continue with the next frame.
+            Ok(true)
         });
         read.with_context(|| path.display().to_string())?;
     } else if path.is_file() {

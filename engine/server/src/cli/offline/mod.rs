@@ -38,8 +38,8 @@ use std::process::ExitCode;
 
 const LOG_DIR_HINT: &str =
     "hint: if the server has a dataLogDir, pass its zoo.cfg instead of the directory, or also pass --log-dir";
-const CORRUPTION_HINT: &str = "hint: import from another server of the ensemble; if there is none, use --through \
-                               ZXID to stop before the corruption";
+const CORRUPT_IMPORT_HINT: &str = "hint: import from another server of the ensemble; if there is none, use \
+    --through ZXID to stop before the corruption";
 
 #[derive(Subcommand)]
 pub(super) enum Tool {
@@ -78,7 +78,7 @@ pub(super) fn run(tool: &Tool) -> Result<ExitCode, Failure> {
     let needs_salvage = matches!(tool, Tool::Export(_)) && matches!(error.downcast_ref(), Some(OpenError::Corrupt(_)));
     let mut failure = Failure::from(error);
     failure.lines.extend(lacks_log.then(|| LOG_DIR_HINT.to_owned()));
-    failure.lines.extend(is_corrupt.then(|| CORRUPTION_HINT.to_owned()));
+    failure.lines.extend(is_corrupt.then(|| CORRUPT_IMPORT_HINT.to_owned()));
     failure.lines.extend(needs_salvage.then(|| format!("hint: {}", export::SALVAGE_HINT)));
     Err(failure)
 }

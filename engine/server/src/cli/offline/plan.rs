@@ -4,7 +4,7 @@
 use super::tree::client_path;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_core::tree::Tree;
-use ringkeeper_offline::describe::moment;
+use ringkeeper_offline::describe::utc_time;
 use ringkeeper_zookeeper_files::nodes;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -28,6 +28,7 @@ impl Difference {
                 None => counts.nodes_deleted += 1,
                 Some(other) => {
                     let (before, after) = (node.stat(), other.stat());
+                    // These fields reveal a new creation, new data and a new ACL. Children are counted separately.
                     let is_same =
                         (before.czxid, before.mzxid, before.aversion) == (after.czxid, after.mzxid, after.aversion);
                     counts.nodes_changed += usize::from(!is_same);
@@ -67,7 +68,7 @@ impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "plan: restore the state after transaction {}", self.zxid)?;
         if let Some(written_at) = self.written_at {
-            write!(f, " of {}", moment(written_at))?;
+            write!(f, " of {}", utc_time(written_at))?;
         }
         let Some((newest, difference)) = &self.newest else { return Ok(()) };
         match self.undone {

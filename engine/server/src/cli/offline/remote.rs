@@ -21,6 +21,7 @@ use std::process::ExitCode;
 /// are kept: they are valid backups, and the server limits how often it sends a snapshot.
 pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -> anyhow::Result<ExitCode> {
     let from = arguments.from.as_deref().context("no source: pass --from SNAPSHOT or --from BACKUP_DIR")?;
+    // Declared here so that the directory, which has the snapshot, outlives the upload.
     let scratch;
     let snapshot = if from.is_dir() {
         scratch = create_scratch_dir("ringkeeper-restore")?;
@@ -59,6 +60,7 @@ fn upload(server: &Address, snapshot: &Snapshot) -> anyhow::Result<Value> {
     drop(progress);
     let fields = fields.as_object_mut().context("the response is not a JSON object")?;
     fields.retain(|name, _| name != "command" && name != "error");
+    // The server sends zxids as numbers, but commands print them in hexadecimal.
     for (_, value) in fields.iter_mut().filter(|(name, _)| name.ends_with("zxid")) {
         if let Some(zxid) = value.as_u64() {
             *value = Zxid(zxid).to_string().into();

@@ -16,7 +16,7 @@ use clap::Args;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{self, BackupDir, Restored, Target};
-use ringkeeper_offline::describe::moment;
+use ringkeeper_offline::describe::utc_time;
 use ringkeeper_offline::source::{epoch_after_restore, read_snapshot};
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -115,16 +115,16 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         return list(&BackupDir::open(from)?, arguments.json);
     }
     if let Some(server) = arguments.remote.address()? {
-        return remote::restore(&server, arguments, restore_target(arguments));
+        return remote::restore(&server, arguments, requested_target(arguments));
     }
     let from = arguments.backup.as_deref().expect("clap requires it");
-    let target = restore_target(arguments);
+    let target = requested_target(arguments);
     let needs_history = arguments.list || target != Target::Newest;
     let json = arguments.json;
     // A source that is not a backup may be a corrupt data directory, of which only the newest state can be restored.
-    let is_salvage = !needs_history && !arguments.verify && !BackupDir::is_backup(from);
+    let may_salvage = !needs_history && !arguments.verify && !BackupDir::is_backup(from);
     let from_log = arguments.from_log_dir.as_deref();
-    if is_salvage && locate::is_configuration(from) {
+    if may_salvage && locate::is_configuration(from) {
         return salvage(&locate::ringkeeper_dirs(from, from_log)?, &find_empty_destination(arguments)?, json);
     }
     anyhow::ensure!(!locate::is_configuration(from), "{} is a configuration: pass a backup directory", from.display());
@@ -137,7 +137,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         return restore_snapshot(from, arguments);
     }
     // Anything but a data directory is opened as a backup below, which reports the error.
-    if is_salvage && Directories::new(from, None).must_exist().is_ok() {
+    if may_salvage && Directories::new(from, None).must_exist().is_ok() {
         return salvage(&Directories::new(from, from_log), &find_empty_destination(arguments)?, json);
     }
     let from = BackupDir::open(from)?;
@@ -162,7 +162,7 @@ fn restore_backup(from: &BackupDir, target: Target, arguments: &Arguments) -> an
         "restored": from.path.display().to_string(),
         "into": to.data.display().to_string(),
         "transactions_after_the_snapshot": restored.transactions,
-        "last_transaction_at": restored.wall.map(moment),
+        "last_transaction_at": restored.wall.map(utc_time),
     });
     print_result([summary, written_directories(to.each()), tree_summary(&restored.tree)], arguments.json)
 }
@@ -182,7 +182,7 @@ fn restore_snapshot(from: &Path, arguments: &Arguments) -> anyhow::Result<ExitCo
 }
 
 /// Returns the state to restore. Prints a note if the time zone had to be assumed.
-fn restore_target(arguments: &Arguments) -> Target {
+fn requested_target(arguments: &Arguments) -> Target {
     let zxid = arguments.to_zxid.map(|zxid| Target::Zxid(Zxid(zxid)));
     let to_time = arguments.to_time.as_ref();
     if let Some(zone_note) = to_time.and_then(|to_time| to_time.zone_note.as_ref()) {

@@ -16,6 +16,9 @@ use ringkeeper_offline::source::write_snapshot;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+/// Name prefix of the temporary directory in which a copy is built.
+const SCRATCH_PREFIX: &str = "ringkeeper-present";
+
 /// Saves the current state, and returns its file. If the snapshot download is rate-limited and `from` is a backup, it
 /// extends that backup and builds the file from it.
 pub(super) fn save(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
@@ -23,14 +26,14 @@ pub(super) fn save(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
     let response = server.get("snapshot")?;
     // Snapshot downloads are rate-limited, and a backup may just have made one. Transaction downloads are not.
     if response.status == TOO_MANY_REQUESTS && from.is_dir() {
-        let copy = path_for(from, extend_backup(server, from)?);
-        let scratch = create_scratch_dir("ringkeeper-present")?;
+        let copy = safety_copy_path(from, extend_backup(server, from)?);
+        let scratch = create_scratch_dir(SCRATCH_PREFIX)?;
         let snapshot = build_snapshot(from, Target::Newest, scratch.path())?;
         copy_snapshot(&snapshot.path, &copy, directories.as_ref())?;
         return Ok(copy);
     }
     let mut response = response.error_for_status()?;
-    let copy = path_for(from, response.last_zxid()?);
+    let copy = safety_copy_path(from, response.last_zxid()?);
     save_snapshot(&copy, directories.as_ref(), |file| receive(&mut response, file))?;
     Ok(copy)
 }
@@ -39,9 +42,9 @@ pub(super) fn save(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
 /// transactions, because the rate limit would reject another snapshot download.
 pub(super) fn save_newer(server: &Address, from: &Path, mut saved: Tree) -> anyhow::Result<Option<PathBuf>> {
     let Some(written_at) = catch_up(server, &mut saved)? else { return Ok(None) };
-    let scratch = create_scratch_dir("ringkeeper-present")?;
+    let scratch = create_scratch_dir(SCRATCH_PREFIX)?;
     let snapshot = write_snapshot(&Directories::new(scratch.path(), None), &mut saved, written_at)?;
-    let copy = path_for(from, saved.last_zxid());
+    let copy = safety_copy_path(from, saved.last_zxid());
     copy_snapshot(&snapshot, &copy, RemoteSource(server).directories().as_ref())?;
     Ok(Some(copy))
 }
@@ -70,7 +73,7 @@ fn catch_up(server: &Address, tree: &mut Tree) -> anyhow::Result<Option<WallMs>>
     Ok(written_at)
 }
 
-fn path_for(from: &Path, zxid: Zxid) -> PathBuf {
+fn safety_copy_path(from: &Path, zxid: Zxid) -> PathBuf {
     directory_of(from).join(format!("before-restore.{:016x}", zxid.0))
 }
 

@@ -153,8 +153,10 @@ fn dump(input: &Input, root: &str, with_data: bool) -> anyhow::Result<ExitCode> 
     let tree = read_tree(&input.source, input.log_dir.as_deref())?;
     let json = input.json;
     anyhow::ensure!(tree.get(root).is_some(), "znode {root} does not exist");
+    // `nodes` gives the root an empty path.
     let root = if root == "/" { "" } else { root };
     let mut out = BufWriter::new(io::stdout().lock());
+    // Sessions belong to no subtree, so only a full dump has them.
     if root.is_empty() {
         for (id, entry) in tree.sessions() {
             let session = json!({"session": id.to_string(), "timeout_ms": entry.timeout_ms});

@@ -20,10 +20,10 @@ pub(super) fn check(source: &Source, path: &Path, json: bool) -> anyhow::Result<
     let mut is_intact = true;
     if let Source::Directories(directories) = source {
         directories.must_exist()?;
-        let mut files = names(&directories.data)?;
-        files.retain(|name| snapshot_zxid(name).is_some());
-        files.sort();
-        for file in files.into_iter().map(|name| directories.data.join(name)) {
+        let mut snapshots = names(&directories.data)?;
+        snapshots.retain(|name| snapshot_zxid(name).is_some());
+        snapshots.sort();
+        for file in snapshots.into_iter().map(|name| directories.data.join(name)) {
             is_intact &=
                 print_check_result(&file, with_progress("checking blocks:", |step| read_snapshot(&file, step)), json)?;
         }
@@ -41,11 +41,13 @@ pub(super) fn check(source: &Source, path: &Path, json: bool) -> anyhow::Result<
     Ok(if is_intact { ExitCode::SUCCESS } else { ringkeeper_config::exit::Status::Failed.into() })
 }
 
-/// Reads ZooKeeper's directories as `import` does, and also verifies the snapshots that it does not need.
+/// Reads ZooKeeper's directories as `import` does, and also verifies the snapshots older than the one that it loads.
 fn read_with_older_snapshots(dirs: &ZooKeeperDirs, progress: &mut dyn FnMut()) -> anyhow::Result<(Tree, Vec<Finding>)> {
     let mut converted = dirs.convert(None, progress)?;
-    let used = converted.report.snapshot.as_deref().and_then(files::snapshot_zxid);
-    for name in dirs.names()?.iter().filter(|name| files::snapshot_zxid(name).is_some_and(|zxid| Some(zxid) < used)) {
+    let loaded_zxid = converted.report.snapshot.as_deref().and_then(files::snapshot_zxid);
+    for name in
+        dirs.names()?.iter().filter(|name| files::snapshot_zxid(name).is_some_and(|zxid| Some(zxid) < loaded_zxid))
+    {
         if let Err(error) = files::verify_snapshot(dirs, name, progress) {
             converted.findings.push(Finding::defect(format!("{error} (an import does not need this older snapshot)")));
         }

@@ -3,8 +3,7 @@
 use anyhow::Context as _;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::sync_directory;
-use ringkeeper_offline::files::create;
-use ringkeeper_offline::files::directory_of;
+use ringkeeper_offline::files::{create, directory_of};
 use ringkeeper_offline::reserve::{Reserve, is_disk_full};
 use ringkeeper_offline::source::check_snapshot;
 use std::fs;
@@ -22,15 +21,15 @@ pub(super) fn save_snapshot<T>(
     let partial = to.with_added_extension("part");
     let reserve = server.map(|server| Reserve::for_backups(server, directory_of(to))).unwrap_or_default();
     let mut file = create(&partial).with_context(|| partial.display().to_string())?;
-    let result = fill(&mut reserve.guard(&mut file)).and_then(|result| Ok(file.sync_all().map(|()| result)?));
+    let result = fill(&mut reserve.guard(&mut file)).and_then(|output| Ok(file.sync_all().map(|()| output)?));
     // A partial file must not keep the disk full. If it cannot be removed, the error below names it.
     if result.as_ref().is_err_and(is_disk_full) && fs::remove_file(&partial).is_ok() {
         return result.with_context(|| format!("writing {}", to.display()));
     }
-    let result = result.with_context(|| format!("{} is not complete", partial.display()))?;
+    let output = result.with_context(|| format!("{} is not complete", partial.display()))?;
     drop(file);
     check_snapshot(&partial)?;
     fs::rename(&partial, to).with_context(|| format!("renaming {} to {}", partial.display(), to.display()))?;
     sync_directory(&to.with_file_name(".")).with_context(|| format!("syncing the directory of {}", to.display()))?;
-    Ok(result)
+    Ok(output)
 }

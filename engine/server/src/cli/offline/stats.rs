@@ -42,14 +42,14 @@ impl TreeStats {
     pub(super) fn collect(tree: &Tree, depth: usize, top: usize) -> TreeStats {
         let mut stats = TreeStats { kinds: count_by_kind(tree), ..TreeStats::default() };
         for (path, node) in nodes(tree) {
-            let (len, children) = (node.data().map_or(0, <[u8]>::len) as u64, u64::from(node.child_count()));
+            let (data_bytes, children) = (node.data().map_or(0, <[u8]>::len) as u64, u64::from(node.child_count()));
             let level = path.matches('/').count() as u64;
             for end in prefix_lengths(&path).take(depth + 1) {
                 let size = stats.subtrees.entry(client_path(&path[..end]).to_owned()).or_default();
                 size.nodes += 1;
-                size.bytes += path.len() as u64 + len;
+                size.bytes += path.len() as u64 + data_bytes;
             }
-            insert_ranked(&mut stats.largest, top, len, &path);
+            insert_ranked(&mut stats.largest, top, data_bytes, &path);
             insert_ranked(&mut stats.widest, top, children, &path);
             if level > stats.deepest.value {
                 stats.deepest = RankedNode { value: level, path };
@@ -71,14 +71,14 @@ impl TreeStats {
         let subtrees: Vec<Value> = (self.largest_subtrees(top).into_iter())
             .map(|(path, size)| json!({"path": path, "nodes": size.nodes, "bytes": size.bytes}))
             .collect();
-        let list = |list: &[RankedNode], name: &str| -> Vec<Value> {
+        let ranking_json = |list: &[RankedNode], name: &str| -> Vec<Value> {
             list.iter().map(|RankedNode { value, path }| json!({"path": path, name: value})).collect()
         };
         json!({
             "kinds": self.kinds,
             "largest_subtrees": subtrees,
-            "largest_nodes": list(&self.largest, "length"),
-            "widest_nodes": list(&self.widest, "children"),
+            "largest_nodes": ranking_json(&self.largest, "length"),
+            "widest_nodes": ranking_json(&self.widest, "children"),
             "deepest": {"depth": self.deepest.value, "path": client_path(&self.deepest.path)},
         })
     }
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn survey_summarizes_a_tree_by_subtree() {
+    fn stats_summarize_a_tree_by_subtree() {
         let stats = TreeStats::collect(&tree(), 2, 2);
         let size = |nodes, bytes| SubtreeSize { nodes, bytes };
         let expected = [("/a", size(3, 2 + 5 + 4 + 3 + 6)), ("/a/b", size(2, 4 + 3 + 6)), ("/ab", size(1, 3 + 1))];

@@ -20,11 +20,11 @@ pub(in crate::cli) fn tree_summary(tree: &Tree) -> Value {
         "ttl_nodes": count("ttl"),
         "sessions": tree.session_count(),
         "digest": format!("{:016x}", tree.digest()),
-        "zookeeper_digest": format!("{:x}", files::of_tree(tree).value),
+        "zookeeper_digest": format!("{:x}", files::tree_digest(tree).value),
     })
 }
 
-/// Counts the nodes of each kind.
+/// Counts the znodes of each kind. The keys are the names from `describe::kind`; kinds that do not occur are absent.
 pub(in crate::cli) fn count_by_kind(tree: &Tree) -> BTreeMap<&'static str, u64> {
     let mut kinds = BTreeMap::new();
     nodes(tree).for_each(|(_, node)| *kinds.entry(describe::kind(Some(node.kind())).0).or_default() += 1);

@@ -32,58 +32,59 @@ pub(super) enum Port {
     Default(u16),
 }
 
-/// Adds the responses below `dir`. `name` is the client address of the server.
+/// Adds the responses below `dir`. Whatever cannot be fetched is recorded as missing.
 pub(super) fn collect_from_admin_server(
-    name: &str,
+    client_address: &str,
     port: Port,
     dir: &str,
     admin: &AdminOptions,
     collected: &mut Collected,
 ) {
-    let (host, client_port) = name.rsplit_once(':').expect("only servers named host:port are queried");
+    let (host, client_port) = client_address.rsplit_once(':').expect("only servers named host:port are queried");
     let (Port::Known(number) | Port::Configured(number) | Port::Default(number)) = port;
-    let server = &address_name(host.trim_matches(['[', ']']), number);
-    let url = format!("{server}{}", admin.settings.text(&keys::ADMIN_COMMAND_URL).unwrap_or_default());
+    let authority = &address_name(host.trim_matches(['[', ']']), number);
+    let url = format!("{authority}{}", admin.settings.text(&keys::ADMIN_COMMAND_URL).unwrap_or_default());
     let mut address = match Address::parse(&url, &admin.credentials) {
         Ok(address) => Address { timeout: admin.timeout, ..address },
-        Err(error) => return collected.record_missing(format!("admin server {server}"), format!("{error:#}")),
+        Err(error) => return collected.record_missing(format!("admin server {authority}"), format!("{error:#}")),
     };
     // A guessed port may belong to another server on the same host.
     if !matches!(port, Port::Known(_)) {
         match query_client_port_matches(&address, client_port) {
             Some(false) => {
-                let reason = format!("{server} reports another client port: pass --admin-port");
-                return collected.record_missing(format!("admin server of {name}"), reason);
+                let reason = format!("{authority} reports another client port: pass --admin-port");
+                return collected.record_missing(format!("admin server of {client_address}"), reason);
             }
             // Send no `Authorization` header to an unidentified server on the default port.
             None if matches!(port, Port::Default(_)) => address.authorization = None,
             _ => {}
         }
     }
+    // Metrics are served at `/metrics`, outside the path of the commands.
     match fetch(&Address { command_path: String::new(), ..address.clone() }, "metrics") {
         Ok(metrics) => collected.add(&format!("{dir}/metrics.txt"), metrics),
         Err(error) => {
             let cause = error.root_cause();
             let reason = format!("log, slow requests and metrics need the admin server (admin.enableServer): {cause}");
-            return collected.record_missing(server.to_owned(), reason);
+            return collected.record_missing(authority.to_owned(), reason);
         }
     }
     for command in ADMIN_COMMANDS {
         match fetch(&address, command) {
             Ok(text) if command == "log" => match extract_log_lines(&text) {
                 Ok(lines) => collected.add(&format!("{dir}/log.txt"), lines),
-                Err(error) => collected.record_missing(format!("{command} of {server}"), error),
+                Err(error) => collected.record_missing(format!("{command} of {authority}"), error),
             },
             Ok(text) => collected.add(&format!("{dir}/{command}.json"), text),
             // ZooKeeper lacks some of these commands, and reports that only in the text of its response.
             Err(error) if ErrorPhrase::UnknownCommand.is_in(&error.to_string()) => {}
-            Err(error) => collected.record_missing(format!("{command} of {server}"), error),
+            Err(error) => collected.record_missing(format!("{command} of {authority}"), error),
         }
     }
 }
 
 /// Returns whether an admin server belongs to the server with this client port; `None` if it reports no port.
-fn query_client_port_matches(server: &Address, port: &str) -> Option<bool> {
+fn query_client_port_matches(server: &Address, client_port: &str) -> Option<bool> {
     // `configuration` is the only source of a ZooKeeper server's port, but it fails without a quorum.
     let sources = [
         ("configuration", &["client_port"][..]),
@@ -94,7 +95,7 @@ fn query_client_port_matches(server: &Address, port: &str) -> Option<bool> {
         // A failed command reports no port. The caller records the errors of its later requests.
         let fields: Value = fetch(server, command).ok().and_then(|text| text.parse().ok()).unwrap_or_default();
         for value in names.iter().filter_map(|name| fields.get(name)) {
-            if value.to_string().trim_matches('"') == port {
+            if value.to_string().trim_matches('"') == client_port {
                 return Some(true);
             }
             is_same = Some(false);

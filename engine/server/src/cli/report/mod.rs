@@ -63,33 +63,37 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     let targets = Targets::resolve(&arguments.ensemble, None)?;
     let timeout = arguments.timeout;
-    let file = targets.connection.config_file().map(|(path, _)| path);
+    let config_file = targets.connection.config_file().map(|(path, _)| path);
     let admin = AdminOptions {
         credentials: AdminCredentials::from_connection(&targets.connection)?,
         port: arguments.admin_port,
-        settings: file.map(read_settings).transpose()?.unwrap_or_default(),
+        settings: config_file.map(read_settings).transpose()?.unwrap_or_default(),
         timeout,
     };
     let health = health::check(&targets.servers, targets.scope, &targets.credentials, timeout);
     // A server is named `host:port` if its client address is known.
     let (addressed, unaddressed): (Vec<_>, Vec<_>) = health.servers.iter().partition(|(name, _)| name.contains(':'));
-    let collected =
+    let per_server =
         in_parallel(addressed, |(name, _)| collect_from_server(name, targets.credentials.tls.as_ref(), &admin));
-    let mut all = Collected::default();
-    collected.into_iter().for_each(|one| all.append(one));
-    unaddressed.into_iter().for_each(|(name, _)| all.record_missing(name.clone(), "its address is not known: name it"));
-    all.append(collect_from_this_machine(file));
+    let mut report = Collected::default();
+    for collected in per_server {
+        report.append(collected);
+    }
+    for (name, _) in unaddressed {
+        report.record_missing(name.clone(), "its address is not known: name it");
+    }
+    report.append(collect_from_this_machine(config_file));
     // The time only dates the archive, so a clock before 1970 must not prevent the report.
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let name = format!("ringkeeper-report-{}", date::compact(WallMs(now.as_millis() as i64)));
+    let archive_name = format!("ringkeeper-report-{}", date::compact(WallMs(now.as_millis() as i64)));
     let mut summary = health.text();
-    for (reason, items) in &all.missing {
+    for (reason, items) in &report.missing {
         let _ = writeln!(summary, "missing: {}: {reason}", items.join(", "));
     }
-    all.add("summary.txt", format!("ringkeeper {}\n{summary}", version::long()));
-    let to = arguments.to.clone().unwrap_or_else(|| PathBuf::from(format!("{name}.tar.gz")));
-    write_archive(&to, &name, &all.files, now).with_context(|| to.display().to_string())?;
-    let _ = writeln!(summary, "\nwritten: {} ({} files)", to.display(), all.files.len());
+    report.add("summary.txt", format!("ringkeeper {}\n{summary}", version::long()));
+    let to = arguments.to.clone().unwrap_or_else(|| PathBuf::from(format!("{archive_name}.tar.gz")));
+    write_archive(&to, &archive_name, &report.files, now).with_context(|| to.display().to_string())?;
+    let _ = writeln!(summary, "\nwritten: {} ({} files)", to.display(), report.files.len());
     Ok(print(&summary))
 }
 

@@ -23,7 +23,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// Timeout for finding a server that is serving, or that has applied the request to stop.
-const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Roll back: permanently stop Ringkeeper from serving, and give a fenced ZooKeeper server everything written since the
 /// takeover
@@ -48,12 +48,13 @@ pub(in crate::cli) struct Arguments {
 }
 
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let server = OldServer::open(&arguments.file)?;
-    let id = server.id();
+    let old_server = OldServer::open(&arguments.file)?;
+    let id = old_server.id();
     let force = arguments.force;
-    let fence =
-        server.read_fence()?.with_context(|| format!("server {id} is not fenced: there is nothing to roll back"))?;
-    server.wait_until_stopped()?;
+    let fence = old_server
+        .read_fence()?
+        .with_context(|| format!("server {id} is not fenced: there is nothing to roll back"))?;
+    old_server.wait_until_stopped()?;
     let Arguments { credentials, to, .. } = arguments;
     let addresses = if to.is_empty() { credentials.addresses(&fence.recipients) } else { credentials.addresses(to) };
     let mut survey = Survey::collect(addresses?)?;
@@ -64,7 +65,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let has_stopped =
         survey.servers.iter().any(|server| server.address.authority == source.authority && server.is_rolled_back());
     let tree = if has_stopped { download_final_tree(&source)? } else { download_current_tree(&source)? };
-    let (zookeeper_epoch, _) = server.epochs()?;
+    let (zookeeper_epoch, _) = old_server.epochs()?;
     if !force && let Some(oversized) = oversized_znode(&tree, Some(zookeeper_epoch)) {
         anyhow::bail!("{oversized}, and add --force");
     }
@@ -74,7 +75,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         check_sessions(&tree, survey.servers.iter().filter(is_in_ensemble))?;
     }
     if !has_stopped || arguments.dry_run {
-        server.rehearse(&tree)?;
+        old_server.rehearse_rollback(&tree)?;
     }
     if arguments.dry_run {
         println!("checked    server {id} can take {} znodes at {}", tree.node_count(), tree.last_zxid());
@@ -96,20 +97,20 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         tree
     };
     println!("stopped    Ringkeeper accepts no more writes");
-    replace_data(&server, &tree)?;
+    replace_data(&old_server, &tree)?;
     Ok(ExitCode::SUCCESS)
 }
 
 /// Replaces the data of the ZooKeeper server with the tree, and prints the result.
-fn replace_data(server: &OldServer, tree: &Tree) -> anyhow::Result<()> {
-    let id = server.id();
-    let kept = server.replace(tree).context("Ringkeeper has stopped: fix this, and run the command again")?;
+fn replace_data(old_server: &OldServer, tree: &Tree) -> anyhow::Result<()> {
+    let id = old_server.id();
+    let kept = old_server.replace_data(tree).context("Ringkeeper has stopped: fix this, and run the command again")?;
     // The new files get the owner of the old ones, unless that was not permitted.
-    if server.config.data.join(VERSION).metadata().is_ok_and(|metadata| metadata.uid() == 0) {
-        give_to_owner(&server.config.data, &|name| name == VERSION);
+    if old_server.config.data.join(VERSION).metadata().is_ok_and(|metadata| metadata.uid() == 0) {
+        give_to_owner(&old_server.config.data, &|name| name == VERSION);
     }
     println!("back       server {id} has {} znodes at {}: start ZooKeeper", tree.node_count(), tree.last_zxid());
-    print_directory(&server.config.data);
+    print_directory(&old_server.config.data);
     report_differences(tree);
     for dir in kept {
         println!(
@@ -156,7 +157,7 @@ fn find_decision(fence: &Fence, survey: &Survey, force: bool) -> anyhow::Result<
 
 /// Polls the ensemble until `try_server`, which may send a request, returns true for a server. Returns that server.
 /// With `decided`, only the successors of that takeover are tried. Fails at the end of the first round after
-/// `STOP_TIMEOUT`.
+/// `QUORUM_TIMEOUT`.
 fn wait_for_server(
     survey: &mut Survey,
     decided: Option<&Fences>,
@@ -170,7 +171,7 @@ fn wait_for_server(
             }
         }
         anyhow::ensure!(
-            started_at.elapsed() < STOP_TIMEOUT,
+            started_at.elapsed() < QUORUM_TIMEOUT,
             "Ringkeeper has no quorum, so it cannot stop its writes{}: start a majority of its servers. Without one, \
              see docs/reference/takeover.md",
             survey.error_suffix()
@@ -180,8 +181,8 @@ fn wait_for_server(
     }
 }
 
-/// Checks that ZooKeeper will accept the passwords of all sessions, including those that are opened until the service
-/// ends.
+/// Checks that ZooKeeper will accept the passwords of all sessions, including those that clients may still open before
+/// Ringkeeper stops serving.
 fn check_sessions<'a>(tree: &Tree, mut servers: impl Iterator<Item = &'a NewServer>) -> anyhow::Result<()> {
     let expiring = unresumable_sessions(tree);
     anyhow::ensure!(

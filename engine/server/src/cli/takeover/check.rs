@@ -41,7 +41,7 @@ pub(in crate::cli) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut max_buffer = DEFAULT_MAX_BUFFER;
-    let old = match &arguments.file {
+    let old_ensemble = match &arguments.file {
         Some(file) => {
             let config = load_config(file)?;
             anyhow::ensure!(!config.takeover.is_empty(), "{}: takeover.from is not set", file.display());
@@ -55,7 +55,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             OldEnsemble::new(from, OBSERVER_ID, Dialler::plain())
         }
     };
-    for (origin, vote) in old.servers.iter().zip(old.request_votes()) {
+    for (origin, vote) in old_ensemble.servers.iter().zip(old_ensemble.request_votes()) {
         match vote {
             Ok(vote) => println!("{:<10} {origin}   {}", role_name(vote.state), query_version(&vote, origin)),
             Err(error) => println!("{:<10} {origin}   {error}", "no reply"),
@@ -64,10 +64,10 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     // Ignore Ctrl-Z: the leader would queue every write for a suspended learner until its heap is full.
     signal_hook::flag::register(libc::SIGTSTP, std::sync::Arc::default())?;
     let started_at = Instant::now();
-    let (leader, stream, _) = old.connect_to_leader()?;
+    let (leader, stream, _) = old_ensemble.connect_to_leader()?;
     // Join with zxid 0, as a learner without data.
     let Joined { start, epoch, membership, .. } =
-        Learner::join(stream, old.observer_id, 0).with_context(|| format!("following {leader}"))?;
+        Learner::join(stream, old_ensemble.observer_id, 0).with_context(|| format!("following {leader}"))?;
     let members = OldMembers::parse(&membership.unwrap_or_default());
     members.check_ids()?;
     let Start::Snapshot(mut state) = start else {
@@ -84,11 +84,12 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     for warning in repairs.findings().into_iter().map(|finding| finding.text).chain(Lockout::scan(&tree).warning()) {
         println!("{:<10} {warning}", "warning");
     }
-    let local_sessions = old.servers.iter().any(|origin| query_has_local_sessions(origin, &members));
-    for warning in client_warnings(&tree, &members, max_buffer)
-        .into_iter()
-        .chain(local_sessions.then(|| LOCAL_SESSIONS_WARNING.into()))
-    {
+    let has_local_sessions = old_ensemble.servers.iter().any(|origin| query_has_local_sessions(origin, &members));
+    let mut warnings = client_warnings(&tree, &members, max_buffer);
+    if has_local_sessions {
+        warnings.push(LOCAL_SESSIONS_WARNING.to_owned());
+    }
+    for warning in warnings {
         println!("{:<10} {warning}", "warning");
     }
     println!("{:<10} nothing was changed", "ready");
@@ -100,7 +101,7 @@ fn load_config(file: &Path) -> anyhow::Result<Config> {
     let mut inputs =
         directories::command_inputs(Some((file.to_owned(), bytes)), Vec::new()).map_err(anyhow::Error::msg)?;
     // On a ZooKeeper host, the other variables describe the old server.
-    inputs.env.retain(|(name, _)| directories::is_variable(name));
+    inputs.env.retain(|(name, _)| directories::is_directory_variable(name));
     // No executors are started, so the number of cores does not matter.
     match Config::load(&inputs, 1) {
         Ok((config, _)) => Ok(config),

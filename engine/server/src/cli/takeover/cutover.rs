@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 /// Time for which the command waits for concurrent `fence` commands on the other machines.
 const CONCURRENT_FENCE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time for which the command waits for servers that do not take part yet.
+/// Time for which the command waits for the other new servers, once the first one is serving.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// Delay before a receipt, which may be large, is sent again after a failure.
 const RESEND_DELAY: Duration = Duration::from_millis(500);
@@ -31,14 +31,14 @@ pub(super) struct Cutover<'a> {
     log: LogEnd,
     survey: Survey,
     /// IDs of the data directories to which this command has delivered the receipt.
-    delivered: BTreeSet<u64>,
+    delivered_disks: BTreeSet<u64>,
     /// Time of the last delivery that has failed.
     last_failed_at: Option<Instant>,
 }
 
 impl<'a> Cutover<'a> {
     pub(super) fn new(server: &'a OldServer, fence: Fence, receipt: Receipt, log: LogEnd, survey: Survey) -> Self {
-        Cutover { server, fence, receipt, log, survey, delivered: BTreeSet::new(), last_failed_at: None }
+        Cutover { server, fence, receipt, log, survey, delivered_disks: BTreeSet::new(), last_failed_at: None }
     }
 
     /// Runs until Ringkeeper serves, or until it is clear that other ZooKeeper servers must be fenced first. Both count
@@ -68,9 +68,8 @@ impl<'a> Cutover<'a> {
                 serving_since = Some(Instant::now());
             }
             // Finish when all responding servers are serving, or the rest have had enough time to join.
-            if serving_since.is_some_and(|serving_since| {
-                serving_count == survey.servers.len() || serving_since.elapsed() > JOIN_TIMEOUT
-            }) {
+            let are_all_serving = serving_count == survey.servers.len();
+            if serving_since.is_some_and(|since| are_all_serving || since.elapsed() > JOIN_TIMEOUT) {
                 if serving_count < survey.servers.len() + survey.errors.len() {
                     let error_suffix = survey.error_suffix();
                     eprintln!(
@@ -116,7 +115,7 @@ impl<'a> Cutover<'a> {
             }
             let decision = server.decision.as_ref()?;
             let disk = decision.record.disk;
-            if disks.get(&decision.server) != Some(&disk) || self.delivered.contains(&disk) {
+            if disks.get(&decision.server) != Some(&disk) || self.delivered_disks.contains(&disk) {
                 return None;
             }
             // No log can complete an empty copy (zxid 0), so it gets only the last transaction.
@@ -130,7 +129,7 @@ impl<'a> Cutover<'a> {
             }
             self.last_failed_at = Some(Instant::now());
         }
-        self.delivered
+        self.delivered_disks
             .extend(responses.servers.iter().filter_map(|server| Some(server.decision.as_ref()?.record.disk)));
         Ok(())
     }
@@ -142,7 +141,6 @@ impl<'a> Cutover<'a> {
                 server.decision.as_ref().is_some_and(|decision| decision.progress.held.contains(&self.fence.id()));
             server.has_copy() && has_receipt
         };
-        let receipt_holders = || self.survey.servers.iter().filter(has_copy_and_receipt);
         let majority_has_all_fences = self
             .survey
             .is_majority(|server| has_copy_and_receipt(&server) && ids_field(&server.status, "missing").is_empty());
@@ -154,7 +152,8 @@ impl<'a> Cutover<'a> {
         if !is_waiting {
             return Vec::new();
         }
-        let missing = receipt_holders().flat_map(|server| ids_field(&server.status, "missing"));
+        let receipt_holders = self.survey.servers.iter().filter(has_copy_and_receipt);
+        let missing = receipt_holders.flat_map(|server| ids_field(&server.status, "missing"));
         missing.collect::<BTreeSet<i64>>().into_iter().collect()
     }
 

@@ -59,14 +59,14 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         existing_fence.as_ref().zip(survey.decided()).is_some_and(|(fence, fences)| fences.contains(&fence.id()));
     // The takeover is complete, and takeover.from has been removed: there is nothing left to send.
     if is_decided
-        && survey.servers.iter().all(|server| server.is_in_state("none"))
+        && survey.servers.iter().all(NewServer::lacks_takeover_setting)
         && survey.successors().any(NewServer::is_serving)
     {
         println!("serving    Ringkeeper has taken over");
         return Ok(ExitCode::SUCCESS);
     }
-    let ensemble = preflight::check_new_servers(&survey)?;
-    if let Some(fence) = existing_fence.as_ref().filter(|fence| fence.ensemble != ensemble) {
+    let ensemble_name = preflight::check_new_servers(&survey)?;
+    if let Some(fence) = existing_fence.as_ref().filter(|fence| fence.ensemble != ensemble_name) {
         let urls: Vec<&str> = fence.recipients.iter().map(String::as_str).collect();
         let id = server.id();
         let urls = urls.join(" ");
@@ -79,7 +79,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     if arguments.dry_run {
         return dry_run(&server, &survey);
     }
-    fence_and_cut_over(&server, existing_fence, ensemble, survey, arguments)
+    fence_and_cut_over(&server, existing_fence, ensemble_name, survey, arguments)
 }
 
 /// Runs the checks that need no new server.
@@ -95,11 +95,11 @@ fn check_old_server(server: &OldServer, lost: &BTreeSet<i64>) -> anyhow::Result<
     Ok(())
 }
 
-/// Waits until ZooKeeper has stopped, writes the fence for the new `ensemble`, and runs the cutover with its receipt.
+/// Waits until ZooKeeper has stopped, writes the fence for the new ensemble, and runs the cutover with its receipt.
 fn fence_and_cut_over(
     server: &OldServer,
     existing_fence: Option<Fence>,
-    ensemble: String,
+    ensemble_name: String,
     mut survey: Survey,
     arguments: &Arguments,
 ) -> anyhow::Result<ExitCode> {
@@ -111,7 +111,7 @@ fn fence_and_cut_over(
     let mut fence = match existing_fence {
         Some(fence) if fence.is_undoing => finish_undo(server, fence, &mut survey)?,
         Some(fence) => fence,
-        None => Fence { after: survey.decided().map(ensemble_id), ..Fence::new(random(), ensemble) },
+        None => Fence { after: survey.decided().map(ensemble_id), ..Fence::new(random(), ensemble_name) },
     };
     fence.recipients.extend(arguments.to.iter().cloned());
     survey.record_disks(&mut fence);

@@ -6,7 +6,11 @@ use ringkeeper_core::text::ErrorPhrase;
 use ringkeeper_daemon::takeover::decision::DecisionState;
 use ringkeeper_daemon::takeover::ids::is_successor;
 use ringkeeper_daemon::takeover::status::lag;
+use ringkeeper_status::TakeoverStage;
 use serde_json::Value;
+
+/// The `state` of a server without `takeover.from`. Other servers report the name of their stage.
+pub(super) const STATE_NOT_CONFIGURED: &str = "none";
 
 /// A new server that has responded.
 pub(super) struct NewServer {
@@ -23,13 +27,19 @@ impl NewServer {
         NewServer { address, decision: serde_json::from_value(status["decision"].clone()).ok(), status }
     }
 
-    pub(super) fn is_in_state(&self, state: &str) -> bool {
-        self.status["state"] == state
+    pub(super) fn is_in_stage(&self, stage: TakeoverStage) -> bool {
+        stage_field(&self.status) == Some(stage)
+    }
+
+    /// Returns true if it runs without `takeover.from`.
+    pub(super) fn lacks_takeover_setting(&self) -> bool {
+        self.status["state"] == STATE_NOT_CONFIGURED
     }
 
     /// Returns true if it replicates ZooKeeper, or is completing the takeover and still reports its copy.
     pub(super) fn is_copying(&self) -> bool {
-        self.is_in_state("copying") || self.is_in_state("completing") && self.status["last_zxid"].is_string()
+        self.is_in_stage(TakeoverStage::Copying)
+            || (self.is_in_stage(TakeoverStage::Completing) && self.status["last_zxid"].is_string())
     }
 
     /// Returns true if `takeover back` has permanently stopped its writes.
@@ -67,6 +77,11 @@ impl NewServer {
         let is_intact = self.status["digests_differ_since"].is_null() && self.status["cannot_store"] != true;
         self.is_copying() && self.last_zxid() > 0 && is_intact
     }
+}
+
+/// Reads the stage from a status; `None` if no takeover is configured, or this release does not know the stage.
+pub(super) fn stage_field(status: &Value) -> Option<TakeoverStage> {
+    TakeoverStage::ALL.into_iter().find(|stage| status["state"] == stage.name())
 }
 
 /// Reads a hexadecimal zxid from a status; 0 if the field is missing or malformed.

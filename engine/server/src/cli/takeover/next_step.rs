@@ -4,6 +4,7 @@ use super::new_server::{NewServer, ids_field, replication_lag, zxid_field};
 use super::output::format_ids;
 use super::survey::Survey;
 use ringkeeper_core::takeover::committed;
+use ringkeeper_status::TakeoverStage;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -11,6 +12,7 @@ use std::collections::BTreeSet;
 const MAX_LAG: i64 = 1000;
 /// A newly elected ZooKeeper leader may have followers whose logs lack committed transactions (ZOOKEEPER-4785).
 const MIN_LEADER_AGE_SECONDS: u64 = 30;
+const START_HINT: &str = "start a majority of the new servers, and list them in --to";
 const FENCE_HINT: &str = "run `ringkeeper takeover fence ZOO_CFG --to ...`";
 const UNDO_HINT: &str = "run `ringkeeper takeover fence ZOO_CFG --undo` on each fenced machine, and start ZooKeeper";
 const DERIVED_PASSWORDS_NOTE: &str = "Session passwords can be computed from session IDs, so that a rollback keeps \
@@ -25,7 +27,7 @@ pub(super) fn next_step(survey: &Survey) -> String {
             .into();
     }
     if survey.successors().any(NewServer::is_serving)
-        || any(&|server| server.is_in_state("over") && server.is_serving())
+        || any(&|server| server.is_in_stage(TakeoverStage::Over) && server.is_serving())
     {
         let passwords = if any(&|server| server.is_serving() && !server.derives_passwords()) {
             RANDOM_PASSWORDS_NOTE
@@ -35,18 +37,17 @@ pub(super) fn next_step(survey: &Survey) -> String {
         return format!("nothing: Ringkeeper has taken over. If takeover.from is still set, remove it. {passwords}");
     }
     let has_majority = survey.is_majority(|_| true);
-    let start = "start a majority of the new servers, and list them in --to";
     if committed(&survey.replies()).is_some() {
-        let first = if has_majority { String::new() } else { format!("{start}; then ") };
-        return format!("{first}{FENCE_HINT} again on each ZooKeeper machine: the takeover cannot be undone any more");
+        let prefix = if has_majority { String::new() } else { format!("{START_HINT}; then ") };
+        return format!("{prefix}{FENCE_HINT} again on each ZooKeeper machine: the takeover cannot be undone any more");
     }
-    if any(&|server| server.is_in_state("own_data") && server.status["session_passwords"] == "derived") {
+    if any(&|server| server.is_in_stage(TakeoverStage::OwnData) && server.status["session_passwords"] == "derived") {
         return "these servers copy nothing, but takeover.from keeps their session passwords computable from session \
                 IDs. After a takeover by release 0.1, keep it for as long as a rollback must keep every session; \
                 otherwise remove it. Only if their data can be discarded, restart them with empty data directories"
             .into();
     }
-    if any(&|server| server.is_in_state("own_data")) {
+    if any(&|server| server.is_in_stage(TakeoverStage::OwnData)) {
         return "these servers copy nothing. If their data is in use, as after a takeover by release 0.1, remove \
                 takeover.from. Only if it can be discarded, restart them with empty data directories"
             .into();
@@ -55,17 +56,19 @@ pub(super) fn next_step(survey: &Survey) -> String {
         return "set takeover.from on the new servers, and run them and this command from the same release".into();
     }
     let has_fences = any(&|server| server.status["fenced"].as_array().is_some_and(|fenced| !fenced.is_empty()));
-    let is_stopped = !any(&|server| server.status["leader"].is_string());
+    let is_leader_unknown = !any(&|server| server.status["leader"].is_string());
     match (has_majority, has_fences) {
-        (false, false) => start.into(),
-        (false, true) => format!("{start}. If they will never serve, stop them all, and {UNDO_HINT}, with --force"),
+        (false, false) => START_HINT.into(),
+        (false, true) => {
+            format!("{START_HINT}. If they will never serve, stop them all, and {UNDO_HINT}, with --force")
+        }
         (true, true) => next_step_after_fence(survey),
         (true, false) if any(&NewServer::has_unusable_source) => {
             "renumber that ZooKeeper server, or upgrade it if it is 3.4.5 or older. Restart a new server that has \
              copied anything with an empty data directory"
                 .into()
         }
-        (true, false) if is_stopped => format!(
+        (true, false) if is_leader_unknown => format!(
             "make ZooKeeper reachable at takeover.from. If you have stopped it for the cutover, {FENCE_HINT} on each \
              of its machines; if you want it back, {UNDO_HINT}"
         ),
@@ -144,7 +147,7 @@ mod tests {
         })
     }
 
-    /// Returns the advice for this many servers, after a change of each.
+    /// Returns the advice if this many of three copying servers respond, with `change` applied to each status.
     fn advice(servers: u8, change: impl Fn(&mut Value)) -> String {
         let server = |id| {
             let mut status = copying(id);

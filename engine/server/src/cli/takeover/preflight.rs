@@ -4,11 +4,12 @@ use super::new_server::NewServer;
 use super::output::format_ids;
 use super::survey::Survey;
 use anyhow::Context as _;
-use ringkeeper_config::origin::origin;
+use ringkeeper_config::origin::parse_origin;
 use ringkeeper_daemon::takeover::fence::{OldServer, STOP_TIMEOUT};
 use ringkeeper_daemon::takeover::log_end::{HistoryMatch, LogEnd};
 use ringkeeper_daemon::takeover::members::{OldMembers, resolve_and_compare};
 use ringkeeper_daemon::takeover::receipt::MAX_RECEIPT_BYTES;
+use ringkeeper_status::TakeoverStage;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -28,7 +29,7 @@ pub(super) fn check_new_servers(survey: &Survey) -> anyhow::Result<String> {
     }
     survey.check_release()?;
     if survey.decided().is_none() {
-        if let Some(server) = survey.servers.iter().find(|server| server.is_in_state("own_data")) {
+        if let Some(server) = survey.servers.iter().find(|server| server.is_in_stage(TakeoverStage::OwnData)) {
             let address = &server.address.authority;
             anyhow::bail!(
                 "{address} has data of its own instead of a copy. If that data is in use, as after a takeover by \
@@ -76,25 +77,21 @@ pub(super) fn read_log_end(server: &OldServer, survey: &Survey) -> anyhow::Resul
     // Read from the copy that is furthest behind. Without a copy, only the last transaction is needed.
     let log = LogEnd::read(&server.dirs()?, copied_zxids.min().unwrap_or(i64::MAX), &marks)?;
     let mismatch = format!("server {} belongs to another ensemble than the one that was copied", server.id());
-    let copied = survey.decision_states().map(|decision| OldMembers::parse(&decision.record.membership));
-    match (log.history_match(), copied.max_by_key(|members| (members.version, members.servers.len()))) {
+    let memberships = survey.decision_states().map(|decision| OldMembers::parse(&decision.record.membership));
+    match (log.history_match(), memberships.max_by_key(|members| (members.version, members.servers.len()))) {
         (HistoryMatch::Differs(zxid), _) => anyhow::bail!("{mismatch}: its transaction 0x{zxid:x} differs"),
         // If no transaction can be compared, compare the member lists instead.
-        (HistoryMatch::Unknown, Some(copied)) => {
-            if let Some(id) = server.config.members.resolve_and_find_conflict(&copied) {
+        (HistoryMatch::Unknown, Some(copied_members)) => {
+            if let Some(id) = server.config.members.resolve_and_find_conflict(&copied_members) {
                 anyhow::bail!("{mismatch}: it has another address for server {id}");
             }
         }
         _ => {}
     }
-    let fits_in_receipt = |new_server: &NewServer| {
-        new_server.has_copy()
-            && log
-                .payloads_from(new_server.last_zxid())
-                .map(|payload| payload.len() as u64 + LENGTH_PREFIX_BYTES)
-                .sum::<u64>()
-                < MAX_RECEIPT_BYTES
-    };
+    let bytes_from =
+        |zxid: i64| -> u64 { log.payloads_from(zxid).map(|payload| payload.len() as u64 + LENGTH_PREFIX_BYTES).sum() };
+    let fits_in_receipt =
+        |new_server: &NewServer| new_server.has_copy() && bytes_from(new_server.last_zxid()) < MAX_RECEIPT_BYTES;
     anyhow::ensure!(
         survey.decided().is_some() || survey.is_majority(fits_in_receipt),
         "the copies are more than {} MiB behind: let them catch up with ZooKeeper first",
@@ -109,12 +106,12 @@ pub(super) fn wait_until_stopped(server: &OldServer, survey: &mut Survey) -> any
     if server.wait_until_stopped()? {
         return Ok(());
     }
-    let others = server.config.members.servers.iter().filter(|(id, _)| **id != server.id());
-    let others: Vec<_> = others.flat_map(|(_, member)| &member.addresses).collect();
+    let other_members = server.config.members.servers.iter().filter(|(id, _)| **id != server.id());
+    let other_addresses: Vec<_> = other_members.flat_map(|(_, member)| &member.addresses).collect();
     // To be safe, an address that cannot be parsed or attributed to another member counts as this server.
     let may_be_this_server = |address: &&str| {
-        !origin(address)
-            .is_ok_and(|address| others.iter().any(|other| resolve_and_compare(other, &address) == Some(true)))
+        !parse_origin(address)
+            .is_ok_and(|address| other_addresses.iter().any(|other| resolve_and_compare(other, &address) == Some(true)))
     };
     let started_at = Instant::now();
     loop {

@@ -46,7 +46,7 @@ pub(super) struct RoundResponses {
 /// `None`, it waits for all. A late request is not cancelled, and may still take effect.
 pub(super) fn post_all(requests: Vec<(Address, Request)>, grace: Option<Duration>) -> RoundResponses {
     let (sender, results) = channel();
-    let count = requests.len();
+    let request_count = requests.len();
     let mut pending: Vec<String> = requests.iter().map(|(to, _)| to.authority.clone()).collect();
     for (to, request) in requests {
         let sender = sender.clone();
@@ -59,12 +59,12 @@ pub(super) fn post_all(requests: Vec<(Address, Request)>, grace: Option<Duration
     let mut responses = RoundResponses::default();
     loop {
         let received = match grace {
-            Some(grace) if responses.servers.len() * 2 > count => results.recv_timeout(grace).ok(),
+            Some(grace) if responses.servers.len() * 2 > request_count => results.recv_timeout(grace).ok(),
             _ => results.recv().ok(),
         };
         // Stop when all requests have finished, or the grace period is over.
-        let Some((result, name)) = received else { break };
-        pending.retain(|other| *other != name);
+        let Some((result, authority)) = received else { break };
+        pending.retain(|other| *other != authority);
         match result {
             Ok(server) => responses.servers.push(server),
             Err(PostError { http_status, error }) => {
@@ -78,19 +78,21 @@ pub(super) fn post_all(requests: Vec<(Address, Request)>, grace: Option<Duration
         }
     }
     responses.timed_out = !pending.is_empty();
-    responses.errors.extend(pending.iter().map(|name| format!("{name}: no response in time")));
+    responses.errors.extend(pending.iter().map(|authority| format!("{authority}: no response in time")));
     responses.servers.sort_by(|one, other| one.address.authority.cmp(&other.address.authority));
     responses
 }
 
 fn post(to: &Address, Request { query, body }: Request) -> Result<NewServer, PostError> {
     let command = format!("takeover?{query}");
-    let name = || to.authority.clone();
     let response = match admin_client::request(to, "POST", &command, body.map(Body::bytes), &mut |_| {}) {
         Ok(response) => response,
         // A socket reports its timeout as `WouldBlock`.
         Err(error) if error.downcast_ref().map(io::Error::kind) == Some(io::ErrorKind::WouldBlock) => {
-            return Err(PostError { http_status: None, error: anyhow::anyhow!("{}: no response in time", name()) });
+            return Err(PostError {
+                http_status: None,
+                error: anyhow::anyhow!("{}: no response in time", to.authority),
+            });
         }
         Err(error) => return Err(PostError { http_status: None, error }),
     };
@@ -102,7 +104,7 @@ fn post(to: &Address, Request { query, body }: Request) -> Result<NewServer, Pos
     };
     status
         .map(|status| NewServer::new(to.clone(), status))
-        .map_err(|error| PostError { http_status: Some(http_status), error: error.context(name()) })
+        .map_err(|error| PostError { http_status: Some(http_status), error: error.context(to.authority.clone()) })
 }
 
 /// Fetches a server's takeover status.

@@ -40,13 +40,14 @@ pub(super) fn decide(
     before_proposal: impl FnOnce() -> anyhow::Result<()>,
 ) -> anyhow::Result<RoundOutcome> {
     let round = Round { voters: survey.voter_count(), goal };
-    let known = survey.replies();
+    let polled_replies = survey.replies();
     // A round that cannot succeed would only disturb those of other commands.
-    if let Err(blocked) = round.propose(&known) {
+    if let Err(blocked) = round.propose(&polled_replies) {
         return Ok(RoundOutcome::Blocked(blocked));
     }
-    let ballot: Ballot = known.iter().map(|reply| reply.votes.promised).max().unwrap_or(0) + 1;
-    let proposal = match round.propose(&send_vote(survey, &Vote::Prepare(ballot), |_| true)?) {
+    let ballot: Ballot = polled_replies.iter().map(|reply| reply.votes.promised).max().unwrap_or(0) + 1;
+    let promises = send_vote(survey, &Vote::Prepare(ballot), |_| true)?;
+    let proposal = match round.propose(&promises) {
         Ok(proposal) => proposal,
         Err(blocked) => return Ok(RoundOutcome::Blocked(blocked)),
     };
@@ -55,6 +56,7 @@ pub(super) fn decide(
         Proposal::Complete(fences) => Vote::Complete(ballot, fences.clone()),
         Proposal::Undo(fence) => Vote::Undo(ballot, *fence),
     };
-    let is_chosen = round.is_chosen(&proposal, &send_vote(survey, &vote, |_| true)?);
+    let acceptances = send_vote(survey, &vote, |_| true)?;
+    let is_chosen = round.is_chosen(&proposal, &acceptances);
     Ok(if is_chosen { RoundOutcome::Chosen(proposal) } else { RoundOutcome::Blocked(Blocked::NoMajority) })
 }

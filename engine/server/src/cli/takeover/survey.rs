@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 /// Time to wait for each further response once a majority of the requests has succeeded. It is short, because it can
 /// add to the downtime.
 const GRACE_PERIOD: Duration = Duration::from_secs(1);
+/// Replaces `GRACE_PERIOD` after a timeout, so that one unresponsive server does not delay every poll.
 const SHORT_GRACE_PERIOD: Duration = Duration::from_millis(50);
 /// Time for which a command waits for servers that are starting.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,7 +31,7 @@ pub(super) struct Survey {
     /// True if the grace period does not apply: see [`Survey::refresh_and_disable_grace_period`].
     waits_for_all: bool,
     /// True if a server has responded that it is unavailable, as it does while it loads its data.
-    is_starting: bool,
+    is_any_starting: bool,
 }
 
 impl Survey {
@@ -47,7 +48,7 @@ impl Survey {
         let mut survey = Survey { addresses, ..Survey::default() };
         let started_at = Instant::now();
         survey.refresh()?;
-        while survey.is_starting && !survey.is_majority(|_| true) && started_at.elapsed() < STARTUP_TIMEOUT {
+        while survey.is_any_starting && !survey.is_majority(|_| true) && started_at.elapsed() < STARTUP_TIMEOUT {
             sleep_with_jitter();
             survey.refresh()?;
         }
@@ -87,7 +88,7 @@ impl Survey {
         {
             anyhow::bail!(auth_error);
         }
-        self.is_starting = responses.is_any_unavailable;
+        self.is_any_starting = responses.is_any_unavailable;
         self.servers = responses.servers;
         self.errors = responses.errors;
         Ok(())
@@ -101,10 +102,10 @@ impl Survey {
 
     /// Fails if a server's release does not support the decision protocol.
     pub(super) fn check_release(&self) -> anyhow::Result<()> {
-        let Some(old) = self.servers.iter().find(|server| server.status["ensemble_id"].is_null()) else {
+        let Some(outdated) = self.servers.iter().find(|server| server.status["ensemble_id"].is_null()) else {
             return Ok(());
         };
-        anyhow::bail!("{} runs an older release: upgrade it, or use its program for this", old.address.authority)
+        anyhow::bail!("{} runs an older release: upgrade it, or use its program for this", outdated.address.authority)
     }
 
     /// Posts to each server for which `request` returns a request.
@@ -137,6 +138,7 @@ impl Survey {
         replies.map(|reply| reply.server).collect::<BTreeSet<u8>>().len()
     }
 
+    /// Returns true if more than half of all voters responded to the last poll and have this property.
     pub(super) fn is_majority(&self, predicate: impl Fn(&NewServer) -> bool) -> bool {
         self.count_voters(predicate) * 2 > self.voter_count()
     }

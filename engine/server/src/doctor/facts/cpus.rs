@@ -28,7 +28,8 @@ pub(in crate::doctor) struct Cpus {
     /// Longest time for CPU 0 to wake from an enabled idle state, microseconds.
     pub wake_up_us: Option<u64>,
     /// Number of online NUMA nodes.
-    pub nodes: usize,
+    #[serde(rename = "nodes")]
+    pub numa_nodes: usize,
     /// True if the kernel moves memory between nodes by itself.
     pub numa_balancing: bool,
     /// Average number of processes that ran or waited in the last minute.
@@ -45,18 +46,18 @@ pub(in crate::doctor) struct Cpus {
 
 impl Cpus {
     pub(super) fn read(files: &dyn Files) -> Cpus {
-        let cpu = "/sys/devices/system/cpu";
+        let cpu_dir = "/sys/devices/system/cpu";
         let read_list = |path: &str| parse_range_list(&files.text(path).unwrap_or_default());
         let status = files.text("/proc/self/status").unwrap_or_default();
-        let online = read_list(&format!("{cpu}/online"));
+        let online = read_list(&format!("{cpu_dir}/online"));
         Cpus {
             allowed: status_field(&status, "Cpus_allowed_list").map(parse_range_list).unwrap_or_default(),
-            isolated: read_list(&format!("{cpu}/isolated")),
+            isolated: read_list(&format!("{cpu_dir}/isolated")),
             quota: cpu_quota(files),
             throttled: throttled_periods(files),
             governors: read_governors(files, &online),
             wake_up_us: read_max_exit_latency_us(files),
-            nodes: read_list("/sys/devices/system/node/online").len(),
+            numa_nodes: read_list("/sys/devices/system/node/online").len(),
             numa_balancing: files.number("/proc/sys/kernel/numa_balancing").is_some_and(|on| on != 0),
             load: files.text("/proc/loadavg").and_then(|text| text.split(' ').next()?.parse().ok()),
             pressure: files.text("/proc/pressure/cpu").and_then(|text| parse_pressure(&text)),
@@ -85,10 +86,10 @@ impl Cpus {
 
 fn read_governors(files: &dyn Files, online: &[usize]) -> Vec<String> {
     let path = |n: &usize| format!("/sys/devices/system/cpu/cpu{n}/cpufreq/scaling_governor");
-    let mut all: Vec<String> = online.iter().filter_map(|n| files.text(&path(n))).collect();
-    all.sort_unstable();
-    all.dedup();
-    all
+    let mut governors: Vec<String> = online.iter().filter_map(|n| files.text(&path(n))).collect();
+    governors.sort_unstable();
+    governors.dedup();
+    governors
 }
 
 fn read_max_exit_latency_us(files: &dyn Files) -> Option<u64> {
@@ -98,7 +99,7 @@ fn read_max_exit_latency_us(files: &dyn Files) -> Option<u64> {
     enabled.filter_map(|state| files.number(&format!("{dir}/{state}/latency"))).max()
 }
 
-/// Returns the average of a minute from `some avg10=1.00 avg60=2.00 ...`.
+/// Returns the one-minute average from `some avg10=1.00 avg60=2.00 ...`.
 fn parse_pressure(text: &str) -> Option<f64> {
     let line = text.lines().find(|line| line.starts_with("some"))?;
     line.split(' ').find_map(|word| word.strip_prefix("avg60=")?.parse().ok())
@@ -108,9 +109,9 @@ fn parse_pressure(text: &str) -> Option<f64> {
 fn parse_steal_percent(text: &str) -> Option<f64> {
     let line = text.lines().find_map(|line| line.strip_prefix("cpu "))?;
     let times: Vec<f64> = line.split_ascii_whitespace().take(8).filter_map(|time| time.parse().ok()).collect();
-    let all: f64 = times.iter().sum();
+    let total: f64 = times.iter().sum();
     let steal = times.get(7)?;
-    (all > 0.0).then(|| steal / all * 100.0)
+    (total > 0.0).then(|| steal / total * 100.0)
 }
 
 /// Adds up the interrupts of devices, by CPU: the lines that begin with a number. The header has one column for each

@@ -8,14 +8,15 @@ use serde::Serialize;
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub(in crate::doctor) struct Device {
     pub name: String,
-    /// `write back` if a sync has to flush a cache of the device, else `write through`.
+    /// `write back` if an fsync has to flush a cache of the device, else `write through`.
     pub write_cache: Option<String>,
     /// True for a spinning disk. Virtual devices often report this wrongly.
     pub rotational: Option<bool>,
     /// The active I/O scheduler.
     pub scheduler: Option<String>,
-    /// Smallest unit of the device, bytes.
-    pub block: Option<u64>,
+    /// Logical block size.
+    #[serde(rename = "block")]
+    pub block_bytes: Option<u64>,
 }
 
 /// Returns the devices below a mount. A file system without a device number of its own names a device as its source.
@@ -52,7 +53,7 @@ fn collect_devices(files: &dyn Files, dir: &str, depth: u32, found: &mut Vec<Dev
             write_cache: queue("write_cache"),
             rotational: queue("rotational").map(|text| text == "1"),
             scheduler: queue("scheduler").map(|text| selected_option(&text).unwrap_or(text)),
-            block: queue("logical_block_size").and_then(|text| text.parse().ok()),
+            block_bytes: queue("logical_block_size").and_then(|text| text.parse().ok()),
         };
         if !found.contains(&device) {
             found.push(device);
@@ -62,6 +63,7 @@ fn collect_devices(files: &dyn Files, dir: &str, depth: u32, found: &mut Vec<Dev
 
 /// Returns the directory of a device; for a partition, that of its whole device.
 fn whole_device_dir(files: &dyn Files, dir: &str) -> Option<String> {
+    // Only a whole device has a `queue` directory, and its partitions are its subdirectories.
     let candidates = [Some(dir), dir.rsplit_once('/').map(|(parent, _)| parent)];
     candidates.into_iter().flatten().find(|dir| !files.names(&format!("{dir}/queue")).is_empty()).map(str::to_owned)
 }

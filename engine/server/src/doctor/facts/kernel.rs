@@ -21,7 +21,7 @@ pub(in crate::doctor) struct Kernel {
     pub tuned_profile: Option<String>,
 }
 
-/// Availability of io_uring, and the settings that decide on it.
+/// Availability of io_uring, and the settings that can restrict it.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(in crate::doctor) struct Uring {
     /// The `errno` of the failed io_uring probe; `None` if it succeeded, or has not run.
@@ -51,8 +51,8 @@ impl Kernel {
     pub(super) fn read(files: &dyn Files) -> Kernel {
         let release = files.text("/proc/sys/kernel/osrelease");
         let status = files.text("/proc/self/status").unwrap_or_default();
-        let clock = "/sys/devices/system/clocksource/clocksource0";
-        let available = files.text(&format!("{clock}/available_clocksource")).unwrap_or_default();
+        let clock_dir = "/sys/devices/system/clocksource/clocksource0";
+        let available = files.text(&format!("{clock_dir}/available_clocksource")).unwrap_or_default();
         Kernel {
             version: release.as_deref().and_then(parse_version),
             release,
@@ -66,7 +66,7 @@ impl Kernel {
             tuned_profile: files.text("/etc/tuned/active_profile").filter(|names| !names.is_empty()),
             virtual_machine: files.text("/proc/cpuinfo").is_some_and(|text| has_flag(&text, "hypervisor")),
             clock: Clock {
-                source: files.text(&format!("{clock}/current_clocksource")),
+                source: files.text(&format!("{clock_dir}/current_clocksource")),
                 available: available.split_ascii_whitespace().map(str::to_owned).collect(),
                 ..Clock::default()
             },
@@ -98,18 +98,18 @@ fn detect_container(files: &dyn Files) -> Option<String> {
         let known = [("kubepods", "kubernetes"), ("docker", "docker"), ("libpod", "podman"), ("lxc", "lxc")];
         known.iter().find(|(trace, _)| text.contains(trace)).map(|(_, name)| (*name).to_owned())
     };
-    let file = |path: &str, name: &str| files.resolve(path).map(|_| name.to_owned());
+    let from_marker_file = |path: &str, name: &str| files.resolve(path).map(|_| name.to_owned());
     files
         .text("/run/systemd/container")
         .or_else(from_environment)
         .or_else(from_cgroup)
-        .or_else(|| file("/run/.containerenv", "podman"))
-        .or_else(|| file("/.dockerenv", "docker"))
+        .or_else(|| from_marker_file("/run/.containerenv", "podman"))
+        .or_else(|| from_marker_file("/.dockerenv", "docker"))
 }
 
 fn has_flag(cpuinfo: &str, flag: &str) -> bool {
     let flags = cpuinfo.lines().find_map(|line| line.strip_prefix("flags")?.split_once(':'));
-    flags.is_some_and(|(_, flags)| flags.split_ascii_whitespace().any(|one| one == flag))
+    flags.is_some_and(|(_, flags)| flags.split_ascii_whitespace().any(|name| name == flag))
 }
 
 fn measure_clock_read_ns() -> f64 {

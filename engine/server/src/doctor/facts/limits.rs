@@ -25,7 +25,7 @@ pub(in crate::doctor) struct Unit {
     /// Its files, in the order in which they are read.
     pub files: Vec<String>,
     /// Settings of its section `[Service]`. Of repeated settings only the last is kept, except that those of
-    /// `SystemCallFilter` are combined. Continuation lines are not joined.
+    /// `SystemCallFilter` are combined. Continuation lines are joined with a space.
     pub settings: BTreeMap<String, String>,
 }
 
@@ -64,8 +64,8 @@ impl Unit {
         // In reverse order, a drop-in from an earlier directory replaces one with the same name from a later directory.
         for unit_dir in UNIT_DIRS.iter().rev() {
             let dir = format!("{unit_dir}/{name}.d");
-            let names = files.names(&dir).into_iter().filter(|name| name.ends_with(".conf"));
-            drop_ins.extend(names.map(|name| (name.clone(), format!("{dir}/{name}"))));
+            let file_names = files.names(&dir).into_iter().filter(|file_name| file_name.ends_with(".conf"));
+            drop_ins.extend(file_names.map(|file_name| (file_name.clone(), format!("{dir}/{file_name}"))));
         }
         let mut unit = Unit::default();
         for path in std::iter::once(main).chain(drop_ins.into_values()) {
@@ -78,7 +78,7 @@ impl Unit {
     fn merge_file(&mut self, text: &str) {
         let mut in_service = false;
         let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])).collect();
-        // A backslash continues a line, and the continuation may look like a section header.
+        // Join lines that end in a backslash first, because a continuation may look like a section header.
         for line in lines.join("\n").replace("\\\n", " ").lines() {
             if line.starts_with('[') {
                 in_service = line == "[Service]";
@@ -143,7 +143,8 @@ mod tests {
     #[test]
     fn systemd_drop_ins_override_the_unit() {
         let files = Recorded::parse(
-            "@ /lib/systemd/system/r.service\n[Unit]\nLimitNOFILE=1\n[Service]\n# LimitMEMLOCK=1\nLimitMEMLOCK = 64M\nLimitNOFILE=1024:65536\n\
+            "@ /lib/systemd/system/r.service\n[Unit]\nLimitNOFILE=1\n\
+             [Service]\n# LimitMEMLOCK=1\nLimitMEMLOCK = 64M\nLimitNOFILE=1024:65536\n\
              @ /etc/systemd/system/r.service.d/20.conf\n[Service]\nLimitNOFILE=infinity\n\
              @ /lib/systemd/system/r.service.d/10.conf\n[Service]\nLimitNOFILE=7\nNice=-5\n\
              @ /lib/systemd/system/r.service.d/20.conf\n[Service]\nLimitNOFILE=8\n",

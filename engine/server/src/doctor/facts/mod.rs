@@ -123,8 +123,10 @@ mod tests {
     fn cgroup_v1_limits_are_read_per_controller() {
         let files = Recorded::parse(
             "@ /proc/self/cgroup\n4:memory:/docker/x\n3:cpu,cpuacct:/docker/x\n0::/\n\
-             @ /sys/fs/cgroup/cpu/docker/x/cpu.cfs_quota_us\n-1\n@ /sys/fs/cgroup/cpu/docker/x/cpu.cfs_period_us\n100000\n\
-             @ /sys/fs/cgroup/cpu/docker/cpu.cfs_quota_us\n50000\n@ /sys/fs/cgroup/cpu/docker/cpu.cfs_period_us\n100000\n\
+             @ /sys/fs/cgroup/cpu/docker/x/cpu.cfs_quota_us\n-1\n\
+             @ /sys/fs/cgroup/cpu/docker/x/cpu.cfs_period_us\n100000\n\
+             @ /sys/fs/cgroup/cpu/docker/cpu.cfs_quota_us\n50000\n\
+             @ /sys/fs/cgroup/cpu/docker/cpu.cfs_period_us\n100000\n\
              @ /sys/fs/cgroup/memory/docker/x/memory.limit_in_bytes\n9223372036854771712\n",
         );
         assert_eq!((cpu_quota(&files), memory_threshold(&files), throttled_periods(&files)), (Some(0.5), None, None));

@@ -64,19 +64,22 @@ impl Network {
             self.listening.extend(address.map(|at| Listener::probe(purpose, at.to_string(), at.port, at.resolve())));
         }
         let Some(ensemble) = &config.ensemble else { return };
-        let port = ensemble.me().peer.first().map_or(0, |(_, port)| *port);
+        let configured_port = ensemble.me().peer.first().map_or(0, |(_, port)| *port);
         match ensemble.resolve() {
             Ok(resolved) => self.listening.extend(resolved.into_iter().map(|addresses| {
-                let port = addresses.first().map_or(port, SocketAddr::port);
+                let port = addresses.first().map_or(configured_port, SocketAddr::port);
                 Listener::probe("peers", ensemble.me().peer_text(), port, Ok(addresses))
             })),
-            Err(error) => self.listening.push(Listener::probe("peers", ensemble.me().peer_text(), port, Err(error))),
+            Err(error) => {
+                self.listening.push(Listener::probe("peers", ensemble.me().peer_text(), configured_port, Err(error)));
+            }
         }
         self.peers = probe_peers(ensemble);
     }
 }
 
 impl Listener {
+    /// Tries to listen on `resolved`, and closes the socket again. A failed lookup is reported as a bind error.
     pub(super) fn probe(
         purpose: &'static str,
         address: String,
@@ -86,7 +89,7 @@ impl Listener {
         // One usable address is enough, as when the server starts.
         let result = resolved.and_then(|addresses| {
             let no_address = Err(io::Error::from(io::ErrorKind::AddrNotAvailable));
-            addresses.into_iter().fold(no_address, |before, address| before.or_else(|_| listen(address, 1).map(drop)))
+            addresses.into_iter().fold(no_address, |result, address| result.or_else(|_| listen(address, 1).map(drop)))
         });
         let is_in_use = result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse);
         Listener { purpose, address, port, bind_error: result.err().map(|error| error.to_string()), is_in_use }
@@ -101,7 +104,8 @@ mod tests {
     #[test]
     fn ephemeral_and_reserved_ports_are_parsed() {
         let network = Network::read(&Recorded::parse(
-            "@ /proc/sys/net/ipv4/ip_local_port_range\n1024\t60999\n@ /proc/sys/net/ipv4/ip_local_reserved_ports\n2181,2888-2889\n",
+            "@ /proc/sys/net/ipv4/ip_local_port_range\n1024\t60999\n\
+             @ /proc/sys/net/ipv4/ip_local_reserved_ports\n2181,2888-2889\n",
         ));
         assert_eq!((network.ephemeral, network.reserved), (Some((1024, 60999)), vec![2181, 2888, 2889]));
     }

@@ -36,9 +36,9 @@ impl Recorded {
 
     fn child_names(&self, dir: &str) -> BTreeSet<String> {
         let prefix = format!("{}/", self.follow_link(dir).trim_end_matches('/'));
-        let all = self.texts.keys().chain(self.links.keys());
-        let rest = all.filter_map(|path| path.strip_prefix(&prefix)?.split('/').next());
-        rest.map(str::to_owned).collect()
+        let paths = self.texts.keys().chain(self.links.keys());
+        let names = paths.filter_map(|path| path.strip_prefix(&prefix)?.split('/').next());
+        names.map(str::to_owned).collect()
     }
 }
 

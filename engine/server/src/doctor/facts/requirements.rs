@@ -23,7 +23,7 @@ pub(in crate::doctor) struct Requirements {
     /// Number of client executors; 0 if the executor that orders writes also serves the clients.
     pub client_cores: u16,
     /// True if peer connections have a separate executor.
-    pub(in crate::doctor) has_link_executor: bool,
+    pub has_link_executor: bool,
     /// Size of a log file, bytes.
     pub segment_bytes: u64,
     /// Limit on the recent transactions that are kept in memory, bytes; 0 for a standalone server.
@@ -78,6 +78,7 @@ impl Requirements {
     /// Returns true if the setting `runtime` selects glommio; false if the configuration is invalid.
     pub(in crate::doctor) fn uses_glommio(&self) -> bool {
         let runtime = self.effective.get(keys::RUNTIME.name);
+        // The setting accepts `io_uring` as an alias of `glommio`.
         runtime.is_some_and(|name| ["glommio", "io_uring"].iter().any(|known| name.eq_ignore_ascii_case(known)))
     }
 

@@ -20,7 +20,7 @@ pub(in crate::doctor) struct Storage {
     /// Path that was examined: the directory, or else its nearest existing parent.
     pub examined: String,
     pub mount: Option<Mount>,
-    /// Devices that hold it, below partitions, volumes and arrays.
+    /// The underlying disks, found by resolving partitions, logical volumes and RAID arrays.
     pub devices: Vec<Device>,
     /// Free space for users other than root, bytes.
     pub free: Option<u64>,
@@ -99,9 +99,9 @@ fn nearest_existing_dir(files: &dyn Files, dir: &str) -> Option<String> {
 }
 
 /// Returns the mount that contains `dir`. Of several on one mount point, the last hides the others.
-fn find_mount(mounts: &str, dir: &str) -> Option<Mount> {
-    let above = Mount::all(mounts).filter(|mount| Path::new(dir).starts_with(&mount.point));
-    above.max_by_key(|mount| mount.point.len())
+fn find_mount(mountinfo: &str, dir: &str) -> Option<Mount> {
+    let containing = Mount::parse_all(mountinfo).filter(|mount| Path::new(dir).starts_with(&mount.point));
+    containing.max_by_key(|mount| mount.point.len())
 }
 
 /// Returns the lengths of the matching files. Unreadable entries are skipped: a running server may delete files.

@@ -24,16 +24,16 @@ pub(super) fn cores(facts: &Facts) -> Vec<CheckResult> {
         if usable < cpus.online.len() { format!(" of {} online", cpus.online.len()) } else { String::new() };
     let impact = "the server, disk I/O completions and interrupts compete for one core; at least two cores are \
                recommended";
-    let count = CheckResult::note(format!("{usable}{online_suffix}")).because(impact).only_if(usable == 1);
+    let count_result = CheckResult::note(format!("{usable}{online_suffix}")).because(impact).only_if(usable == 1);
     if cpus.isolated.is_empty() || cpus.isolated.iter().any(|core| cpus.allowed.contains(core)) {
-        return vec![count];
+        return vec![count_result];
     }
     let isolated = cpus.isolated.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let found = format!("isolated cores ({isolated}) are outside the CPU affinity of this process");
     let impact = "isolated cores give the most consistent latency, but a process runs on them only if it is assigned \
                to them";
     let fix = format!("set CPUAffinity={isolated} in the systemd unit if these cores are meant for this server");
-    vec![count, CheckResult::note(found).because(impact).with_fix(fix)]
+    vec![count_result, CheckResult::note(found).because(impact).with_fix(fix)]
 }
 
 pub(super) fn quota(facts: &Facts) -> Vec<CheckResult> {
@@ -96,11 +96,11 @@ pub(super) fn idle_states(facts: &Facts) -> Vec<CheckResult> {
 
 pub(super) fn numa(facts: &Facts) -> Vec<CheckResult> {
     let cpus = &facts.cpus;
-    if cpus.nodes <= 1 {
+    if cpus.numa_nodes <= 1 {
         return vec![CheckResult::ok("one node")];
     }
     let balancing = if cpus.numa_balancing { ", automatic NUMA balancing is enabled" } else { "" };
-    let found = format!("{} nodes{balancing}", cpus.nodes);
+    let found = format!("{} nodes{balancing}", cpus.numa_nodes);
     let impact =
         "access to memory on another NUMA node takes about twice as long, and page migration stalls the server";
     let fix = "bind the server to the NUMA node of its disk and network card: NUMAPolicy=bind, NUMAMask=0 and \
@@ -114,9 +114,9 @@ pub(super) fn interrupts(facts: &Facts) -> Vec<CheckResult> {
     if counts.len() < 2 || total < MIN_INTERRUPT_SAMPLE {
         return Vec::new();
     }
-    let share = busiest as f64 / total as f64 * 100.0;
-    let found = format!("{share:.0} % of device interrupts are handled by one of {} cores", counts.len());
-    let is_uneven = share > UNEVEN_INTERRUPT_PERCENT && counts.len() >= MIN_CORES_TO_BALANCE && !cpus.irqbalance;
+    let percent = busiest as f64 / total as f64 * 100.0;
+    let found = format!("{percent:.0} % of device interrupts are handled by one of {} cores", counts.len());
+    let is_uneven = percent > UNEVEN_INTERRUPT_PERCENT && counts.len() >= MIN_CORES_TO_BALANCE && !cpus.irqbalance;
     let impact = "that core handles most disk and network interrupts, which delays any thread that runs on it";
     let fix = "apt install irqbalance, or route interrupts to cores that the server does not use: \
                   /proc/irq/N/smp_affinity_list";

@@ -71,10 +71,10 @@ pub(super) fn uring(facts: &Facts) -> Vec<CheckResult> {
             uring_unavailable(facts, "unavailable: this kernel has no io_uring support that the server can use")
                 .with_fix("use a kernel with CONFIG_IO_URING; sandboxes such as gVisor do not provide io_uring")
         }
-        (Some(error), _) => {
-            let text = std::io::Error::from_raw_os_error(error);
+        (Some(errno), _) => {
+            let error = std::io::Error::from_raw_os_error(errno);
             let filter = if uring.seccomp { "a seccomp filter is active" } else { "no seccomp filter is active" };
-            uring_unavailable(facts, format!("unavailable: {text}; {filter}"))
+            uring_unavailable(facts, format!("unavailable: {error}; {filter}"))
                 .with_fix("Docker, Podman: --security-opt seccomp=deploy/container/seccomp.json")
                 .with_fix("Kubernetes: securityContext.seccompProfile of type Localhost with that file")
                 .with_fix("systemd: SystemCallFilter=@system-service io_uring_setup io_uring_enter io_uring_register")
@@ -102,14 +102,15 @@ pub(super) fn clock_source(facts: &Facts) -> Vec<CheckResult> {
     if !is_known_slow && clock.read_ns.is_none_or(|ns| ns < SLOW_CLOCK_NS) {
         return vec![CheckResult::ok(format!("{source}{cost}"))];
     }
-    let better = ["tsc", "kvm-clock", "hyperv_clocksource_tsc_page", "arch_sys_counter"];
-    let better =
-        better.iter().find(|name| clock.available.iter().any(|available| available == *name && available != source));
+    let fast_sources = ["tsc", "kvm-clock", "hyperv_clocksource_tsc_page", "arch_sys_counter"];
+    let alternative = fast_sources
+        .iter()
+        .find(|name| clock.available.iter().any(|available| available == *name && available != source));
     let result = CheckResult::warning(format!("{source}{cost}")).because(
         "the server reads the clock in every event-loop iteration, and this clock source needs a system call or \
          device access for each read",
     );
-    vec![match better {
+    vec![match alternative {
         Some(name) => result
             .with_fix(format!("echo {name} > /sys/devices/system/clocksource/clocksource0/current_clocksource"))
             .with_fix(format!("to persist it: add clocksource={name} to the kernel command line")),

@@ -26,9 +26,9 @@ pub(super) fn locked_memory(facts: &Facts) -> Vec<CheckResult> {
     }
     // One executor orders the writes; the others are optional.
     let executors = 1 + u64::from(facts.requirements.client_cores) + u64::from(facts.requirements.has_link_executor);
-    // Only old kernels count the rings, which need the same amount again.
-    let required =
-        MEMLOCK_BYTES * executors * if facts.kernel.version < Some(CGROUP_ACCOUNTING_VERSION) { 2 } else { 1 };
+    // Only old kernels count the rings, which need the same amount again. An unknown version counts as old.
+    let rings_are_locked = facts.kernel.version.is_none_or(|version| version < CGROUP_ACCOUNTING_VERSION);
+    let required = MEMLOCK_BYTES * executors * if rings_are_locked { 2 } else { 1 };
     let (limit, origin) = effective_limit(facts, "LimitMEMLOCK", facts.limits.locked_memory);
     let Some(limit) = limit else { return vec![CheckResult::ok(format!("unlimited {origin}"))] };
     let found = format!("{} {origin}, {} needed", bytes(limit), bytes(required));
@@ -38,6 +38,7 @@ pub(super) fn locked_memory(facts: &Facts) -> Vec<CheckResult> {
 
 pub(super) fn open_files(facts: &Facts) -> Vec<CheckResult> {
     let (limit, origin) = effective_limit(facts, "LimitNOFILE", facts.limits.open_files);
+    // Even an unlimited process is bounded by `fs.nr_open`.
     let limit = limit.or(facts.limits.nr_open);
     let Some(limit) = limit else { return Vec::new() };
     let required = facts.requirements.connections.map_or(MIN_OPEN_FILES, |n| u64::from(n) + RESERVED_FILES);

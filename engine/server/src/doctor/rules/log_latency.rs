@@ -14,8 +14,8 @@ const SLOW_P99_US: f64 = 20_000.0;
 const MIN_PLAUSIBLE_FLUSH_US: f64 = 25.0;
 
 /// Returns the driver with the lowest median latency of unpipelined writes, and its times.
-pub(in crate::doctor) fn fastest_driver(log: &[Timing]) -> Option<(&'static str, Percentiles)> {
-    let timed = log.iter().filter_map(|timing| Some((timing.driver, timing.latency_us?)));
+pub(in crate::doctor) fn fastest_driver(timings: &[Timing]) -> Option<(&'static str, Percentiles)> {
+    let timed = timings.iter().filter_map(|timing| Some((timing.driver, timing.latency_us?)));
     timed.min_by(|(_, a), (_, b)| a.p50.total_cmp(&b.p50))
 }
 

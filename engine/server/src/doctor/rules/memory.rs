@@ -42,8 +42,8 @@ pub(super) fn swap(facts: &Facts) -> Vec<CheckResult> {
         return vec![CheckResult::ok("none")];
     }
     let found = format!("{}, vm.swappiness={}", bytes(swap), swappiness.map_or("?".to_owned(), |n| n.to_string()));
-    let unit = facts.limits.unit.as_ref().and_then(|unit| unit.settings.get("MemorySwapMax"));
-    if unit.is_some_and(|max| max == "0") {
+    let swap_limit = facts.limits.unit.as_ref().and_then(|unit| unit.settings.get("MemorySwapMax"));
+    if swap_limit.is_some_and(|max| max == "0") {
         return vec![CheckResult::ok(format!("{found}; the systemd unit disables swap for the server"))];
     }
     let impact = "the server stalls while swapped-out data is read back from disk, which can expire sessions and \

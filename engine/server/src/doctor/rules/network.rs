@@ -16,12 +16,12 @@ pub(super) fn listening_ports(facts: &Facts) -> Vec<CheckResult> {
     let is_ephemeral = |port: &u16| {
         network.ephemeral.is_some_and(|(first, last)| (first..=last).contains(port)) && !network.reserved.contains(port)
     };
-    let outgoing = network.listening.iter().map(|listener| listener.port).filter(is_ephemeral).map(|port| {
+    let ephemeral_notes = network.listening.iter().map(|listener| listener.port).filter(is_ephemeral).map(|port| {
         CheckResult::note(format!("port {port} is in the ephemeral port range"))
             .because("an outgoing connection may be using the port when the server starts")
             .with_fix(format!("sysctl -w net.ipv4.ip_local_reserved_ports={port}"))
     });
-    network.listening.iter().map(|listener| check_listener(listener, server_pid)).chain(outgoing).collect()
+    network.listening.iter().map(|listener| check_listener(listener, server_pid)).chain(ephemeral_notes).collect()
 }
 
 fn check_listener(listener: &Listener, server_pid: Option<u32>) -> CheckResult {

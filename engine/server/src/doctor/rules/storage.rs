@@ -99,7 +99,7 @@ pub(super) fn file_system(facts: &Facts) -> Vec<CheckResult> {
 fn check_mount(mount: &Mount, durable: bool) -> CheckResult {
     let Mount { kind, source, point, options, .. } = mount;
     let found = format!("{kind} on {source}, mounted at {point}");
-    let has = |option: &str| options.iter().any(|one| one == option);
+    let has = |option: &str| options.iter().any(|present| present == option);
     if has("nobarrier") || has("barrier=0") {
         let found = format!("{found} without write barriers");
         let result = if durable { CheckResult::error(found) } else { CheckResult::note(found) };
@@ -122,18 +122,20 @@ fn check_mount(mount: &Mount, durable: bool) -> CheckResult {
 
 pub(super) fn direct(facts: &Facts) -> Vec<CheckResult> {
     check_each_directory(facts, |storage| {
-        let block_size = storage.alignment.into_iter().chain(storage.devices.iter().filter_map(|device| device.block));
-        let block_size = block_size.max().filter(|bytes| *bytes > LOG_BLOCK_BYTES);
-        if let Some(unit) = block_size {
+        let block_sizes =
+            storage.alignment.into_iter().chain(storage.devices.iter().filter_map(|device| device.block_bytes));
+        let oversized = block_sizes.max().filter(|bytes| *bytes > LOG_BLOCK_BYTES);
+        if let Some(block_size) = oversized {
             return Some(
-                CheckResult::error(format!("requires a block size of {}", bytes(unit)))
+                CheckResult::error(format!("requires a block size of {}", bytes(block_size)))
                     .because("the transaction log is written in 4 KiB blocks")
                     .with_fix("use a device or file system with blocks of 4 KiB or less"),
             );
         }
-        let unit = storage.alignment.map_or(String::new(), |unit| format!(", aligned to {unit} bytes"));
+        let alignment_suffix =
+            storage.alignment.map_or(String::new(), |alignment| format!(", aligned to {alignment} bytes"));
         Some(match storage.direct? {
-            true => CheckResult::ok(format!("supported{unit}")),
+            true => CheckResult::ok(format!("supported{alignment_suffix}")),
             false => CheckResult::warning("not supported by this file system")
                 .because(
                     "a thread writes the transaction log through the page cache: every write is copied, and a failed \
@@ -192,18 +194,18 @@ pub(super) fn space(facts: &Facts) -> Vec<CheckResult> {
                 &format!(" (*.damaged files take {}, and are never deleted for space)", bytes(storage.damaged_bytes));
         }
         // A new snapshot is written before an old one is removed, so it needs extra space.
-        let snapshots = storage.snapshot.unwrap_or(0) * 2;
-        let segment = facts.requirements.segment_bytes;
-        let reserve = RESERVE_SEGMENTS * segment;
+        let snapshot_bytes = storage.snapshot.unwrap_or(0) * 2;
+        let segment_bytes = facts.requirements.segment_bytes;
+        let reserve = RESERVE_SEGMENTS * segment_bytes;
         // The space of an existing log is reused.
-        let required = (segment * MIN_SEGMENTS).saturating_sub(storage.log_bytes).max(reserve) + snapshots;
+        let required = (segment_bytes * MIN_SEGMENTS).saturating_sub(storage.log_bytes).max(reserve) + snapshot_bytes;
         let impact = "when space is low, the server deletes old snapshots and transaction logs early; when the disk is \
                    full, it rejects writes and continues to serve reads";
         Some(if free < required {
             CheckResult::error(format!("{found}; the transaction log and snapshots need {}", bytes(required)))
                 .because(impact)
                 .with_fix(format!("free disk space in {}, or choose another directory", storage.examined))
-        } else if free < 2 * reserve + snapshots || (free as f64) < size as f64 * MIN_FREE_RATIO {
+        } else if free < 2 * reserve + snapshot_bytes || (free as f64) < size as f64 * MIN_FREE_RATIO {
             CheckResult::warning(found)
                 .because(impact)
                 .with_fix("free disk space: a nearly full file system is also slower")

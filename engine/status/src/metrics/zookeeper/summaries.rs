@@ -31,19 +31,19 @@ fn latencies(stats: &Measurements) -> Vec<Family> {
     let Measurements { io, frontend, .. } = stats;
     let log = &io.log;
     vec![
-        advanced("readlatency", "Read latency, in milliseconds.", &frontend.reads),
-        advanced(
+        advanced_millis("readlatency", "Read latency, in milliseconds.", &frontend.reads),
+        advanced_millis(
             "updatelatency",
             "Latency of writes, syncs and session requests of this server's clients, in milliseconds.",
             &frontend.updates,
         ),
-        basic(
+        basic_millis(
             "fsynctime",
             "Time until a transaction log write is durable (fsync latency), in milliseconds.",
             &log.synced,
         ),
-        basic("snapshottime", "Time to take a snapshot, in milliseconds.", &io.snapshots),
-        basic("restore_time", "Duration of restores over HTTP, in milliseconds.", &stats.admin.restores),
+        basic_millis("snapshottime", "Time to take a snapshot, in milliseconds.", &io.snapshots),
+        basic_millis("restore_time", "Duration of restores over HTTP, in milliseconds.", &stats.admin.restores),
     ]
 }
 
@@ -52,23 +52,23 @@ fn elections(mode: Mode, stats: &Measurements) -> Vec<Family> {
     let observes = mode == Mode::Observer;
     let empty = Histogram::default();
     vec![
-        basic(
+        basic_millis(
             "unavailable_time",
             "Duration of periods without a leader, until this server had caught up with the new one, in milliseconds.",
             &io.role.without_leader,
         ),
-        basic(
+        basic_millis(
             "leader_unavailable_time",
             "Duration of periods without a leader after which this server became leader, in milliseconds.",
             &io.role.until_leading,
         ),
-        basic("election_time", "Duration of leader elections, in milliseconds.", &io.role.elections),
-        basic(
+        basic_millis("election_time", "Duration of leader elections, in milliseconds.", &io.role.elections),
+        basic_millis(
             "follower_sync_time",
             "Time that this server took to catch up after an election, in milliseconds. Empty while it is an observer.",
             if observes { &empty } else { &io.role.syncs },
         ),
-        basic(
+        basic_millis(
             "observer_sync_time",
             "Time that this server took to catch up after an election, in milliseconds. Empty unless it is an \
              observer.",
@@ -84,38 +84,38 @@ fn write_stages(mode: Mode, stats: &Measurements) -> Vec<Family> {
     let empty = Histogram::default();
     let quorum = if matches!(mode, Mode::Leader | Mode::Standalone) { &stages.quorum } else { &empty };
     vec![
-        advanced(
+        advanced_millis(
             "prep_processor_queue_time_ms",
             "Time from the arrival of a request until it is validated or forwarded to the leader, in milliseconds.",
             &io.replica.queue,
         ),
-        basic(
+        basic_millis(
             "prep_process_time",
             "Duration of the event loop iterations that validate requests, in milliseconds.",
             &stages.prepare,
         ),
-        advanced(
+        advanced_millis(
             "sync_processor_queue_and_flush_time_ms",
             "Time from queuing a transaction for the transaction log until it is on disk, in milliseconds.",
             &stages.log,
         ),
-        advanced(
+        advanced_millis(
             "sync_processor_queue_flush_time_ms",
             "Latency of durable transaction log writes, in milliseconds.",
             &log.synced,
         ),
-        advanced(
+        advanced_millis(
             "quorum_ack_latency",
             "Time from queuing a transaction for the transaction log until it is committed, in milliseconds. Includes \
              earlier roles; empty unless this server is now the leader or standalone.",
             quorum,
         ),
-        advanced(
+        advanced_millis(
             "write_final_proc_time_ms",
             "Duration of the event loop iterations that apply transactions, in milliseconds.",
             &stages.apply,
         ),
-        plain("sync_processor_batch_size", "Transactions per transaction log write.", &log.batch_frames),
+        basic_unitless("sync_processor_batch_size", "Transactions per transaction log write.", &log.batch_frames),
     ]
 }
 
@@ -126,10 +126,10 @@ fn watches(stats: &Measurements) -> Vec<Family> {
     let changed = frontend.notified_of(EventType::NodeDataChanged);
     let children = frontend.notified_of(EventType::NodeChildrenChanged);
     vec![
-        plain("node_created_watch_count", "Watchers notified of a created znode.", created),
-        plain("node_deleted_watch_count", "Watchers notified of a deleted znode.", deleted),
-        plain("node_changed_watch_count", "Watchers notified of changed data.", changed),
-        plain("node_children_watch_count", "Watchers notified of changed children.", children),
+        basic_unitless("node_created_watch_count", "Watchers notified of a created znode.", created),
+        basic_unitless("node_deleted_watch_count", "Watchers notified of a deleted znode.", deleted),
+        basic_unitless("node_changed_watch_count", "Watchers notified of changed data.", changed),
+        basic_unitless("node_children_watch_count", "Watchers notified of changed children.", children),
     ]
 }
 
@@ -140,22 +140,22 @@ fn startup(loaded: Loaded) -> [Family; 2] {
     took.record_time(loaded.took);
     transactions.record(loaded.transactions);
     let help = "Time to load the data from disk at startup, in milliseconds. Not cleared by a statistics reset.";
-    let load_time = basic("dbinittime", help, &took);
+    let load_time = basic_millis("dbinittime", help, &took);
     let help = "Transactions read from the transaction log at startup. Not cleared by a statistics reset.";
-    [load_time, plain("startup_txns_loaded", help, &transactions)]
+    [load_time, basic_unitless("startup_txns_loaded", help, &transactions)]
 }
 
 /// Returns a summary of durations.
-fn basic(name: &'static str, help: &'static str, histogram: &Histogram) -> Family {
+fn basic_millis(name: &'static str, help: &'static str, histogram: &Histogram) -> Family {
     Family::summary(name, help, Unit::Millis, DetailLevel::Basic, histogram)
 }
 
 /// Returns a summary of durations, with the higher quantiles.
-fn advanced(name: &'static str, help: &'static str, histogram: &Histogram) -> Family {
+fn advanced_millis(name: &'static str, help: &'static str, histogram: &Histogram) -> Family {
     Family::summary(name, help, Unit::Millis, DetailLevel::Advanced, histogram)
 }
 
 /// Returns a summary of numbers without a unit.
-fn plain(name: &'static str, help: &'static str, histogram: &Histogram) -> Family {
+fn basic_unitless(name: &'static str, help: &'static str, histogram: &Histogram) -> Family {
     Family::summary(name, help, Unit::Plain, DetailLevel::Basic, histogram)
 }

@@ -145,7 +145,7 @@ fn rounds_are_accumulated() {
 
 #[test]
 fn lost_writes_and_stale_reads_are_failures() {
-    let breach = || Some(Verification { breaches: vec!["s: lost".into()], ..Verification::default() });
+    let breach = || Some(Verification { violations: vec!["s: lost".into()], ..Verification::default() });
     assert_eq!(Accumulator::default().conclude(Vec::new(), true, breach(), 0.0).status, Status::Failed);
     let mut stale = record();
     stale.recording.stale_reads = vec!["client 0".into()];

@@ -29,40 +29,42 @@ pub fn check_child_lists(
     let children = model.children.get(path).map_or(&[][..], Vec::as_slice);
     let mut changes: Vec<(&Change, &str)> = Vec::new();
     for &child in children {
-        changes.extend(creates_and_deletes(&model.path(child).changes).map(|change| (change, child)));
+        changes.extend(creates_and_deletes(&model.node_history(child).changes).map(|change| (change, child)));
     }
     changes.sort_by_key(|(change, _)| (change.zxid, change.part));
     lists.sort_by_key(|listing| listing.stat.pzxid);
-    let (mut existing, mut next) = (BTreeSet::new(), 0);
+    let mut existing = BTreeSet::new();
+    let mut next_change = 0;
     for Listing { index, names, stat } in lists {
         let op = history.ops[index];
-        while let Some((change, child)) = changes.get(next).filter(|(change, _)| change.zxid <= stat.pzxid) {
+        while let Some((change, child)) = changes.get(next_change).filter(|(change, _)| change.zxid <= stat.pzxid) {
             if change.after.is_some() {
                 existing.insert(*child);
             } else {
                 existing.remove(child);
             }
-            next += 1;
+            next_change += 1;
         }
         let listed: BTreeSet<String> = names.iter().map(|name| format!("{path}/{name}")).collect();
         for child in &listed {
+            // A sequential create without a response may have created this child.
             let unresolved =
-                sequential_prefix(child).is_some_and(|prefix| model.unresolved_sequentials.contains_key(prefix));
+                sequential_prefix(child).is_some_and(|prefix| model.unresolved_sequentials.contains(prefix));
             if !existing.contains(child.as_str())
                 && !unresolved
-                && !model.path(child).is_uncertain(stat.pzxid, stat.pzxid)
+                && !model.node_history(child).is_uncertain(stat.pzxid, stat.pzxid)
             {
-                let last = history.describe_previous(model.path(child).last_through(stat.pzxid));
-                report.add_violation(CHILDREN_GUARANTEE, || format!("{op}: {child} should not be listed; {last}"));
+                let cause = history.describe_previous(model.node_history(child).last_through(stat.pzxid));
+                report.add_violation(CHILDREN_GUARANTEE, || format!("{op}: {child} should not be listed; {cause}"));
             }
         }
         for child in existing.iter().filter(|child| !listed.contains(**child)) {
-            if !model.path(child).is_uncertain(stat.pzxid, stat.pzxid) {
-                let last = history.describe_previous(model.path(child).last_through(stat.pzxid));
-                report.add_violation(CHILDREN_GUARANTEE, || format!("{op}: {child} is missing; {last}"));
+            if !model.node_history(child).is_uncertain(stat.pzxid, stat.pzxid) {
+                let cause = history.describe_previous(model.node_history(child).last_through(stat.pzxid));
+                report.add_violation(CHILDREN_GUARANTEE, || format!("{op}: {child} is missing; {cause}"));
             }
         }
-        let missed = changes.get(next).filter(|(change, _)| change.zxid <= history.last_seen_zxid[index]);
+        let missed = changes.get(next_change).filter(|(change, _)| change.zxid <= history.last_seen_zxid[index]);
         if let Some((change, child)) = missed {
             report.add_violation(CHILDREN_GUARANTEE, || {
                 format!(

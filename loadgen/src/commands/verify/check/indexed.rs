@@ -54,6 +54,7 @@ impl<'h> IndexedHistory<'h> {
         history
     }
 
+    /// Sweeps over the calls in time order, and tracks the newest zxid of the responses that preceded each.
     fn compute_floors(&self) -> Vec<Floor> {
         let mut returned: Vec<(u64, usize)> =
             (0..self.ops.len()).filter_map(|index| Some((self.ops[index].returned?, index))).collect();
@@ -62,12 +63,10 @@ impl<'h> IndexedHistory<'h> {
         called.sort_unstable();
         let mut floors = vec![Floor::default(); self.ops.len()];
         let mut newest = Floor::default();
-        let mut next = 0;
+        let mut responses = returned.into_iter().peekable();
         for (called_at, index) in called {
-            while next < returned.len() && returned[next].0 < called_at {
-                let earlier = returned[next].1;
+            while let Some((_, earlier)) = responses.next_if(|&(returned_at, _)| returned_at < called_at) {
                 newest = newest.max(Floor { zxid: self.ops[earlier].zxid, op: earlier });
-                next += 1;
             }
             floors[index] = newest;
         }

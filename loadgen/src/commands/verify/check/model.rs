@@ -4,7 +4,7 @@ use super::indexed::IndexedHistory;
 use super::node_history::{Change, Node, NodeHistory, UncertainChange};
 use super::report::CheckReport;
 use crate::commands::verify::history::{OpRequest, OpResponse, Stat};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 /// A key in result files. Users see the name in `results::guarantees`.
 const VALUE_GUARANTEE: &str = "what is read was written";
@@ -14,12 +14,12 @@ pub const SEQUENCE_DIGITS: usize = 10;
 
 /// The changes of every node, as far as the history reveals them.
 pub struct Model<'h> {
-    paths: HashMap<&'h str, NodeHistory>,
+    nodes: HashMap<&'h str, NodeHistory>,
     /// Paths of the children that a node had or may have had, except for `unresolved_sequentials`.
     pub children: HashMap<&'h str, Vec<&'h str>>,
-    /// Sequential creates that got no response and whose value nobody read, so that their full path is unknown: the
-    /// operation's index, by the requested path.
-    pub unresolved_sequentials: HashMap<&'h str, usize>,
+    /// Requested paths of the sequential creates that got no response and whose value nobody read, so that their
+    /// sequence number is unknown.
+    pub unresolved_sequentials: HashSet<&'h str>,
     /// Zxid at which each operation took effect; `None` for reads, errors, and writes without a response whose value
     /// nobody read.
     applied_zxid: Vec<Option<i64>>,
@@ -32,9 +32,9 @@ impl<'h> Model<'h> {
         let applied_zxid =
             history.ops.iter().map(|op| (op.is_ok() && op.request.is_write()).then_some(op.zxid)).collect();
         let mut model = Model {
-            paths: HashMap::new(),
+            nodes: HashMap::new(),
             children: HashMap::new(),
-            unresolved_sequentials: HashMap::new(),
+            unresolved_sequentials: HashSet::new(),
             applied_zxid,
         };
         let observed_paths = model.match_reads_to_writes(history, report);
@@ -46,12 +46,12 @@ impl<'h> Model<'h> {
             .count() as u64;
         model.add_known_changes(history, &observed_paths);
         model.add_uncertain_changes(history);
-        for path in model.paths.values_mut() {
-            path.changes.sort_by_key(|change| (change.zxid, change.part));
-            path.fill_in_unacknowledged_sets();
+        for node_history in model.nodes.values_mut() {
+            node_history.changes.sort_by_key(|change| (change.zxid, change.part));
+            node_history.fill_in_unacknowledged_sets();
         }
         model.add_session_ends(history);
-        let parents: Vec<(&str, &str)> = model.paths.keys().filter_map(|&path| Some((parent(path)?, path))).collect();
+        let parents: Vec<(&str, &str)> = model.nodes.keys().filter_map(|&path| Some((parent(path)?, path))).collect();
         for (parent, path) in parents {
             model.children.entry(parent).or_default().push(path);
         }
@@ -59,13 +59,14 @@ impl<'h> Model<'h> {
     }
 
     /// Returns the changes of a path; none if no client ever wrote to it.
-    pub fn path(&self, path: &str) -> &NodeHistory {
+    pub fn node_history(&self, path: &str) -> &NodeHistory {
         static EMPTY: NodeHistory = NodeHistory { changes: Vec::new(), uncertain: Vec::new() };
-        self.paths.get(path).unwrap_or(&EMPTY)
+        self.nodes.get(path).unwrap_or(&EMPTY)
     }
 
-    pub fn paths(&self) -> impl Iterator<Item = (&'h str, &NodeHistory)> {
-        self.paths.iter().map(|(path, node)| (*path, node))
+    /// Returns the changes of every node, with its path.
+    pub fn node_histories(&self) -> impl Iterator<Item = (&'h str, &NodeHistory)> {
+        self.nodes.iter().map(|(path, node)| (*path, node))
     }
 
     /// Finds the write of every value that was read, which proves that the write was applied. For writes without a
@@ -156,7 +157,7 @@ impl<'h> Model<'h> {
                     OpRequest::Delete { path, .. } => (path.as_str(), None),
                     _ => continue,
                 };
-                self.paths.entry(path).or_default().changes.push(Change { zxid, part, op: index, after });
+                self.nodes.entry(path).or_default().changes.push(Change { zxid, part, op: index, after });
             }
         }
     }
@@ -177,10 +178,10 @@ impl<'h> Model<'h> {
             for request in op.request.parts() {
                 match request {
                     OpRequest::Create { path, sequential: true, .. } => {
-                        self.unresolved_sequentials.insert(path, index);
+                        self.unresolved_sequentials.insert(path.as_str());
                     }
                     OpRequest::Create { path, .. } | OpRequest::Set { path, .. } | OpRequest::Delete { path, .. } => {
-                        self.paths.entry(path).or_default().uncertain.push(candidate);
+                        self.nodes.entry(path).or_default().uncertain.push(candidate);
                     }
                     _ => {}
                 }
@@ -198,19 +199,20 @@ impl<'h> Model<'h> {
             }
             last_zxids.insert(op.session, history.last_seen_zxid[index].max(op.zxid));
         }
-        for path in self.paths.values_mut() {
+        for node_history in self.nodes.values_mut() {
             let mut removals = Vec::new();
-            let unacknowledged = path.uncertain.clone();
-            for (index, change) in path.changes.iter().enumerate() {
+            let unacknowledged = node_history.uncertain.clone();
+            for (index, change) in node_history.changes.iter().enumerate() {
                 let Some(Node { owner, .. }) = change.after.filter(|node| node.owner != 0) else { continue };
-                let next_zxid = path.changes.get(index + 1).map_or(i64::MAX, |next| next.zxid);
-                let may_be_gone = |zxid: i64| {
-                    unacknowledged.iter().any(|candidate| candidate.low < zxid && candidate.high > change.zxid)
-                };
+                let next_zxid = node_history.changes.get(index + 1).map_or(i64::MAX, |next| next.zxid);
+                let may_be_gone =
+                    |zxid: i64| unacknowledged.iter().any(|candidate| candidate.overlaps(change.zxid, zxid));
                 match close_ops.get(&owner).map(|&op| (op, history.ops[op].zxid)) {
                     // A write without a response may have deleted the node before the session closed.
                     Some((_, close_zxid)) if close_zxid < next_zxid && may_be_gone(close_zxid) => {
-                        path.uncertain.push(UncertainChange { low: change.zxid, high: close_zxid.saturating_add(1) });
+                        node_history
+                            .uncertain
+                            .push(UncertainChange { low: change.zxid, high: close_zxid.saturating_add(1) });
                     }
                     // The highest part number sorts the removal after every other change at its zxid.
                     Some((op, close_zxid)) if close_zxid < next_zxid => {
@@ -218,14 +220,14 @@ impl<'h> Model<'h> {
                     }
                     Some(_) => {}
                     // The session may have expired at any time after its last response.
-                    None => path.uncertain.push(UncertainChange {
+                    None => node_history.uncertain.push(UncertainChange {
                         low: last_zxids.get(&owner).copied().unwrap_or(0).max(change.zxid),
                         high: i64::MAX,
                     }),
                 }
             }
-            path.changes.extend(removals);
-            path.changes.sort_by_key(|change| (change.zxid, change.part));
+            node_history.changes.extend(removals);
+            node_history.changes.sort_by_key(|change| (change.zxid, change.part));
         }
     }
 }

@@ -23,7 +23,8 @@ pub struct Change {
 }
 
 impl Change {
-    /// Decides from the change alone, because the preceding state may be unknown.
+    /// Returns true if the change created or deleted the node. It does not consult the preceding state, which may be
+    /// unknown.
     pub fn is_create_or_delete(&self) -> bool {
         self.after.is_none_or(|node| node.czxid == Some(self.zxid))
     }
@@ -34,6 +35,13 @@ impl Change {
 pub struct UncertainChange {
     pub low: i64,
     pub high: i64,
+}
+
+impl UncertainChange {
+    /// Returns true if the change may have happened after the zxid `after` and no later than `through`.
+    pub fn overlaps(&self, after: i64, through: i64) -> bool {
+        self.low < through && self.high > after
+    }
 }
 
 /// Changes of a path over time.
@@ -71,18 +79,18 @@ impl NodeHistory {
         self.changes[..self.count_through(zxid)].last()
     }
 
-    /// Returns true if an operation with unknown outcome, or the end of a session, may have changed the node up to
-    /// `high`, and after the last known change up to `low`.
+    /// Returns true if the known changes do not determine the node's state from `low` through `high`: an operation with
+    /// unknown outcome, or the end of a session, may have changed it since the last known change at or before `low`.
     pub fn is_uncertain(&self, low: i64, high: i64) -> bool {
         let last_known = self.last_through(low).map_or(0, |change| change.zxid);
-        self.uncertain.iter().any(|candidate| candidate.low < high && candidate.high > last_known)
+        self.uncertain.iter().any(|candidate| candidate.overlaps(last_known, high))
     }
 
     /// Returns true if the condition may have held for the node at some point from `low` through `high`.
     pub fn may_satisfy(&self, low: i64, high: i64, predicate: impl Fn(Option<Node>) -> bool) -> bool {
         let first = self.count_through(low);
         let before = first.checked_sub(1).and_then(|index| self.changes[index].after);
-        let during = self.changes[first..].iter().take_while(|change| change.zxid <= high);
-        predicate(before) || during.into_iter().any(|change| predicate(change.after)) || self.is_uncertain(low, high)
+        let mut during = self.changes[first..].iter().take_while(|change| change.zxid <= high);
+        predicate(before) || during.any(|change| predicate(change.after)) || self.is_uncertain(low, high)
     }
 }

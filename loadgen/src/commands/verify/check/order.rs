@@ -6,6 +6,17 @@ use super::report::CheckReport;
 use crate::commands::verify::history::{Entry, Op, OpRequest, OpResponse};
 use std::collections::HashMap;
 
+// These texts are keys in result files. Users see the names in `results::guarantees`.
+const SESSION_ZXID_GUARANTEE: &str = "a session's zxids never go back";
+const CLOSED_SESSION_GUARANTEE: &str = "a session that has ended does nothing more";
+const SESSION_ORDER_GUARANTEE: &str = "a session's writes take effect in order";
+const REAL_TIME_GUARANTEE: &str = "writes are in real-time order";
+const UNIQUE_ZXID_GUARANTEE: &str = "each write has a zxid of its own";
+const SYNC_GUARANTEE: &str = "after a sync nothing is older than what was seen before it";
+const FAILED_WRITE_GUARANTEE: &str = "refusals are as current as writes";
+const SEQUENCE_GUARANTEE: &str = "sequence numbers rise";
+const EXPIRY_GUARANTEE: &str = "a session lives as long as it is heard";
+
 pub fn check(history: &IndexedHistory<'_>, strict_sync: bool, report: &mut CheckReport) {
     check_session_order(history, report);
     check_real_time_order(history, strict_sync, report);
@@ -16,20 +27,19 @@ pub fn check(history: &IndexedHistory<'_>, strict_sync: bool, report: &mut Check
 /// Checks that the zxids of a session never go back, that its writes are in order, and that it gets no response after
 /// its close.
 fn check_session_order(history: &IndexedHistory<'_>, report: &mut CheckReport) {
-    let mut newest: HashMap<i64, usize> = HashMap::new();
+    // Indices of operations, by session.
+    let mut last_response: HashMap<i64, usize> = HashMap::new();
     let mut last_write: HashMap<i64, usize> = HashMap::new();
-    let mut closed: HashMap<i64, usize> = HashMap::new();
+    let mut close_op: HashMap<i64, usize> = HashMap::new();
     for (index, op) in history.ops.iter().enumerate().filter(|(_, op)| op.returned.is_some()) {
-        if let Some(&previous) = newest.get(&op.session)
+        if let Some(&previous) = last_response.get(&op.session)
             && history.ops[previous].zxid > op.zxid
         {
-            report.add_violation("a session's zxids never go back", || {
-                format!("{op} came after {}", history.ops[previous])
-            });
+            report.add_violation(SESSION_ZXID_GUARANTEE, || format!("{op} came after {}", history.ops[previous]));
         }
-        newest.insert(op.session, index);
-        if let Some(&close) = closed.get(&op.session) {
-            report.add_violation("a session that has ended does nothing more", || {
+        last_response.insert(op.session, index);
+        if let Some(&close) = close_op.get(&op.session) {
+            report.add_violation(CLOSED_SESSION_GUARANTEE, || {
                 format!("{op} received a response after {}", history.ops[close])
             });
         }
@@ -37,13 +47,13 @@ fn check_session_order(history: &IndexedHistory<'_>, report: &mut CheckReport) {
             if let Some(&previous) = last_write.get(&op.session)
                 && history.ops[previous].zxid >= op.zxid
             {
-                report.add_violation("a session's writes take effect in order", || {
+                report.add_violation(SESSION_ORDER_GUARANTEE, || {
                     format!("{op} was sent after {}", history.ops[previous])
                 });
             }
             last_write.insert(op.session, index);
             if op.request == OpRequest::Close {
-                closed.insert(op.session, index);
+                close_op.insert(op.session, index);
             }
         }
     }
@@ -59,15 +69,15 @@ fn check_real_time_order(history: &IndexedHistory<'_>, strict_sync: bool, report
         let describe = || format!("{op} was sent after {} had completed", history.ops[earlier]);
         if op.is_ok() && op.request.is_write() {
             if op.zxid <= floor {
-                report.add_violation("writes are in real-time order", describe);
+                report.add_violation(REAL_TIME_GUARANTEE, describe);
             }
             if let Some(other) = write_by_zxid.insert(op.zxid, index) {
-                report.add_violation("each write has a zxid of its own", || format!("{op} and {}", history.ops[other]));
+                report.add_violation(UNIQUE_ZXID_GUARANTEE, || format!("{op} and {}", history.ops[other]));
             }
         } else if strict_sync && matches!(op.request, OpRequest::Sync { .. }) && op.is_ok() && op.zxid < floor {
-            report.add_violation("after a sync nothing is older than what was seen before it", describe);
+            report.add_violation(SYNC_GUARANTEE, describe);
         } else if op.request.is_write() && op.zxid < floor {
-            report.add_violation("refusals are as current as writes", describe);
+            report.add_violation(FAILED_WRITE_GUARANTEE, describe);
         }
     }
 }
@@ -86,7 +96,7 @@ fn check_sequence_numbers(history: &IndexedHistory<'_>, report: &mut CheckReport
                     .map(str::parse)
                 {
                     Some(Ok(number)) => by_parent.entry(parent).or_default().push((op.zxid, number, op)),
-                    _ => report.add_violation("sequence numbers rise", || format!("{op} created {path}")),
+                    _ => report.add_violation(SEQUENCE_GUARANTEE, || format!("{op} created {path}")),
                 }
             }
         }
@@ -97,7 +107,7 @@ fn check_sequence_numbers(history: &IndexedHistory<'_>, report: &mut CheckReport
             let (_, earlier_number, earlier) = pair[0];
             let (_, later_number, later) = pair[1];
             if later_number <= earlier_number {
-                report.add_violation("sequence numbers rise", || {
+                report.add_violation(SEQUENCE_GUARANTEE, || {
                     format!("{earlier} got number {earlier_number} and {later} number {later_number}")
                 });
             }
@@ -131,7 +141,7 @@ fn check_expiry(history: &IndexedHistory<'_>, report: &mut CheckReport) {
                 if let (Some(op), Some(timeout_ms)) = (last_op.get(session), timeouts_ms.get(session))
                     && at.saturating_sub(op.called) < timeout_ms * 1_000_000
                 {
-                    report.add_violation("a session lives as long as it is heard", || {
+                    report.add_violation(EXPIRY_GUARANTEE, || {
                         format!(
                             "session 0x{session:x} of client {client} had expired at {:.6} s, less than its \
                              timeout of {timeout_ms} ms after {op}",

@@ -6,6 +6,7 @@ use super::model::{Model, parent};
 use super::node_history::{Change, Node, NodeHistory};
 use super::report::CheckReport;
 use crate::commands::verify::history::{Op, OpRequest, OpResponse, Stat};
+use crate::measurement::error_codes::{NO_NODE, NODE_EXISTS, NOT_EMPTY};
 use ringkeeper_protocol::error_code::ErrorCode;
 use std::collections::HashMap;
 
@@ -14,15 +15,12 @@ const WRITE_GUARANTEE: &str = "every write fits what was there";
 const ERROR_GUARANTEE: &str = "every refusal has a reason";
 const READ_GUARANTEE: &str = "reads show the state at some point between what the session has seen and the answer";
 
-const NO_NODE: i32 = ErrorCode::NoNode as i32;
 const BAD_VERSION: i32 = ErrorCode::BadVersion as i32;
-const NODE_EXISTS: i32 = ErrorCode::NodeExists as i32;
-const NOT_EMPTY: i32 = ErrorCode::NotEmpty as i32;
 const SESSION_MOVED: i32 = ErrorCode::SessionMoved as i32;
 
 pub fn check(history: &IndexedHistory<'_>, model: &Model<'_>, report: &mut CheckReport) {
     let mut lists: HashMap<&str, Vec<Listing<'_>>> = HashMap::new();
-    for (path, node_history) in model.paths() {
+    for (path, node_history) in model.node_histories() {
         check_writes(history, model, path, node_history, report);
     }
     for (index, op) in history.ops.iter().enumerate() {
@@ -33,10 +31,10 @@ pub fn check(history: &IndexedHistory<'_>, model: &Model<'_>, report: &mut Check
         match (&op.request, &op.response) {
             (OpRequest::Get { path, .. }, OpResponse::Data(_, stat))
             | (OpRequest::Exists { path, .. }, OpResponse::Stat(stat)) => {
-                check_read(history, model.path(path), index, stat, report);
+                check_read(history, model.node_history(path), index, stat, report);
             }
             (OpRequest::Children { path, .. }, OpResponse::Children(names, stat)) => {
-                check_read(history, model.path(path), index, stat, report);
+                check_read(history, model.node_history(path), index, stat, report);
                 lists.entry(path).or_default().push(Listing { index, names, stat });
             }
             _ => {}
@@ -60,8 +58,7 @@ fn check_writes(
     for change in &node_history.changes {
         let op = history.ops[change.op];
         let last_known = before.map_or(0, |before| before.zxid);
-        let is_uncertain =
-            node_history.uncertain.iter().any(|candidate| candidate.low < change.zxid && candidate.high > last_known);
+        let is_uncertain = node_history.uncertain.iter().any(|candidate| candidate.overlaps(last_known, change.zxid));
         // The preceding state must be known. The removal of an ephemeral node by a close has no precondition.
         if !is_uncertain && op.request != OpRequest::Close {
             let old = before.and_then(|before| before.after);
@@ -71,35 +68,57 @@ fn check_writes(
                 });
             }
         }
-        let parent_node = parent(path)
-            .map(|parent_node| model.path(parent_node))
-            .filter(|parent_node| !parent_node.changes.is_empty());
-        let just_before = change.zxid - 1;
-        // A multi may have created the parent itself.
-        if let Some(parent_node) = parent_node
-            && change.after.is_some()
-            && op.request.parts().len() == 1
-            && !parent_node.may_satisfy(just_before, just_before, |node| node.is_some())
-        {
-            report.add_violation(WRITE_GUARANTEE, || {
-                format!(
-                    "{op}: its parent did not exist; {}",
-                    history.describe_previous(parent_node.last_through(just_before))
-                )
-            });
-        }
-        // A deleted node must have had no children. A multi may have deleted them itself.
-        if change.after.is_none() && op.request.parts().len() == 1 && op.request != OpRequest::Close {
-            for child in model.children.get(path).into_iter().flatten() {
-                let child = model.path(child);
-                if !child.may_satisfy(just_before, just_before, |node| node.is_none()) {
-                    report.add_violation(WRITE_GUARANTEE, || {
-                        format!("{op}: it had a child; {}", history.describe_previous(child.last_through(just_before)))
-                    });
-                }
+        // A multi may itself have created the parent, or deleted the children.
+        if op.request.parts().len() == 1 {
+            if change.after.is_some() {
+                check_parent_existed(history, model, path, change, report);
+            } else if op.request != OpRequest::Close {
+                check_had_no_children(history, model, path, change, report);
             }
         }
         before = Some(change);
+    }
+}
+
+/// Checks that a node had a parent when it was created or set.
+fn check_parent_existed(
+    history: &IndexedHistory<'_>,
+    model: &Model<'_>,
+    path: &str,
+    change: &Change,
+    report: &mut CheckReport,
+) {
+    let Some(parent_path) = parent(path) else { return };
+    let parent_history = model.node_history(parent_path);
+    let just_before = change.zxid - 1;
+    // A parent without known changes may have been created before the history began.
+    if !parent_history.changes.is_empty()
+        && !parent_history.may_satisfy(just_before, just_before, |node| node.is_some())
+    {
+        report.add_violation(WRITE_GUARANTEE, || {
+            let cause = history.describe_previous(parent_history.last_through(just_before));
+            format!("{}: its parent did not exist; {cause}", history.ops[change.op])
+        });
+    }
+}
+
+/// Checks that a node had no children when it was deleted.
+fn check_had_no_children(
+    history: &IndexedHistory<'_>,
+    model: &Model<'_>,
+    path: &str,
+    change: &Change,
+    report: &mut CheckReport,
+) {
+    let just_before = change.zxid - 1;
+    for child in model.children.get(path).into_iter().flatten() {
+        let child_history = model.node_history(child);
+        if !child_history.may_satisfy(just_before, just_before, |node| node.is_none()) {
+            report.add_violation(WRITE_GUARANTEE, || {
+                let cause = history.describe_previous(child_history.last_through(just_before));
+                format!("{}: it had a child; {cause}", history.ops[change.op])
+            });
+        }
     }
 }
 
@@ -111,17 +130,18 @@ fn write_conflict(op: &Op, change: &Change, old: Option<Node>) -> Option<String>
             let Some(old) = old else { return Some("did not exist".into()) };
             let new = change.after?;
             match (old.version, new.version) {
-                (Some(old), _) if *version >= 0 && old != *version => Some(format!("was at version {old}")),
-                (Some(old), Some(new)) if new != old + 1 => Some(format!("went from version {old} to {new}")),
+                (Some(actual), _) if *version >= 0 && actual != *version => Some(format!("was at version {actual}")),
+                (Some(from), Some(to)) if to != from + 1 => Some(format!("went from version {from} to {to}")),
                 _ if known_to_differ(old.czxid, new.czxid) => Some("was a different znode with the same path".into()),
                 _ => None,
             }
         }
         OpRequest::Delete { version, .. } => match old {
             None => Some("did not exist".into()),
-            Some(old) => {
-                old.version.filter(|old| *version >= 0 && old != version).map(|old| format!("was at version {old}"))
-            }
+            Some(old) => old
+                .version
+                .filter(|actual| *version >= 0 && actual != version)
+                .map(|actual| format!("was at version {actual}")),
         },
         _ => None,
     }
@@ -187,8 +207,9 @@ fn check_error(history: &IndexedHistory<'_>, model: &Model<'_>, index: usize, re
         }
         request => request,
     };
-    let may_satisfy =
-        |path: &str, predicate: &dyn Fn(Option<Node>) -> bool| model.path(path).may_satisfy(low, op.zxid, predicate);
+    let may_satisfy = |path: &str, predicate: &dyn Fn(Option<Node>) -> bool| {
+        model.node_history(path).may_satisfy(low, op.zxid, predicate)
+    };
     let absent = |path: &str| may_satisfy(path, &|node| node.is_none());
     let (justified, subject) = match (op.err, request) {
         (NO_NODE, OpRequest::Create { path, .. }) => {
@@ -217,7 +238,7 @@ fn check_error(history: &IndexedHistory<'_>, model: &Model<'_>, index: usize, re
         }
         (NOT_EMPTY, OpRequest::Delete { path, .. }) => {
             let mut children = model.children.get(path.as_str()).into_iter().flatten();
-            let unresolved = model.unresolved_sequentials.keys().any(|unresolved| parent(unresolved) == Some(path));
+            let unresolved = model.unresolved_sequentials.iter().any(|prefix| parent(prefix) == Some(path));
             (unresolved || children.any(|child| may_satisfy(child, &|node| node.is_some())), path.as_str())
         }
         // The session had moved to another server, so the request was not executed. That is valid in any state.
@@ -225,7 +246,7 @@ fn check_error(history: &IndexedHistory<'_>, model: &Model<'_>, index: usize, re
         _ => (false, "/"),
     };
     if !justified {
-        let node = model.path(subject);
+        let node = model.node_history(subject);
         let guarantee = if op.request.is_write() { ERROR_GUARANTEE } else { READ_GUARANTEE };
         report.add_violation(guarantee, || {
             format!(

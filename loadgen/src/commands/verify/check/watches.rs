@@ -15,7 +15,7 @@ const ONCE_GUARANTEE: &str = "a watch fires once, and for a reason";
 /// A watch that has not fired.
 #[derive(Clone, Copy)]
 struct Watch {
-    /// Zxid of the response that set the watch.
+    /// Zxid of the response that set the watch or, for a missing node, last restored it.
     since: i64,
     /// Index of the operation that set the watch.
     op: usize,
@@ -69,8 +69,8 @@ pub fn check<'h>(history: &IndexedHistory<'h>, model: &'h Model<'h>, report: &mu
     }
 }
 
-fn describe_event(kind: i32) -> &'static str {
-    match kind {
+fn describe_event(event_type: i32) -> &'static str {
+    match event_type {
         WatcherEvent::CREATED => "was created",
         WatcherEvent::DELETED => "was deleted",
         WatcherEvent::DATA_CHANGED => "had its data changed",
@@ -83,31 +83,31 @@ fn describe_event(kind: i32) -> &'static str {
 struct Triggers<'h> {
     model: &'h Model<'h>,
     /// Zxids at which the children of each node changed.
-    zxids: HashMap<&'h str, Vec<i64>>,
+    child_change_zxids: HashMap<&'h str, Vec<i64>>,
 }
 
 impl<'h> Triggers<'h> {
     fn new(model: &'h Model<'h>) -> Triggers<'h> {
-        let mut zxids: HashMap<&'h str, Vec<i64>> = HashMap::new();
+        let mut child_change_zxids: HashMap<&'h str, Vec<i64>> = HashMap::new();
         for (&parent, children) in &model.children {
-            let zxids = zxids.entry(parent).or_default();
+            let zxids = child_change_zxids.entry(parent).or_default();
             for child in children {
-                let changes = model.path(child).changes.iter();
+                let changes = model.node_history(child).changes.iter();
                 zxids.extend(changes.filter(|change| change.is_create_or_delete()).map(|change| change.zxid));
             }
             zxids.sort_unstable();
         }
-        Triggers { model, zxids }
+        Triggers { model, child_change_zxids }
     }
 
     /// Returns the zxid of the first known change after a zxid that fires a watch of this kind.
     fn next_trigger(&self, path: &str, kind: WatchKind, since: i64) -> Option<i64> {
-        let node = self.model.path(path);
+        let node = self.model.node_history(path);
         match kind {
             WatchKind::Data => node.first_after(since).map(|change| change.zxid),
             WatchKind::Child => {
                 let deletion = node.changes[node.count_through(since)..].iter().find(|change| change.after.is_none());
-                let zxids = self.zxids.get(path).map_or(&[][..], Vec::as_slice);
+                let zxids = self.child_change_zxids.get(path).map_or(&[][..], Vec::as_slice);
                 let child = zxids.get(zxids.partition_point(|zxid| *zxid <= since)).copied();
                 child.into_iter().chain(deletion.map(|change| change.zxid)).min()
             }
@@ -116,12 +116,13 @@ impl<'h> Triggers<'h> {
 
     /// Returns true if an operation of unknown outcome, or the end of a session, may have fired the watch.
     fn is_uncertain(&self, path: &str, kind: WatchKind, since: i64) -> bool {
-        let unknown = |path: &str| self.model.path(path).uncertain.iter().any(|candidate| candidate.high > since);
+        let unknown =
+            |path: &str| self.model.node_history(path).uncertain.iter().any(|candidate| candidate.high > since);
         let mut children = self.model.children.get(path).into_iter().flatten();
         unknown(path)
             || kind == WatchKind::Child
                 && (children.any(|child| unknown(child))
-                    || self.model.unresolved_sequentials.keys().any(|prefix| parent(prefix) == Some(path)))
+                    || self.model.unresolved_sequentials.iter().any(|prefix| parent(prefix) == Some(path)))
     }
 }
 
@@ -188,12 +189,12 @@ impl<'h> SessionWatches<'h> {
 
     /// Handles an event. Removes the watches that it fires. Returns an error if there are none, or no change explains
     /// it. The event's type selects the watches, but is not compared with the type of the change.
-    fn on_event(&mut self, path: &'h str, kind: i32, zxid: i64, triggers: &Triggers<'h>) -> Result<(), String> {
-        let kinds: &[WatchKind] = match kind {
+    fn on_event(&mut self, path: &'h str, event_type: i32, zxid: i64, triggers: &Triggers<'h>) -> Result<(), String> {
+        let kinds: &[WatchKind] = match event_type {
             WatcherEvent::CREATED | WatcherEvent::DATA_CHANGED => &[WatchKind::Data],
             WatcherEvent::DELETED => &[WatchKind::Data, WatchKind::Child],
             WatcherEvent::CHILDREN_CHANGED => &[WatchKind::Child],
-            _ => return Err(format!("unknown event type {kind}")),
+            _ => return Err(format!("unknown event type {event_type}")),
         };
         let triggered: Vec<(WatchKind, Watch)> =
             kinds.iter().filter_map(|&kind| Some((kind, self.watches.remove(&(path, kind))?))).collect();

@@ -51,6 +51,7 @@ fn audit(call: &ConsoleRequest<'_>, session: SessionId, closed: &JsonResult) {
     let Some(log) = &call.context.server.audit else { return };
     let outcome = match closed {
         Ok(_) => AuditOutcome::Success,
+        // The close may have been committed although no reply arrived.
         Err(rejection) if rejection.status == Status::SERVICE_UNAVAILABLE => AuditOutcome::Invoked,
         Err(_) => AuditOutcome::Failure,
     };
@@ -88,6 +89,7 @@ fn resume_and_close(call: &ConsoleRequest<'_>, id: SessionId) -> JsonResult {
             Ok(None) if attempt == 1 => {
                 return Err(Rejection::new(Status::NOT_FOUND, "the session is already closed or expired"));
             }
+            // If a retry finds no session, the previous attempt may have closed it and lost only the reply.
             Ok(_) => return Ok(json!({})),
             Err(error) if attempt < CLOSE_ATTEMPTS && was_taken_back(&error) => attempt += 1,
             Err(error) => return Err(error.into()),

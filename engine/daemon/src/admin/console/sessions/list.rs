@@ -35,7 +35,8 @@ pub(in crate::admin::console) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
     let query = parse_query(call, sees_all);
     let AllResponses { responses, is_complete } = call.query_all_servers(QueryKind::Sessions(query.clone()))?;
     let connected: usize = responses.iter().map(|(_, response)| response.connected).sum();
-    let matching: usize = responses.iter().map(|(_, response)| response.found.unwrap_or(response.sessions.len())).sum();
+    let reported_matches: usize =
+        responses.iter().map(|(_, response)| response.found.unwrap_or(response.sessions.len())).sum();
     // A server of an earlier release sends its lowest IDs, whatever the order.
     let is_sorted = query.order == SessionOrder::Id && !query.descending
         || responses.iter().all(|(_, response)| response.found.is_some() || response.sessions.len() < MAX_ENTRIES);
@@ -46,21 +47,24 @@ pub(in crate::admin::console) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
             (row.session, row.connection.as_ref().map(|(server, connection)| (*server, connection)))
         });
     };
-    let (mut found, mut rows) = (reported.len(), Vec::new());
-    let add = |sessions: Vec<ListedSession>| {
+    let (mut seen_matches, mut rows) = (reported.len(), Vec::new());
+    let merge_batch = |sessions: Vec<ListedSession>| {
         for session in sessions {
             if let Some(row) = reported.get_mut(&session.id) {
                 row.session.ephemerals = session.ephemerals;
             } else if session.id.to_string().contains(&query.text) {
-                found += 1;
+                seen_matches += 1;
                 rows.push(Row { session, connection: None });
             }
         }
         keep_first(&mut rows);
     };
-    call.reader("console: sessions").sessions(add).ok_or(StatusError::Unresponsive)?;
+    call.reader("console: sessions").sessions(merge_batch).ok_or(StatusError::Unresponsive)?;
     rows.extend(reported.into_values());
     keep_first(&mut rows);
+    // Both counts are lower bounds: the servers count only connected sessions, and a session that none of them has
+    // sent can be matched here only by its ID.
+    let found = seen_matches.max(reported_matches);
     let sessions = rows.iter().map(|Row { session, connection }| {
         json!({
             "id": session.id.to_string(),
@@ -73,7 +77,7 @@ pub(in crate::admin::console) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
     Ok(json!({
         "total": server.clients.global_sessions + server.clients.local_sessions,
         "connected": connected,
-        "found": found.max(matching),
+        "found": found,
         "isComplete": is_complete && is_sorted,
         "sessions": sessions.collect::<Vec<_>>(),
         "showsUsers": sees_all,

@@ -80,7 +80,8 @@ impl Outcome {
 }
 
 /// Deletes a subtree from its leaves up, as a client would: znode by znode, each with its own ACL check. This is not
-/// atomic: a partial deletion returns `Ok`, with `complete` set to false.
+/// atomic: a partial deletion returns `Ok`, with `complete` set to false. Nothing is deleted if the subtree exceeds
+/// the size limits, or has more znodes than the user has confirmed.
 pub(in crate::admin::console) fn delete(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let DeleteRequest { path, count } = parse(body)?;
     check_root(&path)?;
@@ -88,6 +89,7 @@ pub(in crate::admin::console) fn delete(call: &ConsoleRequest<'_>, body: &[u8]) 
     // The walk reads this server's tree, which must not lag behind the leader's.
     session.send(&Request::Sync { path: Some((&path).into()) })?;
     session.reply(|| "sync".to_owned())?;
+    // This drops the walk's permit, so other listings need not wait for the deletes.
     let walk = walk(call, &path, Detail::Stat)?.walk.check_limits()?;
     let total = walk.count();
     if total > count {

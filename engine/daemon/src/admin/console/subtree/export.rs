@@ -24,7 +24,7 @@ pub(in crate::admin::console) struct Export {
     _permit: OwnedSemaphorePermit,
 }
 
-/// Converts one znode at a time: as a single [`Value`], they would take more than ten times the size of the response.
+/// Converts one znode at a time: as a single `Value`, they would take more than ten times the size of the response.
 fn serialize_znodes<S: Serializer>(znodes: &BTreeMap<String, Znode>, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(znodes.iter().map(|(path, znode)| {
         let content = znode.content.as_ref();

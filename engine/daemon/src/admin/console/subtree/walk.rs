@@ -16,8 +16,9 @@ use ringkeeper_core::work::{self, Budget};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::OwnedSemaphorePermit;
 
-/// Largest subtree, in znodes and in bytes of paths and, for an export, of data and ACLs.
+/// Maximum number of znodes in a subtree.
 pub(super) const MAX_ZNODES: usize = 10_000;
+/// Maximum total size of a subtree's paths and, for an export, of its data and ACLs.
 pub(super) const MAX_BYTES: usize = 8 << 20;
 
 /// What a walk collects of each znode.
@@ -124,7 +125,7 @@ impl Walk {
         let content = (self.detail == Detail::Content)
             .then(|| Content { data: znode.data.map(<[u8]>::to_vec), acl: Entry::list_for(&znode) });
         if let Some(Content { data, acl }) = &content {
-            let bytes = data.as_ref().map_or(0, Vec::len) + acl.iter().map(Entry::bytes).sum::<usize>();
+            let bytes = data.as_ref().map_or(0, Vec::len) + acl.iter().map(Entry::memory_bytes).sum::<usize>();
             budget.charge(work::bytes(bytes));
             self.bytes += bytes;
         }
@@ -134,6 +135,7 @@ impl Walk {
         self.znodes.insert(path, Znode { stat: znode.stat, kind: kind_name(znode.node.kind()), is_deletable, content });
     }
 
+    /// Returns the number of visited znodes, including the unreadable ones.
     pub(super) fn count(&self) -> usize {
         self.znodes.len() + self.unreadable.len()
     }
@@ -155,6 +157,7 @@ pub(super) struct FinishedWalk {
     pub(super) permit: OwnedSemaphorePermit,
 }
 
+/// Rejects an invalid path, `/`, and every path in the subtree of `/zookeeper`.
 pub(super) fn check_root(root: &str) -> Result<(), Rejection> {
     path::validate(root).map_err(|()| ErrorCode::BadArguments)?;
     if root == "/" || root.split('/').nth(1) == Some("zookeeper") {
@@ -168,7 +171,7 @@ pub(super) fn check_root(root: &str) -> Result<(), Rejection> {
 pub(super) fn walk(call: &ConsoleRequest<'_>, root: &str, detail: Detail) -> Result<FinishedWalk, Rejection> {
     check_root(root)?;
     let server = tree::query_status(call)?;
-    let permissions = Permissions::of(call, &server)?;
+    let permissions = Permissions::for_user(call, &server)?;
     let reader = call.reader("console: subtree");
     let (path, user) = (root.to_owned(), permissions.clone());
     let is_deletable = reader.read(move |frontend, tree, budget| {
