@@ -41,6 +41,7 @@ impl Sockets {
     pub fn plain_port(&self) -> Option<u16> {
         let listeners = self.listeners.borrow();
         let plain = listeners.iter().find(|listening| listening.protocol != ListenerProtocol::Tls)?;
+        // `getsockname` does not fail for a bound socket.
         plain.socket.local_addr().ok().map(|address| address.port())
     }
 

@@ -102,6 +102,15 @@ pub mod code {
     pub const SESSION_CLOSED_REQUIRE_AUTH: i32 = -124;
     pub const QUOTA_EXCEEDED: i32 = -125;
     pub const THROTTLED_OP: i32 = -127;
+
+    pub(crate) const OK: i32 = 0;
+    pub(crate) const RUNTIME_INCONSISTENCY: i32 = -2;
+    pub(crate) const DATA_INCONSISTENCY: i32 = -3;
+    pub(crate) const OPERATION_TIMEOUT: i32 = -7;
+    pub(crate) const API_ERROR: i32 = -100;
+    pub(crate) const INVALID_CALLBACK: i32 = -113;
+    pub(crate) const SESSION_MOVED: i32 = -118;
+    pub(crate) const EPHEMERAL_ON_LOCAL_SESSION: i32 = -120;
 }
 
 /// Returns the text of an operating system's error without its number, which adds nothing for an operator.
@@ -121,36 +130,36 @@ pub fn brief(error: &std::io::Error) -> String {
 /// Source: `KeeperException.getCodeMessage`.
 pub fn code_message(code: i32) -> String {
     let name = match code {
-        0 => "ok",
-        -1 => "SystemError",
-        -2 => "RuntimeInconsistency",
-        -3 => "DataInconsistency",
-        -4 => "ConnectionLoss",
-        -5 => "MarshallingError",
-        -6 => "Unimplemented",
-        -7 => "OperationTimeout",
-        -8 => "BadArguments",
-        -13 => "NewConfigNoQuorum",
-        -14 => "ReconfigInProgress",
-        -100 => "APIError",
-        -101 => "NoNode",
-        -102 => "NoAuth",
-        -103 => "BadVersion",
-        -108 => "NoChildrenForEphemerals",
-        -110 => "NodeExists",
-        -111 => "Directory not empty",
-        -112 => "Session expired",
-        -113 => "Invalid callback",
-        -114 => "InvalidACL",
-        -115 => "AuthFailed",
-        -118 => "Session moved",
-        -119 => "Not a read-only call",
-        -120 => "Ephemeral node on local session",
-        -121 => "No such watcher",
-        -123 => "Reconfig is disabled",
-        -124 => "Session closed because client failed to authenticate",
-        -125 => "Quota has exceeded",
-        -127 => "Op throttled due to high load",
+        code::OK => "ok",
+        code::SYSTEM_ERROR => "SystemError",
+        code::RUNTIME_INCONSISTENCY => "RuntimeInconsistency",
+        code::DATA_INCONSISTENCY => "DataInconsistency",
+        code::CONNECTION_LOSS => "ConnectionLoss",
+        code::MARSHALLING_ERROR => "MarshallingError",
+        code::UNIMPLEMENTED => "Unimplemented",
+        code::OPERATION_TIMEOUT => "OperationTimeout",
+        code::BAD_ARGUMENTS => "BadArguments",
+        code::NEW_CONFIG_NO_QUORUM => "NewConfigNoQuorum",
+        code::RECONFIG_IN_PROGRESS => "ReconfigInProgress",
+        code::API_ERROR => "APIError",
+        code::NO_NODE => "NoNode",
+        code::NO_AUTH => "NoAuth",
+        code::BAD_VERSION => "BadVersion",
+        code::NO_CHILDREN_FOR_EPHEMERALS => "NoChildrenForEphemerals",
+        code::NODE_EXISTS => "NodeExists",
+        code::NOT_EMPTY => "Directory not empty",
+        code::SESSION_EXPIRED => "Session expired",
+        code::INVALID_CALLBACK => "Invalid callback",
+        code::INVALID_ACL => "InvalidACL",
+        code::AUTH_FAILED => "AuthFailed",
+        code::SESSION_MOVED => "Session moved",
+        code::NOT_READ_ONLY => "Not a read-only call",
+        code::EPHEMERAL_ON_LOCAL_SESSION => "Ephemeral node on local session",
+        code::NO_WATCHER => "No such watcher",
+        code::RECONFIG_DISABLED => "Reconfig is disabled",
+        code::SESSION_CLOSED_REQUIRE_AUTH => "Session closed because client failed to authenticate",
+        code::QUOTA_EXCEEDED => "Quota has exceeded",
+        code::THROTTLED_OP => "Op throttled due to high load",
         other => return format!("Unknown error {other}"),
     };
     name.to_owned()

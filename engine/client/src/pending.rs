@@ -1,6 +1,6 @@
 //! Matches responses to the requests in flight. A server responds in request order.
 
-use crate::error::Error;
+use crate::error::{Error, code};
 use crate::watches::{Watch, Watches};
 use ringkeeper_protocol::jute::{OpCode, ReadError, Response};
 use std::collections::VecDeque;
@@ -89,13 +89,13 @@ impl PendingRequests {
         let waiter = self.waiters.pop_front_if(|waiter| waiter.xid == xid).ok_or(Error::Mismatch)?;
         if let Some(Registration { path, watch, watches_missing_node }) = &waiter.registration {
             match code {
-                0 => watches.add(*watch, path),
-                crate::error::code::NO_NODE if *watches_missing_node => watches.add(Watch::Exist, path),
+                code::OK => watches.add(*watch, path),
+                code::NO_NODE if *watches_missing_node => watches.add(Watch::Exist, path),
                 _ => {}
             }
         }
         let reply = match code {
-            0 => Ok(Reply { op: waiter.op, body: body.to_vec() }),
+            code::OK => Ok(Reply { op: waiter.op, body: body.to_vec() }),
             code => Err(Error::Refused { code, path: waiter.path }),
         };
         // A caller that no longer waits does not need the response.

@@ -16,8 +16,6 @@ const MAX_MULTI_BYTES: usize = 128 << 10;
 /// Encoded size of a delete in a multi, without its path: type, done flag, error, path length and version.
 const DELETE_OVERHEAD_BYTES: usize = 4 + 1 + 4 + 4 + 4;
 const MAX_MULTIS_IN_FLIGHT: usize = 8;
-/// Error code of the operations that follow the failed one in a multi.
-const RUNTIME_INCONSISTENCY: i32 = -2;
 
 /// Result of deleting a subtree.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -94,9 +92,9 @@ impl Client {
             let Some(pending_reply) = in_flight.pop_front() else { continue };
             let reply = pending_reply.wait()?;
             let Response::Multi(results) = reply.response()? else { return Err(Error::Mismatch) };
-            // Operations before the rejected one have the code 0, and those after it `RUNTIME_INCONSISTENCY`.
+            // Operations before the rejected one have the code `OK`, and those after it `RUNTIME_INCONSISTENCY`.
             let codes = results.iter().filter_map(|result| match result {
-                MultiResult::Error(code) if code != 0 && code != RUNTIME_INCONSISTENCY => Some(code),
+                MultiResult::Error(code) if code != code::OK && code != code::RUNTIME_INCONSISTENCY => Some(code),
                 _ => None,
             });
             first_error = first_error.or(codes.map(|code| Error::refused(code, Some(root))).next());

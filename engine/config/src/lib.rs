@@ -37,7 +37,9 @@ pub use settings::key_type::Key;
 pub use settings::masking::masked_file;
 pub use settings::problem::Problems;
 pub use settings::values::server_names;
-pub use settings::{Change, Inputs, Setting, Settings, Source, changes, common, key_type, keys, units, values};
+pub use settings::{
+    Change, Inputs, Setting, SettingFlag, Settings, Source, changes, common, key_type, keys, units, values,
+};
 pub use typed::admin::Admin;
 pub use typed::client_view::{ClientView, PortStores};
 pub use typed::credentials::{Logins, OwnCredentials};

@@ -55,6 +55,7 @@ fn format_attribute(kind: &Oid<'_>, value: &Any<'_>) -> String {
         (Some(keyword), Some(text)) => format!("{keyword}={}", escape(&text)),
         (keyword, _) => {
             let name = keyword.map_or_else(|| kind.to_id_string(), str::to_owned);
+            // The value was parsed from DER, so encoding it into memory does not fail.
             let hex: String = value.to_der_vec().unwrap_or_default().iter().map(|byte| format!("{byte:02x}")).collect();
             format!("{name}=#{hex}")
         }

@@ -55,8 +55,7 @@ impl StoreReader<'_> {
             Contents::Jks(Jks { keys, chains, .. }) => self.identity_of_first_key(keys.into_iter(), chains)?,
         };
         if identity.certificates.is_empty() {
-            let hint = "put the certificate before its key: cat cert.pem key.pem > FILE";
-            return Err(self.store_error("contains no certificate", hint));
+            return Err(self.store_error("contains no certificate", COMBINE_HINT));
         }
         Ok(identity)
     }
@@ -183,10 +182,8 @@ impl StoreReader<'_> {
                 return Err(self.store_error("contains no certificate", hint));
             }
             None => {
-                return Err(self.store_error(
-                    "contains no private key",
-                    "name its file (keyPath, or --tls-key), or add it: cat cert.pem key.pem > FILE",
-                ));
+                let hint = format!("name its file (keyPath, or --tls-key), or {COMBINE_HINT}");
+                return Err(self.store_error("contains no private key", &hint));
             }
         };
         Ok(Identity { certificates, key })
@@ -236,6 +233,11 @@ impl StoreReader<'_> {
 /// Hint that lists the supported key types.
 pub(super) const SUPPORTED_KEYS_HINT: &str = "use an RSA (2048 to 4096 bits), ECDSA (P-256, P-384, P-521) or Ed25519 \
      key in PKCS8, PKCS1 or SEC1 format; keys of type RSASSA-PSS are not supported";
+
+/// Hint for a store that lacks its certificate or its key. The output must be a new file: the store is usually one of
+/// the inputs, and the shell would empty it before `cat` reads it.
+const COMBINE_HINT: &str = "use a new file with the certificate and its key, readable only by the user that needs it: \
+     (umask 077; cat cert.pem key.pem > NEW_FILE)";
 
 enum Contents {
     Pem(Pem),
@@ -360,6 +362,15 @@ mod tests {
         params.distinguished_name.push(DnType::CommonName, name);
         let key = KeyPair::generate().unwrap();
         (params.self_signed(&key).unwrap().pem(), key.serialize_pem())
+    }
+
+    #[test]
+    fn the_hint_for_an_incomplete_store_does_not_overwrite_it() {
+        let (certificate, key) = pem("own");
+        for part in [certificate, key] {
+            let error = Fixture::new(part.as_bytes(), Password::None).owner().unwrap_err();
+            assert!(error.contains("> NEW_FILE"), "{error}");
+        }
     }
 
     #[test]

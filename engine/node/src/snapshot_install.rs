@@ -276,7 +276,7 @@ impl ReplicaIo {
             }
             Step::Loading(load) => {
                 load.advance(log).map_err(|error| cannot_load(install.head.zxid, &error))?;
-                if let Some(new) = load.tree.take() {
+                if let Some(new) = load.take_tree() {
                     install.step = Step::Loaded(new);
                 } else if let Some((done, total)) = load.position {
                     install.bytes_done = done;

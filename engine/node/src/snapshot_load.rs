@@ -23,18 +23,20 @@ const CHUNKS_AHEAD: usize = 4;
 pub(crate) struct SnapshotLoad {
     /// Takes the file's chunks, if it is loaded while it arrives.
     chunk_sender: Option<SyncSender<Arc<[u8]>>>,
-    /// While the next chunk has not arrived: the file, and a spare buffer.
-    waiting_read: Option<ReadState>,
-    read_job: Option<Job<ReadState>>,
-    build_job: Option<Job<BuildOutput>>,
-    /// While nothing is being built: the loader, and a spare buffer.
-    idle_loader: Option<(Box<Loader>, Vec<u8>)>,
+    read_step: ReadStep,
+    build_step: BuildStep,
     /// Number of copies of the tree that the server needs.
     copies: usize,
     /// Bytes of the file that were read, and its size.
     pub(crate) position: Option<(u64, u64)>,
-    /// The result, when it is complete.
-    pub(crate) tree: Option<Box<NewTree>>,
+}
+
+enum ReadStep {
+    /// The next chunk has not arrived.
+    Waiting(Box<ReadState>),
+    /// A job fills the buffer. Its result is not taken until the loader is idle.
+    Running(Job<ReadState>),
+    Ended,
 }
 
 struct ReadState {
@@ -42,25 +44,24 @@ struct ReadState {
     buffer: Vec<u8>,
 }
 
-enum BuildOutput {
-    /// More buffers follow: the loader, and the buffer that it has consumed.
-    Partial(Box<Loader>, Vec<u8>),
-    Tree(Box<NewTree>),
+enum BuildStep {
+    /// More buffers follow. `spare` is free for the next read.
+    Idle {
+        loader: Box<Loader>,
+        spare: Vec<u8>,
+    },
+    /// A job builds the nodes of one buffer, and returns `Idle` or `Complete`.
+    Running(Job<BuildStep>),
+    Complete(Box<NewTree>),
+    /// The tree was taken, or the load has failed.
+    Ended,
 }
 
 impl SnapshotLoad {
-    fn new(log: &Log, copies: usize) -> SnapshotLoad {
-        let idle_loader = Some((Box::new(Loader::with_workers(log.snapshot_config().workers())), Vec::new()));
-        SnapshotLoad {
-            chunk_sender: None,
-            waiting_read: None,
-            read_job: None,
-            build_job: None,
-            idle_loader,
-            copies,
-            position: None,
-            tree: None,
-        }
+    fn new(log: &Log, copies: usize, read_step: ReadStep) -> SnapshotLoad {
+        let loader = Box::new(Loader::with_workers(log.snapshot_config().workers()));
+        let build_step = BuildStep::Idle { loader, spare: Vec::new() };
+        SnapshotLoad { chunk_sender: None, read_step, build_step, copies, position: None }
     }
 
     /// Frees the copies of the old tree, and then begins to load the stored snapshot of `zxid`.
@@ -73,14 +74,17 @@ impl SnapshotLoad {
             config.workers().release_free_memory();
             read_buffer(file.open().map_err(|error| error.to_string())?.blocks(), Vec::new(), &config)
         });
-        SnapshotLoad { read_job: Some(reading), ..SnapshotLoad::new(log, copies) }
+        SnapshotLoad::new(log, copies, ReadStep::Running(reading))
     }
 
     /// Prepares to load a file of `total` bytes from the chunks that are [offered](SnapshotLoad::offer).
     pub(crate) fn from_chunks(log: &Log, zxid: Zxid, total: u64, copies: usize) -> SnapshotLoad {
         let (sender, receiver) = sync_channel(CHUNKS_AHEAD);
         let waiting = ReadState { blocks: Blocks::from_chunks(zxid, total, receiver), buffer: Vec::new() };
-        SnapshotLoad { chunk_sender: Some(sender), waiting_read: Some(waiting), ..SnapshotLoad::new(log, copies) }
+        SnapshotLoad {
+            chunk_sender: Some(sender),
+            ..SnapshotLoad::new(log, copies, ReadStep::Waiting(Box::new(waiting)))
+        }
     }
 
     /// Passes the next chunk to the loader. Returns false if the queue is full, and the chunk must be offered again.
@@ -95,44 +99,68 @@ impl SnapshotLoad {
         log.run_job("load", move || drop(self));
     }
 
-    fn start_next_read(&mut self, log: &Log) {
-        if let Some(ReadState { blocks, buffer }) = self.waiting_read.take_if(|waiting| waiting.blocks.poll_input()) {
-            let config = log.snapshot_config().clone();
-            self.read_job = Some(log.run_job("load", move || read_buffer(blocks, buffer, &config)));
+    /// Returns the tree if it is complete, once.
+    pub(crate) fn take_tree(&mut self) -> Option<Box<NewTree>> {
+        match std::mem::replace(&mut self.build_step, BuildStep::Ended) {
+            BuildStep::Complete(tree) => Some(tree),
+            other => {
+                self.build_step = other;
+                None
+            }
         }
     }
 
-    /// Starts the jobs for the next buffer, if those before have ended.
-    pub(crate) fn advance(&mut self, log: &Log) -> Result<(), String> {
-        if let Some(built) = self.build_job.as_ref().and_then(take_result) {
-            self.build_job = None;
-            match built? {
-                BuildOutput::Partial(loader, spare) => self.idle_loader = Some((loader, spare)),
-                BuildOutput::Tree(tree) => self.tree = Some(tree),
+    fn start_next_read(&mut self, log: &Log) {
+        self.read_step = match std::mem::replace(&mut self.read_step, ReadStep::Ended) {
+            ReadStep::Waiting(mut waiting) => {
+                if waiting.blocks.poll_input() {
+                    let ReadState { blocks, buffer } = *waiting;
+                    let config = log.snapshot_config().clone();
+                    ReadStep::Running(log.run_job("load", move || read_buffer(blocks, buffer, &config)))
+                } else {
+                    ReadStep::Waiting(waiting)
+                }
             }
+            other => other,
+        };
+    }
+
+    /// Starts the jobs for the next buffer, if those before have ended. The load cannot continue after an error.
+    pub(crate) fn advance(&mut self, log: &Log) -> Result<(), String> {
+        if let BuildStep::Running(job) = &self.build_step
+            && let Some(next_step) = take_result(job)
+        {
+            self.build_step = next_step?;
         }
         self.start_next_read(log);
-        if self.idle_loader.is_none() {
-            return Ok(());
+        if let (ReadStep::Running(job), BuildStep::Idle { .. }) = (&self.read_step, &self.build_step)
+            && let Some(read) = take_result(job)
+        {
+            self.start_build(log, read?)?;
         }
-        let Some(result) = self.read_job.as_ref().and_then(take_result) else {
-            return Ok(());
+        Ok(())
+    }
+
+    /// Gives the filled buffer to the idle loader, and the spare one to the next read.
+    fn start_build(&mut self, log: &Log, ReadState { blocks, buffer }: ReadState) -> Result<(), String> {
+        let BuildStep::Idle { mut loader, spare } = std::mem::replace(&mut self.build_step, BuildStep::Ended) else {
+            unreachable!("a buffer is taken only while the loader is idle");
         };
-        let ReadState { blocks, buffer } = result?;
-        let (mut loader, spare) = self.idle_loader.take().expect("checked above");
         let final_crc = blocks.has_ended().then(|| blocks.state_crc());
         let copies = self.copies;
         self.position = Some(blocks.position());
-        self.read_job = None;
-        self.waiting_read = final_crc.is_none().then_some(ReadState { blocks, buffer: spare });
+        self.read_step = match final_crc {
+            Some(_) => ReadStep::Ended,
+            None => ReadStep::Waiting(Box::new(ReadState { blocks, buffer: spare })),
+        };
         self.start_next_read(log);
         loader.scan(&buffer).map_err(|error| error.to_string())?;
-        self.build_job = Some(log.run_job("load", move || {
+        self.build_step = BuildStep::Running(log.run_job("load", move || {
             loader.fill(&buffer).map_err(|error| error.to_string())?;
-            let Some(crc) = final_crc else { return Ok(BuildOutput::Partial(loader, buffer)) };
+            let Some(crc) = final_crc else { return Ok(BuildStep::Idle { loader, spare: buffer }) };
             drop(buffer);
             let tree = loader.finish_with_crc(crc).map_err(|error| error.to_string())?;
-            Ok(BuildOutput::Tree(Box::new(NewTree::with_copies(tree, copies))))
+            Ok(BuildStep::Complete(Box::new(NewTree::with_copies(tree, copies))))
         }));
         Ok(())
     }

@@ -71,6 +71,7 @@ impl Epoll {
         // Whole milliseconds make this `epoll_pwait`, which every kernel has.
         let rounded = Duration::from_millis(timeout.as_micros().div_ceil(1_000).min(MAX_WAIT.as_millis()) as u64);
         let mut events = [MaybeUninit::<Event>::uninit(); MAX_EVENTS];
+        // The conversion cannot fail, because `rounded` is at most `MAX_WAIT`.
         match epoll::wait(&self.fd, &mut events, Timespec::try_from(rounded).ok().as_ref()) {
             Ok((events, _)) => {
                 let signals = self.signals.borrow();

@@ -13,6 +13,7 @@ thread_local! {
 /// Returns the CPUs that the calling thread may use: first one of each physical core, then their siblings.
 pub fn allowed_cpus() -> io::Result<Vec<usize>> {
     let set = sched_getaffinity(None)?;
+    // A sandbox may hide the topology. Each CPU then counts as a core, which affects only the order.
     let core_of =
         |cpu| std::fs::read_to_string(format!("/sys/devices/system/cpu/cpu{cpu}/topology/thread_siblings_list")).ok();
     Ok(cores_first((0..CpuSet::MAX_CPU).filter(|cpu| set.is_set(*cpu)).map(|cpu| (cpu, core_of(cpu)))))

@@ -5,6 +5,7 @@ mod hints;
 use crate::command::Command;
 use crate::parse::ParseError;
 use crate::status;
+use crate::tokenize::quote;
 use hints::hint;
 use ringkeeper_client::{CreateMode, Error, code};
 
@@ -95,15 +96,21 @@ pub fn for_command(command: &Command, error: Error) -> Failure {
     let mut failure = Failure::from(error);
     failure.hint = Some(match (command, code) {
         (Command::Create { path, .. }, Some(code::NO_NODE)) => {
-            format!("its parent does not exist: `create {}` first", parent(path))
+            format!("its parent does not exist: `create {}` first", quote(parent(path)))
         }
+        // The permissions to create and delete a znode are those of its parent.
+        (Command::Create { path, .. } | Command::Delete { path, .. }, Some(code::NO_AUTH)) => format!(
+            "`getAcl {}` shows the ACL of the parent; `addauth scheme auth` adds an identity to this session",
+            quote(parent(path))
+        ),
         (Command::DeleteAtomically { path, .. }, Some(code::NOT_EMPTY)) => {
             failure.message = format!("Too many znodes to delete in one request: {path}");
-            format!("nothing was deleted; without -n, `deleteall {path}` deletes them in batches")
+            format!("nothing was deleted; without -n, `deleteall {}` deletes them in batches", quote(path))
         }
         (Command::DeleteAtomically { path, .. }, Some(code::UNIMPLEMENTED)) => {
             format!(
-                "this server cannot delete a subtree in one request; without -n, `deleteall {path}` deletes in batches"
+                "this server cannot delete a subtree in one request; without -n, `deleteall {}` deletes in batches",
+                quote(path)
             )
         }
         (Command::Create { mode, .. }, Some(code::UNIMPLEMENTED)) if *mode != CreateMode::Persistent => {
@@ -184,6 +191,15 @@ mod tests {
         assert_eq!(Failure::from(Error::Closed).status, status::NO_CONNECTION);
         assert_eq!(Failure::from(Error::SessionExpired).status, status::NO_CONNECTION);
         assert_eq!(Failure::from(Error::AuthFailed).status, status::NO_AUTH);
+    }
+
+    #[test]
+    fn hints_name_the_right_znode_and_quote_its_path() {
+        let command = Command::Delete { path: "/my app/a".into(), version: 0 };
+        for (code, expected) in [(code::NOT_EMPTY, "`deleteall '/my app/a'`"), (code::NO_AUTH, "`getAcl '/my app'`")] {
+            let hint = for_command(&command, Error::refused(code, Some("/my app/a"))).hint.unwrap();
+            assert!(hint.starts_with(expected), "{hint}");
+        }
     }
 
     #[test]

@@ -101,6 +101,7 @@ fn load_history(editor: &mut LineEditor, file: &Path, shell: &Shell) {
 /// Returns true if the line was added.
 fn add_to_history(editor: &mut LineEditor, line: &str) -> bool {
     let has_password = command_name(line) == Some("addauth");
+    // The command runs even if the history cannot take it.
     !has_password && editor.add_history_entry(line).unwrap_or(false)
 }
 

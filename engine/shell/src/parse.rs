@@ -45,7 +45,7 @@ pub fn parse(words: &[String], extra: ExtraArguments) -> Result<ParsedCommand, P
     let mut parsed = flags::parse(spec.flags, rest).map_err(|error| ParseError::Flag(spec.name, error))?;
     let max_operands = max_operands(spec.name);
     if extra == ExtraArguments::Reject && parsed.operands.len() > max_operands {
-        return Err(extra_arguments_error(spec, &parsed.operands, max_operands));
+        return Err(extra_arguments_error(spec, &parsed, max_operands));
     }
     parsed.operands.truncate(max_operands);
     let arguments = Arguments { spec, parsed, extra };
@@ -92,7 +92,7 @@ impl Arguments {
             // zkCli.sh takes any word as a request for a watch.
             Some(_) if self.extra == ExtraArguments::Ignore => Ok(true),
             Some("false" | "f" | "no" | "n" | "off" | "0") => Ok(self.has("w")),
-            Some(_) => Err(extra_arguments_error(self.spec, &self.parsed.operands, 1)),
+            Some(_) => Err(extra_arguments_error(self.spec, &self.parsed, 1)),
         }
     }
 

@@ -88,6 +88,7 @@ impl Discovery {
                     }
                     discovery.set_members(&config, port, known, tls.is_some());
                 }
+                // After any failure, only the named servers are polled. A denial also changes the advice.
                 Err(error) => discovery.is_denied = is_denial(&error),
             }
         }

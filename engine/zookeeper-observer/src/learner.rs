@@ -19,6 +19,8 @@ use thiserror::Error;
 const PROTOCOL_VERSION: i32 = 0x10000;
 /// The leader does not count an `ACK_EPOCH` with this current epoch.
 const NO_EPOCH: i32 = -1;
+/// The epoch is the upper half of a zxid.
+const EPOCH_SHIFT: u32 = 32;
 /// Text that a leader sends after a snapshot.
 const SIGNATURE: &[u8] = b"BenWasHere";
 /// Name of the source in messages about its data.
@@ -97,11 +99,11 @@ impl<S: Read + Write> Learner<S> {
         if response.kind != LEADER_INFO {
             return Err(unexpected(&response));
         }
-        let epoch = response.zxid >> 32;
+        let epoch = response.zxid >> EPOCH_SHIFT;
         packets.send(ACK_EPOCH, last_zxid, Some(&NO_EPOCH.to_be_bytes()))?;
         let mut catching_up = CatchingUp { last_zxid, ..CatchingUp::default() };
         while !catching_up.receive(&mut packets)? {}
-        packets.send(ACK, epoch << 32, None)?;
+        packets.send(ACK, epoch << EPOCH_SHIFT, None)?;
         let CatchingUp { snapshot, transactions, membership, .. } = catching_up;
         let (last_zxid, start) = match snapshot {
             Some(snapshot) => (snapshot.last_zxid(), Start::Snapshot(snapshot)),

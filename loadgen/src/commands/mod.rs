@@ -1,5 +1,7 @@
 //! The list of commands. They are independent of each other, except that `compare` and `run --generator` run other
 //! commands.
+//!
+//! To add one, follow "Adding a command" at the top of `loadgen/src/main.rs`.
 
 pub mod command;
 mod compare;

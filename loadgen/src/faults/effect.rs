@@ -88,10 +88,12 @@ impl StateBeforeFault {
     fn indicates_effect(&self, target: &ServerState, leader_zxid: Option<u64>) -> bool {
         let before = &self.states[self.target];
         let is_known_less = |a: Option<u64>, b: Option<u64>| a.zip(b).is_some_and(|(a, b)| a < b);
+        // The target was serving before the fault, so any other role means that the query failed.
+        let has_new_role = before.role.serves() && target.role != before.role;
         let has_new_epoch = is_known_less(self.newest_epoch(), target.epoch());
         let is_lagging = is_known_less(target.zxid, leader_zxid);
         !target.role.serves()
-            || target.role != before.role
+            || has_new_role
             || is_known_less(target.received, before.received)
             || has_new_epoch
             || is_lagging
@@ -167,6 +169,14 @@ mod tests {
         assert!(before().indicates_election(&state("follower", "300000001", 60)), "the same server may win again");
         assert!(!before().indicates_election(&state("follower", "200000099", 60)));
         assert!(!before().indicates_election(&ServerState::parse("")));
+    }
+
+    #[test]
+    fn a_failed_query_before_the_fault_is_not_an_effect() {
+        let mut before = before();
+        before.states[before.target] = ServerState::parse("");
+        assert!(!before.indicates_effect(&state("follower", "200000030", 60), None));
+        assert!(before.indicates_effect(&ServerState::parse(""), None));
     }
 
     #[test]

@@ -87,6 +87,7 @@ impl Fault {
     fn restore(&self, stop: &Stop) -> Result<Option<Child>> {
         let started_at = Instant::now();
         let address = self.server.address;
+        // A failed lookup counts as a free port. If it is not, the new server cannot bind it, which is handled below.
         let is_port_in_use = || process::listening_on(address).is_ok();
         let command =
             self.args.start_command.as_deref().map(|template| self.server.expand_placeholders(template, self.pid));

@@ -26,7 +26,10 @@ pub fn raise_open_file_limit(needed: usize) -> Result<()> {
     if let Ok(limit) = ringkeeper_net::raise_fd_limit()
         && (limit as usize) < needed + RESERVED_FDS
     {
-        bail!("{needed} connections need more file descriptors than the limit of {limit}: raise `ulimit -n`");
+        bail!(
+            "{needed} connections need more file descriptors than the limit of {limit}: raise the hard limit \
+             (`ulimit -Hn`), which requires root"
+        );
     }
     Ok(())
 }

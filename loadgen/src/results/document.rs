@@ -61,6 +61,7 @@ impl<Settings: Serialize, Results: Serialize> Document<Settings, Results> {
         since: SystemTime,
         series: &[(String, &Times)],
     ) -> Result<()> {
+        // If the wall clock was set back before `since`, the interval has length 0. Its latencies are still valid.
         self.publish_log(files, summary, since, &LatencyLog::of_whole_run(since.elapsed().unwrap_or_default(), series))
     }
 

@@ -17,8 +17,9 @@ impl Recovery {
     /// Returns `None` if the log is empty, begins later than `after`, or is superseded by an installed snapshot.
     ///
     /// # Errors
-    /// If the log is corrupt or unreadable, or if `sink` fails. [`OpenError::LogBehind`] or [`OpenError::LogDiverged`]
-    /// if the log does not contain `after`.
+    /// If the log is corrupt or unreadable. [`OpenError::LogBehind`] or [`OpenError::LogDiverged`] if the log does not
+    /// contain `after`. `OpenError::Rejected` if, and only if, `sink` fails. Any other error occurs before `sink` gets
+    /// an uncommitted transaction.
     pub fn frames(
         &self,
         after: Option<Zxid>,

@@ -75,31 +75,36 @@ impl Segment {
     }
 
     /// Opens a segment with a corrupt header as an unused one, provided that it has no batch newer than the first one
-    /// of `previous`. Batches from an earlier use of the file are ignored. Returns `None` also after a read error,
-    /// which could hide a newer batch.
+    /// of `previous`. Batches from an earlier use of the file are ignored.
+    ///
+    /// # Errors
+    /// `fault` if the segment may be in use. After a failed read, which could hide a newer batch, the first read error.
     fn open_unused(
         disk: &dyn Disk,
         sequence: u64,
         len: u64,
         previous: &Segment,
         fault: &Corruption,
-    ) -> Option<Segment> {
-        let previous_first_batch = previous.first_batch.as_ref()?.sequence;
+    ) -> Result<Segment, OpenError> {
+        let previous_first_batch = previous.first_batch.as_ref().ok_or_else(|| fault.clone())?.sequence;
         let name = segment_name(sequence);
-        let file = disk.open(&name).ok()?;
+        let first_read_error = |offset: u64, error: io::Error| {
+            if fault.unreadable { fault.clone() } else { Corruption::unreadable(&name, offset, &error) }
+        };
+        let file = disk.open(&name).map_err(|error| first_read_error(0, error))?;
         let mut window = Window::new(&*file, len);
         let mut stale_generation = None;
         for offset in (BLOCK as u64..).step_by(BLOCK).take_while(|offset| offset + BLOCK as u64 <= len) {
             match window.slice(offset, BLOCK).map(BatchHeader::parse_any) {
-                Ok(Ok(header)) if header.sequence > previous_first_batch => return None,
+                Ok(Ok(header)) if header.sequence > previous_first_batch => return Err(fault.clone().into()),
                 Ok(Ok(header)) => stale_generation = Some(header.generation),
                 Ok(Err(_)) => {}
-                Err(_) => return None,
+                Err(error) => return Err(first_read_error(offset, error).into()),
             }
         }
         // The generation must differ from that of the stale batches. If there are none, any value will do.
         let header = SegmentHeader { generation: !stale_generation.unwrap_or_default(), sequence, len };
-        Some(Segment { name, header, handle: Handle::Open(file), first_batch: None, header_fault: Some(fault.clone()) })
+        Ok(Segment { name, header, handle: Handle::Open(file), first_batch: None, header_fault: Some(fault.clone()) })
     }
 
     pub(crate) fn sequence(&self) -> u64 {
@@ -123,12 +128,12 @@ pub(super) fn open_segments(
         };
         let segment = match (Segment::open(disk, sequence, entry.len), segments.last()) {
             // If the header was rebuilt from a stale batch of a recycled file, that batch must not become valid.
-            (Ok(segment), Some(previous)) if !is_newer(&segment, previous) => {
-                let open_unused = |fault| Segment::open_unused(disk, sequence, entry.len, previous, fault);
-                Ok(segment.header_fault.as_ref().and_then(open_unused).unwrap_or(segment))
-            }
+            (Ok(segment), Some(previous)) if !is_newer(&segment, previous) => match &segment.header_fault {
+                Some(fault) => Segment::open_unused(disk, sequence, entry.len, previous, fault),
+                None => Ok(segment),
+            },
             (Err(OpenError::Corrupt(corruption)), Some(previous)) => {
-                Segment::open_unused(disk, sequence, entry.len, previous, &corruption).ok_or(corruption.into())
+                Segment::open_unused(disk, sequence, entry.len, previous, &corruption)
             }
             (opened, _) => opened,
         };
@@ -193,6 +198,21 @@ mod tests {
         let previous = Segment::open(&disk, 1, LEN).unwrap();
         let fault = Corruption::new("segment", 0, "not a segment header");
         assert_ne!(Segment::open_unused(&disk, 2, LEN, &previous, &fault).unwrap().header.generation, 8);
-        assert!(Segment::open_unused(&disk, 3, LEN, &previous, &fault).is_none(), "it has a newer batch");
+        assert!(Segment::open_unused(&disk, 3, LEN, &previous, &fault).is_err(), "it has a newer batch");
+    }
+
+    #[test]
+    fn a_read_error_does_not_make_the_batches_of_an_earlier_use_valid() {
+        let disk = Arc::new(SimDisk::new(0));
+        write(&disk, 1, 7, 10);
+        write(&disk, 2, 8, 3);
+        // With a third block, the file no longer matches its header.
+        let file = disk.open(&segment_name(2)).unwrap();
+        file.write_at(LEN, &zeros(BLOCK)).unwrap();
+        file.sync_data().unwrap();
+        let shared_disk = Arc::clone(&disk) as Arc<dyn Disk>;
+        assert!(open_segments(&shared_disk, None).unwrap()[1].first_batch.is_none());
+        disk.make_unreadable(&segment_name(2), LEN);
+        assert!(open_segments(&shared_disk, None).is_err_and(|error| error.is_read_error()));
     }
 }

@@ -110,7 +110,8 @@ fn read_includes(
             path = main.with_file_name("").join(path);
         }
         if element.has_content() && !machine.is_file(&path) {
-            element.unresolved = Some(Unresolved { reason: "names a file that does not exist", has_fallback: true });
+            let reason = "names a file that does not exist or is not accessible";
+            element.unresolved = Some(Unresolved { reason, has_fallback: true });
         }
     }
     if !machine.is_file(&path) {

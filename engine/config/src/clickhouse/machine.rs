@@ -8,6 +8,7 @@ pub(super) trait Machine {
     fn read(&self, file: &Path) -> io::Result<Vec<u8>>;
     /// Returns the files in a directory, in any order; none if there is no such directory.
     fn files_in(&self, directory: &Path) -> io::Result<Vec<PathBuf>>;
+    /// Also returns false if the path is not accessible, as does `is_directory`.
     fn is_file(&self, path: &Path) -> bool;
     fn is_directory(&self, path: &Path) -> bool;
     /// Returns the absolute path with symbolic links resolved, or the path as it is if that fails.

@@ -99,6 +99,7 @@ fn translate_standalone(servers: &[&Node<'_>], local_id: Option<u64>, output: &m
 fn parse_member<'a>(server: &Node<'a>, output: &mut Output) -> Option<Member<'a>> {
     let id = output.take_integer(server, "id", 0..=MAX_CLICKHOUSE_ID);
     let host = server.take_at("hostname").map(bare_host);
+    // `output` has reported an invalid value, so these defaults do not hide one.
     let port = output.take_port(server, "port").unwrap_or(DEFAULT_PORT);
     let is_voter = output.take_boolean(server, "can_become_leader").unwrap_or(true);
     // Only values other than Keeper's defaults need a warning.

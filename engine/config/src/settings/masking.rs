@@ -103,7 +103,10 @@ mod tests {
         let inputs = Inputs {
             file: (!file.is_empty()).then(|| ("zoo.cfg".into(), format!("dataDir=/d\n{file}").into_bytes())),
             env: env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
-            flags: flags.iter().map(|(key, value)| ((*key).into(), (*value).into(), format!("--set {key}"))).collect(),
+            flags: flags
+                .iter()
+                .map(|(key, value)| crate::SettingFlag::new(key, value, &format!("--set {key}")))
+                .collect(),
         };
         let settings = Settings::resolve(&inputs, &mut crate::Problems::default());
         let listed: Vec<_> = settings.effective().into_iter().map(|setting| (setting.name, setting.value)).collect();

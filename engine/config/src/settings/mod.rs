@@ -45,8 +45,26 @@ pub struct Inputs {
     /// Environment variables. The ones that matter are those that start with `RINGKEEPER_`, those of ZooKeeper's images
     /// (`ZOO_`), JVM options, and the variables that these refer to.
     pub env: Vec<(String, String)>,
-    /// Command-line settings: the key, its value, and the flag as written.
-    pub flags: Vec<(String, String, String)>,
+    /// Command-line settings.
+    pub flags: Vec<SettingFlag>,
+}
+
+/// A setting on the command line. It has no `Debug`, because the value may be a password.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SettingFlag {
+    /// Name of the setting, as in the configuration file.
+    pub key: String,
+    /// Its value, not yet validated.
+    pub value: String,
+    /// The flag as written, for messages.
+    pub written: String,
+}
+
+impl SettingFlag {
+    /// Creates the flag `written`, which sets `key` to `value`.
+    pub fn new(key: &str, value: &str, written: &str) -> SettingFlag {
+        SettingFlag { key: key.to_owned(), value: value.to_owned(), written: written.to_owned() }
+    }
 }
 
 /// The effective values. The accessors for numbers and switches panic if the key's row in [`keys`] has another type.

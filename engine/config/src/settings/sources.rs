@@ -2,7 +2,7 @@
 
 use super::key_type::ENV_PREFIX;
 use super::problem::{Problem, Problems};
-use super::{Inputs, Setting, Source, image, jvm_options, keys, kubernetes};
+use super::{Inputs, Setting, SettingFlag, Source, image, jvm_options, keys, kubernetes};
 use crate::properties::{self, Encoding};
 use std::path::Path;
 
@@ -116,8 +116,8 @@ fn server_key_of(variable: &str) -> Option<String> {
 }
 
 fn from_flags(inputs: &Inputs) -> Vec<Setting> {
-    let setting = |(name, value, written): &(String, String, String)| Setting {
-        name: name.trim().to_owned(),
+    let setting = |SettingFlag { key, value, written }: &SettingFlag| Setting {
+        name: key.trim().to_owned(),
         value: value.trim().to_owned(),
         source: Source::Flag(written.clone()),
     };

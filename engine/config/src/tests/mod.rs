@@ -18,7 +18,7 @@ pub(super) fn load(text: &str, flags: &[(&str, &str)]) -> Result<(Config, Proble
 
 /// Loads a configuration, with or without a configuration file.
 fn load_with(file: Option<&str>, env: &[(&str, &str)], flags: &[(&str, &str)]) -> Result<(Config, Problems), Problems> {
-    let flags = flags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned(), format!("--set {key}")));
+    let flags = flags.iter().map(|(key, value)| SettingFlag::new(key, value, &format!("--set {key}")));
     let env = env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let file = file.map(|text| (PathBuf::from("zoo.cfg"), text.as_bytes().to_vec()));
     Config::load(&Inputs { file, env, flags: flags.collect() }, 2)
@@ -64,7 +64,7 @@ fn zookeepers_sample_file_loads_without_warnings() {
 
 #[test]
 fn data_dir_is_the_only_required_setting() {
-    let inputs = Inputs { flags: vec![("dataDir".into(), "/d".into(), "--data-dir".into())], ..Inputs::default() };
+    let inputs = Inputs { flags: vec![SettingFlag::new("dataDir", "/d", "--data-dir")], ..Inputs::default() };
     let (config, problems) = Config::load(&inputs, 8).unwrap();
     assert_eq!(problems, Problems::default());
     assert_eq!((config.clients.address.port, config.clients.address.host), (2181, None));
@@ -76,12 +76,11 @@ fn data_dir_is_the_only_required_setting() {
 
 #[test]
 fn flag_over_environment_over_file_over_default() {
-    let given = |name: &str, value: &str, source: &str| (name.to_owned(), value.to_owned(), source.to_owned());
     let check = |flag: bool, env: bool, file: &str, value: &str, source: &str| {
         let inputs = Inputs {
             file: Some(("zoo.cfg".into(), format!("dataDir=/d\n{file}").into_bytes())),
             env: env.then(|| ("RINGKEEPER_TICK_TIME".to_owned(), "200".to_owned())).into_iter().collect(),
-            flags: flag.then(|| given("tickTime", "300", "--tick-time")).into_iter().collect(),
+            flags: flag.then(|| SettingFlag::new("tickTime", "300", "--tick-time")).into_iter().collect(),
         };
         let (config, problems) = Config::load(&inputs, 1).unwrap();
         assert_eq!(problems, Problems::default());

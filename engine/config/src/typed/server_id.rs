@@ -94,7 +94,7 @@ fn read_myid(path: &Path) -> Result<Option<u8>, Box<Problem>> {
             return Ok(None);
         }
         Err(error) => {
-            let hint = "make the file readable by the server, or remove it and pass --id N";
+            let hint = "make the file readable by the server, or note the ID in it, remove it and pass --id N";
             return Err(problem(format!("cannot be read: {error}"), hint));
         }
     };

@@ -9,7 +9,7 @@ mod unit;
 
 use crate::variables::settings_environment;
 use ringkeeper_config::key_type::Key;
-use ringkeeper_config::{Inputs, Problems, Settings, keys};
+use ringkeeper_config::{Inputs, Problems, SettingFlag, Settings, keys};
 use std::path::{Path, PathBuf};
 
 pub use image::server_environment;
@@ -20,10 +20,7 @@ static SETTINGS: [(&Key, &str); 2] =
 
 /// Returns the inputs of a command other than `serve`. Its own flags and variables have precedence. The arguments are
 /// the fields of [`Inputs`]. This may run the image's script or `systemctl`.
-pub fn command_inputs(
-    file: Option<(PathBuf, Vec<u8>)>,
-    flags: Vec<(String, String, String)>,
-) -> Result<Inputs, String> {
+pub fn command_inputs(file: Option<(PathBuf, Vec<u8>)>, flags: Vec<SettingFlag>) -> Result<Inputs, String> {
     let mut inputs = Inputs { file, env: settings_environment(), flags };
     match image::apply_entry_point(&inputs)? {
         Some(chosen) => inputs = chosen,
@@ -47,7 +44,7 @@ fn config_path(inputs: &Inputs) -> Option<&Path> {
 }
 
 fn has_flag(inputs: &Inputs, key: &Key) -> bool {
-    inputs.flags.iter().any(|(name, ..)| name == key.name)
+    inputs.flags.iter().any(|flag| flag.key == key.name)
 }
 
 fn has_variable(inputs: &Inputs, variable: &str) -> bool {

@@ -2,7 +2,7 @@
 
 use super::unit::{UNIT, Unit};
 use super::{SETTINGS, config_path, has_flag, has_variable, resolve_directory};
-use ringkeeper_config::{Inputs, keys};
+use ringkeeper_config::{Inputs, SettingFlag, keys};
 
 /// Adds the unit's directories to the inputs, if it starts a server with the same configuration file.
 pub(super) fn apply(inputs: &mut Inputs) {
@@ -38,11 +38,8 @@ pub(super) fn apply(inputs: &mut Inputs) {
                 .filter(|dir| dir.is_relative() && (working_directory.join(dir).exists() || !dir.exists()))
         };
         if let Some(dir) = unit.flag(key).or_else(relative) {
-            inputs.flags.push((
-                key.name.to_owned(),
-                working_directory.join(dir).display().to_string(),
-                format!("(from {UNIT})"),
-            ));
+            let dir = working_directory.join(dir).display().to_string();
+            inputs.flags.push(SettingFlag::new(key.name, &dir, &format!("(from {UNIT})")));
         }
     }
 }

@@ -1,13 +1,10 @@
 //! The server's side of Kerberos authentication.
 
-use super::gss::{self, AcceptOutput, Context, Credential, Store};
+use super::gss::{self, AcceptOutput, Context, Credential, LAYER_NONE, Store};
 use super::replay_cache;
 use ringkeeper_protocol::sasl::{Answer, Exchange, Mechanism};
 use std::path::Path;
 use std::sync::Arc;
-
-/// "No security layer" in the bit mask with which a client's choice begins (RFC 4752, section 3.3).
-const LAYER_NONE: u8 = 1;
 
 /// Key of this server, which decrypts clients' tickets. The keytab is read each time, so new keys apply at once.
 #[derive(Debug)]

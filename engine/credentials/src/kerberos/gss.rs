@@ -11,8 +11,10 @@ use std::path::Path;
 use std::ptr::{null, null_mut};
 use std::sync::LazyLock;
 
+/// "No security layer" in the bit mask with which an offer or a choice of layers begins (RFC 4752, section 3.3).
+pub(super) const LAYER_NONE: u8 = 1;
 /// Message of RFC 4752 for "no security layer", with a maximum message size of 0.
-const NO_SECURITY_LAYER: [u8; 4] = [1, 0, 0, 0];
+const NO_SECURITY_LAYER: [u8; 4] = [LAYER_NONE, 0, 0, 0];
 
 static GSS: LazyLock<Result<Gss, String>> =
     LazyLock::new(|| Gss::load().map_err(|error| format!("Kerberos is not installed ({error})")));

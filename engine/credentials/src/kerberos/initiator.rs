@@ -38,7 +38,7 @@ fn acquire_credential<'a>(
     let keytab = keytab.map(|path| (format!("keytab {}", path.display()), keytab_store(path)));
     let tickets = client.ticket_cache.as_ref().map(|cache| match cache {
         TicketCache::Default => ("ticket cache (run kinit)".to_owned(), Store::Tickets(None)),
-        TicketCache::Named(name) => (format!("ticket cache {name} (run kinit)"), Store::Tickets(Some(name))),
+        TicketCache::Named(name) => (format!("ticket cache {name} (run kinit -c {name})"), Store::Tickets(Some(name))),
     });
     let mut errors = Vec::new();
     for (source, store) in keytab.into_iter().chain(tickets) {
@@ -56,8 +56,8 @@ pub struct TicketLogin {
     client: KerberosClient,
     /// Names that the server may have. The first one that the KDC knows is used.
     server_names: Vec<Name>,
+    /// `None` before the first token.
     negotiation: Option<Negotiation>,
-    next_step: Step,
 }
 
 /// The state of an exchange whose first token was sent.
@@ -66,12 +66,13 @@ struct Negotiation {
     credential: Credential,
     context: Context,
     server: Name,
+    next_step: Step,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Step {
-    /// Send the ticket, and verify the server's identity.
-    Ticket,
+    /// Verify the server's response to the ticket.
+    VerifyServer,
     /// Respond to the server's offer of security layers.
     SecurityLayer,
     Done,
@@ -79,20 +80,21 @@ enum Step {
 
 impl TicketLogin {
     pub fn new(client: &KerberosClient, server_names: Vec<Name>) -> TicketLogin {
-        TicketLogin { client: client.clone(), server_names, negotiation: None, next_step: Step::Ticket }
+        TicketLogin { client: client.clone(), server_names, negotiation: None }
     }
 
     /// Gets a ticket, and returns the first token.
-    fn start_negotiation(&mut self) -> Result<InitiateOutput, String> {
+    fn start_negotiation(&mut self) -> Result<Vec<u8>, String> {
         let credential = acquire_credential(&self.client, Store::ClientKey)?;
         let mut errors = Vec::new();
         let as_client = self.client.principal.as_ref().map(|name| format!(" as {name}")).unwrap_or_default();
         for server in &self.server_names {
             let mut context = Context::new(&credential);
             match context.initiate(&credential, server, &[]) {
-                Ok(first) => {
-                    self.negotiation = Some(Negotiation { credential, context, server: server.clone() });
-                    return Ok(first);
+                Ok(InitiateOutput { reply, is_complete }) => {
+                    let next_step = if is_complete { Step::SecurityLayer } else { Step::VerifyServer };
+                    self.negotiation = Some(Negotiation { credential, context, server: server.clone(), next_step });
+                    return Ok(reply);
                 }
                 Err(error) => errors.push(format!("cannot get a Kerberos ticket for {server}{as_client}: {error}")),
             }
@@ -104,36 +106,36 @@ impl TicketLogin {
 
 impl Initiator for TicketLogin {
     fn answer(&mut self, token: &[u8]) -> Result<Vec<u8>, String> {
-        let InitiateOutput { reply, is_complete } = match (self.next_step, &mut self.negotiation) {
-            (Step::Ticket, None) => self.start_negotiation()?,
-            (Step::Ticket, Some(Negotiation { credential, context, server })) => context
-                .initiate(credential, server, token)
-                .map_err(|error| format!("the server did not prove that it is {server}: {error}"))?,
-            (Step::SecurityLayer, Some(Negotiation { context, .. })) => {
+        let Some(Negotiation { credential, context, server, next_step }) = &mut self.negotiation else {
+            return self.start_negotiation();
+        };
+        match *next_step {
+            Step::VerifyServer => {
+                let InitiateOutput { reply, is_complete } = context
+                    .initiate(credential, server, token)
+                    .map_err(|error| format!("the server did not prove that it is {server}: {error}"))?;
+                if is_complete {
+                    *next_step = Step::SecurityLayer;
+                }
+                Ok(reply)
+            }
+            Step::SecurityLayer => {
                 // The offer does not matter: no security layer is ever used.
                 context.unwrap_message(token)?;
                 let response = context.wrap_no_layer()?;
-                self.next_step = Step::Done;
-                return Ok(response);
+                *next_step = Step::Done;
+                Ok(response)
             }
-            _ => return Err("unexpected token: the SASL exchange is already finished".to_owned()),
-        };
-        if is_complete {
-            self.next_step = Step::SecurityLayer;
+            Step::Done => Err("unexpected token: the SASL exchange is already finished".to_owned()),
         }
-        Ok(reply)
     }
 
     fn has_said_all(&self) -> bool {
-        self.next_step == Step::Done
+        self.negotiation.as_ref().is_some_and(|negotiation| negotiation.next_step == Step::Done)
     }
 
     fn finish(&mut self, _token: &[u8]) -> Result<(), String> {
-        // The server has already proved its identity, by mutual authentication in the ticket step.
-        if self.next_step == Step::Done {
-            Ok(())
-        } else {
-            Err("the server did not complete mutual authentication".to_owned())
-        }
+        // The server has already proved its identity, by mutual authentication in `Step::VerifyServer`.
+        if self.has_said_all() { Ok(()) } else { Err("the server did not complete mutual authentication".to_owned()) }
     }
 }

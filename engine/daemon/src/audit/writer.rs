@@ -30,6 +30,13 @@ pub(super) enum Sink {
     File(AuditFile, SpaceCheck),
 }
 
+/// Formatted records that have not been written yet.
+#[derive(Default)]
+struct PendingLines {
+    text: String,
+    count: usize,
+}
+
 pub(super) struct Writer {
     sink: Sink,
     format: LineFormat,
@@ -58,21 +65,21 @@ impl Writer {
                 Err(RecvTimeoutError::Disconnected) => break,
             };
             std::thread::sleep(BATCH_DELAY);
-            let (mut lines, mut count) = (String::new(), 0);
+            let mut lines = PendingLines::default();
             for (recorded_at, records) in std::iter::once(first).chain(batches.try_iter()) {
                 let time = self.format.time(recorded_at);
                 for record in &records {
-                    self.format.write(&mut lines, &time, record);
-                    count += 1;
+                    self.format.write(&mut lines.text, &time, record);
+                    lines.count += 1;
                     // Each line repeats the client's identities, so one multi can produce a lot of text.
-                    if lines.len() > FLUSH_BYTES {
-                        self.flush(&mut lines, &mut count);
+                    if lines.text.len() > FLUSH_BYTES {
+                        self.flush(&mut lines);
                     }
                 }
                 self.shared.waiting_bytes.fetch_sub(memory_bytes(&records), Ordering::Relaxed);
                 self.shared.recent.add(recorded_at, records);
             }
-            self.flush(&mut lines, &mut count);
+            self.flush(&mut lines);
             self.report_losses_if_due();
         }
         self.report_losses();
@@ -80,19 +87,19 @@ impl Writer {
         self.shared.failure_limit.report(Instant::now() + REPORT_INTERVAL);
     }
 
-    /// Writes the lines of `count` records, and clears both. After an error, all of them count as lost.
-    fn flush(&mut self, lines: &mut String, count: &mut usize) {
+    /// Writes the lines, and clears the buffer for reuse. After an error, all of them count as lost.
+    fn flush(&mut self, lines: &mut PendingLines) {
         let result = match &mut self.sink {
-            Sink::Stderr => io::stderr().lock().write_all(lines.as_bytes()),
-            Sink::File(file, space) => space.check(lines.len()).and_then(|()| file.write(lines)),
+            Sink::Stderr => io::stderr().lock().write_all(lines.text.as_bytes()),
+            Sink::File(file, space) => space.check(lines.text.len()).and_then(|()| file.write(&lines.text)),
         };
         if let Err(error) = result {
-            self.shared.lost_records.fetch_add(*count as u64, Ordering::Relaxed);
+            self.shared.lost_records.fetch_add(lines.count as u64, Ordering::Relaxed);
             self.unreported_error = Some(error);
             self.report_losses_if_due();
         }
-        self.shared.waiting_records.fetch_sub(std::mem::take(count), Ordering::Relaxed);
-        lines.clear();
+        self.shared.waiting_records.fetch_sub(std::mem::take(&mut lines.count), Ordering::Relaxed);
+        lines.text.clear();
     }
 
     fn report_losses_if_due(&mut self) {

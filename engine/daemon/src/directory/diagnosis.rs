@@ -31,11 +31,11 @@ pub fn io_error_hint(error: &io::Error) -> &'static str {
         }
         io::ErrorKind::ReadOnlyFilesystem => {
             "under systemd, add the directory to ReadWritePaths= with `systemctl edit ringkeeper`; otherwise remount \
-             the file system read-write, or choose a directory on another one"
+             the file system read-write, or move the directory with its contents to another one"
         }
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-            "free some disk space, or choose a directory on another file system"
+            "free some disk space, or move the directory with its contents to another file system"
         }
-        _ => "choose a directory on a local disk that the server can write to",
+        _ => "check the disk, or move the directory with its contents to a local disk that the server can write to",
     }
 }

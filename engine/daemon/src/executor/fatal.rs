@@ -14,6 +14,7 @@ pub(super) fn abort_on_panic() {
     let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         // The message goes directly to standard error, which may block. A watchdog then aborts the process.
+        // If the watchdog cannot be started, the message is still worth that risk.
         let _ = std::thread::Builder::new().spawn(|| {
             std::thread::sleep(PANIC_TIMEOUT);
             std::process::abort();

@@ -57,7 +57,7 @@ pub(super) fn run(steps: &[Step]) -> io::Result<()> {
     })
 }
 
-fn with_path(error: &io::Error, path: &Path) -> io::Error {
+pub(super) fn with_path(error: &io::Error, path: &Path) -> io::Error {
     io::Error::new(error.kind(), format!("{error} at {}", path.display()))
 }
 

@@ -1,7 +1,7 @@
 use super::steps::{Step, run};
 use super::*;
 use crate::directory::addresses::Addresses;
-use ringkeeper_config::{Config, Inputs, Member, Problems};
+use ringkeeper_config::{Config, Inputs, Member, Problems, SettingFlag};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::PathBuf;
@@ -36,7 +36,7 @@ impl Rename {
 
     fn load_with(&self, flags: &[(&str, &str)]) -> Result<(Config, Problems), Problems> {
         let file = Some((self.config.clone(), fs::read(&self.config).unwrap()));
-        let flags = flags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned(), format!("--{key}")));
+        let flags = flags.iter().map(|(key, value)| SettingFlag::new(key, value, &format!("--{key}")));
         Config::load(&Inputs { file, env: Vec::new(), flags: flags.collect() }, 1)
     }
 
@@ -172,7 +172,7 @@ fn a_server_with_members_in_flags_writes_to_its_data_directory() {
         ("server.2", "b:1:2"),
         ("reconfigEnabled", "true"),
     ];
-    let flags = flags.map(|(key, value)| (key.to_owned(), value.to_owned(), key.to_owned())).to_vec();
+    let flags = flags.map(|(key, value)| SettingFlag::new(key, value, key)).to_vec();
     let (config, _) = Config::load(&Inputs { flags, ..Inputs::default() }, 1).unwrap();
     check_untouched(&place, &mut writer(&config), "zoo.cfg.dynamic.7");
 }

@@ -4,7 +4,7 @@
 use super::contradiction::written_version;
 use super::read_only::read_only_reason;
 use super::static_file::{escaped, with_dynamic_file, with_missing_settings};
-use super::steps::{Step, run};
+use super::steps::{Step, run, with_path};
 use ringkeeper_config::{Ensemble, Inputs, Settings, Source, dynamic_file_path, keys};
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::membership::{Member, Membership, QuorumAddress};
@@ -155,8 +155,12 @@ impl Writer {
         let mut backup: OsString = config.as_os_str().to_owned();
         backup.push(".bak");
         // Only the first rewrite makes a backup, so that the operator's original file is kept.
-        if fs::symlink_metadata(&backup).is_err() {
-            steps.extend(Step::replace(Path::new(&backup), before, Some(config), &temporary));
+        match fs::symlink_metadata(&backup) {
+            Ok(_) => {}
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                steps.extend(Step::replace(Path::new(&backup), before, Some(config), &temporary));
+            }
+            Err(error) => return Err(with_path(&error, Path::new(&backup))),
         }
         steps.extend(Step::replace(config, after, Some(config), &temporary));
         Ok(steps)
@@ -174,6 +178,7 @@ impl Writer {
         // ZooKeeper rejects the file if it has the version, which is the last line.
         let lines: Vec<String> = text.lines().filter(|line| !line.starts_with("version=")).map(escaped).collect();
         let bytes: Vec<u8> = lines.join("\n").into_bytes();
+        // A file that cannot be read is replaced.
         if fs::read(path).is_ok_and(|before| before == bytes) {
             return Vec::new();
         }

@@ -133,7 +133,7 @@ impl OldServer {
             sync_dir(&self.version_dir)?;
         }
         // The record is removed last, because it lists the servers that must agree to an undo.
-        if blocking_dir.is_dir() {
+        if is_directory(&blocking_dir).with_context(|| format!("looking for {}", blocking_dir.display()))? {
             fs::remove_dir_all(&blocking_dir).with_context(|| format!("removing {}", blocking_dir.display()))?;
         }
         sync_dir(&self.version_dir)
@@ -176,9 +176,28 @@ impl OldServer {
     }
 }
 
+/// Like `Path::is_dir`, but returns every error other than a missing path.
+fn is_directory(path: &Path) -> io::Result<bool> {
+    match fs::metadata(path) {
+        Ok(metadata) => Ok(metadata.is_dir()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failed_lookup_is_not_taken_for_a_missing_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(BLOCKING_DIR);
+        assert!(is_directory(dir.path()).unwrap());
+        assert!(!is_directory(&path).unwrap());
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+        assert!(is_directory(&path).is_err());
+    }
 
     #[test]
     fn a_stored_fence_id_is_hexadecimal() {

@@ -42,7 +42,9 @@ impl ZooCfg {
         let text = text.with_context(|| myid.display().to_string())?;
         let id = text.lines().next().and_then(|line| line.trim().parse().ok());
         let id = id.with_context(|| format!("{} does not contain a server ID", myid.display()))?;
-        let log = path("dataLogDir").filter(|log| log.canonicalize().ok() != data.canonicalize().ok());
+        // A path that cannot be resolved is compared as it is written. Its first use reports the error.
+        let resolve = |dir: &Path| dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
+        let log = path("dataLogDir").filter(|log| resolve(log) != resolve(&data));
         Ok(ZooCfg { id, data, log, members, entries })
     }
 

@@ -19,8 +19,14 @@ use rustls::{ClientConfig, ServerConfig};
 use std::fmt;
 use std::sync::Arc;
 
-/// Value of `Loaded::rejected_until` for a rejection that waiting does not fix.
-pub(super) const FOREVER: WallMs = WallMs(i64::MAX);
+/// When peers with this server's TLS settings accept its certificate. Expiry is not considered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Acceptance {
+    /// From the start of its validity.
+    From(WallMs),
+    /// It fails the self-check, which waiting does not fix.
+    Never,
+}
 
 /// The contents of the TLS files of one port, and the problems found in them.
 #[derive(Debug)]
@@ -35,8 +41,7 @@ pub struct Loaded {
     pub warnings: Vec<String>,
     /// Reasons, other than expiry, for which peers reject the certificate.
     pub rejections: Vec<String>,
-    /// The time until which those reasons apply.
-    pub(super) rejected_until: WallMs,
+    pub(super) acceptance: Acceptance,
     pub expiries: Vec<Expiry>,
 }
 
@@ -72,7 +77,7 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
     let certified = StoreReader(&tls.key_store).load_certified_key(&provider)?;
     let info =
         certificate_info(&certified.cert[0]).expect("the certificate was parsed when it was matched with its key");
-    let mut rejected_until = info.not_before;
+    let mut acceptance = Acceptance::From(info.not_before);
     let mut rejections = Vec::from_iter(not_yet_valid_warning(tls, &info, now));
     let fingerprint = crc32c::crc32c(&certified.cert[0]);
     let revocations = tls.revocation.as_ref().map(crl_file::load).transpose()?;
@@ -89,7 +94,7 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
     {
         let problems = check_certificate(tls, trust, &certified.cert, now);
         if !problems.is_empty() {
-            rejected_until = FOREVER;
+            acceptance = Acceptance::Never;
         }
         rejections.extend(problems);
     }
@@ -110,7 +115,7 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
         fingerprint,
         trusted_cas,
     };
-    Ok(Loaded { tls_config, served, path, revocations, warnings, rejections, rejected_until, expiries })
+    Ok(Loaded { tls_config, served, path, revocations, warnings, rejections, acceptance, expiries })
 }
 
 /// Builds the rustls configurations. Fails if no cipher suite fits the enabled protocol versions.

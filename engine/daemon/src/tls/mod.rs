@@ -78,8 +78,7 @@ impl TlsReloader {
     /// Returns true if the other servers are expected to reject a new link with the active certificate, for a reason
     /// other than expiry. Always false if the self-check already failed at startup, or if outgoing links use no TLS.
     pub(crate) fn is_rejected_by_peers(&self, now: WallMs) -> bool {
-        let until = self.peers.as_ref().and_then(|active| active.rejected_until);
-        self.dials_with_tls && until.is_some_and(|until| now < until)
+        self.dials_with_tls && self.peers.as_ref().is_some_and(|active| active.expects_rejection(now))
     }
 
     /// Returns the groups of TLS settings that need a restart: TLS that runs and is no longer configured, or that is

@@ -1,7 +1,7 @@
 //! The active TLS settings of one port, which are replaced when their files change.
 
 use super::expiry::{Expiry, Kind};
-use super::loading::{FOREVER, Loaded, ServedCertificate, load};
+use super::loading::{Acceptance, Loaded, ServedCertificate, load};
 use super::revocation::RevocationFetcher;
 use ringkeeper_config::{Password, Tls, UnusablePath};
 use ringkeeper_core::ids::WallMs;
@@ -38,9 +38,10 @@ pub(super) struct ReloadableTls {
     path: OwnPath,
     revocations: Option<Arc<Revocations>>,
     fetcher: RevocationFetcher,
-    /// Time until which peers are expected to reject the certificate. `None` disables this prediction, because the
-    /// check already failed at startup: if the server works anyway, its peers have other trust stores.
-    pub(super) rejected_until: Option<WallMs>,
+    acceptance: Acceptance,
+    /// False if the self-check already failed at startup. If the server works anyway, its peers have other trust
+    /// stores, so `acceptance` says nothing about them, even after a reload.
+    is_self_check_reliable: bool,
     polled_at: Option<Instant>,
     /// Stamps of the files when they were last read, and at the last check.
     loaded_stamps: Vec<Stamp>,
@@ -55,7 +56,7 @@ impl ReloadableTls {
     pub(super) fn load(config: Tls) -> Result<ReloadableTls, UnusablePath> {
         let StampedFiles { loaded, stamps } = StampedFiles::read(&config)?;
         log_findings(&loaded);
-        let Loaded { tls_config, served, path, revocations, rejected_until, .. } = loaded;
+        let Loaded { tls_config, served, path, revocations, acceptance, .. } = loaded;
         tracing::info!(target: LOG_TARGET, "TLS: {served}");
         let endpoint = TlsEndpoint::new(tls_config);
         let fetcher = RevocationFetcher::default();
@@ -66,11 +67,21 @@ impl ReloadableTls {
             path,
             revocations,
             fetcher,
-            rejected_until: Some(rejected_until).filter(|until| *until != FOREVER),
+            acceptance,
+            is_self_check_reliable: acceptance != Acceptance::Never,
             polled_at: None,
             polled_stamps: stamps.clone(),
             loaded_stamps: stamps,
         })
+    }
+
+    /// Returns true if peers are expected to reject the certificate, for a reason other than expiry.
+    pub(super) fn expects_rejection(&self, now: WallMs) -> bool {
+        let is_rejected = match self.acceptance {
+            Acceptance::From(valid_from) => now < valid_from,
+            Acceptance::Never => true,
+        };
+        self.is_self_check_reliable && is_rejected
     }
 
     pub(super) fn expiries(&self, now: WallMs) -> Vec<Expiry> {
@@ -80,7 +91,7 @@ impl ReloadableTls {
     /// Applies the loaded files with these settings. Existing connections stay open.
     pub(super) fn apply(&mut self, config: &Tls, StampedFiles { loaded, stamps }: StampedFiles) {
         log_findings(&loaded);
-        let Loaded { tls_config, served, path, revocations, rejected_until, .. } = loaded;
+        let Loaded { tls_config, served, path, revocations, acceptance, .. } = loaded;
         if let (Some(new), Some(before)) = (&revocations, &self.revocations) {
             new.inherit_downloads(before);
         }
@@ -96,8 +107,7 @@ impl ReloadableTls {
         }
         self.served = served;
         self.path = path;
-        // A prediction that was disabled at startup stays disabled.
-        self.rejected_until = self.rejected_until.and(Some(rejected_until));
+        self.acceptance = acceptance;
         self.config = config.clone();
     }
 

@@ -13,7 +13,7 @@ use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::error::OpenError;
-use ringkeeper_txnlog::recovery::{Ignore, Recovery};
+use ringkeeper_txnlog::recovery::{Dirs, Ignore, Recovery};
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -42,21 +42,31 @@ impl LocalSource<'_> {
     /// Tries to get a snapshot after which the log is intact, and requests one from a running server if necessary.
     /// Returns true if there is one.
     fn try_snapshot_past_corruption(&self) -> bool {
-        // Any error here yields false, and the caller then reports the corruption that it has found.
-        let newest_snapshot =
-            || with_log(self.from, |recovery| Ok(recovery.snapshots().last().map(|(_, zxid)| zxid))).ok().flatten();
-        let is_intact_after = |zxid| read_log(self.from, zxid, &mut None, &mut |_| true).reach.is_ok();
-        let before = newest_snapshot();
-        let started_at = Instant::now();
+        // Errors are dropped: without a usable snapshot, the caller reports the corruption that it has found.
+        let list_with_retries = || with_log(self.from, |recovery| Ok(newest_snapshot(recovery))).ok().flatten();
+        let is_intact_after = |zxid| read_log(self.from, zxid, &mut |_| true).reach.is_ok();
+        let before = list_with_retries();
         if before.is_some_and(is_intact_after) {
             return true;
         }
-        // The request stays in effect while the returned file is open.
-        let request = self.from.in_use().then(|| request_snapshot(&self.from.data));
-        while matches!(request, Some(Ok(_))) && newest_snapshot() == before && started_at.elapsed() < SNAPSHOT_TIMEOUT {
+        if self.from.in_use() {
+            self.request_and_await_snapshot(before);
+        }
+        list_with_retries().filter(|zxid| Some(*zxid) != before).is_some_and(is_intact_after)
+    }
+
+    /// Requests a snapshot, and waits until the newest one is no longer `before`, or `SNAPSHOT_TIMEOUT` has passed.
+    fn request_and_await_snapshot(&self, before: Option<Zxid>) {
+        // If the request cannot be made, there is nothing to wait for.
+        let Ok(_request) = request_snapshot(&self.from.data) else { return };
+        // `with_log` must not be used here: its retries open and close the lock file, which cancels the request.
+        let has_changed =
+            || -> anyhow::Result<bool> { Ok(newest_snapshot(&open_log(self.from.open_read_only()?)?) != before) };
+        let started_at = Instant::now();
+        // A listing can fail while the server renames files. The next poll repeats it.
+        while !has_changed().unwrap_or(false) && started_at.elapsed() < SNAPSHOT_TIMEOUT {
             std::thread::sleep(POLL_INTERVAL);
         }
-        newest_snapshot().filter(|zxid| Some(*zxid) != before).is_some_and(is_intact_after)
     }
 
     fn stopped_member_state(&self) -> ServerState {
@@ -74,10 +84,8 @@ impl LocalSource<'_> {
     /// Checks that a stopped server still has the end of its log. Other corruption is detected when the log is read.
     fn stopped_state(&self) -> ServerState {
         // Errors are ignored here, because the backup reads the files next, and reports those that affect it.
-        let open = |dirs| Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default()).ok();
-        let summary =
-            self.from.open_read_only().ok().and_then(open).and_then(|mut recovery| recovery.replay(&mut Ignore).ok());
-        let lost = summary.and_then(|summary| summary.loss?.log);
+        let replay = || open_log(self.from.open_read_only().ok()?).ok()?.replay(&mut Ignore).ok();
+        let lost = replay().and_then(|summary| summary.loss?.log);
         lost.map_or(ServerState::Complete, |lost| ServerState::Stale(format!("has lost data ({lost})")))
     }
 }
@@ -130,7 +138,8 @@ impl Source for LocalSource<'_> {
             (self.progress)();
             each(frame)
         };
-        let LogRead { ensemble, reach } = read_log(self.from, after, &mut self.omitted, &mut counted);
+        let LogRead { ensemble, reach, omitted } = read_log(self.from, after, &mut counted);
+        self.omitted = omitted;
         if reach.as_ref().is_err_and(is_corrupt_or_unreadable) && self.try_snapshot_past_corruption() {
             return Ok(Fetched { ensemble, reach: Reach::Gone });
         }
@@ -187,7 +196,7 @@ pub fn export_log_after(from: &Directories, to: &Path, after: Zxid) -> LogExport
     let max_bytes = reserve.available() / 2;
     let (mut bytes, mut count) = (0, 0);
     let mut writer = FramesWriter::new(to, after, reserve);
-    let LogRead { ensemble, reach } = read_log(from, after, &mut None, &mut |frame| {
+    let LogRead { ensemble, reach, .. } = read_log(from, after, &mut |frame| {
         bytes += frame.as_bytes().len() as u64;
         count += 1;
         // A backup requests its last transaction again, so it needs at least two to make progress.
@@ -206,10 +215,16 @@ fn is_corrupt_or_unreadable(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(OpenError::Corrupt(_)))
 }
 
+fn open_log(dirs: Dirs) -> Result<Recovery, OpenError> {
+    Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default())
+}
+
+fn newest_snapshot(recovery: &Recovery) -> Option<Zxid> {
+    recovery.snapshots().last().map(|(_, zxid)| zxid)
+}
+
 fn with_log<T>(from: &Directories, mut read: impl FnMut(&Recovery) -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let result =
-        from.read_with_retries(|dirs| read(&Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default())?));
-    result.with_context(|| from.data.display().to_string())
+    from.read_with_retries(|dirs| read(&open_log(dirs)?)).with_context(|| from.data.display().to_string())
 }
 
 /// Result of [`read_log`].
@@ -217,17 +232,14 @@ struct LogRead {
     /// The ensemble ID, which may be known even if reading has failed.
     ensemble: Option<u64>,
     reach: anyhow::Result<Reach>,
+    /// The uncommitted transactions, unless the server is serving.
+    omitted: Option<Uncommitted>,
 }
 
-/// Passes the committed transactions after `after` to `each`, until it returns false. Sets `omitted` to the
-/// uncommitted ones, unless the server is serving.
-fn read_log(
-    from: &Directories,
-    mut after: Zxid,
-    omitted: &mut Option<Uncommitted>,
-    each: &mut dyn FnMut(&Frame<'_>) -> bool,
-) -> LogRead {
+/// Passes the committed transactions after `after` to `each`, until it returns false.
+fn read_log(from: &Directories, mut after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> LogRead {
     let mut ensemble = None;
+    let mut omitted = None;
     // What a serving server has applied is committed. An idle log records that only after an fsync, which may never
     // come. Without a readable heartbeat, only the commits that the files record count.
     let heartbeat = if from.in_use() { Heartbeat::wait_for_current(&from.data).ok().flatten() } else { None };
@@ -241,27 +253,31 @@ fn read_log(
             from.sync_log()?;
         }
         // A snapshot may include transactions whose commit the log has not recorded yet.
-        let newest_snapshot = recovery.snapshots().last().map(|(_, zxid)| zxid);
-        let committed_through = newest_snapshot.max(applied);
-        let mut is_stopped = false;
-        *omitted = None;
+        let committed_through = newest_snapshot(recovery).max(applied);
+        omitted = None;
         let scanned = recovery.frames(Some(after), |frame, committed| {
             // Transactions that a leader may still truncate are left for the next backup.
             if committed || is_all_committed || committed_through.is_some_and(|through| frame.zxid() <= through) {
                 after = frame.zxid();
-                is_stopped = !each(frame);
+                if !each(frame) {
+                    return Err("the receiver accepts no more transactions".to_owned());
+                }
             } else if applied.is_none() {
-                *omitted = Some(Uncommitted { after, through: frame.zxid() });
+                omitted = Some(Uncommitted { after, through: frame.zxid() });
             }
-            // An error is the only way to stop the iteration. It is discarded below.
-            if is_stopped { Err(String::new()) } else { Ok(()) }
+            Ok(())
         });
-        let reach = if is_stopped || scanned?.is_some() { Reach::Continues } else { Reach::Gone };
+        let reach = match scanned {
+            // `Rejected` is the closure's own error: `each` has declined the rest.
+            Ok(Some(_)) | Err(OpenError::Rejected(_)) => Reach::Continues,
+            Ok(None) => Reach::Gone,
+            Err(error) => return Err(error.into()),
+        };
         Ok((reach, is_all_committed))
     });
     let checked = result.and_then(|(reach, is_all_committed)| {
         anyhow::ensure!(!is_all_committed || !from.in_use(), "a server was started on the directory during the backup");
         Ok(reach)
     });
-    LogRead { ensemble, reach: checked }
+    LogRead { ensemble, reach: checked, omitted }
 }

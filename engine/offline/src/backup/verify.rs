@@ -42,7 +42,9 @@ pub fn verify(dir: &BackupDir, progress: &mut dyn FnMut()) -> anyhow::Result<Ver
             replayed
         });
         // A concurrent backup may have caused the failure by pruning old files. If so, start again.
-        let is_deleted = |file: DataFile| dir.path.join(file.name()).symlink_metadata().is_err();
+        let is_deleted = |file: DataFile| {
+            dir.path.join(file.name()).symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+        };
         if verified.is_ok() || !inventory.files().any(is_deleted) {
             return verified;
         }

@@ -36,7 +36,7 @@ impl Directories {
     /// Runs a function that only reads the directories. Files that a running server renames or removes meanwhile can
     /// look like corruption, so while a server runs, any error of the function is retried, up to `MAX_READ_ATTEMPTS` in
     /// all.
-    pub(crate) fn read_with_retries<T>(&self, mut attempt: impl FnMut(Dirs) -> anyhow::Result<T>) -> anyhow::Result<T> {
+    pub fn read_with_retries<T>(&self, mut attempt: impl FnMut(Dirs) -> anyhow::Result<T>) -> anyhow::Result<T> {
         for _ in 1..MAX_READ_ATTEMPTS {
             match attempt(self.open_read_only()?) {
                 Err(_) if self.in_use() => std::thread::sleep(RETRY_DELAY),

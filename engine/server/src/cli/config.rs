@@ -2,13 +2,12 @@
 
 use super::config_loading::{ConfigFile, available_cores, load_config, read_inputs};
 use super::machine::{self, Findings};
-use super::setting_flags::SettingFlag;
 use super::{Failure, other_machine, print};
 use clap::builder::PossibleValue;
 use clap::{Arg, ArgAction, Args};
 use ringkeeper_config::clickhouse::{self, ClickHouseConfigError, Loss};
 use ringkeeper_config::exit::{self, Status};
-use ringkeeper_config::{Config, Setting, keys, page};
+use ringkeeper_config::{Config, Setting, SettingFlag, keys, page};
 use ringkeeper_daemon::start;
 use std::fs;
 use std::path::PathBuf;

@@ -1,10 +1,9 @@
 //! Loads a server's configuration into this process, from its file, the environment and flags.
 
 use super::Failure;
-use super::setting_flags::SettingFlag;
 use clap::Args;
 use ringkeeper_config::exit::Status;
-use ringkeeper_config::{Config, Inputs, Problems, keys};
+use ringkeeper_config::{Config, Inputs, Problems, SettingFlag, keys};
 use ringkeeper_connect::directories;
 use ringkeeper_daemon::sasl;
 use std::io;

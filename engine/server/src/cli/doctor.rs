@@ -2,12 +2,11 @@
 
 use super::config_loading::{ConfigFile, available_cores, read_inputs};
 use super::progress::StatusLine;
-use super::setting_flags::SettingFlag;
 use super::{Failure, print};
 use crate::doctor::{DoctorOptions, Severity, examine};
 use anyhow::Context as _;
 use clap::{Args, value_parser};
-use ringkeeper_config::{Config, Inputs, Problems, Settings, keys};
+use ringkeeper_config::{Config, Inputs, Problems, SettingFlag, Settings, keys};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 use std::io;
@@ -106,11 +105,7 @@ fn run_config_checks(arguments: &Arguments, mut inputs: Inputs, stop: &Arc<Atomi
     let data_dir = path_setting(&keys::DATA_DIR).unwrap_or_else(|| {
         // Without a file, the default directory completes the configuration. A file that lacks one stays invalid.
         if inputs.file.is_none() {
-            inputs.flags.push((
-                keys::DATA_DIR.name.to_owned(),
-                DEFAULT_DATA_DIR.to_owned(),
-                "(default location)".to_owned(),
-            ));
+            inputs.flags.push(SettingFlag::new(keys::DATA_DIR.name, DEFAULT_DATA_DIR, "(default location)"));
         }
         PathBuf::from(DEFAULT_DATA_DIR)
     });

@@ -195,13 +195,13 @@ mod tests {
         let matches = parse(&line.map(OsString::from)).unwrap();
         let (_, arguments) = matches.subcommand().unwrap();
         let given = setting_flags::collect(arguments);
-        let expected = [("tickTime", "500", "--set tickTime"), ("dataDir", "/d", "--data-dir")].map(owned);
-        assert!(expected.iter().all(|flag| given.contains(flag)), "{given:?}");
-        assert!(given.contains(&owned(("minSessionTimeout", "-1", "--min-session-timeout"))), "{given:?}");
-    }
-
-    fn owned((name, value, written): (&str, &str, &str)) -> (String, String, String) {
-        (name.to_owned(), value.to_owned(), written.to_owned())
+        for (key, value, written) in [
+            ("tickTime", "500", "--set tickTime"),
+            ("dataDir", "/d", "--data-dir"),
+            ("minSessionTimeout", "-1", "--min-session-timeout"),
+        ] {
+            assert!(given.contains(&ringkeeper_config::SettingFlag::new(key, value, written)), "{written}");
+        }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use super::config_loading::available_cores;
 use super::dns::resolve_all;
 use super::machine::Findings;
-use ringkeeper_config::{Config, Inputs, Member, Problems, Settings, keys};
+use ringkeeper_config::{Config, Inputs, Member, Problems, SettingFlag, Settings, keys};
 use std::io::ErrorKind;
 use std::net::UdpSocket;
 use std::path::Path;
@@ -25,7 +25,7 @@ pub(super) fn check(inputs: &Inputs) -> Option<(Problems, Findings)> {
     for member in &members {
         let mut inputs = inputs.clone();
         if settings.given(&keys::SERVER_ID).is_none() {
-            inputs.flags.push((keys::SERVER_ID.name.to_owned(), member.id.to_string(), "--id".to_owned()));
+            inputs.flags.push(SettingFlag::new(keys::SERVER_ID.name, &member.id.to_string(), "--id"));
         }
         let (problems, findings) = check_file(&inputs, settings.given(&keys::JAAS_FILE).is_some());
         if !problems.errors.is_empty() {

@@ -2,8 +2,7 @@
 
 use super::Failure;
 use super::config_loading::{ConfigFile, configure_kerberos, load_config};
-use super::setting_flags::SettingFlag;
-use ringkeeper_config::Inputs;
+use ringkeeper_config::{Inputs, SettingFlag};
 use ringkeeper_connect::directories;
 use ringkeeper_daemon::logging;
 use ringkeeper_daemon::start::{self, RuntimeControls};

@@ -2,7 +2,7 @@
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use ringkeeper_config::key_type::{Effect, Fallback, Key, Kind};
-use ringkeeper_config::{common, keys};
+use ringkeeper_config::{SettingFlag, common, keys};
 
 const SET: &str = "set";
 
@@ -14,17 +14,14 @@ pub(super) fn definitions() -> Vec<Arg> {
     std::iter::once(set).chain(keys::all().filter_map(define_flag)).collect()
 }
 
-/// A setting on the command line: key, value, and the flag as written. This is the form that `Inputs` takes.
-pub(super) type SettingFlag = (String, String, String);
-
 /// Returns the settings of the command line: those of `--set` in order, and then those of dedicated flags.
 pub(super) fn collect(arguments: &ArgMatches) -> Vec<SettingFlag> {
     let set = arguments.get_many::<KeyValue>(SET).into_iter().flatten();
     let mut flags: Vec<_> =
-        set.map(|KeyValue { key, value }| (key.clone(), value.clone(), format!("--{SET} {key}"))).collect();
+        set.map(|KeyValue { key, value }| SettingFlag::new(key, value, &format!("--{SET} {key}"))).collect();
     for key in keys::all().filter(|key| !key.family) {
         if let (Some(value), Some(flag)) = (arguments.get_one::<String>(key.name), key.flag()) {
-            flags.push((key.name.to_owned(), value.clone(), format!("--{flag}")));
+            flags.push(SettingFlag::new(key.name, value, &format!("--{flag}")));
         }
     }
     flags

@@ -216,7 +216,7 @@ pub fn all() -> Vec<Case> {
         case("no permission", Directory, lines!(""),
             "DIR/zoo.cfg:1: dataDir=DIR/data cannot be used: Permission denied*; make the user that the server runs as its owner (chown), with mode 700").behind(super::no_permission),
         case("mounted for reading", Directory, lines!(""),
-            "DIR/zoo.cfg:1: dataDir=DIR/data cannot be used: Read-only file system*; under systemd, add the directory to ReadWritePaths= with `systemctl edit ringkeeper`; otherwise remount the file system read-write, or choose a directory on another one").behind(super::read_only),
+            "DIR/zoo.cfg:1: dataDir=DIR/data cannot be used: Read-only file system*; under systemd, add the directory to ReadWritePaths= with `systemctl edit ringkeeper`; otherwise remount the file system read-write, or move the directory with its contents to another one").behind(super::read_only),
         // Owner of the data.
         case("ZooKeeper's data", Foreign, |fixture| { fixture.write("data/version-2/snapshot.0", b"ZKSN"); lines!("")(fixture) },
             "DIR/zoo.cfg:1: dataDir=DIR/data holds the data of a ZooKeeper server (version-2/); use an empty directory to start without data, or convert this one with `ringkeeper import`"),

@@ -1,6 +1,7 @@
 //! Suggests what the user can do about an error of the client library.
 
 use super::parent;
+use crate::tokenize::quote;
 use ringkeeper_client::{Error, code};
 
 pub(super) fn hint(error: &Error) -> Option<String> {
@@ -37,7 +38,9 @@ pub(super) fn hint(error: &Error) -> Option<String> {
 }
 
 fn hint_for_code(code: i32, path: &str) -> Option<String> {
-    let parent = parent(path);
+    // Unquoted, a path with a space would make the suggested command act on another znode.
+    let parent = quote(parent(path));
+    let path = quote(path);
     Some(match code {
         code::NO_NODE => format!("`ls {parent}` shows which znodes exist"),
         code::NO_CHILDREN_FOR_EPHEMERALS => {

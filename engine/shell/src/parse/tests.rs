@@ -185,6 +185,9 @@ fn missing_argument_is_named_with_the_usage() {
 fn extra_arguments_are_errors() {
     let cases = [
         ("set /a hello world", "quote data that contains spaces: set /a 'hello world'"),
+        ("set -v 3 /a hello world", "set -v 3 /a 'hello world'"),
+        ("create -es /a hello big world", "create -e -s /a 'hello big world'"),
+        ("deleteall -n 5 /my node", "deleteall -n 5 '/my node'"),
         ("set /a it's late", "set /a \"it's late\""),
         ("set /a new 7", "set /a 'new 7'; to specify a version, use -v: set /a new -v 7"),
         ("create /a hello big world", "quote data that contains spaces: create /a 'hello big world'"),

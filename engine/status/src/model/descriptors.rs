@@ -1,6 +1,8 @@
 //! Counts the file descriptors of this process.
 
-use std::fs;
+use rustix::io::Errno;
+use rustix::process::{Resource, getrlimit};
+use std::{fs, io};
 
 /// The number of open file descriptors, and its soft limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -10,14 +12,22 @@ pub struct Descriptors {
 }
 
 impl Descriptors {
-    /// Counts the descriptors of this process. A number that `/proc` does not provide is 0, because a status query
-    /// must not fail for lack of one gauge.
+    /// Counts the descriptors of this process. A number that is unavailable is 0, because a status query must not fail
+    /// for lack of one gauge.
     pub fn gather() -> Descriptors {
-        // One of the entries is the directory that is being read.
-        let open = fs::read_dir("/proc/self/fd").map_or(0, |entries| entries.count().saturating_sub(1));
-        let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
-        let soft = limits.lines().find_map(|line| line.strip_prefix("Max open files")?.split_whitespace().next());
-        Descriptors { open: open as u64, max: soft.and_then(|text| text.parse().ok()).unwrap_or(0) }
+        let max = getrlimit(Resource::Nofile).current.unwrap_or(0);
+        Descriptors::from_listing(fs::read_dir("/proc/self/fd").map(Iterator::count), max)
+    }
+
+    fn from_listing(entry_count: io::Result<usize>, max: u64) -> Descriptors {
+        let open = match entry_count {
+            // One of the entries is the directory that is being read.
+            Ok(count) => count.saturating_sub(1) as u64,
+            // The listing needs a descriptor itself, and all are in use.
+            Err(error) if Errno::from_io_error(&error) == Some(Errno::MFILE) => max,
+            Err(_) => 0,
+        };
+        Descriptors { open, max }
     }
 }
 
@@ -29,5 +39,11 @@ mod tests {
     fn open_and_maximum_file_descriptors_are_counted() {
         let descriptors = Descriptors::gather();
         assert!(descriptors.open >= 3 && descriptors.max > descriptors.open, "{descriptors:?}");
+    }
+
+    #[test]
+    fn a_process_at_its_limit_reports_all_descriptors_as_open() {
+        assert_eq!(Descriptors::from_listing(Err(Errno::MFILE.into()), 64), Descriptors { open: 64, max: 64 });
+        assert_eq!(Descriptors::from_listing(Err(Errno::NOENT.into()), 64), Descriptors { open: 0, max: 64 });
     }
 }

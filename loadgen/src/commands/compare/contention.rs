@@ -41,7 +41,7 @@ impl CpuUse {
         // A workload with faults kills servers, whose CPU time is unknown from then on.
         let servers = if servers.is_empty() { None } else { cpu::of_processes(servers).ok() };
         let benchmark_us = servers.map(|servers| servers.cpu.total_us() + cpu::of_children().total_us());
-        // Without `/proc/stat` all times are zero, which yields no warning.
+        // If `/proc/stat` is unreadable, the total is zero, and `add` skips the period.
         CpuUse::parse(&std::fs::read_to_string("/proc/stat").unwrap_or_default(), &allowed_cores(), benchmark_us)
     }
 
@@ -60,9 +60,12 @@ impl CpuUse {
         CpuUse { cores: cores.len(), total: times.iter().sum(), stolen, others }
     }
 
-    /// Adds the use between two readings.
+    /// Adds the use between two readings, unless one of them failed.
     pub fn add(&mut self, before: CpuUse, after: CpuUse) {
         self.cores = after.cores;
+        if before.total == 0.0 || after.total == 0.0 {
+            return;
+        }
         self.total += after.total - before.total;
         self.stolen += after.stolen - before.stolen;
         if let Some((before, after)) = before.others.zip(after.others) {
@@ -138,7 +141,10 @@ mod tests {
         let core = format!("{user} 0 0 {} 0 0 0 {steal} 0 0", 1_000 - user - steal);
         let stat = format!("cpu  9 9 9 9 9 9 9 9\ncpu0 {core}\ncpu1 {core}\ncpu2 1000 0 0 0 0 0 0 0\nintr 5 5\n");
         let mut used = CpuUse::default();
-        used.add(CpuUse::parse("", &[0, 1], Some(0.0)), CpuUse::parse(&stat, &[0, 1], ours_s.map(|s| s * 1e6)));
+        used.add(
+            CpuUse::parse("cpu0 0 0 0 1", &[0, 1], Some(0.0)),
+            CpuUse::parse(&stat, &[0, 1], ours_s.map(|s| s * 1e6)),
+        );
         used.warnings()
     }
 
@@ -151,6 +157,16 @@ mod tests {
         );
         assert_eq!(after(950, 10, None), [""; 0], "the time may be that of servers in containers");
         assert!(after(500, 120, Some(10.0))[0].contains("CPU steal time was 12 %"));
+    }
+
+    #[test]
+    fn period_with_a_failed_reading_is_skipped() {
+        let [failed, busy] = ["", "cpu0 9000 0 0 0"].map(|stat| CpuUse::parse(stat, &[0], Some(0.0)));
+        for (before, after) in [(failed, busy), (busy, failed)] {
+            let mut used = CpuUse::default();
+            used.add(before, after);
+            assert_eq!(used, CpuUse { cores: 1, ..CpuUse::default() });
+        }
     }
 
     #[test]

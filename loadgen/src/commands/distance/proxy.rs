@@ -32,7 +32,10 @@ pub fn start(mut routes: Routes, properties: LinkProperties, clock: Clock, seed:
     }
     let connections = BTreeMap::new();
     let scratch = vec![0; READ_BUFFER_BYTES];
-    event_loop.start(|event_loop| Forwarder { event_loop, routes, partitioned: None, connections, scratch }.forward())
+    let next_token = routes.0.len().next_multiple_of(2);
+    event_loop.start(move |event_loop| {
+        Forwarder { event_loop, routes, partitioned: None, connections, next_token, scratch }.forward()
+    })
 }
 
 /// Path from one server to a port of another.
@@ -181,13 +184,14 @@ struct Forwarder {
     partitioned: Option<usize>,
     /// Connections by the token of the connecting server's socket, which is even; the other socket has the next one.
     connections: BTreeMap<usize, Connection>,
+    /// Key of the next connection. The lowest tokens belong to the routes' listeners.
+    next_token: usize,
     scratch: Vec<u8>,
 }
 
 impl Forwarder {
     fn forward(&mut self) -> Result<()> {
         let mut events = Events::with_capacity(MAX_EVENTS);
-        let mut next_token = self.routes.0.len().next_multiple_of(2);
         while !self.event_loop.control.is_stopped() {
             self.apply_partition_change();
             let wake_at = self.transfer();
@@ -195,7 +199,7 @@ impl Forwarder {
             for event in events.iter().filter(|event| ![TIMER, WAKER].contains(&event.token())) {
                 let token = event.token().0;
                 if token < self.routes.0.len() {
-                    self.accept(token, &mut next_token)?;
+                    self.accept(token)?;
                 } else if let Some(connection) = self.connections.get_mut(&(token & !1)) {
                     let endpoint =
                         if token & 1 == 0 { Some(&mut connection.client) } else { connection.server.as_mut() };
@@ -209,7 +213,7 @@ impl Forwarder {
         Ok(())
     }
 
-    fn accept(&mut self, route: usize, next_token: &mut usize) -> Result<()> {
+    fn accept(&mut self, route: usize) -> Result<()> {
         loop {
             let socket = match self.routes.0[route].listener.accept() {
                 Ok((socket, _)) => socket,
@@ -218,8 +222,8 @@ impl Forwarder {
                 Err(error) if error.kind() == ErrorKind::ConnectionAborted => continue,
                 Err(error) => return Err(error).context("cannot accept a proxied connection between two servers"),
             };
-            let token = *next_token;
-            *next_token += 2;
+            let token = self.next_token;
+            self.next_token += 2;
             let client = Endpoint::new(socket, self.event_loop.poll.registry(), Token(token));
             let client = client.context("cannot set up a proxied connection between two servers")?;
             let Route { from, to, .. } = self.routes.0[route];

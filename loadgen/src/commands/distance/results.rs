@@ -40,8 +40,11 @@ impl System {
         System { name: name.to_owned(), ..System::default() }
     }
 
-    pub fn add(&mut self, result: RunResult, version: String) {
-        self.version = version;
+    /// Adds a run. If its version query failed, the version from an earlier run is kept.
+    pub fn add(&mut self, result: RunResult, version: Option<String>) {
+        if let Some(version) = version {
+            self.version = version;
+        }
         self.runs.push(result);
         let regions = self.runs[0].regions.iter().enumerate();
         self.regions = regions.map(|(index, first)| self.region_spread(index, &first.region)).collect();
@@ -66,7 +69,7 @@ impl System {
         self.runs
             .iter()
             .flat_map(|run| &run.partitions)
-            .filter(|partition| partition.led == (role == Role::Leader))
+            .filter(|partition| partition.had_leader == (role == Role::Leader))
             .collect()
     }
 }
@@ -76,7 +79,8 @@ impl System {
 pub struct Ratio {
     pub system: String,
     /// The system in the denominator.
-    pub to: String,
+    #[serde(rename = "to")]
+    pub baseline: String,
     #[serde(rename = "place")]
     pub region: String,
     pub writes_p50: f64,
@@ -126,15 +130,15 @@ fn reads(region: &RegionResult) -> &Times {
 
 fn ratios(first: &System, other: &System) -> Vec<Ratio> {
     let pairs = first.regions.iter().zip(&other.regions);
-    let ratio = |one: Option<Spread>, to: Option<Spread>| Some(one?.median / to?.median);
-    let region_ratio = |(one, to): (&RegionSpread, &RegionSpread)| {
+    let ratio = |subject: Option<Spread>, baseline: Option<Spread>| Some(subject?.median / baseline?.median);
+    let region_ratio = |(subject, baseline): (&RegionSpread, &RegionSpread)| {
         Some(Ratio {
             system: first.name.clone(),
-            to: other.name.clone(),
-            region: one.region.clone(),
-            writes_p50: ratio(one.writes_p50_ms, to.writes_p50_ms)?,
-            writes_p99: ratio(one.writes_p99_ms, to.writes_p99_ms)?,
-            reads_p50: ratio(one.reads_p50_ms, to.reads_p50_ms)?,
+            baseline: other.name.clone(),
+            region: subject.region.clone(),
+            writes_p50: ratio(subject.writes_p50_ms, baseline.writes_p50_ms)?,
+            writes_p99: ratio(subject.writes_p99_ms, baseline.writes_p99_ms)?,
+            reads_p50: ratio(subject.reads_p50_ms, baseline.reads_p50_ms)?,
         })
     };
     pairs.filter_map(region_ratio).collect()
@@ -204,18 +208,23 @@ pub struct Partition {
     #[serde(rename = "place")]
     pub region: String,
     /// The region had the leader.
-    pub led: bool,
-    pub lasted_ms: f64,
+    #[serde(rename = "led")]
+    pub had_leader: bool,
+    #[serde(rename = "lasted_ms")]
+    pub duration_ms: f64,
     /// The longest time in which no client of any other region had a write acknowledged.
-    pub others_without_write_ms: f64,
+    #[serde(rename = "others_without_write_ms")]
+    pub write_downtime_ms: f64,
     /// Time from the start of the partition to the region's last successful read during it; 0 if there was none.
-    pub reads_for_ms: f64,
+    #[serde(rename = "reads_for_ms")]
+    pub reads_available_ms: f64,
     /// Connections that the clients in that region lost.
     pub connections_lost: usize,
     pub sessions_expired: usize,
     /// Time from the end of the partition until a client at that region had a write acknowledged: its server is up to
     /// date then.
-    pub back_ms: f64,
+    #[serde(rename = "back_ms")]
+    pub recovery_ms: f64,
     /// The region that led afterwards.
     pub leader_afterwards: String,
 }
@@ -234,15 +243,15 @@ mod tests {
     }
 
     fn result(write_ms: u64) -> RunResult {
-        let cut = |led: bool| Partition {
-            region: if led { "us" } else { "eu" }.into(),
-            led,
-            lasted_ms: 3_000.0,
-            others_without_write_ms: if led { 500.0 } else { 20.0 },
-            reads_for_ms: 2_990.0,
-            connections_lost: usize::from(led),
+        let partition = |had_leader: bool| Partition {
+            region: if had_leader { "us" } else { "eu" }.into(),
+            had_leader,
+            duration_ms: 3_000.0,
+            write_downtime_ms: if had_leader { 500.0 } else { 20.0 },
+            reads_available_ms: 2_990.0,
+            connections_lost: usize::from(had_leader),
             sessions_expired: 0,
-            back_ms: 300.0,
+            recovery_ms: 300.0,
             leader_afterwards: "eu".into(),
         };
         let regions = vec![region("eu", write_ms), region("us", 80)];
@@ -250,7 +259,7 @@ mod tests {
             leader: "us".into(),
             leader_changes: 0,
             regions,
-            partitions: vec![cut(true), cut(false)],
+            partitions: vec![partition(true), partition(false)],
             errors: BTreeMap::new(),
             failure: None,
         }
@@ -258,8 +267,8 @@ mod tests {
 
     fn found() -> DistanceResults {
         let mut systems = ["ours", "theirs"].map(System::new);
-        [80, 120, 88].into_iter().for_each(|ms| systems[0].add(result(ms), "1".into()));
-        systems[1].add(result(176), "2".into());
+        [80, 120, 88].into_iter().for_each(|ms| systems[0].add(result(ms), Some("1".into())));
+        systems[1].add(result(176), Some("2".into()));
         DistanceResults::new(systems.into(), Vec::new(), false)
     }
 
@@ -273,6 +282,14 @@ mod tests {
         let ratios: Vec<_> = found.ratios.iter().map(|ratio| (ratio.region.as_str(), ratio.writes_p50)).collect();
         assert!(ratios[0].0 == "eu" && near(ratios[0].1, 0.5) && near(ratios[1].1, 1.0), "{ratios:?}");
         assert_eq!(found.latencies().iter().map(|(_, times)| times.0.len()).sum::<u64>(), 3 * 4 + 4);
+    }
+
+    #[test]
+    fn failed_version_query_keeps_the_known_version() {
+        let mut system = System::new("ours");
+        system.add(result(80), Some("1".into()));
+        system.add(result(80), None);
+        assert_eq!(system.version, "1");
     }
 
     #[test]

@@ -32,14 +32,14 @@ use std::time::Duration;
 /// Duration of the undisturbed load between two phases of a run.
 const SETTLE_TIME: Duration = Duration::from_millis(500);
 
-/// Runs a system once. Returns the results and the system's version.
+/// Runs a system once. Returns the results and the system's version, if its servers report one.
 pub fn run(
     args: &DistanceArgs,
     topology: &Topology,
     variant: &Variant,
     repetition: u32,
     stop: &Stop,
-) -> Result<(RunResult, String)> {
+) -> Result<(RunResult, Option<String>)> {
     let clock = Clock::start();
     let regions = topology.regions.len();
     let name = format!("{}-{repetition}", file_name(&variant.name));
@@ -64,8 +64,7 @@ pub fn run(
     let ensemble = Ensemble::start(variant, plan, Credentials::default(), stop)?;
     let servers: Result<Vec<Server>, String> = ensemble.addresses().iter().map(|address| address.parse()).collect();
     let servers = with_default_ids(&servers.map_err(anyhow::Error::msg)?);
-    // Result files have an empty version for servers that report none.
-    let version = ensemble.query_version().unwrap_or_default();
+    let version = ensemble.query_version();
     let leader = await_leader(&servers, args.timeout, stop)?;
     create_znodes(args, &servers, clock, stop)?;
     let clients = Clients::new(server_list::addresses(&servers), args.session_timeout, clock)?;
@@ -258,13 +257,13 @@ impl Experiment<'_> {
         };
         Ok(Partition {
             region: name,
-            led: role == Role::Leader,
-            lasted_ms: millis(healed_at - partitioned_at),
-            others_without_write_ms: millis(longest_gap(&observations.samples, region, partitioned_at, healed_at)),
-            reads_for_ms: millis(last_read.map_or(0, |sample| sample.answered - partitioned_at)),
+            had_leader: role == Role::Leader,
+            duration_ms: millis(healed_at - partitioned_at),
+            write_downtime_ms: millis(longest_gap(&observations.samples, region, partitioned_at, healed_at)),
+            reads_available_ms: millis(last_read.map_or(0, |sample| sample.answered - partitioned_at)),
             connections_lost: count_in_region(&observations.losses),
             sessions_expired: count_in_region(&observations.expired),
-            back_ms: millis(recovered_at - healed_at),
+            recovery_ms: millis(recovered_at - healed_at),
             leader_afterwards: self.region_name(leader_afterwards),
         })
     }

@@ -99,21 +99,21 @@ fn push_partitions(text: &mut String, system: &System, role: Role) {
         "  {} partitioned for {}: write downtime in other regions {}; its own clients could read for {}, lost {} \
          connections, {} sessions expired; recovery time {}",
         if role == Role::Leader { "the leader's region" } else { "a follower's region" },
-        format_median(spread_of(|partition| partition.lasted_ms), duration_ms),
-        format_median(spread_of(|partition| partition.others_without_write_ms), duration_ms),
-        format_median(spread_of(|partition| partition.reads_for_ms), duration_ms),
+        format_median(spread_of(|partition| partition.duration_ms), duration_ms),
+        format_median(spread_of(|partition| partition.write_downtime_ms), duration_ms),
+        format_median(spread_of(|partition| partition.reads_available_ms), duration_ms),
         sum(|partition| partition.connections_lost),
         sum(|partition| partition.sessions_expired),
-        format_median(spread_of(|partition| partition.back_ms), duration_ms),
+        format_median(spread_of(|partition| partition.recovery_ms), duration_ms),
     );
 }
 
 fn push_ratios(text: &mut String, results: &DistanceResults) {
     for other in results.systems.iter().skip(1) {
-        let ratios: Vec<&Ratio> = results.ratios.iter().filter(|ratio| ratio.to == other.name).collect();
+        let ratios: Vec<&Ratio> = results.ratios.iter().filter(|ratio| ratio.baseline == other.name).collect();
         let Some(first) = ratios.first() else { continue };
         let by_region: Vec<String> =
             ratios.iter().map(|ratio| format!("{} {:.2}", ratio.region, ratio.writes_p50)).collect();
-        let _ = writeln!(text, "\n{} / {}, writes p50: {}", first.system, first.to, by_region.join(", "));
+        let _ = writeln!(text, "\n{} / {}, writes p50: {}", first.system, first.baseline, by_region.join(", "));
     }
 }

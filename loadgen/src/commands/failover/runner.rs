@@ -135,7 +135,8 @@ impl<'a> FailoverRun<'a> {
         // Errors of a session that is being closed do not matter.
         let _ = self.fleet.pool.close(SECOND);
         let history = &self.fleet.pool.observations.history;
-        let verification = self.verify(history, &mut failures);
+        let (verification, read_failures) = self.verify(history);
+        failures.extend(read_failures);
         report_restarted_servers(&self.servers);
         let results =
             std::mem::take(&mut self.accumulator).conclude(failures, interrupted, verification, loadgen_cores);
@@ -148,8 +149,10 @@ impl<'a> FailoverRun<'a> {
         results
     }
 
-    /// Reads every write back from every server; `None` if no server could be read.
-    fn verify(&self, history: &WriteHistory, failures: &mut Vec<String>) -> Option<Verification> {
+    /// Reads every write back from every server. Returns the verification (`None` if no server could be read), and a
+    /// failure for each server that could not be read.
+    fn verify(&self, history: &WriteHistory) -> (Option<Verification>, Vec<String>) {
+        let mut failures = Vec::new();
         let mut stored = Vec::new();
         for server in &self.servers {
             match verify::read_back(history, server.address, &self.target.options(READ_BACK_DEPTH), self.clock) {
@@ -157,7 +160,8 @@ impl<'a> FailoverRun<'a> {
                 Err(failure) => failures.push(format!("cannot read back: {failure}")),
             }
         }
-        (!stored.is_empty()).then(|| Verification::of(history, &stored))
+        let verification = (!stored.is_empty()).then(|| Verification::of(history, &stored));
+        (verification, failures)
     }
 
     /// Removes all writes and their parents, and the prefix if nothing else is under it.

@@ -76,22 +76,20 @@ pub fn saturate(run: &mut Run<'_>, bound: &Threshold) -> RunOutput {
         if !run.plan.output.quiet {
             eprintln!("step {}: {}/s: {}", steps.len() + 1, exact(rate), step.verdict);
         }
-        // A step that was interrupted or ended in a failure says nothing about its rate, and ends the search.
-        if is_complete {
-            search.record(step.held);
-        }
-        let next = if is_complete { search.next_rate } else { None };
         let held = step.held;
         steps.push(step);
-        match (held, next) {
-            (true, Some(next)) => {
-                best = Some(output);
-                rate = next;
-            }
-            (false, Some(next)) => rate = next,
-            (true, None) => break output,
-            (false, None) if is_complete => break best.unwrap_or(output),
-            (false, None) => break output,
+        // A step that was interrupted or ended in a failure says nothing about its rate, and ends the search.
+        if !is_complete {
+            break output;
+        }
+        search.record(held);
+        match search.next_rate {
+            Some(next) => rate = next,
+            None if held => break output,
+            None => break best.unwrap_or(output),
+        }
+        if held {
+            best = Some(output);
         }
     };
     output.measured.saturation =

@@ -97,6 +97,7 @@ fn forward_messages(
             Message::Opened(sessions) => send(out, &Report::Opened { sessions })?,
             Message::Ready => {
                 send(out, &Report::Ready {})?;
+                // The coordinator closes the input if it abandons the measurement.
                 let Ok(line) = input.recv() else { break };
                 let window = serde_json::from_str::<Start>(&line)?.0.rebased(0, clock.now());
                 window_start = window.start;

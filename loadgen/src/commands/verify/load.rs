@@ -22,16 +22,16 @@ const ARRIVAL_STREAM: u64 = 1;
 const FAULT_DELAY_STREAM: u64 = 2;
 const STEP_STREAM: u64 = 3;
 
-/// Runs the load until its time is over or `stop` is set, and then until an active fault is undone. The results of the
-/// faults are appended to `injected`.
+/// Runs the load until its time is over or `stop` is set, and then until an active fault is undone. Returns the result
+/// of each fault, also if the clients failed, and the result of the clients.
 pub fn run_load(
     pool: &mut SessionPool<Client>,
     args: &VerifyArgs,
     seed: u64,
     injector: Option<&FaultInjector>,
-    injected: &mut Vec<Result<InjectedFault>>,
     stop: &Stop,
-) -> Result<()> {
+) -> (Vec<Result<InjectedFault>>, Result<()>) {
+    let mut injected = Vec::new();
     let started_at = pool.now();
     let fault_every = nanos(args.fault_every);
     let mut pacer = Pacer::new(Arrival::Poisson, args.rate, 0, 1, started_at, Random::stream(seed, ARRIVAL_STREAM));
@@ -45,7 +45,7 @@ pub fn run_load(
         let now = pool.now();
         let is_over = now >= started_at + nanos(args.duration) || stop.is_set();
         if is_over && active_fault.is_none() {
-            return Ok(());
+            return (injected, Ok(()));
         }
         if let Some(task) = active_fault.take_if(|task| task.is_finished()) {
             let fault = task::join(task);
@@ -80,7 +80,7 @@ pub fn run_load(
         if let Err(failure) = pool.run_once(pacer.peek().min(now + POLL_INTERVAL)) {
             // Without this wait, loadgen could exit while a server is still paused or down.
             injected.extend(active_fault.map(task::join));
-            return Err(failure.into());
+            return (injected, Err(failure.into()));
         }
     }
 }

@@ -88,8 +88,7 @@ impl<'a> Run<'a> {
 
     /// Runs the load, reads all znodes back, checks the history, and cleans up.
     pub fn execute(mut self) -> VerifyResults {
-        let mut failures = Vec::new();
-        let load = self.generate_load(&mut failures);
+        let (load, mut failures) = self.generate_load();
         failures.extend(self.read_back().err().map(|error| format!("cannot read back: {error:#}")));
         let interrupted = self.stop.is_set();
         let load_seconds = load.seconds_until(load.ended_at);
@@ -120,9 +119,9 @@ impl<'a> Run<'a> {
         VerifyResults { status, failures, seconds: Some(load_seconds), faults, ..checked }
     }
 
-    /// Runs the scripted clients and the faults. Errors of the clients are appended to `failures`, because the history
+    /// Runs the scripted clients and the faults. Errors of the clients are returned with the load, because the history
     /// up to an error is still worth checking.
-    fn generate_load(&mut self, failures: &mut Vec<String>) -> FinishedLoad {
+    fn generate_load(&mut self) -> (FinishedLoad, Vec<String>) {
         let Run { args, seed, .. } = *self;
         let server_count = self.connect_options.servers.len();
         let clients = (0..args.clients).map(|index| {
@@ -134,15 +133,17 @@ impl<'a> Run<'a> {
         let started_at = self.clock.now();
         let mut ended_at = started_at;
         let mut injected = Vec::new();
+        let mut failures = Vec::new();
         let finished = run_clients(&self.connect_options, clients, self.clock, &mut self.history, |pool| {
-            let outcome = run_load(pool, args, seed, self.injector.as_ref(), &mut injected, self.stop);
+            let (faults, outcome) = run_load(pool, args, seed, self.injector.as_ref(), self.stop);
+            injected = faults;
             // Returning this error would leave the operations in flight out of the history.
             failures.extend(outcome.err().map(|error| format!("{error:#}")));
             ended_at = pool.now();
             Ok(())
         });
         failures.extend(finished.err().map(|error| format!("{error:#}")));
-        FinishedLoad { started_at, ended_at, injected }
+        (FinishedLoad { started_at, ended_at, injected }, failures)
     }
 
     /// Describes the faults that were injected and undone without an error.

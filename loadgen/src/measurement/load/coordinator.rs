@@ -11,6 +11,7 @@ use crate::servers::metrics::{Scrape, Scrapes, scrape_all};
 use loadgen_driver::engine::{Failure, Job, Nanos, SECOND, nanos};
 use loadgen_driver::recorder::{LoadEnd, Message, Window};
 use std::ops::Range;
+use std::panic::resume_unwind;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::scope;
 
@@ -58,9 +59,11 @@ impl LoadSpec {
             drop(out);
             let mut outcome = self.coordinate(&threads, &messages, live);
             drop(threads);
-            // A relay that failed has sent its failure, and one that panicked has printed its message.
-            for loadgen_cpu in tasks.into_iter().filter_map(|task| task.join().ok()?.ok()) {
-                outcome.loadgen_cpu.add(&loadgen_cpu);
+            for task in tasks {
+                // A relay that failed has sent its failure. One that panicked has not, so the outcome is invalid.
+                if let Ok(loadgen_cpu) = task.join().unwrap_or_else(|panic| resume_unwind(panic)) {
+                    outcome.loadgen_cpu.add(&loadgen_cpu);
+                }
             }
             outcome
         })

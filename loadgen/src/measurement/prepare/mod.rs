@@ -151,6 +151,7 @@ impl Preparation<'_> {
         let path = |number: u64, path: &mut String| keys.key(number, path);
         let (mut missing, mut missized) = (Vec::new(), Vec::new());
         let check = |number, err, body: &[u8]| {
+            // `Batch::check_reply` has rejected malformed bodies, so only an error reply fails to decode.
             match Response::decode(OpCode::Exists, body) {
                 _ if err == NO_NODE => missing.push(number as u32),
                 Ok(Response::Stat(stat)) if !sizes.contains(stat.data_length as usize) => missized.push(number as u32),
@@ -205,6 +206,7 @@ impl Preparation<'_> {
         let mut children = Vec::new();
         let check = |number: u64, err, body: &[u8]| {
             let parent = &parents[number as usize];
+            // `Batch::check_reply` has rejected malformed bodies, so no children are missed.
             if err == 0
                 && let Ok(Response::Strings(names)) = Response::decode(OpCode::GetChildren, body)
             {

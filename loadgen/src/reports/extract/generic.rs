@@ -20,6 +20,7 @@ pub fn from_any_result(result: &Value) -> Measurement {
     let mut measurement = Measurement::default();
     collect_metrics(&mut measurement, "", result);
     // A malformed timeline is left out.
+    // The timeline is optional: a result without one in this format gets no timeline chart.
     measurement.timeline = Vec::deserialize(&result["course"]).unwrap_or_default();
     measurement.metrics.truncate(MAX_METRICS);
     measurement

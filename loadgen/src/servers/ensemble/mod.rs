@@ -124,6 +124,7 @@ impl<'a> Ensemble<'a> {
     /// Returns all processes that have a file in the plan's directory on their command line, whoever started them.
     fn pids_using_directory(&self) -> Vec<u32> {
         let dir_prefix = [self.plan.dir.as_os_str().as_bytes(), b"/"].concat();
+        // This runs in `drop`, which cannot fail. Without `/proc`, `signal_all` still reaches the children.
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         pids.filter(|pid: &u32| *pid != std::process::id() && !has_exited(*pid))
@@ -175,7 +176,7 @@ impl Drop for Ensemble<'_> {
         if self.poll_running() {
             eprintln!("loadgen: {}: a server is still running after SIGKILL", self.variant.name);
         }
-        // A stop command may return before its server has exited.
+        // A stop command may return before its server has exited. A failed DNS lookup is retried, too.
         wait_while(STOP_TIMEOUT, || !self.plan.stop_commands.is_empty() && check_addresses_free(self.variant).is_err());
     }
 }

@@ -82,6 +82,7 @@ impl EventLoop {
     }
 
     fn accept(&mut self, poll: &Poll, listener: &TcpListener) {
+        // The usual error is `WouldBlock`. After any other, a client that stays in the backlog reports a timeout.
         while let Ok((mut stream, _)) = listener.accept() {
             let interest = Interest::READABLE | Interest::WRITABLE;
             let registered = poll.registry().register(&mut stream, Token(self.next_token), interest);

@@ -55,7 +55,8 @@ impl LaunchCommand {
         self.supervisor.is_some_and(|supervisor| !has_exited(supervisor))
     }
 
-    /// Returns the length of the file that receives the server's standard error; 0 if there is none.
+    /// Returns the length of the file that receives the server's standard error. It only selects the
+    /// output that an error message quotes, so a missing or unreadable file gives 0.
     pub fn log_len(&self) -> u64 {
         self.stderr.as_ref().and_then(|log| log.metadata().ok()).map_or(0, |metadata| metadata.len())
     }
@@ -104,7 +105,7 @@ fn parse_variable(text: OsString) -> Option<(OsString, OsString)> {
 }
 
 /// Opens the file to which a process writes its output, so that its successor can continue it. Pipes and terminals are
-/// left out: they belong to their readers.
+/// left out: they belong to their readers. So is a file that cannot be opened: the server can restart without it.
 fn open_log_file(pid: u32, fd: i32) -> Option<File> {
     let path = format!("/proc/{pid}/fd/{fd}");
     let regular = fs::metadata(&path).ok()?.is_file();

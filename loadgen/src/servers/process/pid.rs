@@ -2,16 +2,26 @@
 
 use anyhow::{Context, Result, anyhow};
 use rustix::process::{Pid, Signal, kill_process};
-use std::fs;
+use std::{fs, io};
 
 /// Returns true if a process has exited, even if its parent has not waited for it yet. A process whose `/proc` entry
-/// cannot be read also counts as exited.
+/// exists but cannot be read counts as running.
 pub fn has_exited(pid: u32) -> bool {
-    let Ok(stat) = fs::read_to_string(format!("/proc/{pid}/stat")) else { return true };
+    read_has_exited(pid).unwrap_or_else(|error| means_process_is_gone(&error))
+}
+
+fn read_has_exited(pid: u32) -> io::Result<bool> {
+    let bytes = fs::read(format!("/proc/{pid}/stat"))?;
+    let stat = String::from_utf8_lossy(&bytes);
     // The state follows the name, which is in parentheses and may contain any character.
     let is_zombie = stat.rsplit_once(')').is_some_and(|(_, rest)| rest.trim_start().starts_with(['Z', 'X']));
     // The state is that of the first thread. Other threads may still hold the sockets and the files.
-    is_zombie && fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count) <= 1
+    Ok(is_zombie && fs::read_dir(format!("/proc/{pid}/task"))?.count() <= 1)
+}
+
+/// `/proc` returns `ESRCH` if the process is reaped between opening and reading its file.
+fn means_process_is_gone(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH))
 }
 
 pub fn signal(pid: u32, signal: Signal) -> Result<()> {
@@ -24,4 +34,16 @@ pub fn parent(pid: u32) -> Option<u32> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // The fields after the name are the state and then the parent's ID.
     stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(1)?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_process_has_exited_but_an_unreadable_one_has_not() {
+        assert!(has_exited(u32::MAX));
+        assert!(!has_exited(std::process::id()));
+        assert!(!means_process_is_gone(&io::Error::from_raw_os_error(libc::EMFILE)));
+    }
 }

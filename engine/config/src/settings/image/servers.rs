@@ -35,7 +35,7 @@ fn has_explicit_members(inputs: &Inputs) -> bool {
         let number = name.strip_prefix("RINGKEEPER_SERVER_");
         number.is_some_and(|number| number.parse::<u8>().is_ok())
     };
-    inputs.flags.iter().any(|(name, ..)| is_server_key(name))
+    inputs.flags.iter().any(|flag| is_server_key(&flag.key))
         || inputs.env.iter().any(|(name, _)| is_server_variable(name))
 }
 

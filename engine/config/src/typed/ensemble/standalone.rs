@@ -36,7 +36,8 @@ pub(super) fn configure_standalone(
         } else if reconfig.enabled
             && let Some(id) = data.and_then(server_id::try_read_myid).filter(|id| *id != member.id)
         {
-            // A joining server would otherwise serve clients as a standalone server, without data.
+            // A joining server would otherwise serve clients as a standalone server, without data. An unusable `myid`
+            // escapes this check: a standalone server does not need the file, so it is no reason to reject one.
             let reason = format!("is the only server entry, but myid identifies this server as {id}");
             problems.reject(Problem::new(line, reason, reconfig.missing_entry_hint(id)).with_status(Status::Identity));
         }

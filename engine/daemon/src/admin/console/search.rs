@@ -71,6 +71,7 @@ fn list_slice(
     while !budget.is_exhausted()
         && let Some((parent, from)) = parents.pop()
     {
+        // The search skips a znode that was deleted, or that the user may not read.
         let Ok(node) = visible(frontend, tree, &parent, identities, budget) else { continue };
         let listed = node.node.list_children(&parent, &from, budget);
         parents.extend(listed.next.map(|next| (parent.clone(), next)));

@@ -115,6 +115,7 @@ impl HostPolicy {
             return true;
         }
         let Some(host) = &request.host else { return true };
+        // A malformed host gets an empty name, which is neither local nor private.
         let name = host.parse::<Authority>().map_or_else(|_| String::new(), |host| normalized(host.host()));
         // No public site has a name without a dot, but the upstreams of proxies and the services of containers do.
         let is_single_label = !name.is_empty() && !host.contains('.');

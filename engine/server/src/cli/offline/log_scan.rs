@@ -7,7 +7,7 @@ use ringkeeper_offline::backup::{read_frames, read_head};
 use ringkeeper_offline::describe::{self, Object};
 use ringkeeper_offline::zookeeper::{self, ZooKeeperDirs};
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
-use ringkeeper_txnlog::recovery::Recovery;
+use ringkeeper_txnlog::recovery::{Dirs, Recovery};
 use ringkeeper_zookeeper_files::{Files as _, LogEnd, LogReader, follows, log_zxid};
 use std::fs::File;
 use std::io;
@@ -115,25 +115,41 @@ fn read_zookeeper_log(name: &str, file: impl io::Read, scan: &mut LogScan, visit
     Ok(())
 }
 
+/// A running server may move on to a segment that was blank when the log was opened, which looks like corruption. So
+/// the read is retried, and each attempt continues where the previous one has failed.
 fn read_ringkeeper_log(directories: &Directories, scan: &mut LogScan, visit: Visitor<'_>) -> anyhow::Result<()> {
-    let dirs = directories.open_read_only()?;
-    let context = || directories.log.display().to_string();
-    let recovery = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default()).with_context(context)?;
+    let visited = directories.read_with_retries(|dirs| {
+        continue_scan(directories, dirs, scan, visit).with_context(|| directories.log.display().to_string())
+    })?;
+    Ok(visited?)
+}
+
+/// Visits the transactions after those in `scan`. The inner error is that of `visit`, which must not be retried.
+fn continue_scan(
+    directories: &Directories,
+    dirs: Dirs,
+    scan: &mut LogScan,
+    visit: Visitor<'_>,
+) -> anyhow::Result<io::Result<()>> {
+    let recovery = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default())?;
     // `frames` accepts only text as an error. Keep the original, so that the caller can recognise a broken pipe.
     let mut visit_error = None;
     let is_all_committed = directories.is_committed(recovery.epochs());
-    let read = recovery.frames(None, |frame, committed| {
+    let after = scan.last.map(Zxid);
+    let read = recovery.frames(after, |frame, committed| {
         let committed = committed || is_all_committed;
         scan.record(frame.zxid().0);
         visit(frame.zxid().0, &|| describe::frame(frame, committed))
             .map_err(|error| visit_error.insert(error).to_string())
     });
     if let Some(error) = visit_error {
-        return Err(error.into());
+        return Ok(Err(error));
     }
-    if let Some(summary) = read.with_context(context)? {
+    if let Some(summary) = read? {
         scan.committed = Some(if is_all_committed { summary.last } else { summary.committed });
         scan.torn.extend(summary.torn.map(|(file, offset)| format!("{file} at offset {offset}")));
+    } else if let Some(after) = after {
+        anyhow::bail!("the server has purged the transactions after {after} before they were read: try again");
     }
-    Ok(())
+    Ok(Ok(()))
 }

@@ -6,6 +6,7 @@ use ringkeeper_client::address_name;
 use ringkeeper_config::{Settings, keys};
 use ringkeeper_core::text::ErrorPhrase;
 use serde_json::Value;
+use std::io;
 use std::time::Duration;
 
 const ADMIN_COMMANDS: [&str; 7] =
@@ -50,7 +51,7 @@ pub(super) fn collect_from_admin_server(
     };
     // A guessed port may belong to another server on the same host.
     if !matches!(port, Port::Known(_)) {
-        match query_client_port_matches(&address, client_port) {
+        match query_client_port_matches(&Address { authorization: None, ..address.clone() }, client_port) {
             Some(false) => {
                 let reason = format!("{authority} reports another client port: pass --admin-port");
                 return collected.record_missing(format!("admin server of {client_address}"), reason);
@@ -63,11 +64,7 @@ pub(super) fn collect_from_admin_server(
     // Metrics are served at `/metrics`, outside the path of the commands.
     match fetch(&Address { command_path: String::new(), ..address.clone() }, "metrics") {
         Ok(metrics) => collected.add(&format!("{dir}/metrics.txt"), metrics),
-        Err(error) => {
-            let cause = error.root_cause();
-            let reason = format!("log, slow requests and metrics need the admin server (admin.enableServer): {cause}");
-            return collected.record_missing(authority.to_owned(), reason);
-        }
+        Err(error) => return collected.record_missing(authority.to_owned(), describe_metrics_failure(&error)),
     }
     for command in ADMIN_COMMANDS {
         match fetch(&address, command) {
@@ -80,6 +77,16 @@ pub(super) fn collect_from_admin_server(
             Err(error) if ErrorPhrase::UnknownCommand.is_in(&error.to_string()) => {}
             Err(error) => collected.record_missing(format!("{command} of {authority}"), error),
         }
+    }
+}
+
+/// Explains why nothing is collected. Only a refused connection suggests that the admin server is disabled.
+fn describe_metrics_failure(error: &anyhow::Error) -> String {
+    let cause = error.root_cause();
+    if error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
+        format!("log, slow requests and metrics need the admin server (admin.enableServer): {cause}")
+    } else {
+        format!("the request for /metrics failed, so log and slow requests were skipped: {cause}")
     }
 }
 
@@ -124,6 +131,15 @@ fn extract_log_lines(response: &str) -> serde_json::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_refused_connection_suggests_enabling_the_admin_server() {
+        let names_setting = |error: anyhow::Error| describe_metrics_failure(&error).contains("admin.enableServer");
+        let connect_error = |kind: io::ErrorKind| anyhow::Error::new(io::Error::from(kind)).context("connecting");
+        assert!(names_setting(connect_error(io::ErrorKind::ConnectionRefused)));
+        assert!(!names_setting(connect_error(io::ErrorKind::TimedOut)));
+        assert!(!names_setting(anyhow::anyhow!("the server rejected the request (404)")));
+    }
 
     #[test]
     fn server_log_lines_are_extracted_verbatim() {

@@ -10,7 +10,7 @@ use ringkeeper_status::TakeoverStage;
 use serde_json::Value;
 
 /// The `state` of a server without `takeover.from`. Other servers report the name of their stage.
-pub(super) const STATE_NOT_CONFIGURED: &str = "none";
+const STATE_NOT_CONFIGURED: &str = "none";
 
 /// A new server that has responded.
 pub(super) struct NewServer {
@@ -28,7 +28,7 @@ impl NewServer {
     }
 
     pub(super) fn is_in_stage(&self, stage: TakeoverStage) -> bool {
-        stage_field(&self.status) == Some(stage)
+        self.status["state"] == stage.name()
     }
 
     /// Returns true if it runs without `takeover.from`.
@@ -77,11 +77,6 @@ impl NewServer {
         let is_intact = self.status["digests_differ_since"].is_null() && self.status["cannot_store"] != true;
         self.is_copying() && self.last_zxid() > 0 && is_intact
     }
-}
-
-/// Reads the stage from a status; `None` if no takeover is configured, or this release does not know the stage.
-pub(super) fn stage_field(status: &Value) -> Option<TakeoverStage> {
-    TakeoverStage::ALL.into_iter().find(|stage| status["state"] == stage.name())
 }
 
 /// Reads a hexadecimal zxid from a status; 0 if the field is missing or malformed.

@@ -1,7 +1,7 @@
 //! `ringkeeper takeover status`: prints the progress of a takeover.
 
 use super::flags::{Credentials, TO_HELP};
-use super::new_server::{NewServer, STATE_NOT_CONFIGURED, replication_lag, stage_field};
+use super::new_server::{NewServer, replication_lag};
 use super::next_step::next_step;
 use super::requests::fetch_status;
 use super::survey::Survey;
@@ -40,9 +40,15 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         Survey::from_servers(reachable.map(|(to, status)| NewServer::new(to.clone(), status.clone())).collect());
     let successor_ensemble_id = survey.successors().next().map(|server| &server.status["ensemble_id"]);
     let width = addresses.iter().map(|server| server.authority.len()).max().unwrap_or(0);
-    for (server, status) in addresses.iter().zip(&responses) {
-        let line = |status: &Value| describe_server(status, successor_ensemble_id == Some(&status["ensemble_id"]));
-        println!("{:width$}   {}", server.authority, status.as_ref().map_or_else(|error| format!("{error:#}"), line));
+    for (address, response) in addresses.iter().zip(responses) {
+        let line = match response {
+            Ok(status) => {
+                let is_successor = successor_ensemble_id == Some(&status["ensemble_id"]);
+                describe_server(&NewServer::new(address.clone(), status), is_successor)
+            }
+            Err(error) => format!("{error:#}"),
+        };
+        println!("{:width$}   {line}", address.authority);
     }
     if !survey.servers.is_empty() {
         println!("{:width$}   {}", "next", next_step(&survey));
@@ -51,21 +57,28 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 }
 
 /// Describes one server. A successor has the data of the takeover, whether or not it knows the decision.
-fn describe_server(status: &Value, is_successor: bool) -> String {
-    let stage = stage_field(status);
-    let has_taken_over = is_successor || stage == Some(TakeoverStage::Over);
-    let state_text = match stage {
-        _ if status["has_ended"] == true => Some("was rolled back, and accepts no more writes"),
-        _ if has_taken_over && status["serving"] == true => Some("has taken over, and is serving"),
-        _ if has_taken_over => Some("has taken over, and is waiting for a leader"),
-        None if status["state"] == STATE_NOT_CONFIGURED => Some("no takeover is configured (takeover.from)"),
-        Some(TakeoverStage::OwnData) => Some("has data of its own, and copies nothing"),
-        Some(TakeoverStage::Completing) => Some("is taking over"),
-        _ => None,
+fn describe_server(server: &NewServer, is_successor: bool) -> String {
+    let state = if server.is_rolled_back() {
+        "was rolled back, and accepts no more writes"
+    } else if is_successor || server.is_in_stage(TakeoverStage::Over) {
+        if server.is_serving() {
+            "has taken over, and is serving"
+        } else {
+            "has taken over, and is waiting for a leader"
+        }
+    } else if server.lacks_takeover_setting() {
+        "no takeover is configured (takeover.from)"
+    } else if server.is_in_stage(TakeoverStage::OwnData) {
+        "has data of its own, and copies nothing"
+    } else if server.is_in_stage(TakeoverStage::Completing) {
+        "is taking over"
+    } else {
+        return describe_replication(&server.status);
     };
-    if let Some(line) = state_text {
-        return line.to_owned();
-    }
+    state.to_owned()
+}
+
+fn describe_replication(status: &Value) -> String {
     // `contradiction` is the reason why the copy cannot be completed, and `trouble` is the replication error.
     let progress = match (status["contradiction"].as_str().or(status["trouble"].as_str()), status["leader"].as_str()) {
         (Some(error), _) => error.to_owned(),
@@ -89,7 +102,7 @@ mod tests {
             "digests_agree": 7,
         });
         assert_eq!(
-            describe_server(&status, false),
+            describe_replication(&status),
             "at 0x700000005: follows zk3:2888:3888, 0 transactions behind; 7 digests match"
         );
     }

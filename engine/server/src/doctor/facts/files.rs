@@ -2,8 +2,8 @@
 
 /// Parses a list such as `0-3,8`. Malformed parts are skipped, and the result is truncated to `MAX_ENTRIES` numbers.
 pub(super) fn parse_range_list(list: &str) -> Vec<usize> {
-    /// Limit that keeps a malformed file from exhausting the memory.
-    const MAX_ENTRIES: usize = 8192;
+    /// Limit that keeps a malformed file from exhausting the memory. A list of all ports fits.
+    const MAX_ENTRIES: usize = 1 << 16;
     let ranges = list.trim().split(',').filter_map(|range| {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
         Some(first.parse::<usize>().ok()?..=last.parse::<usize>().ok()?)
@@ -25,7 +25,7 @@ mod tests {
     fn cpu_lists_are_parsed() {
         assert_eq!(parse_range_list("0-2,8\n"), [0, 1, 2, 8]);
         assert!(parse_range_list("").is_empty() && parse_range_list("x-y,-").is_empty());
-        assert!(parse_range_list("0-99999999999").len() <= 8192);
+        assert_eq!(parse_range_list("0-99999999999").last(), Some(&65535));
     }
 
     #[test]

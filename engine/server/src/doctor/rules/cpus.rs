@@ -103,8 +103,8 @@ pub(super) fn numa(facts: &Facts) -> Vec<CheckResult> {
     let found = format!("{} nodes{balancing}", cpus.numa_nodes);
     let impact =
         "access to memory on another NUMA node takes about twice as long, and page migration stalls the server";
-    let fix = "bind the server to the NUMA node of its disk and network card: NUMAPolicy=bind, NUMAMask=0 and \
-                  CPUAffinity= in the systemd unit";
+    let fix = "bind the server to the NUMA node N of its disk and network card: NUMAPolicy=bind, NUMAMask=N and \
+                  CPUAffinity=numa in the systemd unit";
     vec![CheckResult::note(found).because(impact).with_fix(fix).with_fix("sysctl -w kernel.numa_balancing=0")]
 }
 

@@ -12,6 +12,8 @@ const MIN_URING_VERSION: (u32, u32) = (5, 8);
 pub(super) const CGROUP_ACCOUNTING_VERSION: (u32, u32) = (5, 12);
 /// A slower clock read suggests a system call instead of the vDSO.
 const SLOW_CLOCK_NS: f64 = 250.0;
+/// The default of `kernel.io_uring_group`.
+const NO_GROUP: &str = "-1";
 
 pub(super) fn version(facts: &Facts) -> Vec<CheckResult> {
     let (Some(version), Some(release)) = (facts.kernel.version, &facts.kernel.release) else { return Vec::new() };
@@ -46,9 +48,14 @@ pub(super) fn uring(facts: &Facts) -> Vec<CheckResult> {
         _ if facts.requirements.driver == "thread" && !facts.requirements.requires_uring() => {
             CheckResult::ok("not used: log.driver=thread")
         }
-        // The probe succeeded, but io_uring is restricted to one group. The default, -1, means no group.
+        // The probe succeeded, but io_uring is restricted to one group.
         (None, Some(1)) => {
-            let group = uring.group.as_deref().unwrap_or("-1");
+            let group = uring.group.as_deref().unwrap_or(NO_GROUP);
+            // Replacing an existing group would take io_uring away from its members.
+            let grant_access = match group {
+                NO_GROUP => "sysctl -w kernel.io_uring_group=$(id -g ringkeeper)".to_owned(),
+                _ => format!("if that group is meant for io_uring users: usermod -aG {group} ringkeeper"),
+            };
             CheckResult::note(format!(
                 "allowed for this user; kernel.io_uring_disabled=1 with kernel.io_uring_group={group}"
             ))
@@ -56,7 +63,7 @@ pub(super) fn uring(facts: &Facts) -> Vec<CheckResult> {
                 "other users need CAP_SYS_ADMIN or membership in that group, and the server's user may have neither",
             )
             .with_fix("run the check as the server's user: sudo -u ringkeeper ringkeeper doctor")
-            .with_fix("sysctl -w kernel.io_uring_group=$(id -g ringkeeper)")
+            .with_fix(grant_access)
         }
         (None, _) => CheckResult::ok("available; used for the transaction log"),
         (Some(_), Some(disabled)) if disabled > 0 => {

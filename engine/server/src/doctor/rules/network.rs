@@ -16,12 +16,26 @@ pub(super) fn listening_ports(facts: &Facts) -> Vec<CheckResult> {
     let is_ephemeral = |port: &u16| {
         network.ephemeral.is_some_and(|(first, last)| (first..=last).contains(port)) && !network.reserved.contains(port)
     };
-    let ephemeral_notes = network.listening.iter().map(|listener| listener.port).filter(is_ephemeral).map(|port| {
+    let ephemeral: Vec<u16> = network.listening.iter().map(|listener| listener.port).filter(is_ephemeral).collect();
+    // The command replaces the kernel's whole list, so it must repeat the ports that are already reserved.
+    let to_reserve = format_port_ranges(network.reserved.iter().chain(&ephemeral).copied().collect());
+    let ephemeral_notes = ephemeral.iter().map(|port| {
         CheckResult::note(format!("port {port} is in the ephemeral port range"))
             .because("an outgoing connection may be using the port when the server starts")
-            .with_fix(format!("sysctl -w net.ipv4.ip_local_reserved_ports={port}"))
+            .with_fix(format!("sysctl -w net.ipv4.ip_local_reserved_ports={to_reserve}"))
     });
     network.listening.iter().map(|listener| check_listener(listener, server_pid)).chain(ephemeral_notes).collect()
+}
+
+/// Formats ports as the kernel does, for example `2181,30000-32767`.
+fn format_port_ranges(mut ports: Vec<u16>) -> String {
+    ports.sort_unstable();
+    ports.dedup();
+    let ranges = ports.chunk_by(|port, next| next - port == 1).map(|range| match range {
+        [first, .., last] => format!("{first}-{last}"),
+        single => single[0].to_string(),
+    });
+    ranges.collect::<Vec<_>>().join(",")
 }
 
 fn check_listener(listener: &Listener, server_pid: Option<u32>) -> CheckResult {

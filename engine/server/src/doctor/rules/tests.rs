@@ -258,6 +258,29 @@ fn unavailable_driver_is_a_note_and_a_hung_disk_an_error() {
 }
 
 #[test]
+fn advice_to_reserve_ports_keeps_the_reserved_ones() {
+    let listener =
+        |port| Listener { purpose: "clients", address: String::new(), port, bind_error: None, is_in_use: false };
+    let mut facts = machine(VIRTUAL_MACHINE);
+    facts.network.listening = [2888, 2181, 2888, 80].map(listener).to_vec();
+    facts.network.ephemeral = Some((1024, 60999));
+    facts.network.reserved = (30000..=32767).collect();
+    let (_, text) = says(&facts, "own ports");
+    assert_eq!(text.matches("ip_local_reserved_ports=2181,2888,30000-32767\n").count(), 3, "{text}");
+}
+
+#[test]
+fn advice_on_io_uring_keeps_an_existing_group() {
+    let mut facts = machine(VIRTUAL_MACHINE);
+    facts.kernel.uring.disabled = Some(1);
+    for (group, fix) in [("-1", "sysctl -w kernel.io_uring_group="), ("990", "usermod -aG 990 ringkeeper")] {
+        facts.kernel.uring.group = Some(group.to_owned());
+        let (_, text) = says(&facts, "io_uring");
+        assert!(text.contains(fix), "{text}");
+    }
+}
+
+#[test]
 fn listening_ports_are_checked_for_conflicts() {
     let own = |refused: Option<&str>, is_in_use| Listener {
         purpose: "clients",
