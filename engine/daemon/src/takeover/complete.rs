@@ -6,6 +6,7 @@ use super::encoding::encode_batch;
 use super::members::{OldMembers, resolve_and_compare};
 use super::{Shared, Takeover, receipt_files};
 use crate::executor::Executors;
+use anyhow::Context as _;
 use ringkeeper_config::Origin;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::replica::Input;
@@ -14,6 +15,8 @@ use std::time::{Duration, Instant};
 
 /// Interval between checks for running ZooKeeper servers. A server that has missed an undo learns of it that way.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval between attempts to store the end of the copy: the disk may have space again.
+const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ZooKeeperState {
@@ -26,11 +29,15 @@ pub(super) enum ZooKeeperState {
 impl Takeover {
     /// Takes the next step towards the takeover if ZooKeeper is fenced.
     pub(super) fn advance(&self, executors: &Executors) -> ZooKeeperState {
+        // The first failure was logged, and `store_receipt` reports one that persists.
+        let _ = self.remove_stale_receipt_files(&mut self.shared.lock());
         let is_fenced = self.shared.lock().is_fenced();
         if !is_fenced || !self.confirm_stopped_or_discard_receipts() {
             return ZooKeeperState::MayBeRunning;
         }
-        advance_fenced(&mut self.shared.lock(), executors);
+        let mut shared = self.shared.lock();
+        allow_store_retry(&mut shared, Instant::now());
+        advance_fenced(&mut shared, executors);
         ZooKeeperState::Fenced
     }
 
@@ -60,8 +67,6 @@ impl Takeover {
         drop(shared);
         let running = self.probe_voters();
         if running.is_empty() {
-            // Let `advance_fenced` retry storing the copy: the disk may have space again.
-            self.shared.lock().store_failure = None;
             return true;
         }
         let blocker = format!("ZooKeeper is running at {}: stop it", running.join(", "));
@@ -72,8 +77,28 @@ impl Takeover {
         shared.probed_at = None;
         shared.found_running_at = Some(Instant::now());
         shared.receipts.clear();
-        receipt_files::remove_all(&self.dir);
+        shared.has_stale_receipt_files = true;
+        if let Err(error) = self.remove_stale_receipt_files(&mut shared) {
+            warn!("{error:#}; delete the takeover.receipt.* files before this server restarts");
+        }
         false
+    }
+
+    /// Durably removes the files of discarded receipts, if that is outstanding.
+    pub(super) fn remove_stale_receipt_files(&self, shared: &mut Shared) -> anyhow::Result<()> {
+        if shared.has_stale_receipt_files {
+            receipt_files::discard_all(&self.dir).context("cannot remove stale fence receipts")?;
+            shared.has_stale_receipt_files = false;
+        }
+        Ok(())
+    }
+}
+
+/// Clears a storage failure once per `STORE_RETRY_INTERVAL`, so that `advance_fenced` tries again.
+fn allow_store_retry(shared: &mut Shared, now: Instant) {
+    if shared.store_retry_at.is_none_or(|retry_at| retry_at <= now) {
+        shared.store_retry_at = Some(now + STORE_RETRY_INTERVAL);
+        shared.store_failure = None;
     }
 }
 
@@ -119,5 +144,20 @@ fn advance_fenced(shared: &mut Shared, executors: &Executors) {
     }
     if !shared.inputs.is_empty() {
         executors.wake(REPLICA);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn storage_failure_is_retried_once_per_interval() {
+        let (mut shared, start) = (Shared::default(), Instant::now());
+        for (half_intervals, is_retried) in [(0, true), (1, false), (2, true), (3, false), (4, true)] {
+            shared.store_failure = Some("disk full".into());
+            allow_store_retry(&mut shared, start + STORE_RETRY_INTERVAL / 2 * half_intervals);
+            assert_eq!(shared.store_failure.is_none(), is_retried);
+        }
     }
 }

@@ -101,6 +101,8 @@ struct Shared {
     /// As on the disk; `None` before `start_copying`, or if the server does not copy and has no readable record.
     record: Option<Record>,
     receipts: Receipts,
+    /// True until the files of discarded receipts are durably removed. No new receipt is stored until then.
+    has_stale_receipt_files: bool,
     /// Start of the last probe for running ZooKeeper voters. Cleared when one is found or followed, or a new receipt
     /// arrives.
     probed_at: Option<Instant>,
@@ -110,8 +112,10 @@ struct Shared {
     blocker: Option<String>,
     /// Time at which the receipts were last discarded, because ZooKeeper was running.
     found_running_at: Option<Instant>,
-    /// Set from a failure to store the copy until the next success.
+    /// Set from a failure to store the copy until the next success or retry.
     store_failure: Option<String>,
+    /// Earliest time of the next retry to store the end of the copy; `None` means immediately.
+    store_retry_at: Option<Instant>,
     /// True once the replica was instructed to become a member.
     is_completing: bool,
     /// True if something has changed since the thread last waited.

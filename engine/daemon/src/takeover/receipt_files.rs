@@ -3,6 +3,7 @@
 use super::continuation::Receipts;
 use super::receipt::Receipt;
 use super::sync_dir;
+use anyhow::Context as _;
 use ringkeeper_offline::files::{names, write_atomically};
 use std::fs;
 use std::io::{ErrorKind, Write as _};
@@ -42,6 +43,21 @@ pub(super) fn load_and_prune(dir: &Path, disk: u64, receipts: &mut Receipts) {
     }
 }
 
+/// Durably removes all receipts, so that a restart cannot load them. If one cannot be removed, the others still are.
+pub(super) fn discard_all(dir: &Path) -> anyhow::Result<()> {
+    let names = names(dir).with_context(|| dir.display().to_string())?;
+    let mut result = Ok(());
+    for path in names.iter().filter(|name| name.starts_with(RECEIPT_PREFIX)).map(|name| dir.join(name)) {
+        if let Err(error) = fs::remove_file(&path)
+            && error.kind() != ErrorKind::NotFound
+        {
+            result = Err(error).with_context(|| path.display().to_string());
+        }
+    }
+    sync_dir(dir).and(result)
+}
+
+/// Cleans up after the takeover. Best effort: a server that has stopped copying never loads receipts.
 pub(super) fn remove_all(dir: &Path) {
     list(dir).iter().for_each(|path| remove(path));
 }
@@ -61,5 +77,24 @@ fn remove(path: &Path) {
         && error.kind() != ErrorKind::NotFound
     {
         warn!(path = %path.display(), %error, "cannot remove a fence receipt");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn discard_reports_a_failure_and_removes_the_other_receipts() {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        let unremovable = dir.join("takeover.receipt.1");
+        fs::create_dir(&unremovable).unwrap();
+        write(dir, 2, b"receipt").unwrap();
+        fs::write(dir.join("myid"), "1").unwrap();
+        assert_eq!(discard_all(dir).unwrap_err().to_string(), unremovable.display().to_string());
+        fs::remove_dir(unremovable).unwrap();
+        assert_eq!(names(dir).unwrap(), ["myid"]);
+        discard_all(dir).unwrap();
     }
 }

@@ -23,7 +23,7 @@ impl Takeover {
     /// copying, the receipt is only decoded.
     ///
     /// # Errors
-    /// The bytes are not a valid receipt for this directory, or the write fails.
+    /// The bytes are not a valid receipt for this directory, or stale ones cannot be removed, or the write fails.
     pub(crate) fn store_receipt(&self, bytes: &[u8]) -> Result<Receipt, RequestError> {
         let (receipt, log) = Receipt::decode(bytes).map_err(RequestError::InvalidReceipt)?;
         let mut shared = self.shared.lock();
@@ -32,10 +32,12 @@ impl Takeover {
         }
         // Reject a receipt that was made for another data directory.
         record_for_disk(&shared, receipt.disk)?;
+        self.remove_stale_receipt_files(&mut shared).map_err(RequestError::Storage)?;
         receipt_files::write(&self.dir, receipt.server, bytes).map_err(RequestError::Storage)?;
         if shared.receipts.insert(receipt.clone(), log) {
             shared.ready_fences = None;
             shared.probed_at = None;
+            shared.store_retry_at = None;
             shared.blocker = None;
         }
         // A machine that is gone does not close its connections.

@@ -23,7 +23,8 @@ pub fn summary(dir: &Path, results: &ProbeResults) -> String {
         append_row(&mut text, &format!("  {} (ping)", server.server), Some(&server.trip.latency_us), None);
     }
     text.push_str("thread wake-up\n");
-    append_row(&mut text, "  on another core", results.wake.other_core_us.as_ref(), Some("  only one core"));
+    let other_core = results.wake.other_core_us.as_ref();
+    append_row(&mut text, "  on another core", other_core, other_core.is_none().then_some("  only one core"));
     append_row(&mut text, "  on the same core", results.wake.same_core_us.as_ref(), None);
     append_row(&mut text, "  timer delay", results.wake.timer_us.as_ref(), None);
     text + &footer(results.status, &results.failures)

@@ -118,9 +118,11 @@ impl EventLoop {
         let mut rest = &input[..];
         let mut keep_open = true;
         while keep_open && let Some((len, tail)) = split_int(rest) {
-            let Some((payload, tail)) = usize::try_from(len).ok().and_then(|len| tail.split_at_checked(len)) else {
+            let Ok(len) = usize::try_from(len) else {
+                keep_open = false;
                 break;
             };
+            let Some((payload, tail)) = tail.split_at_checked(len) else { break };
             keep_open = self.handle_request(client, payload);
             rest = tail;
         }

@@ -74,14 +74,19 @@ impl ConsoleRequest<'_> {
     /// Returns the identities with which the user reads the tree. Does not check ACLs or `enforce.auth.*`.
     ///
     /// # Errors
-    /// Every client needs a certificate, and the user has neither one nor a SASL or super user identity.
+    /// See [`Self::check_certificate`].
     pub(super) fn reader_identities(&self) -> Result<Vec<Id>, Rejection> {
-        let identities = self.identities();
-        if lacks_certificate(&self.context.server, &identities) {
+        self.check_certificate()?;
+        Ok(self.identities())
+    }
+
+    /// Fails if every client needs a certificate, and the user has neither one nor a SASL or super user identity.
+    pub(super) fn check_certificate(&self) -> Result<(), Rejection> {
+        if lacks_certificate(&self.context.server, &self.identities()) {
             let reason =
                 "this server requires a client certificate: present one, or log in as a SASL user or the super user";
             return Err(Rejection::new(Status::FORBIDDEN, reason));
         }
-        Ok(identities)
+        Ok(())
     }
 }

@@ -90,15 +90,16 @@ function columns({ isComplete, showsUsers, mayEnd }, close) {
 
 /**
  * @param {string} id
- * @param {{ephemerals: string[], watches: string[]} | {error: string} | null} paths
+ * @param {{ephemerals: string[], watches: string[], isComplete: boolean} | {error: string} | null} paths
  */
 function describeDetail(id, paths) {
-  const list = (/** @type {string} */ title, /** @type {string[]} */ all) =>
+  const list = (/** @type {string} */ title, /** @type {string[]} */ all, isComplete = true) =>
     h(
       "div",
       {},
       h("h4", {}, all.length < MAX_PATHS ? title : `${title} (${MAX_PATHS} shown)`),
-      all.length === 0 ? note("None that you may see.") : pathList(all),
+      all.length === 0 ? isComplete && note("None that you may see.") : pathList(all),
+      !isComplete && note("Some servers did not respond, so this list may be incomplete."),
     );
   const close = h("a", { href: "#/sessions", "aria-label": "Close the details" }, icon("close"));
   const content =
@@ -109,7 +110,7 @@ function describeDetail(id, paths) {
           "div",
           { class: "columns detail" },
           list("Ephemeral znodes", paths.ephemerals),
-          list("Watches", paths.watches),
+          list("Watches", paths.watches, paths.isComplete),
         ));
   return card(`Session ${id}`, close, content ?? note("Loading…"));
 }

@@ -1,12 +1,14 @@
 //! Shows the znodes that one session owns or watches.
 
 use super::invalid_session_id;
+use crate::admin::console::call::AllResponses;
 use crate::admin::console::{ConsoleRequest, JsonResult};
 use crate::admin::context::StatusError;
+use crate::executor::Reader;
+use crate::monitoring::visibility::Viewer;
 use crate::reports::{MAX_ENTRIES, QueryKind};
 use ringkeeper_core::ids::SessionId;
-use ringkeeper_core::tree::{EphemeralCursor, ListedEphemeral, Tree};
-use ringkeeper_core::work::Budget;
+use ringkeeper_core::tree::{EphemeralCursor, ListedEphemeral};
 use serde_json::json;
 
 /// Returns the session's ephemeral znodes and watches, as far as the user may know of them. Both lists are silently
@@ -14,14 +16,21 @@ use serde_json::json;
 pub(in crate::admin::console) fn details(call: &ConsoleRequest<'_>) -> JsonResult {
     let id_text = call.argument("id").to_owned();
     let id = SessionId::parse(&id_text).ok_or_else(invalid_session_id)?;
-    let responses = call.query_all_servers(QueryKind::WatchesOf(id_text))?.responses;
+    call.check_certificate()?;
+    let AllResponses { responses, is_complete } = call.query_all_servers(QueryKind::WatchesOf(id_text))?;
     let watched: Vec<String> = responses.into_iter().flat_map(|(_, response)| response.names).collect();
-    // This rejects a user who lacks a required certificate.
-    call.reader_identities()?;
     let viewer = call.query_viewer()?;
     let reader = call.reader("console: session");
-    let is_visible = move |tree: &Tree, path: &str, budget: &mut Budget| viewer.sees_znode(tree, path, budget);
+    let ephemerals = oldest_ephemerals(&reader, &viewer, id)?;
+    let watches =
+        reader.filter_map(watched, move |_, tree, path, budget| viewer.sees_znode(tree, &path, budget).then_some(path));
+    let mut watches = watches.ok_or(StatusError::Unresponsive)?;
+    watches.truncate(MAX_ENTRIES);
+    Ok(json!({ "id": id.to_string(), "ephemerals": ephemerals, "watches": watches, "isComplete": is_complete }))
+}
 
+/// Returns the paths of the session's oldest `MAX_ENTRIES` ephemeral znodes that `viewer` may see.
+fn oldest_ephemerals(reader: &Reader<'_>, viewer: &Viewer, id: SessionId) -> Result<Vec<String>, StatusError> {
     // Only the oldest ones are kept between slices.
     let mut oldest: Vec<ListedEphemeral> = Vec::new();
     let mut next = Some(EphemeralCursor::of(id));
@@ -29,20 +38,14 @@ pub(in crate::admin::console) fn details(call: &ConsoleRequest<'_>) -> JsonResul
         let mut slice =
             reader.read(move |_, tree, budget| tree.list_ephemerals(from, budget)).ok_or(StatusError::Unresponsive)?;
         slice.entries.retain(|ephemeral| oldest.get(MAX_ENTRIES - 1).is_none_or(|last| ephemeral < last));
-        let is_visible = is_visible.clone();
+        let viewer = viewer.clone();
         let visible = reader.filter_map(slice.entries, move |_, tree, ephemeral, budget| {
-            is_visible(tree, &ephemeral.path, budget).then_some(ephemeral)
+            viewer.sees_znode(tree, &ephemeral.path, budget).then_some(ephemeral)
         });
         oldest.extend(visible.ok_or(StatusError::Unresponsive)?);
         oldest.sort_unstable();
         oldest.truncate(MAX_ENTRIES);
         next = slice.next;
     }
-    let ephemerals: Vec<String> = oldest.into_iter().map(|ephemeral| ephemeral.path).collect();
-
-    let watches =
-        reader.filter_map(watched, move |_, tree, path, budget| is_visible(tree, &path, budget).then_some(path));
-    let mut watches = watches.ok_or(StatusError::Unresponsive)?;
-    watches.truncate(MAX_ENTRIES);
-    Ok(json!({ "id": id.to_string(), "ephemerals": ephemerals, "watches": watches }))
+    Ok(oldest.into_iter().map(|ephemeral| ephemeral.path).collect())
 }
