@@ -165,9 +165,8 @@ fn an_observer_that_is_ahead_is_not_truncated() {
         let source = source_of(world, 3);
         let other = (0..3).find(|at| ![leader, source].contains(at)).expect("the third voter");
         world.cut.insert((leader, other));
-        let before = world.nodes[3].delivered;
         world.steps(100);
-        assert!(world.nodes[3].delivered > before && world.nodes[other].delivered <= before + 2);
+        assert!(world.nodes[3].delivered > world.nodes[other].delivered, "the observer is ahead");
         world.unlink(3, source);
         world.steps(30);
         world.cut.clear();
