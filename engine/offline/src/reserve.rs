@@ -22,12 +22,15 @@ pub struct Reserve {
     /// Upper limit of `bytes`, which grows by each byte written. A small file thus has to leave less space free than a
     /// large one.
     max_bytes: u64,
+    /// The server's data directory, if `bytes` includes the whole of its next snapshot. What is already written of that
+    /// counts as free. It is measured for each check, because the snapshot after it needs the whole space again.
+    snapshot_dir: Option<PathBuf>,
 }
 
 /// Sizes of what a server writes to one file system.
 #[derive(Default)]
 struct Sizes {
-    /// The next snapshot with a margin, less what is already written of it.
+    /// The next snapshot with a margin; 0 if snapshots are on another file system.
     snapshot: u64,
     /// Snapshots that the server would delete to free space for the next one.
     old_snapshots: u64,
@@ -59,13 +62,17 @@ impl Sizes {
         // If the directory cannot be listed, the snapshot is estimated from the log alone.
         let entries = ViewDisk::new(&server.data).list().unwrap_or_default();
         let mut snapshots = lengths(&entries, |name| snapshot_zxid(name).is_some());
-        let unfinished = lengths(&entries, |name| name.strip_suffix(".tmp").and_then(snapshot_zxid).is_some());
         let growth = snapshot_interval_bytes.min(segments.iter().sum());
         // Listings are sorted by name, so the newest snapshot is the last.
-        let next_snapshot = snapshots.pop().map_or(growth, |newest| newest + growth.min(newest) / MARGIN_DIVISOR);
-        let snapshot = next_snapshot.saturating_sub(unfinished.iter().sum());
+        let snapshot = snapshots.pop().map_or(growth, |newest| newest + growth.min(newest) / MARGIN_DIVISOR);
         Some(Sizes { snapshot, old_snapshots: snapshots.iter().sum(), growth, segment })
     }
+}
+
+/// Returns the bytes of the snapshot that is being written in a data directory; 0 if that cannot be listed.
+fn unfinished_snapshot_bytes(data_dir: &Path) -> u64 {
+    let is_unfinished = |entry: &&Entry| entry.name.strip_suffix(".tmp").and_then(snapshot_zxid).is_some();
+    ViewDisk::new(data_dir).list().unwrap_or_default().iter().filter(is_unfinished).map(|entry| entry.len).sum()
 }
 
 impl Reserve {
@@ -74,15 +81,17 @@ impl Reserve {
     pub fn for_backups(server: &Directories, dir: &Path) -> Reserve {
         let Sizes { snapshot, growth, segment, .. } = Sizes::estimate(server, dir).unwrap_or_default();
         let max_bytes = snapshot + growth + (RESERVE_SEGMENTS + 1) * segment;
-        Reserve { dir: dir.to_owned(), bytes: snapshot + segment / MARGIN_DIVISOR, max_bytes }
+        let snapshot_dir = (snapshot > 0).then(|| server.data.clone());
+        Reserve { dir: dir.to_owned(), bytes: snapshot + segment / MARGIN_DIVISOR, max_bytes, snapshot_dir }
     }
 
     /// Returns the reserve for the audit log and temporary files. It is below the threshold at which the server deletes
     /// old files, so that happens before these writes are rejected.
     pub fn minimum(server: &Directories, dir: &Path) -> Reserve {
         let Sizes { snapshot, old_snapshots, segment, .. } = Sizes::estimate(server, dir).unwrap_or_default();
-        let bytes = snapshot.saturating_sub(old_snapshots) + segment / MARGIN_DIVISOR;
-        Reserve { dir: dir.to_owned(), bytes, max_bytes: bytes }
+        let unfinished = if snapshot > 0 { unfinished_snapshot_bytes(&server.data) } else { 0 };
+        let bytes = snapshot.saturating_sub(old_snapshots + unfinished) + segment / MARGIN_DIVISOR;
+        Reserve { dir: dir.to_owned(), bytes, max_bytes: bytes, snapshot_dir: None }
     }
 
     /// Grows the reserve by the lengths of written files. Stops consuming `lengths` once the maximum is reached.
@@ -105,7 +114,11 @@ impl Reserve {
     pub fn shortage(&self, added: u64) -> u64 {
         let space = if self.bytes > 0 { space_of(&self.dir) } else { None };
         let reserve = self.max_bytes.min(self.bytes.saturating_add(added));
-        space.map_or(0, |space| reserve.saturating_add(added).saturating_sub(space.free))
+        let missing = space.map_or(0, |space| reserve.saturating_add(added).saturating_sub(space.free));
+        match &self.snapshot_dir {
+            Some(dir) if missing > 0 => missing.saturating_sub(unfinished_snapshot_bytes(dir).min(reserve)),
+            _ => missing,
+        }
     }
 
     /// Fails like a full disk unless `added` more bytes may be written.
@@ -149,4 +162,31 @@ impl<W: Write> Write for Guarded<W> {
 /// Returns true if the cause of an error is a full disk, or the reserve.
 pub fn is_disk_full(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(ringkeeper_txnlog::disk::is_full)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringkeeper_core::ids::Zxid;
+    use ringkeeper_txnlog::format::segment_name;
+    use ringkeeper_txnlog::snapshot::snapshot_name;
+    use std::fs::{self, File};
+
+    #[test]
+    fn a_snapshot_that_completes_during_a_backup_does_not_shrink_the_reserve() {
+        // The files are sparse, and so large that other users of the disk do not matter.
+        const LEN: u64 = 1 << 40;
+        let tmp = tempfile::tempdir().unwrap();
+        let dir = tmp.path();
+        let newer = snapshot_name(Zxid(2));
+        let unfinished = format!("{newer}.tmp");
+        for (name, len) in [(&segment_name(1), 4096), (&snapshot_name(Zxid(1)), LEN), (&unfinished, LEN)] {
+            File::create(dir.join(name)).unwrap().set_len(len).unwrap();
+        }
+        let reserve = Reserve::for_backups(&Directories { data: dir.to_owned(), log: dir.to_owned() }, dir);
+        let free = space_of(dir).unwrap().free;
+        assert!(reserve.shortage(free) < LEN / 2, "the snapshot in progress needs little more");
+        fs::rename(dir.join(unfinished), dir.join(newer)).unwrap();
+        assert!(reserve.shortage(free) > LEN / 2, "the next one needs all of its space");
+    }
 }
