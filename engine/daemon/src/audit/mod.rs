@@ -61,9 +61,10 @@ impl AuditLog {
     /// Opens the log and records the start of the server. `user` is the user that the server runs as.
     pub(crate) fn open(config: &Audit, server_dirs: Directories, user: &str, now: WallMs) -> io::Result<AuditLog> {
         let sink = match &config.file {
-            Some(path) => {
-                Sink::File(AuditFile::open(path, config.max_bytes, config.files)?, SpaceCheck::new(server_dirs, path))
-            }
+            Some(path) => Sink::File(
+                AuditFile::open(path, config.max_bytes, config.files)?,
+                Box::new(SpaceCheck::new(server_dirs, path)),
+            ),
             None => Sink::Stderr,
         };
         let shared = Arc::<Shared>::default();

@@ -27,7 +27,7 @@ const LOSS_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) enum Sink {
     /// Standard error, among the server's own messages.
     Stderr,
-    File(AuditFile, SpaceCheck),
+    File(AuditFile, Box<SpaceCheck>),
 }
 
 /// Formatted records that have not been written yet.
