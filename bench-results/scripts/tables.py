@@ -42,7 +42,7 @@ def shown(key: str, value: float) -> str:
         return f"{digits(value / 2**20)} MiB"
     if key == "rate" or key.endswith("per_second"):
         return f"{digits(value)}/s"
-    return f"{value:,.0f}" if value == int(value) else digits(value)
+    return f"{value:,.0f}" if value == int(value) and "_per_" not in key else digits(value)
 
 
 def table(head: list[str], rows: list[list[str]], labels: int = 1) -> str:
@@ -96,7 +96,9 @@ class Comparison:
         return str(self.paired(workload, variants, key))
 
     def fell_behind(self, workload: str, variant: str) -> bool:
-        behind = [run["kept_up"] is False for run in self.cells[workload, variant]["repetitions"]]
+        # In a short window, `kept_up` tolerates a backlog that holds up nearly every request.
+        runs = self.cells[workload, variant]["repetitions"]
+        behind = [run["kept_up"] is False or 2 * run["held_back"] > run["operations"] for run in runs]
         return 2 * sum(behind) >= len(behind)
 
     def against_zookeeper(self, workload: str, key: str) -> Ratio:
