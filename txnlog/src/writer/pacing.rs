@@ -4,7 +4,7 @@
 //! completes several writes in the time of one, so overlap removes the first wait. On a serial or throttled disk it
 //! only lengthens the queue. Devices do not report which kind they are, so the decision rests on measured latency:
 //!
-//! - The *baseline* is the average latency of writes that start on an idle disk. Writes are spread evenly over it.
+//! - The *baseline* is the average latency of writes that had the disk to themselves. Writes are spread evenly over it.
 //! - An overlapping write earns *credit* if it takes about the baseline, and loses credit if it takes longer. Without
 //!   credit, overlap pauses, and each further failure makes the pause longer.
 
@@ -25,7 +25,7 @@ const MAX_LATENCY: Duration = Duration::from_millis(250);
 const OUT_OF_RANGE_PAUSE: u32 = 64;
 /// Number of samples over which the baseline is averaged, and that are taken before the first overlap.
 const BASELINE_SAMPLES: u32 = 8;
-/// After this many overlapping writes in a row, one waits for an idle disk, so that the baseline stays current.
+/// After this many overlapping writes, one gets the disk to itself, so that the baseline stays current.
 const MAX_RUN: u32 = 256;
 
 // Credit is in percent of the baseline.
@@ -37,6 +37,9 @@ const MAX_CREDIT: i64 = 3_200;
 
 /// Writes without overlap after the first failure, the second, and so on. The first may have been a single hiccup.
 const FALLBACK_PAUSES: [u32; 3] = [1_024, 8_192, 32_768];
+/// Each pause is longer by up to this many writes, so that the servers of an ensemble try again at different times.
+/// While an attempt stalls one throttled disk, the others then still form a quorum.
+const PAUSE_JITTER: u32 = 1_024;
 /// Number of overlapping writes without a failure after which earlier failures are forgotten.
 const FORGIVING_WRITES: u32 = 1_024;
 
@@ -45,7 +48,9 @@ pub(super) struct Pacing {
     /// `None` before the first sample.
     baseline: Option<Duration>,
     last_start: Instant,
-    /// Overlapping writes since the last one that started on an idle disk.
+    /// Whether the newest write started while another was in flight.
+    last_overlaps: bool,
+    /// Overlapping writes since the last sample of the baseline.
     run: u32,
     /// Writes that must complete before the next overlap.
     pause: u32,
@@ -60,6 +65,7 @@ impl Default for Pacing {
         Pacing {
             baseline: None,
             last_start: Instant::default(),
+            last_overlaps: false,
             run: 0,
             pause: BASELINE_SAMPLES,
             credit: INITIAL_CREDIT,
@@ -81,15 +87,19 @@ impl Pacing {
 
     pub(super) fn on_start(&mut self, now: Instant, overlaps: bool) {
         self.last_start = now;
-        self.run = if overlaps { self.run.saturating_add(1) } else { 0 };
+        self.last_overlaps = overlaps;
+        self.run = self.run.saturating_add(overlaps.into());
     }
 
     /// Takes the latency of a completed write. `overlapped` is true if it started while another was in flight.
     pub(super) fn on_completion(&mut self, latency: Duration, overlapped: bool) {
-        if !overlapped {
+        // A write that another has joined is no sample: its cache flush may have waited for the other's data.
+        let was_alone = !overlapped && !self.last_overlaps;
+        if was_alone {
+            self.run = 0;
             self.pause = self.pause.saturating_sub(1);
             self.update_baseline(latency);
-        } else if self.pause == 0 {
+        } else if overlapped && self.pause == 0 {
             self.update_credit(latency);
         }
         if !(MIN_LATENCY..=MAX_LATENCY).contains(&latency) {
@@ -115,9 +125,77 @@ impl Pacing {
         if self.writes_since_failure > FORGIVING_WRITES {
             self.failures = 0;
         }
-        self.pause = FALLBACK_PAUSES[self.failures];
+        // The last digits of a measured time differ between servers, and keep a simulation deterministic.
+        self.pause = FALLBACK_PAUSES[self.failures] + latency.subsec_nanos() % PAUSE_JITTER;
         self.failures = (self.failures + 1).min(FALLBACK_PAUSES.len() - 1);
         self.writes_since_failure = 0;
         self.credit = INITIAL_CREDIT;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LATENCY: Duration = Duration::from_millis(2);
+
+    fn write_alone(pacing: &mut Pacing) {
+        pacing.on_start(Instant::default(), false);
+        pacing.on_completion(LATENCY, false);
+    }
+
+    /// Runs a write on an idle disk, and a second one that joins it.
+    fn write_pair(pacing: &mut Pacing, first: Duration, second: Duration) {
+        pacing.on_start(Instant::default(), false);
+        pacing.on_start(Instant::default(), true);
+        pacing.on_completion(first, false);
+        pacing.on_completion(second, true);
+    }
+
+    fn may_overlap(pacing: &Pacing) -> bool {
+        pacing.next_start(1, 4).is_some()
+    }
+
+    fn with_baseline() -> Pacing {
+        let mut pacing = Pacing::default();
+        (0..BASELINE_SAMPLES).for_each(|_| write_alone(&mut pacing));
+        assert!(may_overlap(&pacing));
+        pacing
+    }
+
+    #[test]
+    fn overlap_pauses_on_a_serial_disk_that_completes_both_writes_with_one_flush() {
+        let mut pacing = with_baseline();
+        for _ in 0..10 {
+            write_pair(&mut pacing, LATENCY * 2, LATENCY * 3 / 2);
+        }
+        assert!(!may_overlap(&pacing), "{pacing:?}");
+    }
+
+    #[test]
+    fn servers_that_stall_together_try_again_at_different_times() {
+        let [first, second] = [50_000_100, 50_000_700].map(|stall| {
+            let mut pacing = with_baseline();
+            write_pair(&mut pacing, LATENCY, Duration::from_nanos(stall));
+            let mut writes = 0_u32;
+            while !may_overlap(&pacing) {
+                write_alone(&mut pacing);
+                writes += 1;
+            }
+            writes
+        });
+        assert!(first.abs_diff(second) > 200, "after {first} and {second} writes");
+    }
+
+    #[test]
+    fn the_baseline_gets_a_sample_even_if_every_write_could_be_joined() {
+        let mut pacing = with_baseline();
+        for _ in 0..MAX_RUN {
+            assert!(may_overlap(&pacing), "{pacing:?}");
+            write_pair(&mut pacing, LATENCY, LATENCY);
+        }
+        assert!(!may_overlap(&pacing), "{pacing:?}");
+        write_alone(&mut pacing);
+        assert!(may_overlap(&pacing), "{pacing:?}");
     }
 }
