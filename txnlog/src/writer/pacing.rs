@@ -37,7 +37,7 @@ const MAX_CREDIT: i64 = 3_200;
 
 /// Writes without overlap after the first failure, the second, and so on. The first may have been a single hiccup.
 const FALLBACK_PAUSES: [u32; 3] = [1_024, 8_192, 32_768];
-/// Each pause is longer by up to this many writes, so that the servers of an ensemble try again at different times.
+/// Each of those pauses is longer by up to this many writes, so that servers try again at different times.
 /// While an attempt stalls one throttled disk, the others then still form a quorum.
 const PAUSE_JITTER: u32 = 1_024;
 /// Number of overlapping writes without a failure after which earlier failures are forgotten.
@@ -93,7 +93,7 @@ impl Pacing {
 
     /// Takes the latency of a completed write. `overlapped` is true if it started while another was in flight.
     pub(super) fn on_completion(&mut self, latency: Duration, overlapped: bool) {
-        // A write that another has joined is no sample: its cache flush may have waited for the other's data.
+        // The baseline omits a write that another has joined: its cache flush may have waited for the other's data.
         let was_alone = !overlapped && !self.last_overlaps;
         if was_alone {
             self.run = 0;
@@ -111,6 +111,10 @@ impl Pacing {
     fn update_baseline(&mut self, latency: Duration) {
         let latency = latency.max(MIN_LATENCY);
         let old = self.baseline.unwrap_or(latency).min(latency * 3 / 2);
+        // The sample may be an outlier. Without more samples, ordinary writes would then use up the credit.
+        if self.baseline.is_some_and(|baseline| old < baseline) {
+            self.pause = self.pause.max(BASELINE_SAMPLES);
+        }
         self.baseline = Some((old * (BASELINE_SAMPLES - 1) + latency.min(old * 2)) / BASELINE_SAMPLES);
     }
 

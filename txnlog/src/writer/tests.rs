@@ -128,6 +128,18 @@ fn overlap_lowers_the_latency_on_a_parallel_disk() {
 }
 
 #[test]
+fn occasional_fast_writes_do_not_end_the_overlap() {
+    let disk = || -> Disk {
+        let mut writes = 0;
+        Box::new(move |start| {
+            writes += 1;
+            start + if writes % 19 == 0 { 900 * US } else { 2_200 * US }
+        })
+    };
+    assert_ratios(disk, 0.8, 1.05);
+}
+
+#[test]
 fn a_serial_disk_is_no_slower() {
     assert_ratios(serial, 1.05, 1.1);
 }
