@@ -254,7 +254,7 @@ fn a_maximum_is_the_maximum_of_all_repetitions_and_tables_fit_the_page() {
     assert!(html.contains("at the same time"), "one run three times overlaps itself");
     let widest =
         html.split("<thead>").skip(1).map(|table| count(table.split("</thead>").next().unwrap(), "<th ")).max();
-    assert!(widest <= Some(9), "{widest:?} columns");
+    assert!(matches!(widest, Some(2..=9)), "{widest:?} columns");
 }
 
 #[test]
@@ -359,10 +359,10 @@ fn extreme_numbers_produce_no_nan_or_infinity_in_the_page() {
         for name in ["zookeeper-writes64x1-1", "failover-zookeeper-kill-1"] {
             let file = changed(name, directory.path(), |document| replace(&mut document["result"], &by));
             let html = page(&[], &[file, fixture(name)]);
-            assert!(
-                !html.contains("NaN\"") && !html.contains("inf\"") && !html.contains("NaN,"),
-                "{strange} in {name}"
-            );
+            // In SVG paths, a number directly follows its command letter.
+            let is_not_finite = |word: &str| word.ends_with("inf") || word.contains("NaN");
+            let found = html.split('<').find(|part| part.split(|c: char| !c.is_ascii_alphabetic()).any(is_not_finite));
+            assert_eq!(found, None, "{strange} in {name}");
         }
     }
 }

@@ -2,8 +2,14 @@
 
 pub use ringkeeper_base::units::bytes_precise as bytes;
 
+/// Stands for a value that is not finite, as after an overflow of a number from a result file.
+const NOT_FINITE: &str = "n/a";
+
 /// Formats a time in nanoseconds, with three digits.
 pub fn duration(ns: f64) -> String {
+    if !ns.is_finite() {
+        return NOT_FINITE.into();
+    }
     if ns < 0.0 {
         return format!("-{}", duration(-ns));
     }
@@ -31,6 +37,9 @@ fn three_digits(value: f64) -> String {
 
 /// Rounds to an integer, and formats it with thousands separators.
 pub fn count(value: f64) -> String {
+    if !value.is_finite() {
+        return NOT_FINITE.into();
+    }
     let digits = format!("{value:.0}");
     let mut text = String::new();
     for (i, digit) in digits.chars().enumerate() {

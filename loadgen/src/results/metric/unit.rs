@@ -57,7 +57,7 @@ impl Unit {
 fn three_digits(value: f64) -> String {
     // Scientific notation does the rounding. Its output always parses.
     let rounded: f64 = format!("{value:.2e}").parse().unwrap_or(value);
-    if rounded.abs() >= 100.0 { count(rounded) } else { format!("{}", (rounded * 1e4).round() / 1e4) }
+    if rounded.abs() < 100.0 { format!("{}", (rounded * 1e4).round() / 1e4) } else { count(rounded) }
 }
 
 #[cfg(test)]
