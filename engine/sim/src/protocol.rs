@@ -1,7 +1,7 @@
-//! The page docs/internals/server-protocol.md: the messages between servers, and runs of the simulator in which they can be read.
+//! Generates docs/internals/server-protocol.md: the messages between servers, with example traces from the simulator.
 
 use crate::plan::{Fault, Plan, Who};
-use crate::scenario::{at, quiet, told};
+use crate::scenario::{at, quiet, trace_of};
 use crate::trace::{MS, Time, US};
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -46,145 +46,146 @@ A *learner* is a follower or an observer. Message names follow ZooKeeper's. *On 
 In the traces, times are in milliseconds. Pings and repeated `Status` messages are omitted.
 ";
 
-/// A part of a run that shows one thing.
-struct Story {
+/// An excerpt of a simulator trace, which becomes a section of the page.
+struct Example {
     title: &'static str,
-    about: &'static str,
-    make: fn(&mut Plan),
-    /// It begins with the last of so many lines that have this.
+    description: &'static str,
+    configure: fn(&mut Plan),
+    /// `(text, n)`: the excerpt begins at the nth line of the trace that contains `text`.
     from: (&'static str, usize),
-    /// It ends with the last of so many lines that have this.
+    /// `(text, n)`: the excerpt ends at its own nth line that contains `text`.
     to: (&'static str, usize),
-    shows: Shows,
+    filter: Filter,
 }
 
 #[derive(PartialEq, Eq)]
-enum Shows {
+enum Filter {
     All,
-    /// All but what servers tell of their status.
+    /// Omits `Status` messages.
     NoStatus,
-    /// All that involves the first server that a line begins with.
+    /// Only the lines about the server that the excerpt's first line names.
     OneServer,
 }
 
-const STORIES: [Story; 6] = [
-    Story {
+const EXAMPLES: [Example; 6] = [
+    Example {
         title: "An election",
-        about: "Three servers start for the first time.",
-        make: |_| (),
+        description: "Three servers start for the first time.",
+        configure: |_| (),
         from: ("are connected", 1),
         to: (" follows server 3 in epoch", 2),
-        shows: Shows::All,
+        filter: Filter::All,
     },
-    Story {
+    Example {
         title: "A write",
-        about: "Server 3, the leader, proposes a client's pipelined creates as one batch. The client's server responds \
+        description: "Server 3, the leader, proposes a client's pipelined creates as one batch. The client's server responds \
                 after it has applied the transactions itself.",
-        make: |_| (),
+        configure: |_| (),
         from: (" create /queue", 1),
         to: ("Ack", 2),
-        shows: Shows::NoStatus,
+        filter: Filter::NoStatus,
     },
-    Story {
+    Example {
         title: "Leader failure",
-        about: "The leader crashes, and the remaining servers elect a new one.",
-        make: |plan| at(plan, 300, Fault::Kill(Who::Leader, 400 * MS)),
+        description: "The leader crashes, and the remaining servers elect a new one.",
+        configure: |plan| at(plan, 300, Fault::Kill(Who::Leader, 400 * MS)),
         from: ("Kill", 1),
         to: (" in epoch 2;", 1),
-        shows: Shows::All,
+        filter: Filter::All,
     },
-    Story {
+    Example {
         title: "TRUNC",
-        about: "A leader whose messages no longer reach the other servers proposes a transaction, then crashes. When \
+        description: "A leader whose messages no longer reach the other servers proposes a transaction, then crashes. When \
                 it restarts, the uncommitted transaction is truncated from its log.",
-        make: |plan| {
+        configure: |plan| {
             plan.limits.client_pause = 10 * MS;
             at(plan, 300, Fault::Mute(Who::Leader, 150 * MS));
             at(plan, 400, Fault::Kill(Who::Leader, 200 * MS));
         },
         from: (" starts with 0x1", 1),
         to: (" in epoch 2;", 1),
-        shows: Shows::OneServer,
+        filter: Filter::OneServer,
     },
-    Story {
+    Example {
         title: "SNAP",
-        about: "A follower was down for so long that the transactions it lacks are no longer in the leader's memory \
+        description: "A follower was down for so long that the transactions it lacks are no longer in the leader's memory \
                 or transaction log. The leader sends a snapshot.",
-        make: |plan| {
+        configure: |plan| {
             (plan.limits.history_bytes, plan.limits.snap_count, plan.limits.keep) = (1 << 10, 5, 1);
             (plan.limits.segment_bytes, plan.limits.client_pause) = (16 << 10, 5 * MS);
             at(plan, 300, Fault::Kill(Who::Other(0), 900 * MS));
         },
         from: (" starts with 0x1", 1),
         to: (" in epoch 1;", 1),
-        shows: Shows::OneServer,
+        filter: Filter::OneServer,
     },
-    Story {
+    Example {
         title: "A new disk",
-        about: "A follower restarts with an empty disk. It may have accepted a newer epoch before it lost its data, \
+        description: "A follower restarts with an empty disk. It may have accepted a newer epoch before it lost its data, \
                 so a quorum first confirms the leader. Here the leader's log still reaches back to the first \
                 transaction, so no SNAP is needed.",
-        make: |plan| at(plan, 400, Fault::ReplaceDisk(Who::Other(0), 50 * MS)),
+        configure: |plan| at(plan, 400, Fault::ReplaceDisk(Who::Other(0), 50 * MS)),
         from: (" starts with 0x0", 4),
         to: (" in epoch 1;", 1),
-        shows: Shows::All,
+        filter: Filter::All,
     },
 ];
 
 pub fn page() -> String {
     let mut page = HEAD.to_owned();
-    for story in &STORIES {
-        let _ = write!(page, "\n## {}\n\n{}\n\n```text\n{}```\n", story.title, story.about, story.text());
+    for example in &EXAMPLES {
+        let _ = write!(page, "\n## {}\n\n{}\n\n```text\n{}```\n", example.title, example.description, example.text());
     }
     page
 }
 
-impl Story {
+impl Example {
     fn text(&self) -> String {
         let mut plan = quiet(1);
         (plan.limits.net_delay, plan.limits.disk_delay) = (200 * US, 300 * US);
         (plan.limits.session_timeout, plan.limits.hold, plan.limits.client_pause) = (4_000 * MS, 1_500 * MS, 30 * MS);
         (plan.clients, plan.client_loops, plan.restless, plan.faults_end) = (1, 0, false, 1_500 * MS);
-        (self.make)(&mut plan);
-        let lines: Vec<(Time, String)> = told(plan).into_iter().map(|(time, line)| (time, by_id(&line))).collect();
+        (self.configure)(&mut plan);
+        let lines: Vec<(Time, String)> =
+            trace_of(plan).into_iter().map(|(time, line)| (time, with_server_ids(&line))).collect();
         let nth = |(what, times): (&str, usize), after: usize| {
             let found = lines.iter().enumerate().skip(after).filter(|(_, (_, line))| line.contains(what));
             found.map(|(at, _)| at).nth(times - 1).unwrap_or_else(|| panic!("{}: there is no {what}", self.title))
         };
         let first = nth(self.from, 0);
         let (begun, last) = (lines[first].0, nth(self.to, first));
-        let of = lines[first].1.split(' ').nth(1).unwrap_or_default();
+        let server = lines[first].1.split(' ').nth(1).unwrap_or_default();
         let (mut text, mut statuses) = (String::new(), HashMap::new());
-        for (time, line) in lines[first..=last].iter().filter(|(_, line)| self.has(line, of)) {
+        for (time, line) in lines[first..=last].iter().filter(|(_, line)| self.includes(line, server)) {
             if let Some((who, status)) = line.split_once(": Status: ") {
                 let sender = who.split(' ').next().unwrap_or_default();
                 if statuses.insert(sender, status) == Some(status) {
                     continue;
                 }
             }
-            // Of the epoch record the messages tell enough.
+            // The epoch record is omitted, because the messages show the epochs.
             let line = without_requests(line.split(", Epochs {").next().unwrap_or_default());
             let _ = writeln!(text, "{:8.1}  {line}", (time - begun) as f64 / MS as f64);
         }
         text
     }
 
-    fn has(&self, line: &str, server: &str) -> bool {
+    fn includes(&self, line: &str, server: &str) -> bool {
         let is_noise = line.ends_with(": Ping") || line.starts_with("client ") || line.starts_with('[');
         let involves = || {
             let is_sender = line.starts_with(&format!("{server} -> "));
             is_sender || line.contains(&format!("-> {server}: ")) || line.starts_with(&format!("server {server} "))
         };
         !is_noise
-            && match self.shows {
-                Shows::All => true,
-                Shows::NoStatus => !line.contains(": Status: "),
-                Shows::OneServer => involves(),
+            && match self.filter {
+                Filter::All => true,
+                Filter::NoStatus => !line.contains(": Status: "),
+                Filter::OneServer => involves(),
             }
     }
 }
 
-/// Transactions without the request that each is of.
+/// Removes the request ID from each transaction in a trace line.
 fn without_requests(line: &str) -> String {
     let mut parts = line.split(", request ");
     let first = parts.next().unwrap_or_default().to_owned();
@@ -194,8 +195,8 @@ fn without_requests(line: &str) -> String {
     })
 }
 
-/// Servers by their numbers, which begin with 1, in place of their places.
-fn by_id(line: &str) -> String {
+/// Replaces the simulator's zero-based server indexes in a trace line with server IDs, which begin at 1.
+fn with_server_ids(line: &str) -> String {
     let id = |word: &str| word.parse::<usize>().map_or_else(|_| word.to_owned(), |at| (at + 1).to_string());
     if let Some((server, rest)) = line.strip_prefix("server ").and_then(|rest| rest.split_once(' ')) {
         return format!("server {} {rest}", id(server));
@@ -211,15 +212,14 @@ fn by_id(line: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{by_id, page};
+    use super::{page, with_server_ids};
 
     #[test]
     fn server_indexes_are_rewritten_as_server_ids() {
-        assert_eq!(by_id("0 -> 2: Ack: through 0x1"), "1 -> 3: Ack: through 0x1");
-        assert_eq!(by_id("server 1 follows server 3"), "server 2 follows server 3");
+        assert_eq!(with_server_ids("0 -> 2: Ack: through 0x1"), "1 -> 3: Ack: through 0x1");
+        assert_eq!(with_server_ids("server 1 follows server 3"), "server 2 follows server 3");
     }
 
-    /// The page is a run of today's code.
     #[test]
     fn the_page_is_up_to_date() {
         let written = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/internals/server-protocol.md");

@@ -573,7 +573,7 @@ pub(crate) fn catch<T>(run: impl FnOnce() -> T) -> Result<T, String> {
 }
 
 /// Runs a plan and returns the trace as text, with the time of each line.
-pub fn told(plan: Plan) -> Vec<(Time, String)> {
+pub fn trace_of(plan: Plan) -> Vec<(Time, String)> {
     let mut world = World::new(plan);
     world.trace.kept = Some(RefCell::default());
     world.run();

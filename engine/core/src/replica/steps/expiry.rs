@@ -1,4 +1,8 @@
-//! Ends sessions whose clients are silent, and removes containers and TTL nodes.
+//! Expires sessions, and removes containers and TTL znodes.
+//!
+//! An election must not restart the timeout of a dead client, or frequent elections would keep its locks for ever. So
+//! the leader replicates a list of *silent* sessions, whose clients have missed a ping, each with the time since its
+//! last one. The next leader counts that time towards the session's timeout.
 
 use super::Replica;
 use crate::defect::inject_bug;
@@ -19,10 +23,11 @@ const LIST_INTERVAL: Duration = Duration::from_millis(200);
 const LIST_MAX: usize = 4096;
 
 impl Replica {
-    /// Returns the state of a new leader, which continues the timers of those before it.
+    /// Returns the state of a new leader, which continues the previous leader's session timeouts and reaper interval.
     pub(super) fn new_leader_state(&mut self, iteration: &Iteration<'_>) -> LeaderState {
         let (now, mut reaped_at) = (iteration.now, self.reaped_at.unwrap_or(iteration.now));
-        // This server has been away, so the clients may have been heard since.
+        // An old list means that this server was disconnected from the leader. The listed clients may have pinged other
+        // servers meanwhile, so using it could expire live sessions.
         let mut is_outdated = now.since(self.silent.listed_at) > self.config.timing.sync;
         inject_bug!(self.config.defects, ElectionRestartsSessions => is_outdated = true);
         inject_bug!(self.config.defects, ElectionRestartsReaper => reaped_at = now);
@@ -35,9 +40,10 @@ impl Replica {
         leader
     }
 
-    /// Sends the leader's list of silent sessions to the learners, which report those that they have heard from since.
-    /// It is empty while all clients are healthy.
-    pub(super) fn list_silent_sessions(&mut self, now: Instant) {
+    /// Periodically sends the list of silent sessions to the learners, and then shortens the timeouts of those that
+    /// were already silent under earlier leaders. The order matters: a learner responds to the list by reporting each
+    /// listed session that has pinged it since, which restores that session's full timeout.
+    pub(super) fn carry_over_session_timeouts(&mut self, now: Instant) {
         let is_due = now.since(self.silent.listed_at) >= LIST_INTERVAL && self.zab.voters().len() > 1;
         let Some(leader) = self.role.leader().filter(|_| is_due && !self.is_interrupted()) else { return };
         let list = SilentSessions::new(now, leader.sessions.silent(now, LIST_MAX));
@@ -53,8 +59,12 @@ impl Replica {
         self.shorten_timeouts(now, informed);
     }
 
-    /// Takes their silence under earlier leaders off the sessions' timeouts. A client whose ping was answered counts on
-    /// its whole timeout, so the silence is certain only if its server gets the list, and would remember such a ping.
+    /// Makes sessions expire earlier, by the time for which they were silent under earlier leaders.
+    ///
+    /// A session must never expire within one timeout of a ping that was answered: until then its client may act on its
+    /// locks. A follower can have answered a ping that the previous leader never learned of. That is ruled out only if
+    /// the session's server is among the `informed`, which were sent the list, and has run for a whole timeout, so that
+    /// it would remember the ping. Any other session gets one more timeout.
     fn shorten_timeouts(&mut self, now: Instant, informed: ServerSet) {
         let Some(leader) = self.role.leader_mut() else { return };
         let is_certain = |server, timeout| {

@@ -229,7 +229,7 @@ impl Replica {
         self.drop_disabled_membership(iteration);
         self.replicate_addresses(iteration);
         self.begin_expiry(iteration);
-        self.list_silent_sessions(iteration.now);
+        self.carry_over_session_timeouts(iteration.now);
         self.hold_clients(iteration);
     }
 
