@@ -17,7 +17,7 @@ ALLOWED_SKIPS = tuple(line.split(":")[0] + ":" for line in (ROOT / "tests/allowe
 
 
 def skip(what: str, reason: object) -> None:
-    assert os.environ.get("CI") != "true" or f"{what}:" in ALLOWED_SKIPS, f"{what} may not be skipped when CI=true: {reason}"
+    assert os.environ.get("FORBID_SKIPS") != "1" or f"{what}:" in ALLOWED_SKIPS, f"{what} may not be skipped in CI: {reason}"
     pytest.skip(f"{what}: {reason}")
 
 

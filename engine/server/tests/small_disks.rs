@@ -35,14 +35,16 @@ fn write(server: &Server, bytes: u64) {
 #[test]
 fn a_server_that_the_last_release_has_filled_recovers_at_its_start() {
     let Some(old) = old_program() else { return };
-    let Some((mut server, _volume)) = prepare(&[("snapSizeLimitInKb", "-1")]) else { return };
+    let settings = [("snapSizeLimitInKb", "-1"), ("autopurge.snapRetainCount", "100")];
+    let Some((mut server, volume)) = prepare(&settings) else { return };
     let new = std::mem::replace(&mut server.program, old);
     server.restart();
     let mut client = Client::connect(server.addr());
     client.create("/a", b"", 0).unwrap();
     let written = (0..2_000).take_while(|_| client.set("/a", &[7; 10_000], -1).is_ok()).count();
-    server.assert_logged(&["the disk is full"]);
     server.kill();
+    // Releases from 0.3.0 on leave a reserve, which another program takes here.
+    let _ballast = (!server.has_logged(&["the disk is full"])).then(|| volume.fill(0));
     server.program = new;
     server.restart();
     server.assert_logged(&["disk space is low"]);

@@ -4,12 +4,14 @@
 //! library are left out: they depend on its version and on the CPU.
 
 use crate::ensemble::{Client, Counts, Ensemble};
+use crate::skip::skipped;
 use ringkeeper_core::jute::{Create, OPEN_ACL, OpCode, Request, SetData, append_request};
 use std::arch::asm;
 use std::cell::Cell;
 
-/// Instructions at the leader and at a follower, in the development profile: about 7 % above the present counts.
+/// Instructions at the leader and at a follower, in the build of `.ci/costs`: about 7 % above the present counts.
 const LIMITS: [u64; 2] = [52_000, 22_500];
+const ROLES: [&str; 2] = ["leader", "follower"];
 const TRAP_FLAG: u64 = 1 << 8;
 
 thread_local! {
@@ -62,8 +64,8 @@ fn count_write(ensemble: &mut Ensemble, client: Client, earlier: usize) -> [u64;
     [0, 1].map(|offset| ensemble.servers[(ensemble.leader + offset) % 3].counts.instructions)
 }
 
-#[test]
-fn single_write_stays_within_its_instructions_however_many_sessions_are_idle() {
+/// Returns an ensemble with one client, and the instructions of its write; `None` if they cannot be counted here.
+fn start() -> Option<(Ensemble, Client, [u64; 2])> {
     // SAFETY: all zeros are a valid `sigaction`, and the handler only changes a thread-local without a destructor.
     unsafe {
         let handler = on_trap as *const () as usize;
@@ -76,12 +78,30 @@ fn single_write_stays_within_its_instructions_however_many_sessions_are_idle() {
     let create = Create { op: OpCode::Create, path, data: None, acl, flags: 0, ttl: None };
     call(&mut ensemble, client, &Request::Create(create));
     let alone = count_write(&mut ensemble, client, 10);
+    if alone == [0, 0] {
+        skipped("instruction counts", "this CPU or emulator does not single-step");
+        return None;
+    }
+    Some((ensemble, client, alone))
+}
+
+#[test]
+fn idle_sessions_add_no_instructions_to_a_single_write() {
+    let Some((mut ensemble, client, alone)) = start() else { return };
     (0..900).for_each(|number| _ = ensemble.connect(number % 3));
     let crowded = count_write(&mut ensemble, client, 300);
-    println!("leader and follower: {alone:?}, and with idle sessions {crowded:?}");
-    for (role, name) in ["leader", "follower"].into_iter().enumerate() {
-        let (alone, crowded, limit) = (alone[role], crowded[role], LIMITS[role]);
-        assert!((limit / 2..limit).contains(&alone), "{name}: {alone} instructions, with a limit of {limit}");
-        assert!(crowded < alone + alone / 20, "{name}: {crowded} instructions with idle sessions, {alone} without");
+    for (role, (alone, crowded)) in ROLES.into_iter().zip(alone.into_iter().zip(crowded)) {
+        assert!(crowded < alone + alone / 20, "{role}: {crowded} instructions with idle sessions, {alone} without");
+    }
+}
+
+#[test]
+#[ignore = "depends on the build: run .ci/costs"]
+fn single_write_stays_within_its_instructions() {
+    let Some((_, _, counts)) = start() else { return };
+    for (role, (count, limit)) in ROLES.into_iter().zip(counts.into_iter().zip(LIMITS)) {
+        println!("{role}: {count} instructions, with a limit of {limit}");
+        assert!(count < limit, "{role}: too many instructions");
+        assert!(count + count / 10 >= limit, "{role}: lower the limit, which would allow 10 % more instructions");
     }
 }

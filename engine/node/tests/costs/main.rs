@@ -1,18 +1,24 @@
 //! Fails when a request costs more allocations, wake-ups, log writes or messages than `counts.txt` allows.
 //!
-//! `WRITE_COSTS=1` records the present counts. Copied bytes, system calls and the instructions of a release build need
-//! real processes: `bench-results/scripts/costs` measures those.
+//! Allocations and instructions depend on the compiler and its flags, so only `.ci/costs` checks their limits. With
+//! `WRITE_COSTS=1` it records the present counts. Copied bytes, system calls and the instructions of a release build
+//! need real processes: `bench-results/scripts/costs` measures those.
 
 mod allocations;
 mod ensemble;
 #[cfg(target_arch = "x86_64")]
 mod instructions;
+#[cfg(target_arch = "x86_64")]
+#[path = "../../../../tests/harness/src/skip.rs"]
+mod skip;
 mod wake_ups;
 
 use ensemble::{Client, Counts, Ensemble};
 use ringkeeper_core::jute::{Create, OPEN_ACL, OpCode, Request, SetData, append_request};
 use std::fmt::Write as _;
 
+const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/costs/counts.txt");
+const ALLOCATION_COLUMNS: &[usize] = &[4, 5];
 const ZNODES: usize = 512;
 /// Rounds before the counted ones, in which buffers and tables reach their sizes.
 const WARM_UP: usize = 3;
@@ -110,29 +116,44 @@ fn measure_all() -> String {
 }
 
 /// Returns the lines of `measured` in which a count exceeds that in `recorded`, or which have no match there.
-fn worse<'a>(measured: &'a str, recorded: &str) -> Vec<&'a str> {
+fn worse<'a>(measured: &'a str, recorded: &str, ignored_columns: &[usize]) -> Vec<&'a str> {
     let is_within = |(now, before): (&str, &str)| match (now.parse::<u64>(), before.parse::<u64>()) {
         (Ok(now), Ok(before)) => now <= before,
         _ => now == before,
     };
     let mut recorded = recorded.lines();
-    let is_allowed = |line: &str, before: &str| line.split_whitespace().zip(before.split_whitespace()).all(is_within);
+    let is_allowed = |line: &str, before: &str| {
+        let mut columns = line.split_whitespace().zip(before.split_whitespace()).enumerate();
+        columns.all(|(column, counts)| ignored_columns.contains(&column) || is_within(counts))
+    };
     measured.lines().filter(|line| !recorded.next().is_some_and(|before| is_allowed(line, before))).collect()
 }
 
-#[test]
-fn no_count_is_worse_than_recorded() {
-    let (measured, file) = (measure_all(), concat!(env!("CARGO_MANIFEST_DIR"), "/tests/costs/counts.txt"));
-    // Not a skip: the variable rewrites the expected file.
-    if std::env::var_os("WRITE_COSTS").is_some() {
-        std::fs::write(file, &measured).expect("the checkout is writable");
-    }
-    let recorded = std::fs::read_to_string(file).expect("the counts are recorded");
-    let worse = worse(&measured, &recorded);
-    assert!(worse.is_empty(), "worse than {file}; if that is intended, run with WRITE_COSTS=1:\n{}", worse.join("\n"));
+fn assert_no_worse(measured: &str, ignored_columns: &[usize]) {
+    let recorded = std::fs::read_to_string(RECORDED).expect("the counts are recorded");
+    let worse = worse(measured, &recorded, ignored_columns).join("\n");
+    assert!(worse.is_empty(), "worse than {RECORDED}; if that is intended, run WRITE_COSTS=1 .ci/costs:\n{worse}");
 }
 
 #[test]
-fn cost_regression_of_one_allocation_is_detected() {
-    assert_eq!(worse("a 0 11 5\nb 0 9 5\nc 0 1 1\n", "a 0 10 5\nb 0 10 5\n"), ["a 0 11 5", "c 0 1 1"]);
+fn wake_ups_log_writes_and_messages_are_no_worse_than_recorded() {
+    assert_no_worse(&measure_all(), ALLOCATION_COLUMNS);
+}
+
+#[test]
+#[ignore = "depends on the build: run .ci/costs"]
+fn allocations_are_no_worse_than_recorded() {
+    let measured = measure_all();
+    // Not a skip: the variable rewrites the expected file.
+    if std::env::var_os("WRITE_COSTS").is_some() {
+        std::fs::write(RECORDED, &measured).expect("the checkout is writable");
+    }
+    assert_no_worse(&measured, &[]);
+}
+
+#[test]
+fn cost_regression_of_one_is_detected_unless_its_column_is_ignored() {
+    let (measured, recorded) = ("a 0 11 5\nb 0 9 5\nc 0 1 1\n", "a 0 10 5\nb 0 10 5\n");
+    assert_eq!(worse(measured, recorded, &[3]), ["a 0 11 5", "c 0 1 1"]);
+    assert_eq!(worse(measured, recorded, &[2]), ["c 0 1 1"]);
 }
