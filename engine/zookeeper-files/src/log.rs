@@ -55,6 +55,8 @@ pub struct LogReader<R> {
     last_zxid: i64,
     /// A snapshot has all transactions up to this zxid.
     snapshot_zxid: i64,
+    /// Later files have all transactions after this zxid.
+    end_zxid: i64,
     /// Descriptions of the corruption that was skipped.
     skipped_corruption: Vec<String>,
     end: Option<LogEnd>,
@@ -86,6 +88,7 @@ impl<R: BufRead> LogReader<R> {
             input,
             last_zxid: 0,
             snapshot_zxid: 0,
+            end_zxid: i64::MAX,
             skipped_corruption: Vec::new(),
             end,
             payload: Vec::new(),
@@ -93,9 +96,15 @@ impl<R: BufRead> LogReader<R> {
     }
 
     /// Makes the reader skip corruption that affects only transactions through `snapshot_zxid`, which a snapshot has.
-    /// `first_zxid` is the zxid in the file's name.
-    pub fn tolerating_covered_corruption(self, first_zxid: i64, snapshot_zxid: i64) -> LogReader<R> {
-        LogReader { last_zxid: first_zxid - 1, snapshot_zxid, ..self }
+    /// `first_zxid` is the zxid in the file's name, and `next_log_zxid` that in the next file's.
+    pub fn tolerating_covered_corruption(
+        self,
+        first_zxid: i64,
+        next_log_zxid: Option<i64>,
+        snapshot_zxid: i64,
+    ) -> LogReader<R> {
+        let end_zxid = next_log_zxid.map_or(i64::MAX, |zxid| zxid - 1);
+        LogReader { last_zxid: first_zxid - 1, snapshot_zxid, end_zxid, ..self }
     }
 
     /// The next transaction; `None` at the end, see [`LogReader::end`].
@@ -155,7 +164,7 @@ impl<R: BufRead> LogReader<R> {
 
     /// Handles an incomplete transaction at `offset`, of which `consumed` was read. It is the end of the log, unless a
     /// complete transaction follows. `len` is the length that it states, if that can be parsed.
-    fn handle_incomplete(&mut self, offset: u64, consumed: Vec<u8>, len: Option<usize>) -> Result<(), FileError> {
+    fn handle_incomplete(&mut self, offset: u64, mut consumed: Vec<u8>, len: Option<usize>) -> Result<(), FileError> {
         let reason = match (consumed.len(), len) {
             (0, _) => None,
             (_, None) if consumed.iter().all(|byte| *byte == 0) => None,
@@ -164,7 +173,7 @@ impl<R: BufRead> LogReader<R> {
                 Some(format!("incomplete transaction of {len} bytes ({read_len} bytes were read)"))
             }
         };
-        let Some(next) = self.find_next_intact(offset, consumed)? else {
+        let Some(next) = self.find_next_intact(offset, &mut consumed)? else {
             self.end = Some(reason.map_or(LogEnd::Clean, |reason| LogEnd::Torn { offset, reason }));
             return Ok(());
         };
@@ -174,18 +183,36 @@ impl<R: BufRead> LogReader<R> {
     }
 
     /// Handles a complete transaction at `offset` that fails its checksum; `consumed` is all of it.
-    fn handle_bad_checksum(&mut self, offset: u64, consumed: Vec<u8>, reason: String) -> Result<(), FileError> {
-        match self.find_next_intact(offset, consumed)? {
+    fn handle_bad_checksum(&mut self, offset: u64, mut consumed: Vec<u8>, reason: String) -> Result<(), FileError> {
+        match self.find_next_intact(offset, &mut consumed)? {
             Some(next) => self.resume_at(offset, reason, next),
-            // Nothing intact follows, and the snapshot is newer than the last intact transaction, so it is assumed to
-            // cover the corrupt part.
-            None if self.last_zxid < self.snapshot_zxid => {
+            None if self.end_zxid <= self.snapshot_zxid || self.snapshot_covers(&consumed) => {
                 self.skipped_corruption.push(format!("{} at offset {offset}: {reason}", self.input.file()));
                 self.end = Some(LogEnd::Clean);
                 Ok(())
             }
             None => Err(self.input.corrupt_at(offset, reason)),
         }
+    }
+
+    /// Returns true if each transaction in `rest`, the corrupt end of the file, can be identified as one that the
+    /// snapshot has. Counting them would not do: zxids jump at a new epoch, and after a snapshot from the leader.
+    fn snapshot_covers(&self, rest: &[u8]) -> bool {
+        let mut rest = &rest[..rest.iter().rposition(|byte| *byte != 0).map_or(0, |index| index + 1)];
+        let mut last = self.last_zxid;
+        while rest.len() > PREFIX_LEN {
+            let Some((adler, len)) = parse_prefix(rest) else { return false };
+            let Some((payload, [trailer, after @ ..])) = rest[PREFIX_LEN..].split_at_checked(len) else {
+                // A torn transaction was never acknowledged. Unlike garbage, it begins with a checksum of 32 bits.
+                return u32::try_from(adler).is_ok();
+            };
+            match identify(payload, adler, last.saturating_add(1)) {
+                Some(zxid) if *trailer == TRAILER && last < zxid && zxid <= self.snapshot_zxid => last = zxid,
+                _ => return false,
+            }
+            rest = after;
+        }
+        true
     }
 
     /// Continues with the next complete transaction, if a snapshot has all the lost ones before it.
@@ -199,8 +226,8 @@ impl<R: BufRead> LogReader<R> {
     }
 
     /// Returns the first complete transaction after `offset` that is newer than the last one. `bytes` were read from
-    /// `offset` on.
-    fn find_next_intact(&mut self, offset: u64, mut bytes: Vec<u8>) -> Result<Option<IntactTxn>, FileError> {
+    /// `offset` on. If there is none, and they are not all zeros, they are extended to the end of the file.
+    fn find_next_intact(&mut self, offset: u64, bytes: &mut Vec<u8>) -> Result<Option<IntactTxn>, FileError> {
         let mut start = offset;
         // Usually only zeros follow, which are dropped. The last few stay, since a checksum begins with zeros.
         while bytes.iter().all(|byte| *byte == 0) {
@@ -249,6 +276,13 @@ fn transaction_at(bytes: &[u8], attempts: &mut usize) -> Option<i64> {
     }
     *attempts += 1;
     (simd_adler32::adler32(&payload) == adler).then(|| zxid_of(payload))?
+}
+
+/// Returns the zxid of a corrupt payload: `expected` if that repairs its checksum, and otherwise the one that it states.
+fn identify(payload: &[u8], adler: i64, expected: i64) -> Option<i64> {
+    let mut repaired = payload.to_vec();
+    *repaired.get_mut(ZXID_OFFSET..)?.first_chunk_mut()? = expected.to_be_bytes();
+    if i64::from(simd_adler32::adler32(&&repaired[..])) == adler { Some(expected) } else { zxid_of(payload) }
 }
 
 fn zxid_of(payload: &[u8]) -> Option<i64> {

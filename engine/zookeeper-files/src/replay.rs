@@ -62,11 +62,12 @@ impl Replay {
     ) -> Result<Loaded, FileError> {
         // The last file that begins before the wanted transactions may contain some of them.
         let first = logs.partition_point(|(zxid, _)| *zxid <= self.snapshot_zxid).saturating_sub(1);
-        for (zxid, name) in &logs[first..] {
+        for (index, (zxid, name)) in logs.iter().enumerate().skip(first) {
             if self.tree.last_zxid() >= self.through {
                 break;
             }
-            self.replay_log(files, name, *zxid, progress).map_err(|error| self.add_context(error))?;
+            let next_log_zxid = logs.get(index + 1).map(|(zxid, _)| *zxid);
+            self.replay_log(files, name, *zxid, next_log_zxid, progress).map_err(|error| self.add_context(error))?;
         }
         Ok(self.finish(snapshot_digest))
     }
@@ -77,10 +78,12 @@ impl Replay {
         files: &impl Files,
         name: &str,
         first: i64,
+        next_log_zxid: Option<i64>,
         progress: &mut dyn FnMut(),
     ) -> Result<(), FileError> {
         let file = BufReader::with_capacity(BUFFER_BYTES, open(files, name)?);
-        let mut reader = LogReader::open(name, file)?.tolerating_covered_corruption(first, self.snapshot_zxid);
+        let mut reader =
+            LogReader::open(name, file)?.tolerating_covered_corruption(first, next_log_zxid, self.snapshot_zxid);
         self.report.logs += 1;
         self.last_logged_zxid = self.last_logged_zxid.max(Some(first - 1));
         // Stops at `through`: corruption after it does not matter.

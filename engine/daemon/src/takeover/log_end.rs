@@ -48,9 +48,11 @@ impl LogEnd {
         let first = logs.partition_point(|(zxid, _)| *zxid <= from).saturating_sub(1);
         let mut end = LogEnd::default();
         let marks: BTreeMap<i64, Mark> = marks.iter().map(|mark| (mark.zxid(), *mark)).collect();
-        for (first_zxid, name) in &logs[first..] {
+        for (index, (first_zxid, name)) in logs.iter().enumerate().skip(first) {
+            let next_log_zxid = logs.get(index + 1).map(|(zxid, _)| *zxid);
             let file = BufReader::with_capacity(READ_BUFFER_BYTES, dirs.open(name)?);
-            let mut reader = LogReader::open(name, file)?.tolerating_covered_corruption(*first_zxid, from);
+            let mut reader =
+                LogReader::open(name, file)?.tolerating_covered_corruption(*first_zxid, next_log_zxid, from);
             while let Some(entry) = reader.next_entry()? {
                 let zxid = entry.header.zxid;
                 if let Some(mark) = marks.get(&zxid) {

@@ -405,6 +405,43 @@ fn log_corruption_before_the_snapshot_is_ignored() {
 }
 
 #[test]
+fn corrupt_end_of_a_log_is_ignored_only_if_the_snapshot_covers_all_of_it() {
+    const EPOCH: i64 = 1 << 32;
+    let intact = |zxid: i64| entry(&nodes(zxid..=zxid)[0]);
+    let flipped = |zxid: i64, index: usize| {
+        let mut bytes = intact(zxid);
+        bytes[index] ^= 1;
+        bytes
+    };
+    let corrupt = |zxid: i64| flipped(zxid, 50);
+    let with_end = |snapshot_zxid: i64, end: &[Vec<u8>]| {
+        let bytes = [log(&nodes(1..=2)), end.concat(), vec![0; 100]].concat();
+        Memory::with(&[(&format!("snapshot.{snapshot_zxid:x}"), &first_snapshot()), ("log.1", &bytes)])
+    };
+    for (case, snapshot_zxid, end, is_covered) in [
+        ("both covered", 4, vec![corrupt(3), corrupt(4)], true),
+        ("one of two covered", 3, vec![corrupt(3), corrupt(4)], false),
+        ("then a torn write", 3, vec![corrupt(3), intact(4)[..40].to_vec()], true),
+        ("then garbage", 4, vec![corrupt(3), vec![0x55; 500]], false),
+        ("then a hole", 3, vec![corrupt(3), vec![0; 50], corrupt(5)], false),
+        ("before a new epoch", EPOCH, vec![corrupt(3)], true),
+        ("in a new epoch", EPOCH, vec![corrupt(EPOCH + 1)], false),
+        ("after the leader's snapshot", 100, vec![corrupt(101)], false),
+    ] {
+        assert_eq!(with_end(snapshot_zxid, &end).load().is_ok(), is_covered, "{case}");
+        assert!(through(&with_end(snapshot_zxid, &end), snapshot_zxid).is_ok(), "{case}");
+    }
+    // Every byte of the payload, including those of the zxid.
+    for index in 12..intact(3).len() - 1 {
+        assert!(with_end(3, &[flipped(3, index)]).load().is_ok(), "{index}");
+        assert!(with_end(2, &[flipped(3, index)]).load().is_err(), "{index}");
+    }
+    let mut continued = with_end(4, &[corrupt(3), vec![0x55; 500]]);
+    continued.0.extend([("log.5".to_owned(), log(&nodes(5..=6)))]);
+    assert_eq!(continued.load().unwrap().tree.last_zxid(), 6, "the next file has all that the snapshot lacks");
+}
+
+#[test]
 fn corruption_after_the_target_zxid_is_ignored() {
     let mut bytes = log(&nodes(1..=9));
     let size = entry(&nodes(1..=1)[0]).len();
