@@ -13,6 +13,7 @@ pub mod files;
 pub mod ownership;
 pub mod reserve;
 pub mod source;
+pub mod stop_marker;
 pub mod unfinished;
 pub mod zookeeper;
 

@@ -26,11 +26,11 @@ fn notify(state: &[NotifyState<'_>]) {
     }
 }
 
-/// Waits until the replica takes requests: its epoch must be durable first. Returns false if the server is asked to
-/// stop before.
+/// Waits until the replica has made its epoch durable. It may still reject clients, as after a rollback, but it must
+/// then respond to operators. Returns false if the server is asked to stop before.
 pub(super) async fn wait_until_established(stop: &StopRequest, worker: &Worker) -> bool {
     let mut last_tick_at = Instant::now();
-    while !worker.is_serving() {
+    while !worker.is_established() {
         if stop.is_raised() {
             return false;
         }

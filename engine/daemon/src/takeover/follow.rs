@@ -12,6 +12,7 @@ use anyhow::Context as _;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::zab::CopyStep;
+use ringkeeper_offline::stop_marker;
 use ringkeeper_zookeeper_files::{DataTree, Entry, into_tree};
 use ringkeeper_zookeeper_observer::{Error, Joined, LeaderEvent, Learner, Start};
 use std::collections::BTreeSet;
@@ -232,6 +233,7 @@ impl Takeover {
         );
         state.adopt_orphans(ORPHAN_TIMEOUT_MS);
         let (mut tree, repairs) = into_tree(state)?;
+        stop_marker::check_absent_from_zookeeper(&tree)?;
         for finding in repairs.findings() {
             warn!("{}", finding.text);
         }

@@ -4,12 +4,12 @@ use super::snapshot::{request_snapshot, start, state_of, url};
 use crate::support::client::{Client, Fault};
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::http::{AUTHORIZATION, Response, get, read_response, send_request};
-use crate::support::program::{assert_fails, command, json_object, json_objects, run, stdout_of};
+use crate::support::program::{Args, assert_fails, command, json_object, json_objects, run, stdout_of};
 use crate::support::server::{ADMIN, SUPER, Server, Settings};
 use crate::support::wire::{ConnectRequest, Enc};
 use crate::support::{SetOnDrop, TIMEOUT, wait_until};
 use ringkeeper_core::ids::{WallMs, Zxid};
-use ringkeeper_core::tree::{Builder, NodeState};
+use ringkeeper_core::tree::{Builder, ENDED_PATH, NodeState};
 use ringkeeper_txnlog::config::SnapshotConfig;
 use ringkeeper_txnlog::disk::FsDisk;
 use ringkeeper_txnlog::snapshot::{Origin, SnapshotHead, SnapshotWriter, snapshot_name};
@@ -54,6 +54,79 @@ fn assert_rejected(response: &Response, status: u16, why: &str) {
 /// Returns the zxid and the digest of the server's state.
 fn hash(server: &Server) -> Value {
     get(server.admin(), "/commands/hash").json()["digests"].as_array().unwrap().last().unwrap().clone()
+}
+
+/// Returns a standalone server with the znode `/kept`, after the request with which `takeover back` stops its service.
+fn rolled_back_server() -> Server {
+    let server = start(&[]);
+    Client::connect(server.addr()).create("/kept", b"", 0).unwrap();
+    let stop = format!("POST /commands/takeover?back HTTP/1.1\r\n{AUTHORIZATION}Content-Length: 0\r\n\r\n");
+    assert_eq!(send_request(server.admin(), stop).status, 200);
+    wait_until("the service has stopped", || server.try_query("srvr").contains("handed back"));
+    server
+}
+
+fn final_state(server: &Server) -> Vec<u8> {
+    let response =
+        send_request(server.admin(), format!("GET /commands/takeover?state HTTP/1.1\r\n{AUTHORIZATION}\r\n"));
+    assert_eq!(response.status, 200, "{}", response.text());
+    response.body
+}
+
+#[test]
+fn standalone_server_with_a_stop_marker_restarts_and_sends_its_state() {
+    let mut server = rolled_back_server();
+    server.kill();
+    server.launch();
+    wait_until("the server says why it does not serve", || server.try_query("srvr").contains("handed back"));
+    assert!(!final_state(&server).is_empty());
+}
+
+#[test]
+fn stop_marker_never_reaches_another_ensemble() {
+    const WARNING: &str = "ZooKeeper may have newer writes";
+    let assert_warns = |args: Args<'_>| {
+        let output = run(command(args).env("RINGKEEPER_AUTH", "digest:super:admin"));
+        assert!(output.status == Some(0) && output.err.matches(WARNING).count() == 1, "{output:?}");
+    };
+    let mut old = rolled_back_server();
+    let [file, backup, exported] = ["final.snap", "backup", "exported"].map(|name| old.dir().join(name));
+    let (bytes, data) = (final_state(&old), old.data_dir());
+    std::fs::write(&file, &bytes).unwrap();
+    old.stop();
+    // It copies the data, whatever its exit status says about a stopped server.
+    run(&mut command(&[&"backup", &data, &backup]));
+    // Release 0.3.0 exported the marker.
+    let tree = ringkeeper_offline::source::read_snapshot(&file, &mut || ()).unwrap();
+    ringkeeper_offline::zookeeper::write(&exported, &tree, true).unwrap();
+
+    let offline =
+        [("restore", &file), ("restore", &backup), ("restore", &data), ("export", &data), ("import", &exported)];
+    for (index, (verb, from)) in offline.into_iter().enumerate() {
+        let to = old.dir().join(index.to_string());
+        assert_warns(&[&verb, from, &to]);
+        let dump = stdout_of(&mut command(&[&"snapshot", &"dump", &to]));
+        assert!(dump.contains("/kept") && !dump.contains(ENDED_PATH), "{verb} {from:?}: {dump}");
+    }
+
+    // An online restore needs an ensemble with a higher zxid.
+    let mut new = start(&[OFTEN]);
+    new.stop();
+    new.restart();
+    Client::connect(new.addr()).close();
+    let assert_restored = || {
+        let mut client = Client::connect(new.addr());
+        assert_eq!(client.exists(ENDED_PATH, false), Err(NO_NODE));
+        client.delete("/kept", -1).unwrap();
+    };
+    for from in [&file, &backup] {
+        assert_warns(&[&"restore", &"--server", &url(&new), &"--from", from]);
+        assert_restored();
+    }
+    assert!(!new.has_logged(&[WARNING]), "the command must not rely on the server");
+    assert_eq!(restore(new.admin(), &bytes).status, 200);
+    assert_restored();
+    new.wait_for(WARNING);
 }
 
 #[test]

@@ -287,6 +287,14 @@ fn copy_survives_failures_of_either_ensemble() {
     let check = stdout_of(&mut command(&[&"takeover", &"check", &"--from", &from.join(",")]));
     assert!(check.contains("3.5 or later") && check.contains("nothing was changed"), "{check}");
     assert!(check.contains("access     ip 1\n"), "{check}");
+
+    // Release 0.3.0 exported the stop marker of a rollback.
+    Client::connect(ensembles.old[ensembles.old.leader()].addr()).create("/zookeeper/ended", b"", 0).unwrap();
+    assert_fails(&[&"takeover", &"check", &"--from", &from.join(",")], "delete /zookeeper/ended");
+    ensembles.new[2].kill();
+    ensembles.new[2].wipe();
+    ensembles.new[2].launch();
+    ensembles.new[2].wait_for("delete /zookeeper/ended");
 }
 
 /// The new servers have the settings of the old ones for TLS and logins, as in a copied `zoo.cfg`.

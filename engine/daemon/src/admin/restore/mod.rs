@@ -16,7 +16,7 @@ use receive::receive_snapshot;
 use ringkeeper_config::keys;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::tree::Tree;
-use ringkeeper_offline::Directories;
+use ringkeeper_offline::{Directories, stop_marker};
 use ringkeeper_status::Needs;
 use serde_json::{Value, json};
 use staging::Staging;
@@ -63,7 +63,7 @@ fn restore(call: Call<'_>, upload: &mut Upload<'_>) -> Result<Value, Rejection> 
 }
 
 fn receive_and_replace(upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Rejection> {
-    let tree = receive_snapshot(upload, &context.server.data.dir)?;
+    let mut tree = receive_snapshot(upload, &context.server.data.dir)?;
     let snapshot_zxid = tree.last_zxid();
     let current_zxid = context.query(Needs::default(), None)?.tree.zxid;
     if snapshot_zxid > current_zxid {
@@ -75,7 +75,13 @@ fn receive_and_replace(upload: &mut Upload<'_>, context: &AdminContext) -> Resul
         return Err(Rejection::new(Status::CONFLICT, reason));
     }
     check_memory(&tree, context)?;
-    replace_state(tree, context)
+    let had_stop_marker =
+        stop_marker::remove(&mut tree).map_err(|error| Rejection::new(Status::BAD_REQUEST, format!("{error:#}")))?;
+    let fields = replace_state(tree, context)?;
+    if had_stop_marker {
+        warn!("{}", stop_marker::WARNING);
+    }
+    Ok(fields)
 }
 
 /// Replaces the ensemble's state with `tree`, and returns the fields of the response. If the session is lost during the

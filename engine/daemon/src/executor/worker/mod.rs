@@ -23,6 +23,7 @@ use ringkeeper_core::ids::{ConnId, Instant};
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::work::Cause;
+use ringkeeper_core::zab::RoleChange;
 use ringkeeper_host::clock::{Clock, thread_time};
 use ringkeeper_net::links::Heartbeats;
 use ringkeeper_net::{Service, Signal, Sockets, SocketsConfig};
@@ -273,9 +274,9 @@ impl Worker {
         }
     }
 
-    /// Returns true if the replica takes requests.
-    pub(super) fn is_serving(&self) -> bool {
-        self.with_replica(|replica| replica.io.replica.status(&replica.tree()).serving)
+    /// Returns true if the replica leads or follows in an established epoch.
+    pub(super) fn is_established(&self) -> bool {
+        self.with_replica(|replica| replica.io.replica.status(&replica.tree()).role != RoleChange::Looking)
     }
 
     /// Returns the sessions that the copy of a ZooKeeper ensemble begins with; `None` if the replica copies nothing.

@@ -64,7 +64,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let to = &target_dirs.data;
     let mut progress = StatusLine::new();
     progress.show("reading");
-    let stored = source::read_whole_log(&from)?;
+    let mut stored = source::read_whole_log(&from)?;
     drop(progress);
     if let Some(loss) = stored.loss.as_ref().filter(|loss| loss.log.is_some()) {
         anyhow::bail!("{loss}: {SALVAGE_HINT}");
@@ -75,6 +75,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         "{}: there are no transactions to export; in an ensemble, try another server",
         from.data.display()
     );
+    target::remove_stop_marker(&mut stored.tree)?;
     let bytes = target::write(&target_dirs, "zookeeper", || {
         if let Some(log_dir) = target_dirs.separate_log().map(|log| log.join(zookeeper::VERSION)) {
             std::fs::create_dir_all(&log_dir).with_context(|| format!("creating {}", log_dir.display()))?;

@@ -11,6 +11,7 @@ use ringkeeper_core::ids::{Epoch, WallMs, Zxid};
 use ringkeeper_core::jute::clickhouse;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::describe::utc_time;
+use ringkeeper_offline::stop_marker;
 use ringkeeper_offline::zookeeper::{Converted, ZooKeeperDirs};
 use ringkeeper_zookeeper_files::{DigestCheck, Report, advance_to_epoch};
 use serde_json::{Value, json};
@@ -83,6 +84,10 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     // A full disk leaves these files empty. That only warns: the new ensemble is not bound by the old one's epochs.
     let [accepted_epoch, current_epoch] = ["acceptedEpoch", "currentEpoch"]
         .map(|name| from.read_epoch(name).inspect_err(|error| warnings.push(format!("{error:#}"))).unwrap_or(Epoch(0)));
+    // The summary must not count the marker.
+    if stop_marker::remove(&mut tree)? {
+        warnings.push(stop_marker::WARNING.to_owned());
+    }
     let imported = tree_summary(&tree);
     // With `--through`, keep the old zxid: clients that have seen the current epoch really are ahead of this state.
     if through.is_none() {

@@ -6,12 +6,15 @@ use super::output::print_result;
 use super::plan::{Difference, Plan, needs_confirmation, print_and_confirm};
 use super::restore::Arguments;
 use super::safety_copy;
+use super::target::remove_stop_marker;
 use crate::cli::admin_client::{self, Address, Body};
 use crate::cli::progress::StatusLine;
 use anyhow::Context as _;
-use ringkeeper_core::ids::Zxid;
+use ringkeeper_core::ids::{WallMs, Zxid};
+use ringkeeper_core::tree::Tree;
+use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{BackupTooShort, Target};
-use ringkeeper_offline::source::read_snapshot;
+use ringkeeper_offline::source::{read_snapshot, write_snapshot};
 use serde_json::{Value, json};
 use std::fs::File;
 use std::path::Path;
@@ -21,9 +24,9 @@ use std::process::ExitCode;
 /// are kept: they are valid backups, and the server limits how often it sends a snapshot.
 pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -> anyhow::Result<ExitCode> {
     let from = arguments.from.as_deref().context("no source: pass --from SNAPSHOT or --from BACKUP_DIR")?;
-    // Declared here so that the directory, which has the snapshot, outlives the upload.
-    let scratch;
-    let snapshot = if from.is_dir() {
+    // Declared here so that the directories, which have the snapshot, outlive the upload.
+    let (scratch, unmarked);
+    let mut snapshot = if from.is_dir() {
         scratch = create_scratch_dir("ringkeeper-restore")?;
         match build_snapshot(from, target, scratch.path()) {
             Err(error) if error.is::<BackupTooShort>() => {
@@ -39,7 +42,13 @@ pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -
         );
         Snapshot { path: from.to_owned(), written_at: None }
     };
-    save_state_and_confirm(server, &snapshot, from, arguments)?;
+    let mut restored = read_snapshot(&snapshot.path, &mut || ())?;
+    // A server of release 0.3.0 or earlier would keep the marker, and its ensemble would stop at the next election.
+    if remove_stop_marker(&mut restored)? {
+        unmarked = create_scratch_dir("ringkeeper-restore")?;
+        snapshot.path = write_snapshot(&Directories::new(unmarked.path(), None), &mut restored, WallMs(0))?;
+    }
+    save_state_and_confirm(server, restored, snapshot.written_at, from, arguments)?;
     let response = upload(server, &snapshot)?;
     print_result([json!({"restored": from.display().to_string()}), response], arguments.json)
 }
@@ -73,12 +82,12 @@ fn upload(server: &Address, snapshot: &Snapshot) -> anyhow::Result<Value> {
 /// confirmation. The copy must precede the prompt, because the plan is computed from it.
 fn save_state_and_confirm(
     server: &Address,
-    snapshot: &Snapshot,
+    restored: Tree,
+    written_at: Option<WallMs>,
     from: &Path,
     arguments: &Arguments,
 ) -> anyhow::Result<()> {
-    let restored = read_snapshot(&snapshot.path, &mut || ())?;
-    let mut plan = Plan { zxid: restored.last_zxid(), written_at: snapshot.written_at, newest: None, undone: None };
+    let mut plan = Plan { zxid: restored.last_zxid(), written_at, newest: None, undone: None };
     if arguments.no_safety_copy {
         eprintln!("warning: the current state is not saved, so the changes cannot be listed");
         return print_and_confirm(&plan, arguments.yes);

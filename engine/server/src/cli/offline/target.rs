@@ -4,13 +4,23 @@ use super::output::display_absolute;
 use ringkeeper_core::ids::Epoch;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::directories::IGNORED_NAMES;
-use ringkeeper_offline::{Directories, ownership, source};
+use ringkeeper_offline::{Directories, ownership, source, stop_marker};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-/// Writes the directories of a Ringkeeper server: see [`source::bootstrap`].
+/// Writes the directories of a Ringkeeper server, without a stop marker: see [`source::bootstrap`].
 pub(super) fn bootstrap(to: &Directories, tree: &mut Tree, epoch: Epoch) -> anyhow::Result<()> {
+    remove_stop_marker(tree)?;
     write(to, "ringkeeper", || source::bootstrap(to, tree, epoch))
+}
+
+/// As [`stop_marker::remove`], and warns if there was one.
+pub(super) fn remove_stop_marker(tree: &mut Tree) -> anyhow::Result<bool> {
+    let was_removed = stop_marker::remove(tree)?;
+    if was_removed {
+        eprintln!("warning: {}", stop_marker::WARNING);
+    }
+    Ok(was_removed)
 }
 
 /// Runs `fill`; the caller must have checked that the directories are empty. As root, it then gives the new files to

@@ -14,6 +14,7 @@ use ringkeeper_daemon::takeover::follow::ORPHAN_TIMEOUT_MS;
 use ringkeeper_daemon::takeover::members::OldMembers;
 use ringkeeper_daemon::takeover::old_ensemble::OldEnsemble;
 use ringkeeper_daemon::tls::TlsReloader;
+use ringkeeper_offline::stop_marker;
 use ringkeeper_zookeeper_files::{into_tree, nodes};
 use ringkeeper_zookeeper_observer::{Joined, Learner, Start, State};
 use std::collections::BTreeMap;
@@ -76,6 +77,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let digest = state.digest();
     state.adopt_orphans(ORPHAN_TIMEOUT_MS);
     let (tree, repairs) = into_tree(*state).context("Ringkeeper cannot load this tree")?;
+    stop_marker::check_absent_from_zookeeper(&tree)?;
     println!("{:<10} {leader}, epoch {epoch}", "source");
     print_size(&tree, started_at.elapsed());
     let is_same = tree.zookeeper_digest() == digest.value;
