@@ -12,7 +12,7 @@ KILLS = 200
 
 NAME = "Curator's caches"
 VERSIONS = ["5.9.0"]
-SCENARIO = f"`TreeCache` and `CuratorCache`; {KILLS} server kills instead of the rolling restart"
+SCENARIO = f"{KILLS} server kills, no rolling restart"
 SETTINGS = "connection string"
 
 
@@ -45,4 +45,4 @@ def run(directory: Path, version: str) -> str:
             each.wait()
     caches.finish()
     [counts] = caches.matches("(?m)^passed: (.*)$")
-    return f"{counts}; no cache went back or stayed stale"
+    return f"{counts}; no stale cache"
