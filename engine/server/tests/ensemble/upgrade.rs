@@ -218,9 +218,11 @@ fn the_leadership_moves_while_an_ensemble_is_upgraded() {
 // Data of a former release must load completely. `stored/` has data directories that its program wrote, each with a
 // list of all that a client saw of them.
 //
-// After a release that has changed a format, its program writes the next ones:
-// `RINGKEEPER_BIN=program RINGKEEPER_STORE_AS=commit cargo test -p ringkeeper --test all upgrade::store -- --ignored`
+// After a release, its program writes the next ones:
+// `RINGKEEPER_BIN=program RINGKEEPER_STORE_AS=commit cargo test -p ringkeeper --test all upgrade::store_release -- --ignored`
 
+/// The releases with a stored ensemble and its backup.
+const RELEASES: [&str; 2] = ["8a12d00e", "76ae192b"];
 /// Small segments and frequent snapshots: there are several of both in little space.
 const SMALL: Settings<'static> =
     &[("log.segment.bytes", "1048576"), ("snapCount", "300"), ("maxSessionTimeout", "86400000")];
@@ -319,15 +321,33 @@ fn standalone_server_opens_data_of_a_former_release() {
 }
 
 #[test]
-fn ensemble_opens_data_of_a_former_release() {
-    let stored = Stored::of("d23616a", "ensemble");
-    let mut ensemble = Ensemble::prepare(&Plan::default());
-    // The archive has the data of two servers; the third one starts empty.
-    stored.unpack(&ensemble[0]);
-    ensemble.launch_all();
-    ensemble.wait_until_equal();
-    assert_eq!(ensemble[0].query("hash").trim_end(), stored.hash);
-    ensemble.addrs().into_iter().for_each(|addr| stored.check(addr));
+fn ensemble_opens_data_of_former_releases() {
+    for commit in ["d23616a"].into_iter().chain(RELEASES) {
+        let stored = Stored::of(commit, "ensemble");
+        let mut ensemble = Ensemble::prepare(&Plan::default());
+        // The archive has the data of two servers; the third one starts empty.
+        stored.unpack(&ensemble[0]);
+        ensemble.launch_all();
+        ensemble.wait_until_equal();
+        // The zxid may differ: a finalized ensemble admits the empty server by a transaction.
+        let digest = |hash: &str| hash.trim_end().split_once(": ").unwrap().1.to_owned();
+        assert_eq!(digest(&ensemble[0].query("hash")), digest(&stored.hash), "{commit}");
+        ensemble.addrs().into_iter().for_each(|addr| stored.check(addr));
+    }
+}
+
+#[test]
+fn backups_of_former_releases_are_restored() {
+    for commit in RELEASES {
+        let stored = Stored { archive: fixture_path(commit, "backup.tar.gz"), ..Stored::of(commit, "ensemble") };
+        let mut server = Server::prepare(Target::Ringkeeper, &[]);
+        stored.unpack(&server);
+        let backup = server.data_dir().with_file_name("backup");
+        json_object(&[&"restore", &backup, &"--verify"]);
+        json_object(&[&"restore", &backup, &server.data_dir()]);
+        server.restart();
+        stored.check(server.addr());
+    }
 }
 
 /// Prepares servers with replicated members. Those have addresses, which are the same in every [`Network`].
@@ -411,11 +431,20 @@ fn list(client: &mut Client, hash: &str) -> String {
     head + &nodes(client).join("\n") + "\n"
 }
 
-fn pack(what: &str, server: &Server, names: &[&str], list: String) {
+fn new_fixture_path(what: &str) -> PathBuf {
     let commit = std::env::var("RINGKEEPER_STORE_AS").expect("the commit of the program that RINGKEEPER_BIN names");
-    let (archive, dir) = (fixture_path(&commit, &format!("{what}.tar.gz")), server.data_dir());
+    fixture_path(&commit, what)
+}
+
+/// Archives these neighbours of the server's data directory.
+fn archive(what: &str, server: &Server, names: &[&str]) {
+    let (archive, dir) = (new_fixture_path(&format!("{what}.tar.gz")), server.data_dir());
     stdout_of(Command::new("tar").arg("-czf").arg(archive).arg("-C").arg(dir.parent().unwrap()).args(names));
-    std::fs::write(fixture_path(&commit, &format!("{what}.txt")), list).unwrap();
+}
+
+fn pack(what: &str, server: &Server, names: &[&str], list: String) {
+    archive(what, server, names);
+    std::fs::write(new_fixture_path(&format!("{what}.txt")), list).unwrap();
 }
 
 #[test]
@@ -447,7 +476,7 @@ fn store_replicated_members_fixtures() {
 
 #[test]
 #[ignore = "writes what the tests above read"]
-fn store_standalone_and_ensemble_fixtures() {
+fn store_standalone_fixture() {
     let mut server = Server::start(Target::Ringkeeper, SMALL);
     let mut client = fill(server.addr(), 1, || {
         server.stop();
@@ -456,15 +485,30 @@ fn store_standalone_and_ensemble_fixtures() {
     let listed = list(&mut client, &server.query("hash"));
     server.kill();
     pack("alone", &server, &["data"], listed);
+}
 
+#[test]
+#[ignore = "writes what the tests above read"]
+fn store_release_fixtures() {
     let mut ensemble = Ensemble::of(&Plan { settings: SMALL, ..Plan::default() });
+    let data = ensemble[0].data_dir();
+    let back_up = || json_object(&[&"backup", &data, &data.with_file_name("backup")]);
     let mut client = fill(ensemble[0].addr(), 2, || {
+        back_up();
+        // A replaced disk adds an admission to the data.
+        ensemble[1].stop();
+        ensemble[1].wipe();
+        ensemble[1].restart();
+        ensemble.wait_until_equal();
         ensemble.iter_mut().for_each(Server::stop);
         ensemble.launch_all();
     });
     ensemble.wait_until_equal();
     let listed = list(&mut client, &ensemble[0].query("hash"));
+    let last = format!("{:#x}", client.exists("/last", false).unwrap().czxid);
+    wait_until("the backup has the last write", || back_up()["reaches_zxid"] == *last);
     ensemble[0].stop();
     ensemble.kill_all();
     pack("ensemble", &ensemble[0], &["0", "1"], listed);
+    archive("backup", &ensemble[0], &["backup"]);
 }
