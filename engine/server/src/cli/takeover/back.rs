@@ -58,6 +58,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let Arguments { credentials, to, .. } = arguments;
     let addresses = if to.is_empty() { credentials.addresses(&fence.recipients) } else { credentials.addresses(to) };
     let mut survey = Survey::collect(addresses?)?;
+    survey.wait_for_any()?;
     let decided = find_decision(&fence, &survey, force)?;
     survey.check_release()?;
     let source =

@@ -55,6 +55,16 @@ impl Survey {
         Ok(survey)
     }
 
+    /// Retries for about `STARTUP_TIMEOUT` while no server responds: one that restarts has no open port for a moment.
+    pub(super) fn wait_for_any(&mut self) -> anyhow::Result<()> {
+        let started_at = Instant::now();
+        while self.servers.is_empty() && started_at.elapsed() < STARTUP_TIMEOUT {
+            sleep_with_jitter();
+            self.refresh()?;
+        }
+        Ok(())
+    }
+
     /// Polls all servers again.
     pub(super) fn refresh(&mut self) -> anyhow::Result<()> {
         self.poll("check")
