@@ -4,10 +4,13 @@
 use crate::ids::{Instant, Zxid};
 use crate::replica::config::ReplicaConfig;
 use crate::replica::iteration::Iteration;
+use core::time::Duration;
 use std::collections::VecDeque;
 
-/// Number of ticks that the driver sends in a minute.
-const TICKS_PER_MINUTE: u64 = 3000;
+/// Credit that the removal of one znode takes. Time earns credit at the limit per minute.
+const COST: Duration = Duration::from_secs(60);
+/// Most time that one tick earns credit for, so that no burst follows a pause.
+const MAX_CREDITED: Duration = Duration::from_secs(1);
 /// Bytes of paths that one search takes of each kind of reapable znode.
 const SEARCH_BYTES: usize = 128 << 10;
 
@@ -18,14 +21,14 @@ pub(crate) struct Reaper {
     /// Set if the last search was incomplete: it continues when this transaction is applied. An earlier search would
     /// find the znodes again whose deletion is only proposed.
     continues_after: Option<Zxid>,
-    /// Number of znodes that may be removed now, in units of 1 / [`TICKS_PER_MINUTE`].
-    credit: u64,
+    credit: Duration,
+    credited_at: Instant,
 }
 
 impl Reaper {
-    pub fn new(searched_at: Instant) -> Reaper {
+    pub fn new(now: Instant, searched_at: Instant) -> Reaper {
         // The first znode may go at once.
-        Reaper { paths: VecDeque::new(), searched_at, continues_after: None, credit: TICKS_PER_MINUTE }
+        Reaper { paths: VecDeque::new(), searched_at, continues_after: None, credit: COST, credited_at: now }
     }
 
     /// Returns the time of the last search, once the removal of all its znodes is proposed.
@@ -33,11 +36,12 @@ impl Reaper {
         (self.paths.is_empty() && self.continues_after.is_none()).then_some(self.searched_at)
     }
 
-    /// Adds a tick's part of the limit per minute, and searches if that is due. Returns the number of znodes found.
+    /// Adds credit for the time since the last tick, and searches if that is due. Returns the number of znodes found.
     pub fn tick(&mut self, iteration: &Iteration<'_>, config: &ReplicaConfig) -> usize {
-        let (Iteration { now, wall, tree, .. }, per_minute) = (iteration, u64::from(config.reap_per_minute));
-        // Unused parts are not saved up.
-        self.credit = (self.credit + per_minute).min(TICKS_PER_MINUTE + per_minute);
+        let Iteration { now, wall, tree, .. } = iteration;
+        let elapsed = now.since(core::mem::replace(&mut self.credited_at, *now));
+        // Unused credit is not saved up.
+        self.credit = self.credit.min(COST) + elapsed.min(MAX_CREDITED) * config.reap_per_minute;
         let is_time = now.since(self.searched_at) >= config.reap_interval;
         let is_due = self.continues_after.map_or(is_time, |after| after <= tree.last_zxid());
         if !is_due || !self.paths.is_empty() {
@@ -51,8 +55,8 @@ impl Reaper {
 
     /// Takes the next znode to remove, if the rate allows one.
     pub fn next(&mut self) -> Option<String> {
-        let path = self.paths.pop_front_if(|_| self.credit >= TICKS_PER_MINUTE)?;
-        self.credit -= TICKS_PER_MINUTE;
+        let path = self.paths.pop_front_if(|_| self.credit >= COST)?;
+        self.credit -= COST;
         Some(path)
     }
 

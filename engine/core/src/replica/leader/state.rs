@@ -89,7 +89,7 @@ impl LeaderState {
             batch: FrameBuf::new(),
             parked: Parked::new(config.work_budget),
             window: Window::default(),
-            reaper: Reaper::new(reaped_at),
+            reaper: Reaper::new(now, reaped_at),
             replacement: TreeReplacement::None,
             leadership: None,
             has_ended: tree.get(ENDED_PATH).is_some(),
