@@ -175,8 +175,9 @@ impl Session {
     fn handle_frame(&self, frame: &[u8]) -> Result<(), Error> {
         let (header, body) = ReplyHeader::decode(frame)?;
         let mut shared = self.lock();
-        if header.zxid > shared.last_zxid {
-            shared.last_zxid = header.zxid;
+        shared.last_zxid = shared.last_zxid.max(header.zxid);
+        if header.xid != ReplyHeader::NOTIFICATION {
+            shared.response_zxid = shared.response_zxid.max(header.zxid);
         }
         match header.xid {
             ReplyHeader::PING | ReplyHeader::SET_WATCHES => {}
@@ -252,5 +253,23 @@ impl Session {
 
     pub(crate) fn notify(&self, event: Event) {
         (self.listener)(event);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringkeeper_protocol::error_code::ErrorCode;
+    use ringkeeper_protocol::jute::{PREFIX_LEN, ReplyFrame, append_notification};
+
+    #[test]
+    fn watches_are_restored_from_the_last_response_and_not_from_an_event() {
+        let session = Session::new(Options::new(crate::HostList::parse("127.0.0.1:1").unwrap()), Box::new(|_| ()));
+        let (mut response, mut event) = (Vec::new(), Vec::new());
+        ReplyFrame::bare(&mut response, ReplyHeader::PING, 7, ErrorCode::Ok);
+        append_notification(&mut event, 9, WatcherEvent::DELETED, "/a");
+        [response, event].iter().for_each(|frame| session.handle_frame(&frame[PREFIX_LEN..]).unwrap());
+        let shared = session.lock();
+        assert_eq!((shared.response_zxid, shared.last_zxid), (7, 9));
     }
 }

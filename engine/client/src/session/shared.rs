@@ -41,6 +41,9 @@ pub(crate) struct Shared {
     pub(super) passwd: Vec<u8>,
     /// Highest zxid seen in a response or a watch event. A server that is behind it rejects the connection.
     pub last_zxid: i64,
+    /// Highest zxid of a response, from which watches are restored. That of an event would not do: the connection may
+    /// have broken before the other events of its transaction.
+    pub(super) response_zxid: i64,
     /// `None` while there is no connection.
     writer: Option<Stream>,
     pub(super) last_sent_at: Instant,
@@ -66,6 +69,7 @@ impl Shared {
             closing: false,
             passwd: vec![0; SESSION_PASSWORD_BYTES],
             last_zxid: 0,
+            response_zxid: 0,
             writer: None,
             last_sent_at: Instant::now(),
             last_xid: 0,
@@ -86,7 +90,7 @@ impl Shared {
         for (scheme, auth) in &self.credentials {
             append_auth(&mut out, scheme, auth);
         }
-        append_watches(&mut out, &self.watches, self.last_zxid);
+        append_watches(&mut out, &self.watches, self.response_zxid);
         writer.write_all(&out)?;
         // Only after the write: entries left by a failed attempt would consume the next connection's responses.
         self.auth_waiters.extend(self.credentials.iter().map(|_| None));
