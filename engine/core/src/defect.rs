@@ -143,6 +143,16 @@ pub enum Defect {
     LagMeasuredOnDisk,
     /// A new leader shortens a timeout although the former one may have just answered a ping.
     LatePingIgnored,
+    /// A candidate takes its wait for an absent voter for the time that a disk needs.
+    AbsenceTakenForSlowDisk,
+    /// Waiting for a client to read renews its session.
+    FrozenClientRenewed,
+    /// A session expires while the server does not read its pings.
+    DelayedClientExpires,
+    /// A setWatches sets its watches after later transactions than its reply shows.
+    WatchesRestoredLate,
+    /// A long multiRead does the same.
+    MultiReadWatchesLate,
     /// A restart ends a quarantine.
     QuarantineForgotten,
     /// Digests are compared only when a learner joins.

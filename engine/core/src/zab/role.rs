@@ -92,7 +92,9 @@ impl Zab {
 
     /// `Leading` to `Looking`.
     pub(super) fn step_down(&mut self, why: StepDown) {
-        if why == StepDown::NotEstablished {
+        // Otherwise an outage would double the timeouts again and again, and a hung disk would outlast it.
+        let could_wait_longer = matches!(&self.role, Role::Leading(leading) if leading.has_short_timeout(&self.shared));
+        if why == StepDown::NotEstablished && could_wait_longer {
             self.shared.attempts.note_timeout();
         }
         if matches!(why, StepDown::NotEstablished | StepDown::DiskStalled | StepDown::DiskFull) {

@@ -34,7 +34,10 @@ impl Leading {
         let ready = unasked.filter(|(id, learner)| self.may_be_sent_epoch(shared, **id, learner));
         for id in ready.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.admissions.remove(&id);
-            self.learners.entry(id).and_modify(|learner| learner.epoch_ack = EpochAck::Asked);
+            self.learners.entry(id).and_modify(|learner| {
+                learner.epoch_ack = EpochAck::Asked;
+                learner.asked_at = shared.now;
+            });
             shared.send(id, Message::LeaderInfo { epoch });
         }
     }

@@ -20,8 +20,6 @@ const SLOWER: u32 = 4;
 pub(super) struct Health {
     /// Time at which a voter last made progress towards establishing this leader; at first, that of the election.
     progressed: Instant,
-    /// The longest time that such a step has taken.
-    longest_step: Duration,
     /// How far a quorum of the other voters is behind the proposals.
     followers: Lag,
     /// How far this server's disk is behind that quorum.
@@ -33,7 +31,7 @@ pub(super) struct Health {
 impl Health {
     pub(super) fn new(now: Instant) -> Health {
         let none = Lag::default();
-        Health { progressed: now, longest_step: Duration::ZERO, followers: none, log: none, commits: none }
+        Health { progressed: now, followers: none, log: none, commits: none }
     }
 }
 
@@ -52,8 +50,21 @@ impl Leading {
     /// their time: a new attempt would not be faster.
     pub(super) fn note_progress(&mut self, shared: &Shared, learner: ServerId) {
         if !self.is_established() && self.learners.get(&learner).is_some_and(Learner::is_voter) {
-            let before = core::mem::replace(&mut self.health.progressed, shared.now);
-            self.health.longest_step = self.health.longest_step.max(shared.elapsed(before));
+            self.health.progressed = shared.now;
+        }
+    }
+
+    /// Notes progress for which a learner has written to its disk. Only its latest write shows how slow that disk is:
+    /// neither its absence nor a stall that has ended is a reason to wait for another one.
+    pub(super) fn note_stored(&mut self, shared: &Shared, id: ServerId) {
+        if !self.is_established()
+            && let Some(learner) = self.learners.get_mut(&id).filter(|learner| learner.is_voter())
+        {
+            let mut took = shared.elapsed(core::mem::replace(&mut learner.asked_at, shared.now));
+            inject_bug!(shared.defects(), AbsenceTakenForSlowDisk => {
+                took = learner.disk_time.max(shared.elapsed(self.health.progressed))
+            });
+            (learner.disk_time, self.health.progressed) = (took, shared.now);
         }
     }
 
@@ -62,9 +73,15 @@ impl Leading {
     pub(in crate::zab) fn extend_timeouts(&mut self, by: Duration) {
         let Health { progressed, followers, log, commits, .. } = &mut self.health;
         [followers, log, commits].into_iter().for_each(|lag| lag.discount(by));
-        for since in self.transfer.iter_mut().map(|transfer| &mut transfer.since).chain([progressed]) {
+        let asked = self.learners.values_mut().map(|learner| &mut learner.asked_at);
+        for since in self.transfer.iter_mut().map(|transfer| &mut transfer.since).chain([progressed]).chain(asked) {
             *since = since.plus(by);
         }
+    }
+
+    /// Returns true for a candidate that does not wait as long as it would for a disk that every quorum needs.
+    pub(in crate::zab) fn has_short_timeout(&self, shared: &Shared) -> bool {
+        self.timeout_to_establish(shared).is_some_and(|timeout| timeout < shared.timing.sync * 2)
     }
 
     /// Returns the time for which a candidate waits for progress; `None` for an established leader.
@@ -81,7 +98,7 @@ impl Leading {
         };
         inject_bug!(shared.defects(), SlowDiskEndsCandidacy => return Some(usual));
         let timeout = if self.could_do_without_awaited_disks(shared) { usual } else { shared.timing.sync * 2 };
-        Some(timeout.max(self.health.longest_step * SLOWER))
+        Some(self.learners.values().map(|learner| learner.disk_time * SLOWER).fold(timeout, Duration::max))
     }
 
     /// Returns true if another attempt might not wait for the same disks: the others are ready and a quorum, or there is

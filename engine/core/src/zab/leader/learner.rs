@@ -9,6 +9,7 @@ use crate::shared_bytes::Payload;
 use crate::zab::election::Electorate;
 use crate::zab::learner_sync::LearnerSync;
 use crate::zab::{Effect, Message, Notice, Output, Shared, StepDown, VotingRights, Zab};
+use core::time::Duration;
 
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Learner {
@@ -16,6 +17,10 @@ pub(super) struct Learner {
     pub(super) accepted: Epoch,
     pub(super) kind: Kind,
     pub(super) epoch_ack: EpochAck,
+    /// When the learner was last given something to store on its way to following, and how long a voter took for the
+    /// last such step.
+    pub(super) asked_at: Instant,
+    pub(super) disk_time: Duration,
     /// Set once this leader sends the learner its history.
     pub(super) sync: Option<LearnerSync>,
     /// Set instead for an observer, once an observer master has sent it the history.
@@ -122,7 +127,18 @@ impl Leading {
             }
         }
         let (epoch_ack, acked, rounds) = (EpochAck::NotAsked, Zxid::ZERO, LearnerRounds::default());
-        let learner = Learner { accepted, kind, epoch_ack, sync: None, master: None, acked, behind: None, rounds };
+        let learner = Learner {
+            accepted,
+            asked_at: shared.now,
+            disk_time: Duration::ZERO,
+            kind,
+            epoch_ack,
+            sync: None,
+            master: None,
+            acked,
+            behind: None,
+            rounds,
+        };
         self.learners.insert(from, learner);
         Ok(())
     }

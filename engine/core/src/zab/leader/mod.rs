@@ -150,15 +150,15 @@ impl Leading {
         }
         match message {
             Message::AckEpoch { fresh, current, last, .. } => {
-                self.note_progress(shared, from);
+                self.note_stored(shared, from);
                 self.on_ack_epoch(shared, from, fresh, (current, last))?;
             }
             Message::SnapTaken { bytes, .. } => {
-                self.note_progress(shared, from);
+                self.note_stored(shared, from);
                 self.sync_of(from).into_iter().for_each(|sync| sync.on_snapshot_stored(bytes));
             }
             Message::AckNewLeader { .. } => {
-                self.note_progress(shared, from);
+                self.note_stored(shared, from);
                 self.sync_of(from).into_iter().for_each(|sync| sync.on_ack_new_leader());
             }
             Message::Ack { through, .. } => {

@@ -23,6 +23,7 @@ impl Leading {
                 let through = required_history(shared, learner, committed);
                 let sync = LearnerSync::new(shared.now, *id, last, through);
                 learner.sync = Some(sync.start(shared, leader, self.unreadable));
+                learner.asked_at = shared.now;
             }
         }
     }
