@@ -188,6 +188,11 @@ impl Connection {
         self.unsent.borrow().as_ref().is_some_and(|unsent| unsent.is_idle())
     }
 
+    /// Returns true if the last two calls of [`Connection::sample_output_progress`] show progress between them.
+    pub(crate) fn is_output_moving(&self) -> bool {
+        self.unsent.borrow().as_ref().is_some_and(|unsent| unsent.is_moving)
+    }
+
     /// Shuts both directions. The readiness set reports that, even if the send buffer is full.
     pub(crate) fn shutdown_both(&self) {
         self.advance(Phase::Dead);

@@ -135,6 +135,7 @@ impl Sockets {
             if conn.phase() == Phase::Open {
                 if !self.service.accepts_input(conn.id) {
                     self.service.on_activity(conn.id);
+                    conn.update_input(|state| state.peer_closed |= peer_closed);
                     self.pause_reading(conn);
                     return Ok(());
                 }

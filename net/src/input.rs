@@ -201,18 +201,19 @@ impl Sockets {
         conn.input.get().idle_checks
     }
 
-    /// Calls `mark_alive` periodically for each connection whose input waits for memory. The pings of such a client
-    /// cannot get through, and its session must not expire for that. Call this at every tick.
+    /// Calls `mark_alive` periodically for each connection whose input waits for memory, or for the service. The pings
+    /// of such a client cannot get through, and its session must not expire for that. Call this at every tick.
     pub fn keep_waiting_alive(&self, now: Instant, mut mark_alive: impl FnMut(ConnId)) {
         let input = &mut *self.input.borrow_mut();
-        let has_blocked = input.has_waiting() || !input.throttled.is_empty();
+        let has_blocked =
+            input.has_waiting() || !input.throttled.is_empty() || !self.paused_connections.borrow().all.is_empty();
         if !has_blocked || now.saturating_duration_since(input.last_keep_alive_at) < KEEP_ALIVE_INTERVAL {
             return;
         }
         input.last_keep_alive_at = now;
         let is_blocked = |conn: &&Rc<Connection>| {
             let state = conn.input.get();
-            (state.waiting || state.throttled) && !state.peer_closed
+            !state.peer_closed && (state.waiting || state.throttled || conn.is_paused.get() && conn.has_input())
         };
         self.table.borrow().iter().filter(is_blocked).for_each(|conn| mark_alive(conn.id));
     }

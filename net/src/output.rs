@@ -134,7 +134,9 @@ pub(crate) struct Unsent {
     pub(crate) sendable: Chunks,
     /// TLS only: bytes that follow `sendable`. They are encrypted when the socket is writable.
     pub(crate) unencrypted: Chunks,
-    last_sample: ProgressSample,
+    last_sample: Option<ProgressSample>,
+    /// The last two samples differ.
+    pub(crate) is_moving: bool,
     /// Checks in a row at which the peer had received nothing.
     idle_checks: u32,
     /// Accounts for the kernel's send buffer, which is assumed to be full while output is queued here.
@@ -142,7 +144,7 @@ pub(crate) struct Unsent {
 }
 
 /// Byte counts at a check of progress.
-#[derive(Clone, Copy, PartialEq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Debug)]
 struct ProgressSample {
     /// Taken by the socket so far.
     sent: usize,
@@ -155,7 +157,8 @@ impl Unsent {
         Unsent {
             sendable: Chunks::new(memory),
             unencrypted: Chunks::new(memory),
-            last_sample: ProgressSample::default(),
+            last_sample: None,
+            is_moving: false,
             idle_checks: 0,
             _full_socket: Charge::new(memory, FULL_SOCKET_BYTES),
         }
@@ -170,7 +173,9 @@ impl Unsent {
     /// server, and is not idle.
     pub(crate) fn sample_progress(&mut self, in_kernel: usize) -> u32 {
         let sample = ProgressSample { sent: self.sendable.consumed, in_kernel };
-        let is_idle = std::mem::replace(&mut self.last_sample, sample) == sample && in_kernel > 0;
+        let before = self.last_sample.replace(sample);
+        self.is_moving = before.is_some_and(|before| before != sample);
+        let is_idle = before == Some(sample) && in_kernel > 0;
         self.idle_checks = if is_idle { self.idle_checks + 1 } else { 0 };
         self.idle_checks
     }
@@ -349,5 +354,12 @@ mod tests {
         assert_eq!([9, 9, 9, 8, 8].map(|in_kernel| unsent.sample_progress(in_kernel)), [0, 1, 2, 0, 1]);
         unsent.sendable.consume(1);
         assert_eq!([8, 8, 0, 0].map(|in_kernel| unsent.sample_progress(in_kernel)), [0, 1, 0, 0]);
+    }
+
+    #[test]
+    fn output_is_moving_only_while_the_peer_acknowledges_bytes() {
+        let mut unsent = Unsent::new(&Rc::default());
+        let samples = [900, 900, 800, 800].map(|in_kernel| (unsent.sample_progress(in_kernel), unsent.is_moving));
+        assert_eq!(samples, [(0, false), (1, false), (0, true), (1, false)]);
     }
 }

@@ -16,9 +16,13 @@ const MAX_IDLE_CHECKS: u32 = 5;
 impl Sockets {
     /// Closes stalled connections; call it at every tick. `is_congested`: responses are waiting for the memory that
     /// unsent output occupies. `is_closing`: the service will close this connection when the peer has read its output.
-    pub fn close_stalled(&self, now: Instant, is_congested: bool, is_closing: impl Fn(ConnId) -> bool) {
+    ///
+    /// Returns the connections whose peers are receiving their waiting output. On a slow link, that shows long before
+    /// the socket is writable again.
+    pub fn close_stalled(&self, now: Instant, is_congested: bool, is_closing: impl Fn(ConnId) -> bool) -> Vec<ConnId> {
+        let mut reading = Vec::new();
         if now.saturating_duration_since(self.stalls_checked_at.get()) < CHECK_INTERVAL {
-            return;
+            return reading;
         }
         self.stalls_checked_at.set(now);
         self.output.sweep();
@@ -26,6 +30,7 @@ impl Sockets {
             // Both checks record a sample, so neither may be skipped.
             let is_output_stalled = conn.sample_output_progress() >= MAX_IDLE_CHECKS;
             let is_input_stalled = self.sample_input_progress(conn) >= MAX_IDLE_CHECKS;
+            reading.extend(conn.is_output_moving().then_some(conn.id));
             let cause = if is_output_stalled
                 && let Some(reason) = self.reason_to_close_stalled_reader(conn, is_congested, is_closing(conn.id))
             {
@@ -41,6 +46,7 @@ impl Sockets {
             conn.drop_unsent();
             self.kill(conn);
         }
+        reading
     }
 
     /// Returns the reason to close a connection whose peer has stopped reading; `None` if it does no harm.

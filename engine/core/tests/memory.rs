@@ -193,10 +193,10 @@ fn restore_watches(server: &mut Server, client: ConnId, count: usize) {
 }
 
 #[test]
-fn a_set_watches_stops_when_memory_is_exhausted_meanwhile() {
+fn a_split_set_watches_stops_when_memory_is_exhausted_meanwhile() {
     let (mut server, client) = with_little_memory();
+    restore_watches(&mut server, client, 10_000);
     restore_watches(&mut server, client, 20_000);
-    server.iteration();
     server.frontend.set_memory_exhausted(true);
     server.sync();
     assert_eq!((&server.closed[..], server.frontend.watch_summary().watches), (&[client][..], 0));

@@ -388,9 +388,15 @@ fn large_tree_is_not_snapshotted_after_few_writes() {
 
 #[test]
 fn empty_containers_are_reaped_at_a_limited_rate_and_others_stay() {
-    // One for every two ticks.
+    for ticks_per_second in [1, 16, 50] {
+        assert_eq!(containers_left(ticks_per_second), [3, 2, 1, 0], "{ticks_per_second} ticks/s");
+    }
+}
+
+/// Returns the number of empty containers after 1, 3, 5 and 7 s, if one may be removed every 2 s.
+fn containers_left(ticks_per_second: u32) -> Vec<usize> {
     let config =
-        ReplicaConfig { reap_interval: Duration::from_secs(1), reap_per_minute: 1500, ..ReplicaConfig::default() };
+        ReplicaConfig { reap_interval: Duration::from_secs(1), reap_per_minute: 30, ..ReplicaConfig::default() };
     let mut server = Server::start_with(config, FrontendConfig::default());
     let client = server.client();
     let paths = ["/a", "/b", "/c", "/d"];
@@ -402,13 +408,42 @@ fn empty_containers_are_reaped_at_a_limited_rate_and_others_stay() {
     server.call(client, &create("/used", b"", 4)).unwrap();
     server.call(client, &create("/used/x", b"", 0)).unwrap();
     let mut left = Vec::new();
-    for _ in 0..7 {
-        server.pass(Duration::from_secs(1));
-        server.sync();
+    for seconds in [1, 2, 2, 2] {
+        for _ in 0..seconds * ticks_per_second {
+            server.pass(Duration::from_secs(1) / ticks_per_second);
+            server.sync();
+        }
         left.push(paths.iter().filter(|path| server.tree.get(path).is_some()).count());
     }
-    assert_eq!(left, [3, 2, 2, 1, 1, 0, 0]);
     assert!(server.tree.get("/used").is_some());
+    left
+}
+
+#[test]
+fn a_split_set_watches_shows_no_state_whose_events_are_still_to_come() {
+    let mut server = Server::start();
+    let (writer, first, second) = (server.client(), server.open(), server.open());
+    server.connect(first, 0, &[0; 16]);
+    server.call(writer, &create("/a", b"", 0)).unwrap();
+    let ((session, passwd), seen) = (server.connected(first), server.tree.last_zxid().wire());
+    server.call(writer, &set("/a", b"missed", -1)).unwrap();
+    server.receive(second, &connect_request(seen, session, &passwd, None));
+    server.sync();
+    server.connected(second);
+    let now = server.tree.last_zxid().wire();
+    let missing: Vec<Cow<'_, str>> = (0..500).map(|n| format!("/missing-{n}").into()).collect();
+    let (changed, none) = (["/a".into()], List::new(&[]));
+    let part = |data| {
+        let exist = List::new(&missing);
+        let (child, persistent, persistent_recursive) = (none, none, none);
+        Request::SetWatches(SetWatches { relative_zxid: seen, data, exist, child, persistent, persistent_recursive })
+    };
+    for request in [part(none), part(List::new(&changed)), Request::Ping, part(none)] {
+        server.send(second, -8, &request);
+    }
+    server.iterate();
+    let zxid = |(Read::Reply { zxid, .. } | Read::Event { zxid, .. })| zxid;
+    assert_eq!(server.reads(second).into_iter().map(zxid).collect::<Vec<_>>(), [seen, -1, seen, now, now]);
 }
 
 // Replaces the tree of one server: writes wait for that, and clients get events.

@@ -21,7 +21,7 @@ const REPLICA_BUDGET: Work = 4 * FRONTEND_BUDGET;
 const TXN_ZNODES: usize = 100;
 /// Children of `/wide`; one walk over them costs six budgets.
 const WIDE: usize = 20_000;
-/// Most parts of a multi, and most entries of an ACL. These cannot be split.
+/// Most parts of a multi, entries of an ACL, and paths in a list of a setWatches. These cannot be split.
 const PARTS: usize = 50;
 
 /// The largest step that cannot be interrupted: a transaction of the most znodes.
@@ -42,7 +42,7 @@ fn expensive(op: OpCode, rng: &mut Rng, out: &mut Vec<u8>) {
     let (path, watch) = (text(top), rng.below(2) == 0);
     let child = |rng: &mut Rng| format!("/wide/{}", rng.below(WIDE as u64));
     let (one, new) = (child(rng), format!("/owned/new-{}", rng.below(1_000_000)));
-    let many: Vec<Cow<'_, str>> = (0..1_000).map(|_| child(rng).into()).collect();
+    let many: Vec<Cow<'_, str>> = (0..PARTS).map(|_| child(rng).into()).collect();
     let addresses: Vec<String> = (0..PARTS).map(|n| format!("10.0.0.{n}")).collect();
     let mut acl: Vec<AclItem<'_>> = addresses.iter().map(|address| AclItem::new(31, "ip", address)).collect();
     acl.push(AclItem::new(31, "world", "anyone"));
@@ -57,7 +57,7 @@ fn expensive(op: OpCode, rng: &mut Rng, out: &mut Vec<u8>) {
         persistent_recursive: none,
     };
     let set_data = |path| MultiOp::SetData(SetData { path, data: None, version: -1 });
-    let writes: Vec<MultiOp<'_>> = many[..PARTS].iter().cloned().map(set_data).collect();
+    let writes: Vec<MultiOp<'_>> = many.iter().cloned().map(set_data).collect();
     let reads = vec![MultiRead::GetChildren { path: path.clone(), watch }; 10];
     let request = match op {
         OpCode::Create | OpCode::Create2 | OpCode::CreateIfNotExists => creating(rng.below(4) as i32, None),

@@ -77,11 +77,6 @@ impl<'a> View<'a> {
         self.tree.restored_at
     }
 
-    /// Returns the present state, if this is an earlier one.
-    pub fn newer(&self) -> Option<View<'a>> {
-        self.past.map(|_| View::current(self.tree))
-    }
-
     /// Returns the number of znodes, if that is known without a walk.
     pub fn node_count(&self) -> Option<usize> {
         self.past.is_none().then(|| self.tree.node_count())

@@ -9,6 +9,8 @@ pub struct Handshake {
     requested_at: Instant,
     /// The client has asked for a new session, instead of resuming one.
     opens_session: bool,
+    /// The zxid with which the client has resumed its session, until a request whose reply may show a newer state.
+    resumed_at: Option<i64>,
     /// The readOnly byte. A client that sends it expects it in the response.
     read_only: Option<bool>,
     /// Version that the response repeats.
@@ -24,6 +26,7 @@ impl Handshake {
         Handshake {
             requested_at: now,
             opens_session,
+            resumed_at: (request.session_id != 0).then_some(request.last_zxid_seen),
             read_only: request.read_only,
             version: if form == clickhouse::Handshake::default() { 0 } else { request.protocol_version },
             wide_xids: form.wide_xids.then(WideXids::default),
@@ -37,6 +40,10 @@ impl Handshake {
 
     pub fn opens_session(&self) -> bool {
         self.opens_session
+    }
+
+    pub fn resumed_at(&self) -> Option<i64> {
+        self.resumed_at
     }
 
     pub fn wide_xids(&mut self) -> Option<&mut WideXids> {
@@ -64,10 +71,13 @@ impl Handshake {
         }
     }
 
-    /// Notes the opcode of each request, to recognize `ringkeeper-client` 0.1.0. That asks for the extensions like
+    /// Notes the opcode of each request, also to recognize `ringkeeper-client` 0.1.0. That asks for the extensions like
     /// ClickHouse, right before each of the three that it uses, but knows only ZooKeeper's error codes. ClickHouse
     /// never declines read-only sessions.
     pub fn note_request(&mut self, op: Option<OpCode>) {
+        if !matches!(op, Some(OpCode::SetWatches | OpCode::SetWatches2 | OpCode::Auth | OpCode::Sasl)) {
+            self.resumed_at = None;
+        }
         if core::mem::take(&mut self.follows_extensions)
             && matches!(op, Some(OpCode::ListWithStatsAndData | OpCode::ListRecursive | OpCode::RemoveRecursive))
             && self.read_only == Some(false)

@@ -5,7 +5,7 @@
 //!   read can show its change. So a client learns of a change before it sees the new data.
 //! - A long read takes its place when it begins. Events of later transactions follow its reply, which does not show
 //!   them. If it begins again, it moves behind them.
-//! - Events for changes that a new watch has missed go with a reply: before that of a setWatches, behind a long read's.
+//! - Events for changes that a client has missed while it was disconnected precede the reply to its setWatches.
 //!
 //! Events are encoded only when they reach the front, and a long read continues only there; what is added meanwhile
 //! waits. The one exception is [`OutputQueue::overtake`]: a ping may pass queued output and unanswered requests.

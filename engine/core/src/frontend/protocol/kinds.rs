@@ -18,7 +18,7 @@ pub fn is_ping(frame: &[u8]) -> bool {
 
 /// Returns true if a whole frame is a read that may take many slices.
 pub fn may_be_long(frame: &[u8]) -> bool {
-    op_of(frame).is_some_and(is_sliced_read)
+    op_of(frame).is_some_and(is_bulk_read)
 }
 
 /// Returns true if a read concerns one znode at most, and so never takes more than one slice.
@@ -40,10 +40,10 @@ fn is_short_read(op: OpCode) -> bool {
 
 /// Returns true if a request is answered from this server's tree or watches, without the replica.
 pub fn is_local_read(op: OpCode) -> bool {
-    is_short_read(op) || is_sliced_read(op)
+    is_short_read(op) || is_bulk_read(op)
 }
 
-fn is_sliced_read(op: OpCode) -> bool {
+fn is_bulk_read(op: OpCode) -> bool {
     matches!(
         op,
         OpCode::GetChildren
@@ -78,7 +78,7 @@ pub fn restores_watches(op: OpCode) -> bool {
 
 /// Returns true if the length of a read's request does not bound its work and its reply.
 pub fn has_variable_cost(op: OpCode) -> bool {
-    matches!(op, OpCode::GetData | OpCode::GetAcl | OpCode::WhoAmI) || is_sliced_read(op) && !restores_watches(op)
+    matches!(op, OpCode::GetData | OpCode::GetAcl | OpCode::WhoAmI) || is_bulk_read(op) && !restores_watches(op)
 }
 
 pub fn path_of(op: OpCode, body: &[u8]) -> Option<&str> {

@@ -9,7 +9,6 @@
 
 use super::progress::{Progress, Read, Step};
 use super::shown_values::ShownValues;
-use crate::frontend::protocol::restores_watches;
 use crate::ids::{Instant, Zxid};
 use crate::invariant::{Violation, require};
 use crate::jute::OpCode;
@@ -54,9 +53,7 @@ impl LongRead {
 
     /// Counts a restart. Returns false if the read must continue instead.
     pub fn count_restart(&mut self) -> bool {
-        // The events that a setWatches has produced so far must not be lost, and it ends soon.
-        let may_restart =
-            !self.is_overtaken && !restores_watches(self.op) && (self.restarts < MAX_RESTARTS || self.state.is_none());
+        let may_restart = !self.is_overtaken && (self.restarts < MAX_RESTARTS || self.state.is_none());
         self.restarts += u8::from(may_restart && self.state.is_some());
         may_restart
     }
@@ -85,8 +82,6 @@ pub enum Continuation {
 pub struct Finished {
     pub zxid: Zxid,
     pub reply: Vec<u8>,
-    /// Events that follow the reply.
-    pub late_events: Vec<u8>,
 }
 
 /// What the long reads of a frontend share.
@@ -127,7 +122,7 @@ impl LongReads {
 
     /// Makes a long read of one whose first slice has produced `reply` and `progress`. The tree must be pinned.
     pub fn begin(&mut self, slot: u32, read: &Read<'_>, progress: Progress, reply: Vec<u8>, state: Zxid) -> LongRead {
-        let (Read { xid, op, body, since }, is_overtaken) = (*read, progress.is_overtaken());
+        let (Read { xid, op, body, since }, is_overtaken) = (*read, progress.is_overtaken);
         self.overtaken += usize::from(is_overtaken);
         self.running += 1;
         self.begun += 1;
@@ -142,7 +137,7 @@ impl LongReads {
     pub fn lacks_memory(&self, op: OpCode, length: usize, pressure: MemoryPressure) -> bool {
         let is_light = length < SMALL_REPLY && !pressure.had_large_reply;
         let is_full = self.is_full(pressure.buffers.saturating_mul(if is_light { 2 } else { 1 }));
-        (is_full || pressure.is_congested) && op != OpCode::GetAllChildrenNumber && !restores_watches(op)
+        (is_full || pressure.is_congested) && op != OpCode::GetAllChildrenNumber
     }
 
     /// Decides how a read at the front of its connection's output continues. `has_events`: some are queued behind it.
@@ -158,8 +153,7 @@ impl LongReads {
             (if runs_alone { &mut self.waiting_alone } else { &mut self.waiting }).insert(read.queue_key());
             return Continuation::Wait;
         }
-        // A setWatches compares each path with the present state.
-        match read.state.filter(|state| !restores_watches(read.op) && !self.history.has(tree, *state)) {
+        match read.state.filter(|state| !self.history.has(tree, *state)) {
             None => Continuation::Run,
             Some(_) if read.restarts < MAX_RESTARTS && !read.is_overtaken => Continuation::Restart,
             Some(_) => Continuation::Fail,
@@ -175,7 +169,7 @@ impl LongReads {
     ) -> Step {
         self.pin(tree);
         let state = *long.state.get_or_insert_with(|| self.history.open(tree.last_zxid()));
-        let view = if restores_watches(long.op) { None } else { View::at(tree, &self.history, state) };
+        let view = View::at(tree, &self.history, state);
         let read = Read { xid: long.xid, op: long.op, body: &long.body, since: long.since };
         let before = long.reply.len();
         let step = run(&read, (view.unwrap_or(View::current(tree)), state), &mut long.progress, &mut long.reply);
@@ -197,8 +191,7 @@ impl LongReads {
         self.showing_data -= usize::from(!read.is_overtaken && shows_data(read.op));
         self.shown_values.remove(&read.progress.values);
         self.stop_favouring(read.slot);
-        let (zxid, late_events) = (read.state.unwrap_or_default(), core::mem::take(&mut read.progress.late_events));
-        Finished { zxid, reply: self.reset(read), late_events }
+        Finished { zxid: read.state.unwrap_or_default(), reply: self.reset(read) }
     }
 
     fn reset(&mut self, read: &mut LongRead) -> Vec<u8> {

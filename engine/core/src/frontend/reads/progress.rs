@@ -31,7 +31,7 @@ impl Read<'_> {
 pub struct Slice {
     /// Work after which the read pauses. With `None` it pauses before it looks at any data.
     pub quantum: Option<Work>,
-    /// A later write was submitted. If the read pauses, it first sets all its watches, and it cannot begin again.
+    /// A later write was submitted. If the read pauses, it cannot begin again.
     pub is_overtaken: bool,
 }
 
@@ -46,11 +46,9 @@ pub enum Step {
 pub struct Progress {
     /// The connection's dialect in the first slice; `None` before that.
     pub(super) dialect: Option<Dialect>,
-    /// Of a multiRead or setWatches: the offset of the current part in the request's body, and the parts left in its
-    /// list.
+    /// Of a multiRead: the offset of the current part in the request's body, and the parts that are left.
     pub(super) offset: usize,
     pub(super) parts_left: usize,
-    pub(super) lists_begun: usize,
     /// The current part in the reply to a multiRead.
     pub(super) part: Option<ReplyPart>,
     pub(super) walk: Option<Walk>,
@@ -58,19 +56,12 @@ pub struct Progress {
     pub(super) has_set_watch: bool,
     /// Offsets in the request's body of the parts that have set a new watch; 0 for a single read.
     pub(super) watching_parts: SmallVec<[usize; 2]>,
-    /// Events that follow the reply: their znodes changed before the read came to set its watch.
-    pub(super) late_events: Vec<u8>,
     /// If the watches were set ahead of the reply: the offsets of the parts whose watch exceeded a limit, in order.
     pub(super) rejected_watches: Option<Vec<usize>>,
+    /// See [`Slice::is_overtaken`].
+    pub(super) is_overtaken: bool,
     /// Of an overtaken read: the values that the history must keep for it.
     pub(super) values: Vec<Values>,
-}
-
-impl Progress {
-    /// See [`Slice::is_overtaken`].
-    pub(super) fn is_overtaken(&self) -> bool {
-        self.rejected_watches.is_some()
-    }
 }
 
 /// Where a read that visits many znodes continues.

@@ -7,17 +7,24 @@ use super::progress::{Progress, Read, Slice, Step};
 use super::shown_values::values_of;
 use super::viewer::Viewer;
 use crate::acl::{ANY_SASL_USER, Id, perms, user_name};
+use crate::defect::inject_bug;
 use crate::error_code::ErrorCode;
 use crate::frontend::admission::Memory;
 use crate::frontend::monitoring::LimitCounts;
 use crate::frontend::protocol::Dialect;
 use crate::ids::SessionId;
 use crate::jute::clickhouse::{ListChildren, Part, read_parts};
-use crate::jute::{self, ClientInfo, DecodeError, Item, MultiRead, MultiResult, OpCode, ReplyFrame, Request, Response};
+use crate::jute::{
+    self, ClientInfo, DecodeError, Item, MultiRead, MultiResult, OpCode, ReplyFrame, Request, Response, SetWatches,
+};
 use crate::tree::ViewNode;
 use crate::watch::{WatchKind, WatchTable, WatcherType};
 use crate::work::{self, Work};
 use std::borrow::Cow;
+
+/// Length above which a setWatches may be one of several. Clients split their watches into requests of 128 KiB, and the
+/// Java client sends the remainder first.
+const SINGLE_SET_WATCHES_BYTES: usize = 1 << 10;
 
 /// The connection that reads.
 pub struct Requester {
@@ -26,6 +33,8 @@ pub struct Requester {
     pub dialect: Dialect,
     /// The connection has opened its session, instead of resuming it.
     pub has_new_session: bool,
+    /// The zxid with which the client has resumed its session, while it has only restored watches since.
+    pub resumed_at: Option<i64>,
 }
 
 /// What a frontend lends to each of its reads.
@@ -58,7 +67,7 @@ pub struct Reader<'a> {
     pub(super) effects: Effects,
     /// Length of the reply when the slice began.
     reply_before: usize,
-    pub(super) is_first_slice: bool,
+    is_first_slice: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -73,8 +82,17 @@ impl<'a> Reader<'a> {
         self.requester.dialect = *progress.dialect.get_or_insert(self.requester.dialect);
         self.reply_before = if self.is_first_slice { 0 } else { before };
         let step = self.decode_and_answer(read, zxid, progress, out);
-        if step == Step::Paused && self.shared.slice.is_overtaken {
+        let Slice { quantum, is_overtaken } = self.shared.slice;
+        // A single read that has begun has its watch.
+        let mut has_watches_left = self.is_first_slice && read.op == OpCode::MultiRead && quantum.is_some();
+        inject_bug!(self.viewer.config.defects, MultiReadWatchesLate => has_watches_left = false);
+        if step == Step::Paused && (is_overtaken || has_watches_left) {
             self.set_watches_ahead(read, progress);
+        }
+        if step == Step::Paused && is_overtaken {
+            // Its watches are never withdrawn: later requests may have asked for the same ones.
+            progress.watching_parts.clear();
+            progress.is_overtaken = true;
             progress.values = values_of(read.op, read.body, self.viewer.view);
             self.viewer.spend(progress.values.len() as Work * work::EVENT);
         }
@@ -101,9 +119,9 @@ impl<'a> Reader<'a> {
     fn decode_and_answer(&mut self, read: &Read<'_>, zxid: i64, progress: &mut Progress, out: &mut Vec<u8>) -> Step {
         let (Read { op, body, .. }, xid, dialect) = (*read, read.reply_xid(), self.requester.dialect);
         let has_begun = !self.is_first_slice;
-        // Requests of many parts are validated once, and then read part by part.
+        // A multiRead is validated once, and then read part by part.
         let decoded = match op {
-            OpCode::MultiRead | OpCode::SetWatches | OpCode::SetWatches2 if has_begun => Ok(None),
+            OpCode::MultiRead if has_begun => Ok(None),
             OpCode::MultiRead if dialect != Dialect::ZooKeeper => {
                 read_parts(body).map(|parts| Some(Request::MultiReadOfParts(parts))).map_err(DecodeError::Malformed)
             }
@@ -118,8 +136,10 @@ impl<'a> Reader<'a> {
                 return Step::Done;
             }
         };
-        if matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
-            return self.answer_set_watches(read, request.as_ref(), zxid, progress, out);
+        if let Some(Request::SetWatches(watches) | Request::SetWatches2(watches)) = &request {
+            inject_bug!(self.viewer.config.defects, WatchesRestoredLate => if !has_begun { return Step::Paused });
+            self.answer_set_watches(read, watches, zxid, out);
+            return Step::Done;
         }
         let mut reply = if has_begun { ReplyFrame::resume(out) } else { ReplyFrame::begin(out, xid) };
         match &request {
@@ -148,29 +168,16 @@ impl<'a> Reader<'a> {
         answered.unwrap_or(Step::Done)
     }
 
-    /// `request` is `None` in later slices.
-    fn answer_set_watches(
-        &mut self,
-        read: &Read<'_>,
-        request: Option<&Request<'_>>,
-        zxid: i64,
-        progress: &mut Progress,
-        out: &mut Vec<u8>,
-    ) -> Step {
-        let is_admitted = match request {
-            Some(Request::SetWatches(watches) | Request::SetWatches2(watches)) => self.admits_restored_watches(watches),
-            _ => self.admits_more_restored_watches(),
-        };
-        if !is_admitted {
-            // A rejection has no zxid: the client would restore its watches from there next time, and miss changes.
-            self.requester.dialect.reject(out, read.xid, 0, ErrorCode::ThrottledOp);
-            return Step::Done;
+    /// A client restores its watches from the zxid of its last reply, so this one must not show a state whose events
+    /// are still to come: they would be lost if the connection broke now.
+    fn answer_set_watches(&mut self, read: &Read<'_>, watches: &SetWatches<'_>, zxid: i64, out: &mut Vec<u8>) {
+        let resumed_at = self.requester.resumed_at.map(|at| at.min(watches.relative_zxid));
+        if !self.admits_restored_watches(watches) {
+            return self.requester.dialect.reject(out, read.xid, resumed_at.unwrap_or(0), ErrorCode::ThrottledOp);
         }
-        let step = self.set_watches((read.body, if read.op == OpCode::SetWatches { 3 } else { 5 }), progress, out);
-        if step == Step::Done {
-            ReplyFrame::bare(out, read.xid, zxid, ErrorCode::Ok);
-        }
-        step
+        self.set_watches(watches, out);
+        let shown = resumed_at.filter(|_| read.body.len() > SINGLE_SET_WATCHES_BYTES).unwrap_or(zxid);
+        ReplyFrame::bare(out, read.xid, shown, ErrorCode::Ok);
     }
 
     /// Answers the parts of a multiRead. In ClickHouse Keeper's form each part has the body that it has alone, and none

@@ -38,15 +38,6 @@ impl Reader<'_> {
         false
     }
 
-    /// Checks a setWatches that is under way: its admission reserved nothing, and many connections may be restoring
-    /// their watches. If memory has run out, the connection is closed after the reply.
-    pub(super) fn admits_more_restored_watches(&mut self) -> bool {
-        let has_memory = self.has_memory_for(0);
-        self.shared.limit_counts.watches_refused += u64::from(!has_memory);
-        self.effects.closes = !has_memory;
-        has_memory
-    }
-
     fn has_memory_for(&self, paths: usize) -> bool {
         self.shared.memory.allows_watches(self.shared.watches, self.requester.slot, paths)
     }
@@ -84,8 +75,13 @@ mod tests {
             leader_knows_clickhouse: true,
             slice: crate::frontend::reads::Slice { quantum: None, is_overtaken: false },
         };
-        let requester =
-            Requester { slot: 0, session: SessionId(1), dialect: Dialect::ZooKeeper, has_new_session: true };
+        let requester = Requester {
+            slot: 0,
+            session: SessionId(1),
+            dialect: Dialect::ZooKeeper,
+            has_new_session: true,
+            resumed_at: None,
+        };
         test(&mut Reader::new(Viewer::new(&config, &[], View::current(&tree)), requester, shared));
     }
 

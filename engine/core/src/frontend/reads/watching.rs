@@ -1,14 +1,15 @@
 //! Sets the watches that reads ask for, and restores those of a client that has reconnected.
+//!
+//! A request sets all its watches in one step, in the state that its reply shows. A watch that was set in a later slice
+//! would miss the transactions in between. As for a multi, the length of the request bounds that step.
 
-use super::progress::{Progress, Read, Step};
+use super::progress::{Progress, Read};
 use super::reader::{Reader, watch_of};
 use crate::acl::perms;
 use crate::error_code::ErrorCode;
 use crate::frontend::protocol::Dialect;
-use crate::ids::Stat;
 use crate::jute::clickhouse::Part;
-use crate::jute::{self, Item, OpCode, Request, append_notification};
-use crate::tree::ViewNode;
+use crate::jute::{self, Item, OpCode, Request, SetWatches, append_notification};
 use crate::watch::{EventType, FiredWatches, WatchKind, WatchTable, WatcherType};
 use crate::work;
 
@@ -26,61 +27,50 @@ enum Restored {
     Recursive,
 }
 
-const LISTS: [Restored; 5] =
-    [Restored::Data, Restored::Exists, Restored::Children, Restored::Persistent, Restored::Recursive];
-
 impl Reader<'_> {
-    /// Sets a one-shot watch as of the state that is read. If the znode has changed since, the event goes to
-    /// `late_events` instead. Returns true if the connection has got a watch that it did not have.
+    /// Sets the one-shot watch of the current part, unless it was set ahead. Returns true if the connection has got a
+    /// watch that it did not have.
     pub(super) fn watch(&mut self, path: &str, kind: WatchKind, progress: &mut Progress) -> bool {
-        if progress.is_overtaken() {
-            return false;
-        }
+        progress.rejected_watches.is_none() && self.add_watch(path, kind, progress.offset, progress)
+    }
+
+    fn add_watch(&mut self, path: &str, kind: WatchKind, offset: usize, progress: &mut Progress) -> bool {
         self.viewer.spend(3 * work::EVENT);
-        // In the first slice, the transactions after its state have yet to fire their watches.
-        if let Some(newer) = self.viewer.view.newer().filter(|_| !self.is_first_slice) {
-            let now = newer.get(path);
-            let (before, after) = (self.viewer.view.get(path).map(|node| node.stat()), now.map(|node| node.stat()));
-            if let Some(event) = change_between(before, after, kind) {
-                self.replay(event, path, now, &mut progress.late_events);
-                return false;
-            }
-        }
         let before = self.shared.watches.summary().watches;
         self.shared.watches.add(self.requester.slot, path, kind);
         let is_new = self.shared.watches.summary().watches > before;
         if is_new {
-            progress.watching_parts.push(progress.offset);
+            progress.watching_parts.push(offset);
         }
         is_new
     }
 
-    /// Sets the watches that an overtaken read has not come to in its first slice. Their events then have the same
-    /// order as if it had run to its end. They stay even if it fails: later requests may have asked for the same ones.
+    /// Sets the watches that a read has not come to in its first slice. Their events then have the same order as if it
+    /// had run to its end. A watch stays even if its part fails: later parts may have asked for the same one.
     pub(super) fn set_watches_ahead(&mut self, read: &Read<'_>, progress: &mut Progress) {
         let mut rejected = Vec::new();
+        let (next, parts_left) = (progress.offset, progress.parts_left);
         // A listing that is under way has its watch.
-        let begun = progress.walk.as_ref().map(|_| progress.offset);
+        let begun = progress.walk.as_ref().map(|_| next);
         let is_dialect = self.requester.dialect != Dialect::ZooKeeper;
         let mut set = |offset, request: &Request<'_>| {
-            if Some(offset) != begun && !self.set_watch_of(request) {
+            if Some(offset) != begun && !self.set_watch_of(request, offset, progress) {
                 rejected.push(offset);
             }
         };
         if read.op != OpCode::MultiRead {
             set(0, &Request::decode(read.op.wire(), read.body).expect(VALID));
         } else if is_dialect {
-            let mut rest = jute::Reader::new(&read.body[progress.offset..]);
-            for _ in 0..progress.parts_left {
+            let mut rest = jute::Reader::new(&read.body[next..]);
+            for _ in 0..parts_left {
                 set(read.body.len() - rest.rest().len(), &Part::read(&mut rest).expect(VALID).0);
             }
         }
-        progress.watching_parts.clear();
         (progress.has_set_watch, progress.rejected_watches) = (false, Some(rejected));
     }
 
     /// Sets the watch that answering a single read would set, if any. Returns false if that exceeds a limit.
-    fn set_watch_of(&mut self, request: &Request<'_>) -> bool {
+    fn set_watch_of(&mut self, request: &Request<'_>, offset: usize, progress: &mut Progress) -> bool {
         let Some((path, kind)) = watch_of(request).filter(|_| self.virtual_node_of(request).is_none()) else {
             return true;
         };
@@ -90,8 +80,7 @@ impl Reader<'_> {
         };
         let is_admitted = self.admits_watch(path, kind);
         if is_admitted && is_watched {
-            self.viewer.spend(3 * work::EVENT);
-            self.shared.watches.add(self.requester.slot, path, kind);
+            self.add_watch(path, kind, offset, progress);
         }
         is_admitted
     }
@@ -103,44 +92,26 @@ impl Reader<'_> {
         }
     }
 
-    /// As with live events, the watch is used up even if the client may not learn of the change.
-    fn replay(&self, event: EventType, path: &str, node: Option<ViewNode<'_>>, out: &mut Vec<u8>) {
-        if node.is_none_or(|node| self.viewer.may(node.acl(), perms::READ)) {
-            append_notification(out, REPLAYED, event as i32, path);
-        }
-    }
-
     /// Restores the watches of a client that has reconnected and sends the last zxid that it has seen. Changes since
-    /// then are appended to `out` as events; unchanged znodes are watched again. `body` has been validated, and has
-    /// `lists` lists.
+    /// then are appended to `out` as events; unchanged znodes are watched again.
     ///
     /// If the whole tree was replaced meanwhile, znodes may be older than the client has seen them, and their zxids do
     /// not show it: every existing znode counts as changed then.
     ///
     /// Source: `DataTree.setWatches`.
-    pub(super) fn set_watches(
-        &mut self,
-        (body, lists): (&[u8], usize),
-        progress: &mut Progress,
-        out: &mut Vec<u8>,
-    ) -> Step {
-        let seen = jute::Reader::new(body).i64().expect(VALID);
-        let seen = if seen < self.viewer.view.restored_at().wire() { i64::MIN } else { seen };
-        let mut rest = jute::Reader::new(&body[progress.offset.max(size_of::<i64>())..]);
-        loop {
-            while progress.parts_left == 0 {
-                if progress.lists_begun == lists {
-                    return Step::Done;
-                }
-                progress.parts_left = rest.count(1).expect(VALID).unwrap_or(0);
-                progress.lists_begun += 1;
-            }
-            let path = rest.required_string().expect(VALID);
-            self.restore_watch(LISTS[progress.lists_begun - 1], &path, seen, out);
-            (progress.parts_left, progress.offset) = (progress.parts_left - 1, body.len() - rest.rest().len());
-            self.viewer.spend(4 * work::EVENT + path.len() as work::Work);
-            if self.viewer.work() >= self.quantum() {
-                return Step::Paused;
+    pub(super) fn set_watches(&mut self, watches: &SetWatches<'_>, out: &mut Vec<u8>) {
+        let is_replaced = watches.relative_zxid < self.viewer.view.restored_at().wire();
+        let seen = if is_replaced { i64::MIN } else { watches.relative_zxid };
+        for (list, paths) in [
+            (Restored::Data, watches.data),
+            (Restored::Exists, watches.exist),
+            (Restored::Children, watches.child),
+            (Restored::Persistent, watches.persistent),
+            (Restored::Recursive, watches.persistent_recursive),
+        ] {
+            for path in paths.iter() {
+                self.restore_watch(list, &path, seen, out);
+                self.viewer.spend(4 * work::EVENT + path.len() as work::Work);
             }
         }
     }
@@ -159,7 +130,9 @@ impl Reader<'_> {
         };
         match outcome {
             Ok(kind) => self.shared.watches.add(self.requester.slot, path, kind),
-            Err(event) => self.replay(event, path, node, out),
+            // As with live events, the watch is used up even if the client may not learn of the change.
+            Err(_) if node.is_some_and(|node| !self.viewer.may(node.acl(), perms::READ)) => {}
+            Err(event) => append_notification(out, REPLAYED, event as i32, path),
         }
     }
 }
@@ -182,17 +155,5 @@ impl Progress {
             }
         }
         fired
-    }
-}
-
-/// Returns the event that a one-shot watch would have got between two states of a znode.
-fn change_between(before: Option<Stat>, after: Option<Stat>, kind: WatchKind) -> Option<EventType> {
-    let Some(before) = before else { return after.map(|_| EventType::NodeCreated) };
-    let Some(after) = after.filter(|after| after.czxid == before.czxid) else { return Some(EventType::NodeDeleted) };
-    if kind == WatchKind::Child {
-        let children = |stat: &Stat| (stat.pzxid, stat.num_children);
-        (children(&before) != children(&after)).then_some(EventType::NodeChildrenChanged)
-    } else {
-        (before.mzxid != after.mzxid).then_some(EventType::NodeDataChanged)
     }
 }

@@ -2,6 +2,7 @@
 
 use super::Frontend;
 use crate::acl::Id;
+use crate::defect::inject_bug;
 use crate::exchange::FrontendRequest;
 use crate::frontend::connection::{Client, Conn, Phase};
 use crate::ids::{ConnId, Instant};
@@ -38,9 +39,22 @@ impl Frontend {
         }
     }
 
-    /// Notes that the client has sent something, whether it was read yet or not: its session stays alive.
+    /// Notes that the client has received or sent something, whether that was read yet or not: its session stays alive.
     pub fn heard(&mut self, id: ConnId) {
         if self.conns.contains(id) {
+            self.liveness.hear(id);
+        }
+    }
+
+    /// Notes that requests of the connection have had to wait, so that its pings may not get through. That keeps its
+    /// session alive, unless they wait for the client itself to read: a frozen client must lose its locks.
+    pub fn delayed(&mut self, id: ConnId) {
+        let Some(Conn { output, .. }) = self.conns.get(id).filter(|conn| conn.phase() == Phase::Open) else { return };
+        let mut awaits_client =
+            output.is_socket_full() && (output.bytes() > self.congestion.output_limit() || output.has_queued());
+        inject_bug!(self.config.defects, FrozenClientRenewed => awaits_client = false);
+        inject_bug!(self.config.defects, DelayedClientExpires => awaits_client = true);
+        if !awaits_client {
             self.liveness.hear(id);
         }
     }

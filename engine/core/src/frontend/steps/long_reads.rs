@@ -61,7 +61,7 @@ impl Frontend {
             self.read_slice(id, read, state, self.usual_slice(), progress, reply)
         });
         self.long_reads = long_reads;
-        self.liveness.hear(id);
+        self.delayed(id);
         if step == Step::Paused {
             self.conns[id].requests.unpop_long_read(long);
         } else {
@@ -74,15 +74,14 @@ impl Frontend {
         let mut long = self.take_long_read(id);
         self.counters.limits.replies_refused += 1;
         self.abandon_attempt(id, &mut long);
-        self.liveness.hear(id);
+        self.delayed(id);
         let mut finished = self.end_long_read(&mut long);
         self.conns[id].handshake.dialect().reject(&mut finished.reply, long.request().xid, 0, ErrorCode::SystemError);
         self.send_long_reply(id, &long, finished);
     }
 
-    fn send_long_reply(&mut self, id: ConnId, long: &LongRead, Finished { zxid, mut reply, late_events }: Finished) {
+    fn send_long_reply(&mut self, id: ConnId, long: &LongRead, Finished { zxid, reply }: Finished) {
         self.count_read(id, &long.request(), zxid, reply.len());
-        reply.extend_from_slice(&late_events);
         self.conns[id].requests.note_long_reply(reply.len());
         self.conns[id].output.complete_long_read(reply);
         if self.conns[id].phase() == Phase::Finishing {

@@ -59,6 +59,7 @@ impl Frontend {
             session: conn.session.id(),
             dialect: conn.handshake.dialect(),
             has_new_session: conn.handshake.opens_session(),
+            resumed_at: conn.handshake.resumed_at(),
         };
         let shared = Shared {
             watches: &mut self.watches,

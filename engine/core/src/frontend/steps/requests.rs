@@ -140,8 +140,8 @@ impl Frontend {
             return false;
         }
         // A client must not learn of a zxid whose events it has not received: it would miss them after a reconnect.
-        let zxid = if conn.output.has_queued() { 0 } else { conn.traffic.last_zxid };
-        ReplyFrame::bare(conn.output.overtake(), ReplyHeader::PING, zxid, ErrorCode::Ok);
+        // They may be queued, or belong to a setWatches in the backlog.
+        ReplyFrame::bare(conn.output.overtake(), ReplyHeader::PING, 0, ErrorCode::Ok);
         self.counters.count_sent(&mut conn.traffic, 1);
         self.counters.measures.requests.count(OpCode::Ping);
         self.list_output(id);
@@ -201,7 +201,7 @@ impl Frontend {
             if !self.serve_trailing(id, tree) {
                 return false;
             }
-            self.liveness.hear(id);
+            self.delayed(id);
             if self.scheduler.spent() >= until {
                 return self.conns[id].requests.has_waiting();
             }
@@ -226,8 +226,7 @@ impl Frontend {
                 break;
             }
         }
-        // Its client may be unable to send a ping while the socket is not read.
-        self.liveness.hear(id);
+        self.delayed(id);
         self.conns[id].requests.replace_backlog(backlog);
         if self.conns[id].is_gone() && !has_more {
             self.close(id);

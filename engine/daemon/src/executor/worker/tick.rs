@@ -83,8 +83,9 @@ impl Worker {
                              connection. Please report this bug");
         }
         sockets.tick(now);
-        sockets.close_stalled(now, frontend.is_congested(), |conn| frontend.is_closing(conn));
-        sockets.keep_waiting_alive(now, |conn| frontend.heard(conn));
+        let reading = sockets.close_stalled(now, frontend.is_congested(), |conn| frontend.is_closing(conn));
+        reading.into_iter().for_each(|conn| frontend.heard(conn));
+        sockets.keep_waiting_alive(now, |conn| frontend.delayed(conn));
 
         self.context.client_port.switch_listeners(sockets);
     }
