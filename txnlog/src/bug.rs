@@ -1,9 +1,9 @@
 //! Bugs that tests inject on purpose, to prove that they would detect them. Each is a statement `inject_bug!` in the
-//! function whose rule it breaks. Only this crate's unit tests can inject one.
+//! function whose rule it breaks. Builds without debug assertions, such as releases, contain none.
 
 /// A mistake that could lose or corrupt stored data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Bug {
+pub enum Bug {
     /// A write is acknowledged when it is done, without a sync.
     AckBeforeSync,
     /// Recovery accepts payloads without comparing checksums.
@@ -34,6 +34,8 @@ pub(crate) enum Bug {
     AckOutOfOrder,
     /// Batches claim that all of their transactions are committed.
     WatermarkTooHigh,
+    /// A shortened or emptied segment is taken for the end of the log.
+    IncompleteSegmentAccepted,
 }
 
 /// The injected bug, if any.
@@ -41,14 +43,13 @@ pub(crate) enum Bug {
 pub struct InjectedBug(Option<Bug>);
 
 impl InjectedBug {
-    #[cfg(test)]
-    pub(crate) fn new(bug: Bug) -> InjectedBug {
+    pub fn new(bug: Bug) -> InjectedBug {
         InjectedBug(Some(bug))
     }
 
     /// Only for `inject_bug!`: production conditions must not depend on an injected bug.
     pub(crate) fn is(self, bug: Bug) -> bool {
-        cfg!(test) && self.0 == Some(bug)
+        cfg!(any(test, debug_assertions)) && self.0 == Some(bug)
     }
 }
 

@@ -85,10 +85,17 @@ fn create(
         Some(Err(error)) => return Err(error),
         None => false,
     };
-    let file = if is_reused {
+    let reused = if is_reused {
         // The new header must not be visible under the old name.
         sync_dir(disk, bug)?;
-        disk.open(&tmp)?
+        let file = disk.open(&tmp)?;
+        // A file that was shortened from outside would make recovery report the loss of the log's end.
+        (file.len()? == op.len).then_some(file)
+    } else {
+        None
+    };
+    let file = if let Some(file) = reused {
+        file
     } else {
         let file = disk.create(&tmp)?;
         let reads_as_zeros = file.reserve(op.len)?;
@@ -166,6 +173,15 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_recycled_file_that_was_emptied_gets_its_full_length() {
+        let disk = SimDisk::new(0);
+        run(&disk, &op(1, None)).unwrap();
+        disk.shorten(&segment_name(1), 0);
+        run(&disk, &op(2, Some(1))).unwrap();
+        assert!(header(&disk, 2).is_some());
     }
 
     #[test]

@@ -5,7 +5,7 @@ use crate::read_errors;
 use crate::replay::{Recovered, recover};
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::error::OpenError;
-use ringkeeper_txnlog::recovery::{Dirs, Recovery, discard_all, finish_discard, start_over};
+use ringkeeper_txnlog::recovery::{Dirs, Recovery, ShortLog, discard_all, finish_discard, start_over};
 
 /// Number of recovery attempts after which corruption is returned as an error. One corruption can hide another, and
 /// each takes two attempts: to find it, and to confirm it. If the last attempt confirms one, it discards everything.
@@ -17,7 +17,7 @@ pub enum OnCorruption {
     /// The server does not start.
     Refuse,
     /// The server has no other voters: it starts only if the remaining data gives a consistent state, and no part of
-    /// its log was removed. It then accepts the loss, and logs an error.
+    /// its log was destroyed. It then accepts the loss, and logs an error.
     Standalone,
     /// The server discards corrupt data, and all that depends on it, to get it from the other voters.
     Discard,
@@ -130,9 +130,9 @@ pub fn recover_for_ensemble(
 /// [`OpenError::Incomplete`] if not.
 fn accept_loss(recovery: Recovery, recovered: &Recovered, on_corruption: OnCorruption) -> Result<(), OpenError> {
     let loss = recovered.summary.loss.as_ref().expect("the caller has found a loss");
-    // A standalone server has no peer from which it could fetch a removed part of its log.
-    let was_removed = loss.log.as_ref().is_some_and(|log| log.removed.is_some());
-    if on_corruption == OnCorruption::Refuse || on_corruption == OnCorruption::Standalone && was_removed {
+    // A standalone server has no peer from which it could fetch a destroyed part of its log.
+    let is_destroyed = loss.log.as_ref().is_some_and(ShortLog::is_destroyed);
+    if on_corruption == OnCorruption::Refuse || on_corruption == OnCorruption::Standalone && is_destroyed {
         return Err(OpenError::Incomplete(loss.to_string()));
     }
     let loss = loss.to_string();

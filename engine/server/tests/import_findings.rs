@@ -231,24 +231,6 @@ fn checks_of_a_ringkeeper_directory_find_a_missing_snapshot_and_ignore_imported_
     assert_fails(&[&"log", &"check", &zk.at("rk")], "snapshot");
 }
 
-#[test]
-fn checks_and_export_report_a_truncated_segment() {
-    let mut server = Server::start(Target::Ringkeeper, &[]);
-    let mut client = Client::connect(server.addr());
-    for n in 0..20 {
-        client.create(&format!("/n{n}"), b"", 0).unwrap();
-    }
-    server.kill();
-    let data = server.data_dir();
-    // Each of these writes has its own block, so no batch is torn.
-    let segment = fs::File::options().write(true).open(data.join("segment.0000000000000001")).unwrap();
-    segment.set_len(10 * 4096).unwrap();
-    assert_fails(&[&"log", &"check", &data], "the file has 40960");
-    assert_eq!(ringkeeper(&[&"snapshot", &"check", &data]).status, Some(1));
-    let to = tempfile::tempdir().unwrap();
-    assert!(ringkeeper(&[&"export", &data, &to.path()]).err.contains("transactions may be missing"));
-}
-
 fn assert_owned_by(path: &Path, id: u32) {
     let found = path.metadata().unwrap();
     assert_eq!((found.uid(), found.gid()), (id, id), "{}", path.display());

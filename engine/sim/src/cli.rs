@@ -8,6 +8,7 @@ use ringkeeper_sim::plan::{Mode, Plan};
 use ringkeeper_sim::protocol;
 use ringkeeper_sim::scenario::{self, BUGS, SCENARIOS};
 use ringkeeper_sim::trace::{MS, Seen};
+use ringkeeper_txnlog::bug::{Bug, InjectedBug};
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
 use std::ops::Range;
@@ -43,7 +44,7 @@ enum Command {
     Bugs(Bugs),
     /// Run scripted scenarios that random seeds reach too rarely
     Scenarios(Scenarios),
-    /// Corrupt the files of one, two and three servers, then start them
+    /// Corrupt, shorten or empty the files of one, two and three servers, then start them
     Damage(Damage),
     /// Copy, restore, wipe and move servers, and edit their files, as operators do
     Operators(Operators),
@@ -106,6 +107,10 @@ impl Bugs {
         for bug in operator::BUGS.iter().filter(|bug| wanted(bug.name)) {
             well &= self.find(bug.name, |seed| operator::run(bug.plan(seed), false).err());
         }
+        let (name, bug) = ("incomplete segment accepted", InjectedBug::new(Bug::IncompleteSegmentAccepted));
+        if wanted(name) {
+            well &= self.find(name, |seed| scenario::damage(seed, 1, bug).err());
+        }
         well
     }
 
@@ -162,7 +167,7 @@ fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
 
 // Damaged files.
 
-/// Corrupt the files of one, two and three servers, then start them.
+/// Corrupt, shorten or empty the files of one, two and three servers, then start them.
 ///
 /// The ensemble must either continue with every acknowledged write, or elect no leader and report the cause and the fix.
 #[derive(Args)]
@@ -180,7 +185,7 @@ impl Damage {
         let outcomes = Mutex::new(BTreeMap::<_, u64>::new());
         let one = |seed| {
             let servers = 1 + seed as usize % 3;
-            let outcome = scenario::damage(seed, servers);
+            let outcome = scenario::damage(seed, servers, InjectedBug::default());
             if let Err(what) = &outcome {
                 println!("seed {seed}, {servers} servers: {what}");
             }

@@ -5,6 +5,7 @@ use crate::plan::{Fault, Forgets, Founding, Limits, Mode, Permanent, Plan, Plann
 use crate::trace::{MS, Seen, Time};
 use crate::world::{Outcome, World};
 use ringkeeper_core::defect::{Defect, Defects};
+use ringkeeper_txnlog::bug::InjectedBug;
 use ringkeeper_txnlog::sim::CrashStyle;
 use std::cell::RefCell;
 use std::panic::{self, AssertUnwindSafe};
@@ -377,8 +378,9 @@ pub const SCENARIOS: &[Scenario] = &[
 // Situations that are scenarios of their own, and in which a mistake shows that chance would hardly find.
 
 /// Damages the files of this many servers of an ensemble, and returns how the ensemble behaves after that.
-pub fn damage(seed: u64, servers: usize) -> Result<Outcome, String> {
+pub fn damage(seed: u64, servers: usize, bug: InjectedBug) -> Result<Outcome, String> {
     let mut plan = quiet(seed);
+    plan.limits.log_bug = bug;
     plan.clients = 2;
     plan.limits.segment_bytes = 16 << 10;
     plan.limits.snap_count = 60;

@@ -238,6 +238,15 @@ impl SimDisk {
         overlay(&mut file.current, offset as usize, bytes);
     }
 
+    /// Keeps only the first `len` bytes of a file, on the medium, as an interrupted copy does.
+    pub fn shorten(&self, name: &str, len: u64) {
+        let mut state = self.state();
+        let file = state.file(name);
+        Arc::make_mut(&mut file.current).truncate(len as usize);
+        file.durable = Arc::clone(&file.current);
+        file.pending.clear();
+    }
+
     pub fn make_unreadable(&self, name: &str, offset: u64) {
         let mut state = self.state();
         let file = state.file(name);

@@ -53,12 +53,27 @@ impl SegmentHeader {
         })
     }
 
+    /// Returns the length of the whole blocks. Only a file that was damaged ends with a part of one.
+    pub(crate) fn usable_len(&self) -> u64 {
+        self.len - self.len % BLOCK as u64
+    }
+
     /// Reads the first block of the file called `name`, whose length is `file_len`.
     ///
     /// # Errors
     /// A segment gets its name only after its header is on the disk, so any fault here is corruption, except an unknown
     /// format version.
     pub fn parse(block: &[u8], name: &str, file_len: u64) -> Result<SegmentHeader, OpenError> {
+        let header = SegmentHeader::parse_any_len(block, name)?;
+        if header.len != file_len {
+            let description = format!("segment should have {} bytes, the file has {file_len}", header.len);
+            return Err(Corruption::new(name, 0, description).into());
+        }
+        Ok(header)
+    }
+
+    /// Like [`SegmentHeader::parse`], for a file of any length.
+    pub(crate) fn parse_any_len(block: &[u8], name: &str) -> Result<SegmentHeader, OpenError> {
         let corrupt = |description: String| OpenError::Corrupt(Corruption::new(name, 0, description));
         if block.len() < BLOCK {
             return Err(corrupt(format!("segment file of {} bytes is shorter than its header", block.len())));
@@ -86,9 +101,6 @@ impl SegmentHeader {
                 "the segment header has a different sequence number, {:016x}",
                 header.sequence
             )));
-        }
-        if header.len != file_len {
-            return Err(corrupt(format!("segment should have {} bytes, the file has {file_len}", header.len)));
         }
         Ok(header)
     }

@@ -55,6 +55,9 @@ impl Recovery {
         for batch in pending.into_batches() {
             batch.frames().try_for_each(|frame| sink(&frame, false)).map_err(OpenError::Rejected)?;
         }
+        if let Some(log) = self.short_log(base, &outcome) {
+            outcome.summary.loss.get_or_insert_default().log = Some(log);
+        }
         Ok(Some(outcome.summary))
     }
 

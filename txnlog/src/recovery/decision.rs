@@ -12,7 +12,7 @@ pub enum Slot {
     /// Bytes that are no batch of this segment: an earlier use of the file, or a batch whose header is torn.
     Foreign,
     Unreadable,
-    /// The segment has no further block.
+    /// The segment has no further block, or its file was shortened inside the batch.
     End,
 }
 

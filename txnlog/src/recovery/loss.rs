@@ -1,9 +1,12 @@
 //! Data losses that a server can start with: the end of its log, and its epoch record.
 //!
 //! The log can be older than the data directory if the two were copied one after the other while the server
-//! ran, or if the newest log files were removed.
+//! ran, or if the newest log files were removed, shortened or emptied.
 
-use super::{Base, Candidate, Outcome, Recovery};
+use super::scan::Scanner;
+use super::segment_file::Segment;
+use super::{Candidate, LogPosition, Outcome, Recovery};
+use crate::bug::inject_bug;
 use crate::epochs::{self, EPOCHS, Epochs, NO_ENSEMBLE};
 use crate::error::{Corruption, IoContext, OpenError};
 use crate::format::{segment_name, segment_tmp_name};
@@ -23,7 +26,7 @@ pub struct Loss {
 }
 
 /// A log that lacks its end.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ShortLog {
     /// Last transaction of the log.
     pub ends_with: Zxid,
@@ -32,6 +35,15 @@ pub struct ShortLog {
     /// Numbers of the first and the last log file that are missing, if the log ends exactly where the first one began:
     /// they were removed. `None` otherwise, as when the log directory was copied before the data directory.
     pub removed: Option<(u64, u64)>,
+    /// The fault of a log file that was in use, and is shortened or emptied.
+    pub incomplete: Option<Corruption>,
+}
+
+impl ShortLog {
+    /// Returns true if log files were removed or damaged: copying whole files at different times does not explain it.
+    pub fn is_destroyed(&self) -> bool {
+        self.removed.is_some() || self.incomplete.is_some()
+    }
 }
 
 impl fmt::Display for Loss {
@@ -44,14 +56,17 @@ impl fmt::Display for Loss {
 
 impl fmt::Display for ShortLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.removed {
-            Some((first, last)) if first == last => {
+        match (&self.incomplete, self.removed) {
+            (Some(Corruption { file, description, .. }), _) => {
+                write!(f, "the newest log file is incomplete, {file} ({description})")?;
+            }
+            (None, Some((first, last))) if first == last => {
                 write!(f, "the newest log file is missing, {}", segment_name(first))?
             }
-            Some((first, last)) => {
+            (None, Some((first, last))) => {
                 write!(f, "the newest log files are missing, {} to {}", segment_name(first), segment_name(last))?;
             }
-            None => f.write_str(
+            (None, None) => f.write_str(
                 "the log is older than the data directory, which happens when the two are copied at different times",
             )?,
         }
@@ -65,7 +80,7 @@ impl fmt::Display for ShortLog {
 
 impl Recovery {
     /// Returns what is missing at the end of a log that was replayed onto `base`, if anything.
-    pub(super) fn short_log(&self, base: Base, outcome: &Outcome) -> Option<ShortLog> {
+    pub(super) fn short_log(&self, base: Zxid, outcome: &Outcome) -> Option<ShortLog> {
         let ends_with = outcome.summary.last;
         let newest = self.segments.last().map_or(0, |segment| segment.sequence());
         // Earlier releases left a blank segment in the record while they recreated it under its temporary name. After a
@@ -73,12 +88,28 @@ impl Recovery {
         let has_tmp_file = |segment| self.dirs.log.open(&segment_tmp_name(segment)).is_ok();
         let is_missing = |recorded: &&RecordedSegment| recorded.segment > newest && !has_tmp_file(recorded.segment);
         let missing = || self.recorded_segments.iter().filter(is_missing);
-        let snapshot = Some(base.zxid).filter(|snapshot| *snapshot > ends_with);
-        let (Some(first), Some(last)) = (missing().next(), missing().next_back()) else {
-            return snapshot.map(|_| ShortLog { ends_with, snapshot, removed: None });
-        };
-        let removed = first.segment == newest + 1 && first.after == ends_with;
-        Some(ShortLog { ends_with, snapshot, removed: removed.then_some((first.segment, last.segment)) })
+        let snapshot = Some(base).filter(|snapshot| *snapshot > ends_with);
+        let missing = missing().next().zip(missing().next_back());
+        let removed = missing
+            .filter(|(first, _)| first.segment == newest + 1 && first.after == ends_with)
+            .map(|(first, last)| (first.segment, last.segment));
+        let incomplete = outcome.end.and_then(|end| self.incomplete_segment(end)?.header_fault.clone());
+        let is_short = snapshot.is_some() || missing.is_some() || incomplete.is_some();
+        is_short.then_some(ShortLog { ends_with, snapshot, removed, incomplete })
+    }
+
+    /// Returns the segment whose file lacks the part in which the log may have continued after `end`. No crash causes
+    /// that, because a segment gets its name only when its header and its full length are durable.
+    fn incomplete_segment(&self, end: LogPosition) -> Option<&Segment> {
+        inject_bug!(self.log_config.bug, IncompleteSegmentAccepted => return None);
+        let (last, later) = self.segments[end.index..].split_first()?;
+        if last.is_shortened && Scanner::new(last, self.log_config.bug).ends_too_early(end.expected.offset) {
+            return Some(last);
+        }
+        // The inventory may be stale or lost. But a segment is also known to be in use once the next one is prepared.
+        let newest = later.last()?.sequence();
+        let was_used = |sequence| sequence < newest || self.recorded_segments.iter().any(|r| r.segment == sequence);
+        later.iter().find(|segment| segment.is_erased() && was_used(segment.sequence()))
     }
 
     /// Makes the server continue with the data that is there, after [`replay`](Recovery::replay) has found a
@@ -91,13 +122,17 @@ impl Recovery {
     ///
     /// # Panics
     /// Unless `replay` has succeeded and reported a loss.
-    pub fn accept_loss(self) -> Result<Epochs, OpenError> {
-        let outcome = self.outcome.as_ref().expect("the replay has succeeded");
+    pub fn accept_loss(mut self) -> Result<Epochs, OpenError> {
+        let outcome = self.outcome.take().expect("the replay has succeeded");
         let loss = outcome.summary.loss.as_ref().expect("the replay has reported a loss");
         let (data, bug) = (&*self.dirs.data, self.log_config.bug);
         // The record is saved first: after a crash before the other steps, the loss is detected again.
         let epochs = self.epochs_after(loss, outcome.summary.last.epoch());
         epochs::save(data, epochs, bug).context(|| format!("saving {}", data.describe(EPOCHS)))?;
+        if loss.log.as_ref().is_some_and(|log| log.incomplete.is_some()) {
+            self.end_at_incomplete_segment(&outcome)?;
+        }
+        let data = &*self.dirs.data;
         if let Some(zxid) = loss.log.as_ref().and_then(|log| log.snapshot) {
             let next_batch = outcome.end.map_or(0, |end| end.expected.sequence);
             // A snapshot with a lower zxid but a later batch number could invalidate the one that is marked below, so

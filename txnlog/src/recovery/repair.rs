@@ -5,7 +5,7 @@ use super::segment_file::Segment;
 use super::{LogPosition, Outcome, Recovery};
 use crate::bug::inject_bug;
 use crate::error::{IoContext, OpenError};
-use crate::format::{BLOCK, BatchKind};
+use crate::format::{BLOCK, BatchKind, SegmentHeader};
 use crate::fsync::{sync_dir, sync_file};
 use crate::inventory;
 use crate::segment::{self, write_zeros};
@@ -59,7 +59,7 @@ impl Recovery {
         self.remove_leftovers(&outcome)?;
         let blank_len = self.remove_trailing_segments(&outcome)?;
         self.repair_headers()?;
-        self.clean_tail(&outcome)?;
+        self.clean_tail(&outcome, outcome.summary.torn.is_some())?;
         for disk in [&self.dirs.log, &self.dirs.data] {
             sync_dir(&**disk, self.log_config.bug).context(|| format!("syncing {}", disk.describe("")))?;
         }
@@ -69,6 +69,15 @@ impl Recovery {
         };
         let (snapshots, log_through) = self.purge_snapshots(&outcome)?;
         Ok(Repaired { tail, restart_at: outcome.restart_at, snapshots, loaded: outcome.summary.snapshot, log_through })
+    }
+
+    /// Makes the log end where an incomplete segment does. This erases the evidence of the loss, so the epoch record
+    /// must show it already.
+    pub(super) fn end_at_incomplete_segment(&mut self, outcome: &Outcome) -> Result<(), OpenError> {
+        self.remove_trailing_segments(outcome)?;
+        // Under a repaired header, the remains of a batch that extends past the end of the file would be corruption.
+        self.clean_tail(outcome, true)?;
+        self.repair_headers()
     }
 
     /// Applies the retention setting. Returns the snapshots to keep, and the value of `Repaired::log_through`.
@@ -161,16 +170,16 @@ impl Recovery {
         Ok(())
     }
 
-    /// Wipes a torn tail, and syncs the segment: the bytes read from it may have been in a cache.
-    fn clean_tail(&self, outcome: &Outcome) -> Result<(), OpenError> {
+    /// Wipes the tail if required, and syncs the segment: the bytes read from it may have been in a cache.
+    fn clean_tail(&self, outcome: &Outcome, mut must_wipe: bool) -> Result<(), OpenError> {
         let Some(LogPosition { index, expected }) = &outcome.end else { return Ok(()) };
         let segment = &self.segments[*index];
         let describe = |operation: &str| format!("{operation} {}", self.dirs.log.describe(&segment.name));
         let file = segment.file().context(|| describe("opening"))?;
-        let mut must_wipe = outcome.summary.torn.is_some();
         inject_bug!(self.log_config.bug, TailNotWiped => must_wipe = false);
         if must_wipe {
-            write_zeros(&*file, expected.offset, segment.header.len, &mut |_| {}).context(|| describe("wiping"))?;
+            write_zeros(&*file, expected.offset, segment.header.usable_len(), &mut |_| {})
+                .context(|| describe("wiping"))?;
         }
         inject_bug!(self.log_config.bug, RecoveredTailNotSynced => return Ok(()));
         sync_file(&*file, self.log_config.bug).context(|| describe("syncing"))
@@ -184,7 +193,8 @@ impl Recovery {
             // The torn batch that it began with is wiped.
             segments[*index].first = None;
         }
-        let header = self.segments[*index].header;
+        let stored = self.segments[*index].header;
+        let header = SegmentHeader { len: stored.usable_len(), ..stored };
         let current = Some(CurrentSegment { header, offset: expected.offset });
         let chain = Chain { segments, current, next_sequence: header.sequence + 1, blank_len };
         Tail {

@@ -3,7 +3,7 @@
 use super::pending::Pending;
 use super::run::{Run, SegmentEnd};
 use super::segment_file::Segment;
-use super::{Base, Ignore, LogPosition, Loss, Outcome, Purpose, Rebuild, Recovery, Summary};
+use super::{Base, Ignore, LogPosition, Loss, Outcome, Purpose, Rebuild, Recovery, ShortLog, Summary};
 use crate::error::{Corruption, OpenError};
 use crate::format::BLOCK;
 use ringkeeper_base::progress::Stage;
@@ -93,7 +93,7 @@ impl Recovery {
             return Ok(Pending::default());
         };
         let ReplayedLog { contains_base, pending } = self.read_log(start, base.zxid, state, outcome)?;
-        if let Some(log) = self.short_log(base, outcome) {
+        if let Some(log) = self.short_log(base.zxid, outcome) {
             outcome.summary.loss.get_or_insert_default().log = Some(log);
         }
         // The log ends before the snapshot, which was just recorded as a loss.
@@ -137,6 +137,14 @@ impl Recovery {
         outcome.summary.last = base.zxid;
         outcome.summary.committed = base.zxid;
         (outcome.summary.frames, outcome.summary.bytes, outcome.summary.disk_bytes) = (0, 0, 0);
+        // The marker may have been lost with its whole segment. If earlier batches are lost too, the snapshot must be
+        // marked again: a new marker with a lower batch number than it states would not count.
+        let snapshot = next.is_some_and(|n| n < base.log_batch).then_some(base.zxid);
+        let log = self.short_log(base.zxid, outcome);
+        if log.is_some() || snapshot.is_some() {
+            let log = ShortLog { ends_with: base.zxid, snapshot, ..log.unwrap_or_default() };
+            outcome.summary.loss.get_or_insert_default().log = Some(log);
+        }
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use super::decision::{LaterEvidence, Slot};
 use super::segment_file::Segment;
 use crate::bug::{InjectedBug, inject_bug};
 use crate::disk::{DiskFile, Window};
-use crate::format::{self, BATCH_HEADER, BLOCK, BatchHeader, BatchKind, NoBatch};
+use crate::format::{self, BATCH_HEADER, BLOCK, BatchHeader, BatchKind, NoBatch, SegmentHeader};
 use ringkeeper_protocol::ids::Zxid;
 use std::io;
 use std::sync::Arc;
@@ -57,6 +57,9 @@ impl<'a> Scanner<'a> {
             Ok(Err(NoBatch::Foreign)) => return Found::NoBatch(Slot::Foreign, String::new()),
             Ok(Ok(header)) => header,
         };
+        if self.segment.is_shortened && expected.offset + header.padded_len() > len {
+            return Found::NoBatch(Slot::End, String::new());
+        }
         if let Some(reason) = self.header_mismatch(&header, expected) {
             return Found::NoBatch(Slot::Stray, reason);
         }
@@ -74,6 +77,18 @@ impl<'a> Scanner<'a> {
             return Found::NoBatch(Slot::Torn, reason);
         }
         Found::Batch(header, payload)
+    }
+
+    /// Returns true if a shortened file may have lost a batch that began at `offset`, where its intact batches end.
+    /// If what is left there is visibly no such batch, it has lost only unused space.
+    pub(super) fn ends_too_early(&mut self, offset: u64) -> bool {
+        let SegmentHeader { generation, len, .. } = self.segment.header;
+        let remaining = len - offset;
+        if remaining < BATCH_HEADER as u64 {
+            return true;
+        }
+        let Ok(bytes) = self.slice(offset, remaining.min(BLOCK as u64) as usize) else { return true };
+        BatchHeader::parse(bytes, generation).is_ok_and(|header| header.padded_len() > remaining)
     }
 
     /// The outer error is a failed read; the inner one describes a readable block that starts no batch.

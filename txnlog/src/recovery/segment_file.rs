@@ -18,6 +18,9 @@ pub(crate) struct Segment {
     pub(crate) first_batch: Option<BatchHeader>,
     /// Why the stored header was unusable, if so. `header` is then rebuilt from the name, length and any first batch.
     pub(crate) header_fault: Option<Corruption>,
+    /// True if the file still has its first two blocks, but is shorter than its intact header says. `header` has the
+    /// actual length.
+    pub(crate) is_shortened: bool,
 }
 
 enum Handle {
@@ -36,7 +39,7 @@ impl Segment {
 
     /// Opens a segment and reads its first two blocks. A header that is corrupt, is unreadable or states a length other
     /// than `len` is rebuilt if the first batch's header, which repeats the generation, is intact. `header_fault` then
-    /// holds the cause.
+    /// holds the cause. A shortened file needs no first batch for that.
     pub(crate) fn open(disk: &dyn Disk, sequence: u64, len: u64) -> Result<Segment, OpenError> {
         let name = segment_name(sequence);
         let file = disk.open(&name).context(|| format!("opening {}", disk.describe(&name)))?;
@@ -54,24 +57,21 @@ impl Segment {
             let first = (read_len == 2 * BLOCK).then(|| parse(&blocks[BLOCK..]).ok()).flatten();
             first.filter(BatchHeader::is_plausible)
         };
-        match parsed {
-            Ok(header) => {
-                let first = parse_first(&|block| BatchHeader::parse(block, header.generation));
-                Ok(Segment { name, header, handle: Handle::Open(file), first_batch: first, header_fault: None })
-            }
-            Err(OpenError::Corrupt(corruption)) => {
-                let Some(first) = parse_first(&BatchHeader::parse_any) else { return Err(corruption.into()) };
-                let header = SegmentHeader { generation: first.generation, sequence, len };
-                Ok(Segment {
-                    name,
-                    header,
-                    handle: Handle::Open(file),
-                    first_batch: Some(first),
-                    header_fault: Some(corruption),
-                })
-            }
-            Err(other) => Err(other),
-        }
+        let first_of = |header: SegmentHeader| parse_first(&|block| BatchHeader::parse(block, header.generation));
+        let (header, first_batch, header_fault, is_shortened) = match parsed {
+            Ok(header) => (header, first_of(header), None, false),
+            Err(OpenError::Corrupt(fault)) => match SegmentHeader::parse_any_len(&blocks[..BLOCK], &name) {
+                Ok(stored) if stored.len > len && read_len == 2 * BLOCK => {
+                    (SegmentHeader { len, ..stored }, first_of(stored), Some(fault), true)
+                }
+                _ => {
+                    let Some(first) = parse_first(&BatchHeader::parse_any) else { return Err(fault.into()) };
+                    (SegmentHeader { generation: first.generation, sequence, len }, Some(first), Some(fault), false)
+                }
+            },
+            Err(other) => return Err(other),
+        };
+        Ok(Segment { name, header, handle: Handle::Open(file), first_batch, header_fault, is_shortened })
     }
 
     /// Opens a segment with a corrupt header as an unused one, provided that it has no batch newer than the first one
@@ -103,8 +103,18 @@ impl Segment {
             }
         }
         // The generation must differ from that of the stale batches. If there are none, any value will do.
-        let header = SegmentHeader { generation: !stale_generation.unwrap_or_default(), sequence, len };
-        Ok(Segment { name, header, handle: Handle::Open(file), first_batch: None, header_fault: Some(fault.clone()) })
+        let generation = !stale_generation.unwrap_or_default();
+        // Writing the header extends a file that is shorter than that.
+        let header = SegmentHeader { generation, sequence, len: len.max(BLOCK as u64) };
+        let header_fault = Some(fault.clone());
+        Ok(Segment { name, header, handle: Handle::Open(file), first_batch: None, header_fault, is_shortened: false })
+    }
+
+    /// Returns true if the file is emptied or overwritten, so that it no longer shows whether it had a batch. A read
+    /// error is no sign of that.
+    pub(super) fn is_erased(&self) -> bool {
+        let has_corrupt_header = self.header_fault.as_ref().is_some_and(|fault| !fault.unreadable);
+        has_corrupt_header && self.first_batch.is_none() && !self.is_shortened
     }
 
     pub(crate) fn sequence(&self) -> u64 {
@@ -126,7 +136,8 @@ pub(super) fn open_segments(
             (Some(first), Some(previous)) => first.sequence > previous.sequence,
             _ => true,
         };
-        let segment = match (Segment::open(disk, sequence, entry.len), segments.last()) {
+        let last_used = segments.iter().rfind(|segment| segment.first_batch.is_some());
+        let segment = match (Segment::open(disk, sequence, entry.len), last_used) {
             // If the header was rebuilt from a stale batch of a recycled file, that batch must not become valid.
             (Ok(segment), Some(previous)) if !is_newer(&segment, previous) => match &segment.header_fault {
                 Some(fault) => Segment::open_unused(disk, sequence, entry.len, previous, fault),
@@ -149,8 +160,7 @@ pub(super) fn open_segments(
                 target: LOG_TARGET,
                 file = disk.describe(&segment.name),
                 cause = fault.description,
-                "the header of this transaction log file is corrupt, unreadable or does not match the file; rebuilding \
-                 it. If the file was truncated, transactions may be missing"
+                "the header of this transaction log file is corrupt, unreadable or does not match the file"
             );
         }
         segments.push(Segment { handle: Handle::Closed(Arc::clone(shared_disk)), ..segment });

@@ -278,6 +278,8 @@ enum CorruptionKind {
     Flipped,
     Unreadable,
     Lost,
+    /// The file ends at the offset.
+    Shortened,
     /// With a block from elsewhere in the file.
     Overwritten,
 }
@@ -305,7 +307,7 @@ fn pick_offset(rng: &mut Rng, disk: &SimDisk, name: &str) -> u64 {
 fn inflict(rng: &mut Rng, disk: &SimDisk) -> InjectedCorruption {
     let name = pick_name(rng, disk);
     let mut offset = pick_offset(rng, disk, &name);
-    let what = match rng.below(10) {
+    let what = match rng.below(12) {
         0..6 => {
             disk.flip(&name, offset, rng.below(8) as u8);
             CorruptionKind::Flipped
@@ -317,6 +319,11 @@ fn inflict(rng: &mut Rng, disk: &SimDisk) -> InjectedCorruption {
         7 => {
             disk.lose_file(&name);
             CorruptionKind::Lost
+        }
+        10.. => {
+            offset = rng.pick(&[0, offset, offset - offset % BLOCK as u64]);
+            disk.shorten(&name, offset);
+            CorruptionKind::Shortened
         }
         _ => {
             let content = disk.content(&name).expect("the file exists");
@@ -373,7 +380,10 @@ impl World {
     /// Returns true if the recovered entries end before a corrupt batch that nothing proves to have existed.
     fn is_excused(&self, damage: &InjectedCorruption, found: &[Entry]) -> bool {
         let InjectedCorruption { what, name, offset } = damage;
-        if *what == CorruptionKind::Lost {
+        if *what == CorruptionKind::Shortened && *offset >= 2 * BLOCK as u64 {
+            return false;
+        }
+        if matches!(what, CorruptionKind::Lost | CorruptionKind::Shortened) {
             // A segment that is lost as a whole leaves a gap, unless there was none behind it yet.
             return self.disk.names().iter().rfind(|n| segment_sequence(n).is_some()) == Some(name);
         }

@@ -109,7 +109,7 @@ fn acknowledged_writes_survive_every_seed() {
 }
 
 /// Every deliberate bug, and within how many seeds it must be noticed.
-const BUGS: [(Bug, u64); 15] = [
+const BUGS: [(Bug, u64); 16] = [
     (Bug::AckBeforeSync, 20),
     (Bug::NoChecksum, 100),
     (Bug::TailNotWiped, 1_000),
@@ -125,6 +125,7 @@ const BUGS: [(Bug, u64); 15] = [
     (Bug::ReleaseTooMuch, 50),
     (Bug::AckOutOfOrder, 500),
     (Bug::WatermarkTooHigh, 20),
+    (Bug::IncompleteSegmentAccepted, 200),
 ];
 
 #[test]

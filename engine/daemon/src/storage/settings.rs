@@ -66,9 +66,9 @@ impl StorageSettings {
         match self.storage_dirs.on_corruption {
             OnCorruption::Standalone => {
                 "this server is standalone, so no other server has the lost data: keep its directories, and restore \
-                 a backup into new ones; `ringkeeper restore DATA_DIR NEW_DIR` recovers their last intact state. If \
-                 they were copied from a running server, use `ringkeeper backup` instead: a slow copy can miss every \
-                 snapshot"
+                 a backup into new ones; `ringkeeper restore DATA_DIR NEW_DIR` recovers their last intact state \
+                 (with a dataLogDir, pass zoo.cfg as DATA_DIR). If they were copied from a running server, use \
+                 `ringkeeper backup` instead: a slow copy can miss every snapshot"
             }
             OnCorruption::Refuse => {
                 "with ensemble.repair=auto this server would discard the corrupt data and replicate it again from \

@@ -89,8 +89,8 @@ impl Directories {
         loss.into_iter().chain(recovering).chain(self.check_segment_headers()).collect()
     }
 
-    /// Finds the segments that are truncated, or have a corrupt header. Recovery accepts both with a warning, and
-    /// reports read errors itself. A running server is not checked, because it rewrites the headers of old segments.
+    /// Warns of segments that are shortened, or have a corrupt header. Recovery decides whether that has lost data, and
+    /// reports read errors. A running server is not checked, because it rewrites the headers of old segments.
     fn check_segment_headers(&self) -> Vec<Finding> {
         if self.in_use() {
             return Vec::new();
@@ -98,9 +98,9 @@ impl Directories {
         let check = |name: &String| {
             let file = File::open(self.log.join(name)).ok()?;
             let mut block = [0; BLOCK];
-            file.read_exact_at(&mut block, 0).ok()?;
-            let error = SegmentHeader::parse(&block, name, file.metadata().ok()?.len()).err()?;
-            Some(Finding::defect(format!("{error}: if the file is truncated, transactions may be missing")))
+            let read_len = file.read_at(&mut block, 0).ok()?;
+            let error = SegmentHeader::parse(&block[..read_len], name, file.metadata().ok()?.len()).err()?;
+            Some(Finding::warning(error.to_string()))
         };
         let names = names(&self.log).unwrap_or_default();
         names.iter().filter(|name| segment_sequence(name).is_some()).filter_map(check).collect()

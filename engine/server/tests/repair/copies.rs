@@ -4,7 +4,7 @@
 use super::started;
 use crate::support::client::Client;
 use crate::support::load::{Load, check};
-use crate::support::program::json_object;
+use crate::support::program::{assert_fails, json_object, ringkeeper};
 use crate::support::server::{Server, Settings, Target};
 use crate::support::wait_until;
 use ringkeeper_config::exit::Status;
@@ -142,6 +142,43 @@ fn restore_salvages_a_log_with_missing_segments() {
     let saved = tmp.path().join("saved");
     let reported = json_object(&[&"restore", &server.data_dir(), &saved]);
     assert!(reported["lost"].as_str().unwrap().contains("missing"), "{reported}");
+    put_back(&server, &saved);
+    server.restart();
+    must_have_nodes(&server, "/before");
+}
+
+#[test]
+fn server_and_tools_agree_on_a_shortened_segment() {
+    const REASON: &str = "the newest log file is incomplete, segment.0000000000000001";
+    let tmp = tempfile::tempdir().unwrap();
+    let mut server = Server::start(Target::Ringkeeper, &[("log.segment.bytes", "1048576")]);
+    ["/before", "/after"].iter().for_each(|parent| create_nodes(&server, parent));
+    server.kill();
+    let (data, path) = (server.data_dir(), log_files(&server).remove(0));
+    let segment = fs::File::options().write(true).open(&path).unwrap();
+
+    // Only unused space is lost.
+    segment.set_len(1_000_000).unwrap();
+    assert_eq!(json_object(&[&"log", &"check", &data])["intact"], true);
+    server.restart();
+    must_have_nodes(&server, "/after");
+    server.kill();
+
+    let inside_a_batch = fs::read(&path).unwrap().windows(6).position(|bytes| bytes == b"/after").unwrap();
+    segment.set_len(inside_a_batch as u64).unwrap();
+    for (command, action) in [("log", "check"), ("log", "dump"), ("snapshot", "check")] {
+        assert_eq!(ringkeeper(&[&command, &action, &data]).status, Some(1), "{command} {action}");
+    }
+    for command in ["export", "backup"] {
+        assert_fails(&[&command, &data, &tmp.path().join(command)], REASON);
+    }
+    server.launch();
+    assert_eq!(server.wait_for_exit(), Some(Status::Damaged.number().into()));
+    server.assert_logged(&[REASON, "ringkeeper restore DATA_DIR NEW_DIR"]);
+
+    let saved = tmp.path().join("saved");
+    let reported = json_object(&[&"restore", &data, &saved]);
+    assert!(reported["lost"].as_str().unwrap().contains(REASON), "{reported}");
     put_back(&server, &saved);
     server.restart();
     must_have_nodes(&server, "/before");

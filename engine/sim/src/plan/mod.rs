@@ -12,6 +12,7 @@ use core::time::Duration;
 use ringkeeper_core::replica::ReplicaConfig;
 use ringkeeper_core::work::{self, Work};
 use ringkeeper_core::zab::{Defects, Timing};
+use ringkeeper_txnlog::bug::InjectedBug;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::sim::{CrashStyle, Rng};
 use std::fmt;
@@ -229,6 +230,7 @@ pub struct Limits {
     pub writes_in_flight: usize,
     /// True if writes overlap by the rule of a real server. Otherwise they overlap whenever they can.
     pub paces_writes: bool,
+    pub log_bug: InjectedBug,
     /// True if a disk runs its syncs at the same time, and not one after the other.
     pub has_parallel_disks: bool,
     pub keep: usize,
@@ -268,6 +270,7 @@ impl Limits {
             batch_bytes: rng.pick(&[4 << 10, 8 << 10]),
             writes_in_flight: rng.pick(&[1, 1, 2]),
             paces_writes: false,
+            log_bug: InjectedBug::default(),
             has_parallel_disks: false,
             keep: rng.pick(&[1, 2, 3]),
             has_default_timing: false,
@@ -373,6 +376,7 @@ impl Limits {
         LogConfig {
             writes_in_flight: self.writes_in_flight,
             paces_writes: self.paces_writes,
+            bug: self.log_bug,
             seal_after: Some(Duration::from_millis(30)),
             ..log_config(self.segment_bytes, self.batch_bytes)
         }

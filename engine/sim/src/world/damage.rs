@@ -4,7 +4,8 @@ use super::iterations::End;
 use super::server::Server;
 use super::{Event, World};
 use crate::trace::{MS, SECOND, Time};
-use ringkeeper_txnlog::format::BLOCK;
+use ringkeeper_txnlog::format::{BLOCK, segment_sequence};
+use ringkeeper_txnlog::inventory::SEGMENTS;
 
 /// Behaviour of an ensemble whose servers are started on damaged files.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -19,6 +20,10 @@ pub enum Outcome {
 const PATIENCE: Time = 5 * SECOND;
 /// Places that are damaged on one disk at most.
 const MOST_PLACES: u64 = 3;
+/// Time for which one server may miss writes before all stop.
+const LAG: Time = 30 * MS;
+/// Time that the other servers may have to elect a leader, before the one with the longest log starts.
+const HEAD_START: Time = 300 * MS;
 
 impl World {
     /// Lets the ensemble work until the faults of the plan stop, stops it, damages the files of this many servers, and starts
@@ -31,16 +36,31 @@ impl World {
         self.mend();
         self.settle("before any file was corrupted");
         let count = self.servers.len();
+        let follower = (self.leader().expect("the ensemble has settled") + 1) % count;
+        // The worst case: one server lags, another one is damaged, and the only other copy of the writes comes late.
+        let is_worst_case = self.rng.percent(50);
+        if is_worst_case {
+            self.end(follower, End::Process);
+            self.run_until(self.now + LAG);
+        }
         (0..count).for_each(|at| self.end(at, End::Process));
-        let first = self.rng.below(count as u64) as usize;
+        // If every log that has a write loses its end, the ensemble continues without it. So this one stays whole.
+        let stored = |at: &usize| Server::stored(&self.plan, &self.servers[*at].disk).ok();
+        let longest = (0..count).max_by_key(stored).expect("there are servers");
+        let third = (0..count).find(|at| is_worst_case && ![follower, longest].contains(at));
+        let first = third.unwrap_or_else(|| self.rng.below(count as u64) as usize);
         for at in (0..servers).map(|n| (first + n) % count) {
+            // A flipped bit could destroy the only evidence that a file was shortened, so a disk gets one or the other.
+            let damage =
+                if at != longest && self.rng.percent(60) { World::shorten_a_file } else { World::damage_a_place };
             for _ in 0..=self.rng.below(MOST_PLACES) {
-                self.damage_a_place(at);
+                damage(self, at);
             }
             // The server finds out at its start whether it has lost anything.
             self.servers[at].sound = false;
         }
-        (0..count).for_each(|at| self.queue.at(self.now + MS, Event::Start(at)));
+        let delay = if is_worst_case { HEAD_START } else { MS };
+        (0..count).for_each(|at| self.queue.at(self.now + if at == longest { delay } else { MS }, Event::Start(at)));
         let until = self.now + PATIENCE;
         while self.leader().is_none() && self.now < until {
             self.run_until(self.now + 10 * MS);
@@ -63,6 +83,21 @@ impl World {
         let offset = self.rng.below(disk.content(&name).map_or(1, |bytes| bytes.len() as u64));
         let bit = self.rng.below(8) as u8;
         self.flip_bit(at, &name, offset, bit);
+    }
+
+    /// Empties a file of a server, or shortens it at or inside a block. Half of the time, it is the segment in use.
+    fn shorten_a_file(&mut self, at: usize) {
+        let disk = &self.servers[at].disk;
+        let inventory = String::from_utf8_lossy(&disk.content(SEGMENTS).unwrap_or_default()).into_owned();
+        // The inventory may be the only evidence that an emptied segment was in use.
+        let names: Vec<String> = disk.names().into_iter().filter(|name| name != SEGMENTS).collect();
+        let in_use = names.iter().rfind(|name| inventory.contains(*name)).filter(|_| self.rng.percent(50));
+        let name = in_use.unwrap_or_else(|| &names[self.rng.below(names.len() as u64) as usize]);
+        let offset = self.rng.below(disk.content(name).map_or(0, |bytes| bytes.len() as u64).max(1));
+        let len = self.rng.pick(&[0, offset, offset - offset % BLOCK as u64]);
+        // An emptied segment that is not recorded yet can look like a spare one, which is a documented limit.
+        let is_unrecorded = segment_sequence(name).is_some() && !inventory.contains(name);
+        disk.shorten(name, if is_unrecorded { len.max(2 * BLOCK as u64) } else { len });
     }
 
     /// Flips a bit of a file. Damage to the end of a log can look like a torn write, which is a documented limit:

@@ -2,6 +2,7 @@
 
 mod committed;
 mod full_disk;
+mod incomplete;
 mod reserve;
 
 use super::*;

@@ -93,6 +93,9 @@ fn dump(input: &Input, from: u64, through: u64) -> anyhow::Result<ExitCode> {
     for end in scan.torn {
         eprintln!("incomplete (torn) write at the end of the log: {end}");
     }
+    if let Some(lost_end) = scan.lost_end {
+        anyhow::bail!("{lost_end}");
+    }
     Ok(ExitCode::SUCCESS)
 }
 

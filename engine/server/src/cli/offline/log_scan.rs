@@ -7,7 +7,7 @@ use ringkeeper_offline::backup::{read_frames, read_head};
 use ringkeeper_offline::describe::{self, Object};
 use ringkeeper_offline::zookeeper::{self, ZooKeeperDirs};
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
-use ringkeeper_txnlog::recovery::{Dirs, Recovery};
+use ringkeeper_txnlog::recovery::{Dirs, Recovery, ShortLog};
 use ringkeeper_zookeeper_files::{Files as _, LogEnd, LogReader, follows, log_zxid};
 use std::fs::File;
 use std::io;
@@ -41,6 +41,8 @@ pub(super) struct LogScan {
     pub(super) committed: Option<Zxid>,
     /// Positions of unfinished transactions at the end of a log.
     pub(super) torn: Vec<String>,
+    /// The end that the log of a stopped Ringkeeper server has lost.
+    pub(super) lost_end: Option<ShortLog>,
     /// Positions at which ZooKeeper's zxids are not consecutive.
     pub(super) gaps: Vec<String>,
 }
@@ -147,6 +149,8 @@ fn continue_scan(
     }
     if let Some(summary) = read? {
         scan.committed = Some(if is_all_committed { summary.last } else { summary.committed });
+        scan.lost_end =
+            summary.loss.and_then(|loss| loss.log).filter(|log| log.is_destroyed() && !directories.in_use());
         scan.torn.extend(summary.torn.map(|(file, offset)| format!("{file} at offset {offset}")));
     } else if let Some(after) = after {
         anyhow::bail!("the server has purged the transactions after {after} before they were read: try again");
