@@ -4,17 +4,35 @@
 //! Only a snapshot makes the log obsolete. A server that has no space for one can therefore never free any.
 
 use crate::disk::Space;
+use ringkeeper_protocol::ids::Instant;
+use std::time::Duration;
 
 /// The reserve has space for the next snapshot, and for this many segments, which take the writes meanwhile.
 pub const RESERVE_SEGMENTS: u64 = 2;
 /// By default a snapshot is taken at the latest when the log has grown by this fraction (1/16) of its disk.
 pub const SNAPSHOTS_PER_DISK: u64 = 16;
+/// Shortest time for which a [`Quota`] is assumed. Only another failed write can show that it still exists.
+const QUOTA_LIFETIME: Duration = Duration::from_secs(600);
 
 /// A directory's file system, and the bytes that the server keeps free on it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskUse {
     pub space: Space,
     pub reserve: u64,
+}
+
+/// A limit that the file system does not report: a write has failed although there seemed to be space.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Quota {
+    /// Size of the server's snapshots and segments on that disk after the failure.
+    pub bytes: u64,
+    pub hit_at: Instant,
+}
+
+impl Quota {
+    pub fn is_outdated(self, now: Instant) -> bool {
+        now.since(self.hit_at) >= QUOTA_LIFETIME
+    }
 }
 
 /// Bytes that are missing on the log's file system, and on that of the snapshots if it is another one.

@@ -5,7 +5,7 @@ use super::lock::DirectoryLock;
 use super::{Disk, DiskFile, Entry, Space};
 use crate::error::{IoContext, OpenError};
 use crate::format::{BLOCK, zeros};
-use rustix::fs::{fstatfs, statvfs};
+use rustix::fs::{fstatfs, statfs, statvfs};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
@@ -136,7 +136,14 @@ fn probe_direct_io(path: &Path) -> io::Result<bool> {
 pub fn space_of(path: &Path) -> Option<Space> {
     let stats = statvfs(path).ok().filter(|stats| stats.f_blocks > 0)?;
     let [free, total] = [stats.f_bavail, stats.f_blocks].map(|blocks| blocks.saturating_mul(stats.f_frsize));
-    Some(Space { free, total, device: path.metadata().ok()?.dev() })
+    let device = if statfs(path).ok()?.f_type == libc::BTRFS_SUPER_MAGIC {
+        // Each subvolume has a device number of its own. `f_fsid` derives from the file system's UUID, and only its
+        // upper half varies with the subvolume. No device number has those bits set.
+        stats.f_fsid | u64::MAX << u32::BITS
+    } else {
+        path.metadata().ok()?.dev()
+    };
+    Some(Space { free, total, free_inodes: (stats.f_files > 0).then_some(stats.f_favail), device })
 }
 
 impl Disk for FsDisk {

@@ -31,7 +31,9 @@ pub struct Space {
     /// Without the blocks that only root may use.
     pub free: u64,
     pub total: u64,
-    /// Equal for directories of one file system.
+    /// Number of files that can still be created; `None` if the file system has no such limit.
+    pub free_inodes: Option<u64>,
+    /// Equal for directories of one file system, also in different subvolumes.
     pub device: u64,
 }
 

@@ -113,6 +113,8 @@ struct State {
     writes: u64,
     /// Limit on the sum of all file lengths; `u64::MAX` for none.
     capacity: u64,
+    /// The size that [`Disk::space`] reports instead of `capacity`.
+    reported_size: Option<u64>,
     /// Overwriting takes free space, too.
     is_copy_on_write: bool,
     /// Other programs take all free space at once, also space that is given back.
@@ -199,6 +201,11 @@ impl SimDisk {
     /// Limits the sum of all file lengths.
     pub fn set_capacity(&self, bytes: u64) {
         self.state().capacity = bytes;
+    }
+
+    /// Reports this size whatever the capacity is, which then acts as a quota that `df` does not show.
+    pub fn report_size(&self, bytes: u64) {
+        self.state().reported_size = Some(bytes);
     }
 
     /// With `is_copy_on_write`, overwriting needs as much free space as the write is long,
@@ -436,8 +443,9 @@ impl Content {
 impl Disk for SimDisk {
     fn space(&self) -> Option<Space> {
         let state = self.state();
-        let total = Some(state.capacity).filter(|capacity| *capacity != u64::MAX)?;
-        Some(Space { free: total.saturating_sub(state.used()), total, device: Arc::as_ptr(&self.state) as u64 })
+        let total = state.reported_size.or(Some(state.capacity)).filter(|capacity| *capacity != u64::MAX)?;
+        let device = Arc::as_ptr(&self.state) as u64;
+        Some(Space { free: total.saturating_sub(state.used()), total, free_inodes: None, device })
     }
 
     fn describe(&self, name: &str) -> String {

@@ -313,6 +313,11 @@ impl Log {
         match completion {
             Completion::Log(done) => {
                 self.report_failed_segment(&done);
+                if let Done::Write { result, .. } | Done::Prepared { result, .. } = &done
+                    && matches!(result, Err(WriteError::NoSpace))
+                {
+                    self.reserve.on_no_space(reserve::LOG_DISK);
+                }
                 let slow_before = self.writer.metrics().slow;
                 self.writer.on_completion(done);
                 if self.writer.metrics().slow > slow_before {

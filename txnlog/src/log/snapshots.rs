@@ -1,5 +1,6 @@
 //! The life cycle of a running server's snapshots, whether taken locally or received from the leader.
 
+use super::reserve::DATA_DISK;
 use super::{Log, LogEvent};
 use crate::driver::Completion;
 use crate::error::{LogFailed, OpenError, SnapshotError};
@@ -220,9 +221,17 @@ impl Log {
                 self.fail(LogFailed { operation, error: error.to_string(), durable: self.writer.durable() }, events);
             }
             Err(error) => {
+                if error.is_disk_full() {
+                    self.reserve.on_no_space(DATA_DISK);
+                }
                 match error {
                     Failure::Aborted => {}
                     _ if installed => self.reserve.install_hit_full_disk = error.is_disk_full(),
+                    // During a pause, the log would take the space that is about to be freed for the snapshot.
+                    _ if error.is_disk_full() && !self.reserve.snapshot_lacked_space => {
+                        self.reserve.snapshot_lacked_space = true;
+                        events.push(LogEvent::SnapshotNeeded);
+                    }
                     _ => self.reserve.pause_snapshots(now, self.log_config.retry_after),
                 }
                 self.snapshot_failed(zxid, SnapshotError::Other(error.to_string()), events);
@@ -249,7 +258,7 @@ impl Log {
             let interval = self.writer.segments_before(zxid).saturating_sub(self.writer.segments_before(*previous));
             self.writer.segments.set_segments_per_snapshot(interval);
         }
-        self.reserve.verified = Some(zxid);
+        self.reserve.on_snapshot_stored(now, zxid);
         self.snapshots.retain(|&snapshot| snapshot != zxid);
         self.snapshots.push(zxid);
         self.start_purge(now, zxid);

@@ -132,6 +132,8 @@ pub(crate) struct Segments {
     /// Number of attempts to make the next segment that have failed in a row.
     failures: u32,
     last_error: Option<String>,
+    /// True if the last attempt failed for lack of space.
+    lacked_space: bool,
 }
 
 impl Segments {
@@ -286,8 +288,11 @@ impl Segments {
             unreachable!("segment {segment:016x} was prepared without a request");
         };
         assert_eq!(header.sequence, segment, "one segment is prepared at a time");
+        let lacked_space = std::mem::replace(&mut self.lacked_space, result == Err(WriteError::NoSpace));
         self.next = match result {
             Ok(()) => Next::Ready(header),
+            // The log frees what it can before it permits another attempt, so no write has to be rejected yet.
+            Err(WriteError::NoSpace) if !lacked_space => Next::Wanted,
             Err(WriteError::NoSpace) => Next::NoSpace { retry_at: now.plus(retry_after) },
             Err(WriteError::Failed(error)) => {
                 self.failures += 1;
@@ -431,6 +436,15 @@ impl Segments {
     /// Returns the number and length of each segment, oldest first: the spare ones, then the log.
     pub(crate) fn lengths(&self) -> impl Iterator<Item = (u64, u64)> {
         self.retired.iter().copied().chain(self.chain.segments.iter().map(|segment| (segment.sequence, segment.len)))
+    }
+
+    /// Returns the size of all segments, with the next one.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        let next = match self.next {
+            Next::Preparing { header, .. } | Next::Ready(header) => header.len,
+            _ => self.chain.blank_len.unwrap_or(0),
+        };
+        next + self.lengths().map(|(_, len)| len).sum::<u64>()
     }
 
     /// Returns the number of segments that are kept for reuse.

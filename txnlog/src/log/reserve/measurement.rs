@@ -38,6 +38,11 @@ impl Measurement {
         self.log.zip(self.data).is_some_and(|(log, data)| log.device == data.device)
     }
 
+    /// Returns the size of all finished snapshots.
+    pub(super) fn snapshot_bytes(&self) -> u64 {
+        self.snapshot_lens.values().sum()
+    }
+
     /// Returns the bytes that a snapshot occupies: 0 if its file was not listed.
     pub(super) fn snapshot_len(&self, snapshot: &Zxid) -> u64 {
         self.snapshot_lens.get(snapshot).copied().unwrap_or(0)

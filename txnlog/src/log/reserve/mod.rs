@@ -1,5 +1,6 @@
-//! Maintains the [reserve of disk space](crate::space) of a running log. The disks are measured before each new segment
-//! and after each snapshot. If space is short, the next segment waits while `release` frees some.
+//! Maintains the [reserve of disk space](crate::space) of a running log. The disks are measured before each segment,
+//! after each snapshot, and after a write that found no space. If space is short, the next segment waits while
+//! `release` frees some.
 
 mod measurement;
 mod release;
@@ -12,7 +13,7 @@ use crate::background::Job;
 use crate::disk::Space;
 use crate::driver::Completion;
 use crate::format::BLOCK;
-use crate::space::{DiskUse, RESERVE_SEGMENTS, Shortage};
+use crate::space::{DiskUse, Quota, RESERVE_SEGMENTS, Shortage};
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +22,8 @@ use std::time::Duration;
 /// `LogConfig::retry_after`.
 const LONG_PAUSE_FACTOR: u32 = 10;
 // Indexes into `Reserve::disks`.
-const LOG_DISK: usize = 0;
-const DATA_DISK: usize = 1;
+pub(super) const LOG_DISK: usize = 0;
+pub(super) const DATA_DISK: usize = 1;
 /// Allowance for the header of a snapshot file, and for its padded end.
 const SNAPSHOT_OVERHEAD_BYTES: u64 = 2 * BLOCK as u64;
 
@@ -50,6 +51,11 @@ pub(super) struct Reserve {
     measure_at: Option<Instant>,
     /// The disks of the log and of the snapshots, as last measured.
     disks: [Option<DiskUse>; 2],
+    /// For each disk, true if a write has found no space since then.
+    has_failed_write: [bool; 2],
+    quotas: [Option<Quota>; 2],
+    /// True if a local snapshot has found no space, and none was stored since.
+    pub(super) snapshot_lacked_space: bool,
     /// Value of the last [`LogEvent::SpaceLow`].
     is_low: bool,
     /// Upper bound of the state's uncompressed size.
@@ -88,6 +94,18 @@ impl Reserve {
     pub(super) fn on_caught_up(&mut self) {
         self.incoming_bytes = None;
         self.install_hit_full_disk = false;
+    }
+
+    pub(super) fn on_no_space(&mut self, disk: usize) {
+        self.has_failed_write[disk] = true;
+        self.is_measurement_due = true;
+    }
+
+    pub(super) fn on_snapshot_stored(&mut self, now: Instant, zxid: Zxid) {
+        self.verified = Some(zxid);
+        self.snapshot_lacked_space = false;
+        // A quota may have been raised. It is safe to run into it again now, because older files can be deleted.
+        self.quotas = self.quotas.map(|quota| quota.filter(|quota| !quota.is_outdated(now)));
     }
 
     pub(super) fn pause_snapshots(&mut self, now: Instant, retry_after: Duration) {
@@ -210,7 +228,11 @@ impl Log {
 
     pub(super) fn on_measured(&mut self, now: Instant, measurement: &Measurement, events: &mut Vec<LogEvent>) {
         self.reserve.phase = Phase::Idle;
-        let shortage = self.update_disks(measurement);
+        // A measurement from before a failed write cannot explain it.
+        if self.reserve.is_measurement_due && self.reserve.has_failed_write.contains(&true) {
+            return;
+        }
+        let shortage = self.update_disks(now, measurement);
         let is_low = self.reserve.disks[LOG_DISK]
             .is_some_and(|disk| disk.space.free.saturating_sub(disk.reserve) < self.log_config.segment_bytes);
         if std::mem::replace(&mut self.reserve.is_low, is_low) != is_low {
@@ -240,8 +262,33 @@ impl Log {
         local.max(self.reserve.incoming_bytes.unwrap_or(0)).saturating_add(SNAPSHOT_OVERHEAD_BYTES)
     }
 
+    /// Updates the quotas, and returns the space of each disk as far as its quota and its inodes let the server use it.
+    fn usable_space(&mut self, now: Instant, measurement: &Measurement, reserves: [u64; 2]) -> [Option<Space>; 2] {
+        let segment = self.log_config.segment_bytes;
+        let mut has_failed = std::mem::take(&mut self.reserve.has_failed_write);
+        let mut stored = [self.writer.segments.disk_bytes(), measurement.snapshot_bytes()];
+        let mut unfinished = [0, measurement.unfinished_bytes];
+        if measurement.is_one_disk() {
+            has_failed = [has_failed.contains(&true); 2];
+            stored = [stored.iter().sum(); 2];
+            unfinished = [measurement.unfinished_bytes; 2];
+        }
+        [(LOG_DISK, measurement.log), (DATA_DISK, measurement.data)].map(|(disk, space)| {
+            let (space, quota) = (space?, &mut self.reserve.quotas[disk]);
+            // Each inode is good for one segment, so the reserve of bytes is one of inodes, too.
+            let free = space.free_inodes.map_or(space.free, |inodes| space.free.min(inodes.saturating_mul(segment)));
+            let used = stored[disk] + unfinished[disk];
+            if has_failed[disk] && free >= reserves[disk] {
+                *quota = Some(Quota { bytes: used, hit_at: now });
+            }
+            // Files that have outgrown a quota show that it was raised.
+            quota.take_if(|quota| stored[disk] > quota.bytes + segment);
+            Some(Space { free: quota.map_or(free, |quota| free.min(quota.bytes.saturating_sub(used))), ..space })
+        })
+    }
+
     /// Stores the measured space. Returns the bytes that are missing for the reserve and the next segment.
-    fn update_disks(&mut self, measurement: &Measurement) -> Shortage {
+    fn update_disks(&mut self, now: Instant, measurement: &Measurement) -> Shortage {
         let (snapshot, segment) = (self.next_snapshot_bytes(measurement), self.log_config.segment_bytes);
         let combined_reserve = snapshot.saturating_add(RESERVE_SEGMENTS * segment);
         let (log_reserve, data_reserve) = if measurement.is_one_disk() {
@@ -249,15 +296,16 @@ impl Log {
         } else {
             (RESERVE_SEGMENTS * segment, snapshot)
         };
+        let [log, data] = self.usable_space(now, measurement, [log_reserve, data_reserve]);
         let disk = |space: Option<Space>, reserve| space.map(|space| DiskUse { space, reserve });
-        self.reserve.disks = [disk(measurement.log, log_reserve), disk(measurement.data, data_reserve)];
+        self.reserve.disks = [disk(log, log_reserve), disk(data, data_reserve)];
         let missing = |space: Option<Space>, needed: u64| space.map_or(0, |space| needed.saturating_sub(space.free));
         let log_shortage =
-            missing(measurement.log, log_reserve.saturating_add(self.writer.segments.bytes_wanted(&self.log_config)));
+            missing(log, log_reserve.saturating_add(self.writer.segments.bytes_wanted(&self.log_config)));
         let written = measurement.unfinished_bytes.min(snapshot);
         match measurement.is_one_disk() {
             true => Shortage { log: log_shortage.saturating_sub(written), data: None },
-            false => Shortage { log: log_shortage, data: Some(missing(measurement.data, data_reserve - written)) },
+            false => Shortage { log: log_shortage, data: Some(missing(data, data_reserve - written)) },
         }
     }
 }

@@ -16,6 +16,10 @@ const LOG_TARGET: &str = "ringkeeper_txnlog::log::reserve";
 /// Shortest time between two warnings about low disk space.
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
+/// A new segment leaves 1/N of its size free beyond the snapshot's space, for a write to the audit log or a backup that
+/// has passed its own check, but was not measured yet.
+const SLACK_DIVISOR: u64 = 8;
+
 /// Reason why old snapshots were not removed to free space.
 #[derive(Debug)]
 pub enum ReleaseError {
@@ -48,8 +52,9 @@ impl Log {
             )
         };
         // A new segment may take the part of the reserve that is meant for segments, but not the snapshot's.
+        let segment = self.log_config.segment_bytes;
         let leaves_snapshot_space =
-            |release: &Release| release.shortage.log <= RESERVE_SEGMENTS * self.log_config.segment_bytes;
+            |release: &Release| release.shortage.log <= RESERVE_SEGMENTS * segment - segment / SLACK_DIVISOR;
         // The log that is retained for a learner is spared, unless that leaves no space for the next snapshot.
         let for_learner =
             self.retention.kept_after.map(|kept| plan(self.writer.segments_before(kept).min(obsolete_count)));

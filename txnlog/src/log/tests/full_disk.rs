@@ -19,7 +19,7 @@ fn write_on_a_full_disk_is_retried_in_order() {
         }
         bench.settle();
         assert_eq!((bench.log.durable(), bench.log.has_space()), (Zxid(5), false), "full, and not failed");
-        assert_eq!(bench.events.last(), Some(&LogEvent::SpaceAvailable(false)));
+        assert!(bench.events.ends_with(&[LogEvent::SpaceAvailable(false), LogEvent::SpaceLow(true)]));
         bench.settle_at(LATER);
         assert_eq!(bench.log.durable(), Zxid(5), "it is still full");
         bench.disk.set_capacity(u64::MAX);
@@ -57,8 +57,9 @@ fn log_closes_although_pending_writes_do_not_fit_on_the_disk() {
         let more = |bench: &mut Bench, zxid: u64| bench.log.append(Arc::new(batch(zxid - 1, &[3000])));
         (3..=20).for_each(|zxid| more(&mut bench, zxid));
         bench.settle();
-        // Nothing is committed, so the snapshot that could free space never begins.
+        // Nothing is committed, so the snapshot that could free space never begins. Both attempts wait for it.
         bench.settle_at(LATER);
+        bench.settle_at(Instant(2 * LATER.0));
         let durable = bench.log.durable();
         assert!(durable < Zxid(20) && !bench.log.has_space());
         let epochs = Epochs { accepted: Epoch(3), ..Epochs::default() };

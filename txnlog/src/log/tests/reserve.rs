@@ -41,6 +41,54 @@ fn a_small_disk_never_fills_and_keeps_as_much_as_fits() {
 }
 
 #[test]
+fn a_quota_is_respected_after_one_failed_write_until_it_is_outdated() {
+    // The first snapshot has to fit into what the last segment leaves.
+    let (mut bench, quota) = (Bench::new(&config(SEGMENT), KEEP_ALL), 20 * SEGMENT + SEGMENT / 2);
+    bench.disk.report_size(1 << 30);
+    bench.disk.set_capacity(quota);
+    bench.serve(200);
+    for _ in 0..100 {
+        bench.serve(3);
+        assert!((quota - 5 * SEGMENT..quota - SEGMENT).contains(&bench.disk.used()), "{:?}", bench.disk.names());
+    }
+    assert!(!bench.events.contains(&LogEvent::SpaceAvailable(false)));
+    bench.disk.set_capacity(u64::MAX);
+    bench.hand_over(500, Origin::Local);
+    bench.settle_at(Instant(3_600_000_000_000));
+    bench.serve(70);
+    assert!(bench.disk.used() > quota);
+}
+
+#[test]
+fn a_failed_overwrite_or_snapshot_frees_space_at_once() {
+    for (is_overwrite, is_quota) in [(true, false), (true, true), (false, false), (false, true)] {
+        let mut bench = Bench::new(&config(SEGMENT), KEEP_ALL);
+        if is_quota {
+            bench.disk.report_size(1 << 30);
+        }
+        bench.serve(73);
+        bench.snapshot(70, Origin::Local);
+        bench.disk.copy_on_write(true);
+        bench.disk.set_capacity(bench.disk.used());
+        if is_overwrite {
+            bench.log.append(Arc::new(batch(73, &[100])));
+        } else {
+            let head = SnapshotHead { zxid: Zxid(73), digest: 0, nodes: 0, sessions: 0, wall: WallMs(0) };
+            bench.log.begin_snapshot(head, Origin::Local).unwrap();
+            bench.log.push_snapshot_chunk(crate::snapshot::Chunk::State(vec![7; 1000]), true);
+        }
+        bench.settle();
+        assert_eq!(bench.oldest_segment(), 4, "overwrite: {is_overwrite}, quota: {is_quota}");
+        assert_eq!(bench.events.contains(&LogEvent::SnapshotNeeded), !is_overwrite);
+        // A shortage that the file system has reported ends as soon as it reports space.
+        bench.disk.set_capacity(1 << 30);
+        bench.log.schedule_measurement();
+        bench.settle();
+        assert_eq!(bench.log.reserve.is_half_free(), !is_quota);
+    }
+}
+
+#[test]
 fn a_start_on_a_full_disk_frees_space_behind_the_snapshot_that_it_has_loaded() {
     let mut bench = Bench::new(&config(SEGMENT), KEEP_ALL);
     bench.serve(70);
