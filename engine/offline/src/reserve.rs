@@ -13,6 +13,8 @@ use std::path::{Path, PathBuf};
 
 /// Margins are 1/N of a snapshot or segment.
 const MARGIN_DIVISOR: u64 = 4;
+/// An audit log below 1/N of a segment is not what keeps the server from creating one.
+const SMALL_AUDIT_LOG_DIVISOR: u64 = 16;
 
 /// Bytes that must stay free in a directory. The default is none.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -38,6 +40,12 @@ struct Sizes {
     growth: u64,
     /// One segment, or less on a small disk; 0 if the log is on another file system.
     segment: u64,
+    /// One segment, also on a small disk.
+    whole_segment: u64,
+    /// True if the server may depend on the space for a new segment.
+    needs_segment: bool,
+    /// Free bytes before the directories were listed.
+    free: u64,
 }
 
 impl Sizes {
@@ -48,16 +56,24 @@ impl Sizes {
         let lengths = |entries: &[Entry], is_wanted: fn(&str) -> bool| -> Vec<u64> {
             entries.iter().filter(|entry| is_wanted(&entry.name)).map(|entry| entry.len).collect()
         };
-        let segments = match ViewDisk::new(&server.log).list() {
-            Ok(entries) => lengths(&entries, |name| segment_sequence(name).is_some()),
+        let (segments, unfinished) = match ViewDisk::new(&server.log).list() {
+            Ok(entries) => (
+                lengths(&entries, |name| segment_sequence(name).is_some()),
+                lengths(&entries, |name| name.strip_suffix(".tmp").and_then(segment_sequence).is_some()).pop(),
+            ),
             // This user may not be allowed to list the directory.
-            Err(_) => vec![LogConfig::default().segment_bytes],
+            Err(_) => (vec![LogConfig::default().segment_bytes], None),
         };
+        let whole_segment = if log.device == target.device { *segments.last()? } else { 0 };
+        let is_allocating = unfinished.is_some_and(|len| len < whole_segment);
+        // With two segments, a snapshot frees one for reuse.
+        let needs_segment = segments.len() + usize::from(unfinished.is_some() && !is_allocating) < 2;
         // On a disk that holds only a few segments, the server keeps less than its full reserve.
         let snapshot_interval_bytes = log.total.min(target.total) / SNAPSHOTS_PER_DISK;
-        let segment = if log.device == target.device { snapshot_interval_bytes.min(*segments.last()?) } else { 0 };
+        let segment = snapshot_interval_bytes.min(whole_segment);
+        let log_sizes = Sizes { segment, whole_segment, needs_segment, free: target.free, ..Sizes::default() };
         if space_of(&server.data)?.device != target.device {
-            return Some(Sizes { segment, ..Sizes::default() });
+            return Some(log_sizes);
         }
         // If the directory cannot be listed, the snapshot is estimated from the log alone.
         let entries = ViewDisk::new(&server.data).list().unwrap_or_default();
@@ -65,7 +81,16 @@ impl Sizes {
         let growth = snapshot_interval_bytes.min(segments.iter().sum());
         // Listings are sorted by name, so the newest snapshot is the last.
         let snapshot = snapshots.pop().map_or(growth, |newest| newest + growth.min(newest) / MARGIN_DIVISOR);
-        Some(Sizes { snapshot, old_snapshots: snapshots.iter().sum(), growth, segment })
+        // A segment that fits may be created at any moment. Without old snapshots to delete, the next snapshot needs
+        // its space in addition.
+        let needs_segment = needs_segment || snapshots.is_empty() && (is_allocating || target.free >= whole_segment);
+        Some(Sizes { snapshot, old_snapshots: snapshots.iter().sum(), growth, needs_segment, ..log_sizes })
+    }
+
+    /// Returns the bytes of [`Reserve::minimum`].
+    fn minimum(&self, server: &Directories) -> u64 {
+        let unfinished = if self.snapshot > 0 { unfinished_snapshot_bytes(&server.data) } else { 0 };
+        self.snapshot.saturating_sub(self.old_snapshots + unfinished) + self.segment / MARGIN_DIVISOR
     }
 }
 
@@ -85,12 +110,32 @@ impl Reserve {
         Reserve { dir: dir.to_owned(), bytes: snapshot + segment / MARGIN_DIVISOR, max_bytes, snapshot_dir }
     }
 
-    /// Returns the reserve for the audit log and temporary files. It is below the threshold at which the server deletes
-    /// old files, so that happens before these writes are rejected.
+    /// Returns the reserve for temporary files. It is below the threshold at which the server deletes old files, so
+    /// that happens before these writes are rejected.
     pub fn minimum(server: &Directories, dir: &Path) -> Reserve {
-        let Sizes { snapshot, old_snapshots, segment, .. } = Sizes::estimate(server, dir).unwrap_or_default();
-        let unfinished = if snapshot > 0 { unfinished_snapshot_bytes(&server.data) } else { 0 };
-        let bytes = snapshot.saturating_sub(old_snapshots + unfinished) + segment / MARGIN_DIVISOR;
+        Reserve::fixed(dir, Sizes::estimate(server, dir).unwrap_or_default().minimum(server))
+    }
+
+    /// Fails unless the audit log may grow by `added` bytes now, to `len`. It never gives space back, so beyond the
+    /// [minimum](Reserve::minimum) it leaves a segment that the server depends on.
+    ///
+    /// Returns a larger reserve for cheaper checks, which suffices whichever files the server deletes meanwhile; `None`
+    /// if the server has no log yet.
+    pub fn check_audit_log(server: &Directories, dir: &Path, added: u64, len: u64) -> io::Result<Option<Reserve>> {
+        let Some(sizes) = Sizes::estimate(server, dir) else { return Ok(None) };
+        let is_small = len < sizes.whole_segment / SMALL_AUDIT_LOG_DIVISOR;
+        let segment = if sizes.needs_segment && !is_small { sizes.whole_segment } else { 0 };
+        let reserve = Reserve::fixed(dir, sizes.minimum(server) + segment);
+        // The space must be free both before and after the listing. Otherwise a file that is created or deleted in
+        // between would count twice.
+        if reserve.bytes > 0 && sizes.free < reserve.bytes.saturating_add(added) {
+            return Err(reserve.error());
+        }
+        reserve.check(added)?;
+        Ok(Some(Reserve::fixed(dir, sizes.snapshot + sizes.whole_segment + sizes.segment / MARGIN_DIVISOR)))
+    }
+
+    fn fixed(dir: &Path, bytes: u64) -> Reserve {
         Reserve { dir: dir.to_owned(), bytes, max_bytes: bytes, snapshot_dir: None }
     }
 
@@ -123,15 +168,16 @@ impl Reserve {
 
     /// Fails like a full disk unless `added` more bytes may be written.
     pub fn check(&self, added: u64) -> io::Result<()> {
-        if self.shortage(added) == 0 {
-            return Ok(());
-        }
+        if self.shortage(added) == 0 { Ok(()) } else { Err(self.error()) }
+    }
+
+    fn error(&self) -> io::Error {
         let (dir, mib) = (self.dir.display(), self.bytes.div_ceil(1 << 20));
         let message = format!(
             "not enough disk space: {dir} is on the server's file system, whose last {mib} MiB are reserved for the \
              server; free some space, or use another file system"
         );
-        Err(io::Error::new(ErrorKind::StorageFull, message))
+        io::Error::new(ErrorKind::StorageFull, message)
     }
 
     /// Returns a writer that checks before each write, because the server writes meanwhile.

@@ -96,6 +96,51 @@ fn a_learner_makes_space_for_the_snapshot_or_reports_its_disk() {
 }
 
 #[test]
+fn a_short_audit_log_is_written_on_a_disk_with_one_segment() {
+    let Some((mut server, _volume)) = prepare(&[("log.segment.bytes", "10485760")]) else { return };
+    let file = server.data_dir().join("audit.log");
+    server.configure(&[("audit.enable", "true"), ("audit.file", file.to_str().unwrap())]);
+    server.restart();
+    Client::connect(server.addr()).create("/audited", b"", 0).unwrap();
+    wait_until("the record", || fs::read_to_string(&file).unwrap().contains("/audited"));
+}
+
+#[test]
+fn a_server_keeps_a_reserve_of_inodes() {
+    let Some((mut server, volume)) = prepare(&[("snapSizeLimitInKb", "-1")]) else { return };
+    server.restart();
+    write(&server, MIB);
+    volume.limit_inodes(5);
+    write(&server, 10 * MIB);
+}
+
+#[test]
+fn a_backup_keeps_its_share_of_a_disk_that_another_program_fills() {
+    let mut server = Server::prepare(Target::Ringkeeper, &[SMALL_SEGMENTS]);
+    let Some(volume) = mount(&server, 64) else { return };
+    server.restart();
+    let (data, backup) = (server.data_dir(), server.data_dir().join("backup"));
+    let run = || ringkeeper(&[&"backup", &data, &backup, &"--keep", &"7d"]);
+    let size = || fs::read_dir(&backup).unwrap().map(|file| file.unwrap().metadata().unwrap().len()).sum::<u64>();
+    for (mib, kept_mib) in [(2, 2), (8, 4)] {
+        wait_until("the backup has grown", || {
+            write(&server, 5 * MIB / 4);
+            run().status == Some(0) && size() >= mib * MIB
+        });
+        write(&server, mib * MIB);
+        // A running server would free space, too.
+        server.stop();
+        let (before, ballast) = (size(), volume.fill(MIB / 8));
+        let output = run();
+        assert!(output.status != Some(0) && output.err.contains("reserved for the server"), "{output:?}");
+        assert!(size() >= kept_mib * MIB && (size() < before) == (kept_mib < mib), "{before} to {}", size());
+        fs::remove_file(ballast).unwrap();
+        server.restart();
+    }
+    json_object(&[&"restore", &backup, &"--verify"]);
+}
+
+#[test]
 fn backups_leave_the_server_a_reserve() {
     let Some((mut server, volume)) = prepare(&[]) else { return };
     server.restart();
@@ -129,13 +174,33 @@ fn a_downloaded_snapshot_leaves_the_server_a_reserve() {
 }
 
 #[test]
-fn a_backup_whose_backlog_does_not_fit_continues_from_a_snapshot() {
+fn a_small_backup_whose_backlog_does_not_fit_keeps_its_history_and_recovers() {
     let Some((mut server, _volume)) = prepare(&[("autopurge.snapRetainCount", "100")]) else { return };
     server.restart();
     let (data, backup) = (server.data_dir(), server.data_dir().join("backup"));
+    let run = || ringkeeper(&[&"backup", &data, &backup, &"--keep", &"7d"]);
+    write(&server, MIB / 8);
+    let first = json_object(&[&"backup", &data, &backup]);
+    write(&server, 8 * MIB);
+    wait_until("a run succeeds", || run().status == Some(0));
+    json_object(&[&"restore", &backup, &"--verify", &"--to-zxid", &first["reaches_zxid"].as_str().unwrap()]);
+}
+
+#[test]
+fn a_large_backup_whose_backlog_does_not_fit_continues_from_a_snapshot() {
+    let settings = [SMALL_SEGMENTS, ("snapSizeLimitInKb", "-1"), ("4lw.commands.whitelist", "*,csnp")];
+    let mut server = Server::prepare(Target::Ringkeeper, &settings);
+    let Some(_volume) = mount(&server, 32) else { return };
+    server.restart();
+    let (mut client, mut rng) = (Client::connect(server.addr()), Rng::new(1));
+    (0..22).for_each(|_| drop(client.create("/random-", &rng.bytes(100_000), 2).unwrap()));
+    let (data, backup) = (server.data_dir(), server.data_dir().join("backup"));
     let mut warnings = String::new();
-    for bytes in [MIB / 8, 8 * MIB] {
+    for bytes in [MIB / 8, 9 * MIB] {
         write(&server, bytes);
+        let before = server.metric("cnt_snapshottime");
+        server.query("csnp");
+        wait_until("another snapshot", || server.metric("cnt_snapshottime") > before);
         wait_until("a run succeeds", || {
             let output = ringkeeper(&[&"backup", &data, &backup, &"--keep", &"7d"]);
             warnings += &output.err;

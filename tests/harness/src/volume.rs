@@ -42,6 +42,16 @@ impl Volume {
         space.f_bavail * space.f_frsize
     }
 
+    /// Lets only this many more files be created.
+    pub fn limit_inodes(&self, free: u64) {
+        let space = rustix::fs::statvfs(&self.path).unwrap();
+        let options = CString::new(format!("nr_inodes={}", space.f_files - space.f_ffree + free)).unwrap();
+        let target = c_path(&self.path);
+        // SAFETY: the strings outlive the call.
+        checked(unsafe { libc::mount(null(), target.as_ptr(), null(), libc::MS_REMOUNT, options.as_ptr().cast()) })
+            .unwrap();
+    }
+
     /// Adds a file that leaves only `free` bytes, and returns its path.
     pub fn fill(&self, free: u64) -> PathBuf {
         let ballast = self.path.join("ballast");

@@ -9,8 +9,7 @@ use std::time::{Duration, Instant};
 
 /// The reserve is estimated from directory listings, which are too expensive for every write.
 const ESTIMATE_LIFETIME: Duration = Duration::from_secs(1);
-/// Bytes after which the estimate is renewed sooner. The first one of a new server reserves nothing, because there is
-/// no log yet, and a small disk can fill within its lifetime.
+/// Bytes after which the estimate is renewed sooner, because the snapshots of a busy server can grow quickly.
 const MAX_BYTES_PER_ESTIMATE: usize = 1 << 20;
 
 pub(super) struct SpaceCheck {
@@ -19,11 +18,20 @@ pub(super) struct SpaceCheck {
     /// Time of the last estimate, and the disk space that the server needed then.
     estimate: Option<(Instant, Reserve)>,
     bytes_since_estimate: usize,
+    /// Length of the file at the start, plus all records since. Rotation frees no space, so it does not reset this.
+    len: u64,
 }
 
 impl SpaceCheck {
     pub(super) fn new(server_dirs: Directories, file: &Path) -> SpaceCheck {
-        SpaceCheck { server_dirs, audit_dir: directory_of(file).to_owned(), estimate: None, bytes_since_estimate: 0 }
+        let len = file.metadata().map_or(0, |metadata| metadata.len());
+        SpaceCheck {
+            server_dirs,
+            audit_dir: directory_of(file).to_owned(),
+            estimate: None,
+            bytes_since_estimate: 0,
+            len,
+        }
     }
 
     /// Fails unless this many bytes may be written.
@@ -32,31 +40,45 @@ impl SpaceCheck {
             at.elapsed() < ESTIMATE_LIFETIME && reserve.shortage(bytes as u64) == 0
         };
         self.bytes_since_estimate += bytes;
+        self.len += bytes as u64;
         if self.bytes_since_estimate < MAX_BYTES_PER_ESTIMATE && self.estimate.as_ref().is_some_and(allows) {
             return Ok(());
         }
         // Only a fresh estimate may reject a write: a snapshot may since have used the space reserved for it.
-        let reserve = Reserve::minimum(&self.server_dirs, &self.audit_dir);
-        let result = reserve.check(bytes as u64);
-        self.estimate = Some((Instant::now(), reserve));
+        self.estimate = None;
         self.bytes_since_estimate = 0;
-        result
+        let reserve = Reserve::check_audit_log(&self.server_dirs, &self.audit_dir, bytes as u64, self.len)?;
+        self.estimate = reserve.map(|reserve| (Instant::now(), reserve));
+        Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringkeeper_core::ids::Zxid;
     use ringkeeper_txnlog::format::segment_name;
+    use ringkeeper_txnlog::snapshot::snapshot_name;
+    use std::fs::{self, File};
 
     #[test]
-    fn an_estimate_from_before_the_first_segment_does_not_allow_a_full_disk() {
+    fn space_is_left_for_a_second_segment_whatever_the_last_estimate_was() {
         let tmp = tempfile::tempdir().unwrap();
         let dir = tmp.path();
         let dirs = Directories { data: dir.to_owned(), log: dir.to_owned() };
         let mut space = SpaceCheck::new(dirs, &dir.join("audit.log"));
         space.check(100).unwrap();
-        std::fs::write(dir.join(segment_name(1)), [0; 4096]).unwrap();
-        assert!(space.check(usize::MAX / 2).is_err());
+        // The files are sparse, and larger than the free space.
+        let len = 1 << 43;
+        let create = |sequence| File::create(dir.join(segment_name(sequence))).unwrap().set_len(len).unwrap();
+        File::create(dir.join(snapshot_name(Zxid(1)))).unwrap();
+        create(1);
+        space.len = len;
+        assert!(space.check(100).is_err());
+        create(2);
+        // This passes, unless the disk is nearly full.
+        let _ = space.check(100);
+        fs::remove_file(dir.join(segment_name(1))).unwrap();
+        assert!(space.check(100).is_err());
     }
 }

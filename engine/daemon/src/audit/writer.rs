@@ -18,8 +18,9 @@ const LOG_TARGET: &str = "ringkeeper::audit";
 /// than the record itself. A crash loses the records that still wait. The file is not fsynced, so a power failure can
 /// lose more.
 const BATCH_DELAY: Duration = Duration::from_millis(2);
-/// Buffered lines are written as soon as they exceed this size.
-const FLUSH_BYTES: usize = 1 << 20;
+/// Buffered lines are written as soon as they exceed this size. The server does not see a write between its check for
+/// space and its completion, so it must fit into the slack that the smallest log segment leaves.
+const FLUSH_BYTES: usize = 64 << 10;
 /// Minimum time between messages about lost records.
 const LOSS_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 

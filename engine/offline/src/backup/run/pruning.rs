@@ -3,9 +3,11 @@
 use super::{DataFile, Run};
 use crate::reserve::{Reserve, is_disk_full};
 use ringkeeper_core::ids::{WallMs, Zxid};
+use ringkeeper_txnlog::disk::space_of;
 
-/// Old chains are deleted only if that frees at least 1/N of the shortage. Otherwise other files have caused it.
-const MIN_GAIN_DIVISOR: u64 = 4;
+/// Early deletion leaves a backup at least 1/N of its disk. A smaller one is not what fills the disk, and the fault
+/// that does may be the reason why its history is needed.
+const PROTECTED_SHARE_DIVISOR: u64 = 16;
 /// Space beyond the reserve that the first retry asks for. Each further one doubles it.
 const FIRST_RETRY_BYTES: u64 = 64 << 10;
 
@@ -37,7 +39,8 @@ impl Run<'_> {
     }
 
     /// Deletes expired chains, and then more until `wanted_bytes` bytes can be written. Returns true if anything was
-    /// deleted. The newest chain always stays, so the space may still be lacking. Does nothing without `keep_from`.
+    /// deleted. The newest chain and the protected share stay, so the space may still be lacking. Does nothing without
+    /// `keep_from`.
     pub(super) fn prune(&mut self, wanted_bytes: u64) -> anyhow::Result<bool> {
         let Some(keep_from) = self.keep_from else { return Ok(false) };
         let mut has_deleted = false;
@@ -51,8 +54,26 @@ impl Run<'_> {
         Ok(has_deleted)
     }
 
-    /// As [`Run::delete_before`], with a warning, for states that have not expired yet.
+    /// Returns the size below which the backup is not pruned early.
+    fn protected_bytes(&self) -> u64 {
+        space_of(&self.dir.path).map_or(u64::MAX, |space| space.total / PROTECTED_SHARE_DIVISOR)
+    }
+
+    /// Returns the newest snapshot that has the protected size together with the files after it.
+    fn oldest_protected_snapshot(&self) -> Option<Zxid> {
+        let mut missing = self.protected_bytes();
+        let newest_first = self.inventory.obsolete_files(Zxid(u64::MAX));
+        let oldest = newest_first.into_iter().find(|file| {
+            missing = missing.saturating_sub(self.dir.disk_bytes(*file));
+            missing == 0
+        })?;
+        self.inventory.snapshots.iter().copied().rfind(|snapshot| *snapshot <= oldest.last())
+    }
+
+    /// As [`Run::delete_before`], with a warning, for states that have not expired yet. Spares the protected share.
     fn delete_early(&mut self, oldest_kept: Zxid) -> anyhow::Result<bool> {
+        let Some(protected) = self.oldest_protected_snapshot() else { return Ok(false) };
+        let oldest_kept = oldest_kept.min(protected);
         let has_deleted = self.delete_before(oldest_kept)?;
         if has_deleted {
             (self.warn)(format!(
@@ -66,7 +87,8 @@ impl Run<'_> {
 
     /// Skips to a newer snapshot of the server, for a newest chain that has no space to grow. Otherwise every later run
     /// would fail, too. Deletes the states before that snapshot. Returns false if nothing was deleted: without
-    /// `keep_from`, if no snapshot could be fetched, or if that would not help.
+    /// `keep_from`, if no snapshot could be fetched, if that would not help, or if the older states are
+    /// protected. In the last case this run fails, and the next one continues from the snapshot.
     pub(super) fn replace_newest_chain(&mut self) -> anyhow::Result<bool> {
         let (chain, reserve) = (self.inventory.newest_chain(), &self.dir.reserve);
         let may_help = self.keep_from.is_some() && reserve.bytes > 0 && reserve.shortage(0) <= self.sizes.log;
@@ -79,6 +101,10 @@ impl Run<'_> {
         // If this fails, the caller reports the full disk that led here.
         let Ok(zxid) = self.source.snapshot(chain.first(), &self.dir) else { return Ok(false) };
         self.record_snapshot(zxid)?;
+        if zxid > chain.last() {
+            let last = chain.last();
+            (self.warn)(format!("skipped the states between {last} and {zxid}, for which there is no disk space"));
+        }
         let has_deleted = self.delete_early(zxid)?;
         self.anchor.take_if(|anchor| anchor.span.last < zxid);
         Ok(has_deleted)
@@ -94,7 +120,7 @@ impl Run<'_> {
     }
 
     /// Returns the oldest snapshot to keep so that `wanted_bytes` bytes fit, or the newest if that is not enough.
-    /// Returns `None` if there is no shortage, or deleting would hardly help.
+    /// Returns `None` if there is no shortage.
     fn oldest_snapshot_to_keep(&self, wanted_bytes: u64) -> Option<Zxid> {
         let shortage = self.dir.reserve.shortage(wanted_bytes);
         if shortage == 0 {
@@ -109,7 +135,7 @@ impl Run<'_> {
                 return self.inventory.snapshots.iter().copied().find(|snapshot| *snapshot > file.last());
             }
         }
-        (freed >= self.dir.reserve.shortage(0) / MIN_GAIN_DIVISOR).then_some(newest)
+        Some(newest)
     }
 
     /// Deletes the files that only states before a snapshot need. Returns true if it deleted any. Deletes nothing
