@@ -1,7 +1,7 @@
 //! Situations that chance meets too rarely, forced: a plan made by hand, run with many seeds so that what happens at
 //! the same time differs.
 
-use crate::plan::{Fault, Forgets, Founding, Limits, Mode, Permanent, Plan, Planned, Who, depose};
+use crate::plan::{Fault, Forgets, Founding, Limits, Mode, Permanent, Plan, Planned, Script, Who, depose};
 use crate::trace::{MS, Seen, Time};
 use crate::world::{Outcome, World};
 use ringkeeper_core::defect::{Defect, Defects};
@@ -368,6 +368,10 @@ pub const SCENARIOS: &[Scenario] = &[
     force("three voters become five", &["voters added"], five_of_three),
     force("the leader is started alone for a while", &["server that ran standalone"], run_alone),
     force("few servers reach the one with the longest history", &["leader established"], longest_history_reaches_few),
+    force("a lock holder is delayed, reads slowly, and then freezes", &["frozen client expired"], blocked_client),
+    force("znodes change during a long setWatches", &["watch events of a long request"], long_set_watches),
+    force("znodes change during a long multiRead", &["watch events of a long request"], long_multi_read),
+    force("the leader restarts while a disk hangs", &["leader elected despite a hung disk"], restart_with_hung_disk),
     force("wall clocks jump by an hour", &["acknowledged writes"], |plan| {
         for n in 0..4 {
             at(plan, 200 + n * 200, Fault::SetWallClock(Who::Leader, 3_600_000 * (1 - 2 * (n as i64 % 2))));
@@ -388,6 +392,31 @@ pub fn damage(seed: u64, servers: usize, bug: InjectedBug) -> Result<Outcome, St
     plan.faults_end = 200 * MS;
     let mut world = World::new(plan);
     catch(|| world.run_damaged(servers))
+}
+
+/// Runs a script on healthy servers with the default timeouts.
+fn run_script(plan: &mut Plan, script: Script) {
+    *plan = Plan { mode: Mode::Safety, degradation: None, script: Some(script), ..Plan::of(plan.seed, Mode::Degraded) };
+    plan.limits = Limits { voters: 3, session_timeout: 4_000 * MS, net_delay: 50_000, ..plan.limits };
+    plan.clients = 2;
+}
+
+fn blocked_client(plan: &mut Plan) {
+    run_script(plan, Script::BlockedClient);
+}
+
+fn long_set_watches(plan: &mut Plan) {
+    run_script(plan, Script::LongSetWatches);
+    plan.budgets.frontend = 100;
+}
+
+fn long_multi_read(plan: &mut Plan) {
+    run_script(plan, Script::LongMultiRead);
+    plan.budgets.frontend = 100;
+}
+
+fn restart_with_hung_disk(plan: &mut Plan) {
+    run_script(plan, Script::RestartWithHungDisk);
 }
 
 fn far_founder(plan: &mut Plan) {
@@ -530,6 +559,11 @@ pub const BUGS: &[Bug] = &[
     forced("alone in the old ensemble", Defect::StandaloneKeepsId, run_alone),
     forced("observers promise early", Defect::ObserversAcceptEarly, candidates_die),
     forced("observers cut back by followers", Defect::ObserverAheadTruncated, observers_change_followers),
+    forced("frozen client renewed", Defect::FrozenClientRenewed, blocked_client),
+    forced("delayed client expires", Defect::DelayedClientExpires, blocked_client),
+    forced("watches restored late", Defect::WatchesRestoredLate, long_set_watches),
+    forced("multiRead sets watches late", Defect::MultiReadWatchesLate, long_multi_read),
+    forced("absence taken for a slow disk", Defect::AbsenceTakenForSlowDisk, restart_with_hung_disk),
     bug("voters change within an epoch", Defect::VotersChangeWithinEpoch, Mode::Membership),
     bug("new voters insisted on", Defect::NoFallbackVoters, Mode::Membership),
     bug("members answered early", Defect::MembersAnsweredEarly, Mode::Membership),

@@ -10,7 +10,7 @@ use crate::trace::{MS, Time};
 use crate::world::{Carried, World};
 pub use requests::any_members;
 use requests::{Asked, Restoring};
-use responses::Watching;
+pub(crate) use responses::{Kind, Watching};
 use ringkeeper_core::ids::{SessionId, Zxid};
 use ringkeeper_txnlog::sim::Rng;
 use std::collections::VecDeque;

@@ -120,8 +120,8 @@ impl Client {
             if self.is_shared && self.rng.percent(BURSTS) {
                 return self.send_burst(world, wire);
             }
-            // A restore would bring back what a degraded ensemble has expired.
-            let restores = world.plan.degradation.is_none();
+            // A restore would bring back what a degraded ensemble has expired, or undo the steps of a script.
+            let restores = world.plan.degradation.is_none() && world.plan.script.is_none();
             let what = self.next_members(world).or_else(|| restores.then(|| self.next_of_restore(world))?);
             let what = what.unwrap_or_else(|| self.choose());
             return self.submit(world, wire, what);

@@ -358,7 +358,7 @@ fn error_of_step(body: &[u8]) -> i32 {
 
 /// Kinds of watches, as a client lists them when it reconnects.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// On a node that existed.
     Data,
     /// On one that did not.
@@ -381,16 +381,16 @@ impl Kind {
 /// Watches of a client, and the events that it must receive: one for each watch, for a change that happened, before the
 /// client sees anything newer; after a reconnect, events for the changes made meanwhile.
 #[derive(Default)]
-pub(super) struct Watching {
+pub(crate) struct Watching {
     /// Watches, and the zxid of the answer that left each.
     armed: BTreeMap<(String, Kind), Zxid>,
     /// Last zxid that the client had seen before it reconnected, until the new server has confirmed the watches.
-    pub(super) replaying: Option<Zxid>,
+    pub(crate) replaying: Option<Zxid>,
 }
 
 impl Watching {
     /// Notes a watch that an answer of this zxid has left.
-    pub(super) fn arm(&mut self, path: &str, kind: Kind, at: Zxid) {
+    pub(crate) fn arm(&mut self, path: &str, kind: Kind, at: Zxid) {
         // To the server these two are one.
         match kind {
             Kind::Data => self.armed.remove(&(path.to_owned(), Kind::Exists)),
@@ -406,7 +406,7 @@ impl Watching {
     }
 
     /// Checks an event that has come. `zxid` is that of the change, or none for events after a reconnect.
-    pub(super) fn fired(&mut self, check: &Check, event: EventType, path: &str, zxid: Option<Zxid>) {
+    pub(crate) fn fired(&mut self, check: &Check, event: EventType, path: &str, zxid: Option<Zxid>) {
         let mut used = false;
         for kind in Kind::ALL.into_iter().filter(|kind| kind.is_triggered_by(event)) {
             let Some(since) = self.armed.remove(&(path.to_owned(), kind)) else { continue };
@@ -432,7 +432,7 @@ impl Watching {
 
     /// Checks an answer that shows the state of this zxid: the events of all watched changes through it must have come
     /// before.
-    pub(super) fn seen(&self, check: &Check, through: Zxid) {
+    pub(crate) fn seen(&self, check: &Check, through: Zxid) {
         if self.replaying.is_some() {
             return;
         }
@@ -444,7 +444,7 @@ impl Watching {
 
     /// Checks the moment at which the server knows the watches again: the events of all changes made while the client
     /// was away must have come.
-    pub(super) fn replayed(&mut self, check: &Check, at: Zxid) {
+    pub(crate) fn replayed(&mut self, check: &Check, at: Zxid) {
         let Some(seen) = self.replaying.take() else { return };
         for ((path, kind), since) in &mut self.armed {
             let view = check.states.view(path, at);

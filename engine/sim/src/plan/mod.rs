@@ -40,6 +40,15 @@ impl Mode {
     }
 }
 
+/// Steps with checks of their own, which a scenario runs among the usual clients.
+#[derive(Clone, Copy, Debug)]
+pub enum Script {
+    BlockedClient,
+    LongSetWatches,
+    LongMultiRead,
+    RestartWithHungDisk,
+}
+
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The seed that this was drawn from; what happens by chance at run time is drawn from it, too.
@@ -50,6 +59,7 @@ pub struct Plan {
     pub faults: Vec<Planned>,
     /// The fault of [`Mode::Degraded`].
     pub degradation: Option<Degradation>,
+    pub script: Option<Script>,
     /// Faults that stay for good once the others have ended.
     pub permanent: Vec<Permanent>,
     /// Time after the beginning of `permanent` at which all servers lose power once more: then a leader has to be found
@@ -160,6 +170,7 @@ impl Plan {
             limits,
             faults,
             degradation: None,
+            script: None,
             permanent,
             late_blackout,
             faults_end,

@@ -5,7 +5,8 @@ use crate::client::Client;
 use crate::plan::Planned;
 use crate::server::Output;
 use crate::trace::{MS, Time, US};
-use ringkeeper_core::ids::ConnId;
+use ringkeeper_core::frontend::Frontend;
+use ringkeeper_core::ids::{ConnId, Instant};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_node::Clock as _;
 use std::collections::{BTreeMap, VecDeque};
@@ -72,6 +73,7 @@ impl World {
         let executor = process.executor_of(conn);
         let (frontend, tree) = process.executors[executor].event_loop.prepare_reads();
         if !frontend.accepts_input(conn) && matches!(wire.to_server.front(), Some((_, Carried::Bytes(_)))) {
+            frontend.delayed(conn);
             self.queue.at(now + MS, Event::ToServer(number));
             return;
         }
@@ -97,13 +99,37 @@ impl World {
             let Some(wire) = self.wires.of(at, life, conn) else { continue };
             self.trace.note(self.now, &[7, at as u64, wire as u64]);
             self.trace.content(&bytes);
-            if !bytes.is_empty() {
+            if let Some(unread) = &mut self.wires.get(wire).unread {
+                unread.extend(bytes);
+                self.read_output(wire, 0);
+            } else if !bytes.is_empty() {
                 self.push_to_client(wire, DELAY, Carried::Bytes(bytes));
             }
             if close {
                 self.push_to_client(wire, DELAY, Carried::Closed);
             }
         }
+    }
+
+    /// Takes up to `most` bytes of a connection's [`Wire::unread`] output, and reports the rest to its server.
+    pub(super) fn read_output(&mut self, wire: usize, most: usize) -> Vec<u8> {
+        let unread = self.wires.get(wire).unread.get_or_insert_default();
+        let read = unread.drain(..most.min(unread.len())).collect();
+        let left = unread.len();
+        self.with_frontend(wire, |frontend, conn, _, _| frontend.unsent(conn, left));
+        read
+    }
+
+    /// Acts as the socket layer of a connection's server.
+    pub(super) fn with_frontend(&mut self, wire: usize, call: impl FnOnce(&mut Frontend, ConnId, Instant, &Tree)) {
+        let Wire { server: at, life, conn, .. } = *self.wires.get(wire);
+        let now = self.servers[at].clock.read(self.now).now();
+        let process = self.servers[at].process(life).expect("the server runs");
+        let executor = process.executor_of(conn);
+        let (frontend, tree) = process.executors[executor].event_loop.prepare_reads();
+        call(frontend, conn, now, &tree);
+        drop(tree);
+        self.wake_executor(at, executor);
     }
 
     pub(super) fn client_acts(&mut self, name: usize) {
@@ -168,6 +194,8 @@ pub struct Wire {
     pub conn: ConnId,
     pub to_server: VecDeque<(Time, Carried)>,
     pub to_client: VecDeque<(Time, Carried)>,
+    /// Output that waits at the server, if a script decides when it is read.
+    pub unread: Option<Vec<u8>>,
 }
 
 /// All connections, the ended ones included.
@@ -182,7 +210,7 @@ impl Wires {
     pub fn add(&mut self, client: usize, server: usize, life: u32, conn: ConnId) -> usize {
         let number = self.all.len();
         let (to_server, to_client) = (VecDeque::new(), VecDeque::new());
-        self.all.push(Wire { client, server, life, conn, to_server, to_client });
+        self.all.push(Wire { client, server, life, conn, to_server, to_client, unread: None });
         self.by_conn.insert((server, life, conn.frontend, conn.slot, conn.generation), number);
         number
     }

@@ -17,7 +17,7 @@ use ringkeeper_core::jute::{Create, OpCode, ReplyHeader, Request};
 use ringkeeper_core::zab::RoleChange;
 
 const CONTAINER: &str = "/locks";
-const LOCK: &str = "/locks/held";
+pub(super) const LOCK: &str = "/locks/held";
 const TTL: &str = "/ttl";
 const LOOK: Time = 20 * MS;
 /// Silence after which a server ends a link.
@@ -95,7 +95,7 @@ impl World {
     }
 
     /// Connects a client that creates a lock, its container and a TTL znode, and then is silent. Returns its connection.
-    fn create_lock(&mut self, at: usize, fills_snapshot: bool) -> usize {
+    pub(super) fn create_lock(&mut self, at: usize, fills_snapshot: bool) -> usize {
         // The first client ignores the responses, since this is not its connection.
         let wire = self.connect(0, at).expect("all servers run");
         self.push_to_server(wire, Carried::Bytes(codec::handshake(None, Zxid::ZERO, 1, false)));
@@ -115,7 +115,7 @@ impl World {
         wire
     }
 
-    fn exists(&self, path: &str) -> bool {
+    pub(super) fn exists(&self, path: &str) -> bool {
         self.check.states.view(path, self.check.order.last()).is_some()
     }
 

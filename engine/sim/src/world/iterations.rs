@@ -430,6 +430,9 @@ const LOOK: Time = 10 * MS;
 impl World {
     /// Runs the plan to its end.
     pub fn run(&mut self) {
+        if let Some(script) = self.plan.script {
+            self.run_script(script);
+        }
         match self.plan.degradation {
             Some(degradation) => self.run_degraded(degradation),
             None => self.run_until(self.plan.faults_end),

@@ -8,6 +8,7 @@ mod inject;
 mod iterations;
 mod links;
 mod members;
+mod scripts;
 mod server;
 mod stalls;
 
