@@ -173,7 +173,16 @@ impl<R: BufRead> LogReader<R> {
                 Some(format!("incomplete transaction of {len} bytes ({read_len} bytes were read)"))
             }
         };
+        // A crash leaves the zeros of the preallocated file, or nothing, where the trailer and the next transaction were
+        // to go.
+        let is_overwritten = |bytes: &[u8]| {
+            let end = len.and_then(|len| bytes.get(PREFIX_LEN + len..)?.first_chunk::<2>());
+            end.is_some_and(|end| !end.contains(&0))
+        };
         let Some(next) = self.find_next_intact(offset, &mut consumed)? else {
+            if is_overwritten(&consumed) && self.end_zxid > self.snapshot_zxid {
+                return Err(self.input.corrupt_at(offset, "the end of the log is overwritten".to_owned()));
+            }
             self.end = Some(reason.map_or(LogEnd::Clean, |reason| LogEnd::Torn { offset, reason }));
             return Ok(());
         };
@@ -203,8 +212,9 @@ impl<R: BufRead> LogReader<R> {
         while rest.len() > PREFIX_LEN {
             let Some((adler, len)) = parse_prefix(rest) else { return false };
             let Some((payload, [trailer, after @ ..])) = rest[PREFIX_LEN..].split_at_checked(len) else {
-                // A torn transaction was never acknowledged. Unlike garbage, it begins with a checksum of 32 bits.
-                return u32::try_from(adler).is_ok();
+                // A torn transaction was never acknowledged. Unlike garbage, it begins with a checksum of 32 bits,
+                // and unlike complete ones behind a corrupt length, it lacks its trailer.
+                return u32::try_from(adler).is_ok() && rest.last() != Some(&TRAILER);
             };
             match identify(payload, adler, last.saturating_add(1)) {
                 Some(zxid) if *trailer == TRAILER && last < zxid && zxid <= self.snapshot_zxid => last = zxid,

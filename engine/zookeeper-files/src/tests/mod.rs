@@ -423,6 +423,8 @@ fn corrupt_end_of_a_log_is_ignored_only_if_the_snapshot_covers_all_of_it() {
         ("one of two covered", 3, vec![corrupt(3), corrupt(4)], false),
         ("then a torn write", 3, vec![corrupt(3), intact(4)[..40].to_vec()], true),
         ("then garbage", 4, vec![corrupt(3), vec![0x55; 500]], false),
+        ("then a corrupt length", 3, vec![corrupt(3), flipped(4, 9), corrupt(5)], false),
+        ("overwritten", 2, vec![intact(3)[..40].to_vec(), vec![0xA5; 500]], false),
         ("then a hole", 3, vec![corrupt(3), vec![0; 50], corrupt(5)], false),
         ("before a new epoch", EPOCH, vec![corrupt(3)], true),
         ("in a new epoch", EPOCH, vec![corrupt(EPOCH + 1)], false),
