@@ -168,7 +168,7 @@ fn reaper_spares_a_znode_that_replaced_a_container() {
         server.call(client, &create(&format!("{path}/x"), b"", 0)).unwrap();
         server.call(client, &delete(&format!("{path}/x"), -1)).unwrap();
     }
-    server.pass(Duration::from_secs(1));
+    (0..50).for_each(|_| server.pass(Duration::from_millis(20)));
     server.sync();
     let last = paths.last().unwrap();
     assert!(server.tree.get(&paths[0]).is_none() && server.tree.get(last).is_some(), "some go with each tick");
