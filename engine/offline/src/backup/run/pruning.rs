@@ -86,9 +86,10 @@ impl Run<'_> {
     }
 
     /// Skips to a newer snapshot of the server, for a newest chain that has no space to grow. Otherwise every later run
-    /// would fail, too. Deletes the states before that snapshot. Returns false if nothing was deleted: without
-    /// `keep_from`, if no snapshot could be fetched, if that would not help, or if the older states are
-    /// protected. In the last case this run fails, and the next one continues from the snapshot.
+    /// would fail, too. Deletes the states before that snapshot, unless they are protected.
+    ///
+    /// Returns true if this run may continue from the snapshot. If nothing could be deleted, only the next one does:
+    /// the failure raises the alert, and the gap is still filled if the operator frees space in time.
     pub(super) fn replace_newest_chain(&mut self) -> anyhow::Result<bool> {
         let (chain, reserve) = (self.inventory.newest_chain(), &self.dir.reserve);
         let may_help = self.keep_from.is_some() && reserve.bytes > 0 && reserve.shortage(0) <= self.sizes.log;
@@ -98,8 +99,9 @@ impl Run<'_> {
         let Some(server_dirs) = &self.server_dirs else { return Ok(false) };
         // The old chain is about to be deleted, so it does not count.
         self.dir.reserve = Reserve::for_backups(server_dirs, &self.dir.path);
+        let was_skipped = self.anchor.take_if(|anchor| anchor.span.last < chain.first()).is_some();
         // If this fails, the caller reports the full disk that led here.
-        let Ok(zxid) = self.source.snapshot(chain.first(), &self.dir) else { return Ok(false) };
+        let Ok(zxid) = self.source.snapshot(chain.first(), &self.dir) else { return Ok(was_skipped) };
         self.record_snapshot(zxid)?;
         if zxid > chain.last() {
             let last = chain.last();
@@ -107,7 +109,7 @@ impl Run<'_> {
         }
         let has_deleted = self.delete_early(zxid)?;
         self.anchor.take_if(|anchor| anchor.span.last < zxid);
-        Ok(has_deleted)
+        Ok(has_deleted || was_skipped)
     }
 
     /// Returns the newest snapshot up to this time. Unreadable ones are skipped, so that older files are kept instead.
