@@ -25,7 +25,8 @@ pub fn free_port() -> u16 {
 fn is_ours(port: u16) -> bool {
     static SHARED: OnceLock<File> = OnceLock::new();
     let shared = SHARED.get_or_init(|| {
-        let path = std::env::temp_dir().join("ringkeeper-test-ports");
+        // Each user has a file, because that of another one cannot be opened for writing.
+        let path = std::env::temp_dir().join(format!("ringkeeper-test-ports-{}", rustix::process::geteuid().as_raw()));
         File::options().create(true).truncate(false).read(true).write(true).open(path).unwrap()
     });
     let (kind, whence) = (libc::F_WRLCK as libc::c_short, libc::SEEK_SET as libc::c_short);
