@@ -183,7 +183,8 @@ fn a_small_backup_whose_backlog_does_not_fit_keeps_its_history_and_recovers() {
     let first = json_object(&[&"backup", &data, &backup]);
     write(&server, 8 * MIB);
     wait_until("a run succeeds", || run().status == Some(0));
-    json_object(&[&"restore", &backup, &"--verify", &"--to-zxid", &first["reaches_zxid"].as_str().unwrap()]);
+    let (restored, oldest) = (server.dir().join("restored"), first["reaches_zxid"].as_str().unwrap());
+    json_object(&[&"restore", &backup, &restored, &"--to-zxid", &oldest]);
 }
 
 #[test]
