@@ -11,6 +11,10 @@ use std::time::{Duration, Instant};
 const ESTIMATE_LIFETIME: Duration = Duration::from_secs(1);
 /// Bytes after which the estimate is renewed sooner, because the snapshots of a busy server can grow quickly.
 const MAX_BYTES_PER_ESTIMATE: usize = 1 << 20;
+/// A new shortage must last for this many checks. The attempt to allocate a segment that does not fit takes all free
+/// space for a moment.
+const SHORTAGE_CHECKS: u32 = 50;
+const SHORTAGE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) struct SpaceCheck {
     server_dirs: Directories,
@@ -20,6 +24,8 @@ pub(super) struct SpaceCheck {
     bytes_since_estimate: usize,
     /// Length of the file at the start, plus all records since. Rotation frees no space, so it does not reset this.
     len: u64,
+    /// Number of consecutive checks that have found a shortage, up to `SHORTAGE_CHECKS`.
+    failed_checks: u32,
 }
 
 impl SpaceCheck {
@@ -31,10 +37,11 @@ impl SpaceCheck {
             estimate: None,
             bytes_since_estimate: 0,
             len,
+            failed_checks: 0,
         }
     }
 
-    /// Fails unless this many bytes may be written.
+    /// Fails unless this many bytes may be written. Blocks for about a second when a shortage begins.
     pub(super) fn check(&mut self, bytes: usize) -> io::Result<()> {
         let allows = |(at, reserve): &(Instant, Reserve)| {
             at.elapsed() < ESTIMATE_LIFETIME && reserve.shortage(bytes as u64) == 0
@@ -47,7 +54,14 @@ impl SpaceCheck {
         // Only a fresh estimate may reject a write: a snapshot may since have used the space reserved for it.
         self.estimate = None;
         self.bytes_since_estimate = 0;
-        let reserve = Reserve::check_audit_log(&self.server_dirs, &self.audit_dir, bytes as u64, self.len)?;
+        let reserve = loop {
+            match Reserve::check_audit_log(&self.server_dirs, &self.audit_dir, bytes as u64, self.len) {
+                Err(_) if self.failed_checks < SHORTAGE_CHECKS => self.failed_checks += 1,
+                result => break result?,
+            }
+            std::thread::sleep(SHORTAGE_CHECK_INTERVAL);
+        };
+        self.failed_checks = 0;
         self.estimate = reserve.map(|reserve| (Instant::now(), reserve));
         Ok(())
     }
