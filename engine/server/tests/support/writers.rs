@@ -74,29 +74,42 @@ impl Writers {
     /// Stops the clients after their last responses. Their sessions stay open.
     pub fn stop(self) -> Written {
         self.shared.stop.store(true, Ordering::Relaxed);
-        Written(self.threads.into_iter().map(|thread| thread.join().expect("a client has failed")).collect())
+        let writers = self.threads.into_iter().map(|thread| thread.join().expect("a client has failed"));
+        let written = Written(Arc::new(Mutex::new(writers.collect())));
+        let writers = Arc::downgrade(&written.0);
+        // On a busy machine, the servers may need more than the session timeout to become equal.
+        thread::spawn(move || {
+            while let Some(writers) = writers.upgrade() {
+                for writer in writers.lock().unwrap().iter_mut() {
+                    // The test may have stopped this client's server.
+                    let _ = writer.client.exists("/", false);
+                }
+                thread::sleep(Duration::from_secs(1));
+            }
+        });
+        written
     }
 }
 
 /// Clients that have stopped.
-pub struct Written(Vec<Writer>);
+pub struct Written(Arc<Mutex<Vec<Writer>>>);
 
 impl Written {
     /// Checks that a server has exactly the acknowledged writes, and the ephemeral nodes.
     pub fn check(&self, addr: SocketAddr) {
         let mut client = Client::connect(addr);
         client.sync("/").unwrap();
-        for Writer { path, alive, created, changes, client: owner, .. } in &self.0 {
+        for Writer { path, alive, created, changes, client: owner, .. } in self.0.lock().unwrap().iter() {
+            assert_eq!(client.exists(alive, false).unwrap().ephemeral_owner, owner.session, "{addr}: {alive}");
             let found = client.exists(path, false).unwrap();
             // One child is the ephemeral node.
             assert_eq!((found.num_children, found.version), (*created + 1, *changes), "{addr}: {path}");
-            assert_eq!(client.exists(alive, false).unwrap().ephemeral_owner, owner.session, "{addr}: {alive}");
         }
         client.close();
     }
 
     pub fn count(&self) -> i32 {
-        self.0.iter().map(|writer| writer.created + writer.changes).sum()
+        self.0.lock().unwrap().iter().map(|writer| writer.created + writer.changes).sum()
     }
 }
 
