@@ -156,7 +156,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The TLS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Clients or peers will reject the certificate once it or its intermediate CA has expired; `ringkeeper status` names which. Replace the file that contains it (ssl.keyStore.location or ssl.quorum.keyStore.location), and send SIGHUP."
+          description: "Clients or peers will reject the certificate once it or its intermediate CA has expired; `ringkeeper status` names which. Replace the file that contains it (the server log names it), and send SIGHUP."
 
       # Many CRLs last only hours or days, so the server compares the time that is left with the CRL's validity.
       - alert: RingkeeperCrlExpires

@@ -39,7 +39,9 @@ impl ClientTls {
         let store = |store_name| store_in_properties(&property, store_name);
         let trust_store = store("trustStore")
             .ok_or("TLS needs zookeeper.ssl.trustStore.location, with the CA certificates that verify the servers")?;
-        Ok(Some(ClientTls { trust_stores: vec![trust_store], key_store: store("keyStore"), local_server: None }))
+        let for_role = store("client.keyStore").filter(|store| !store.path.as_os_str().is_empty());
+        let key_store = for_role.or_else(|| store("keyStore"));
+        Ok(Some(ClientTls { trust_stores: vec![trust_store], key_store, local_server: None }))
     }
 
     /// Reads the stores, and builds the configuration.
@@ -76,7 +78,7 @@ impl ClientTls {
     }
 }
 
-/// Returns the `trustStore` or the `keyStore` in the properties of ZooKeeper's client.
+/// Returns a store, such as `trustStore`, from the properties of ZooKeeper's client.
 pub(crate) fn store_in_properties<'a>(property: impl Fn(&str) -> Option<&'a str>, store_name: &str) -> Option<Store> {
     let get = |name: &str| property(&format!("zookeeper.ssl.{store_name}.{name}"));
     let location = get("location")?;

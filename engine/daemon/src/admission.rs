@@ -11,6 +11,7 @@ pub(crate) fn rules(config: &Config) -> Option<AdmissionRules> {
     Some(AdmissionRules {
         verify_accepted: tls.is_none_or(|tls| tls.verify_accepted),
         verify_connected: tls.is_none_or(|tls| tls.verify_connected),
+        has_client_certificates: tls.is_some_and(|tls| tls.client_key_store.is_some()),
         server_names: pattern.map(|text| server_names(text).expect("the configuration has checked the pattern")),
         own_hosts: ensemble.me().peer.iter().map(|(host, _)| host.clone()).collect(),
     })

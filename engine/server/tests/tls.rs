@@ -97,6 +97,69 @@ fn subjects_of_certificates_are_identities() {
 }
 
 #[test]
+fn stores_for_one_role_replace_the_shared_ones_in_the_server_and_in_commands() {
+    let clients = TlsFiles::new();
+    let app = clients.ca.issue_client_only("app", &[]);
+    let (client_store, clients_ca) = (clients.path("client.pem"), clients.path("ca.pem"));
+    let secure = TlsServer::start(&[
+        ("ssl.server.trustStore.location", &clients_ca),
+        ("ssl.client.keyStore.location", &client_store),
+        ("client.certReload", "true"),
+    ]);
+    secure.server.assert_logged(&["WARN", "ssl.client.keyStore.location"]);
+    let servers = &secure.tls_files.ca;
+    assert!(secure.try_connect(servers, Some(&app)).is_ok());
+    assert!(secure.try_connect(servers, Some(&servers.issue("app"))).is_err());
+
+    clients.write("client.pem", &app.pem);
+    secure.server.wait_for("client certificate of CN=app");
+    let [key, ca] = ["server.pem", "ca.pem"].map(|name| secure.tls_files.path(name));
+    let stores = format!(
+        "zookeeper.ssl.keyStore.location={key}\nzookeeper.ssl.trustStore.location={ca}\n\
+         zookeeper.ssl.client.keyStore.location={client_store}\n"
+    );
+    let port = secure.addr.port();
+    clients.write("zoo.cfg", &format!("{stores}secureClientPort={port}\nsecureClientPortAddress=127.0.0.1"));
+    clients.write("client.cfg", &format!("{stores}zookeeper.client.secure=true"));
+    let (address, properties) = (secure.addr.to_string(), clients.path("client.cfg"));
+    for mut cli in [
+        command(&[&"cli", &"-s", &clients.path("zoo.cfg")]),
+        command(&[&"cli", &"-s", &address, &"--client-configuration", &properties]),
+    ] {
+        let output = run(cli.arg("whoami"));
+        assert!(output.out.contains("CN=app"), "{}{}", output.out, output.err);
+    }
+
+    clients.write("ca.pem", &servers.pem());
+    wait_until("the trust store is reloaded", || secure.try_connect(servers, Some(&servers.issue("app"))).is_ok());
+    assert!(secure.try_connect(servers, Some(&app)).is_err());
+}
+
+#[test]
+fn unknown_tls_settings_only_warn_and_typos_get_a_suggestion() {
+    let files = TlsFiles::new();
+    let unset = "ssl.client.keyStore.location=\nssl.quorum.server.trustStore.type=";
+    files.write("zoo.cfg", &format!("dataDir={}\n{unset}", files.path("data")));
+    for (name, message) in [
+        ("ssl.truststore.location", "did you mean ssl.trustStore.location?"),
+        ("ssl.quorum.clientauth", "did you mean ssl.quorum.clientAuth?"),
+        ("ssl.server.keyStore.password", "did you mean ssl.keyStore.password?"),
+        ("metricsProvider.ssl.keystore.type", "did you mean metricsProvider.ssl.keyStore.type?"),
+        ("admin.forcehttps", "did you mean admin.forceHttps?"),
+        ("ssl.anything", "is not a known setting"),
+        ("ssl.sslProvider", "Java's TLS provider"),
+        ("ssl.client.keyStore.password", "is a secret"),
+        ("ssl.server.trustStore.password", "is a secret"),
+        ("ssl.quorum.client.keyStore.password", "is a secret"),
+        ("ssl.quorum.server.trustStore.password", "is a secret"),
+    ] {
+        let output = run(&mut command(&[&"config", &files.path("zoo.cfg"), &"--set", &format!("{name}=hunter2")]));
+        let text = output.out + &output.err;
+        assert!(output.status == Some(0) && text.contains(message) && !text.contains("hunter2"), "{name}: {text}");
+    }
+}
+
+#[test]
 fn subject_alternative_names_are_identities_if_configured() {
     let secure = TlsServer::start(&[
         ("ssl.x509.clientCertIdType", "SAN"),

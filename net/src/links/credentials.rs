@@ -18,6 +18,9 @@ pub struct AdmissionRules {
     pub verify_accepted: bool,
     /// The certificate of a peer that this server connects to must be for its host.
     pub verify_connected: bool,
+    /// Servers connect with separate client certificates, so the extended key usage does not distinguish them from
+    /// applications.
+    pub has_client_certificates: bool,
     /// Pattern that the names of all servers match. An unlisted server with such a name may connect from any address.
     pub server_names: Option<Regex>,
     /// Hosts in this server's own entry.
@@ -62,10 +65,27 @@ impl Credentials {
 
     /// Checks the certificate's extended key usage. `verified_entry`: the hosts of the peer's entry, if it connects
     /// from the address in that entry.
-    pub(crate) fn check_usage(&self, rules: &AdmissionRules, verified_entry: Option<&[String]>) -> Result<(), String> {
+    pub(crate) fn check_usage(
+        &self,
+        rules: &AdmissionRules,
+        is_listed: bool,
+        verified_entry: Option<&[String]>,
+    ) -> Result<(), String> {
         let Some(certificate) = self.certificate.as_ref().filter(|certificate| !certificate.has_server_auth) else {
             return Ok(());
         };
+        if rules.has_client_certificates {
+            // The names decide, unless their check is off. For an unlisted peer, the source address is not enough: an
+            // application may have a client certificate for its own host.
+            if is_listed || rules.server_names.is_some() || !rules.verify_accepted {
+                return Ok(());
+            }
+            return Err(format!(
+                "it is not a member, and its certificate ({}) lacks the extended key usage serverAuth: set \
+                 quorum.auth.serverNameRegex to admit new servers by name",
+                certificate.subject
+            ));
+        }
         // The server with the highest ID only opens connections, so ensembles exist in which it lacks serverAuth.
         let is_member = verified_entry.is_some_and(|hosts| certificate.verify_hosts(hosts).is_ok());
         if is_member && rules.server_names.is_none() {
@@ -138,19 +158,25 @@ mod tests {
 
     fn rules(pattern: Option<&str>) -> AdmissionRules {
         let server_names = pattern.map(|pattern| Regex::new(pattern).unwrap());
-        AdmissionRules { verify_accepted: true, verify_connected: true, server_names, own_hosts: Vec::new() }
+        AdmissionRules {
+            verify_accepted: true,
+            verify_connected: true,
+            has_client_certificates: false,
+            server_names,
+            own_hosts: Vec::new(),
+        }
     }
 
     #[test]
     fn only_a_member_at_its_own_address_may_lack_server_auth() {
         for usages in [&[][..], &[Any], &[ServerAuth, ClientAuth]] {
-            assert_eq!(credentials(&["zk1"], usages).check_usage(&rules(None), None), Ok(()));
+            assert_eq!(credentials(&["zk1"], usages).check_usage(&rules(None), true, None), Ok(()));
         }
         let (client, zk1, zk2) = (credentials(&["zk1"], &[ClientAuth]), ["zk1".to_owned()], ["zk2".to_owned()]);
-        assert_eq!(client.check_usage(&rules(None), Some(&zk1)), Ok(()));
-        assert!(client.check_usage(&rules(None), Some(&zk2)).is_err());
-        assert!(client.check_usage(&rules(None), None).is_err());
-        assert!(client.check_usage(&rules(Some("zk1")), Some(&zk1)).is_err());
+        assert_eq!(client.check_usage(&rules(None), true, Some(&zk1)), Ok(()));
+        assert!(client.check_usage(&rules(None), true, Some(&zk2)).is_err());
+        assert!(client.check_usage(&rules(None), true, None).is_err());
+        assert!(client.check_usage(&rules(Some("zk1")), true, Some(&zk1)).is_err());
     }
 
     #[test]

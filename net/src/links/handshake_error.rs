@@ -87,7 +87,7 @@ pub(crate) enum HandshakeError {
     TlsTimeout,
     #[error(
         "the peer's certificate is for {presented_names}, but server {server} is at {address}: give it a \
-         certificate with that host as subjectAltName, correct its server.N entry, or see {setting}"
+         certificate with that host as subjectAltName, correct its server.N entry, or set {setting}=false"
     )]
     Certificate { server: u8, address: String, presented_names: String, setting: &'static str },
     #[error(

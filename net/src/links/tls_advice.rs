@@ -19,14 +19,15 @@ pub(crate) fn explain_tls_error(failure: &TlsError) -> String {
         }
         // A different CA with the same name shows up as a bad signature.
         Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
-            "the peer's certificate was issued by an untrusted CA: add the CA to ssl.quorum.trustStore.location, or \
-             give the peer another certificate"
+            "the peer's certificate was issued by an untrusted CA: add the CA to ssl.quorum.trustStore.location (for \
+             incoming connections, to ssl.quorum.server.trustStore.location if that is set), or give the peer another \
+             certificate"
         }
         Error::InvalidCertificate(
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. },
         ) => {
             "the peer's certificate must be valid for both server and client use (extended key usage serverAuth and \
-             clientAuth)"
+             clientAuth), or the peer needs a second one for clientAuth in ssl.quorum.client.keyStore.location"
         }
         Error::InvalidCertificate(cause) => rejection_advice(cause).unwrap_or("the peer's certificate was rejected"),
         Error::AlertReceived(Alert::CertificateExpired) => {
@@ -42,7 +43,7 @@ pub(crate) fn explain_tls_error(failure: &TlsError) -> String {
             | Alert::DecryptError,
         ) => {
             "the peer rejected this server's certificate: check that the CA is in the peer's \
-             ssl.quorum.trustStore.location, and see its log"
+             ssl.quorum.trustStore.location or ssl.quorum.server.trustStore.location, and see its log"
         }
         Error::PeerIncompatible(_) | Error::AlertReceived(Alert::HandshakeFailure | Alert::ProtocolVersion) => {
             "no protocol or cipher suite in common with the peer: compare ssl.quorum.enabledProtocols and \

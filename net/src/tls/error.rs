@@ -31,7 +31,8 @@ fn explain(error: &rustls::Error) -> String {
              only with TLS 1.3"
         }
         Error::InvalidCertificate(bad) => rejection_advice(bad).unwrap_or(
-            "the client's certificate was rejected; check that it, or its CA, is in ssl.trustStore.location",
+            "the client's certificate was rejected; check that it, or its CA, is in ssl.trustStore.location, or in \
+             ssl.server.trustStore.location if that is set",
         ),
         Error::AlertReceived(AlertDescription::UnknownCA | AlertDescription::CertificateUnknown) => {
             "the client rejected this server's certificate; check that the CA is in the client's trust store"

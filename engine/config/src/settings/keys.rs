@@ -66,6 +66,22 @@ keys! {
         .help("File that contains the trust store password. Takes precedence over ssl.trustStore.password.");
     SSL_TRUST_STORE_TYPE = Key::one_of("ssl.trustStore.type", Group::Tls, &["PEM", "PKCS12", "JKS", "BCFKS"]).or_derived("detected from the content").live()
         .help("Format of the trust store. See ssl.keyStore.type.");
+    SSL_CLIENT_KEY_STORE = Key::path("ssl.client.keyStore.location", Group::Tls).or_derived("ssl.keyStore.location").live()
+        .help("Key store with the client certificate that commands present on the client port, if they are given this configuration. The server only monitors its expiry. See docs/reference/certificates.md#separate-stores-for-each-role.");
+    SSL_CLIENT_KEY_STORE_PASSWORD = Key::text("ssl.client.keyStore.password", Group::Tls).secret().live()
+        .help("Password of the client key store, or of the encrypted private key in it.");
+    SSL_CLIENT_KEY_STORE_PASSWORD_PATH = Key::path("ssl.client.keyStore.passwordPath", Group::Tls).live()
+        .help("File that contains the client key store password. Takes precedence over ssl.client.keyStore.password.");
+    SSL_CLIENT_KEY_STORE_TYPE = Key::one_of("ssl.client.keyStore.type", Group::Tls, &["PEM", "PKCS12", "JKS", "BCFKS"]).or_derived("detected from the content").live()
+        .help("Format of the client key store. See ssl.keyStore.type.");
+    SSL_SERVER_TRUST_STORE = Key::path("ssl.server.trustStore.location", Group::Tls).or_derived("ssl.trustStore.location").live()
+        .help("Trust store for verifying client certificates. If it is set, ssl.trustStore.location is only for commands, which verify the servers with it. See docs/reference/certificates.md#separate-stores-for-each-role.");
+    SSL_SERVER_TRUST_STORE_PASSWORD = Key::text("ssl.server.trustStore.password", Group::Tls).secret().live()
+        .help("Password of the server trust store, if it is a PKCS12 or JKS file.");
+    SSL_SERVER_TRUST_STORE_PASSWORD_PATH = Key::path("ssl.server.trustStore.passwordPath", Group::Tls).live()
+        .help("File that contains the server trust store password. Takes precedence over ssl.server.trustStore.password.");
+    SSL_SERVER_TRUST_STORE_TYPE = Key::one_of("ssl.server.trustStore.type", Group::Tls, &["PEM", "PKCS12", "JKS", "BCFKS"]).or_derived("detected from the content").live()
+        .help("Format of the server trust store. See ssl.keyStore.type.");
     SSL_CLIENT_AUTH = Key::one_of("ssl.clientAuth", Group::Tls, &["need", "want", "none"]).or("need").live()
         .help("Whether clients must present a certificate from a trusted CA (mutual TLS). With `want` it is optional, but checked if presented; with `none` it is not requested. See docs/reference/authentication.md#client-certificates.");
     SSL_PROTOCOL = Key::text("ssl.protocol", Group::Tls).live()
@@ -123,6 +139,22 @@ keys! {
         .help("File that contains the trust store password. Takes precedence over ssl.quorum.trustStore.password.");
     QUORUM_TRUST_STORE_TYPE = Key::one_of("ssl.quorum.trustStore.type", Group::PeerTls, &["PEM", "PKCS12", "JKS", "BCFKS"]).or_derived("detected from the content").live()
         .help("Format of the trust store. See ssl.keyStore.type.");
+    QUORUM_CLIENT_KEY_STORE = Key::path("ssl.quorum.client.keyStore.location", Group::PeerTls).or_derived("ssl.quorum.keyStore.location").live()
+        .help("Key store for outgoing connections to other servers, and for commands that connect to the admin server. Its certificate needs only the extended key usage clientAuth. See docs/reference/certificates.md#separate-stores-for-each-role.");
+    QUORUM_CLIENT_KEY_STORE_PASSWORD = Key::text("ssl.quorum.client.keyStore.password", Group::PeerTls).secret().live()
+        .help("Password of the client key store, or of the encrypted private key in it.");
+    QUORUM_CLIENT_KEY_STORE_PASSWORD_PATH = Key::path("ssl.quorum.client.keyStore.passwordPath", Group::PeerTls).live()
+        .help("File that contains the client key store password. Takes precedence over ssl.quorum.client.keyStore.password.");
+    QUORUM_CLIENT_KEY_STORE_TYPE = Key::one_of("ssl.quorum.client.keyStore.type", Group::PeerTls, &["PEM", "PKCS12", "JKS", "BCFKS"]).or_derived("detected from the content").live()
+        .help("Format of the client key store. See ssl.keyStore.type.");
+    QUORUM_SERVER_TRUST_STORE = Key::path("ssl.quorum.server.trustStore.location", Group::PeerTls).or_derived("ssl.quorum.trustStore.location").live()
+        .help("Trust store for incoming connections from other servers and from admin server clients. If it is set, ssl.quorum.trustStore.location is only for outgoing connections. See docs/reference/certificates.md#separate-stores-for-each-role.");
+    QUORUM_SERVER_TRUST_STORE_PASSWORD = Key::text("ssl.quorum.server.trustStore.password", Group::PeerTls).secret().live()
+        .help("Password of the server trust store, if it is a PKCS12 or JKS file.");
+    QUORUM_SERVER_TRUST_STORE_PASSWORD_PATH = Key::path("ssl.quorum.server.trustStore.passwordPath", Group::PeerTls).live()
+        .help("File that contains the server trust store password. Takes precedence over ssl.quorum.server.trustStore.password.");
+    QUORUM_SERVER_TRUST_STORE_TYPE = Key::one_of("ssl.quorum.server.trustStore.type", Group::PeerTls, &["PEM", "PKCS12", "JKS", "BCFKS"]).or_derived("detected from the content").live()
+        .help("Format of the server trust store. See ssl.keyStore.type.");
     QUORUM_CLIENT_AUTH = Key::one_of("ssl.quorum.clientAuth", Group::PeerTls, &["need", "want", "none"]).or("need").live()
         .help("Whether connecting servers must present a certificate (mutual TLS). `need`: a certificate from a trusted CA is required. `want`: a certificate is optional, but must be from a trusted CA if presented. `none`: no certificate is requested.");
     QUORUM_PROTOCOL = Key::text("ssl.quorum.protocol", Group::PeerTls).live()
@@ -142,7 +174,7 @@ keys! {
     QUORUM_VERIFY_CLIENT_NAME = Key::bool("ssl.quorum.clientHostnameVerification", Group::PeerTls, "true").or_derived("ssl.quorum.hostnameVerification").live()
         .help("Verifies host names on incoming connections: the certificate must match the host of the server that the peer claims to be. For a server that is not a member, a name in the certificate must be, or resolve to, its source address.");
     QUORUM_CERT_RELOAD = Key::bool("sslQuorumReloadCertFiles", Group::PeerTls, "false").live()
-        .help("Reloads the ssl.quorum key store and trust store automatically when their files change. SIGHUP always reloads them. Established connections stay open.");
+        .help("Reloads the ssl.quorum key stores and trust stores automatically when their files change. SIGHUP always reloads them. Established connections stay open.");
     QUORUM_HANDSHAKE_TIMEOUT = Key::int("ssl.quorum.handshakeDetectionTimeoutMillis", Group::PeerTls, 10, 3_600_000, "5000").unit("ms").live()
         .help("Timeout for the TLS handshake with another server, on incoming and outgoing connections. The connection is closed if the handshake takes longer.");
 
@@ -329,7 +361,7 @@ keys! {
     ADMIN_PORT_UNIFICATION = Key::bool("admin.portUnification", Group::Operations, "false")
         .help("Makes the admin server accept both HTTP and HTTPS on its port, detected by the first byte. admin.forceHttps takes precedence.");
     ADMIN_NEED_CLIENT_AUTH = Key::bool("admin.needClientAuth", Group::Operations, "false")
-        .help("Requires HTTPS clients of the admin server to present a certificate from a CA in ssl.quorum.trustStore.location. With the header `Authorization: x509`, the certificate's subject identifies the caller, as it does on the client port.");
+        .help("Requires HTTPS clients of the admin server to present a certificate from a CA in the ssl.quorum trust store. With the header `Authorization: x509`, the certificate's subject identifies the caller, as it does on the client port.");
     ADMIN_CONSOLE = Key::bool("admin.console.enabled", Group::Operations, "true")
         .help("Serves the web console at /console/ on the admin server. A console user can read what a client with the same IP address, certificate and password could read.");
     ADMIN_CONSOLE_WRITE = Key::bool("admin.console.write", Group::Operations, "false")

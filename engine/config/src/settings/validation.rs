@@ -3,6 +3,7 @@
 use super::key_type::{ENV_PREFIX, Effect, Key, Kind, parse_int};
 use super::problem::{Problem, Problems};
 use super::{Setting, Source, keys, plausibility, reading, spelling, units};
+use ringkeeper_core::zookeeper_settings;
 
 /// Reports an unknown key. Outside the command line it is a warning, because ZooKeeper hands unknown keys on to Java
 /// and the key may have a meaning there. On the command line it is an error: the key can only be meant for this server.
@@ -73,12 +74,27 @@ pub(super) fn check_effect(given: &Setting, key: &Key, problems: &mut Problems) 
     match key.effect {
         Effect::Supported => {}
         _ if reading::is_default(given, key) => {}
+        Effect::Ignored(_) | Effect::Planned(_) if let Some(name) = intended_name(given, key) => {
+            problems.warn(Problem::new(given, "is not a known setting", format!("did you mean {name}?")));
+        }
         Effect::Ignored(reason) => problems.warn(Problem::new(given, format!("has no effect: {reason}"), "")),
         Effect::Planned(reason) => problems.warn(Problem::new(given, format!("has no effect yet: {reason}"), "")),
         Effect::Rejected(reason) => {
             problems.reject(Problem::new(given, format!("is not supported: {reason}"), "remove the setting"));
         }
     }
+}
+
+/// Returns the setting that a member of an ignored family is probably a misspelling of. The family's reason for having
+/// no effect would mislead then.
+fn intended_name(given: &Setting, key: &Key) -> Option<String> {
+    let name = given.name.strip_prefix("zookeeper.").unwrap_or(&given.name);
+    if !key.family || zookeeper_settings::find(name).is_some() {
+        return None;
+    }
+    // Only two of the four stores have their role in their name.
+    let name = name.replace(".server.key", ".key").replace(".client.trust", ".trust");
+    spelling::closest_match(&name, keys::all().filter(|key| !key.family).map(|key| key.name.to_owned()))
 }
 
 fn describe_expected(key: &Key) -> String {

@@ -36,7 +36,9 @@ const ONE_PORT: &str = "elections use the existing connections on the quorum por
 const CATCHING_UP: &str = "a lagging server catches up from the transaction log, unless the log is incomplete or a \
                            snapshot is cheaper; see ensemble.history.bytes";
 const OBSERVERS: &str = "observers always write a transaction log and snapshots, which is ZooKeeper's default";
-const JAVA_TLS: &str = "it applies only to Java's TLS implementation";
+const JAVA_TLS: &str = "it selects Java's TLS provider";
+/// The families with this reason make an unknown name a warning even on the command line, as scripts expect.
+const UNKNOWN_TLS: &str = "it is not a known setting";
 const KERBEROS: &str = "Kerberos tickets are verified with the key in the keytab, which needs no renewal";
 const ADMIN: &str = "the admin server always uses HTTP/1.1, and takes the client address from the connection";
 const THROTTLE: &str = "the server applies backpressure by not reading excess requests, so none becomes stale in a \
@@ -92,7 +94,7 @@ pub static KEYS: &[Key] = &[
         .no_effect("server certificates are matched against the hosts in the server.N entries"),
     text("ssl.quorum.context.supplier.class")
         .rejected("it names a Java class, whose trust rules Ringkeeper cannot apply"),
-    text("ssl.quorum.").prefix().no_effect(JAVA_TLS),
+    text("ssl.quorum.").prefix().no_effect(UNKNOWN_TLS),
     off_by_default(REVERSE_DNS).no_effect(
         "only IP addresses in client certificates are matched. Together with ssl.clientHostnameVerification, it is an \
          error",
@@ -105,8 +107,9 @@ pub static KEYS: &[Key] = &[
     on_by_default("ssl.hostnameVerification")
         .no_effect("it is a client-side setting: clients verify the server's host name"),
     text("ssl.handshakeDetectionTimeoutMillis").no_effect("see ssl.handshake.timeout.ms"),
-    text("ssl.").prefix().no_effect(JAVA_TLS),
-    on_by_default("fips-mode").no_effect("it selects Java's TLS provider"),
+    text("ssl.").prefix().no_effect(UNKNOWN_TLS),
+    text("ssl.sslProvider").no_effect(JAVA_TLS),
+    on_by_default("fips-mode").no_effect(JAVA_TLS),
     text("netty.").prefix().no_effect(JAVA_THREADS),
     // SASL and other identities
     text("quorum.auth.").prefix().no_effect(OBSOLETE),
@@ -200,6 +203,6 @@ pub static KEYS: &[Key] = &[
     text("metricsProvider.httpVersion").no_effect("metrics are always served over HTTP/1.1"),
     text("metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds")
         .no_effect("the time window of the quantiles in summaries cannot be configured"),
-    text("metricsProvider.ssl.").prefix().no_effect(JAVA_TLS),
+    text("metricsProvider.ssl.").prefix().no_effect(UNKNOWN_TLS),
     text("metricsProvider.").prefix().no_effect("ZooKeeper's Prometheus provider does not read it either"),
 ];

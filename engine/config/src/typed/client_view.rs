@@ -27,6 +27,8 @@ pub struct ClientView {
 #[derive(Debug)]
 pub struct PortStores {
     pub key_store: Store,
+    /// The store to present as a client: the one for that role, or else `key_store`.
+    pub client_key_store: Store,
     /// Both trust stores: the CA of the servers' certificates may be in either.
     pub trust_stores: Vec<Store>,
     pub is_tls_only: bool,
@@ -50,11 +52,14 @@ impl ClientView {
             std::fs::read(path).map_err(|error| format!("dynamicConfigFile={path}: {error}"))?;
         }
         let entries = Entries::read_and_apply(&mut settings);
-        let stores = |name: &str, is_tls_only: bool, needs_client_certificate: bool| {
+        let stores = |prefix: &str, is_tls_only: bool, needs_client_certificate: bool| {
             let store_named = |name: &str| store::build(&settings, name, &mut Problems::default());
             let trust_stores =
                 ["ssl.trustStore", "ssl.quorum.trustStore"].into_iter().filter_map(store_named).collect();
-            Some(PortStores { key_store: store_named(name)?, trust_stores, is_tls_only, needs_client_certificate })
+            let key_store = store_named(&format!("{prefix}keyStore"))?;
+            let client_key_store =
+                store_named(&format!("{prefix}client.keyStore")).unwrap_or_else(|| key_store.clone());
+            Some(PortStores { key_store, client_key_store, trust_stores, is_tls_only, needs_client_certificate })
         };
         let secure = settings.given(&keys::SECURE_CLIENT_PORT).map(|_| entries.secure_addresses(&settings));
         let needs_certificate = settings.is(&keys::SSL_CLIENT_AUTH, "need");
@@ -63,12 +68,12 @@ impl ClientView {
         let admin_uses_tls = is_https_only || settings.is_on(&keys::ADMIN_PORT_UNIFICATION);
         Ok(ClientView {
             client_stores: if clients_use_tls {
-                stores("ssl.keyStore", settings.is_tls_only(), needs_certificate)
+                stores("ssl.", settings.is_tls_only(), needs_certificate)
             } else {
                 None
             },
             admin_stores: if admin_uses_tls {
-                stores("ssl.quorum.keyStore", is_https_only, settings.is_on(&keys::ADMIN_NEED_CLIENT_AUTH))
+                stores("ssl.quorum.", is_https_only, settings.is_on(&keys::ADMIN_NEED_CLIENT_AUTH))
             } else {
                 None
             },

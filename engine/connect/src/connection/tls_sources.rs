@@ -51,7 +51,7 @@ impl Connection {
         };
         // Without a certificate of its own, the command presents the server's if the port requires one.
         let fallback_key_store =
-            stores.filter(|stores| stores.needs_client_certificate).map(|stores| stores.key_store.clone());
+            stores.filter(|stores| stores.needs_client_certificate).map(|stores| stores.client_key_store.clone());
         let local_server = stores.map(|stores| stores.key_store.clone());
         Ok(Some(ClientTls { trust_stores, key_store: self.client_key_store()?.or(fallback_key_store), local_server }))
     }
@@ -77,7 +77,10 @@ impl Connection {
         };
         // No flag takes a password, but the client properties may have one for the same file.
         let in_properties = |store_name| store_in_properties(|name| self.properties.get(name), store_name);
-        let known = ["trustStore", "keyStore"].into_iter().filter_map(in_properties).find(|store| store.path == path);
+        let known = ["trustStore", "client.keyStore", "keyStore"]
+            .into_iter()
+            .filter_map(in_properties)
+            .find(|store| store.path == path);
         Some(Store { setting, path, key_path: None, password: known.map_or(Password::None, |store| store.password) })
     }
 }

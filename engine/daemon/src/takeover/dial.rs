@@ -75,8 +75,10 @@ impl Dialler {
         }
         let certificate = stream.conn.peer_certificates().and_then(<[_]>::first);
         if verifies_host && let Some(certificate) = certificate {
-            let name_mismatch =
-                |names| io::Error::other(format!("its certificate is for {names} (ssl.quorum.hostnameVerification)"));
+            let name_mismatch = |names| {
+                let hint = "reissue it, or set ssl.quorum.hostnameVerification=false";
+                io::Error::other(format!("its certificate is for {names}: {hint}"))
+            };
             verify_hosts(certificate, &[host.to_owned()]).map_err(name_mismatch)?;
         }
         Ok((Box::new(stream), handle))

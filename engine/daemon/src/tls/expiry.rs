@@ -1,6 +1,8 @@
 //! The expiry of the certificates and CRLs that connections need, and when it calls for a warning.
 
-use ringkeeper_config::{PeerKind, Tls};
+use super::loading::OwnPaths;
+use super::self_check::Role;
+use ringkeeper_config::{PeerKind, Store, Tls};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_credentials::certificate::{certificate_info, java_name};
 use ringkeeper_host::date;
@@ -22,6 +24,8 @@ pub struct Expiry {
     /// Subject of the certificate, or issuer of the CRL.
     name: String,
     peer_kind: PeerKind,
+    /// `Client` only on the path of a separate client certificate.
+    role: Role,
     /// The setting with its source, for the log.
     setting: String,
     warn_from: WallMs,
@@ -38,15 +42,31 @@ pub(super) enum Kind {
 }
 
 impl Expiry {
-    /// Returns the expiry of each certificate on the path, and of each CRL in use.
-    pub(super) fn all(tls: &Tls, path: &OwnPath, revocations: Option<&Revocations>, now: WallMs) -> Vec<Expiry> {
+    /// Returns the expiry of each certificate on the paths, and of each CRL in use. [`Expiries`] removes duplicates.
+    pub(super) fn all(tls: &Tls, paths: &OwnPaths, revocations: Option<&Revocations>, now: WallMs) -> Vec<Expiry> {
+        let mut all = Expiry::on_path(tls, Role::Server, &tls.key_store, &paths.server, revocations, now);
+        if let (Some(store), Some(path)) = (&tls.client_key_store, &paths.client) {
+            all.extend(Expiry::on_path(tls, Role::Client, store, path, revocations, now));
+        }
+        all
+    }
+
+    fn on_path(
+        tls: &Tls,
+        role: Role,
+        store: &Store,
+        path: &OwnPath,
+        revocations: Option<&Revocations>,
+        now: WallMs,
+    ) -> Vec<Expiry> {
         let (peer_kind, is_for_servers) = (tls.peer_kind, tls.peer_kind == PeerKind::Servers);
         let certificates =
             path.certificates.iter().filter_map(|der| certificate_info(der)).enumerate().map(|(index, info)| Expiry {
                 kind: if index == 0 { Kind::Leaf } else { Kind::Intermediate },
                 name: info.subject,
                 peer_kind,
-                setting: tls.key_store.setting.clone(),
+                role,
+                setting: store.setting.clone(),
                 warn_from: WallMs(info.not_after.0 - WARNING_DAYS * DAY_MS),
                 expires_at: info.not_after,
                 blocks_rejoin: is_for_servers,
@@ -62,6 +82,7 @@ impl Expiry {
                 // The name is only for messages, so it stays empty if it cannot be parsed.
                 name: X509Name::from_der(&issuer).map(|(_, name)| java_name(&name)).unwrap_or_default(),
                 peer_kind,
+                role,
                 setting: if config.file.is_some() { config.setting.clone() } else { "CRL download".to_owned() },
                 warn_from: WallMs(
                     expires_at - ((expires_at - issued_at) / CRL_WARNING_DIVISOR).clamp(0, WARNING_DAYS * DAY_MS),
@@ -86,6 +107,7 @@ impl Expiry {
     fn describe(&self, now: WallMs) -> String {
         let (name, peers) = (self.name.replace(char::is_control, " "), self.peer_kind.name());
         let kind_name = match self.kind {
+            Kind::Leaf if self.role == Role::Client => "client certificate",
             Kind::Leaf => "certificate",
             Kind::Intermediate => "intermediate CA certificate",
             Kind::Crl => "CRL",
@@ -93,6 +115,7 @@ impl Expiry {
         let advice = match (self.kind, self.has_expired(now)) {
             _ if !self.is_due(now) => String::new(),
             (Kind::Crl, true) => ": this server will reject the certificates that depend on it".to_owned(),
+            (_, true) if self.role == Role::Client => ": servers will reject it".to_owned(),
             (_, true) => format!(": {peers} will reject it"),
             (_, false) => ": renew it".to_owned(),
         };
@@ -115,7 +138,11 @@ impl Expiries {
         all.sort_by_key(|expiry| (expiry.expires_at.0, !expiry.blocks_rejoin));
         // Ports often share their files.
         let mut seen = BTreeSet::new();
-        all.retain(|expiry| seen.insert((expiry.kind, expiry.name.clone(), expiry.expires_at.0)));
+        all.retain(|expiry| {
+            // The certificates for the two roles may be issued together, with one subject.
+            let is_client_leaf = expiry.kind == Kind::Leaf && expiry.role == Role::Client;
+            seen.insert((expiry.kind, is_client_leaf, expiry.name.clone(), expiry.expires_at.0))
+        });
         Expiries(all)
     }
 

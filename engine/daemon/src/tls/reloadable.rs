@@ -1,12 +1,12 @@
 //! The active TLS settings of one port, which are replaced when their files change.
 
 use super::expiry::{Expiry, Kind};
-use super::loading::{Acceptance, Loaded, ServedCertificate, load};
+use super::loading::{Acceptance, Loaded, OwnPaths, ServedCertificate, load};
 use super::revocation::RevocationFetcher;
 use ringkeeper_config::{Password, Tls, UnusablePath};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_host::clock;
-use ringkeeper_net::{OwnPath, Revocations, TlsEndpoint};
+use ringkeeper_net::{Revocations, TlsEndpoint};
 use std::fs;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -35,7 +35,7 @@ pub(super) struct ReloadableTls {
     config: Tls,
     pub(super) endpoint: TlsEndpoint,
     served: ServedCertificate,
-    path: OwnPath,
+    paths: OwnPaths,
     revocations: Option<Arc<Revocations>>,
     fetcher: RevocationFetcher,
     acceptance: Acceptance,
@@ -56,7 +56,7 @@ impl ReloadableTls {
     pub(super) fn load(config: Tls) -> Result<ReloadableTls, UnusablePath> {
         let StampedFiles { loaded, stamps } = StampedFiles::read(&config)?;
         log_findings(&loaded);
-        let Loaded { tls_config, served, path, revocations, acceptance, .. } = loaded;
+        let Loaded { tls_config, served, paths, revocations, acceptance, .. } = loaded;
         tracing::info!(target: LOG_TARGET, "TLS: {served}");
         let endpoint = TlsEndpoint::new(tls_config);
         let fetcher = RevocationFetcher::default();
@@ -64,7 +64,7 @@ impl ReloadableTls {
             endpoint,
             config,
             served,
-            path,
+            paths,
             revocations,
             fetcher,
             acceptance,
@@ -85,13 +85,13 @@ impl ReloadableTls {
     }
 
     pub(super) fn expiries(&self, now: WallMs) -> Vec<Expiry> {
-        Expiry::all(&self.config, &self.path, self.revocations.as_deref(), now)
+        Expiry::all(&self.config, &self.paths, self.revocations.as_deref(), now)
     }
 
     /// Applies the loaded files with these settings. Existing connections stay open.
     pub(super) fn apply(&mut self, config: &Tls, StampedFiles { loaded, stamps }: StampedFiles) {
         log_findings(&loaded);
-        let Loaded { tls_config, served, path, revocations, acceptance, .. } = loaded;
+        let Loaded { tls_config, served, paths, revocations, acceptance, .. } = loaded;
         if let (Some(new), Some(before)) = (&revocations, &self.revocations) {
             new.inherit_downloads(before);
         }
@@ -106,7 +106,7 @@ impl ReloadableTls {
             tracing::info!(target: LOG_TARGET, "TLS: reloaded; new connections get the {served}; previously: {before}");
         }
         self.served = served;
-        self.path = path;
+        self.paths = paths;
         self.acceptance = acceptance;
         self.config = config.clone();
     }
@@ -145,7 +145,8 @@ impl ReloadableTls {
 }
 
 fn read_stamps(config: &Tls) -> Vec<Stamp> {
-    let stores = [Some(&config.key_store), config.trust_store.as_ref()].into_iter().flatten();
+    let optional = [&config.trust_store, &config.client_key_store, &config.server_trust_store];
+    let stores = optional.into_iter().flatten().chain([&config.key_store]);
     let files = stores.flat_map(|store| {
         let password = if let Password::File(path) = &store.password { Some(path) } else { None };
         [Some(&store.path), store.key_path.as_ref(), password].into_iter().flatten()

@@ -51,6 +51,8 @@ impl Bench {
             peer_kind: PeerKind::Clients,
             key_store: store(key_store),
             trust_store: Some(store(self.file("ca.pem", &self.issuer.pem()))),
+            client_key_store: None,
+            server_trust_store: None,
             client_auth: ClientAuth::Need,
             revocation: None,
             v12: true,

@@ -4,7 +4,8 @@
 use crate::support::client::{Client, Reconfig};
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::kerberos::{REALM, Realm};
-use crate::support::pki::{Identity, TlsFiles};
+use crate::support::pki::{CertificateAuthority, Identity, TlsFiles};
+use crate::support::program::ringkeeper;
 use crate::support::server::{SUPER, Server, Settings};
 use crate::support::wait_until;
 use std::fs;
@@ -128,6 +129,41 @@ fn the_pattern_decides_for_members_and_unlisted_servers() {
         assert!(!joins_with(&mut ensemble[at], &tls_files, &application), "{at}");
     }
     assert!(joins_with(&mut ensemble[UNLISTED], &tls_files, &ca.issue_for("zk4", &["ZK4.test"])), "any address");
+}
+
+#[test]
+fn servers_with_a_certificate_for_each_role_are_admitted_by_name() {
+    const CLIENT_STORE: &str = "ssl.quorum.client.keyStore.location";
+    let (files, clients) = (TlsFiles::new(), CertificateAuthority::new("clients"));
+    files.write("server.pem", &files.ca.issue_server_only("zk").pem);
+    files.write("client.pem", &clients.issue_client_only("zk", &["127.0.0.1"]).pem);
+    files.write("clients-ca.pem", &clients.pem());
+    let [client, clients_ca, other] = ["client.pem", "clients-ca.pem", "other.pem"].map(|name| files.path(name));
+    let settings = [
+        (CLIENT_STORE, &*client),
+        ("ssl.quorum.server.trustStore.location", &clients_ca),
+        ("sslQuorumReloadCertFiles", "true"),
+    ];
+    let mut ensemble = start_with_tls(&files, &settings);
+    assert!(!ensemble[0].has_logged(&["serverAuth"]), "{}", ensemble[0].output());
+
+    assert!(!joins(&mut ensemble[UNLISTED], &[]), "it could be an application");
+    files.write("other.pem", &clients.issue_client_only("app", &["app.test"]).pem);
+    assert!(!joins(&mut ensemble[2], &[(CLIENT_STORE, &other)]), "another host");
+    ensemble[2].assert_logged(&[CLIENT_STORE, "ssl.quorum.clientHostnameVerification=false"]);
+    files.write("other.pem", &files.ca.issue("zk").pem);
+    ensemble[2].wait_for("issued by a CA in ssl.quorum.server.trustStore.location");
+    assert!(joins(&mut ensemble[2], &[(CLIENT_STORE, &client)]));
+
+    set_pattern(&mut ensemble, "127[.]0[.]0[.]1");
+    assert!(joins(&mut ensemble[UNLISTED], &[]));
+
+    let expired = clients.intermediate("issuing", -1);
+    files.write("client.pem", &(expired.issue_client_only("zk", &["127.0.0.1"]).pem + &expired.pem()));
+    let expiry = "(CN=issuing,O=Example) for TLS with servers expired";
+    assert!(ensemble[0].wait_for(expiry).contains(CLIENT_STORE));
+    wait_until("srvr warns", || ringkeeper(&[&"status", &ensemble.hosts()]).out.contains("could not rejoin"));
+    assert!(ringkeeper(&[&"doctor", &"--json", &"--writes", &"0", &ensemble[0].config_file()]).out.contains(expiry));
 }
 
 #[test]

@@ -64,6 +64,8 @@ fn rejected_peer_certificates_are_logged_on_both_sides_until_replaced() {
         ("ssl.quorum.keyStore.location", &*good),
         ("ssl.quorum.trustStore.location", &*trust),
         ("sslQuorumReloadCertFiles", "true"),
+        // An empty value must not turn the check off.
+        ("ssl.quorum.hostnameVerification", ""),
     ];
     let mut ensemble = Ensemble::of(&Plan { settings: &settings, ..Plan::default() });
 
@@ -79,6 +81,7 @@ fn rejected_peer_certificates_are_logged_on_both_sides_until_replaced() {
     let own_message = "does not match the host";
     let message = (0, "for DnsName(\"zk9.example.com\"), but server 3 is at 127.0.0.1:");
     assert_rejected(&mut ensemble, 2, &[("ssl.quorum.keyStore.location", &elsewhere)], own_message, message);
+    ensemble[0].assert_logged(&["but server 3 is at", "ostnameVerification=false"]);
     // The same file with new contents: the server notices the change.
     tls_files.write("elsewhere.pem", &tls_files.ca.issue("server").pem);
     ensemble[2].wait_until_serving();

@@ -102,6 +102,13 @@ impl CertificateAuthority {
         self.sign(name, params)
     }
 
+    /// Issues a certificate for this machine whose only extended key usage is serverAuth.
+    pub fn issue_server_only(&self, name: &str) -> Identity {
+        let mut params = CertificateParams::new(["localhost", "127.0.0.1"].map(str::to_owned)).unwrap();
+        params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
+        self.sign(name, params)
+    }
+
     fn sign(&self, name: &str, mut params: CertificateParams) -> Identity {
         params.distinguished_name = named(name);
         let key = KeyPair::generate().unwrap();

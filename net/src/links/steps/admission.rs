@@ -116,7 +116,7 @@ impl Links {
         // The peer's listening port may not be known yet.
         let is_at_entry = peer.is_some_and(|peer| peer.is_at_listed_address(link, None));
         let verified_hosts = if is_at_entry { hosts.as_deref() } else { None };
-        let usage = credentials.check_usage(&rules, verified_hosts);
+        let usage = credentials.check_usage(&rules, entry.is_some(), verified_hosts);
         usage.and_then(|()| credentials.check_pattern(&rules)).map_err(HandshakeError::NotAServer)
     }
 
@@ -172,9 +172,10 @@ impl Links {
     fn warn_if_unusual(&self, link: &Link, id: ServerId) {
         let Credentials { certificate, principal, .. } = &*link.credentials.borrow();
         let subject = certificate.as_ref().map(|certificate| &*certificate.subject);
+        let expects_server_auth = self.security.rules().is_none_or(|rules| !rules.has_client_certificates);
         let message = if self.peers.get(id).is_some_and(|peer| peer.entry().is_none()) {
             "a server that is not a member has connected, and may read all data"
-        } else if certificate.as_ref().is_some_and(|certificate| !certificate.has_server_auth) {
+        } else if expects_server_auth && certificate.as_ref().is_some_and(|certificate| !certificate.has_server_auth) {
             "a member's certificate lacks the extended key usage serverAuth: replace it"
         } else {
             return;

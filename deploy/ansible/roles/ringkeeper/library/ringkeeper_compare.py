@@ -18,6 +18,7 @@ SECRET = re.compile(r"passw(?!ordPath)|secret|token$|credential|superDigest|jaas
 PROTECTIONS = """
     secureClientPort secureClientPortAddress ssl.crl ssl.ocsp ssl.clientHostnameVerification
     sslQuorum ssl.quorum.crl ssl.quorum.ocsp quorum.auth.serverNameRegex
+    ssl.server.trustStore.location ssl.quorum.server.trustStore.location
     quorum.auth.enableSasl quorum.auth.learnerRequireSasl quorum.auth.serverRequireSasl
     java.security.auth.login.config sasl.jaas.config sessionRequireClientSASLAuth enforce.auth.enabled
     admin.forceHttps admin.needClientAuth admin.serverAddress admin.allowedHosts metricsProvider.httpsPort audit.enable

@@ -39,7 +39,8 @@ def transports(*configs: Config) -> list[Transport]:
     """The ways to reach servers that have one of these configurations."""
     found = [Transport(config.plaintext_port(), {}) for config in configs]
     for config in configs:
-        identity = store(config, "ssl.keyStore", "keyStore")
+        key_store = "ssl.client.keyStore" if config.get("ssl.client.keyStore.location") else "ssl.keyStore"
+        identity = store(config, key_store, "keyStore")
         # Without client certificates only the second may have the servers' CA.
         for source in ("ssl.trustStore", "ssl.quorum.trustStore"):
             if config.get(f"{source}.location"):

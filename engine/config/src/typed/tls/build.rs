@@ -51,8 +51,11 @@ pub fn build(settings: &Settings, peer_kind: PeerKind, problems: &mut Problems) 
         problems.reject(settings.problem(key, "requires the server's key and certificate", hint));
     }
     let trust_store = store::build(settings, &format!("{prefix}trustStore"), problems);
+    let client_key_store = store::build(settings, &format!("{prefix}client.keyStore"), problems);
+    let server_trust_store = store::build(settings, &format!("{prefix}server.trustStore"), problems);
+    let is_needed_for_incoming = client_auth != ClientAuth::None && server_trust_store.is_none();
     // Each server connects to the others and must verify their certificates.
-    if trust_store.is_none() && (client_auth != ClientAuth::None || peer_kind == PeerKind::Servers) {
+    if trust_store.is_none() && (is_needed_for_incoming || peer_kind == PeerKind::Servers) {
         let peers = if peer_kind == PeerKind::Servers { "the other servers" } else { peer_kind.name() };
         let reason = format!("requires a trust store to verify the certificates of {peers}");
         problems.reject(settings.problem(key, reason, trust_store_hint(peer_kind)));
@@ -66,6 +69,8 @@ pub fn build(settings: &Settings, peer_kind: PeerKind, problems: &mut Problems) 
         peer_kind,
         key_store: key_store?,
         trust_store,
+        client_key_store,
+        server_trust_store,
         client_auth,
         revocation: revocation(settings, peer_kind),
         v12,

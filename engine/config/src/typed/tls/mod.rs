@@ -14,8 +14,12 @@ pub struct Tls {
     pub peer_kind: PeerKind,
     /// Key and certificate of the server.
     pub key_store: Store,
-    /// CAs that sign the peers' certificates; `None` only if peers need no certificate.
+    /// CAs that sign the peers' certificates; `None` only if no connection needs it.
     pub trust_store: Option<Store>,
+    /// Replaces `key_store` on outgoing connections. Except between servers, only commands make those.
+    pub client_key_store: Option<Store>,
+    /// Replaces `trust_store` on incoming connections.
+    pub server_trust_store: Option<Store>,
     /// Whether a connecting peer must present a certificate.
     pub client_auth: ClientAuth,
     /// Check for revoked certificates; `None`: they are accepted.
@@ -42,6 +46,13 @@ pub struct Tls {
     pub own_hosts: Vec<String>,
     /// Pattern that a name in each server's certificate must match. Only for TLS between servers.
     pub server_names: Option<String>,
+}
+
+impl Tls {
+    /// Returns the store that verifies connecting peers.
+    pub fn incoming_trust_store(&self) -> Option<&Store> {
+        self.server_trust_store.as_ref().or(self.trust_store.as_ref())
+    }
 }
 
 /// Kind of peer on a TLS connection.
