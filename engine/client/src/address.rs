@@ -21,8 +21,8 @@ pub enum AddressError {
     /// No host between two commas, or none at all.
     #[error("missing host in '{0}'; expected host:port,host:port/path")]
     NoHost(String),
-    /// The text after the colon is not a port.
-    #[error("invalid port in '{0}'; expected host:port (put an IPv6 address in brackets: [::1]:2181)")]
+    /// The text after the colon is not a port. Of a URL, this has only the scheme and `://`.
+    #[error("{}", describe_invalid_port(.0))]
     Port(String),
     /// The text after the hosts is not a path.
     #[error("invalid chroot path in the connect string: {0}")]
@@ -32,6 +32,10 @@ pub enum AddressError {
 impl HostList {
     /// Parses a connect string. A host without a port has the [`DEFAULT_PORT`].
     pub fn parse(text: &str) -> Result<HostList, AddressError> {
+        if let Some((scheme, _)) = text.split_once("://").filter(|(scheme, _)| !scheme.contains('/')) {
+            // The rest of a URL may contain a password.
+            return Err(AddressError::Port(format!("{scheme}://")));
+        }
         let (hosts, chroot) = text.split_at(text.find('/').unwrap_or(text.len()));
         // A chroot of "/" is the same as no chroot.
         let chroot = if chroot == "/" { "" } else { chroot };
@@ -87,6 +91,14 @@ impl fmt::Display for HostList {
 /// `host:port`, with brackets around an IPv6 address.
 pub fn name(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+fn describe_invalid_port(text: &str) -> String {
+    if text.ends_with("://") {
+        "a connect string is not a URL; remove the scheme, as in host:port,host:port/path".to_owned()
+    } else {
+        format!("invalid port in '{text}'; expected host:port (put an IPv6 address in brackets: [::1]:2181)")
+    }
 }
 
 fn parse_host_and_port(text: &str, connect_string: &str) -> Result<(String, u16), AddressError> {

@@ -65,7 +65,12 @@ fn completions(line: &str, children: impl FnOnce(&str) -> Vec<String>) -> (usize
         _ if prefix.starts_with('/') => {
             let (parent, _) = prefix.rsplit_once('/').unwrap_or(("", prefix));
             let names = children(if parent.is_empty() { "/" } else { parent });
-            names.iter().map(|name| format!("{parent}/{name}")).collect()
+            // ClickHouse Keeper allows control characters in names. No command accepts such a path.
+            names
+                .iter()
+                .filter(|name| !name.contains(char::is_control))
+                .map(|name| format!("{parent}/{name}"))
+                .collect()
         }
         _ => Vec::new(),
     };

@@ -123,6 +123,16 @@ pub fn for_command(command: &Command, error: Error) -> Failure {
     failure
 }
 
+/// Returns the hint for a missing znode if the session's chroot is missing too.
+pub fn missing_chroot_hint(chroot: &str) -> String {
+    let advice = if chroot.contains(',') {
+        "write it only once, after the last host, as in zk1:2181,zk2:2181/app".to_owned()
+    } else {
+        format!("correct it, or connect without it and `create {}`", quote(chroot))
+    };
+    format!("the chroot {chroot} of the connect string does not exist: {advice}")
+}
+
 fn parent(path: &str) -> &str {
     match path.rfind('/') {
         None | Some(0) => "/",

@@ -8,6 +8,7 @@ use crate::status;
 use crate::text::{self, Style};
 use jiff::tz::TimeZone;
 use ringkeeper_client::Event;
+use ringkeeper_protocol::text::escape_controls_in_lines;
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -88,7 +89,7 @@ impl Screen {
 
     /// Prints a line to standard error. If that fails, there is nowhere to report it.
     pub(crate) fn print_notice(&self, message: &str) {
-        let _ = writeln!(io::stderr(), "{message}");
+        let _ = writeln!(io::stderr(), "{}", escape_controls_in_lines(message));
     }
 
     pub(crate) fn print_event(&self, event: &Event) {

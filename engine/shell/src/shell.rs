@@ -1,7 +1,7 @@
 //! A running shell: its session, and the dispatch of its commands. Those that need a server go to [`execute`].
 
 use crate::command::Command;
-use crate::failure::{Failure, FailureKind};
+use crate::failure::{self, Failure, FailureKind};
 use crate::history::History;
 use crate::output::Output;
 use crate::parse::{self, ExtraArguments, ParseError, ParsedCommand};
@@ -213,7 +213,14 @@ impl Shell {
         let is_usable = |client: &&Client| self.settings.format != Format::ZkCli || client.state().is_alive();
         let client = session.as_ref().filter(is_usable).ok_or(Error::Closed)?;
         self.authenticate(client)?;
-        execute::run(client, command, &mut |output| self.screen.print_output(&output))
+        execute::run(client, command, &mut |output| self.screen.print_output(&output)).map_err(|mut failure| {
+            let chroot = self.settings.servers.chroot();
+            if failure.status == status::NO_NODE && !chroot.is_empty() && matches!(client.exists("/", false), Ok(None))
+            {
+                failure.hint = Some(failure::missing_chroot_hint(chroot));
+            }
+            failure
+        })
     }
 
     /// In zkCli mode, turns the failures that zkCli.sh treats as success into plain output. Existing scripts depend on

@@ -8,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use ringkeeper_client::{Acl, Child, Event, Stat};
+use ringkeeper_protocol::text::{escape_controls, escape_controls_in_lines};
 use std::fmt::Write as _;
 
 /// Width of the middle column of a hex dump: three characters for each of 16 bytes, and a final space.
@@ -32,19 +33,20 @@ pub fn render(output: &Output, style: &Style) -> Vec<u8> {
             return [data, format!("\n{}", stat_of(stat)).into_bytes()].concat();
         }
         Output::Created { path } => format!("Created {path}\n"),
-        Output::Children { names, stat, .. } => format!("[{}]\n{}", names.join(", "), stat_of(stat)),
+        Output::Children { names, stat, .. } => format!("[{}]\n{}", escape_controls(&names.join(", ")), stat_of(stat)),
         Output::Listing { children, .. } => format_listing(children, style),
-        Output::Node { path } => format!("{path}\n"),
+        Output::Node { path } => format!("{}\n", escape_controls(path)),
         Output::Stat { stat, .. } => format_stat(stat, style),
         Output::Acl { acl, stat, .. } => {
             // zkCli.sh also breaks each entry into two lines.
             let line = |entry: &Acl| {
-                format!("'{},'{}\n: {}\n", entry.scheme, escape_jute_csv(&entry.id), format_permissions(entry.perms))
+                let identity = format!("'{},'{}", entry.scheme, escape_jute_csv(&entry.id));
+                format!("{}\n: {}\n", escape_controls(&identity), format_permissions(entry.perms))
             };
             acl.iter().map(line).chain([stat_of(stat)]).collect()
         }
         Output::Count { count, .. } => format!("{count}\n"),
-        Output::Ephemerals { paths } => format!("[{}]\n", paths.join(", ")),
+        Output::Ephemerals { paths } => format!("[{}]\n", escape_controls(&paths.join(", "))),
         Output::Quota { path, limits, used } => {
             format!("Output quota for {path} {limits}\nOutput stat for {path} {used}\n")
         }
@@ -54,7 +56,8 @@ pub fn render(output: &Output, style: &Style) -> Vec<u8> {
             format!("[Warning]: the {resource} quota you create is less than the existing {resource}:{used}\n")
         }
         Output::Identities { identities } => {
-            let lines: String = identities.iter().map(|(scheme, user)| format!("{scheme}: {user}\n")).collect();
+            let lines: String =
+                identities.iter().map(|(scheme, user)| format!("{scheme}: {}\n", escape_controls(user))).collect();
             format!("Auth scheme: User\n{lines}")
         }
         Output::Synced { .. } => "Sync is OK\n".to_owned(),
@@ -66,11 +69,11 @@ pub fn render(output: &Output, style: &Style) -> Vec<u8> {
         Output::Deleted { .. } => String::new(),
         Output::Notice(message) | Output::Text(message) => format!("{message}\n"),
     };
-    text.into_bytes()
+    escape_controls_in_lines(&text).into_owned().into_bytes()
 }
 
 pub fn render_event(event: &Event) -> String {
-    format!("\nWATCHER::\n\n{event}\n")
+    format!("\nWATCHER::\n\n{}\n", escape_controls(&event.to_string()))
 }
 
 /// Returns a table of children. Names come last, since they may have any length.
@@ -80,6 +83,7 @@ fn format_listing(children: &[Child], style: &Style) -> String {
     for Child { name, stat, .. } in children {
         let owner = if stat.ephemeral_owner == 0 { "-".to_owned() } else { format!("{:#x}", stat.ephemeral_owner) };
         let (version, bytes, child_count) = (stat.version, stat.data_length, stat.num_children);
+        let name = escape_controls(name);
         let time = format_date(stat.mtime, &style.zone);
         let _ = writeln!(text, "{version:>7} {bytes:>8} {child_count:>8}  {time:28}  {owner:18}  {name}");
     }
@@ -116,15 +120,11 @@ fn format_data(data: &[u8], format: DataFormat, style: &Style) -> Vec<u8> {
     match format {
         DataFormat::Base64 => STANDARD.encode(data).into_bytes(),
         DataFormat::Hex => hex_dump(data).into_bytes(),
-        DataFormat::Plain if style.terminal => escape_control_characters(&String::from_utf8_lossy(data)).into_bytes(),
+        DataFormat::Plain if style.terminal => {
+            escape_controls_in_lines(&String::from_utf8_lossy(data)).into_owned().into_bytes()
+        }
         DataFormat::Plain => data.to_vec(),
     }
-}
-
-/// Escapes the characters that would control a terminal.
-fn escape_control_characters(text: &str) -> String {
-    let keep = |c: char| !c.is_control() || matches!(c, '\n' | '\t');
-    text.chars().map(|c| if keep(c) { c.to_string() } else { c.escape_unicode().to_string() }).collect()
 }
 
 /// Returns a table of 16 bytes a row, with offsets and the printable characters, as `get -x` of zkCli.sh draws it.

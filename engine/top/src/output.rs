@@ -2,6 +2,7 @@
 
 use crate::columns;
 use crate::model::{Lag, Model, Row, Summary};
+use ringkeeper_protocol::text::escape_controls_in_lines;
 use serde_json::{Value, json};
 
 /// Largest number of hottest paths printed.
@@ -45,7 +46,7 @@ pub(crate) fn text(model: &Model) -> String {
     }
     text.extend(model.clients().lines(MAX_CLIENTS).into_iter().map(|line| line + "\n"));
     text.extend(model.hot().iter().flat_map(|hot| hot.lines(MAX_PATHS)).map(|line| line + "\n"));
-    text
+    escape_controls_in_lines(&text).into_owned()
 }
 
 /// Returns the view as a JSON object. Zxids are strings of hexadecimal digits.

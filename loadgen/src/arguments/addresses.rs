@@ -15,6 +15,9 @@ pub fn resolve_one(server: &str) -> Result<SocketAddr> {
     if server.is_empty() {
         bail!("a server name is empty");
     }
+    if server.contains("://") {
+        bail!("a server's address is not a URL; remove the scheme, as in host:port");
+    }
     if let Some((_, path)) = server.split_once('/') {
         bail!("server {server:?}: a chroot is not supported here; use --prefix /{path}");
     }

@@ -44,8 +44,10 @@ impl Credentials {
 
     /// Gives a child process these credentials and no others. Unlike its arguments, its environment is hidden from
     /// other users.
-    pub fn pass_to(&self, child: &mut Command) {
+    pub fn pass_to(&self, child: &mut Command, servers: &[String]) {
         remove_variables(child);
+        // Without a second variable, the child would continue after a server has rejected `--auth`.
+        child.env("RINGKEEPER_SERVERS", servers.join(","));
         child.envs(self.options().map(|option| (option.variable, option.value)));
     }
 }

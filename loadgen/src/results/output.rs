@@ -1,6 +1,7 @@
 //! Writes text to standard output or to a file.
 
 use anyhow::{Context, Result};
+use ringkeeper_protocol::text::escape_controls_in_lines;
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 
@@ -15,7 +16,7 @@ pub fn write_output(path: &Path, text: &str) -> Result<()> {
 /// Prints a line, unless a reader such as `head` has closed the pipe. Other write errors are reported on standard
 /// error. They are not returned, because the result files must still be written.
 pub fn print_unless_closed(line: &str) {
-    if let Err(error) = writeln!(std::io::stdout(), "{line}")
+    if let Err(error) = writeln!(std::io::stdout(), "{}", escape_controls_in_lines(line))
         && error.kind() != ErrorKind::BrokenPipe
     {
         // `eprintln!` would panic if standard error is on the same full disk.

@@ -2,6 +2,7 @@
 
 use regex::Regex;
 use ringkeeper_certificates::verify_hosts;
+use ringkeeper_protocol::text::escape_controls;
 use rustls::pki_types::CertificateDer;
 use std::net::IpAddr;
 use x509_parser::extensions::GeneralName;
@@ -79,5 +80,5 @@ fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
 
 /// Escapes and truncates text that a peer has chosen.
 pub(super) fn escape_for_log(text: &str) -> String {
-    text.escape_debug().take(MAX_LOGGED_CHARS).collect()
+    escape_controls(text).chars().take(MAX_LOGGED_CHARS).collect()
 }

@@ -3,6 +3,7 @@
 use super::{Setting, Source};
 use crate::exit::Status;
 use crate::secret::redact_value;
+use ringkeeper_core::text::escape_controls_in_lines;
 use std::fmt;
 
 /// An error or a warning about the configuration.
@@ -119,10 +120,10 @@ impl Problems {
 impl fmt::Display for Problems {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for error in &self.errors {
-            writeln!(f, "error: {error}")?;
+            writeln!(f, "error: {}", escape_controls_in_lines(&error.to_string()))?;
         }
         for warning in &self.warnings {
-            writeln!(f, "warning: {warning}")?;
+            writeln!(f, "warning: {}", escape_controls_in_lines(&warning.to_string()))?;
         }
         Ok(())
     }

@@ -5,9 +5,12 @@ use super::client_address::{apply_client_address, tls_address};
 use super::server_id::{parse_server_id, resolve_server_id};
 use super::store::{self, Store};
 use crate::address::{Address, address, bare_host, is_wildcard};
-use crate::settings::problem::Problems;
-use crate::settings::{Inputs, Setting, Settings, keys};
-use ringkeeper_core::server_line::RawLine;
+use crate::properties;
+use crate::settings::problem::{Problem, Problems};
+use crate::settings::reading::find_comment_or_quotes;
+use crate::settings::{Inputs, Setting, Settings, Source, keys};
+use ringkeeper_core::server_line::{RawLine, id_from_key};
+use ringkeeper_core::zookeeper_settings::{self, SettingLocation};
 use std::path::PathBuf;
 
 /// The client addresses and TLS stores in a server's configuration.
@@ -17,6 +20,10 @@ pub struct ClientView {
     plaintext: Vec<String>,
     /// `host:port` of each TLS port; `None` without `secureClientPort`.
     secure: Option<Vec<String>>,
+    /// Set if `plaintext` has the default port although the file does not mean it: the reason.
+    guess_reason: Option<String>,
+    /// Invalid and misspelled settings that the addresses would otherwise depend on.
+    pub address_warnings: Vec<String>,
     /// `None` if no client port accepts TLS, or no key store is configured.
     pub client_stores: Option<PortStores>,
     /// `None` if HTTPS is not enabled for the admin server, or no key store is configured.
@@ -36,22 +43,26 @@ pub struct PortStores {
 }
 
 impl ClientView {
-    /// Reads the configuration, and ignores invalid settings.
+    /// Reads the configuration, and skips invalid settings.
     ///
     /// # Errors
     /// The file is not text, or the ports are in a dynamic file that cannot be read.
     pub fn read(inputs: &Inputs) -> Result<ClientView, String> {
         if let Some((_, bytes)) = &inputs.file {
-            crate::properties::decode(bytes).map_err(|error| error.to_string())?;
+            properties::decode(bytes).map_err(|error| error.to_string())?;
         }
-        let ignored = &mut Problems::default();
-        let mut settings = Settings::resolve(inputs, ignored);
+        let mut problems = Problems::default();
+        let mut settings = Settings::resolve(inputs, &mut problems);
         let has_port = settings.given(&keys::CLIENT_PORT).or(settings.given(&keys::SECURE_CLIENT_PORT)).is_some();
         // With a known port the dynamic file is not needed: the local server can report the other members.
         if !has_port && let Some(path) = settings.text(&keys::DYNAMIC_CONFIG_FILE) {
             std::fs::read(path).map_err(|error| format!("dynamicConfigFile={path}: {error}"))?;
         }
         let entries = Entries::read_and_apply(&mut settings);
+        let mut errors: Vec<Problem> = problems.errors.into_iter().filter(may_hide_port).collect();
+        errors.extend(entries.all.iter().filter_map(Entry::port_problem));
+        // The server starts despite a misspelled key, and then has the default port too.
+        let misspelled = problems.warnings.iter().filter(|warning| is_misspelled_port(warning));
         let stores = |prefix: &str, is_tls_only: bool, needs_client_certificate: bool| {
             let store_named = |name: &str| store::build(&settings, name, &mut Problems::default());
             let trust_stores =
@@ -79,17 +90,58 @@ impl ClientView {
             },
             plaintext: entries.plaintext_addresses(&settings),
             secure,
+            guess_reason: entries.guess_reason(&settings, &errors),
+            address_warnings: errors.iter().chain(misspelled).map(Problem::to_string).collect(),
         })
     }
 
     /// Returns `host:port` of each server whose address follows from the file; at least one. Without
     /// `secureClientPort`, these are the plaintext ports even with `uses_tls`.
-    pub fn addresses(&self, uses_tls: bool) -> &[String] {
-        match &self.secure {
-            Some(secure) if uses_tls => secure,
-            _ => &self.plaintext,
+    ///
+    /// # Errors
+    /// The port would be a guess, at which another ensemble may listen.
+    pub fn addresses(&self, uses_tls: bool) -> Result<&[String], &str> {
+        match (&self.secure, &self.guess_reason) {
+            (Some(secure), _) if uses_tls => Ok(secure),
+            (_, Some(reason)) => Err(reason),
+            (_, None) => Ok(&self.plaintext),
         }
     }
+}
+
+/// Returns the names of the settings that have a client port, or lead to one.
+fn port_settings() -> [&'static str; 3] {
+    [keys::CLIENT_PORT.name, keys::SECURE_CLIENT_PORT.name, keys::DYNAMIC_CONFIG_FILE.name]
+}
+
+fn may_hide_port(error: &Problem) -> bool {
+    match &error.setting_name {
+        Some(name) => keys::find(name).is_some_and(|key| port_settings().contains(&key.name)),
+        // A syntax error discards the whole file.
+        None => error.subject.is_empty() && matches!(error.source, Source::File { .. }),
+    }
+}
+
+fn is_misspelled_port(warning: &Problem) -> bool {
+    warning.hint.split([' ', '?']).any(|word| port_settings().contains(&word))
+}
+
+/// Returns true if the file has one of ZooKeeper's basic settings, or else mostly known ones. One known name proves
+/// nothing: Kafka has `log.segment.bytes` too, Spring has `server.port`, and clients have `ssl.*`.
+fn is_server_file(bytes: &[u8]) -> bool {
+    let entries = properties::decode(bytes).ok().and_then(|file| properties::parse(&file.text).ok());
+    let (mut known, mut unknown) = (0, 0);
+    for entry in entries.unwrap_or_default() {
+        let Some(key) = keys::find(&entry.key).filter(|key| !key.family) else {
+            unknown += 1;
+            continue;
+        };
+        if matches!(zookeeper_settings::find(key.name), Some((SettingLocation::File, _))) {
+            return true;
+        }
+        known += usize::from(!key.name.starts_with("ssl."));
+    }
+    known > unknown
 }
 
 /// The `server.N` entries, ordered by ID.
@@ -126,7 +178,8 @@ impl Entries {
                 client,
             })
         };
-        let mut all: Vec<Entry> = settings.members(&keys::SERVER).filter_map(entry).collect();
+        let is_numbered = |line: &&Setting| id_from_key::<i64>(&line.name).is_some();
+        let mut all: Vec<Entry> = settings.members(&keys::SERVER).filter(is_numbered).filter_map(entry).collect();
         // The names are in alphabetical order, so a stable sort by length puts them in numerical order.
         all.sort_by_key(|entry| entry.line.name.len());
         let is_secure = |entry: &&Entry| entry.port().is_none() || entry.port() == settings.tls_entry_port();
@@ -134,6 +187,24 @@ impl Entries {
             apply_client_address(settings, &entry.line, entry.client.as_ref(), false, ignored);
         }
         Entries { all }
+    }
+
+    /// Returns why the plaintext port is unknown; `None` if it is given, or if the default is the server's port too.
+    fn guess_reason(&self, settings: &Settings, port_errors: &[Problem]) -> Option<String> {
+        let (path, bytes) = settings.inputs().file.as_ref()?;
+        let has_plaintext_port = |entry: &Entry| entry.port().is_some() && entry.port() != settings.tls_entry_port();
+        if settings.given(&keys::CLIENT_PORT).is_some() || self.all.iter().any(has_plaintext_port) {
+            return None;
+        }
+        if let Some(error) = port_errors.first() {
+            return Some(error.to_string());
+        }
+        if settings.is_tls_only() {
+            return Some(format!("{} has only a TLS port, and no key store; pass --tls-ca FILE", path.display()));
+        }
+        let has_host = !self.all.is_empty() || settings.given(&keys::CLIENT_PORT_ADDRESS).is_some();
+        (!has_host && !is_server_file(bytes))
+            .then(|| format!("{} has no clientPort, dataDir or server.N; pass a server's zoo.cfg", path.display()))
     }
 
     /// Returns the plaintext addresses. If no entry has a client port and all hosts differ, they share `clientPort`.
@@ -178,6 +249,13 @@ impl Entry {
         self.client.as_ref().map(|client| client.port)
     }
 
+    fn port_problem(&self) -> Option<Problem> {
+        let has_client_part = RawLine::split(&self.line.value).client.is_some_and(|text| !text.is_empty());
+        let (reason, hint) = find_comment_or_quotes(&self.line)
+            .unwrap_or(("has an invalid client port", "write [host:]port after the semicolon"));
+        (has_client_part && self.client.is_none()).then(|| Problem::new(&self.line, reason, hint))
+    }
+
     fn address_with_port(&self, port: u16) -> String {
         address(&self.host, port)
     }
@@ -204,7 +282,7 @@ mod tests {
     #[test]
     fn addresses_and_tls_follow_from_ports_and_entries() {
         for (lines, is_tls_only, plaintext, secure) in [
-            ("", false, "localhost:2181", "localhost:2181"),
+            ("dataDir=/d", false, "localhost:2181", "localhost:2181"),
             ("clientPort=7 server.1=a:1:2 server.300=b:1:2", false, "a:7 b:7", "a:7 b:7"),
             ("clientPort=7 server.1=a:1:2 server.2=a:3:4", false, "localhost:7", "localhost:7"),
             ("secureClientPort=9 server.1=a:1:2;7 server.2=b:1:2;7", false, "a:7 b:7", "a:9 b:9"),
@@ -221,8 +299,36 @@ mod tests {
         ] {
             let view = view(lines).unwrap();
             assert_eq!(view.client_stores.as_ref().is_some_and(|stores| stores.is_tls_only), is_tls_only, "{lines}");
-            assert!(is_tls_only || view.addresses(false).join(" ") == plaintext, "{lines}: {view:?}");
-            assert_eq!(view.addresses(true).join(" "), secure, "{lines}");
+            assert!(is_tls_only || view.addresses(false).unwrap().join(" ") == plaintext, "{lines}: {view:?}");
+            assert_eq!(view.addresses(true).unwrap().join(" "), secure, "{lines}");
+        }
+    }
+
+    #[test]
+    fn the_default_port_is_never_a_guess() {
+        for (lines, reason) in [
+            ("dataDir=/d clientPort=${PORT}", "clientPort=${PORT}"),
+            ("dataDir=/d clientPort=", "is empty"),
+            ("dataDir=/d secureClientPort=x", "secureClientPort=x"),
+            ("dataDir=C:\\users clientPort=7", "hexadecimal"),
+            ("server.1=a:1:2;x server.2=b:1:2;x", "invalid client port"),
+            ("secureClientPort=9", "only a TLS port"),
+            ("", "has no clientPort"),
+            ("server.port=8080", "has no clientPort"),
+            ("zookeeper.connect=a:7 log.segment.bytes=1073741824", "has no clientPort"),
+        ] {
+            let view = view(lines).unwrap();
+            assert!(view.addresses(false).is_err_and(|error| error.contains(reason)), "{lines}: {view:?}");
+        }
+        for (lines, address, warnings) in [
+            ("dataDir=/d tickTime=x a=1 b=2 c=3", "localhost:2181", 0),
+            ("4lw.commands.whitelist=*", "localhost:2181", 0),
+            ("dataDir=/d clientport=7", "localhost:2181", 1),
+            ("server.1=a:1:2;x server.2=b:1:2;7", "b:7", 1),
+        ] {
+            let view = view(lines).unwrap();
+            assert_eq!(view.addresses(false).unwrap(), [address], "{lines}");
+            assert_eq!(view.address_warnings.len(), warnings, "{lines}");
         }
     }
 
@@ -233,7 +339,7 @@ mod tests {
         let found = || view(&format!("dynamicConfigFile={}", dynamic.display()));
         assert!(found().is_err_and(|error| error.starts_with("dynamicConfigFile=")));
         std::fs::write(&dynamic, "server.1=a:1:2:participant;0.0.0.0:7001\nserver.2=b:1:2:participant;7002\n").unwrap();
-        assert_eq!(found().unwrap().addresses(false), ["a:7001", "b:7002"]);
+        assert_eq!(found().unwrap().addresses(false).unwrap(), ["a:7001", "b:7002"]);
     }
 
     #[test]

@@ -60,21 +60,34 @@ impl Connection {
         self.flags.auth.clone().or_else(|| self.variables.get(AUTH).map(|value| value.to_string_lossy().into()))
     }
 
+    /// Returns `--auth` if that flag is given, or else the name of its variable.
+    pub fn auth_source(&self) -> &'static str {
+        if self.flags.auth.is_some() { "--auth" } else { AUTH }
+    }
+
+    /// Returns true if `RINGKEEPER_AUTH` is the only option variable, and no flag overrides it. Scripts written for
+    /// earlier releases export it in this way, and mean it neither for the shell nor for loadgen.
+    pub fn has_only_auth_variable(&self) -> bool {
+        self.flags.auth.is_none() && self.variables.len() == 1 && self.variables.contains_key(AUTH)
+    }
+
     /// Returns the scheme and credential to add to a session. `ip` and `x509` need no request, so they yield `None`.
     pub fn session_auth(&self) -> Result<Option<(String, Secret)>, String> {
         let Some(auth) = self.auth().filter(|auth| !["ip", "x509"].contains(&auth.expose())) else { return Ok(None) };
-        let source = if self.flags.auth.is_some() { "--auth" } else { AUTH };
+        let source = self.auth_source();
+        // It is not trimmed, because existing ACLs may have the digest of the password with the line break.
+        if auth.expose().ends_with(['\r', '\n']) {
+            eprintln!("warning: {source} ends with a line break, which counts as part of the password");
+        }
         let (scheme, credential) =
             auth.expose().split_once(':').ok_or_else(|| format!("{source}: expected digest:user:password"))?;
         Ok(Some((scheme.to_owned(), credential.into())))
     }
 
-    /// As [`Connection::session_auth`], but `RINGKEEPER_AUTH` counts only if another option variable is set. Scripts
-    /// written for earlier releases export `RINGKEEPER_AUTH` alone, and mean it for commands other than the shell. If
+    /// As [`Connection::session_auth`], but `RINGKEEPER_AUTH` counts only if another option variable is set. If
     /// the shell used it, it would gain that user's permissions, and write the user into ACLs with the scheme `auth`.
     pub fn shell_auth(&self) -> Result<Option<(String, Secret)>, String> {
-        let has_several_variables = self.variables.len() > 1;
-        if self.flags.auth.is_some() || has_several_variables { self.session_auth() } else { Ok(None) }
+        if self.has_only_auth_variable() { Ok(None) } else { self.session_auth() }
     }
 
     /// Returns the one identity that an HTTP request can have. Kerberos is not among the choices.

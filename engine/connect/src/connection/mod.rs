@@ -14,6 +14,7 @@ use crate::variables::{LOGIN, SERVERS, TLS_CA, VARIABLES, settings_environment};
 use ringkeeper_client::HostList;
 use ringkeeper_config::ClientView;
 use ringkeeper_config::client::ClientProperties;
+use ringkeeper_protocol::text::escape_controls;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -76,11 +77,18 @@ impl Connection {
         !self.servers.is_empty()
     }
 
-    /// Returns the servers of the source with the highest precedence, or else localhost.
+    /// Returns the servers of the source with the highest precedence, or else localhost. Prints the warnings
+    /// about the addresses in a file.
     pub fn servers(&self) -> Result<HostList, String> {
         let text = match self.servers.first() {
             Some(Servers::Hosts(hosts)) => return Ok(hosts.clone()),
-            Some(Servers::File(_, view)) => view.addresses(self.client_port_files()?.is_some()).join(","),
+            Some(Servers::File(_, view)) => {
+                let addresses = view.addresses(self.client_port_files()?.is_some()).map_err(|reason| {
+                    format!("{}; or name the servers with --server HOST:PORT", escape_controls(reason))
+                })?;
+                view.address_warnings.iter().for_each(|warning| eprintln!("warning: {}", escape_controls(warning)));
+                addresses.join(",")
+            }
             None => "localhost".to_owned(),
         };
         HostList::parse(&text).map_err(|error| error.to_string())

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
 use ringkeeper_core::ids::{SessionId, WallMs};
+use ringkeeper_core::text::escape_controls;
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -40,7 +41,7 @@ impl LineFormat {
         for (index, (name, value)) in fields.enumerate() {
             let _ = write!(out, "{}{name}=", if index == 0 { "" } else { "\t" });
             // A value must not contain the separators of fields and lines.
-            out.extend(value.split(['\t', '\n', '\r']));
+            out.push_str(&escape_controls(&value));
         }
         out.push('\n');
     }
@@ -89,7 +90,7 @@ mod tests {
         assert_eq!(
             fields,
             " ERROR audit.Slf4jAuditLogger: session=0x102030\tuser=10.0.0.7,app\tip=10.0.0.7\toperation=create\t\
-             znode=/b\u{fc}cherx\tznode_type=persistent\tresult=failure\n"
+             znode=/b\u{fc}cher\\tx\tznode_type=persistent\tresult=failure\n"
         );
         let object: Value = serde_json::from_str(&written(true)).unwrap();
         assert_eq!(object["time"], "2026-11-21T10:41:26.007Z");

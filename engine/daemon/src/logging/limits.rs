@@ -5,6 +5,7 @@
 
 use super::rate::RateLimit;
 use parking_lot::Mutex;
+use ringkeeper_core::text::escape_controls;
 use std::collections::HashMap;
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
@@ -157,11 +158,7 @@ impl fmt::Write for BoundedLine {
             if self.text.len() >= self.limit {
                 return Err(fmt::Error);
             }
-            if character.is_control() {
-                self.text.extend(character.escape_default())
-            } else {
-                self.text.push(character)
-            }
+            self.text.push_str(&escape_controls(character.encode_utf8(&mut [0; 4])));
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ use super::loading::OwnPaths;
 use super::self_check::Role;
 use ringkeeper_config::{PeerKind, Store, Tls};
 use ringkeeper_core::ids::WallMs;
+use ringkeeper_core::text::escape_controls;
 use ringkeeper_credentials::certificate::{certificate_info, java_name};
 use ringkeeper_host::date;
 use ringkeeper_net::{CrlValidity, OwnPath, Revocations, crypto_provider};
@@ -105,7 +106,7 @@ impl Expiry {
 
     /// Describes it in one line. It has no file names, because `srvr` needs no authentication.
     fn describe(&self, now: WallMs) -> String {
-        let (name, peers) = (self.name.replace(char::is_control, " "), self.peer_kind.name());
+        let (name, peers) = (escape_controls(&self.name), self.peer_kind.name());
         let kind_name = match self.kind {
             Kind::Leaf if self.role == Role::Client => "client certificate",
             Kind::Leaf => "certificate",

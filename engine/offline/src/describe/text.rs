@@ -1,6 +1,7 @@
 //! Prints a description as one line.
 
 use super::Object;
+use ringkeeper_core::text::escape_controls;
 use serde_json::Value;
 use std::io::{self, Write};
 
@@ -11,7 +12,7 @@ const MAX_DATA_CHARS: usize = 60;
 pub fn write(out: &mut impl Write, fields: Object, json: bool) -> io::Result<()> {
     match json {
         true => writeln!(out, "{}", Value::Object(fields)),
-        false => writeln!(out, "{}", line(&fields)),
+        false => writeln!(out, "{}", escape_controls(&line(&fields))),
     }
 }
 

@@ -2,8 +2,11 @@
 //! stay consistent.
 //!
 //! Tools and servers of different releases work together, so the words by which a text is recognised must not change.
+//!
+//! Text that users supply is printed through [`escape_controls`].
 
 mod error_phrase;
+mod escape;
 mod member_ids;
 mod not_serving;
 mod notice;
@@ -12,6 +15,7 @@ mod risk;
 mod tests;
 
 pub use error_phrase::ErrorPhrase;
+pub use escape::{escape_controls, escape_controls_in_lines};
 pub use member_ids::MemberIds;
 pub use not_serving::{
     Cause, DIVERGENCE_ADVICE, LAGGING_PREFIX, LEAVE_FLAG, NEEDS_ALL_VOTERS, NO_QUORUM, NotServing, SLOW_DISK_PREFIX,

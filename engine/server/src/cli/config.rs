@@ -8,6 +8,7 @@ use clap::{Arg, ArgAction, Args};
 use ringkeeper_config::clickhouse::{self, ClickHouseConfigError, Loss};
 use ringkeeper_config::exit::{self, Status};
 use ringkeeper_config::{Config, Setting, SettingFlag, keys, page};
+use ringkeeper_core::text::escape_controls_in_lines;
 use ringkeeper_daemon::start;
 use std::fs;
 use std::path::PathBuf;
@@ -84,7 +85,7 @@ pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCo
     if let Some(failure) = &config.access.sasl_failure {
         eprintln!("warning: the server would not start: {failure}");
     }
-    Ok(print(&format_settings(&config)))
+    Ok(print(&escape_controls_in_lines(&format_settings(&config))))
 }
 
 fn check(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCode, Failure> {

@@ -7,6 +7,7 @@ use crate::doctor::{DoctorOptions, Severity, examine};
 use anyhow::Context as _;
 use clap::{Args, value_parser};
 use ringkeeper_config::{Config, Inputs, Problems, SettingFlag, Settings, keys};
+use ringkeeper_core::text::escape_controls_in_lines;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 use std::io;
@@ -86,7 +87,8 @@ pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCo
         eprintln!("interrupted");
         return Ok(ExitCode::from(EXIT_INTERRUPTED));
     }
-    let print_status = print(&if arguments.json { report.json() } else { report.text() });
+    let print_status =
+        print(&if arguments.json { report.json() } else { escape_controls_in_lines(&report.text()).into_owned() });
     Ok(match report.highest_severity() {
         _ if print_status != ExitCode::SUCCESS => print_status,
         Severity::Error => ExitCode::from(EXIT_ERROR),

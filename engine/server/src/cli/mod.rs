@@ -31,10 +31,12 @@ use config_loading::{ConfigFile, configure_kerberos};
 use failure::Failure;
 use help::reflow_help;
 use ringkeeper_config::exit::{self, Status};
+use ringkeeper_core::text::escape_controls_in_lines;
 use ringkeeper_status::version;
 use setting_flags::with_common_settings;
 use std::ffi::OsString;
 use std::io::{self, Write};
+use std::path::Path;
 use std::process::ExitCode;
 
 /// A ZooKeeper-compatible coordination server. Existing clients work unchanged.
@@ -81,7 +83,7 @@ pub fn main() -> ExitCode {
         Invocation::Completions(arguments) => Ok(pages::print_completions(&arguments)),
     };
     outcome.unwrap_or_else(|Failure { status, lines }| {
-        lines.iter().for_each(|line| eprintln!("{line}"));
+        lines.iter().for_each(|line| eprintln!("{}", escape_controls_in_lines(line)));
         status.into()
     })
 }
@@ -113,6 +115,13 @@ fn parse(arguments: &[OsString]) -> Result<ArgMatches, clap::Error> {
 
 fn command() -> Command {
     reflow_help(Invocation::command())
+}
+
+/// Warns that the destination `-` is an ordinary name. It stays valid, because released scripts may read that file.
+fn warn_if_dash(destination: &Path) {
+    if destination.as_os_str() == "-" {
+        eprintln!("warning: this command cannot write to standard output, so the destination - means ./-");
+    }
 }
 
 /// Prints to standard output. A reader that closes the pipe, as `| head` does, is not a failure.

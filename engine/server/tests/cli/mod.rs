@@ -8,9 +8,9 @@ mod zkcli_comparison;
 
 use crate::support::client::{Client, Fault, create_body};
 use crate::support::ports::free_port;
-use crate::support::program::{ProgramOutput, command, run_with};
-use crate::support::server::{Server, Target};
-use crate::support::wire::{op, open_acl};
+use crate::support::program::{ProgramOutput, command, ringkeeper, run, run_with, stdout_of};
+use crate::support::server::{ADMIN, SUPER, Server, Target};
+use crate::support::wire::{Acl, op, open_acl};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -180,6 +180,69 @@ fn a_root_is_put_before_every_path(server: SocketAddr) {
     assert_eq!(inside(&["ls", "-R", "/"]).out, "/\n/n0000000000\n");
     assert_eq!(inside(&["get", "/nope"]).err.lines().next(), Some("Node does not exist: /nope"));
     prints(server, &["ls", "/root"], "[n0000000000]\n");
+}
+
+#[test]
+fn a_file_without_a_readable_port_needs_an_address_from_elsewhere() {
+    let server = Server::start(Target::Ringkeeper, &[]);
+    let (file, address) = (server.dir().join("other.cfg"), server.addr());
+    std::fs::write(&file, "dataDir=/d\nclientPort=2182 # staging\n").unwrap();
+    // The missing script ends a shell that has guessed a port, before it connects to somebody else's server.
+    let output = ringkeeper(&[&"cli", &"-s", &file, &"-f", &server.dir().join("none")]);
+    assert!(output.status == Some(2) && output.err.contains("other.cfg:2: clientPort"), "{output:?}");
+    let output = ringkeeper(&[&"status", &file, &"--server", &address.to_string()]);
+    assert!(output.out.contains("standalone") && output.err.is_empty(), "{output:?}");
+    let mut list = command(&[&"cli", &"-s", &file, &"ls", &"/"]);
+    list.env("RINGKEEPER_CLIENT_PORT_ADDRESS", address.ip().to_string());
+    assert_eq!(stdout_of(list.env("RINGKEEPER_CLIENT_PORT", address.port().to_string())), "[zookeeper]\n");
+}
+
+#[test]
+fn control_characters_of_a_client_are_escaped_in_text_output() {
+    const TEXT: &str = "x\x1b[35m\u{9b}\nforged";
+    let mut server = Server::start(Target::Ringkeeper, &[("audit.enable", "true")]);
+    let mut client = Client::connect(server.addr());
+    client.exists(&format!("/{TEXT}"), true).unwrap_err();
+    client.create(&format!("/{TEXT}"), b"", 0).unwrap_err();
+    let acl = [Acl::new(31, "world", "anyone"), Acl::new(1, "digest", &format!("{TEXT}:hash"))];
+    client.create_acl("/a", TEXT.as_bytes(), &acl, 0).unwrap();
+    let check = |name: &str, text: String| {
+        let is_raw = text.contains(['\x1b', '\u{9b}']) || text.contains("\nforged");
+        assert!(!is_raw && text.contains(r"x\u{1b}[35m\u{9b}"), "{name}: {text:?}");
+    };
+    check("wchc", server.query("wchc"));
+    check("wchp", server.query("wchp"));
+    check("getAcl", cli(server.addr(), &["getAcl", "/a"]).out);
+    check("whoami", cli(server.addr(), &["--auth", &format!("digest:{TEXT}:p"), "whoami"]).out);
+    prints(server.addr(), &["get", "/a"], &format!("{TEXT}\n"));
+    server.wait_for("result=failure");
+    check("audit log", server.output());
+    server.stop();
+    for tool in ["log", "snapshot"] {
+        check(tool, ringkeeper(&[&tool, &"dump", &server.data_dir()]).out);
+    }
+}
+
+#[test]
+fn common_mistakes_in_addresses_and_credentials_are_named() {
+    let server = Server::start(Target::Ringkeeper, &[ADMIN, SUPER]);
+    let address = server.addr();
+    let check = |output: ProgramOutput, status: i32, message: &str| {
+        assert!(output.status == Some(status) && output.err.contains(message), "{message}: {output:?}");
+        assert!(!output.err.contains("super:admin"), "{output:?}");
+    };
+    check(shell(&format!("{address}/app"), &["ls", "/"], ""), 4, "connect without it and `create /app`");
+    check(shell(&format!("{address}/app,{address}/app"), &["create", "/x"], ""), 4, "write it only once");
+    check(shell(&format!("{address}/zookeeper"), &["ls", "/x"], ""), 4, "`ls /` shows");
+    check(shell(&format!("zk://{address}"), &["ls", "/"], ""), 2, "remove the scheme");
+    check(cli(address, &["--auth", "digest:super:admin\n", "ls", "/"]), 0, "--auth ends with a line break");
+    let backup = |auth: &str| {
+        let mut backup = command(&[&"backup", &"--server", &server.admin().to_string(), &"--to", &"-"]);
+        run(backup.current_dir(server.dir()).env("RINGKEEPER_AUTH", auth))
+    };
+    check(backup("digest:super:admin\n"), 1, "RINGKEEPER_AUTH contains a line break");
+    check(backup("digest:super:admin"), 0, "cannot write to standard output");
+    assert!(server.dir().join("-").is_file());
 }
 
 #[test]

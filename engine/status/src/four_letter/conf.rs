@@ -3,6 +3,7 @@
 use crate::model::{Members, ServerStatus};
 use ringkeeper_config::key_type::Key;
 use ringkeeper_config::keys;
+use ringkeeper_core::text::{escape_controls, escape_controls_in_lines};
 
 /// Ringkeeper's settings, which conf lists after ZooKeeper's.
 const RINGKEEPER_KEYS: [&Key; 10] = [
@@ -24,9 +25,9 @@ pub(super) fn conf(server: &ServerStatus, out: &mut String) {
     // As in ZooKeeper, -1 stands for a port that is not open.
     line!(out, "{}={}", keys::CLIENT_PORT.name, server.clients.client_port.map_or(-1, i32::from));
     line!(out, "{}={}", keys::SECURE_CLIENT_PORT.name, server.clients.secure_client_port.map_or(-1, i32::from));
-    line!(out, "{}={}", keys::DATA_DIR.name, directories.data.display());
+    line!(out, "{}={}", keys::DATA_DIR.name, escape_controls(&directories.data.to_string_lossy()));
     line!(out, "dataDirSize={}", directories.data_bytes);
-    line!(out, "{}={}", keys::DATA_LOG_DIR.name, directories.log.display());
+    line!(out, "{}={}", keys::DATA_LOG_DIR.name, escape_controls(&directories.log.to_string_lossy()));
     line!(out, "dataLogSize={}", directories.log_bytes);
     for key in [
         &keys::TICK_TIME,
@@ -62,7 +63,7 @@ fn write_members(members: &Members, server: &ServerStatus, out: &mut String) {
     line!(out, "quorumPort={}", me.peer.first().map_or(0, |(_, port)| *port));
     line!(out, "peerType={}", u8::from(!me.votes));
     line!(out, "membership: ");
-    line!(out, "{}", members.text());
+    line!(out, "{}", escape_controls_in_lines(&members.text()));
 }
 
 pub(super) fn dirs(server: &ServerStatus, out: &mut String) {

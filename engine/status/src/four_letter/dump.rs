@@ -3,6 +3,7 @@
 use super::cons::java_address;
 use crate::model::{Deadlines, Mode, ServerStatus};
 use ringkeeper_core::ids::SessionId;
+use ringkeeper_core::text::escape_controls;
 use ringkeeper_host::date;
 
 pub(super) fn dump(server: &ServerStatus, out: &mut String) {
@@ -28,7 +29,7 @@ pub(super) fn dump(server: &ServerStatus, out: &mut String) {
     line!(out, "Sessions with Ephemerals ({}):", server.listings.ephemerals.len());
     for (session, paths) in &server.listings.ephemerals {
         line!(out, "{session}:");
-        paths.iter().for_each(|path| line!(out, "\t{path}"));
+        paths.iter().for_each(|path| line!(out, "\t{}", escape_controls(path)));
     }
     line!(out, "Connections dump:");
     write_expiry_sets("Connections", &server.listings.connection_deadlines, out, |(peer, session), out| {

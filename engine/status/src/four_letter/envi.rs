@@ -2,6 +2,7 @@
 //! tools expect them.
 
 use crate::version;
+use ringkeeper_core::text::escape_controls;
 use ringkeeper_host::procfs::field_bytes;
 use std::os::unix::fs::MetadataExt;
 
@@ -52,7 +53,7 @@ impl Environment {
     pub(super) fn write(&self, out: &mut String) {
         line!(out, "Environment:");
         for (name, value) in self.entries() {
-            line!(out, "{name}={value}");
+            line!(out, "{name}={}", escape_controls(&value));
         }
     }
 

@@ -2,6 +2,7 @@
 
 use crate::model::{ClientLoad, ServerStatus};
 use ringkeeper_core::frontend::{HotPath, HotPaths, SAMPLE};
+use ringkeeper_core::text::escape_controls;
 
 /// Maximum number of paths in a response.
 const MAX_PATHS: usize = 50;
@@ -33,16 +34,8 @@ pub(super) fn hotp(server: &ServerStatus, out: &mut String) {
     line!(out, "reads_per_second\twrites_per_second\tpath");
     let significant = rates(&server.clients.hot).into_iter().filter(|rate| rate.path.samples() > 1);
     for HotRate { path, reads_per_second, writes_per_second } in significant {
-        line!(out, "{reads_per_second}\t{writes_per_second}\t{}", escape_control_chars(&path.path));
+        line!(out, "{reads_per_second}\t{writes_per_second}\t{}", escape_controls(&path.path));
     }
-}
-
-/// Escapes control characters, as in `\n`: clients may send any text as a path, and it must stay on one line.
-fn escape_control_chars(path: &str) -> String {
-    let escape = |character: char| {
-        if character.is_control() { character.escape_default().to_string() } else { character.into() }
-    };
-    path.chars().map(escape).collect()
 }
 
 /// hotc: a line of column names, then the busiest client addresses with their load and connections, separated by tabs.

@@ -4,6 +4,7 @@ use crate::metrics::{DetailLevel, Family, Labels, Series, Unit, decimals};
 use crate::model::{Mode, ServerStatus};
 use crate::{metrics, version};
 use ringkeeper_core::histogram::Histogram;
+use ringkeeper_core::text::escape_controls;
 use ringkeeper_runtime::Runtime;
 
 /// A metric's name without the prefix `zk_`, and its formatted value.
@@ -17,7 +18,7 @@ pub(super) fn mntr(server: &ServerStatus, out: &mut String) {
     for (name, value) in values {
         // Monitoring agents expect numbers, except for versions and states.
         let value = if name == "runtime" { u8::from(value == Runtime::Glommio.name()).to_string() } else { value };
-        line!(out, "zk_{name}\t{value}");
+        line!(out, "zk_{}\t{value}", escape_controls(&name));
     }
 }
 

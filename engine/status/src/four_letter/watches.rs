@@ -2,6 +2,7 @@
 
 use crate::model::{ServerStatus, WatchCounts};
 use ringkeeper_core::ids::SessionId;
+use ringkeeper_core::text::escape_controls;
 use std::collections::BTreeMap;
 
 pub(super) fn wchs(server: &ServerStatus, out: &mut String) {
@@ -23,14 +24,14 @@ pub fn watch_counts(server: &ServerStatus) -> WatchCounts {
 pub(super) fn wchc(server: &ServerStatus, out: &mut String) {
     for (session, paths) in &server.listings.watches.by_session {
         line!(out, "{session}");
-        paths.iter().for_each(|path| line!(out, "\t{path}"));
+        paths.iter().for_each(|path| line!(out, "\t{}", escape_controls(path)));
     }
     out.push('\n');
 }
 
 pub(super) fn wchp(server: &ServerStatus, out: &mut String) {
     for (path, sessions) in sessions_by_path(server) {
-        line!(out, "{path}");
+        line!(out, "{}", escape_controls(path));
         sessions.iter().for_each(|session| line!(out, "\t{session}"));
     }
     out.push('\n');

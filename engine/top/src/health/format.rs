@@ -2,6 +2,7 @@
 
 use super::{Health, HealthStatus};
 use crate::model::PollResult;
+use ringkeeper_protocol::text::escape_controls_in_lines;
 use serde_json::{Value, json};
 use std::fmt::Write;
 
@@ -40,7 +41,7 @@ impl Health {
         for step in &self.next {
             let _ = writeln!(text, "next: {step}");
         }
-        text
+        escape_controls_in_lines(&text).into_owned()
     }
 
     /// Formats the health for scripts. Keys and values are a released interface, in which `well` means healthy.

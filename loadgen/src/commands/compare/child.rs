@@ -40,7 +40,7 @@ pub fn run(
     let line = shlex::try_join(arguments.iter().map(String::as_str)).unwrap_or_else(|_| arguments.join(" "));
     write_output(&log_path, &format!("$ loadgen {line}\n"))?;
     let mut command = logged_command(program, &arguments, &log_path)?;
-    credentials.pass_to(&mut command);
+    credentials.pass_to(&mut command, context.addresses);
     let child = command.spawn().context("cannot start a loadgen child process")?;
     let status = wait(child, stop)?;
     Ok(match status.code().and_then(|code| u8::try_from(code).ok()) {

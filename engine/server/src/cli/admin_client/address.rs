@@ -50,7 +50,7 @@ impl Address {
         anyhow::ensure!(is_secure || !credentials.requires_https, "{url}: --tls-ca requires an https:// URL");
         let rest = secure.or_else(|| url.strip_prefix("http://")).unwrap_or(url).trim_end_matches('/');
         let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let is_usable = !authority.is_empty() && !authority.contains([' ', '?', '#']);
+        let is_usable = !authority.is_empty() && !authority.contains([' ', '?', '#']) && !rest.contains("://");
         anyhow::ensure!(is_usable, "{url}: expected an address such as http://host:8080");
         let (host, has_port) = match authority.rsplit_once(':') {
             Some((host, port)) if port.parse::<u16>().is_ok() => (host, true),

@@ -23,16 +23,17 @@ impl AdminCredentials {
     }
 
     pub(in crate::cli) fn from_connection(connection: &Connection) -> anyhow::Result<AdminCredentials> {
+        let auth = connection.load_admin_auth().map_err(anyhow::Error::msg)?;
         Ok(AdminCredentials {
-            authorization: connection.load_admin_auth().map_err(anyhow::Error::msg)?.map(authorization).transpose()?,
+            authorization: auth.map(|auth| authorization(auth, connection.auth_source())).transpose()?,
             tls: connection.load_admin_tls().map_err(anyhow::Error::msg)?,
             requires_https: connection.has_tls_ca_flag(),
         })
     }
 }
 
-/// Formats the value of the `Authorization` header.
-fn authorization(auth: AdminAuth) -> anyhow::Result<Secret> {
+/// Formats the value of the `Authorization` header. `source` names the origin of an [`AdminAuth::Scheme`].
+fn authorization(auth: AdminAuth, source: &str) -> anyhow::Result<Secret> {
     let auth = match &auth {
         AdminAuth::Scheme(auth) => auth.expose(),
         AdminAuth::Sasl { user, password } => {
@@ -44,8 +45,9 @@ fn authorization(auth: AdminAuth) -> anyhow::Result<Secret> {
     if auth == "ip" || auth == "x509" {
         return Ok(auth.into());
     }
-    let credential = auth.strip_prefix("digest:").filter(|credential| !credential.contains(['\r', '\n']));
-    let credential = credential.context("--auth: expected digest:user:password, ip or x509")?;
+    anyhow::ensure!(!auth.contains(['\r', '\n']), "{source} contains a line break, which HTTP cannot send: remove it");
+    let credential =
+        auth.strip_prefix("digest:").with_context(|| format!("{source}: expected digest:user:password, ip or x509"))?;
     Ok(format!("digest {credential}").into())
 }
 
@@ -55,8 +57,9 @@ mod tests {
 
     #[test]
     fn auth_flag_becomes_the_authorization_header() {
-        let header =
-            |auth: &str| authorization(AdminAuth::Scheme(auth.into())).map(|header| header.expose().to_owned()).ok();
+        let header = |auth: &str| {
+            authorization(AdminAuth::Scheme(auth.into()), "--auth").map(|header| header.expose().to_owned()).ok()
+        };
         assert_eq!(header("digest:super:se:cret").as_deref(), Some("digest super:se:cret"));
         assert_eq!((header("ip").as_deref(), header("x509").as_deref()), (Some("ip"), Some("x509")));
         assert_eq!((header("super:secret"), header("digest:a\r\nb")), (None, None));

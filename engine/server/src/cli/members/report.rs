@@ -3,6 +3,7 @@
 use super::server::Server;
 use super::survey::Survey;
 use ringkeeper_connect::{ConnectionArgs, Servers};
+use ringkeeper_core::text::escape_controls_in_lines;
 use serde_json::{Value, json};
 
 /// Output of the command.
@@ -38,7 +39,7 @@ impl Report {
             let quoted = shlex::try_join(arguments).unwrap_or_else(|error| format!("({error})"));
             text += &format!("undo: ringkeeper members {quoted}\n");
         }
-        text
+        escape_controls_in_lines(&text).into_owned()
     }
 
     pub(super) fn json(&self) -> String {

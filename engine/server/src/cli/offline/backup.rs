@@ -9,6 +9,7 @@ use super::snapshot_file::save_snapshot;
 use super::target::{give_to_owner, non_root_owner};
 use crate::cli::admin_client::Address;
 use crate::cli::progress::with_progress;
+use crate::cli::warn_if_dash;
 use anyhow::Context as _;
 use clap::Args;
 use ringkeeper_config::units;
@@ -88,6 +89,7 @@ fn parse_age(text: &str) -> Result<i64, String> {
 }
 
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    [&arguments.to, &arguments.into, &arguments.backup].into_iter().flatten().for_each(|path| warn_if_dash(path));
     let now_ms = jiff::Timestamp::now().as_millisecond();
     let keep_from = arguments.keep.map(|age_ms| WallMs(now_ms.saturating_sub(age_ms)));
     let (to, outcome, snapshot_field) = match (arguments.remote.address()?, &arguments.into) {

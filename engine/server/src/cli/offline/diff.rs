@@ -1,6 +1,7 @@
 //! `ringkeeper snapshot diff`: prints the differences between two trees.
 
 use super::tree::client_path;
+use ringkeeper_core::text::escape_controls;
 use ringkeeper_core::tree::{Node, Tree};
 use ringkeeper_offline::describe;
 use ringkeeper_zookeeper_files::nodes;
@@ -44,7 +45,7 @@ fn write_diff(out: &mut impl Write, left: &Tree, right: &Tree, json: bool) -> io
         } else {
             let changes: Vec<String> = changes.iter().map(format_change).collect();
             let gap = if changes.is_empty() { "" } else { "  " };
-            writeln!(out, "{sign} {path}{gap}{}", changes.join(" "))
+            writeln!(out, "{sign} {}{gap}{}", escape_controls(path), escape_controls(&changes.join(" ")))
         }
     };
     let sessions =

@@ -1,5 +1,6 @@
 //! Prints the results and findings of the offline commands.
 
+use ringkeeper_core::text::{escape_controls, escape_controls_in_lines};
 use ringkeeper_offline::describe;
 use ringkeeper_zookeeper_files::Finding;
 use serde_json::{Value, json};
@@ -10,7 +11,7 @@ use std::process::ExitCode;
 pub(super) fn print_findings(findings: &[Finding]) {
     for finding in findings {
         // After `2>&1 | head`, `eprintln!` would panic, and so replace the exit status of a check.
-        let _ = writeln!(io::stderr(), "warning: {}", finding.text);
+        let _ = writeln!(io::stderr(), "warning: {}", escape_controls(&finding.text));
     }
 }
 
@@ -56,7 +57,7 @@ fn write_fields(summary: describe::Object, json: bool) -> io::Result<()> {
             Value::Null => continue,
             other => other.to_string(),
         };
-        writeln!(out, "{:width$}  {text}", name.replace('_', " "))?;
+        writeln!(out, "{:width$}  {}", name.replace('_', " "), escape_controls_in_lines(&text))?;
     }
     Ok(())
 }

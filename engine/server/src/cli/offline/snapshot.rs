@@ -8,6 +8,7 @@ use super::stats::{RankedNode, TreeStats};
 use super::tree::tree_summary;
 use crate::cli::progress::with_progress;
 use clap::{Args, Subcommand};
+use ringkeeper_core::text::escape_controls;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::describe;
 use ringkeeper_offline::source::Source;
@@ -136,17 +137,17 @@ fn print_stats(stats: &TreeStats, top: usize) -> io::Result<()> {
     let mut out = io::stdout().lock();
     writeln!(out, "\nlargest subtrees\n{:>12}  {:>12}  path", "bytes", "nodes")?;
     for (path, size) in stats.largest_subtrees(top) {
-        writeln!(out, "{:>12}  {:>12}  {path}", size.bytes, size.nodes)?;
+        writeln!(out, "{:>12}  {:>12}  {}", size.bytes, size.nodes, escape_controls(path))?;
     }
     for (title, list) in
         [("largest znodes (bytes of data)", &stats.largest), ("widest znodes (children)", &stats.widest)]
     {
         writeln!(out, "\n{title}")?;
         for RankedNode { value, path } in list {
-            writeln!(out, "{value:>12}  {path}")?;
+            writeln!(out, "{value:>12}  {}", escape_controls(path))?;
         }
     }
-    writeln!(out, "\ndeepest znode\n{:>12}  {}", stats.deepest.value, stats.deepest.path)
+    writeln!(out, "\ndeepest znode\n{:>12}  {}", stats.deepest.value, escape_controls(&stats.deepest.path))
 }
 
 fn dump(input: &Input, root: &str, with_data: bool) -> anyhow::Result<ExitCode> {

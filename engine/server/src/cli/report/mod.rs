@@ -17,6 +17,7 @@ use clap::{Args, value_parser};
 use collected::Collected;
 use ringkeeper_config::{Inputs, Problems, Settings};
 use ringkeeper_core::ids::WallMs;
+use ringkeeper_core::text::escape_controls_in_lines;
 use ringkeeper_host::date;
 use ringkeeper_status::version;
 use ringkeeper_top::health;
@@ -92,9 +93,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     }
     report.add("summary.txt", format!("ringkeeper {}\n{summary}", version::long()));
     let to = arguments.to.clone().unwrap_or_else(|| PathBuf::from(format!("{archive_name}.tar.gz")));
+    super::warn_if_dash(&to);
     write_archive(&to, &archive_name, &report.files, now).with_context(|| to.display().to_string())?;
     let _ = writeln!(summary, "\nwritten: {} ({} files)", to.display(), report.files.len());
-    Ok(print(&summary))
+    Ok(print(&escape_controls_in_lines(&summary)))
 }
 
 /// Reads a configuration file. Its problems appear in the output of `ringkeeper config`, which is in the archive.

@@ -8,6 +8,7 @@ use anyhow::Context as _;
 use clap::Args;
 use ringkeeper_config::{Config, Origin, origin};
 use ringkeeper_connect::directories;
+use ringkeeper_core::text::escape_controls;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_daemon::takeover::dial::Dialler;
 use ringkeeper_daemon::takeover::follow::ORPHAN_TIMEOUT_MS;
@@ -58,7 +59,9 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     };
     for (origin, vote) in old_ensemble.servers.iter().zip(old_ensemble.request_votes()) {
         match vote {
-            Ok(vote) => println!("{:<10} {origin}   {}", role_name(vote.state), query_version(&vote, origin)),
+            Ok(vote) => {
+                println!("{:<10} {origin}   {}", role_name(vote.state), escape_controls(&query_version(&vote, origin)))
+            }
             Err(error) => println!("{:<10} {origin}   {error}", "no reply"),
         }
     }
@@ -126,8 +129,9 @@ fn print_acl_schemes(tree: &Tree) {
     let schemes = count_acl_schemes(tree);
     let counts: Vec<String> = schemes.iter().map(|(scheme, count)| format!("{scheme} {count}")).collect();
     let counts = if counts.is_empty() { "no restrictions".to_owned() } else { counts.join(", ") };
-    println!("{:<10} {counts}", "access");
+    println!("{:<10} {}", "access", escape_controls(&counts));
     for (scheme, count) in schemes.iter().filter(|(scheme, _)| !SUPPORTED_SCHEMES.contains(&scheme.as_ref())) {
+        let scheme = escape_controls(scheme);
         println!(
             "{:<10} {count} ACL entries use the scheme {scheme}, which Ringkeeper does not support: no client can \
              authenticate as these users",

@@ -6,6 +6,7 @@ use super::next_step::next_step;
 use super::requests::fetch_status;
 use super::survey::Survey;
 use clap::{ArgAction, Args};
+use ringkeeper_core::text::escape_controls_in_lines;
 use ringkeeper_status::TakeoverStage;
 use serde_json::{Value, json};
 use std::process::ExitCode;
@@ -48,7 +49,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             }
             Err(error) => format!("{error:#}"),
         };
-        println!("{:width$}   {line}", address.authority);
+        println!("{:width$}   {}", address.authority, escape_controls_in_lines(&line));
     }
     if !survey.servers.is_empty() {
         println!("{:width$}   {}", "next", next_step(&survey));
