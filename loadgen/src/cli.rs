@@ -7,6 +7,8 @@ use crate::results::output::print_unless_closed;
 use anyhow::Result;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, FromArgMatches, Parser};
+use ringkeeper_config::secret::redact_embedded;
+use ringkeeper_connect::without_secrets;
 use std::ffi::OsString;
 
 /// Load generator and benchmark tool for ZooKeeper-compatible servers.
@@ -46,17 +48,19 @@ impl Cli {
         // clap would wrap the examples to the terminal, in the middle of commands, so they are printed here.
         let without_examples = Cli::command().mut_subcommands(|command| command.after_long_help(""));
         let parsed = without_examples.try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches));
-        let cli = parsed.unwrap_or_else(|error| match examples(&std::env::args_os().collect::<Vec<_>>()) {
+        let arguments: Vec<_> = std::env::args_os().collect();
+        let cli = parsed.unwrap_or_else(|error| match examples(&arguments) {
             Some(examples) if error.kind() == ErrorKind::DisplayHelp => {
                 // The reader may have closed the pipe, as `head` does.
                 let _ = error.print();
                 print_unless_closed(&format!("\n{examples}"));
                 std::process::exit(0)
             }
-            _ => with_server_tip(error).exit(),
+            _ => without_secrets(with_server_tip(error), &arguments).exit(),
         });
-        cli.into_checked_command(Variables::Read)
-            .unwrap_or_else(|message| Cli::command().error(ErrorKind::ArgumentConflict, message).exit())
+        cli.into_checked_command(Variables::Read).unwrap_or_else(|message| {
+            Cli::command().error(ErrorKind::ArgumentConflict, redact_embedded(&message)).exit()
+        })
     }
 
     fn into_checked_command(self, variables: Variables) -> Result<Box<dyn Command>, String> {

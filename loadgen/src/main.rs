@@ -43,6 +43,7 @@ use cli::Cli;
 use commands::exit_code::{EXIT_ERROR_REPLIES, EXIT_INTERRUPTED, EXIT_THRESHOLD_VIOLATED};
 use loadgen_driver::engine::{Failure, Stop};
 use results::status::Exit;
+use ringkeeper_config::secret::redact_embedded;
 use ringkeeper_protocol::text::escape_controls_in_lines;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
@@ -76,7 +77,7 @@ fn main() -> ExitCode {
             ExitCode::from(EXIT_INTERRUPTED)
         }
         Err(error) => {
-            eprintln!("loadgen: {}", escape_controls_in_lines(&format!("{error:#}")));
+            eprintln!("loadgen: {}", escape_controls_in_lines(&redact_embedded(&format!("{error:#}"))));
             ExitCode::FAILURE
         }
     }

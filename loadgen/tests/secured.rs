@@ -4,9 +4,9 @@ use crate::support::certificates::{issue, new_ca};
 use crate::support::comparison::Comparison;
 use crate::support::ensemble::Ensemble;
 use crate::support::{NOBODY, Ran, Server, finish, free_port, number, ringkeeper, start_with};
+use ringkeeper_test_harness::canary::{Canary, inline_forms};
 use ringkeeper_test_harness::target::Target;
 use std::fs;
-use std::path::Path;
 
 const PASSWORD: &str = "correct-horse";
 const TLS: &str = "--tls-ca @/ca.pem --tls-cert @/client.crt --tls-key @/client.key";
@@ -34,6 +34,10 @@ impl Files {
             write(name, &format!("Client {{ {module} username=\"bench\" password=\"{password}\"; }};"));
         }
         Files(dir)
+    }
+
+    fn key(&self) -> String {
+        fs::read_to_string(self.expand("@/client.key")).unwrap()
     }
 
     fn expand(&self, text: &str) -> String {
@@ -197,13 +201,19 @@ fn variables_select_no_mode() {
 fn compare_ignores_the_variables_and_passes_its_flags_on_without_recording_a_password() {
     let Some(program) = ringkeeper() else { return };
     let (files, comparison, port) = (Files::new(), Comparison::new(), free_port());
-    fs::write(files.expand("@/zoo.cfg"), files.settings(port, "digest") + "admin.enableServer=false\n").unwrap();
+    let metrics_port = free_port();
+    let ports = format!(
+        "admin.enableServer=false\nmetricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={metrics_port}\n\
+         metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n"
+    );
+    fs::write(files.expand("@/zoo.cfg"), files.settings(port, "digest") + &ports).unwrap();
     let definition = files.expand(&format!(
-        "servers = 1\nrepetitions = 1\nsteady_warmup = false\ngenerators = ['env -i {}']\n\
+        "servers = 1\nrepetitions = 1\nsteady_warmup = false\ngenerators = ['env -i PASSWORD={PASSWORD} {}']\n\
          [[variant]]\nname = 'own'\n\
          [[variant]]\nname = 'secured'\nkind = 'command'\naddresses = ['localhost:{port}']\nsoftware = 'other'\n\
          start = '{} serve @/zoo.cfg --data-dir {{dir}}/data {{settings}}'\n\
          settings.ssl.keyStore.password = '{PASSWORD}'\n\
+         stop = 'false --auth digest:bench:{PASSWORD}'\nmetrics = 'http://a:{PASSWORD}@127.0.0.1:{metrics_port}'\n\
          [[workload]]\nname = 'load'\nrun = '{LOAD}'\n",
         env!("CARGO_BIN_EXE_loadgen"),
         program.display()
@@ -213,12 +223,59 @@ fn compare_ignores_the_variables_and_passes_its_flags_on_without_recording_a_pas
     assert!(ran.stderr.contains("pass --auth to `loadgen compare` itself"), "{ran:#?}");
     files.loadgen("SERVERS=@/none TLS_CA=@/none LOGIN=@/none", &format!("{compare} {TLS} {auth}")).expect(0);
     assert!(comparison.document()["result"]["versions"]["secured"].is_string());
-    assert_no_password(&comparison.path("out"));
+    let mut canary = Canary::new(PASSWORD, &files.key());
+    canary.search_files(&comparison.path("out"));
+    canary.assert_no_leak();
 }
 
-fn assert_no_password(path: &Path) {
-    match fs::read_dir(path) {
-        Ok(entries) => entries.for_each(|entry| assert_no_password(&entry.unwrap().path())),
-        Err(_) => assert!(!fs::read_to_string(path).unwrap().contains(PASSWORD), "{}", path.display()),
+#[test]
+fn no_message_quotes_a_secret() {
+    let (files, comparison) = (Files::new(), Comparison::new());
+    let key = files.key();
+    let mut canary = Canary::new(PASSWORD, &key);
+    let mut search = |what: &str, arguments: &str| {
+        let ran = finish(start_with([], &files.expand(arguments)));
+        assert_ne!(ran.status, Some(101), "{ran:#?}");
+        canary.search(what, &(ran.stdout + &ran.stderr));
+    };
+    let url = format!("http://a:{PASSWORD}@{NOBODY}");
+    let variant = format!(
+        "[[variant]]\nname = 'v'\nkind = 'command'\nsoftware = 'other'\naddresses = ['{NOBODY}']\nstart = 'true {{settings}}'\n"
+    );
+    fs::write(files.expand("@/corrupt.key"), &key.replace('\n', " ")[..150]).unwrap();
+    fs::write(files.expand("@/load.toml"), format!("auth = 'digest:a:{PASSWORD}'")).unwrap();
+    let mut options = vec![
+        "--tls-ca @/corrupt.key".to_owned(),
+        "--workload @/load.toml".to_owned(),
+        format!("--auth digest a:{PASSWORD}"),
+        format!("--auth 'digest:a:{PASSWORD}' --generator 'RINGKEEPER_AUTH=digest:a:{PASSWORD} false'"),
+        format!("--login a:{PASSWORD}"),
+        format!("-s {url}"),
+        format!("--server-metrics {url}"),
+        format!("--server-metrics '{url}/a b'"),
+        format!("--server-metrics x{url}"),
+    ];
+    let mut definitions = vec![
+        format!("[settings]\nssl.keyStore.password = {PASSWORD}"),
+        format!("[settings]\nssl.keyStore.password = '{PASSWORD}"),
+        format!("auth = '{PASSWORD}'"),
+        format!("generators = 'sshpass -p {PASSWORD}'"),
+        format!("[[variant]]\nname = 'z'\nkind = 'zookeeper'\njvm = '-Dpw={PASSWORD}'"),
+        format!("{variant}metrics = '{url} '\nsettings.ssl.keyStore.passwordPath = '{PASSWORD}'"),
+        format!("{variant}metrics = 'http://a:b {PASSWORD}@{NOBODY}'"),
+    ];
+    for value in inline_forms(&key) {
+        options.push(format!("--tls-ca @/ca.pem --tls-cert @/client.crt --tls-key '{value}'"));
+        definitions.push(format!("{variant}settings.ssl.keyStore.keyPath = {value:?}"));
     }
+    let plan = |definition: &str| format!("{} --plan --run '-n 9'", comparison.arguments(definition));
+    for options in options {
+        search(&options, &format!("run -s {NOBODY} {options}"));
+        search(&options, &format!("{} --run \"{options}\"", plan(&variant)));
+    }
+    for definition in definitions {
+        search(&definition, &plan(&definition));
+    }
+    search("--variant", &format!("{} --variant 'ssl.keyStore.password=two {PASSWORD}'", plan("")));
+    canary.assert_no_leak();
 }

@@ -3,6 +3,7 @@
 //! Sources: `ZKClientConfig`, `ZooKeeperSaslClient` and `SaslServerPrincipal`.
 
 use crate::properties;
+use crate::secret::printable_path;
 use crate::settings::java::JavaProperties;
 use crate::settings::{client_properties, keys};
 use crate::typed::credentials::OwnCredentials;
@@ -27,7 +28,7 @@ impl ClientProperties {
     pub fn read(env: &[(String, String)], file: Option<&Path>, is_zkcli: bool) -> Result<ClientProperties, String> {
         let mut merged = if is_zkcli { zkcli_properties(env) } else { native_properties(env) };
         if let Some(file) = file {
-            for entry in read_entries(file).map_err(|reason| format!("{}: {reason}", file.display()))? {
+            for entry in read_entries(file).map_err(|reason| format!("{}: {reason}", printable_path(file)))? {
                 merged.set(entry.key, entry.value);
             }
         }
@@ -48,7 +49,9 @@ impl ClientProperties {
             return Ok(None);
         }
         let Some(value) = self.get(keys::JAAS_FILE.name) else { return Ok(None) };
-        parse_jaas_path(value, &self.0).map(Some).map_err(|JaasError { reason, .. }| format!("{value} {reason}"))
+        parse_jaas_path(value, &self.0)
+            .map(Some)
+            .map_err(|JaasError { reason, .. }| format!("{} {reason}", printable_path(value.as_ref())))
     }
 
     /// Returns the file that replaces `krb5.conf`, if any.
@@ -67,7 +70,7 @@ impl ClientProperties {
     /// The file cannot be read or parsed, or its section is missing or incomplete.
     pub fn read_login(&self, file: &Path) -> Result<ClientLogin, String> {
         let name = self.get("zookeeper.sasl.clientconfig").unwrap_or("Client");
-        let path = file.display();
+        let path = printable_path(file);
         let section = JaasSection::from_file(file, name, &self.0)
             .map_err(|JaasError { reason, .. }| format!("{path}: {reason}"))?;
         let mut section = section.ok_or_else(|| format!("{path} has no section {name}"))?;

@@ -1,9 +1,12 @@
-//! The flags of the connection options.
+//! The flags of the connection options, and usage errors that do not quote credentials.
 
 use crate::servers::Servers;
 use clap::Args;
-use ringkeeper_config::secret::Secret;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use ringkeeper_config::secret::{NOT_SHOWN, Secret, may_be_secret};
 use std::convert::Infallible;
+use std::error::Error as _;
+use std::ffi::OsStr;
 use std::path::PathBuf;
 
 /// Long flags, in the order of [`crate::VARIABLES`]. Each takes a value.
@@ -58,4 +61,48 @@ impl CredentialArgs {
             .filter_map(|(flag, file)| Some([format!("--{flag}"), file.as_ref()?.display().to_string()]));
         arguments.flatten().collect()
     }
+}
+
+/// Replaces a usage error if it quotes an argument that may be a secret.
+pub fn without_secrets(error: clap::Error, arguments: &[impl AsRef<OsStr>]) -> clap::Error {
+    let context = |kind| match error.get(kind) {
+        Some(ContextValue::String(text)) if !text.is_empty() => Some(text.as_str()),
+        _ => None,
+    };
+    let (quoted, option) = match error.kind() {
+        ErrorKind::UnknownArgument => (context(ContextKind::InvalidArg), None),
+        ErrorKind::InvalidSubcommand => (context(ContextKind::InvalidSubcommand), None),
+        _ => (context(ContextKind::InvalidValue), context(ContextKind::InvalidArg)),
+    };
+    let Some(quoted) = quoted else { return error };
+    let arguments: Vec<_> = arguments.iter().map(|argument| argument.as_ref().to_string_lossy()).collect();
+    let names_secret = |text: &str| text == "--auth" || may_be_secret(&format!("{}=x", text.replace(' ', "=")));
+    let is_flag = quoted.starts_with('-');
+    // The shell splits an unquoted secret at its spaces, and clap splits a list at its commas.
+    let (mut is_secret, mut is_after_secret, mut expects_secret) = (may_be_secret(quoted), false, false);
+    for argument in &arguments {
+        is_after_secret = names_secret(argument) || is_after_secret && !argument.starts_with('-');
+        is_secret |= if is_flag {
+            expects_secret && argument.starts_with(quoted)
+        } else {
+            is_after_secret && argument.split([',', '=']).chain([&**argument]).any(|part| part == quoted)
+        };
+        expects_secret = is_after_secret && argument.starts_with("--") && !argument.contains('=');
+    }
+    if !is_secret {
+        return error;
+    }
+    // A value parser's own message may quote any part of the value.
+    let cause = error
+        .source()
+        .map(ToString::to_string)
+        .filter(|cause| cause.starts_with("expected ") && !cause.contains(['"', '\'']) && !cause.contains(quoted));
+    let message = match (option, cause) {
+        (Some(option), Some(cause)) => format!("invalid value {NOT_SHOWN} for '{option}': {cause}"),
+        (Some(option), None) => format!("invalid value {NOT_SHOWN} for '{option}'"),
+        (None, _) => format!(
+            "unexpected argument {NOT_SHOWN}; pass a key as the path of its file, and a password as --flag='VALUE'"
+        ),
+    };
+    clap::Error::raw(error.kind(), message + "\n\nFor more information, try '--help'.\n")
 }

@@ -16,9 +16,9 @@ mod servers;
 mod tls;
 mod variables;
 
-pub use arguments::{ConnectionArgs, CredentialArgs, FLAGS};
+pub use arguments::{ConnectionArgs, CredentialArgs, FLAGS, without_secrets};
 pub use connection::{AdminAuth, Connection, Sources};
 pub use login::SaslLogin;
 pub use ringkeeper_config::secret::{Secret, redact};
-pub use servers::Servers;
+pub use servers::{NO_CREDENTIALS, Servers};
 pub use variables::{VARIABLES, settings_environment};

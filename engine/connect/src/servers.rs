@@ -3,9 +3,13 @@
 use crate::directories::command_inputs;
 use ringkeeper_client::HostList;
 use ringkeeper_config::ClientView;
+use ringkeeper_config::secret::{is_file_content, may_be_secret};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+/// The error for an address that may contain a secret.
+pub const NO_CREDENTIALS: &str = "expected HOST:PORT without credentials; pass those with --auth or --login";
 
 /// The servers to connect to.
 #[derive(Clone, Debug)]
@@ -26,6 +30,10 @@ impl Servers {
     pub fn parse(text: &str) -> Result<Servers, String> {
         if Servers::is_path(text) {
             return Servers::read(Path::new(text));
+        }
+        // A key would pass for a host name with a chroot.
+        if may_be_secret(text) && (HostList::parse(text).is_err() || !text.contains(':') && is_file_content(text)) {
+            return Err(NO_CREDENTIALS.to_owned());
         }
         HostList::parse(text).map(Servers::Hosts).map_err(|error| error.to_string())
     }

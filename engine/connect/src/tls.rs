@@ -1,6 +1,7 @@
 //! Builds a command's TLS configuration from its trust stores and key store.
 
 use ringkeeper_certificates::{Trust, crypto_provider};
+use ringkeeper_config::secret::printable_path;
 use ringkeeper_config::{Password, Store};
 use ringkeeper_credentials::store::StoreReader;
 use rustls::ClientConfig;
@@ -44,11 +45,13 @@ impl ClientTls {
         Ok(Some(ClientTls { trust_stores: vec![trust_store], key_store, local_server: None }))
     }
 
-    /// Reads the stores, and builds the configuration.
+    /// Reads the stores, prints any warnings, and builds the configuration.
     pub(crate) fn load(&self) -> Result<Arc<ClientConfig>, Box<dyn std::error::Error>> {
         let provider = Arc::new(crypto_provider());
-        let mut trusted = match self.local_server.as_ref().map(|store| StoreReader(store).load_certified_key(&provider))
-        {
+        let mut warnings = Vec::new();
+        let local =
+            self.local_server.as_ref().map(|store| StoreReader(store).load_certified_key(&provider, &mut warnings));
+        let mut trusted = match local {
             Some(Ok(certified)) => certified.cert,
             Some(Err(error)) if self.trust_stores.is_empty() => return Err(error.into()),
             // Few users may read a server's key, and the CAs are usually enough.
@@ -56,7 +59,7 @@ impl ClientTls {
         };
         let local_certificate = trusted.first().cloned();
         for store in &self.trust_stores {
-            trusted.extend(StoreReader(store).certificates()?);
+            trusted.extend(StoreReader(store).certificates(&mut warnings)?);
         }
         let trust = Trust::new(trusted, &provider).map_err(|error| {
             let local_store = self.local_server.as_ref().filter(|_| local_certificate.is_some());
@@ -68,13 +71,18 @@ impl ClientTls {
             .with_safe_default_protocol_versions()?
             .dangerous()
             .with_custom_certificate_verifier(trust.server_verifier_with_pinned(local_certificate));
-        Ok(Arc::new(match &self.key_store {
+        let config = match &self.key_store {
             None => builder.with_no_client_auth(),
             Some(store) => {
-                let certified = SingleCertAndKey::from(StoreReader(store).load_certified_key(&provider)?);
+                let certified =
+                    SingleCertAndKey::from(StoreReader(store).load_certified_key(&provider, &mut warnings)?);
                 builder.with_client_cert_resolver(Arc::new(certified))
             }
-        }))
+        };
+        // The server's key store may also be the client's.
+        warnings.dedup();
+        warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        Ok(Arc::new(config))
     }
 }
 
@@ -87,7 +95,7 @@ pub(crate) fn store_in_properties<'a>(property: impl Fn(&str) -> Option<&'a str>
         (None, Some(password)) => Password::Literal(password.into()),
         (None, None) => Password::None,
     };
-    let setting = format!("zookeeper.ssl.{store_name}.location={location}");
+    let setting = format!("zookeeper.ssl.{store_name}.location={}", printable_path(location.as_ref()));
     Some(Store { path: location.into(), key_path: None, password, setting })
 }
 

@@ -13,9 +13,13 @@ use x509_parser::extensions::ParsedExtension;
 use x509_parser::parse_x509_certificate;
 
 impl StoreReader<'_> {
-    /// Reads the store, and returns its key with its certificate chain.
-    pub fn load_certified_key(&self, provider: &CryptoProvider) -> Result<CertifiedKey, UnusablePath> {
-        let Identity { certificates, key } = self.load_identity()?;
+    /// Reads the store, and returns its key with its certificate chain. Adds a warning for each unreadable part.
+    pub fn load_certified_key(
+        &self,
+        provider: &CryptoProvider,
+        warnings: &mut Vec<String>,
+    ) -> Result<CertifiedKey, UnusablePath> {
+        let Identity { certificates, key } = self.load_identity(warnings)?;
         let key = provider.key_provider.load_private_key(key);
         let key = key.map_err(|error| {
             self.key_error(format!("contains a key that cannot be used: {error}"), SUPPORTED_KEYS_HINT)

@@ -8,6 +8,6 @@ pub mod certificate;
 mod chain;
 mod jks;
 pub mod kerberos;
-mod pem;
+pub mod pem;
 pub mod random;
 pub mod store;

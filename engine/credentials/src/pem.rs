@@ -1,86 +1,315 @@
-//! Reads PEM files leniently. They may have Windows line endings, a byte order mark, indentation, or text around the
-//! blocks.
+//! Reads PEM files, and certificates in DER.
+//!
+//! Markers count anywhere in the text, because `cat` joins files that have a byte order mark or no final line break,
+//! and templates fold lines. A block is either read or reported. No message quotes the file, or passes on an error of
+//! rustls' parser, which does.
 
-use ringkeeper_config::properties;
+use regex::Regex;
+use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use std::ops::Range;
+use std::sync::LazyLock;
 use x509_parser::asn1_rs::{Any, FromDer};
+use x509_parser::parse_x509_certificate;
 
-const BEGIN: &str = "-----BEGIN ";
+const RESTORE_HINT: &str = "copy the block again from its source, or remove it";
+const PKCS7: (&str, &str) = ("is in PKCS7 format", "convert it: openssl pkcs7 -print_certs -in FILE -out FILE.pem");
 
-pub(super) struct Pem {
-    /// Only the blocks, without headers, and with the labels that rustls knows.
+/// The content of a file.
+#[derive(Default)]
+pub struct Pem {
     text: String,
-    /// True if there is a key in OpenSSL's own encryption, which is older than PKCS8.
-    has_legacy_key: bool,
+    pub(super) certificates: Vec<CertificateDer<'static>>,
+    pub crls: Vec<CertificateRevocationListDer<'static>>,
+    /// In the order of preference.
+    pub(super) keys: Vec<Key>,
+    pub(super) defects: Vec<Defect>,
 }
 
 /// Private key in a file.
-pub(super) enum Key<'a> {
-    /// Key without encryption.
+#[derive(PartialEq, Eq)]
+pub(super) enum Key {
     Plain(PrivateKeyDer<'static>),
-    /// Block with a key that is encrypted as in PKCS8.
-    Encrypted(&'a str),
+    /// DER of a key that is encrypted as in PKCS8.
+    Encrypted(Vec<u8>),
     /// Key in OpenSSL's own encryption, which is older than PKCS8.
     LegacyEncrypted,
 }
 
-impl Pem {
-    /// Returns `None` if there is no block.
-    pub(super) fn read(bytes: &[u8]) -> Option<Pem> {
-        // The text between blocks may be in any encoding.
-        let lossy = |_| String::from_utf8_lossy(bytes).into_owned();
-        let text = properties::decode(bytes).map_or_else(lossy, |decoded| decoded.text);
-        let mut blocks = String::with_capacity(text.len());
-        let (mut is_in_block, mut has_legacy_key) = (false, false);
-        for line in text.lines().map(str::trim) {
-            is_in_block |= line.starts_with(BEGIN);
-            has_legacy_key |= is_in_block && line.starts_with("Proc-Type:") && line.ends_with("ENCRYPTED");
-            let is_header = line.contains(':');
-            if is_in_block && !is_header {
-                let line = line.replace("X509 CERTIFICATE", "CERTIFICATE");
-                blocks.push_str(&line.replace("TRUSTED CERTIFICATE", "CERTIFICATE"));
-                blocks.push('\n');
-            }
-            is_in_block &= !line.starts_with("-----END ");
-        }
-        (!blocks.is_empty()).then_some(Pem { text: blocks, has_legacy_key })
+/// A part of a file that cannot be read.
+#[derive(Clone, Debug)]
+pub struct Defect {
+    /// Names the block and the cause.
+    cause: String,
+    pub hint: &'static str,
+}
+
+impl Defect {
+    /// Returns the reason for rejecting the file. It continues a sentence that begins with the file's name.
+    pub fn reason(&self) -> String {
+        format!("is not valid PEM: {}", self.cause)
     }
 
-    /// Returns the certificates in the order of the file, or the error of the first malformed block.
-    pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
-        let all = CertificateDer::pem_slice_iter(self.text.as_bytes());
-        all.map(|certificate| certificate.map(strip_trust_settings).map_err(|error| error.to_string())).collect()
-    }
-
-    /// Returns the private key, or an error if its block is malformed. An encrypted key has precedence.
-    pub(super) fn key(&self) -> Result<Option<Key<'_>>, String> {
-        if let Some(block) = self.block("ENCRYPTED PRIVATE KEY") {
-            return Ok(Some(Key::Encrypted(block)));
-        }
-        if self.has_legacy_key {
-            return Ok(Some(Key::LegacyEncrypted));
-        }
-        match PrivateKeyDer::from_pem_slice(self.text.as_bytes()) {
-            Ok(key) => Ok(Some(Key::Plain(key))),
-            Err(rustls::pki_types::pem::Error::NoItemsFound) => Ok(None),
-            Err(error) => Err(error.to_string()),
-        }
-    }
-
-    /// Returns the first block with this label, including its BEGIN and END lines.
-    fn block(&self, label: &str) -> Option<&str> {
-        let (begin, end) = (format!("{BEGIN}{label}-----"), format!("-----END {label}-----"));
-        let from = self.text.find(&begin)?;
-        let length = self.text[from..].find(&end)? + end.len();
-        Some(&self.text[from..from + length])
+    pub(super) fn warning(&self, file: &str) -> String {
+        format!("{file} is only partly readable: {}; {}", self.cause, self.hint)
     }
 }
 
-/// Cuts off the trust settings that OpenSSL can append to a certificate.
-fn strip_trust_settings(certificate: CertificateDer<'static>) -> CertificateDer<'static> {
-    match Any::from_der(&certificate) {
-        Ok((rest, _)) if !rest.is_empty() => certificate[..certificate.len() - rest.len()].to_vec().into(),
-        _ => certificate,
+impl Pem {
+    /// Returns `None` if there is no block, and the file does not begin with a certificate in DER.
+    pub fn read(mut bytes: &[u8]) -> Option<Pem> {
+        let mut pem = Pem::default();
+        while let Some((certificate, rest)) = split_certificate(bytes) {
+            pem.certificates.push(certificate);
+            bytes = rest.trim_ascii_start();
+        }
+        let text = to_text(bytes);
+        let markers = find_markers(&text);
+        if markers.is_empty() && pem.certificates.is_empty() {
+            return None;
+        }
+        pem.read_blocks(&text, &markers);
+        // A long ASN.1 sequence, or the magic number of JKS.
+        let is_binary = |part: &[u8]| matches!(part, [0x30, 0x82, _, _, 0x30 | 2 | 6] | [0xFE, 0xED, 0xFE, 0xED, _]);
+        if bytes.windows(5).any(is_binary) || markers.is_empty() && !text.trim().is_empty() {
+            pem.defects.push(Defect {
+                cause: "a part of it is binary, or a corrupt DER certificate".to_owned(),
+                hint: "convert each file before joining them: openssl x509 -inform DER -in FILE -out FILE.pem",
+            });
+        }
+        Some(Pem { text, ..pem })
     }
+
+    /// Returns a warning about `file` for each defect, or else the first defect as the reason to reject it.
+    ///
+    /// Releases up to 0.3.0 read line by line and overlooked some defects, so servers depend on such files. They stay
+    /// usable if `is_usable` accepts the blocks that such a reader finds. Any other defect is an error: a reload
+    /// must not apply a file that is half written.
+    pub fn check<T: PemObject>(&self, file: &str, is_usable: impl FnOnce(&[T]) -> bool) -> Result<Vec<String>, Defect> {
+        match self.defects.first() {
+            Some(defect) if !self.read_by_lines::<T>().is_some_and(|found| is_usable(&found)) => Err(defect.clone()),
+            _ => Ok(self.defects.iter().map(|defect| defect.warning(file)).collect()),
+        }
+    }
+
+    fn read_by_lines<T: PemObject>(&self) -> Option<Vec<T>> {
+        let lines = self.text.lines().map(str::trim).filter(|line| !line.contains(':'));
+        let text = lines.collect::<Vec<_>>().join("\n");
+        let text = text.replace("X509 CERTIFICATE", "CERTIFICATE").replace("TRUSTED CERTIFICATE", "CERTIFICATE");
+        T::pem_slice_iter(text.as_bytes()).map(Result::ok).collect()
+    }
+
+    fn read_blocks(&mut self, text: &str, markers: &[Marker]) {
+        let mut markers = markers.iter().peekable();
+        let (mut number, mut keys) = (0, Vec::new());
+        while let Some(first) = markers.next() {
+            number += 1;
+            let body = &text[first.range.end..markers.peek().map_or(text.len(), |next| next.range.start)];
+            let end = markers.next_if(|next| first.is_begin && !next.is_begin);
+            let (cause, hint) = match (first.position, first.kind) {
+                // Whoever commented out a CA does not trust it.
+                (Position::CommentedOut, _) => continue,
+                (_, Kind::Unneeded) if end.is_some() => continue,
+                (Position::InComment, _) => ("begins within a comment", "begin it on a new line, or remove it"),
+                _ if !first.is_begin => ("has no BEGIN marker", RESTORE_HINT),
+                (_, Kind::Pkcs7) => PKCS7,
+                // Microsoft's CA labels a chain like this.
+                (_, Kind::Certificate) if decode(body).is_ok_and(|der| is_pkcs7(&der)) => PKCS7,
+                (_, Kind::OpenSsh) => ("is an OpenSSH key", "convert a copy of it: ssh-keygen -p -m PKCS8 -f COPY"),
+                (position, kind) => {
+                    let outcome = self.read_body(kind, body).map(|key| keys.extend(key.map(|key| (position, key))));
+                    match (end, outcome) {
+                        (None, _) => ("has no END marker", RESTORE_HINT),
+                        (_, Err(cause)) => (cause, RESTORE_HINT),
+                        (Some(end), _) if end.kind != kind => ("has markers that do not match", RESTORE_HINT),
+                        _ => continue,
+                    }
+                }
+            };
+            let cause = format!("block {number} ({}line {}) {cause}", first.kind.prefix(), first.line);
+            self.defects.push(Defect { cause, hint });
+        }
+        // Of several keys, all releases choose the same one.
+        keys.sort_by_key(|(position, key)| {
+            (*position != Position::LineStart, !matches!(key, Key::Encrypted(_)), matches!(key, Key::Plain(_)))
+        });
+        self.keys = keys.into_iter().map(|(_, key)| key).collect();
+        self.keys.dedup();
+    }
+
+    /// Stores a certificate or a CRL, and returns a key. The error continues a sentence about the block.
+    fn read_body(&mut self, kind: Kind, body: &str) -> Result<Option<Key>, &'static str> {
+        let der = decode(body);
+        let key = match kind {
+            Kind::Pkcs1 | Kind::Sec1 | Kind::Pkcs8 if body.contains("Proc-Type:") && body.contains("ENCRYPTED") => {
+                Key::LegacyEncrypted
+            }
+            Kind::Pkcs1 => Key::Plain(PrivateKeyDer::Pkcs1(der?.into())),
+            Kind::Sec1 => Key::Plain(PrivateKeyDer::Sec1(der?.into())),
+            Kind::Pkcs8 => Key::Plain(PrivateKeyDer::Pkcs8(der?.into())),
+            Kind::EncryptedKey => Key::Encrypted(der?),
+            Kind::Certificate => {
+                let der = der?;
+                let (certificate, rest) = split_certificate(&der).ok_or("is not an X.509 certificate")?;
+                self.certificates.push(certificate);
+                // OpenSSL can append its trust settings, which are one sequence.
+                let is_whole = rest.is_empty() || Any::from_der(rest).is_ok() && !is_certificate(rest);
+                return if is_whole { Ok(None) } else { Err("has more data after its certificate") };
+            }
+            Kind::Crl => {
+                self.crls.push(der?.into());
+                return Ok(None);
+            }
+            _ if der.is_ok_and(|der| is_certificate(&der)) => return Err("is a certificate with an unknown label"),
+            _ => return Ok(None),
+        };
+        Ok(Some(key))
+    }
+}
+
+/// What a label says about its block.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Certificate,
+    Crl,
+    Pkcs1,
+    Sec1,
+    Pkcs8,
+    EncryptedKey,
+    Pkcs7,
+    OpenSsh,
+    Unneeded,
+    Unknown,
+}
+
+impl Kind {
+    fn of(label: &str) -> Kind {
+        match label.split_whitespace().collect::<Vec<_>>().join(" ").to_ascii_uppercase().as_str() {
+            "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE" => Kind::Certificate,
+            "X509 CRL" => Kind::Crl,
+            "RSA PRIVATE KEY" => Kind::Pkcs1,
+            "EC PRIVATE KEY" => Kind::Sec1,
+            "PRIVATE KEY" => Kind::Pkcs8,
+            "ENCRYPTED PRIVATE KEY" => Kind::EncryptedKey,
+            "PKCS7" | "PKCS #7 SIGNED DATA" | "CMS" => Kind::Pkcs7,
+            "OPENSSH PRIVATE KEY" => Kind::OpenSsh,
+            label if ["PARAMETERS", "PUBLIC KEY", "REQUEST"].iter().any(|end| label.ends_with(end)) => Kind::Unneeded,
+            _ => Kind::Unknown,
+        }
+    }
+
+    /// Returns its name before a line number. The label itself is not quoted: it may run into the content.
+    fn prefix(self) -> &'static str {
+        match self {
+            Kind::Certificate => "certificate, ",
+            Kind::Crl => "CRL, ",
+            Kind::Pkcs1 | Kind::Sec1 | Kind::Pkcs8 | Kind::EncryptedKey => "private key, ",
+            _ => "",
+        }
+    }
+}
+
+/// The BEGIN or END marker of a block.
+struct Marker {
+    is_begin: bool,
+    kind: Kind,
+    range: Range<usize>,
+    /// Counted from 1.
+    line: usize,
+    position: Position,
+}
+
+/// Where a marker is in its line.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Position {
+    LineStart,
+    /// Directly after a comment sign.
+    CommentedOut,
+    /// After the text of a comment, which may have lost its line break.
+    InComment,
+    AfterText,
+}
+
+fn find_markers(text: &str) -> Vec<Marker> {
+    // Some editors replace hyphens with dashes, and a selection with the mouse can miss one.
+    static MARKER: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(
+            r"[-–—\x{FFFD}]{1,5} ?(?i-u:(BEGIN)|END)(?:[ \t\r\n]([A-Za-z0-9#. \t\r\n]{1,40})[-–—\x{FFFD}]{1,5})?",
+        )
+        .expect("the pattern is valid")
+    });
+    let (mut markers, mut line, mut counted, mut previous_end) = (Vec::new(), 1, 0, 0);
+    let mut from = 0;
+    while let Some(captures) = MARKER.captures_at(text, from) {
+        let found = captures.get(0).expect("a match has a range");
+        let label = captures.get(2);
+        // The hyphens after a label may be those of the next marker.
+        from = label.map_or(found.end(), |label| label.end());
+        let kind = label.map_or(Kind::Unknown, |label| Kind::of(label.as_str()));
+        let is_exact = ["-----BEGIN", "-----END"].iter().any(|start| found.as_str().starts_with(start));
+        if !is_exact && matches!(kind, Kind::Unknown | Kind::Unneeded) {
+            continue;
+        }
+        let range = found.start().max(previous_end)..found.end();
+        let gap = &text[previous_end..range.start];
+        let before = gap.rsplit(['\n', '\r']).next().unwrap_or_default().trim();
+        let position = if before.is_empty() && (previous_end == 0 || gap.contains('\n')) {
+            Position::LineStart
+        } else if !["#", ";", "//"].iter().any(|sign| before.trim_start_matches('\u{feff}').starts_with(sign)) {
+            Position::AfterText
+        } else if before.contains(char::is_alphanumeric) {
+            Position::InComment
+        } else {
+            Position::CommentedOut
+        };
+        line += text[counted..range.start].matches('\n').count();
+        (counted, previous_end) = (range.start, range.end);
+        markers.push(Marker { is_begin: captures.get(1).is_some(), kind, range, line, position });
+    }
+    markers
+}
+
+/// Decodes the ASCII of a file whose parts may differ in their encodings: without its zero bytes, UTF-16 is ASCII too.
+fn to_text(bytes: &[u8]) -> String {
+    let marks: [&[u8]; 3] = [b"\xEF\xBB\xBF", b"\xFF\xFE", b"\xFE\xFF"];
+    let mut bytes = marks.iter().find_map(|mark| bytes.strip_prefix(*mark)).unwrap_or(bytes).to_vec();
+    bytes.retain(|byte| *byte != 0);
+    String::from_utf8_lossy(&bytes).replace('\u{a0}', " ")
+}
+
+/// Returns the DER in the body of a block. Headers, invisible characters and escaped line breaks are skipped.
+fn decode(body: &str) -> Result<Vec<u8>, &'static str> {
+    let body = body.replace("\\n", "\n").replace("\\r", "\n");
+    let mut base64: String = body.split(['\n', '\r']).filter(|line| !line.contains(':')).collect();
+    base64.retain(|c| c.is_ascii() && !c.is_whitespace());
+    // rustls decodes a private key in constant time.
+    let block = format!("-----BEGIN PRIVATE KEY-----\n{}\n-----END PRIVATE KEY-----\n", base64.trim_matches('-'));
+    let decoded = PrivatePkcs8KeyDer::from_pem_slice(block.as_bytes()).map_err(|_| "is not valid base64")?;
+    let der = decoded.secret_pkcs8_der();
+    if Any::from_der(der).is_ok() { Ok(der.to_vec()) } else { Err("is incomplete or corrupt") }
+}
+
+/// Returns true if the bytes begin with a certificate in DER.
+pub(super) fn is_certificate(bytes: &[u8]) -> bool {
+    split_certificate(bytes).is_some()
+}
+
+fn split_certificate(bytes: &[u8]) -> Option<(CertificateDer<'static>, &[u8])> {
+    let (rest, _) = Any::from_der(bytes).ok()?;
+    let der = CertificateDer::from(&bytes[..bytes.len() - rest.len()]);
+    // Key stores use the first parser, and trust stores the second.
+    let is_valid = parse_x509_certificate(&der).is_ok() || RootCertStore::empty().add(der.clone()).is_ok();
+    is_valid.then(|| (der.into_owned(), rest))
+}
+
+/// Returns the bytes after the header of an ASN.1 sequence, even if it is truncated.
+pub(super) fn sequence_content(bytes: &[u8]) -> Option<&[u8]> {
+    let [0x30, length, rest @ ..] = bytes else { return None };
+    rest.get(usize::from(length.saturating_sub(0x80))..)
+}
+
+pub(super) fn is_pkcs7(bytes: &[u8]) -> bool {
+    const SIGNED_DATA: &[u8] = b"\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x07\x02";
+    sequence_content(bytes).is_some_and(|content| content.starts_with(SIGNED_DATA))
 }

@@ -1,17 +1,20 @@
-//! Reads files with keys and certificates: PEM, PKCS12 and Java's JKS. The content decides on the format, not the
-//! file's name or the configuration: `keytool` has written PKCS12 under the name `.jks` since Java 9.
+//! Reads files with keys and certificates: PEM, DER, PKCS12 and Java's JKS. The content decides on the format, not
+//! the file's name or the configuration: `keytool` has written PKCS12 under the name `.jks` since Java 9.
 
 use super::jks::{self, Jks, JksError};
-use super::pem::{Key, Pem};
+use super::pem::{Defect, Key, Pem, is_certificate, is_pkcs7, sequence_content};
 use p12_keystore::Pkcs12Archive;
-use pkcs8::{EncryptedPrivateKeyInfoRef, SecretDocument};
+use pkcs8::EncryptedPrivateKeyInfoRef;
+use ringkeeper_config::secret::{printable_password_path, printable_path};
 use ringkeeper_config::{CONVERT_HINT, Password, Store, UnusablePath};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::fs;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// First byte of ASN.1, and so of PKCS12.
+// Tags of ASN.1.
+const INTEGER: u8 = 0x02;
+const OBJECT_IDENTIFIER: u8 = 0x06;
 const SEQUENCE: u8 = 0x30;
 /// First bytes of JCEKS, another format of Java.
 const JCEKS_MAGIC: [u8; 4] = [0xCE; 4];
@@ -34,19 +37,25 @@ impl StoreReader<'_> {
 
     /// Describes a problem with the private key, and names its file if that is not the store.
     pub(super) fn key_error(&self, problem: impl Into<String>, hint: &str) -> UnusablePath {
+        UnusablePath::file(&self.key_setting(), problem, hint)
+    }
+
+    fn key_setting(&self) -> String {
         match &self.0.key_path {
-            Some(path) => {
-                UnusablePath::file(&format!("{} with keyPath={}", self.0.setting, path.display()), problem, hint)
-            }
-            None => self.store_error(problem, hint),
+            Some(path) => format!("{} with keyPath={}", self.0.setting, printable_path(path)),
+            None => self.0.setting.clone(),
         }
+    }
+
+    fn defect_error(&self, defect: &Defect) -> UnusablePath {
+        self.store_error(defect.reason(), defect.hint)
     }
 
     /// Reads the key with at least one certificate. Of several keys in a PKCS12 or JKS store, the first by alias is
     /// used. `key_path` applies only to a PEM store.
-    pub(super) fn load_identity(&self) -> Result<Identity, UnusablePath> {
+    pub(super) fn load_identity(&self, warnings: &mut Vec<String>) -> Result<Identity, UnusablePath> {
         let identity = match self.read()? {
-            Contents::Pem(pem) => self.pem_identity(&pem)?,
+            Contents::Pem(pem) => self.pem_identity(pem, warnings)?,
             Contents::Pkcs12(mut archive) => {
                 archive.keys.sort_by(|one, other| one.friendly_name.cmp(&other.friendly_name));
                 let certificates = archive.certs.iter().map(|bag| to_der(&bag.cert)).collect();
@@ -60,10 +69,17 @@ impl StoreReader<'_> {
         Ok(identity)
     }
 
-    /// Reads the trusted certificates of a trust store. It is an error if there are none.
-    pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, UnusablePath> {
+    /// Reads the trusted certificates of a trust store. It is an error if there are none. Adds a warning for each
+    /// unreadable part.
+    pub fn certificates(&self, warnings: &mut Vec<String>) -> Result<Vec<CertificateDer<'static>>, UnusablePath> {
         let trusted = match self.read()? {
-            Contents::Pem(pem) => self.pem_certificates(&pem)?,
+            Contents::Pem(pem) => {
+                let checked = pem.check(&self.0.setting, |found: &[CertificateDer<'_>]| {
+                    !found.is_empty() && found.iter().all(|der| is_certificate(der))
+                });
+                warnings.extend(checked.map_err(|defect| self.defect_error(&defect))?);
+                pem.certificates
+            }
             Contents::Pkcs12(archive) => {
                 // OpenSSL marks no certificate as trusted, so all are trusted in a store that has neither marks nor
                 // keys.
@@ -88,19 +104,22 @@ impl StoreReader<'_> {
             };
             self.store_error(format!("cannot be read: {error}"), hint)
         })?;
-        match bytes.first() {
+        match sequence_content(&bytes) {
             _ if bytes.starts_with(&jks::MAGIC) => self.parse_jks(&bytes).map(Contents::Jks),
             _ if bytes.starts_with(&JCEKS_MAGIC) => {
                 let hint = format!("{CONVERT_HINT} -srcstoretype JCEKS");
                 Err(self.store_error("is in a format that only Java reads (JCEKS)", &hint))
             }
-            Some(&SEQUENCE) => match self.parse_pkcs12(&bytes) {
+            // PKCS12 is a sequence that begins with its version, 3.
+            Some([INTEGER, 1, 3, ..]) => match self.parse_pkcs12(&bytes) {
                 Ok(archive) => Ok(Contents::Pkcs12(archive)),
-                // This byte is also the digit 0, with which the text before a PEM block may begin.
+                // PEM blocks may have been appended to it.
                 Err(error) => Pem::read(&bytes).map(Contents::Pem).ok_or(error),
             },
             _ => Pem::read(&bytes).map(Contents::Pem).ok_or_else(|| {
-                self.store_error("is neither PEM nor PKCS12 nor JKS", "provide a file in one of these formats")
+                let unknown = ("is neither PEM nor PKCS12 nor JKS", "provide a file in one of these formats");
+                let (problem, hint) = other_format(&bytes).unwrap_or(unknown);
+                self.store_error(problem, hint)
             }),
         }
     }
@@ -135,7 +154,8 @@ impl StoreReader<'_> {
                 // Editors end the last line, and some begin the file with a byte order mark.
                 let trim = |text: String| text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned();
                 fs::read_to_string(path).map(|text| Some(trim(text))).map_err(|error| {
-                    let problem = format!("has its password in {}, which cannot be read: {error}", path.display());
+                    let path = printable_password_path(path);
+                    let problem = format!("has its password in {path}, which cannot be read: {error}");
                     self.store_error(problem, "correct the path, or make the file readable by the server")
                 })
             }
@@ -159,20 +179,21 @@ impl StoreReader<'_> {
         Ok(Identity { certificates, key })
     }
 
-    fn pem_certificates(&self, pem: &Pem) -> Result<Vec<CertificateDer<'static>>, UnusablePath> {
-        pem.certificates().map_err(|error| self.store_error(format!("is not valid PEM: {error}"), "recreate the file"))
-    }
-
-    fn pem_identity(&self, pem: &Pem) -> Result<Identity, UnusablePath> {
-        let certificates = self.pem_certificates(pem)?;
-        let separate = self.0.key_path.as_deref().map(|path| self.read_key_file(path)).transpose()?;
-        let pem = separate.as_ref().unwrap_or(pem);
-        let key = pem.key().map_err(|error| {
-            self.key_error(format!("contains no readable private key: {error}"), SUPPORTED_KEYS_HINT)
-        })?;
-        let key = match key {
+    fn pem_identity(&self, pem: Pem, warnings: &mut Vec<String>) -> Result<Identity, UnusablePath> {
+        let has_key = self.0.key_path.is_some() || !pem.keys.is_empty();
+        let checked = pem.check(&self.0.setting, |found: &[CertificateDer<'_>]| {
+            has_key && found.first().is_some_and(|der| is_certificate(der))
+        });
+        warnings.extend(checked.map_err(|defect| self.defect_error(&defect))?);
+        let Pem { certificates, keys, .. } = pem;
+        let keys = self.0.key_path.as_deref().map_or(Ok(keys), |path| self.read_key_file(path, warnings))?;
+        if keys.len() > 1 {
+            let (setting, count) = (self.key_setting(), keys.len());
+            warnings.push(format!("{setting} has {count} private keys, but only one is used; remove the others"));
+        }
+        let key = match keys.into_iter().next() {
             Some(Key::Plain(key)) => key,
-            Some(Key::Encrypted(block)) => self.decrypt_key(block)?,
+            Some(Key::Encrypted(der)) => self.decrypt_key(&der)?,
             Some(Key::LegacyEncrypted) => {
                 let hint = "convert the key to PKCS8: openssl pkcs8 -topk8 -v2 aes-256-cbc -in KEY -out KEY.new";
                 return Err(self.key_error("contains a key encrypted in OpenSSL's legacy PEM format", hint));
@@ -190,18 +211,29 @@ impl StoreReader<'_> {
     }
 
     /// Reads the separate file with the private key.
-    fn read_key_file(&self, path: &Path) -> Result<Pem, UnusablePath> {
+    fn read_key_file(&self, path: &Path, warnings: &mut Vec<String>) -> Result<Vec<Key>, UnusablePath> {
         let key_file_error = |problem: &str, hint| {
-            self.store_error(format!("has its private key in {}, which {problem}", path.display()), hint)
+            self.store_error(format!("has its private key in {}, which {problem}", printable_path(path)), hint)
         };
         let bytes = read_bounded(path, MAX_FILE_BYTES).map_err(|error| {
             key_file_error(&format!("cannot be read: {error}"), "correct its path, or make the file readable")
         })?;
-        let pem = Pem::read(&bytes).filter(|pem| !matches!(pem.key(), Ok(None)));
-        pem.ok_or_else(|| key_file_error("contains no private key in PEM format", "correct its path"))
+        let no_key = ("contains no private key in PEM format", "correct its path");
+        let (problem, hint) = match Pem::read(&bytes) {
+            Some(Pem { keys, defects, .. }) if !keys.is_empty() => {
+                warnings.extend(defects.iter().map(|defect| defect.warning(&self.key_setting())));
+                return Ok(keys);
+            }
+            Some(pem) => match pem.defects.first() {
+                Some(defect) => return Err(key_file_error(&defect.reason(), defect.hint)),
+                None => no_key,
+            },
+            None => other_format(&bytes).unwrap_or(no_key),
+        };
+        Err(key_file_error(problem, hint))
     }
 
-    fn decrypt_key(&self, block: &str) -> Result<PrivateKeyDer<'static>, UnusablePath> {
+    fn decrypt_key(&self, der: &[u8]) -> Result<PrivateKeyDer<'static>, UnusablePath> {
         let password = self.read_password()?;
         let decryption_error = |error: String| match &password {
             None => self.key_error(
@@ -219,9 +251,7 @@ impl StoreReader<'_> {
                 "recreate the file, or re-encrypt the key: openssl pkcs8 -topk8 -v2 aes-256-cbc",
             )
         };
-        let (_, document) = SecretDocument::from_pem(block).map_err(|error| format_error(error.to_string()))?;
-        let encrypted = EncryptedPrivateKeyInfoRef::try_from(document.as_bytes())
-            .map_err(|error| format_error(error.to_string()))?;
+        let encrypted = EncryptedPrivateKeyInfoRef::try_from(der).map_err(|error| format_error(error.to_string()))?;
         // An empty password is a password, too.
         let key = encrypted
             .decrypt(password.as_deref().unwrap_or_default())
@@ -243,6 +273,31 @@ enum Contents {
     Pem(Pem),
     Pkcs12(Pkcs12Archive),
     Jks(Jks),
+}
+
+/// Recognises a format that cannot be read. Returns the problem, and the command that converts the file.
+fn other_format(bytes: &[u8]) -> Option<(&'static str, &'static str)> {
+    const DER_KEY: (&str, &str) =
+        ("is a private key in DER format", "convert it: openssl pkey -inform DER -in FILE -out FILE.pem");
+    let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=\r\n".contains(byte);
+    Some(match sequence_content(bytes) {
+        _ if bytes.trim_ascii().is_empty() => ("is empty", "correct the path, or recreate the file"),
+        _ if is_pkcs7(bytes) => {
+            ("is in PKCS7 format", "convert it: openssl pkcs7 -inform DER -print_certs -in FILE -out FILE.pem")
+        }
+        Some([INTEGER, 1, 3, ..]) => {
+            ("is in PKCS12 format", "convert it: openssl pkcs12 -in FILE -out FILE.pem -nodes")
+        }
+        // An encrypted key begins with its cipher.
+        Some([INTEGER, 1, 0 | 1, ..] | [SEQUENCE, ..0x80, OBJECT_IDENTIFIER, ..]) => DER_KEY,
+        Some([SEQUENCE, ..]) if !bytes.is_ascii() => {
+            ("is in DER format, but is not a valid certificate", "export the certificate again")
+        }
+        _ if bytes.len() >= 64 && bytes.iter().all(is_base64) => {
+            ("is base64 without BEGIN and END markers", "decode it: (umask 077; base64 -di FILE > NEW_FILE)")
+        }
+        _ => return None,
+    })
 }
 
 fn to_der(certificate: &p12_keystore::Certificate) -> CertificateDer<'static> {
@@ -289,13 +344,13 @@ mod tests {
         /// Returns the subject of the certificate that belongs to the key.
         fn owner(&self) -> Result<String, String> {
             let certified = StoreReader(&self.store)
-                .load_certified_key(&ringkeeper_certificates::crypto_provider())
+                .load_certified_key(&ringkeeper_certificates::crypto_provider(), &mut Vec::new())
                 .map_err(|error| error.to_string())?;
             Ok(certificate_info(&certified.cert[0]).unwrap().subject)
         }
 
         fn trusted(&self) -> Result<Vec<String>, String> {
-            let all = StoreReader(&self.store).certificates().map_err(|error| error.to_string())?;
+            let all = StoreReader(&self.store).certificates(&mut Vec::new()).map_err(|error| error.to_string())?;
             Ok(all.iter().map(|der| certificate_info(der).unwrap().subject).collect())
         }
     }
@@ -352,7 +407,7 @@ mod tests {
         for text in ["changeit", "changeit\n", "changeit\r\n", "\u{feff}changeit\r\n"] {
             fs::write(&path, text).unwrap();
             let store = Store { password: Password::File(path.clone()), ..fixture.store.clone() };
-            assert!(StoreReader(&store).load_identity().is_ok(), "{text:?}");
+            assert!(StoreReader(&store).load_identity(&mut Vec::new()).is_ok(), "{text:?}");
         }
     }
 

@@ -1,6 +1,8 @@
 //! Resolves the server names of a command line, and assigns connections to the servers.
 
 use anyhow::{Context, Result, bail};
+use ringkeeper_config::secret::{NOT_SHOWN, is_file_content, may_be_secret};
+use ringkeeper_connect::NO_CREDENTIALS;
 use std::collections::HashMap;
 use std::net::{SocketAddr, ToSocketAddrs};
 
@@ -12,6 +14,7 @@ pub fn resolve(servers: &[String]) -> Result<Vec<SocketAddr>> {
 }
 
 pub fn resolve_one(server: &str) -> Result<SocketAddr> {
+    reject_credentials(server)?;
     if server.is_empty() {
         bail!("a server name is empty");
     }
@@ -24,6 +27,16 @@ pub fn resolve_one(server: &str) -> Result<SocketAddr> {
     let (host, port) = host_and_port(server)?;
     let mut addresses = (host.as_str(), port).to_socket_addrs().with_context(|| format!("server {server:?}"))?;
     addresses.next().with_context(|| format!("server {server:?} does not resolve to an address"))
+}
+
+/// Rejects an address that has a secret, before an error can quote it or a DNS query can send it.
+pub fn reject_credentials(server: &str) -> Result<()> {
+    // A host may be named like a password setting, but no name has a colon in addition to that of the port.
+    let has_extra_colon = |address: &str| address.matches(':').count() > 1 && may_be_secret(address);
+    if server.contains('@') || is_file_content(server) || server.split(',').any(has_extra_colon) {
+        bail!("server {NOT_SHOWN}: {NO_CREDENTIALS}");
+    }
+    Ok(())
 }
 
 /// Resolves each `[ID=]HOST[:PORT]`, and maps all of its addresses to the host name. Invalid and unresolvable names are

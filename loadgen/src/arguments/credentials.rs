@@ -3,7 +3,7 @@
 //!
 //! Only `--servers` differs from `ringkeeper`: it may be repeated, and takes IDs and bare IPv6 addresses.
 
-use super::addresses::{resolve_host_names, resolve_one};
+use super::addresses::{reject_credentials, resolve_host_names, resolve_one};
 use clap::Args;
 use loadgen_driver::engine::{Clock, ConnectOptions, Engine, Failure, Options, Stop};
 use loadgen_driver::security::{AuthInfo, Security};
@@ -61,6 +61,7 @@ impl Credentials {
             Connection::new(&ConnectionArgs { server: file, credentials: self.flags.clone() }, sources)?
         } else {
             // loadgen parses these addresses itself, because their syntax differs.
+            reject_credentials(&text).map_err(|error| error.to_string())?;
             Connection::without_servers(&self.flags, sources)?
         };
         let servers = if connection.names_servers() {

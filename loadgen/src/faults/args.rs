@@ -1,7 +1,7 @@
 //! The flags that choose a fault and its target, and their form in a result file.
 
 use super::choice::{Kind, Target};
-use crate::arguments::serialize::seconds;
+use crate::arguments::serialize::{redacted, seconds};
 use crate::arguments::server_list::Server;
 use crate::units::parse_duration;
 use clap::Args;
@@ -17,12 +17,14 @@ pub struct FaultArgs {
     pub fault: Option<Kind>,
     /// Command that injects the fault, instead of a signal to a process on this machine.
     #[arg(long, conflicts_with = "fault", value_name = "COMMAND")]
+    #[serde(serialize_with = "redacted")]
     pub fault_command: Option<String>,
     /// Command that starts the server, or undoes the fault command. It may exit, or run the server in the foreground;
     /// its output is not shown. Without it, a killed process is restarted with its original command line, environment
     /// and working directory, and keeps running after loadgen exits. For a child of `ringkeeper dev`, loadgen first
     /// waits 15 s for `dev` to restart it.
     #[arg(long, value_name = "COMMAND")]
+    #[serde(serialize_with = "redacted")]
     pub start_command: Option<String>,
     /// Another program (systemd, Kubernetes) restarts the server: loadgen only waits for it.
     #[arg(long, conflicts_with = "start_command")]

@@ -9,6 +9,7 @@ use crate::servers::process::{self, LaunchCommand};
 use crate::servers::role::query_role;
 use anyhow::{Context, Result, anyhow, bail};
 use loadgen_driver::engine::Stop;
+use ringkeeper_connect::redact;
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
@@ -102,7 +103,7 @@ impl Fault {
                 && !status.success()
             {
                 if self.launch.is_none() || !is_port_in_use() {
-                    let start_description = command.as_deref().unwrap_or("its original command line");
+                    let start_description = redact(command.as_deref().unwrap_or("its original command line"));
                     let last_output = self.launch.as_ref().and_then(|launch| launch.last_log_line_since(log_offset));
                     let last_output =
                         last_output.map_or_else(String::new, |last_output| format!("; last output: {last_output}"));
@@ -164,7 +165,7 @@ fn await_exit(pid: u32, timeout: Duration) -> Result<()> {
 fn spawn_shell(command: &str, stderr: Stdio) -> Result<Child> {
     let mut sh = Command::new("sh");
     sh.args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr).process_group(0);
-    sh.spawn().with_context(|| format!("cannot run {command:?}"))
+    sh.spawn().with_context(|| format!("cannot run {:?}", redact(command)))
 }
 
 /// Kills a running child of [`spawn_shell`] with its process group, and reaps it.
@@ -177,6 +178,7 @@ fn kill_shell(child: &mut Child) -> std::io::Result<()> {
 
 fn run_to_completion(command: &str, timeout: Duration) -> Result<()> {
     let mut child = spawn_shell(command, Stdio::inherit())?;
+    let command = redact(command);
     let deadline = Instant::now() + timeout;
     loop {
         match child.try_wait().with_context(|| format!("cannot wait for {command:?}"))? {

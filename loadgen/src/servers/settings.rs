@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use itertools::Itertools;
+use ringkeeper_config::secret::hide_misplaced;
 use ringkeeper_connect::redact;
 use serde::{Serialize, Serializer};
 use std::collections::BTreeMap;
@@ -37,9 +38,12 @@ impl Settings {
         self.redacted().map(|(key, value)| format!("{key}={value}")).join(" ")
     }
 
-    /// Returns the settings with passwords masked. `redact` takes a whole `KEY=VALUE` pair, and keeps its key.
+    /// Returns the settings with passwords masked.
     fn redacted(&self) -> impl Iterator<Item = (&String, String)> {
-        self.0.iter().map(|(key, value)| (key, redact(&format!("{key}={value}"))[key.len() + 1..].to_owned()))
+        self.0.iter().map(|(key, value)| {
+            let pair = redact_pair(&format!("{key}={value}"));
+            (key, pair.split_once('=').map_or("***", |(_, value)| value).to_owned())
+        })
     }
 }
 
@@ -51,7 +55,13 @@ impl Serialize for Settings {
 
 /// Masks the passwords in space-separated `KEY=VALUE` pairs.
 pub fn redact_words(text: &str) -> String {
-    text.split(' ').map(redact).join(" ")
+    text.split(' ').map(redact_pair).join(" ")
+}
+
+/// Masks a secret in `KEY=VALUE`.
+pub fn redact_pair(pair: &str) -> String {
+    let Some((key, value)) = pair.split_once('=') else { return redact(pair).into_owned() };
+    redact(&format!("{key}={}", hide_misplaced(key, value))).into_owned()
 }
 
 /// Serializes the values of `--variant`, with their passwords masked.
@@ -59,15 +69,10 @@ pub fn serialize_variant_flags<S: Serializer>(flags: &[String], serializer: S) -
     serializer.collect_seq(flags.iter().map(|flag| redact_words(flag)))
 }
 
-/// Serializes JVM flags, with their passwords masked.
-pub fn serialize_jvm_flags<S: Serializer>(flags: &[String], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(flags.iter().map(|flag| redact(flag)))
-}
-
 /// Allows only letters, digits and `._-`, so that a server cannot read the key as a comment or split it in two.
 pub fn check_key(key: &str) -> Result<()> {
     let is_allowed = |c: char| c.is_alphanumeric() || "._-".contains(c);
-    ensure!(!key.is_empty() && key.chars().all(is_allowed), "{key:?} is not the name of a setting");
+    ensure!(!key.is_empty() && key.chars().all(is_allowed), "{:?} is not the name of a setting", redact(key));
     Ok(())
 }
 

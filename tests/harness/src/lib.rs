@@ -6,6 +6,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic here fails the calling test")]
 
+pub mod canary;
 pub mod disk_and_clock;
 pub mod ensemble;
 pub mod four_letter;

@@ -1,9 +1,13 @@
 //! Keeps secrets out of messages.
 
+mod misplaced;
 mod redaction;
 
-pub use redaction::redact;
+pub use misplaced::{
+    NOT_SHOWN, hide_misplaced, is_file_content, may_be_secret, printable_password_path, printable_path,
+};
 pub(crate) use redaction::redact_value;
+pub use redaction::{redact, redact_embedded};
 use std::fmt;
 
 /// A password, a password hash or a text that contains one. It has no `Display`, and its `Debug` omits the value.

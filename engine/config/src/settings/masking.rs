@@ -5,7 +5,7 @@
 
 use super::key_type::{Effect, Key};
 use super::{Inputs, Setting, Settings, keys, reading, sources};
-use crate::secret::redact_value;
+use crate::secret::{hide_misplaced, is_file_content, redact_value};
 use std::borrow::Cow;
 use std::fmt;
 
@@ -22,7 +22,7 @@ impl Setting {
             Effect::Rejected(_) if !key.family => true,
             _ => reading::is_default(self, key),
         };
-        is_printable.then(|| redact_value(&self.value))
+        is_printable.then(|| redact_value(hide_misplaced(&self.name, &self.value)))
     }
 
     /// Returns the name for messages; `None` if it may be a part of a secret. A password on a line of its own, or one
@@ -31,8 +31,10 @@ impl Setting {
         let is_known =
             keys::find(&self.name).is_some_and(|key| !key.family || is_numbered(key) && self.has_numeric_suffix(key));
         let looks_like_name = self.name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
-        // Base64 ends with up to two `=`.
-        let has_value = !self.value.trim_start_matches('=').is_empty();
+        // Base64 ends with up to two `=`, which a closing quote or the END marker of PEM may follow.
+        let rest = self.value.trim_start_matches('=').trim_start();
+        let has_value =
+            !["", "\"", "'"].contains(&rest) && !rest.starts_with("-----END") && !is_file_content(&self.name);
         // The name of a variable or flag is printed as the source anyway.
         let is_in_source = self.source.to_string().ends_with(&self.name) && !self.name.is_empty();
         (is_known || is_in_source || looks_like_name && has_value).then_some(&self.name)

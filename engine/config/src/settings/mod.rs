@@ -25,7 +25,7 @@ pub mod values;
 pub mod zookeeper;
 
 use crate::address::{Address, bare_host};
-use crate::secret::{Secret, redact_value};
+use crate::secret::{Secret, hide_misplaced, redact_value};
 pub(crate) use jvm_options::client_properties;
 use key_type::{Fallback, Key, Kind, parse_int};
 use masking::MASK;
@@ -181,7 +181,7 @@ impl Settings {
     pub fn masked_value(&self, key: &Key) -> String {
         match self.value(key) {
             Some(_) if key.secret => MASK.to_owned(),
-            Some(value) => redact_value(value).into_owned(),
+            Some(value) => redact_value(hide_misplaced(key.name, value)).into_owned(),
             None => "(none)".to_owned(),
         }
     }

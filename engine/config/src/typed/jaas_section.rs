@@ -5,7 +5,7 @@
 
 use super::jaas::{self, ControlFlag, Module};
 use crate::properties;
-use crate::secret::Secret;
+use crate::secret::{NOT_SHOWN, Secret, is_file_content};
 use crate::settings::java::JavaProperties;
 use crate::settings::keys;
 use std::collections::BTreeMap;
@@ -94,8 +94,8 @@ impl JaasError {
 
 /// Returns the path in a value of `java.security.auth.login.config`, which may be a `file:` URL and begin with `=`.
 pub(crate) fn parse_jaas_path(value: &str, properties: &JavaProperties) -> Result<PathBuf, JaasError> {
-    let value =
-        properties.expand(value.strip_prefix('=').unwrap_or(value)).map_err(|name| unset_property_error(&name))?;
+    let unset = |name: &str| unset_property_error(if is_file_content(value) { NOT_SHOWN } else { name });
+    let value = properties.expand(value.strip_prefix('=').unwrap_or(value)).map_err(|name| unset(&name))?;
     Ok(match value.strip_prefix("file://").or_else(|| value.strip_prefix("file:")) {
         Some(url) => url.replace("%20", " ").into(),
         None => value.into(),

@@ -1,13 +1,15 @@
 //! Finds the server's JAAS configuration, which is a file or the text of a setting.
 
 use super::jaas_section::{JaasError, JaasSection, default_file, parse_jaas_path};
+use crate::secret::hide_misplaced;
 use crate::settings::problem::{Problem, Problems};
 use crate::settings::{Settings, Source, keys};
 use crate::{Key, UnusablePath};
 
 /// Returns the setting that supplies the JAAS configuration, and its name in messages; `None` if there is none.
 pub fn jaas_source(settings: &Settings) -> Option<(&'static Key, &str)> {
-    let file = settings.text(&keys::JAAS_FILE).map(|path| (&keys::JAAS_FILE, path));
+    let file =
+        settings.text(&keys::JAAS_FILE).map(|path| (&keys::JAAS_FILE, hide_misplaced(keys::JAAS_FILE.name, path)));
     file.or_else(|| settings.given(&keys::JAAS_TEXT).map(|_| (&keys::JAAS_TEXT, keys::JAAS_TEXT.name)))
 }
 

@@ -14,6 +14,7 @@ use crate::variables::{LOGIN, SERVERS, TLS_CA, VARIABLES, settings_environment};
 use ringkeeper_client::HostList;
 use ringkeeper_config::ClientView;
 use ringkeeper_config::client::ClientProperties;
+use ringkeeper_config::secret::{NOT_SHOWN, may_be_secret};
 use ringkeeper_protocol::text::escape_controls;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -52,7 +53,8 @@ impl Connection {
             && let Some(value) = connection.variables.get(SERVERS)
         {
             let text = value.to_string_lossy();
-            connection.servers.push(Servers::parse(&text).map_err(|error| format!("{SERVERS}={text}: {error}"))?);
+            let shown = if may_be_secret(&text) { NOT_SHOWN } else { &text };
+            connection.servers.push(Servers::parse(&text).map_err(|error| format!("{SERVERS}={shown}: {error}"))?);
         }
         Ok(connection)
     }

@@ -3,6 +3,7 @@
 use super::Connection;
 use crate::tls::{ClientTls, store_in_properties};
 use crate::variables::{TLS_CA, TLS_CERT, TLS_KEY};
+use ringkeeper_config::secret::printable_path;
 use ringkeeper_config::{ClientView, Password, PortStores, Store};
 use rustls::ClientConfig;
 use std::path::PathBuf;
@@ -71,9 +72,9 @@ impl Connection {
     fn resolve_store(&self, flag: &str, given: &Option<PathBuf>, variable: &str) -> Option<Store> {
         let path = given.clone().or_else(|| self.variable_path(variable))?;
         let setting = if given.is_some() {
-            format!("{flag} {}", path.display())
+            format!("{flag} {}", printable_path(&path))
         } else {
-            format!("{variable}={}", path.display())
+            format!("{variable}={}", printable_path(&path))
         };
         // No flag takes a password, but the client properties may have one for the same file.
         let in_properties = |store_name| store_in_properties(|name| self.properties.get(name), store_name);

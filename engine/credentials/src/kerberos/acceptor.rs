@@ -2,6 +2,7 @@
 
 use super::gss::{self, AcceptOutput, Context, Credential, LAYER_NONE, Store};
 use super::replay_cache;
+use ringkeeper_config::secret::printable_path;
 use ringkeeper_protocol::sasl::{Answer, Exchange, Mechanism};
 use std::path::Path;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ impl Kerberos {
     pub fn open(principal: &str, keytab: &Path) -> Result<Kerberos, String> {
         gss::ensure_loaded().map_err(|error| format!("no key for {principal} can be read: {error}"))?;
         let key = Credential::acquire(Some(principal), &Store::ServerKey(keytab)).map_err(|error| {
-            let (file, user) = (keytab.display(), rustix::process::geteuid().as_raw());
+            let (file, user) = (printable_path(keytab), rustix::process::geteuid().as_raw());
             format!(
                 "no key for {principal} in keytab {file}: {error}; the server's user (ID {user}) must be able to read \
                  that file, and `klist -k` must list the principal"

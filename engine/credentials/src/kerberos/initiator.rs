@@ -1,6 +1,7 @@
 //! The client side of Kerberos authentication: a tool, or a server that connects to another one.
 
 use super::gss::{Context, Credential, InitiateOutput, Name, Store};
+use ringkeeper_config::secret::{printable_path, redact_embedded};
 use ringkeeper_config::{KerberosClient, OwnCredentials, TicketCache};
 use ringkeeper_protocol::sasl::Initiator;
 use std::path::Path;
@@ -35,16 +36,18 @@ fn acquire_credential<'a>(
     let principal = client.principal.as_deref();
     // A keytab can hold many keys, so it is used only if a principal selects one.
     let keytab = if principal.is_some() { client.keytab.as_deref() } else { None };
-    let keytab = keytab.map(|path| (format!("keytab {}", path.display()), keytab_store(path)));
+    let keytab = keytab.map(|path| (format!("keytab {}", printable_path(path)), keytab_store(path)));
     let tickets = client.ticket_cache.as_ref().map(|cache| match cache {
         TicketCache::Default => ("ticket cache (run kinit)".to_owned(), Store::Tickets(None)),
-        TicketCache::Named(name) => (format!("ticket cache {name} (run kinit -c {name})"), Store::Tickets(Some(name))),
+        TicketCache::Named(name) => {
+            (format!("ticket cache {0} (run kinit -c {0})", redact_embedded(name)), Store::Tickets(Some(name)))
+        }
     });
     let mut errors = Vec::new();
     for (source, store) in keytab.into_iter().chain(tickets) {
         match Credential::acquire(principal, &store) {
             Ok(credential) => return Ok(credential),
-            Err(error) => errors.push(format!("{source}: {error}")),
+            Err(error) => errors.push(format!("{source}: {}", redact_embedded(&error))),
         }
     }
     Err(format!("cannot get a Kerberos ticket for {}: {}", principal.unwrap_or("this user"), errors.join("; ")))

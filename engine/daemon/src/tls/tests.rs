@@ -109,7 +109,7 @@ fn unusable_key_stores_get_specific_errors() {
     assert!(wrong.contains("does not match its first certificate (CN=server)"), "{wrong}");
     assert!(said("d", "hello").contains("neither PEM nor PKCS12"));
     assert!(said("e", "-----BEGIN CERTIFICATE-----\nhello").contains("is not valid PEM"));
-    assert!(said("f", "0 is how ASN.1 begins").contains("cannot be opened as PKCS12"));
+    assert!(said("f", "0 is how ASN.1 begins").contains("neither PEM nor PKCS12"));
     fs::write(bench.dir.path().join("g"), [0xCE, 0xCE, 0xCE, 0xCE, 0, 0]).unwrap();
     let java = load(&bench.tls(bench.dir.path().join("g")), NOW).unwrap_err().to_string();
     assert!(java.contains("JCEKS") && java.contains("keytool -importkeystore"), "{java}");

@@ -3,6 +3,7 @@
 use super::Failure;
 use clap::Args;
 use ringkeeper_config::exit::Status;
+use ringkeeper_config::secret::{NOT_SHOWN, may_be_secret};
 use ringkeeper_config::{Config, Inputs, Problems, SettingFlag, keys};
 use ringkeeper_connect::directories;
 use ringkeeper_daemon::sasl;
@@ -51,7 +52,8 @@ fn read_config_file(path: &Path) -> Result<(PathBuf, Vec<u8>), Failure> {
             io::ErrorKind::PermissionDenied => "make it readable by the user that the server runs as",
             _ => "pass a readable file",
         };
-        let path = path.display();
+        let path = path.to_string_lossy();
+        let path = if may_be_secret(&path) { NOT_SHOWN } else { &path };
         Failure::new(Status::File, format!("{path}: the configuration file cannot be read: {error}; {hint}"))
     })
 }

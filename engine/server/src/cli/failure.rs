@@ -2,6 +2,7 @@
 
 use ringkeeper_config::Problems;
 use ringkeeper_config::exit::Status;
+use ringkeeper_config::secret::redact_embedded;
 use std::fmt::Display;
 
 /// Reason why a command has failed.
@@ -13,7 +14,8 @@ pub(super) struct Failure {
 
 impl Failure {
     pub(super) fn new(status: Status, error: impl Display) -> Failure {
-        Failure { status, lines: vec![format!("error: {error}")] }
+        // Any path or address in the message may be a URL with a password.
+        Failure { status, lines: vec![format!("error: {}", redact_embedded(&error.to_string()))] }
     }
 
     pub(super) fn usage(error: impl Display) -> Failure {

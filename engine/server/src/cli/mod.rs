@@ -31,6 +31,7 @@ use config_loading::{ConfigFile, configure_kerberos};
 use failure::Failure;
 use help::reflow_help;
 use ringkeeper_config::exit::{self, Status};
+use ringkeeper_connect::without_secrets;
 use ringkeeper_core::text::escape_controls_in_lines;
 use ringkeeper_status::version;
 use setting_flags::with_common_settings;
@@ -65,7 +66,8 @@ enum Invocation {
 /// Runs the command on the command line, prints its error if it fails, and returns the exit status.
 pub fn main() -> ExitCode {
     let arguments = shell::with_long_flags(std::env::args_os());
-    let matches = parse(&arguments).unwrap_or_else(|error| with_tip(error, &arguments).exit());
+    let matches =
+        parse(&arguments).unwrap_or_else(|error| without_secrets(with_tip(error, &arguments), &arguments).exit());
     let (_, subcommand) = matches.subcommand().expect("clap requires a subcommand");
     let outcome = match Invocation::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
         Invocation::Serve(file) => serve::run(file, setting_flags::collect(subcommand)),

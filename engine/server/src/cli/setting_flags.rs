@@ -2,6 +2,7 @@
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use ringkeeper_config::key_type::{Effect, Fallback, Key, Kind};
+use ringkeeper_config::secret::may_be_secret;
 use ringkeeper_config::{SettingFlag, common, keys};
 
 const SET: &str = "set";
@@ -17,8 +18,10 @@ pub(super) fn definitions() -> Vec<Arg> {
 /// Returns the settings of the command line: those of `--set` in order, and then those of dedicated flags.
 pub(super) fn collect(arguments: &ArgMatches) -> Vec<SettingFlag> {
     let set = arguments.get_many::<KeyValue>(SET).into_iter().flatten();
-    let mut flags: Vec<_> =
-        set.map(|KeyValue { key, value }| SettingFlag::new(key, value, &format!("--{SET} {key}"))).collect();
+    // Without the `=` before it, a secret that contains one becomes a part of the key.
+    let written =
+        |key: &str| if key.contains(' ') || may_be_secret(key) { format!("--{SET}") } else { format!("--{SET} {key}") };
+    let mut flags: Vec<_> = set.map(|KeyValue { key, value }| SettingFlag::new(key, value, &written(key))).collect();
     for key in keys::all().filter(|key| !key.family) {
         if let (Some(value), Some(flag)) = (arguments.get_one::<String>(key.name), key.flag()) {
             flags.push(SettingFlag::new(key.name, value, &format!("--{flag}")));

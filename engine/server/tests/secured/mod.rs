@@ -2,6 +2,8 @@
 
 mod entries;
 mod options;
+mod pem_files;
+mod secrets;
 mod status;
 
 use crate::support::ensemble::{Ensemble, Plan};

@@ -6,9 +6,9 @@ use super::definition::Definition;
 use super::disk::{Disk, disk_name};
 use crate::results::advice::{Advice, DiskAdvice, Item};
 use crate::results::verdict::{Finding, Outcome, Ratio};
+use crate::servers::settings::redact_pair;
 use crate::servers::variant::{Software, Variant};
 use itertools::Itertools;
-use ringkeeper_connect::redact;
 
 const DURABILITY: &str = "log.durability";
 const FORCE_SYNC: &str = "forceSync";
@@ -131,7 +131,7 @@ impl<'c> Adviser<'c> {
         subject
             .iter()
             .filter(|(key, value)| common.get(*key) != Some(value))
-            .map(|(key, value)| redact(&format!("{key}={value}")).into_owned())
+            .map(|(key, value)| redact_pair(&format!("{key}={value}")))
             .collect()
     }
 

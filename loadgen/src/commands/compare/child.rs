@@ -7,6 +7,7 @@ use crate::results::output::write_output;
 use crate::servers::process::{logged_command, signal};
 use anyhow::{Context, Result};
 use loadgen_driver::engine::Stop;
+use ringkeeper_connect::redact;
 use rustix::process::Signal;
 use serde_json::Value;
 use std::fs;
@@ -36,8 +37,9 @@ pub fn run(
     let arguments = workload.arguments(context);
     let program = std::env::current_exe().context("cannot find the loadgen executable")?;
     let log_path = path.with_extension("txt");
+    let shown: Vec<_> = arguments.iter().map(|argument| redact(argument).into_owned()).collect();
     // Quoting fails only for a NUL byte, which `spawn` reports below.
-    let line = shlex::try_join(arguments.iter().map(String::as_str)).unwrap_or_else(|_| arguments.join(" "));
+    let line = shlex::try_join(shown.iter().map(String::as_str)).unwrap_or_else(|_| shown.join(" "));
     write_output(&log_path, &format!("$ loadgen {line}\n"))?;
     let mut command = logged_command(program, &arguments, &log_path)?;
     credentials.pass_to(&mut command, context.addresses);

@@ -5,10 +5,12 @@ use super::disk::{Disk, SYNC_DELAY, parse_sync_delay};
 use super::workload::{Workload, WorkloadEntry};
 use super::workload_command::CommandKind;
 use crate::arguments::credentials::{Credentials, Variables};
+use crate::arguments::parse_error::parse_toml;
 use crate::servers::settings::Settings;
 use crate::servers::variant::{Software, System, Variant, VariantEntry, expand, file_name};
 use anyhow::{Context, Result, bail, ensure};
 use itertools::Itertools;
+use ringkeeper_connect::redact;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -71,12 +73,12 @@ impl Definition {
 
     /// Merges the TOML `text` with the flags, checks that the result can run here, and reads its credentials.
     fn load(text: &str, args: &CompareArgs) -> Result<Definition> {
-        let file: File = toml::from_str(text)?;
+        let file: File = parse_toml(text)?;
         let common = Settings::from_table(&file.settings).context("[settings]")?;
         let flags = args
             .variant
             .iter()
-            .map(|text| VariantEntry::from_flag(text).with_context(|| format!("--variant {text:?}")));
+            .map(|text| VariantEntry::from_flag(text).with_context(|| format!("--variant {:?}", redact(text))));
         let mut variants = Vec::new();
         for variant in file.variant.into_iter().map(Ok).chain(flags) {
             variants.extend(expand(variant?, &common)?);

@@ -2,6 +2,7 @@
 
 use super::definition::Definition;
 use super::schedule::{Progress, format_estimate};
+use super::workload::redact_options;
 use std::fmt::Write as _;
 
 /// Describes what a comparison would run, and for how long.
@@ -19,7 +20,7 @@ pub fn describe(definition: &Definition) -> String {
     }
     text.push_str("\nWorkloads:\n");
     for workload in &definition.workloads {
-        let _ = writeln!(text, "  {}: {} {}", workload.name, workload.command, workload.options.join(" "));
+        let _ = writeln!(text, "  {}: {} {}", workload.name, workload.command, redact_options(&workload.options));
     }
     text
 }

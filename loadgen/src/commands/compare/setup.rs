@@ -2,6 +2,7 @@
 
 use super::definition::Definition;
 use super::results::CompareResults;
+use super::workload::redact_options;
 use crate::commands::probe;
 use crate::machine::environment::Environment;
 use crate::reports::markup::Format::Markdown;
@@ -31,7 +32,7 @@ pub fn describe(definition: &Definition, results: &CompareResults, environment: 
         definition
             .workloads
             .iter()
-            .map(|workload| format!("{}: {} {}", workload.name, workload.command, workload.options.join(" "))),
+            .map(|workload| format!("{}: {} {}", workload.name, workload.command, redact_options(&workload.options))),
     );
     let row = |variant: &Variant| {
         let jvm = if let System::ZooKeeper { jvm, .. } = &variant.system {

@@ -6,6 +6,7 @@ use super::workload_command::{
     CommandKind, EXPECTED_ONE_COMMAND, Requirements, SETUP_TIME, WorkloadCommand, requirements,
 };
 use crate::arguments::parse_error::error_message;
+use crate::arguments::serialize::redacted_list;
 use crate::reports::curve_position::CurvePosition;
 use crate::results::metric::of_command;
 use crate::servers::metrics::Source;
@@ -13,6 +14,7 @@ use crate::units::exact;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
 use itertools::Itertools;
+use ringkeeper_connect::{redact, without_secrets};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,6 +24,7 @@ use std::time::Duration;
 pub struct Workload {
     pub name: String,
     pub command: CommandKind,
+    #[serde(serialize_with = "redacted_list")]
     pub options: Vec<String>,
     /// Time that the servers add to every fsync, if a slower disk is emulated.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -93,7 +96,12 @@ pub struct RunContext<'a> {
 impl WorkloadEntry {
     pub fn from_flag(command: CommandKind, options: &str) -> WorkloadEntry {
         let commands = BTreeMap::from([(command.to_string(), options.to_owned())]);
-        WorkloadEntry { name: format!("{command} {options}"), rates: None, commands }
+        // Each word is masked separately, so that the options after a secret still distinguish the names.
+        let shown = match shlex::split(options) {
+            Some(words) if redact(options) != options => redact_options(&words),
+            _ => redact(options).into_owned(),
+        };
+        WorkloadEntry { name: format!("{command} {shown}"), rates: None, commands }
     }
 
     /// Returns the workloads of this entry, one for each rate. `generators` apply only to `run`.
@@ -104,7 +112,7 @@ impl WorkloadEntry {
             options.all(|option| option.split('=').next() != Some("--auth")),
             "the options of a workload are recorded in the results: pass --auth to `loadgen compare` itself"
         );
-        let error_context = || format!("workload {:?}", self.name);
+        let error_context = || format!("workload {:?}", redact(&self.name));
         let generators: Vec<String> = generators.iter().map(|command| format!("--generator={command}")).collect();
         let Some(rates) = &self.rates else {
             return Ok(vec![Workload::new(self.clone(), &generators).with_context(error_context)?]);
@@ -137,8 +145,8 @@ impl Workload {
         let context =
             RunContext { addresses: &addresses, pids: &[1], json: "-", hdr_log: "-", seed: 1, ..RunContext::default() };
         let line = std::iter::once("loadgen".to_owned()).chain(build_arguments(command, &options, &context));
-        let mut parsed =
-            WorkloadCommand::try_parse_from(line).map_err(|error| anyhow::anyhow!("{}", error_message(&error)))?;
+        let mut parsed = WorkloadCommand::try_parse_from(line)
+            .map_err(|error| anyhow::anyhow!("{}", error_message(&without_secrets(error, &options))))?;
         parsed.resolve_connection().map_err(anyhow::Error::msg)?;
         let Requirements { server_count, estimated_duration, injects_faults } = requirements(&parsed)?;
         ensure!(server_count == addresses.len(), "remove -s: the variants determine the servers");
@@ -207,6 +215,11 @@ impl Workload {
     pub fn arguments(&self, context: &RunContext<'_>) -> Vec<String> {
         build_arguments(self.command, &self.options, context)
     }
+}
+
+/// Joins options for display, with their secrets masked.
+pub fn redact_options(options: &[String]) -> String {
+    options.iter().map(|option| redact(option)).join(" ")
 }
 
 /// Joins a workload's own options with the arguments from `context` that its command takes.

@@ -12,6 +12,7 @@ use crate::servers::variant::{Variant, VariantEntry, expand};
 use crate::units::parse_duration;
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use ringkeeper_connect::redact;
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -151,7 +152,7 @@ impl DistanceArgs {
         let named = if self.variant.is_empty() { &default } else { self.variant.as_slice() };
         let mut variants: Vec<Variant> = Vec::new();
         for text in named {
-            let entry = VariantEntry::from_flag(text).with_context(|| format!("--variant {text:?}"))?;
+            let entry = VariantEntry::from_flag(text).with_context(|| format!("--variant {:?}", redact(text)))?;
             for variant in expand(entry, &Settings::default())? {
                 variant.check()?;
                 if variants.iter().any(|other| other.name == variant.name) {

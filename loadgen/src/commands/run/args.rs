@@ -122,6 +122,7 @@ pub struct RunOptions {
     /// given several times. The generators share --connections and --rate, start together, and their histograms are
     /// merged. They need the TLS and JAAS files under the same paths.
     #[arg(long, value_name = "COMMAND")]
+    #[serde(serialize_with = "crate::arguments::serialize::redacted_list")]
     pub generator: Vec<String>,
     /// Delete the znodes under the prefix afterwards. Otherwise the keys and all created znodes stay.
     #[arg(long)]

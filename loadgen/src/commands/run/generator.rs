@@ -10,6 +10,7 @@ use crate::measurement::load::LoadSpec;
 use anyhow::{Context, Result, bail, ensure};
 use loadgen_driver::engine::{Failure, Stop};
 use loadgen_driver::recorder::{Message, Phase, Window};
+use ringkeeper_connect::redact;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::Serialize;
 use std::os::unix::process::CommandExt;
@@ -41,7 +42,7 @@ pub fn relay(
     out: &Sender<Message>,
     window: &Receiver<Window>,
 ) -> Result<CpuTime, Failure> {
-    let failed = |error: String, in_flight| Failure::Generator { command: command.into(), error, in_flight };
+    let failed = |error: String, in_flight| Failure::Generator { command: redact(command).into(), error, in_flight };
     let local_failure = |error: anyhow::Error| failed(format!("{error:#}"), 0);
     let mut worker = Worker::start(command).map_err(local_failure)?;
     worker.send(assignment);

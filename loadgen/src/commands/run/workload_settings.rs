@@ -1,6 +1,7 @@
 //! Settings of a workload, by flags or in a file. Each one may be missing from both.
 
 use crate::arguments::credentials::HEADING;
+use crate::arguments::parse_error::parse_toml;
 use crate::arguments::values::{connections, depth, positive_count, prefix, rate, ratio, threads};
 use crate::units::parse_duration;
 use anyhow::{Context, Result, bail};
@@ -103,7 +104,7 @@ impl WorkloadSettings {
     pub fn read(path: &Path) -> Result<WorkloadSettings> {
         let name = format!("workload {}", path.display());
         let text = std::fs::read_to_string(path).context(name.clone())?;
-        let settings: WorkloadSettings = toml::from_str(&text).context(name.clone())?;
+        let settings: WorkloadSettings = parse_toml(&text).context(name.clone())?;
         if settings.mix.is_some() && settings.read_ratio.is_some() {
             bail!("{name}: it has both mix and read-ratio: use only one of them");
         }

@@ -12,6 +12,7 @@ use crate::servers::variant::{Commands, System, Variant};
 use anyhow::{Context, Result, bail, ensure};
 use itertools::Itertools;
 use loadgen_driver::engine::{Failure, Stop};
+use ringkeeper_connect::redact;
 use rustix::process::{Pid, Signal, kill_process_group, set_parent_process_death_signal};
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
@@ -165,7 +166,7 @@ impl Drop for Ensemble<'_> {
                 Ok(status) => status.to_string(),
                 Err(error) => format!("cannot run sh: {error}"),
             };
-            eprintln!("loadgen: {}: the stop command failed: {command} ({cause})", self.variant.name);
+            eprintln!("loadgen: {}: the stop command failed: {} ({cause})", self.variant.name, redact(command));
         }
         // A stopped process handles no other signal before SIGCONT.
         self.signal_all(Signal::CONT);
@@ -218,5 +219,5 @@ fn spawn(system: &System, argv: &[String], log: &Path) -> Result<Child> {
             Ok(())
         });
     }
-    command.spawn().with_context(|| argv.join(" "))
+    command.spawn().with_context(|| redact(&argv.join(" ")).into_owned())
 }

@@ -47,6 +47,8 @@ pub(super) fn http_get(url: &str, security: &Security) -> Result<String> {
     let response = agent.get(url).version(Version::HTTP_10).call().map_err(|error| match error {
         ureq::Error::Io(error) if error.kind() != ErrorKind::UnexpectedEof => error,
         ureq::Error::Io(_) | ureq::Error::Protocol(_) => io::Error::other("the response is not HTTP"),
+        // This error quotes the URL with its password.
+        ureq::Error::BadUri(_) => io::Error::other("the URL is not valid"),
         other => other.into_io(),
     })?;
     ensure!(response.status() == StatusCode::OK, "{:?} {}", response.version(), response.status());

@@ -8,5 +8,5 @@ mod source;
 mod window;
 
 pub use scrape::Scrape;
-pub use source::{Source, scrape_all, serialize_optional_url};
+pub use source::{Source, scrape_all};
 pub use window::{Fsyncs, Scrapes};

@@ -4,6 +4,7 @@ use super::fetch::{http_get, mntr};
 use super::scrape::Scrape;
 use anyhow::{Context, Result, anyhow, bail};
 use loadgen_driver::security::Security;
+use ringkeeper_config::secret::redact_embedded;
 use ringkeeper_net::HandshakeFailure;
 use serde::{Serialize, Serializer};
 use std::fmt;
@@ -30,7 +31,7 @@ impl FromStr for Source {
     fn from_str(text: &str) -> Result<Source, String> {
         let text = text.trim();
         let Some((scheme, rest)) = text.split_once("://") else {
-            let is_address = !text.is_empty() && !text.contains('/');
+            let is_address = !text.is_empty() && !text.contains(['/', '@']);
             let form = "expected http://HOST:PORT/metrics, or HOST:PORT of the client port";
             return if is_address { Ok(Source::Mntr(text.into())) } else { Err(form.into()) };
         };
@@ -41,8 +42,14 @@ impl FromStr for Source {
             ));
         }
         let (authority, path) = rest.find('/').map_or((rest, "/metrics"), |at| rest.split_at(at));
-        if rest.contains(char::is_whitespace) || authority.is_empty() {
-            return Err(format!("{text:?} is not a URL"));
+        // A slash in a password ends the authority early, so the user would be taken for the host.
+        let has_invalid_port = authority
+            .rsplit(['@', ']'])
+            .next()
+            .and_then(|host| host.split_once(':'))
+            .is_some_and(|(_, port)| port.parse::<u16>().is_err());
+        if rest.contains(char::is_whitespace) || authority.is_empty() || has_invalid_port && path.contains('@') {
+            return Err("expected a URL with a host, without spaces, and without a slash in its password".into());
         }
         Ok(Source::Http(format!("{scheme}://{authority}{path}")))
     }
@@ -50,26 +57,12 @@ impl FromStr for Source {
 
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&without_credentials(self.argument()))
+        f.write_str(&redact_embedded(self.argument()))
     }
 }
 
-/// Serializes a URL with its credentials masked.
-pub fn serialize_optional_url<S: Serializer>(url: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {
-    url.as_deref().map(without_credentials).serialize(serializer)
-}
-
-/// Masks the `user:password@` of a URL.
-fn without_credentials(url: &str) -> String {
-    let masked = url.split_once("://").and_then(|(scheme, rest)| {
-        let at = rest.split('/').next()?.rfind('@')?;
-        Some(format!("{scheme}://***{}", &rest[at..]))
-    });
-    masked.unwrap_or_else(|| url.to_owned())
-}
-
 fn serialize_url<S: Serializer>(url: &str, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(&without_credentials(url))
+    serializer.serialize_str(&redact_embedded(url))
 }
 
 impl Source {

@@ -3,8 +3,9 @@
 use super::software::Software;
 use crate::arguments::addresses::resolve;
 use crate::arguments::placeholder;
+use crate::arguments::serialize::redacted;
 use crate::arguments::server_list::with_default_ids;
-use crate::servers::metrics::{Source, serialize_optional_url};
+use crate::servers::metrics::Source;
 use anyhow::{Context, Result, ensure};
 use itertools::Itertools;
 use serde::{Deserialize, Serialize};
@@ -14,18 +15,23 @@ use serde::{Deserialize, Serialize};
 #[serde(deny_unknown_fields)]
 pub struct Commands {
     /// Command that starts the servers. It may exit afterwards, or run them in the foreground.
+    #[serde(serialize_with = "redacted")]
     pub start: Option<String>,
     /// Command that starts one server. It runs once for each address.
+    #[serde(serialize_with = "redacted")]
     pub start_each: Option<String>,
     /// Command that undoes the start. Not needed if ending the started processes is enough.
+    #[serde(serialize_with = "redacted")]
     pub stop: Option<String>,
     /// Command that stops one server. It runs once for each address.
+    #[serde(serialize_with = "redacted")]
     pub stop_each: Option<String>,
     pub addresses: Vec<String>,
     /// Command that prints the process IDs of the servers.
+    #[serde(serialize_with = "redacted")]
     pub pids: Option<String>,
     /// URL of a server's metrics, with the placeholders of `start_each`.
-    #[serde(serialize_with = "serialize_optional_url")]
+    #[serde(serialize_with = "redacted")]
     pub metrics: Option<String>,
     #[serde(default)]
     pub software: Software,

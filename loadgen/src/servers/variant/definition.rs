@@ -3,8 +3,10 @@
 use super::commands::{CONFIG_PLACEHOLDER, SETTINGS_PLACEHOLDER};
 use super::expanded::Variant;
 use super::system::System;
+use crate::arguments::parse_error::toml_error;
 use crate::servers::settings::{Settings, check_key, leaves, redact_words, scalar_to_string};
 use anyhow::{Context, Result, bail, ensure};
+use ringkeeper_config::secret::may_be_secret;
 use ringkeeper_protocol::zookeeper_settings;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -36,7 +38,7 @@ fn validate_and_expand(entry: VariantEntry, common: &Settings) -> Result<Vec<Var
     let combinations = matrix_combinations(&entry.matrix, &specific)?;
     let VariantEntry { name, matrix, mut system, .. } = entry;
     system.entry("kind").or_insert_with(|| "ringkeeper".into());
-    let system: System = system.try_into()?;
+    let system: System = system.try_into().map_err(toml_error)?;
     let has_settings = !matrix.is_empty() || !specific.0.is_empty();
     if has_settings && !system.takes_settings() {
         bail!(
@@ -117,8 +119,9 @@ impl VariantEntry {
         entry.system.insert("kind".into(), kind.into());
         entry.system.extend(program.map(|program| (program_key.to_owned(), program.into())));
         for word in words {
-            let (key, value) =
-                word.split_once('=').with_context(|| format!("{word:?} is not of the form KEY=VALUE"))?;
+            // The word may be the rest of a password that has a space.
+            let shown = if may_be_secret(text) { "a word".to_owned() } else { format!("{word:?}") };
+            let (key, value) = word.split_once('=').with_context(|| format!("{shown} is not of the form KEY=VALUE"))?;
             ensure!(entry.settings.insert(key.into(), value.into()).is_none(), "{key} is given twice");
         }
         Ok(entry)

@@ -2,7 +2,7 @@
 
 use super::commands::Commands;
 use super::software::Software;
-use crate::servers::settings::serialize_jvm_flags;
+use crate::arguments::serialize::redacted_list;
 use anyhow::{Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ pub enum System {
         java: PathBuf,
         #[serde(default = "default_class_path")]
         class_path: String,
-        #[serde(default, serialize_with = "serialize_jvm_flags")]
+        #[serde(default, serialize_with = "redacted_list")]
         jvm: Vec<String>,
     },
     Command(Commands),

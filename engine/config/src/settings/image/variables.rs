@@ -1,5 +1,6 @@
 //! Turns a single variable of a container image into a setting.
 
+use crate::secret::{printable_password_path, printable_path};
 use crate::settings::kubernetes::is_service_link;
 use crate::settings::problem::{Problem, Problems};
 use crate::settings::{Setting, Source};
@@ -30,7 +31,9 @@ pub(super) fn read_variable(env: &[(String, String)], variable: &str, problems: 
         Ok(text) => Some(text.trim().to_owned()).filter(|text| !text.is_empty()),
         Err(error) => {
             let hint = format!("correct the path, or set {variable} directly");
-            let problem = Problem::at(Source::Env(file_variable), path, format!("cannot be read: {error}"), hint);
+            let printable = if variable.contains("PASSWORD") { printable_password_path } else { printable_path };
+            let path = printable(path.as_ref());
+            let problem = Problem::at(Source::Env(file_variable), &path, format!("cannot be read: {error}"), hint);
             // A variable that affects several settings is read once for each.
             if !problems.errors.contains(&problem) {
                 problems.reject(problem);

@@ -1,0 +1,98 @@
+//! Tests that each part of a PEM file is read or reported, by the server and by the commands.
+
+use super::expect;
+use crate::support::pki::{CertificateAuthority, TlsFiles};
+use crate::support::program::command;
+use crate::support::server::{Server, Target};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use ringkeeper_test_harness::canary::pem_body;
+use ringkeeper_test_harness::ports::free_port;
+use std::fs;
+
+/// Starts a server, and returns it with the address of its TLS port.
+fn start(files: &TlsFiles) -> (Server, String) {
+    let port = free_port().to_string();
+    let server = Server::start(
+        Target::Ringkeeper,
+        &[
+            ("secureClientPort", &port),
+            ("secureClientPortAddress", "127.0.0.1"),
+            ("ssl.keyStore.location", &files.path("server.pem")),
+            ("ssl.trustStore.location", &files.path("ca.pem")),
+        ],
+    );
+    (server, format!("127.0.0.1:{port}"))
+}
+
+fn der(block: &str) -> Vec<u8> {
+    STANDARD.decode(pem_body(block)).unwrap()
+}
+
+#[test]
+fn each_part_of_a_file_is_read_or_reported() {
+    let files = TlsFiles::new();
+    let (_server, address) = start(&files);
+    let check = |flags: &str, content: &[u8], status: i32, message: &str| {
+        fs::write(files.path("input"), content).unwrap();
+        let mut cli = command(&[&"cli", &"-s", &address, &"--tls-cert", &"server.pem"]);
+        expect(cli.args(flags.split(' ')).args(["ls", "/"]).current_dir(files.dir.path()), status, message)
+    };
+    let (as_ca, as_key) = ("--tls-ca input", "--tls-ca ca.pem --tls-key input");
+    let (other, ca) = (CertificateAuthority::new("other").pem(), files.ca.pem());
+    let both = format!("{other}{ca}");
+    let utf16: Vec<u8> = format!("\u{feff}{ca}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let parameters = "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n";
+    let store = fs::read_to_string(files.path("server.pem")).unwrap();
+    let key = &store[store.rfind("-----BEGIN").unwrap()..];
+    let complete: [(&str, Vec<u8>); 10] = [
+        (as_ca, format!("\u{feff}{other}\u{feff}{ca}").replace('\n', "\r\n").into()),
+        (as_ca, format!("{}{ca}", other.trim()).into()),
+        (as_ca, both.replace('\n', "").into()),
+        (as_ca, both.replace('\n', "\\n").into()),
+        (as_ca, format!("{other}--- begin of the new CA ---\n{}", &ca[1..]).into()),
+        (as_ca, [other.as_bytes(), &utf16].concat()),
+        (as_ca, der(&ca)),
+        (as_ca, [der(&other), der(&ca)].concat()),
+        (as_key, key.replace('\n', " ").into()),
+        (as_key, format!("{parameters}{key}").into()),
+    ];
+    for (flags, content) in complete {
+        let output = check(flags, &content, 0, "zookeeper");
+        assert!(!output.contains("warning"), "{output}");
+    }
+    let reported: [(&str, Vec<u8>, i32, &str); 12] = [
+        (as_ca, format!("{ca}{}", &other[40..]).into(), 0, "has no BEGIN marker"),
+        (as_ca, format!("{ca}\u{feff}{}", &other[..99]).into(), 0, "has no END marker"),
+        (as_ca, format!("{ca}{}", other.replace("CERTIFICATE", "PKCS7")).into(), 0, "openssl pkcs7"),
+        (as_ca, [ca.as_bytes(), &der(&other)].concat(), 0, "openssl x509"),
+        (as_key, format!("{key}{}", files.ca.issue("second").pem).into(), 0, "has 2 private keys"),
+        (as_ca, format!("{ca}{}", &other[..99]).into(), 2, "block 2 (certificate, line "),
+        (as_ca, both.replacen("MII", "M!I", 1).into(), 2, "block 1 (certificate, line 1) is not valid base64"),
+        (as_ca, ca.replace("-----BEGIN", "# -----BEGIN").into(), 2, "contains no certificates"),
+        (as_ca, b"\x30\x0B\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x07\x02".into(), 2, "openssl pkcs7 -inform DER"),
+        (as_ca, pem_body(&ca).into(), 2, "base64 -d"),
+        (as_key, der(key), 2, "openssl pkey -inform DER"),
+        (as_key, key[..99].into(), 2, "block 1 (private key, line 1) has no END marker"),
+    ];
+    for (flags, content, status, message) in reported {
+        check(flags, &content, status, message);
+    }
+}
+
+#[test]
+fn server_starts_and_reloads_with_a_partly_readable_file() {
+    let files = TlsFiles::new();
+    let (ca, new) = (files.ca.pem(), CertificateAuthority::new("new"));
+    files.write("ca.pem", &format!("{ca}{}", &ca[40..]));
+    let (mut server, _) = start(&files);
+    server.wait_for("is only partly readable: block 2");
+
+    files.write("ca.pem", &format!("{ca}\u{feff}{}{}", new.pem(), &ca[40..]));
+    files.write("crl.pem", &format!("{}\u{feff}{}", files.ca.crl_for_days(-1, 90), new.crl_for_days(-9, -1)));
+    server.reconfigure(&[("ssl.crl", "true"), ("ssl.crl.location", &files.path("crl.pem"))]);
+    server.wait_for("is only partly readable: block 3");
+    server.wait_for("and CN=new");
+    // Only the second CRL has expired.
+    expect(&mut command(&[&"config", &"--check", &server.config_file()]), 0, "expired");
+}
