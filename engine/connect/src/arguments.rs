@@ -69,8 +69,13 @@ pub fn without_secrets(error: clap::Error, arguments: &[impl AsRef<OsStr>]) -> c
         Some(ContextValue::String(text)) if !text.is_empty() => Some(text.as_str()),
         _ => None,
     };
+    let is_misspelled_subcommand = || {
+        error.get(ContextKind::SuggestedSubcommand).is_some()
+            && context(ContextKind::InvalidSubcommand).is_some_and(|name| name.chars().all(|c| c.is_ascii_lowercase()))
+    };
     let (quoted, option) = match error.kind() {
         ErrorKind::UnknownArgument => (context(ContextKind::InvalidArg), None),
+        ErrorKind::InvalidSubcommand if is_misspelled_subcommand() => (None, None),
         ErrorKind::InvalidSubcommand => (context(ContextKind::InvalidSubcommand), None),
         _ => (context(ContextKind::InvalidValue), context(ContextKind::InvalidArg)),
     };

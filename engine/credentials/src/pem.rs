@@ -71,11 +71,14 @@ impl Pem {
         }
         pem.read_blocks(&text, &markers);
         // A long ASN.1 sequence, or the magic number of JKS.
-        let is_binary = |part: &[u8]| matches!(part, [0x30, 0x82, _, _, 0x30 | 2 | 6] | [0xFE, 0xED, 0xFE, 0xED, _]);
+        let is_binary = |part: &[u8]| {
+            matches!(part, [0x30, 0x81, _, 0x30, _] | [0x30, 0x82, _, _, 0x30 | 2 | 6] | [0xFE, 0xED, 0xFE, 0xED, _])
+        };
         if bytes.windows(5).any(is_binary) || markers.is_empty() && !text.trim().is_empty() {
             pem.defects.push(Defect {
                 cause: "a part of it is binary, or a corrupt DER certificate".to_owned(),
-                hint: "convert each file before joining them: openssl x509 -inform DER -in FILE -out FILE.pem",
+                hint: "convert each file before joining them: openssl x509 -inform DER -in FILE -out FILE.pem \
+                       (for a CRL: openssl crl)",
             });
         }
         Some(Pem { text, ..pem })
@@ -263,11 +266,25 @@ fn find_markers(text: &str) -> Vec<Marker> {
         } else {
             Position::CommentedOut
         };
+        let is_begin = captures.get(1).is_some();
+        // Without a body, it is only a heading, such as "# Back-end certificate".
+        let has_body = || match is_begin {
+            true => text[range.end..].split("BEGIN").next().is_some_and(has_base64),
+            false => markers.last().is_some_and(|last: &Marker| last.is_begin) || has_base64(gap),
+        };
+        if (!is_exact || position == Position::InComment) && !has_body() {
+            continue;
+        }
         line += text[counted..range.start].matches('\n').count();
         (counted, previous_end) = (range.start, range.end);
-        markers.push(Marker { is_begin: captures.get(1).is_some(), kind, range, line, position });
+        markers.push(Marker { is_begin, kind, range, line, position });
     }
     markers
+}
+
+/// Returns true if the text has at least half a line of a block's body.
+fn has_base64(text: &str) -> bool {
+    text.split(|c: char| !c.is_ascii_alphanumeric() && !"+/".contains(c)).any(|word| word.len() >= 32)
 }
 
 /// Decodes the ASCII of a file whose parts may differ in their encodings: without its zero bytes, UTF-16 is ASCII too.

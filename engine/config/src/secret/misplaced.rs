@@ -22,7 +22,7 @@ pub fn may_be_secret(text: &str) -> bool {
 
 /// Returns the value of a setting, unless it is a secret that belongs into a file.
 pub fn hide_misplaced<'a>(name: &str, value: &'a str) -> &'a str {
-    let is_password = name.ends_with("passwordPath") && !begins_in_file_system(Path::new(value));
+    let is_password = name.ends_with("passwordPath") && may_be_password(Path::new(value));
     if is_password || is_file_content(value) { NOT_SHOWN } else { value }
 }
 
@@ -37,7 +37,17 @@ pub fn printable_path(path: &Path) -> Cow<'_, str> {
 
 /// As [`printable_path`] for a file with a password, which can look like any name.
 pub fn printable_password_path(path: &Path) -> Cow<'_, str> {
-    if begins_in_file_system(path) { path.to_string_lossy() } else { NOT_SHOWN.into() }
+    if may_be_password(path) { NOT_SHOWN.into() } else { path.to_string_lossy() }
+}
+
+/// A plain path need not exist: its volume may be unmounted, or on another host. Passwords with slashes are usually
+/// base64, which has uppercase letters.
+fn may_be_password(path: &Path) -> bool {
+    let text = path.to_string_lossy();
+    let text = text.trim_matches(['"', '\'']);
+    let is_plain = text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || "/._-~".contains(c));
+    let has_directory = text.trim_matches('/').contains('/') && (text.starts_with(['/', '~']) || text.contains('.'));
+    !(is_plain && has_directory || begins_in_file_system(path))
 }
 
 /// Returns true if the first name in the path exists. The others do not matter, so that a typo in them can be seen.

@@ -14,7 +14,7 @@ pub fn redact(text: &str) -> Cow<'_, str> {
             r"(?:secret|passwords|super[_-]digest)[ \t]*=",
             r"--[\w-]*(?:password|super-digest)[ \t]",
             // A user in JAAS, and the credentials of `--auth` and `addauth`, which people also try with `--login`.
-            r"\suser_[\w.@-]+[ \t]*=",
+            r"\s(?-i:user_)[\w.@-]+[ \t]*=",
             r"(?:(?:^|[\s='\x22])digest:|addauth digest |--login[ =])[a-z_][\w.@-]*:",
         ];
         Regex::new(&format!(r"(?i-u:((?:{})[ \t]*))[^\n]+", names.join("|"))).expect("the pattern is valid")
@@ -33,7 +33,7 @@ pub fn redact_embedded(text: &str) -> Cow<'_, str> {
         [
             // The second form is a password with a slash, which differs from a port with a path.
             (r"://(?:[^/ \n]*|[^/ \n:\[]*:(?:/|[0-9]*[^0-9/ \n{])[^ \n]*)@", "://***@"),
-            (r"(?-u:(^|[\s=,'\x22])[\w.-]+):[^ \n/\[,]+@((?-u:[\w.{}-]+:\d))", "$1***@$2"),
+            (r"(?-u:(^|[\s=,'\x22])[\w.-]+):[^ \n/\[,]+@((?-u:[\w.{}-]+:\d{1,5}\b))", "$1***@$2"),
             (r"(?i-u:([?&][\w-]*(?:token|key|secret|password|auth)=))[^ \n&'\x22]+", "$1***"),
             (r"(?m)-----BEGIN[^\n]*(?:\n[ \t]*[A-Za-z0-9+/=]+\r?$)*", "***"),
             // Logs of releases up to 0.3.0 can have a key as a list of bytes.

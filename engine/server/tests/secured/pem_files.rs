@@ -45,7 +45,10 @@ fn each_part_of_a_file_is_read_or_reported() {
     let parameters = "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n";
     let store = fs::read_to_string(files.path("server.pem")).unwrap();
     let key = &store[store.rfind("-----BEGIN").unwrap()..];
-    let complete: [(&str, Vec<u8>); 10] = [
+    let complete: [(&str, Vec<u8>); 13] = [
+        (as_ca, format!("# Front-end certificate\n{other}Back-end certificate\n{ca}").into()),
+        (as_ca, format!("--- Begin certificate ---\n{ca}--- End certificate ---\n").into()),
+        (as_ca, format!("# Paste from -----BEGIN CERTIFICATE----- to -----END CERTIFICATE-----\n{ca}").into()),
         (as_ca, format!("\u{feff}{other}\u{feff}{ca}").replace('\n', "\r\n").into()),
         (as_ca, format!("{}{ca}", other.trim()).into()),
         (as_ca, both.replace('\n', "").into()),
@@ -95,4 +98,24 @@ fn server_starts_and_reloads_with_a_partly_readable_file() {
     server.wait_for("and CN=new");
     // Only the second CRL has expired.
     expect(&mut command(&[&"config", &"--check", &server.config_file()]), 0, "expired");
+}
+
+#[test]
+fn crls_in_der_can_be_joined() {
+    let (files, new) = (TlsFiles::new(), CertificateAuthority::new("new"));
+    files.write("ca.pem", &format!("{}{}", files.ca.pem(), new.pem()));
+    let (server, _) = start(&files);
+    let (valid, expired) = (files.ca.crl_for_days(-1, 90), new.crl_for_days(-9, -1));
+    for (parts, message) in [
+        ([der(&valid), der(&expired)], "expired"),
+        ([der(&expired), valid.clone().into()], "expired"),
+        ([der(&valid), expired.clone().into()], "expired"),
+        ([der(&valid), der(&expired)[..50].into()], "is only partly readable: CRL 2"),
+        ([der(&valid), expired[..50].into()], "has no END marker"),
+        ([valid.clone().into(), der(&expired)], "openssl crl"),
+    ] {
+        fs::write(files.path("crls"), parts.concat()).unwrap();
+        let mut check = command(&[&"config", &"--check", &server.config_file(), &"--set", &"ssl.crl=true", &"--set"]);
+        expect(check.arg(format!("ssl.crl.location={}", files.path("crls"))), 0, message);
+    }
 }

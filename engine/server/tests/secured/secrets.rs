@@ -1,6 +1,6 @@
 //! Puts a secret into every input that can hold one, and searches all output for it.
 
-use super::MODULE;
+use super::{MODULE, expect};
 use crate::support::http::get;
 use crate::support::pki::TlsFiles;
 use crate::support::program::{command, run};
@@ -9,6 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::read::GzDecoder;
 use ringkeeper_config::keys;
+use ringkeeper_config::secret::redact;
 use ringkeeper_test_harness::canary::{Canary, inline_forms, pem_body};
 use ringkeeper_test_harness::ports::free_port;
 use std::fs::{self, File};
@@ -191,4 +192,16 @@ fn no_message_quotes_a_password_in_a_flag_a_variable_or_a_url() {
         fixture.run(line, SECRET);
     }
     fixture.canary.assert_no_leak();
+}
+
+#[test]
+fn ordinary_input_is_shown() {
+    for (path, shown) in [("/unmounted/store-password", "/unmounted/store-password"), ("/Zq7x/Kw2vJm9", "not shown")] {
+        let setting = format!("ssl.keyStore.passwordPath={path}");
+        expect(&mut command(&[&"config", &"--data-dir", &"data", &"--set", &setting]), 0, shown);
+    }
+    expect(&mut command(&[&"members", &"--auth", &"digest:a:b", &"remvoe"]), 2, "'remove'");
+    // loadgen records such commands in its results.
+    let start = "docker run -e USER_ID=1000 zookeeper:3.9@sha256:12ab34cd";
+    assert_eq!(redact(start), start);
 }
