@@ -116,6 +116,8 @@ fn port_settings() -> [&'static str; 3] {
 
 fn may_hide_port(error: &Problem) -> bool {
     match &error.setting_name {
+        // If line breaks were lost, the port is in the value of another setting.
+        _ if port_settings().iter().any(|name| error.subject.contains(&format!("{name}="))) => true,
         Some(name) => keys::find(name).is_some_and(|key| port_settings().contains(&key.name)),
         // A syntax error discards the whole file.
         None => error.subject.is_empty() && matches!(error.source, Source::File { .. }),
@@ -128,7 +130,9 @@ fn is_misspelled_port(warning: &Problem) -> bool {
 
 /// Returns true if the file has one of ZooKeeper's basic settings, or else mostly known ones. One known name proves
 /// nothing: Kafka has `log.segment.bytes` too, Spring has `server.port`, and clients have `ssl.*`.
-fn is_server_file(bytes: &[u8]) -> bool {
+///
+/// If a variable supplies `dataDir`, a server needs nothing from its file, which may then have only comments.
+fn is_server_file(bytes: &[u8], has_data_dir: bool) -> bool {
     let entries = properties::decode(bytes).ok().and_then(|file| properties::parse(&file.text).ok());
     let (mut known, mut unknown) = (0, 0);
     for entry in entries.unwrap_or_default() {
@@ -141,7 +145,7 @@ fn is_server_file(bytes: &[u8]) -> bool {
         }
         known += usize::from(!key.name.starts_with("ssl."));
     }
-    known > unknown
+    known + usize::from(has_data_dir) > unknown
 }
 
 /// The `server.N` entries, ordered by ID.
@@ -203,7 +207,7 @@ impl Entries {
             return Some(format!("{} has only a TLS port, and no key store; pass --tls-ca FILE", path.display()));
         }
         let has_host = !self.all.is_empty() || settings.given(&keys::CLIENT_PORT_ADDRESS).is_some();
-        (!has_host && !is_server_file(bytes))
+        (!has_host && !is_server_file(bytes, settings.given(&keys::DATA_DIR).is_some()))
             .then(|| format!("{} has no clientPort, dataDir or server.N; pass a server's zoo.cfg", path.display()))
     }
 

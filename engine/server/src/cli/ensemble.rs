@@ -23,7 +23,8 @@ pub(super) struct Ensemble {
 
 /// Servers that the command line names.
 pub(super) struct Targets {
-    pub(super) servers: HostList,
+    /// The addresses, or the reason why the configuration file has none.
+    pub(super) servers: Result<HostList, String>,
     /// Determines whether the other members are discovered and queried too.
     pub(super) scope: Scope,
     pub(super) credentials: Credentials,
@@ -46,7 +47,7 @@ impl Targets {
             login: connection.load_login().map_err(Failure::usage)?.map(Login::from),
             auth: auth.map(|(scheme, credential)| (scheme, credential.expose().into())),
         };
-        let servers = connection.servers().map_err(Failure::usage)?;
+        let servers = connection.servers();
         let is_from_file =
             connection.config_file().is_some() && !matches!(ensemble.connection.server, Some(Servers::Hosts(_)));
         let scope = match (ensemble.only, is_from_file && credentials.tls.is_some()) {

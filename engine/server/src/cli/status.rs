@@ -47,6 +47,7 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     let Targets { servers, scope, credentials, .. } =
         Targets::resolve(&arguments.ensemble, arguments.properties.client_configuration.as_deref())?;
+    let servers = servers.map_err(Failure::usage)?;
     let health = health::check(&servers, scope, &credentials, arguments.timeout);
     let text = if arguments.json { format!("{}\n", health.json()) } else { health.text() };
     let print_status = super::print(&text);

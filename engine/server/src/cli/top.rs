@@ -56,6 +56,7 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     let Targets { servers, scope, credentials, .. } = Targets::resolve(&arguments.ensemble, None)?;
+    let servers = servers.map_err(Failure::usage)?;
     let Arguments { interval, once, json, .. } = *arguments;
     let options = Options { servers, discover: scope != Scope::Listed, interval, json, once, credentials };
     let serves = ringkeeper_top::run(&options).context("cannot display the live view")?;

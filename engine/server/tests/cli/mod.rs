@@ -198,6 +198,35 @@ fn a_file_without_a_readable_port_needs_an_address_from_elsewhere() {
 }
 
 #[test]
+fn the_default_port_needs_a_file_with_which_a_server_would_use_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("zoo.cfg");
+    // A shell that accepts the file stops at the missing script, before it connects to somebody else's server.
+    for (text, message) in [
+        ("# See the variables.\n", "missing-script"),
+        ("admin.enableServer=false\nunknown=1\n", "missing-script"),
+        ("broker.id=1\n", "has no clientPort"),
+        ("tickTime=2000 dataDir=/d clientPort=2182\n", "or name the servers"),
+    ] {
+        std::fs::write(&file, text).unwrap();
+        let mut shell = command(&[&"cli", &"-s", &file, &"-f", &dir.path().join("missing-script")]);
+        let output = run(shell.env("RINGKEEPER_DATA_DIR", dir.path()));
+        assert!(output.err.contains(message), "{text}: {output:?}");
+    }
+}
+
+#[test]
+fn report_covers_only_this_machine_if_the_port_is_invalid() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, archive) = (dir.path().join("zoo.cfg"), dir.path().join("report.tgz"));
+    std::fs::write(&file, format!("dataDir={}\nclientPort=2182 # staging\n", dir.path().display())).unwrap();
+    let summary = stdout_of(&mut command(&[&"report", &file, &"--to", &archive]));
+    assert!(summary.contains("missing: all servers: ") && summary.contains("zoo.cfg:2: clientPort"), "{summary}");
+    let names = stdout_of(std::process::Command::new("tar").arg("tzf").arg(&archive));
+    assert!(names.contains("this-machine/doctor.txt") && !summary.contains("localhost"), "{names}{summary}");
+}
+
+#[test]
 fn control_characters_of_a_client_are_escaped_in_text_output() {
     const TEXT: &str = "x\x1b[35m\u{9b}\nforged";
     let mut server = Server::start(Target::Ringkeeper, &[("audit.enable", "true")]);

@@ -15,6 +15,7 @@ use anyhow::Context as _;
 use archive::write_archive;
 use clap::{Args, value_parser};
 use collected::Collected;
+use ringkeeper_client::HostList;
 use ringkeeper_config::{Inputs, Problems, Settings};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_core::text::escape_controls_in_lines;
@@ -63,31 +64,26 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     let targets = Targets::resolve(&arguments.ensemble, None)?;
-    let timeout = arguments.timeout;
     let config_file = targets.connection.config_file().map(|(path, _)| path);
     let admin = AdminOptions {
         credentials: AdminCredentials::from_connection(&targets.connection)?,
         port: arguments.admin_port,
         settings: config_file.map(read_settings).transpose()?.unwrap_or_default(),
-        timeout,
+        timeout: arguments.timeout,
     };
-    let health = health::check(&targets.servers, targets.scope, &targets.credentials, timeout);
-    // A server is named `host:port` if its client address is known.
-    let (addressed, unaddressed): (Vec<_>, Vec<_>) = health.servers.iter().partition(|(name, _)| name.contains(':'));
-    let per_server =
-        in_parallel(addressed, |(name, _)| collect_from_server(name, targets.credentials.tls.as_ref(), &admin));
     let mut report = Collected::default();
-    for collected in per_server {
-        report.append(collected);
-    }
-    for (name, _) in unaddressed {
-        report.record_missing(name.clone(), "its address is not known: name it");
-    }
+    let mut summary = match &targets.servers {
+        Ok(servers) => collect_from_ensemble(servers, &targets, &admin, &mut report),
+        // An invalid configuration is a common reason to ask for a report.
+        Err(reason) => {
+            report.record_missing("all servers".to_owned(), reason);
+            String::new()
+        }
+    };
     report.append(collect_from_this_machine(config_file));
     // The time only dates the archive, so a clock before 1970 must not prevent the report.
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let archive_name = format!("ringkeeper-report-{}", date::compact(WallMs(now.as_millis() as i64)));
-    let mut summary = health.text();
     for (reason, items) in &report.missing {
         let _ = writeln!(summary, "missing: {}: {reason}", items.join(", "));
     }
@@ -97,6 +93,27 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     write_archive(&to, &archive_name, &report.files, now).with_context(|| to.display().to_string())?;
     let _ = writeln!(summary, "\nwritten: {} ({} files)", to.display(), report.files.len());
     Ok(print(&escape_controls_in_lines(&summary)))
+}
+
+/// Adds the files of each server to `report`, and returns the ensemble's health as text.
+fn collect_from_ensemble(
+    servers: &HostList,
+    targets: &Targets,
+    admin: &AdminOptions,
+    report: &mut Collected,
+) -> String {
+    let health = health::check(servers, targets.scope, &targets.credentials, admin.timeout);
+    // A server is named `host:port` if its client address is known.
+    let (addressed, unaddressed): (Vec<_>, Vec<_>) = health.servers.iter().partition(|(name, _)| name.contains(':'));
+    let per_server =
+        in_parallel(addressed, |(name, _)| collect_from_server(name, targets.credentials.tls.as_ref(), admin));
+    for collected in per_server {
+        report.append(collected);
+    }
+    for (name, _) in unaddressed {
+        report.record_missing(name.clone(), "its address is not known: name it");
+    }
+    health.text()
 }
 
 /// Reads a configuration file. Its problems appear in the output of `ringkeeper config`, which is in the archive.
