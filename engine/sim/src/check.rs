@@ -60,7 +60,7 @@ pub struct Check {
 }
 
 impl Check {
-    /// Notes that the process of a server has ended.
+    /// Notes that the process of a server has ended, or has discarded its history.
     pub fn ended(&mut self, at: usize) {
         self.shown.remove(&at);
     }

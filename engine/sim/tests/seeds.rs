@@ -62,6 +62,10 @@ fn regression_seeds_pass() {
     scenario::run_seed(51_858, Mode::Safety).unwrap();
     // A server that had lost its disk helped a leader whom it had deposed to commit.
     scenario::run_seed(7_008_076, Mode::Safety).unwrap();
+    // The only new voter was restarted, and each leader stepped down before that server had taken the new voters.
+    scenario::run_seed(1_920_000_030_544, Mode::Membership).unwrap();
+    // A rule of the simulator: a history that has lost its ensemble ID is replaced by an older snapshot.
+    scenario::run_seed(1_920_000_010_734, Mode::Safety).unwrap();
 }
 
 #[test]

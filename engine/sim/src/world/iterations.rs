@@ -364,6 +364,10 @@ impl World {
             let (snapshot, had) = (process.replica_loop().io.newest_snapshot(), server.reported_last);
             let loses_nothing = snapshot >= Some(had) || !server.sound || server.strayed;
             assert!(loses_nothing, "server {at} replaces its history through {had} by a snapshot of {snapshot:?}");
+            // Without an ensemble ID, its zxids cannot be compared with the leader's, so any snapshot replaces them.
+            if !server.sound && replica.ensemble_id() == 0 {
+                self.check.ended(at);
+            }
         }
         if matches!(role, RoleChange::Leading { .. }) {
             server.led = self.now;

@@ -19,7 +19,7 @@ const SLOWER: u32 = 4;
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Health {
     /// Time at which a voter last made progress towards establishing this leader; at first, that of the election.
-    progressed: Instant,
+    pub(super) progressed: Instant,
     /// How far a quorum of the other voters is behind the proposals.
     followers: Lag,
     /// How far this server's disk is behind that quorum.

@@ -100,7 +100,15 @@ impl Leading {
     /// more. A new voter that still has an observer master comes to this leader as soon as it knows that it votes.
     pub(super) fn is_draining_for_next_voters(&self, shared: &Shared) -> bool {
         let Some(next) = shared.voters.next().filter(|_| self.is_established()) else { return false };
-        next.is_reached_by(|id| self.keeps_up(shared, id) && !self.has_observer_master(id))
+        // A restarted server takes the new voters only when it serves. If each new leader stepped down before that, the
+        // elections would never end. The wait is limited, because a server without `reconfigEnabled` never takes them.
+        let has_waited = shared.elapsed(self.health.progressed) > shared.timing.disk_stall;
+        let has_next_voters = |id| {
+            id == shared.id() || shared.reachable(id).is_some_and(|peer| peer.configured() == Some(next.voter_set()))
+        };
+        next.is_reached_by(|id| {
+            self.keeps_up(shared, id) && !self.has_observer_master(id) && (has_waited || has_next_voters(id))
+        })
     }
 
     /// Steps down once everything that was proposed is committed, and a quorum of the next voters has it.

@@ -85,6 +85,20 @@ fn a_leader_keeps_its_voters_until_its_epoch_ends() {
 }
 
 #[test]
+fn a_new_leader_waits_a_limited_time_for_the_next_voters_to_learn_of_the_change() {
+    let mut world = quiet(3, 0, Defects::default());
+    let leader = world.start_all();
+    let before = world.zab(leader).voters();
+    let next = VoterSet::from(before.without(World::id(leader)));
+    world.zab(leader).set_voters(next);
+    for _ in 0..300 {
+        world.step();
+        assert_eq!(world.zab(leader).voters(), before);
+    }
+    world.until("the leader steps down", |world| world.zab(leader).voters() == next);
+}
+
+#[test]
 fn new_voters_decide_only_when_a_quorum_of_them_has_recorded_it() {
     let mut world = quiet(3, 0, Defects::default());
     let leader = world.start_all();
