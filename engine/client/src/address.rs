@@ -96,6 +96,8 @@ pub fn name(host: &str, port: u16) -> String {
 fn describe_invalid_port(text: &str) -> String {
     if text.ends_with("://") {
         "a connect string is not a URL; remove the scheme, as in host:port,host:port/path".to_owned()
+    } else if text.contains('@') {
+        "a connect string has no user or password; expected host:port".to_owned()
     } else {
         format!("invalid port in '{text}'; expected host:port (put an IPv6 address in brackets: [::1]:2181)")
     }

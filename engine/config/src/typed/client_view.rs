@@ -255,6 +255,10 @@ impl Entry {
 
     fn port_problem(&self) -> Option<Problem> {
         let has_client_part = RawLine::split(&self.line.value).client.is_some_and(|text| !text.is_empty());
+        // A colon instead of the semicolon makes the client port a third port of the last address.
+        let last_address = self.line.value.rsplit([']', '|']).next().unwrap_or_default();
+        let has_client_part =
+            has_client_part || last_address.split(':').skip(3).any(|field| field.parse::<u16>().is_ok());
         let (reason, hint) = find_comment_or_quotes(&self.line)
             .unwrap_or(("has an invalid client port", "write [host:]port after the semicolon"));
         (has_client_part && self.client.is_none()).then(|| Problem::new(&self.line, reason, hint))
@@ -316,6 +320,7 @@ mod tests {
             ("dataDir=/d secureClientPort=x", "secureClientPort=x"),
             ("dataDir=C:\\users clientPort=7", "hexadecimal"),
             ("server.1=a:1:2;x server.2=b:1:2;x", "invalid client port"),
+            ("server.1=a:1:2:7", "invalid client port"),
             ("secureClientPort=9", "only a TLS port"),
             ("", "has no clientPort"),
             ("server.port=8080", "has no clientPort"),

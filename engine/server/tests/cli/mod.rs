@@ -264,6 +264,8 @@ fn common_mistakes_in_addresses_and_credentials_are_named() {
     check(shell(&format!("{address}/app,{address}/app"), &["create", "/x"], ""), 4, "write it only once");
     check(shell(&format!("{address}/zookeeper"), &["ls", "/x"], ""), 4, "`ls /` shows");
     check(shell(&format!("zk://{address}"), &["ls", "/"], ""), 2, "remove the scheme");
+    let output = shell(&address.to_string(), &[], &format!("connect user:hunter2@{address}\n"));
+    assert!(output.err.contains("no user or password") && !output.err.contains("hunter2"), "{output:?}");
     check(cli(address, &["--auth", "digest:super:admin\n", "ls", "/"]), 0, "--auth ends with a line break");
     let backup = |auth: &str| {
         let mut backup = command(&[&"backup", &"--server", &server.admin().to_string(), &"--to", &"-"]);
