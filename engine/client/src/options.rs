@@ -39,7 +39,8 @@ impl Options {
     }
 
     /// Returns how long a request waits for a connection before it fails with [`Error::NoServer`]. The request also
-    /// waits for the end of the current pass over the servers, even if that takes longer.
+    /// waits for the end of the current pass over the servers, even if that takes longer. A server that loads or
+    /// catches up can prolong a pass by its share of the session timeout, at most 10 s.
     ///
     /// [`Error::NoServer`]: crate::Error::NoServer
     pub const fn connection_timeout(&self) -> Duration {

@@ -4,14 +4,36 @@ use crate::error::io_error_message;
 use crate::four_letter::{self, Fields};
 use crate::options::Options;
 use crate::probe::ProbeError;
+use ringkeeper_protocol::text::NotServing;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Returns true if the server has accepted the connection, and then closed it.
+pub(super) fn is_closed(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe)
+}
+
+/// Returns true unless a server that has closed a handshake shows a reason that will not pass by itself, such as a lost
+/// quorum or a limit.
+pub(super) fn may_serve_soon(options: &Options, server: (&str, SocketAddr)) -> bool {
+    let response = four_letter::send_command_tls(options.tls.as_ref(), server, "srvr", PROBE_TIMEOUT);
+    match response.map(|response| ProbeError::from_srvr(&response)) {
+        Ok(Some(ProbeError::NotServing(reason))) => match NotServing::parse(&reason) {
+            NotServing::NoLeader(cause) => cause.non_quorum_advice().is_some(),
+            reason => matches!(reason, NotServing::Starting(_) | NotServing::CatchingUp(_)),
+        },
+        Ok(None | Some(ProbeError::Tls)) => false,
+        Ok(Some(_)) => true,
+        // A port without TLS closes a TLS handshake, and a server that is starting does not.
+        Err(error) => options.tls.is_none() || !is_closed(&error),
+    }
+}
+
 /// Explains a failed attempt. A server that ends a connection without a session gives no reason there, but may do so in
-/// its response to `srvr`. The probes open further connections, which delays the attempt at the next server.
+/// its response to `srvr`.
 pub(super) fn diagnose_failure(options: &Options, address: SocketAddr, error: &io::Error) -> String {
     let is_reachable = !matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::HostUnreachable);
     // The probes use plaintext, so they reveal nothing about a TLS port.

@@ -12,14 +12,14 @@ use crate::options::Options;
 use crate::path;
 use crate::sasl::SaslOutcome;
 use crate::stream::Stream;
-use diagnosis::diagnose_failure;
+use diagnosis::{diagnose_failure, is_closed, may_serve_soon};
 use ringkeeper_protocol::jute::{ConnectRequest, ReplyHeader, Request, WatcherEvent, append_request};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Bounds of the delay between passes over the servers. It doubles with each pass, and a connection resets it.
+/// Bounds of the delay after a pass in which all servers failed. It doubles each time, and a connection resets it.
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// Bounds of the timeout for connecting to one server. SASL and each later write get the same timeout again.
@@ -32,6 +32,25 @@ pub(crate) const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Callback for the events of a session. It runs in the session's thread, or in the one that closes the session or
 /// removes watches.
 pub(crate) type Listener = Box<dyn Fn(Event) + Send + Sync>;
+
+/// A server that loads or catches up closes handshakes. The pass over the servers is then repeated, and counts as one,
+/// for as long as a server that holds the handshake would be awaited.
+struct HandshakeRetries {
+    began_at: Instant,
+    /// The result of the previous probe. One probe proves nothing: the server may have become ready after its close.
+    was_temporary: bool,
+}
+
+impl HandshakeRetries {
+    fn new() -> HandshakeRetries {
+        HandshakeRetries { began_at: Instant::now(), was_temporary: true }
+    }
+
+    fn should_retry(&mut self, timeout: Duration, is_temporary: impl FnOnce() -> bool) -> bool {
+        self.began_at.elapsed() < timeout
+            && (std::mem::replace(&mut self.was_temporary, is_temporary()) || self.was_temporary)
+    }
+}
 
 /// A session, owned jointly by its thread and the client.
 pub(crate) struct Session {
@@ -60,32 +79,36 @@ impl Session {
 
     /// Body of the session's thread; returns when the session ends.
     pub(crate) fn run(&self) {
-        let (mut next_index, mut backoff) = (0, MIN_BACKOFF);
+        let (mut backoff, mut retries) = (MIN_BACKOFF, HandshakeRetries::new());
         while self.lock().state == State::Connecting {
             let (addresses, dns_error) = self.options.servers.resolve_with_hosts();
-            if addresses.is_empty()
-                && let Some(failure) = dns_error
-            {
-                self.lock().last_failure = failure;
-            }
-            for _ in 0..addresses.len() {
-                let (host, address) = addresses[next_index % addresses.len()];
-                // After a lost connection the next server is tried.
-                next_index = (next_index + 1) % addresses.len();
-                match self.run_connection((host, address), addresses.len()) {
-                    Ok(()) => backoff = MIN_BACKOFF,
-                    Err(error) => {
-                        let reason = diagnose_failure(&self.options, address, &error);
-                        self.lock().last_failure = format!("{address}: {reason}");
-                    }
-                }
+            // The addresses share the session timeout, so that an unresponsive server leaves time to try the others.
+            let timeout =
+                (self.options.timeout / addresses.len().max(1) as u32).clamp(MIN_CONNECT_TIMEOUT, MAX_CONNECT_TIMEOUT);
+            let (began_at, mut failures) = (Instant::now(), Vec::new());
+            for &server in &addresses {
+                failures.extend(self.run_connection(server, timeout).err().map(|error| (server, error)));
                 if self.lock().state != State::Connecting {
                     return;
                 }
             }
-            let mut shared = self.lock();
-            shared.completed_passes += 1;
-            self.changed.notify_all();
+            if failures.len() < addresses.len() {
+                (backoff, retries) = (MIN_BACKOFF, HandshakeRetries::new());
+                // Servers that drop each connection at once must not cause a busy loop.
+                if began_at.elapsed() >= MIN_BACKOFF {
+                    continue;
+                }
+            }
+            // Probes open further connections, so they wait until every server has been tried.
+            let closed: Vec<_> = failures.iter().filter(|(_, error)| is_closed(error)).collect();
+            let is_temporary = || closed.iter().any(|(server, _)| may_serve_soon(&self.options, *server));
+            if closed.is_empty() || !retries.should_retry(timeout, is_temporary) {
+                retries.began_at = Instant::now();
+                let explain =
+                    |((_, address), error)| format!("{address}: {}", diagnose_failure(&self.options, address, &error));
+                self.complete_pass(failures.pop().map(explain).or(dns_error.filter(|_| addresses.is_empty())));
+            }
+            let shared = self.lock();
             if shared.state == State::Connecting {
                 drop(self.wait(shared, backoff));
             }
@@ -93,12 +116,19 @@ impl Session {
         }
     }
 
+    /// Lets the callers fail whose connection timeout has passed.
+    fn complete_pass(&self, failure: Option<String>) {
+        let mut shared = self.lock();
+        if let Some(failure) = failure {
+            shared.last_failure = failure;
+        }
+        shared.completed_passes += 1;
+        self.changed.notify_all();
+    }
+
     /// Connects to one server, and returns when the connection is lost or the session has ended. An error means that
     /// the connection failed before callers could use it.
-    fn run_connection(&self, (host, address): (&str, SocketAddr), address_count: usize) -> io::Result<()> {
-        // The addresses share the session timeout, so that an unresponsive server leaves time to try the others.
-        let timeout =
-            (self.options.timeout / address_count.max(1) as u32).clamp(MIN_CONNECT_TIMEOUT, MAX_CONNECT_TIMEOUT);
+    fn run_connection(&self, (host, address): (&str, SocketAddr), timeout: Duration) -> io::Result<()> {
         let (session_id, passwd, last_zxid) = {
             let shared = self.lock();
             (shared.session_id, shared.passwd.clone(), shared.last_zxid)
@@ -260,7 +290,77 @@ impl Session {
 mod tests {
     use super::*;
     use ringkeeper_protocol::error_code::ErrorCode;
-    use ringkeeper_protocol::jute::{PREFIX_LEN, ReplyFrame, append_notification};
+    use ringkeeper_protocol::jute::{
+        ConnectResponse, PREFIX_LEN, ReplyFrame, append_connect_response, append_notification,
+    };
+    use ringkeeper_protocol::text::{NO_QUORUM, NOT_SERVING};
+    use std::io::{Read, Write};
+    use std::net::{Ipv4Addr, TcpListener, TcpStream};
+    use std::sync::{Arc, mpsc};
+    use std::thread;
+
+    /// Starts a server that is not serving for this reason, and closes that many handshakes. Returns the options for
+    /// it, and the connections to which it grants a session after those.
+    fn mock_server(reason: String, mut closes: usize) -> (Options, mpsc::Receiver<TcpStream>) {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let servers = crate::HostList::parse(&listener.local_addr().unwrap().to_string()).unwrap();
+        let (sender, granted) = mpsc::channel();
+        thread::spawn(move || {
+            for mut stream in listener.incoming().map(Result::unwrap) {
+                let (mut request, mut response) = ([0; 64], Vec::new());
+                if stream.read(&mut request).is_ok_and(|len| &request[..len] == b"srvr") {
+                    _ = stream.write_all(format!("{}\nReason: {reason}\n", NOT_SERVING.trim_end()).as_bytes());
+                } else if closes > 0 {
+                    closes -= 1;
+                } else {
+                    let session =
+                        ConnectResponse { timeout_ms: 30_000, session_id: 1, ..ConnectResponse::expired(None) };
+                    append_connect_response(&mut response, &session);
+                    _ = (stream.write_all(&response), sender.send(stream));
+                }
+            }
+        });
+        (Options::new(servers), granted)
+    }
+
+    fn start(options: Options) -> Arc<Session> {
+        let session = Arc::new(Session::new(options, Box::new(|_| ())));
+        let running = Arc::clone(&session);
+        thread::spawn(move || running.run());
+        session
+    }
+
+    #[test]
+    fn closed_handshakes_fail_no_caller_while_the_server_is_about_to_serve() {
+        let no_quorum = format!("no leader: reachable voters: 1; unreachable: 2 3; {NO_QUORUM}");
+        for (reason, failed_passes) in [("starting: 10%", 0), ("catching up: 10%", 0), (&no_quorum, 2)] {
+            let (options, granted) = mock_server(reason.to_owned(), 3);
+            let session = start(options);
+            let _connection = granted.recv().unwrap();
+            assert_eq!(session.lock().completed_passes, failed_passes, "{reason}");
+            session.end(State::Closed);
+        }
+    }
+
+    #[test]
+    fn closed_handshakes_are_retried_only_for_the_timeout_of_a_connection() {
+        let (options, _) = mock_server("starting: 10%".to_owned(), usize::MAX);
+        let client = crate::Client::open(options.with_session_timeout(MIN_CONNECT_TIMEOUT), |_| ());
+        let error = client.wait_connected(Duration::ZERO).unwrap_err().to_string();
+        assert!(error.contains("starting: 10%"), "{error}");
+    }
+
+    #[test]
+    fn losing_the_last_server_of_a_pass_causes_no_backoff() {
+        let (options, granted) = mock_server(String::new(), 0);
+        let session = start(options);
+        let first = granted.recv().unwrap();
+        thread::sleep(MIN_BACKOFF);
+        drop(first);
+        let _second = granted.recv().unwrap();
+        assert_eq!(session.lock().completed_passes, 0);
+        session.end(State::Closed);
+    }
 
     #[test]
     fn watches_are_restored_from_the_last_response_and_not_from_an_event() {

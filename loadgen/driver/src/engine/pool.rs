@@ -10,6 +10,7 @@ use super::{
     CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, Nanos, Result, SECOND, State, Stop, Timer,
 };
 use mio::{Events, Poll, Token};
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
@@ -34,6 +35,8 @@ pub struct SessionPool<T: SessionHandler> {
     clock: Clock,
     /// Sessions that have been established at least once.
     pub(super) established: usize,
+    /// Time at which each server granted its first session.
+    serving_since: BTreeMap<usize, Nanos>,
     pub connect_options: ConnectOptions,
     pub clients: Vec<ReconnectingSession<T>>,
     /// What the handlers of all sessions have recorded.
@@ -65,6 +68,7 @@ impl<T: SessionHandler> SessionPool<T> {
             read_buffer,
             clock,
             established: 0,
+            serving_since: BTreeMap::new(),
             connect_options,
             clients,
             observations,
@@ -182,6 +186,7 @@ impl<T: SessionHandler> SessionPool<T> {
                     match incoming {
                         Some(ConnectionEvent::Session) => {
                             self.established += usize::from(reconnector.on_connected());
+                            self.serving_since.entry(reconnector.server()).or_insert(now);
                             handler.on_established(connection, now, &mut self.observations);
                             return Ok(());
                         }
@@ -228,7 +233,12 @@ impl<T: SessionHandler> SessionPool<T> {
         }
         let message = failure.to_string();
         let client = &mut self.clients[index];
-        client.reconnector.on_failure(failure, &self.connect_options, &mut client.random, now)?;
+        let serving_since = self.serving_since.get(&client.server()).copied();
+        let is_repeated = matches!(failure, Failure::Rejected { .. })
+            && client.reconnector.repeat_handshake(&self.connect_options, serving_since, now);
+        if !is_repeated {
+            client.reconnector.on_failure(failure, &self.connect_options, &mut client.random, now)?;
+        }
         client.last_error = Some(message);
         // The first failure of an outage is the loss of the connection, not a failed attempt.
         client.failed_attempts += u64::from(client.reconnector.failures() > 1);

@@ -12,6 +12,8 @@ use mio::{Registry, Token};
 /// Backoff between attempts to connect, once every server was tried. Client libraries wait longer (Java's up to a
 /// second), which would hide how quickly the servers recover.
 const BACKOFF: Nanos = 20 * MILLISECOND;
+/// Time after a server's first session within which a handshake that it closed earlier may still be reported.
+const LATE_CLOSE: Nanos = 200 * MILLISECOND;
 
 /// The rules that depend on the purpose of a session.
 #[derive(Clone, Copy, Debug)]
@@ -82,6 +84,8 @@ pub struct Reconnector {
     /// Failures during this outage; 0 while connected.
     failures: usize,
     first_failure_at: Nanos,
+    /// Time at which the server first closed the handshake of this new session.
+    first_closed_at: Option<Nanos>,
     /// 0 means at once, and `Nanos::MAX` never.
     next_attempt_at: Nanos,
 }
@@ -98,6 +102,7 @@ impl Reconnector {
             was_connected: false,
             failures: 0,
             first_failure_at: 0,
+            first_closed_at: None,
             next_attempt_at: 0,
         }
     }
@@ -159,6 +164,19 @@ impl Reconnector {
     pub fn on_connected(&mut self) -> bool {
         self.failures = 0;
         !std::mem::replace(&mut self.was_connected, true)
+    }
+
+    /// Repeats the attempt of a new session whose handshake was closed, as a server does while it loads or catches up.
+    /// Returns false if the attempt has failed: it has lasted for the connect timeout, or the server has been granting
+    /// other sessions since `serving_since`, and so has reached a limit.
+    pub fn repeat_handshake(&mut self, options: &ConnectOptions, serving_since: Option<Nanos>, now: Nanos) -> bool {
+        let repeats = !self.was_connected
+            && now < *self.first_closed_at.get_or_insert(now) + options.connect_timeout
+            && serving_since.is_none_or(|since| now < since + LATE_CLOSE);
+        if repeats {
+            self.next_attempt_at = now + BACKOFF;
+        }
+        repeats
     }
 
     /// Schedules the next attempt after a failure. Returns the failure if the policy does not retry it.
@@ -293,6 +311,16 @@ mod tests {
     fn only_a_benchmark_fails_if_the_first_attempt_fails() {
         assert!(fail(&mut Reconnector::new(BENCHMARK, 0), lost(), 0).is_err());
         assert!(fail(&mut Reconnector::new(FAULT_TOLERANT, 0), lost(), 0).is_ok());
+    }
+
+    #[test]
+    fn a_closed_handshake_is_repeated_for_the_connect_timeout_unless_the_server_grants_other_sessions() {
+        let mut session = Reconnector::new(BENCHMARK, 1);
+        assert_eq!([5, 14, 15].map(|now| session.repeat_handshake(&options(2), None, now)), [true, true, false]);
+        assert_eq!((session.server(), session.failures(), session.next_attempt_at()), (1, 0, 14 + BACKOFF));
+        let beside_others = |now| Reconnector::new(BENCHMARK, 0).repeat_handshake(&options(2), Some(0), now);
+        assert_eq!([1, LATE_CLOSE].map(beside_others), [true, false]);
+        assert!(!connected(BENCHMARK).repeat_handshake(&options(2), None, 0), "it tries the next server instead");
     }
 
     #[test]
