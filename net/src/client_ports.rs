@@ -1,6 +1,6 @@
 //! Manages the listening sockets on which an executor accepts clients.
 
-use crate::accept::{Admitted, EXHAUSTED_PAUSE, Handover, ListenerProtocol, prepare_accepted};
+use crate::accept::{Admitted, EXHAUSTED_PAUSE, EarlyConnection, Handover, ListenerProtocol, prepare_accepted};
 use crate::sockets::{HANDOVER_TOKEN, LISTENER_TOKEN, Listening, Sockets};
 use std::io;
 use std::net::TcpListener;
@@ -21,14 +21,14 @@ impl Sockets {
             self.readiness.add_level_triggered(socket.as_fd(), token)?;
         }
         for Listening { accepted, protocol, .. } in &mut listeners {
-            for stream in accepted.drain(..) {
+            for EarlyConnection { stream, tls, .. } in accepted.drain(..) {
                 // This fails if the client has disconnected while it waited.
                 let Ok(peer) = stream.peer_addr() else { continue };
                 if let Err(error) = prepare_accepted(stream.as_fd(), self.config.options) {
                     tracing::debug!(%peer, %error, "cannot set socket options");
                 }
                 if self.try_admit(peer) {
-                    self.handover.push(Admitted { peer: Some(peer), fd: stream.into(), protocol: *protocol });
+                    self.handover.push(Admitted { peer: Some(peer), fd: stream.into(), protocol: *protocol, tls });
                 }
             }
         }

@@ -153,6 +153,16 @@ impl Connection {
         self.unsent.borrow().as_ref().map_or(0, |unsent| unsent.len())
     }
 
+    /// Returns true if no output waits, here or in the kernel. The kernel would discard its part if the socket were
+    /// closed with unread input.
+    pub(crate) fn is_drained(&self) -> bool {
+        let mut in_kernel: libc::c_int = 0;
+        // The call fails for a connection from within this process, whose output never waits in the kernel.
+        // SAFETY: the descriptor is open, and `SIOCOUTQNSD` writes one `c_int` through a pointer to a live local.
+        unsafe { libc::ioctl(self.fd.as_raw_fd(), libc::SIOCOUTQNSD as _, &raw mut in_kernel) };
+        in_kernel == 0 && self.unsent_bytes() == 0
+    }
+
     /// Returns true if TLS records wait for the socket.
     pub(crate) fn has_unsent_records(&self) -> bool {
         self.unsent.borrow().as_ref().is_some_and(|unsent| !unsent.sendable.is_empty())

@@ -189,7 +189,7 @@ impl Sockets {
         }
     }
 
-    fn deliver_frames(&self, conn: &Rc<Connection>, chunk: &[u8]) {
+    pub(crate) fn deliver_frames(&self, conn: &Rc<Connection>, chunk: &[u8]) {
         let mut framer = conn.framer.borrow_mut();
         let mut frames = framer.feed(&self.config.rules, chunk);
         self.service.receive(conn.id, &mut frames);

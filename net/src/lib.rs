@@ -55,8 +55,8 @@ mod transport;
 mod wake;
 
 pub use accept::{
-    ConnectionLimiter, ConnectionLimits, DEFAULT_BACKLOG, Handover, ListenOptions, ListenerProtocol, SocketOptions,
-    listen, listen_on_first, raise_fd_limit,
+    ConnectionLimiter, ConnectionLimits, DEFAULT_BACKLOG, EarlyConnection, Handover, ListenOptions, ListenerProtocol,
+    SocketOptions, listen, listen_on_first, raise_fd_limit,
 };
 pub use foreign_protocol::ForeignProtocol;
 pub use framer::{Fault, Framer, Frames, Outcome, Rules, Word};

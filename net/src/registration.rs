@@ -57,7 +57,7 @@ impl Sockets {
         let other_executors = self.other_executors.borrow();
         let next = self.next_executor.get();
         self.next_executor.set(if next == other_executors.len() { 0 } else { next + 1 });
-        let admitted = Admitted { peer: Some(peer), fd, protocol };
+        let admitted = Admitted { peer: Some(peer), fd, protocol, tls: None };
         // The index after the last of the other executors stands for this one.
         match other_executors.get(next) {
             Some(other) => other.push(admitted),
@@ -74,7 +74,7 @@ impl Sockets {
         self.handover.wake_if_any();
     }
 
-    fn register(&self, Admitted { peer, fd, protocol }: Admitted) {
+    fn register(&self, Admitted { peer, fd, protocol, tls }: Admitted) {
         let id = peer.map_or_else(|| self.service.on_opened_internal(), |peer| self.service.on_opened(peer));
         // Connections from within this process do not count towards the limits.
         let is_counted = peer.is_some();
@@ -88,6 +88,9 @@ impl Sockets {
         if let Err(error) = self.readiness.add_connection(conn.fd(), conn.token) {
             tracing::warn!(target: LOG_TARGET, %peer, %error, "cannot register a connection with epoll: closing it");
             return self.remove_connection(&conn);
+        }
+        if let Some(tls) = tls {
+            return self.continue_tls(&conn, tls);
         }
         match protocol {
             // On failure, `begin_tls` logs the reason and closes the connection.

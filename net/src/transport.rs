@@ -3,6 +3,7 @@
 //! Without TLS this layer copies nothing: a connection receives into its framer's buffer or the shared one. With TLS,
 //! bytes pass through a buffer of ciphertext in each direction.
 
+use crate::accept::EarlyTls;
 use crate::connection::{Connection, Phase, Transport};
 use crate::nonblocking;
 use crate::sockets::{Scratch, Sockets};
@@ -104,6 +105,17 @@ impl Sockets {
                 self.close(conn);
                 false
             }
+        }
+    }
+
+    /// Takes over a TLS session that has begun while the server was starting.
+    pub(crate) fn continue_tls(&self, conn: &Rc<Connection>, EarlyTls { session, certificate, input }: EarlyTls) {
+        self.handshakes.add_deadline(Instant::now() + session.handshake_timeout(), conn);
+        conn.transport.replace(Transport::Tls(session));
+        if !is_handshaking(conn) {
+            self.service.on_tls_established(conn.id, certificate.as_deref());
+            self.deliver_frames(conn, &input);
+            self.continue_reading(conn);
         }
     }
 

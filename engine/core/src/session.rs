@@ -13,6 +13,10 @@ pub(crate) use passwords::Password;
 pub use passwords::PasswordKey;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Time for which a member that cannot serve keeps clients waiting for a session, although other servers can. A client
+/// tries one server at a time, but most libraries pause before the next, so a short wait is cheaper than a close.
+pub const HANDSHAKE_HOLD: Duration = Duration::from_millis(100);
+
 /// Volatile state of a live session.
 #[derive(Clone, Debug)]
 struct Live {

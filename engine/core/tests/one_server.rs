@@ -641,3 +641,24 @@ fn connection_of_a_moved_session_stays_open_until_it_is_idle() {
     server.pass(seconds(1));
     assert_eq!(server.closed, [client]);
 }
+
+#[test]
+fn sessions_pings_and_monitoring_are_not_traffic() {
+    let mut server = Server::start();
+    let (writes, conn) = (server.replica.measures().applied_writes(), server.open());
+    server.connect(conn, 0, &[0; 16]);
+    server.sync();
+    server.connected(conn);
+    for (request, expected) in [
+        (Request::Ping, (false, 0)),
+        (get("/zookeeper/config", false), (false, 0)),
+        (get("/", false), (true, 0)),
+        (create("/a", b"", 0), (true, 1)),
+        (Request::CloseSession, (false, 1)),
+    ] {
+        server.send(conn, 1, &request);
+        server.sync();
+        let seen = (server.frontend.take_traffic(), server.replica.measures().applied_writes() - writes);
+        assert_eq!(seen, expected, "{request:?}");
+    }
+}

@@ -1,6 +1,6 @@
 //! A server that is cut off serves clients that only read, until it has a leader again.
 
-use crate::support::{MAX_FRAME, Read, Server, create, data_of, delete, exists, get, list, set, unite};
+use crate::support::{MAX_FRAME, Read, Server, create, data_of, delete, exchange, exists, get, list, set, unite};
 use core::time::Duration;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::FrontendConfig;
@@ -270,4 +270,23 @@ fn read_only_clients_are_disconnected_when_a_leader_is_elected() {
         assert_eq!((status.serving, status.read_only, status.local_sessions), (true, false, 0));
         assert!(apply(server, session, &passwd, Some(true)).is_none(), "that is for the leader to say");
     }
+}
+
+#[test]
+fn a_server_that_is_cut_off_disconnects_a_client_after_half_of_its_timeout() {
+    let (tree, ..) = history();
+    let mut pair = [cut_off(1, tree.clone()), cut_off(2, tree)];
+    unite(&mut pair);
+    let follower = usize::from(pair[0].replica.leads());
+    let conn = pair[follower].open();
+    pair[follower].connect(conn, 0, &[0; 16]);
+    (0..20).for_each(|_| exchange(&mut pair));
+    let server = &mut pair[follower];
+    let (timeout_ms, ..) = answer(server, conn).unwrap();
+    let mut held_ms = 0;
+    while !server.closed.contains(&conn) {
+        server.pass(TICK);
+        held_ms += TICK.as_millis() as i32;
+    }
+    assert!((timeout_ms / 2 - 300..=timeout_ms / 2).contains(&held_ms), "{held_ms} of {timeout_ms} ms");
 }

@@ -1,5 +1,6 @@
 //! Passes sockets from the one executor that accepts connections to the executor that will own them.
 
+use super::early::EarlyTls;
 use super::listen::ListenerProtocol;
 use crate::wake::ThreadWaker;
 use crossbeam::queue::SegQueue;
@@ -15,6 +16,7 @@ pub(crate) struct Admitted {
     pub(crate) peer: Option<SocketAddr>,
     pub(crate) fd: OwnedFd,
     pub(crate) protocol: ListenerProtocol,
+    pub(crate) tls: Option<EarlyTls>,
 }
 
 /// Queue of accepted sockets for one executor, which has the waker in its readiness set. The executor that accepts
@@ -43,7 +45,7 @@ impl Handover {
 
     /// Queues one end of a socket pair whose other end is in this process. It counts towards no limit.
     pub fn push_internal(&self, fd: OwnedFd) {
-        self.push(Admitted { peer: None, fd, protocol: ListenerProtocol::Plain });
+        self.push(Admitted { peer: None, fd, protocol: ListenerProtocol::Plain, tls: None });
     }
 
     /// Resets the waker until the next socket is handed over.

@@ -1,6 +1,7 @@
 //! Accepts connections from a listening socket. The submodules open that socket, limit the number of connections, and
 //! pass them on to other executors.
 
+mod early;
 mod fd_limit;
 mod handover;
 mod limiter;
@@ -15,6 +16,8 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
+pub use early::EarlyConnection;
+pub(crate) use early::EarlyTls;
 pub use fd_limit::raise_fd_limit;
 pub(crate) use handover::Admitted;
 pub use handover::Handover;

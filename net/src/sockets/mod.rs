@@ -10,7 +10,7 @@ mod service;
 mod stats;
 mod table;
 
-use crate::accept::{Handover, ListenerProtocol, Warnings};
+use crate::accept::{EarlyConnection, Handover, ListenerProtocol, Warnings};
 use crate::connection::{Connection, Phase};
 use crate::output::OutputMemory;
 use crate::readiness::Readiness;
@@ -21,7 +21,7 @@ use ringkeeper_protocol::ids::ConnId;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Instant;
@@ -50,8 +50,8 @@ pub struct Listening {
     pub socket: TcpListener,
     /// Protocol of its connections.
     pub protocol: ListenerProtocol,
-    /// Connections that were accepted before an executor ran. Nothing has been read from them.
-    pub accepted: Vec<TcpStream>,
+    /// Connections that were accepted before an executor ran.
+    pub accepted: Vec<EarlyConnection>,
 }
 
 impl Listening {
@@ -189,9 +189,17 @@ impl Sockets {
         self.stats.get()
     }
 
-    /// Returns true if the kernel has taken all output of the live connections. Their peers may not have received it.
+    /// Returns true if the kernel has sent all output of the live connections. Their peers may not have received it.
     pub fn is_drained(&self) -> bool {
-        self.table.borrow().iter().all(|conn| conn.unsent_bytes() == 0 || conn.phase() == Phase::Dead)
+        self.table.borrow().iter().all(|conn| conn.phase() == Phase::Dead || conn.is_drained())
+    }
+
+    /// Returns up to `limit` open connections that meet the condition, and all of whose output the kernel has sent.
+    /// Those that wait for the response to a four-letter word are left out.
+    pub fn drained_where(&self, limit: usize, condition: impl Fn(ConnId) -> bool) -> Vec<ConnId> {
+        let table = self.table.borrow();
+        let open = table.iter().filter(|conn| conn.phase() == Phase::Open);
+        open.filter(|conn| condition(conn.id) && conn.is_drained()).take(limit).map(|conn| conn.id).collect()
     }
 
     /// Makes epoll report the connection's current readiness again. This produces an event as soon as the socket is

@@ -188,6 +188,23 @@ impl Zab {
         status
     }
 
+    /// Returns true if the peers' statuses show a leader whose epoch a quorum has joined without this server. So no
+    /// election is in progress, nor the synchronisation that ends one.
+    pub fn others_serve(&self) -> bool {
+        let shared = &self.shared;
+        let is_established = |leader: ServerId| {
+            let leads = |status: &&Status| status.role == RoleStatus::Leading && !status.misses_its_quorum();
+            let Some(status) = shared.reachable(leader).filter(leads) else { return false };
+            let has_joined =
+                |peer: &Status| peer.role == RoleStatus::Following { leader } && peer.current == status.current;
+            let quorum = status.quorum(shared.voters.quorum());
+            // Until they are synchronised, a new leader and its followers all report the previous epoch.
+            self.following().is_none_or(|following| following.epoch() == Some(status.current))
+                && quorum.is_reached_by(|id| id == leader || shared.reachable(id).is_some_and(has_joined))
+        };
+        self.interrupted_since().is_none() && shared.peers.ids().any(is_established)
+    }
+
     /// Sends the status to every peer that has an older one.
     pub(super) fn send_status(&mut self) {
         let successor = self.leading().and_then(|leading| leading.notified_successor());

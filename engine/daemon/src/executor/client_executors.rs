@@ -107,6 +107,11 @@ impl ClientExecutors {
         }
         tick_until_stopped(self.stop, &worker).await;
         self.executors.note_client_executor_stopped();
+        // An executor that notices the stop later may still hand over a connection, which must be closed.
+        while !self.executors.client_executors_have_stopped() {
+            worker.wait_for_tick().await;
+            worker.tick();
+        }
         iterations.cancel().await;
         wake_ups.cancel().await;
         socket_task.cancel().await;

@@ -4,10 +4,9 @@ use super::Live;
 use super::allocator::Allocator;
 use super::trim_schedule::TrimSchedule;
 use ringkeeper_core::memory::MemoryBound;
-use ringkeeper_core::workers::Workers as _;
 use ringkeeper_host::cgroup::memory_limit;
 use ringkeeper_host::clock::process_time;
-use ringkeeper_runtime::AllCores;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// Interval at which the memory limit is read again. The limit of a cgroup can change, but rarely does.
@@ -30,8 +29,11 @@ impl MemoryWatch {
         self.allocator.set_limit(limit);
         let memory = live.memory.measure();
         self.trims.record_freed(now, memory.freed);
+        if live.has_traffic.swap(false, Ordering::Relaxed) {
+            self.trims.record_traffic(now, memory.used, limit);
+        }
         if self.trims.poll(now, process_time(), memory.used, memory.bound.is_near(memory.used)) {
-            AllCores.release_free_memory();
+            live.trim_memory();
         }
     }
 

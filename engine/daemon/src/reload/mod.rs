@@ -25,6 +25,8 @@ use ringkeeper_config::four_letter::Whitelist;
 use ringkeeper_config::{Config, Limits, Settings};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_core::sasl::Sasl;
+use ringkeeper_core::workers::Workers as _;
+use ringkeeper_runtime::AllCores;
 use ringkeeper_status::{AdminMetrics, Loaded, MemoryUse};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -70,6 +72,10 @@ pub(crate) struct Live {
     /// Version that each executor with clients has applied.
     applied_versions: Mutex<Vec<Weak<AtomicU64>>>,
     memory: MemoryMeter,
+    /// Applications have used this server since the operator's thread last looked.
+    has_traffic: AtomicBool,
+    /// No other server can serve clients without this one.
+    is_only_voter: AtomicBool,
     /// The leader belongs to an older release, and does not know ClickHouse Keeper's dialect.
     leader_lacks_clickhouse: AtomicBool,
     /// [`ORACLE_ABSENT`], [`ORACLE_DENIES`] or [`ORACLE_PERMITS`].
@@ -91,6 +97,8 @@ impl Live {
             current: Mutex::new(Arc::new(current)),
             applied_versions: Mutex::default(),
             memory: MemoryMeter::new(),
+            has_traffic: AtomicBool::new(false),
+            is_only_voter: AtomicBool::new(false),
             leader_lacks_clickhouse: AtomicBool::new(false),
             oracle: AtomicU8::new(ORACLE_ABSENT),
             expiries: Mutex::default(),
@@ -128,6 +136,13 @@ impl Live {
 
     pub(crate) fn memory(&self) -> MemoryUse {
         self.memory.last_usage()
+    }
+
+    /// Returns free memory to the system, which can stall the executors, and measures what is still in use.
+    pub(crate) fn trim_memory(&self) -> MemoryUse {
+        AllCores.release_free_memory();
+        self.memory.measure();
+        self.memory()
     }
 
     pub(crate) fn set_clock_difference_ms(&self, ms: i64) {

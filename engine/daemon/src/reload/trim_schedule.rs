@@ -10,8 +10,9 @@ const IDLE_CPU_DIVISOR: u32 = 10;
 const MIN_GROWTH_BYTES: u64 = 16 << 20;
 const GROWTH_DIVISOR: u64 = 16;
 
-/// Decides when unused memory is returned. That locks the allocator, and busy executors would soon need the pages
-/// again. So it waits until the server is idle after a burst, unless memory pressure is near.
+/// Decides when unused memory is returned. That locks the allocator, which stalls the executors for a tenth of a second
+/// or more, and busy ones would soon need the pages again. So it waits until the server is idle after a burst, unless
+/// memory pressure is near. While memory is plentiful, it also waits until applications send nothing at all.
 ///
 /// Freeing memory does not lower the measurement, so nothing shows when a burst has ended. The trim is therefore
 /// repeated, after pauses that double.
@@ -25,6 +26,8 @@ pub(super) struct TrimSchedule {
     next_trim: Option<(Instant, Duration)>,
     /// Lowest amount of memory freed by the tree since deletes last scheduled a trim.
     freed_baseline: u64,
+    /// Time of the last traffic that must not be stalled.
+    traffic_at: Option<Instant>,
 }
 
 impl TrimSchedule {
@@ -35,6 +38,11 @@ impl TrimSchedule {
             self.freed_baseline = freed;
             self.next_trim = Some((now, TRIM_INTERVAL));
         }
+    }
+
+    /// Notes that applications are using the server, while `used` bytes of `limit` are in use. A limit of 0 is unknown.
+    pub(super) fn record_traffic(&mut self, now: Instant, used: u64, limit: u64) {
+        self.traffic_at = (limit == 0 || used < limit / 2).then_some(now);
     }
 
     /// Records a measurement, and returns true if the caller should trim now. `cpu` is the CPU time of the process.
@@ -50,8 +58,9 @@ impl TrimSchedule {
         }
         self.last_decision = Some((now, cpu));
         let is_idle = cpu.saturating_sub(cpu_before) < (now - since) / IDLE_CPU_DIVISOR;
+        let is_quiet = self.traffic_at.is_none_or(|at| now - at >= TRIM_INTERVAL);
         match self.next_trim {
-            Some((due, pause)) if is_idle && due <= now => {
+            Some((due, pause)) if is_idle && is_quiet && due <= now => {
                 self.next_trim = Some((now + pause, 2 * pause));
                 true
             }
@@ -80,6 +89,22 @@ mod tests {
         assert_eq!([after(0, false, 10, false), after(5, false, 20, false), after(5, true, 90, false)], [false; 3]);
         assert!(after(5, false, 90, false));
         assert_eq!([after(5, true, 90, true), after(1, true, 90, true), after(4, true, 90, true)], [true, false, true]);
+    }
+
+    #[test]
+    fn light_traffic_postpones_a_trim_only_below_half_of_the_limit() {
+        for (limit_mib, expected) in [(0, 25), (200, 25), (180, 5)] {
+            let (mut schedule, start, used) = (TrimSchedule::default(), Instant::now(), 90 << 20);
+            schedule.record_freed(start, used);
+            let first_trim = (0..60).find(|second| {
+                let now = start + Duration::from_secs(*second);
+                if *second <= 20 {
+                    schedule.record_traffic(now, used, limit_mib << 20);
+                }
+                schedule.poll(now, Duration::ZERO, used, false)
+            });
+            assert_eq!(first_trim, Some(expected), "limit of {limit_mib} MiB");
+        }
     }
 
     #[test]

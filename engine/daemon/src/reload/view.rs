@@ -16,6 +16,7 @@ pub(crate) struct LiveView {
     under_pressure: Cell<bool>,
     leader_lacks_clickhouse: Cell<bool>,
     oracle: Cell<u8>,
+    applied_writes: Cell<u64>,
 }
 
 impl LiveView {
@@ -29,6 +30,7 @@ impl LiveView {
             under_pressure: Cell::new(false),
             leader_lacks_clickhouse: Cell::new(false),
             oracle: Cell::new(ORACLE_ABSENT),
+            applied_writes: Cell::new(0),
             live,
         }
     }
@@ -57,6 +59,26 @@ impl LiveView {
     pub(crate) fn take_leader_knows_clickhouse_change(&self) -> Option<bool> {
         let lacks = self.live.leader_lacks_clickhouse.load(Ordering::Relaxed);
         (self.leader_lacks_clickhouse.replace(lacks) != lacks).then_some(!lacks)
+    }
+
+    pub(crate) fn set_only_voter(&self, is_only_voter: bool) {
+        self.live.is_only_voter.store(is_only_voter, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_only_voter(&self) -> bool {
+        self.live.is_only_voter.load(Ordering::Relaxed)
+    }
+
+    /// Notes that an application has sent a request.
+    pub(crate) fn note_traffic(&self) {
+        self.live.has_traffic.store(true, Ordering::Relaxed);
+    }
+
+    /// Notes the replica's count of writes. Those of other servers' clients are traffic, too: they need a quorum.
+    pub(crate) fn set_applied_writes(&self, count: u64) {
+        if self.applied_writes.replace(count) != count {
+            self.note_traffic();
+        }
     }
 
     pub(crate) fn set_freed_memory(&self, bytes: u64) {

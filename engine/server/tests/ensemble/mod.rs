@@ -18,6 +18,7 @@ mod peer_tls;
 mod procedures;
 mod read_only;
 mod reconfig;
+mod restarts;
 mod session_passwords;
 mod snapshot_transfer;
 mod stale_dns;

@@ -58,7 +58,7 @@ impl World {
         if !matches!(fault.kind, DegradationKind::LeaderPauses | DegradationKind::ElectionOnSlowDisks) {
             assert_eq!(new("leader established"), 0, "elections although no better leader exists");
             // The others might be expiring the session of a client that is held for longer.
-            let may_hold = fault.length + 2 * RETRANSMISSION < self.plan.limits.session_timeout * 2 / 3;
+            let may_hold = fault.length + 2 * RETRANSMISSION < self.plan.limits.session_timeout / 2;
             // A link that ends can lose the reason for rejecting a write, whose connection is then closed.
             let ends_links = fault.kind == DegradationKind::Outages && fault.length > LINK_SILENCE;
             assert!(

@@ -82,6 +82,12 @@ impl Conn {
         self.phase == Phase::Open && self.requests.long_read().is_none()
     }
 
+    /// Returns true if the client waits for nothing: no response, no event, and no close.
+    pub fn is_answered(&self) -> bool {
+        let has_output = self.output.bytes() > 0 || self.output.has_queued();
+        self.requests.outstanding() == 0 && !has_output && self.phase < Phase::Closing
+    }
+
     pub fn is_gone(&self) -> bool {
         self.is_gone
     }

@@ -10,19 +10,29 @@ use crate::watch::EventType;
 use core::net::SocketAddr;
 use std::collections::BTreeMap;
 
-/// All counters of a frontend. No decision depends on them.
+/// All counters of a frontend. None of its decisions depends on them.
 #[derive(Debug, Default)]
 pub struct Counters {
     pub stats: FrontendStats,
     pub measures: FrontendMeasures,
     pub limits: LimitCounts,
     pub sampler: Sampler,
+    /// An application has sent a request since the driver last asked.
+    pub has_traffic: bool,
+}
+
+/// Returns false for requests that only maintain a session, or concern the server's own znodes, as those of
+/// `ringkeeper status` do.
+fn is_traffic(op: OpCode, body: &[u8]) -> bool {
+    let is_system_path = body.get(PREFIX_LEN..).is_some_and(|path| path.starts_with(b"/zookeeper/"));
+    !is_system_path && !matches!(op, OpCode::Ping | OpCode::Auth | OpCode::Sasl | OpCode::CloseSession)
 }
 
 impl Counters {
     pub fn count_request(&mut self, op: OpCode, body: &[u8]) {
         self.measures.requests.count(op);
         self.sampler.request(op, body);
+        self.has_traffic = self.has_traffic || is_traffic(op, body);
     }
 
     /// Counts replies or events that were added to a connection's output.

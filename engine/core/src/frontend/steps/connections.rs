@@ -6,6 +6,7 @@ use crate::defect::inject_bug;
 use crate::exchange::FrontendRequest;
 use crate::frontend::connection::{Client, Conn, Phase};
 use crate::ids::{ConnId, Instant};
+use crate::session::HANDSHAKE_HOLD;
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -98,11 +99,30 @@ impl Frontend {
     /// Closes a connection so that its client goes to another server, unless something is or may be in flight on it.
     pub(super) fn leave_if_idle(&mut self, id: ConnId) {
         let conn = &self.conns[id];
-        let has_nothing = conn.requests.outstanding() == 0 && conn.output.bytes() == 0 && !conn.output.has_queued();
         let is_silent = !self.liveness.is_heard(id) && self.now.since(conn.traffic.last_response) >= IDLE;
-        if conn.phase() == Phase::Open && has_nothing && is_silent && !conn.client.is_internal() {
+        if conn.phase() == Phase::Open && conn.is_answered() && is_silent && !conn.client.is_internal() {
             self.close(id);
         }
+    }
+
+    /// Returns true if a server that is stopping has no reason to keep the connection: the driver has taken all its
+    /// responses, and it has not just asked for a session.
+    pub fn can_release(&self, id: ConnId) -> bool {
+        let awaits_session =
+            |conn: &Conn| conn.phase() == Phase::Connecting && self.now.since(conn.opened_at()) < HANDSHAKE_HOLD;
+        let is_done = |conn: &Conn| conn.phase() == Phase::Connecting || conn.is_answered();
+        self.conns.get(id).is_some_and(|conn| is_done(conn) && !awaits_session(conn))
+    }
+
+    /// Closes a connection for which [`Frontend::can_release`] holds, so that its client goes to another server.
+    pub fn release(&mut self, id: ConnId) {
+        debug_assert!(self.can_release(id));
+        self.close(id);
+    }
+
+    /// Returns true if the driver has taken the responses to all requests, and the ends of the closed connections.
+    pub fn has_answered_all(&self) -> bool {
+        self.conns.iter().all(Conn::is_answered)
     }
 
     /// Returns true if the connection only stays until its client has read the output.

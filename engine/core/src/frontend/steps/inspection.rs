@@ -36,6 +36,11 @@ impl Frontend {
         self.counters.limits
     }
 
+    /// Returns true if an application has sent a request since the last call. Pings and monitoring do not count.
+    pub fn take_traffic(&mut self) -> bool {
+        core::mem::take(&mut self.counters.has_traffic)
+    }
+
     pub fn hot_paths(&self, now: Instant) -> HotPaths {
         self.counters.sampler.seen(now)
     }

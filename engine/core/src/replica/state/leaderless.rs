@@ -13,6 +13,8 @@ pub struct Leaderless {
     /// Time at which this server last led, or heard from the leader that it follows.
     leader_seen_at: Instant,
     sessions_checked_at: Instant,
+    /// The first of the ticks at which the other servers have served without this one.
+    behind_since: Option<Instant>,
 }
 
 impl Leaderless {
@@ -23,7 +25,14 @@ impl Leaderless {
     /// Notes a tick. Returns the time without a leader; `None` if there is one.
     pub fn tick(&mut self, now: Instant, has_leader: bool) -> Option<Duration> {
         self.since = self.since.or(Some(now)).filter(|_| !has_leader);
+        self.behind_since.take_if(|_| has_leader);
         self.since.map(|since| now.since(since))
+    }
+
+    /// Notes a tick without a leader. Returns the time for which the other servers have been serving.
+    pub fn time_behind(&mut self, now: Instant, others_serve: bool) -> Duration {
+        self.behind_since = self.behind_since.or(Some(now)).filter(|_| others_serve);
+        self.behind_since.map_or(Duration::ZERO, |since| now.since(since))
     }
 
     /// If a check of the sessions is due, returns the time without contact to a leader by the next one.

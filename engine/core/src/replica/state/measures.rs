@@ -25,3 +25,10 @@ pub struct ReplicaMeasures {
     /// Times that this server's tree or history was found to differ from another server's.
     pub digest_mismatches: u64,
 }
+
+impl ReplicaMeasures {
+    /// Returns the number of applied transactions, without those that open, move or close a session.
+    pub fn applied_writes(&self) -> u64 {
+        self.applied - self.sessions_opened - self.sessions_moved - self.sessions_closed
+    }
+}

@@ -439,12 +439,12 @@ impl Submitted {
         std::iter::from_fn(|| self.pop_if(|_| true)).filter(|entry| !entry.is_done()).collect()
     }
 
-    /// Takes out the requests for a session, and returns their connections, in order.
-    pub fn take_session_requests(&mut self) -> Vec<ConnId> {
+    /// Takes out the requests for a session that meet the condition, and returns their connections, in order.
+    pub fn take_session_requests(&mut self, condition: impl Fn(&Entry) -> bool) -> Vec<ConnId> {
         let mut taken = Vec::new();
         for at in 0..self.entries.len() {
             let entry = &self.entries[at];
-            if entry.is_waiting() && entry.kind.wants_session() {
+            if entry.is_waiting() && entry.kind.wants_session() && condition(entry) {
                 taken.push(entry.conn);
                 self.finish(at);
             }

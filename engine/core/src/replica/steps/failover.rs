@@ -23,6 +23,7 @@ use crate::replica::iteration::{Iteration, millis};
 use crate::replica::leader::{TreeReplacement, is_marked};
 use crate::replica::role::Role;
 use crate::replica::state::Digests;
+use crate::session::HANDSHAKE_HOLD;
 use crate::tree::SessionEntry;
 use crate::zab::{LeaveLeader, RoleChange, RoleEnded, StepDown};
 
@@ -119,7 +120,7 @@ impl Replica {
 
     /// Keeps the clients of a server that has lost its leader, since a new one is found soon. If that takes too long,
     /// it closes their connections: another server may have a leader. Clients that only want to read may be served all
-    /// the same.
+    /// the same. Those that still wait for a session lose nothing by leaving, and do so once the others are serving.
     ///
     /// A server that does not keep up with its leader closes its clients' connections at once: they would read old
     /// data. So does a leader that is to serve none.
@@ -141,6 +142,11 @@ impl Replica {
         if waited >= self.config.hold_clients || self.is_lagging() {
             self.forget_clients(iteration);
         }
+        if self.leaderless.time_behind(iteration.now, self.zab.others_serve()) >= HANDSHAKE_HOLD {
+            iteration.close(self.local.take_waiting().into_keys());
+            // The client of an upgrade has its session already, and is held like the others.
+            iteration.close(self.submitted.take_session_requests(|entry| entry.upgraded().is_none()));
+        }
         self.release_short_sessions(iteration);
         let has_copy = self.is_copying() && iteration.tree.last_zxid() != Zxid::ZERO;
         let is_due = has_copy || self.config.read_only_after.is_some_and(|after| waited >= after);
@@ -152,11 +158,12 @@ impl Replica {
 
     /// Closes connections whose sessions the other servers may end soon: they may have a leader that hears nothing of
     /// these sessions, and gives their locks to others. Clients ping after a third of their timeout, so the last ping
-    /// that reached the leader may be that much older than the last contact.
+    /// that reached the leader may be that much older than the last contact. Half of the timeout leaves a sixth for the
+    /// delay of that ping, and for the client to react: the Java client alone takes 100 ms to report a close.
     fn release_short_sessions(&mut self, iteration: &mut Iteration<'_>) {
         let Some(silence) = self.leaderless.check_sessions(iteration.now) else { return };
         // The connection of a marked session only waits for the reply to its close.
-        let is_short = |entry: &SessionEntry| !is_marked(entry) && silence >= millis(entry.timeout_ms) * 2 / 3;
+        let is_short = |entry: &SessionEntry| !is_marked(entry) && silence >= millis(entry.timeout_ms) / 2;
         let conns = self.clients.detach_if(|session: SessionId| iteration.tree.session(session).is_none_or(is_short));
         iteration.close(conns);
     }

@@ -109,7 +109,7 @@ impl Replica {
     pub(super) fn begin_read_only(&mut self, iteration: &mut Iteration<'_>) {
         self.local.begin_read_only();
         iteration.close(self.local.take_waiting().into_keys());
-        iteration.close(self.submitted.take_session_requests());
+        iteration.close(self.submitted.take_session_requests(|_| true));
     }
 
     fn connect_read_only(&mut self, iteration: &mut Iteration<'_>, who: &SessionRequest) {

@@ -112,6 +112,11 @@ impl Replica {
         self.zab.voters()
     }
 
+    /// Returns true for a standalone server, and for the only voter of an ensemble: no server can serve without it.
+    pub fn is_only_voter(&self) -> bool {
+        self.voters().iter().all(|voter| voter == self.config.id)
+    }
+
     /// Returns the server that sends this one the transactions, if it follows.
     pub fn source(&self) -> Option<ServerId> {
         self.zab.source().filter(|_| !self.role.is_pending())

@@ -104,6 +104,11 @@ impl Following {
         }
     }
 
+    /// Returns the leader's epoch, once the leader has named it.
+    pub(super) fn epoch(&self) -> Option<Epoch> {
+        self.phase.epoch()
+    }
+
     /// Returns the leader's epoch once this learner serves clients.
     pub(super) fn serving_epoch(&self) -> Option<Epoch> {
         if let Phase::Serving { leadership } = self.phase { Some(leadership.epoch) } else { None }

@@ -32,7 +32,9 @@ pub(super) fn check_memory(tree: &Tree, context: &AdminContext) -> Result<(), Re
     // With client executors, the server keeps a second copy of the tree.
     let tree_count = if context.executors.client_executor_count() > 0 { 2 } else { 1 };
     let percent = context.server.live.current().limits.memory.percent;
-    check_headroom(2 * size * tree_count, context.server.live.memory(), percent)
+    let check = |memory| check_headroom(2 * size * tree_count, memory, percent);
+    // A server with traffic keeps the memory that it has freed.
+    check(context.server.live.memory()).or_else(|_| check(context.server.live.trim_memory()))
 }
 
 /// Checks that this many more bytes may be used. With a percentage of 0, or an unknown memory limit, there is no bound.

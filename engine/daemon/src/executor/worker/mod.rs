@@ -304,13 +304,13 @@ impl Worker {
     /// Returns true if the shutdown has begun, and everything in flight has ended: no request undecided, no reply
     /// unsent. The replica also waits for the client executors.
     pub(super) fn has_stopped(&self) -> bool {
-        let is_idle = match &*self.event_loop.borrow() {
-            EventLoop::Clients(clients) => clients.frontend.stats().outstanding == 0,
-            EventLoop::Combined(replica, _) | EventLoop::Replica(replica) => {
-                self.executors.client_executors_have_stopped() && replica.io.replica.is_idle()
-            }
-        };
-        self.is_stopping.get() && is_idle && self.role.sockets().is_none_or(|sockets| sockets.is_drained())
+        let event_loop = &mut *self.event_loop.borrow_mut();
+        let is_idle =
+            |replica: &mut ReplicaLoop| self.executors.client_executors_have_stopped() && replica.io.replica.is_idle();
+        self.is_stopping.get()
+            && event_loop.replica().is_none_or(is_idle)
+            && event_loop.frontend().is_none_or(|frontend| frontend.has_answered_all())
+            && self.role.sockets().is_none_or(|sockets| sockets.is_drained())
     }
 
     /// Takes the log, to be closed after the last iteration.

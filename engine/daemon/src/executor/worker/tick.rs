@@ -11,6 +11,8 @@ use ringkeeper_node::{Clock as _, ReplicaLoop};
 
 /// Longest data of a znode, whatever `jute.maxbuffer` allows.
 const MAX_DATA_BYTES: usize = ringkeeper_core::frame::MAX_LEN / 2;
+/// Bounds the work of a tick in which a stopping server closes connections.
+const MAX_RELEASES_PER_TICK: usize = 2048;
 
 impl Worker {
     /// Advances the time of sessions, connections and the log, and applies changed settings.
@@ -21,6 +23,8 @@ impl Worker {
         event_loop.tick(now);
         if let Some(replica) = event_loop.replica() {
             self.live.set_freed_memory(replica.tree().freed_memory());
+            self.live.set_applied_writes(replica.io.replica.measures().applied_writes());
+            self.live.set_only_voter(replica.io.replica.is_only_voter());
             self.context.progress.set_loading(replica.io.load_progress());
         }
         let memory = self.live.measure_memory();
@@ -86,6 +90,14 @@ impl Worker {
         let reading = sockets.close_stalled(now, frontend.is_congested(), |conn| frontend.is_closing(conn));
         reading.into_iter().for_each(|conn| frontend.heard(conn));
         sockets.keep_waiting_alive(now, |conn| frontend.delayed(conn));
+        if frontend.take_traffic() {
+            self.live.note_traffic();
+        }
+        // The clients of an only voter have nowhere to go, and would just give up their locks sooner.
+        if self.is_stopping.get() && !self.live.is_only_voter() {
+            let done = sockets.drained_where(MAX_RELEASES_PER_TICK, |conn| frontend.can_release(conn));
+            done.into_iter().for_each(|conn| frontend.release(conn));
+        }
 
         self.context.client_port.switch_listeners(sockets);
     }
