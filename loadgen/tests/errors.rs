@@ -5,9 +5,11 @@ use crate::support::null_server::NullServer;
 use crate::support::null_server::behaviour::{Behaviour, Fault, Handshake};
 use crate::support::{NOBODY, Ran, finish, loadgen, metric, number, signal, start, wait_until};
 use std::fs;
-use std::net::TcpListener;
+use std::io::copy;
+use std::net::{TcpListener, TcpStream};
 use std::process::Child;
 use std::sync::atomic::Ordering;
+use std::thread;
 
 fn run_with_fault(fault: Fault) -> Ran {
     let server = NullServer::start(Behaviour { fault: Some((200, fault)), ..Behaviour::default() });
@@ -41,7 +43,7 @@ fn disconnect_or_protocol_violation_fails_the_run_and_keeps_its_results() {
 #[test]
 fn handshake_failures_get_distinct_errors() {
     for (handshake, timeout, message) in [
-        (Handshake::Close, 60, "maxClientCnxns"),
+        (Handshake::Close, 1, "maxClientCnxns"),
         (Handshake::Unresponsive, 1, "did not establish a session within 1 s"),
         (Handshake::Expired, 60, "has expired"),
     ] {
@@ -50,6 +52,24 @@ fn handshake_failures_get_distinct_errors() {
             let ran = loadgen(&format!("{command} -s {} --connect-timeout {timeout}s", server.address)).expect(1);
             assert!(format!("{}{}", ran.stdout, ran.stderr).contains(message), "{command} {handshake:?}: {ran:#?}");
         }
+    }
+}
+
+#[test]
+fn closed_handshakes_are_retried_until_the_server_is_ready() {
+    for command in ["run -c 1 --keys 9 -w 0s -t 100ms", "fill -c 1 -n 9"] {
+        let (server, proxy) = (NullServer::start(Behaviour::default()), TcpListener::bind("127.0.0.1:0").unwrap());
+        let (target, address) = (server.address.to_string(), proxy.local_addr().unwrap());
+        thread::spawn(move || {
+            for client in proxy.incoming().skip(12).map(Result::unwrap) {
+                let server = TcpStream::connect(&target).unwrap();
+                for (mut from, mut to) in [(client.try_clone().unwrap(), server.try_clone().unwrap()), (server, client)]
+                {
+                    thread::spawn(move || (copy(&mut from, &mut to), to.shutdown(std::net::Shutdown::Write)));
+                }
+            }
+        });
+        loadgen(&format!("{command} -s {address}")).expect(0);
     }
 }
 

@@ -19,16 +19,21 @@ pub(super) fn is_closed(error: &io::Error) -> bool {
 /// Returns true unless a server that has closed a handshake shows a reason that will not pass by itself, such as a lost
 /// quorum or a limit.
 pub(super) fn may_serve_soon(options: &Options, server: (&str, SocketAddr)) -> bool {
-    let response = four_letter::send_command_tls(options.tls.as_ref(), server, "srvr", PROBE_TIMEOUT);
-    match response.map(|response| ProbeError::from_srvr(&response)) {
-        Ok(Some(ProbeError::NotServing(reason))) => match NotServing::parse(&reason) {
+    let reason = match four_letter::send_command_tls(options.tls.as_ref(), server, "srvr", PROBE_TIMEOUT) {
+        Ok(response) if !response.is_empty() => ProbeError::from_srvr(&response),
+        // A server that is starting may hold the probe.
+        Err(error) if !is_closed(&error) => return true,
+        // A port without TLS closes a TLS handshake.
+        _ if options.tls.is_some() => return false,
+        _ => Some(ProbeError::from_empty_response(server.1, PROBE_TIMEOUT)),
+    };
+    match reason {
+        Some(ProbeError::NotServing(reason)) => match NotServing::parse(&reason) {
             NotServing::NoLeader(cause) => cause.non_quorum_advice().is_some(),
             reason => matches!(reason, NotServing::Starting(_) | NotServing::CatchingUp(_)),
         },
-        Ok(None | Some(ProbeError::Tls)) => false,
-        Ok(Some(_)) => true,
-        // A port without TLS closes a TLS handshake, and a server that is starting does not.
-        Err(error) => options.tls.is_none() || !is_closed(&error),
+        None | Some(ProbeError::Tls | ProbeError::TooManyConnections) => false,
+        Some(ProbeError::NotAllowed | ProbeError::Foreign) => true,
     }
 }
 
@@ -54,5 +59,21 @@ pub(super) fn diagnose_failure(options: &Options, address: SocketAddr, error: &i
         Ok(_) => "server is rejecting new sessions: it is under memory pressure or at its session limit".to_owned(),
         // The server may have closed the connection because it was stopping.
         Err(_) => io_error_message(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::{Ipv4Addr, TcpListener};
+
+    #[test]
+    fn a_server_at_its_connection_limit_is_not_awaited() {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let address = listener.local_addr().unwrap();
+        std::thread::spawn(move || listener.incoming().for_each(drop));
+        let options = Options::new(crate::HostList::parse(&address.to_string()).unwrap());
+        // A busy machine can make a probe time out.
+        assert!((0..5).any(|_| !may_serve_soon(&options, ("", address))));
     }
 }

@@ -36,18 +36,19 @@ pub(crate) type Listener = Box<dyn Fn(Event) + Send + Sync>;
 /// A server that loads or catches up closes handshakes. The pass over the servers is then repeated, and counts as one,
 /// for as long as a server that holds the handshake would be awaited.
 struct HandshakeRetries {
-    began_at: Instant,
+    /// End of the first pass that is being repeated.
+    began_at: Option<Instant>,
     /// The result of the previous probe. One probe proves nothing: the server may have become ready after its close.
     was_temporary: bool,
 }
 
 impl HandshakeRetries {
     fn new() -> HandshakeRetries {
-        HandshakeRetries { began_at: Instant::now(), was_temporary: true }
+        HandshakeRetries { began_at: None, was_temporary: true }
     }
 
     fn should_retry(&mut self, timeout: Duration, is_temporary: impl FnOnce() -> bool) -> bool {
-        self.began_at.elapsed() < timeout
+        self.began_at.get_or_insert_with(Instant::now).elapsed() < timeout
             && (std::mem::replace(&mut self.was_temporary, is_temporary()) || self.was_temporary)
     }
 }
@@ -103,7 +104,7 @@ impl Session {
             let closed: Vec<_> = failures.iter().filter(|(_, error)| is_closed(error)).collect();
             let is_temporary = || closed.iter().any(|(server, _)| may_serve_soon(&self.options, *server));
             if closed.is_empty() || !retries.should_retry(timeout, is_temporary) {
-                retries.began_at = Instant::now();
+                retries.began_at = None;
                 let explain =
                     |((_, address), error)| format!("{address}: {}", diagnose_failure(&self.options, address, &error));
                 self.complete_pass(failures.pop().map(explain).or(dns_error.filter(|_| addresses.is_empty())));
@@ -348,6 +349,18 @@ mod tests {
         let client = crate::Client::open(options.with_session_timeout(MIN_CONNECT_TIMEOUT), |_| ());
         let error = client.wait_connected(Duration::ZERO).unwrap_err().to_string();
         assert!(error.contains("starting: 10%"), "{error}");
+    }
+
+    #[test]
+    fn a_silent_server_does_not_use_up_the_time_for_closed_handshakes() {
+        let (mut options, granted) = mock_server("starting: 10%".to_owned(), 1);
+        let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let (_, loading) = options.servers.resolve_with_hosts().0[0];
+        options.servers = crate::HostList::parse(&format!("{loading},{}", silent.local_addr().unwrap())).unwrap();
+        let session = start(options.with_session_timeout(MIN_CONNECT_TIMEOUT));
+        let _connection = granted.recv().unwrap();
+        assert_eq!(session.lock().completed_passes, 0);
+        session.end(State::Closed);
     }
 
     #[test]

@@ -113,8 +113,8 @@ impl SessionHandler for SessionTracker {
 
 impl Engine {
     /// Establishes a session with each of `servers`, which may contain a server several times. `progress` receives the
-    /// number of new sessions after each pass. An interrupt leaves the remaining sessions out. A failed attempt is not
-    /// retried, and fails the call.
+    /// number of new sessions after each pass. An interrupt leaves the remaining sessions out. A closed handshake is
+    /// retried; any other failed attempt fails the call.
     pub fn open(
         servers: &[SocketAddr],
         options: Options,
@@ -132,7 +132,10 @@ impl Engine {
             for server in servers.iter().take(before + MAX_HANDSHAKES).skip(engine.pool.clients.len()) {
                 engine.add_session(*server)?;
             }
-            engine.pool.wait(clock.now(), Nanos::MAX)?;
+            // Looking for due attempts visits every session.
+            let next_attempt_at =
+                if engine.pool.repeats_handshakes { engine.pool.connect_due(clock.now())? } else { Nanos::MAX };
+            engine.pool.wait(clock.now(), next_attempt_at)?;
             engine.pool.process_events(|_, _, _, _, _, _| Ok(()))?;
             engine.check_sessions()?;
             progress(engine.pool.established - before);

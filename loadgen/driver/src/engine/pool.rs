@@ -35,6 +35,8 @@ pub struct SessionPool<T: SessionHandler> {
     clock: Clock,
     /// Sessions that have been established at least once.
     pub(super) established: usize,
+    /// True once a closed handshake has been scheduled again.
+    pub(super) repeats_handshakes: bool,
     /// Time at which each server granted its first session.
     serving_since: BTreeMap<usize, Nanos>,
     pub connect_options: ConnectOptions,
@@ -68,6 +70,7 @@ impl<T: SessionHandler> SessionPool<T> {
             read_buffer,
             clock,
             established: 0,
+            repeats_handshakes: false,
             serving_since: BTreeMap::new(),
             connect_options,
             clients,
@@ -236,6 +239,7 @@ impl<T: SessionHandler> SessionPool<T> {
         let serving_since = self.serving_since.get(&client.server()).copied();
         let is_repeated = matches!(failure, Failure::Rejected { .. })
             && client.reconnector.repeat_handshake(&self.connect_options, serving_since, now);
+        self.repeats_handshakes |= is_repeated;
         if !is_repeated {
             client.reconnector.on_failure(failure, &self.connect_options, &mut client.random, now)?;
         }
