@@ -192,17 +192,25 @@ impl Zab {
     /// election is in progress, nor the synchronisation that ends one.
     pub fn others_serve(&self) -> bool {
         let shared = &self.shared;
-        let is_established = |leader: ServerId| {
-            let leads = |status: &&Status| status.role == RoleStatus::Leading && !status.misses_its_quorum();
-            let Some(status) = shared.reachable(leader).filter(leads) else { return false };
-            let has_joined =
-                |peer: &Status| peer.role == RoleStatus::Following { leader } && peer.current == status.current;
-            let quorum = status.quorum(shared.voters.quorum());
+        // A follower can be the witness, because this server may have no link to the leader.
+        let shows_established_leader = |witness: ServerId| {
+            let Some(status) = shared.reachable(witness).filter(|status| !status.misses_its_quorum()) else {
+                return false;
+            };
+            let leader = match status.role {
+                RoleStatus::Leading => witness,
+                RoleStatus::Following { leader } if leader != shared.id() && !status.misses(leader) => leader,
+                _ => return false,
+            };
+            let has_joined = |id: ServerId| {
+                let role = if id == leader { RoleStatus::Leading } else { RoleStatus::Following { leader } };
+                shared.reachable(id).map_or(id == leader, |peer| peer.role == role && peer.current == status.current)
+            };
             // Until they are synchronised, a new leader and its followers all report the previous epoch.
             self.following().is_none_or(|following| following.epoch() == Some(status.current))
-                && quorum.is_reached_by(|id| id == leader || shared.reachable(id).is_some_and(has_joined))
+                && status.quorum(shared.voters.quorum()).is_reached_by(has_joined)
         };
-        self.interrupted_since().is_none() && shared.peers.ids().any(is_established)
+        self.interrupted_since().is_none() && shared.peers.ids().any(shows_established_leader)
     }
 
     /// Sends the status to every peer that has an older one.

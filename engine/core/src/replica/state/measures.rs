@@ -27,8 +27,20 @@ pub struct ReplicaMeasures {
 }
 
 impl ReplicaMeasures {
-    /// Returns the number of applied transactions, without those that open, move or close a session.
+    /// Returns a number that changes with each applied transaction, except those that open, move or close a session. It
+    /// can wrap, because a restore closes many sessions at once.
     pub fn applied_writes(&self) -> u64 {
-        self.applied - self.sessions_opened - self.sessions_moved - self.sessions_closed
+        self.applied.wrapping_sub(self.sessions_opened + self.sessions_moved + self.sessions_closed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_show_after_a_restore_has_closed_many_sessions() {
+        let after = |applied| ReplicaMeasures { applied, sessions_closed: 30, ..ReplicaMeasures::default() };
+        assert_ne!(after(1).applied_writes(), after(2).applied_writes());
     }
 }

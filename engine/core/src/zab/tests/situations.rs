@@ -411,6 +411,19 @@ fn full_disks_on_a_majority_do_not_cause_elections_or_prevent_them() {
 }
 
 #[test]
+fn server_without_a_link_to_the_leader_learns_from_a_follower_that_the_others_serve() {
+    let is_usual = |world: &World| world.nodes.len() > 2 && world.observers.is_empty() && world.old.is_empty();
+    for mut world in (0..).map(World::at_work).filter(is_usual).take(4) {
+        let leader = world.leader().expect("nobody is disturbed");
+        let cut_off = (leader + 1) % world.nodes.len();
+        world.zab(cut_off).link_down(World::id(leader));
+        assert!(world.zab(cut_off).is_looking() && world.zab(cut_off).others_serve());
+        world.crash(leader);
+        world.until("the election is noticed", |world| !world.zab(cut_off).others_serve());
+    }
+}
+
+#[test]
 fn follower_whose_messages_do_not_reach_the_leader_is_lagging() {
     for seed in 0..8 {
         let mut world = World::at_work(seed);
