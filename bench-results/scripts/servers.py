@@ -27,8 +27,8 @@ CLASS_PATH = os.environ.get(
 class Servers:
     """A standalone server or an ensemble, in directories on the disk (not in /tmp, which may be memory)."""
 
-    def __init__(self, kind, out, count=1, settings=None):
-        self.kind, self.out, self.count = kind, out, count
+    def __init__(self, kind, out, count=1, settings=None, class_path: str = CLASS_PATH):
+        self.kind, self.out, self.count, self.class_path = kind, out, count, class_path
         base = ROOT / "target/bench"
         base.mkdir(parents=True, exist_ok=True)
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix=kind, dir=base))
@@ -54,7 +54,7 @@ class Servers:
         if self.kind == "ringkeeper":
             return [str(BIN / "ringkeeper"), "serve", config]
         return ["java", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dzookeeper.admin.enableServer=false", "-cp",
-                CLASS_PATH, "org.apache.zookeeper.server.quorum.QuorumPeerMain", config]
+                self.class_path, "org.apache.zookeeper.server.quorum.QuorumPeerMain", config]
 
     def start(self):
         began = time.monotonic()

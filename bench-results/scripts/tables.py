@@ -155,7 +155,7 @@ def headline() -> str:
         slow.row(f"{SLOW_DISK}: throughput of a shared session, 256 in flight", SHARED, "rate"),
         apps.row("Lock operations, 60 clients, unpipelined", LOCKS, "rate"),
         apps.row("Delay of a watch event, 300 watchers, p50", WATCH, "event_p50_us"),
-        found.row("Failover after SIGKILL of the leader, median of 12", "leader killed", "write_gap_p50_ms"),
+        found.row("Leader crash: write downtime for clients of the surviving servers, median of 12", "leader killed", "write_gap_p50_ms"),
         found.row("The same, longest of 12", "leader killed", "write_gap_max_ms"),
     ]
     text = table(["", OURS, f"ZooKeeper {found.zookeeper_version()}, tuned", "Ratio"], rows)
@@ -226,6 +226,20 @@ def failover() -> str:
                                     ("acknowledged writes lost", "verification", "lost")]:
             rows.append([f"{name}: {label}", *(str(sum(run[group][count] for run in all_)) for all_ in runs.values()), ""])
     return table(["", *found.variants, "Ratio"], rows)
+
+
+def curator() -> str:
+    found, rows = load("curator"), []
+    systems = {"ringkeeper": OURS, "zookeeper": "ZooKeeper", "zookeeper-short-tick": "ZooKeeper, `tickTime=200`"}
+    for row in sorted(found["rows"], key=lambda row: (row["fault"], row["settings"])):
+        waits = " / ".join(duration(row[key]) for key in ("wait_p50_us", "wait_max_us"))
+        losses = (str(row[key]) for key in ("connections_lost", "leaderships_lost", "sessions_lost"))
+        rows.append([f"{row['fault']} x {row['rounds']}", row["settings"], systems[row["label"]], waits, *losses])
+    head = ["Fault", "Client settings", "Servers", "Wait: median / worst client", "Connections lost", "Leaderships lost", "Sessions lost"]
+    return (
+        f"{table(head, rows, labels=3)}\n\nCurator {found['curator_version']}, ZooKeeper {found['zookeeper_version']}, "
+        f"and Ringkeeper's {found['build']} build of commit `{found['commit'][:8]}`."
+    )
 
 
 def fsync() -> str:
@@ -368,5 +382,5 @@ def copies() -> str:
 TABLES: dict[str, Callable[[], str]] = {
     make.__name__: make
     for make in [setup, headline, throughput, cost, latency, failover, applications, fsync, tuning, neighbours, etcd, growth, large_tree,
-                 slow_disk, regions, counts, times, copies]
+                 curator, slow_disk, regions, counts, times, copies]
 }

@@ -1,0 +1,34 @@
+"""Fills a server with znodes like ClickHouse's."""
+
+import random
+import struct
+import sys
+
+from servers import Session, buffer
+
+CREATE, MULTI = 1, 14
+CHILDREN, PER_MULTI = 1000, 100
+OPEN_AND_PERSISTENT = struct.pack(">ii", 1, 31) + buffer(b"world") + buffer(b"anyone") + struct.pack(">i", 0)
+
+
+def create(path: str, data: bytes = b"") -> bytes:
+    return buffer(path.encode()) + buffer(data) + OPEN_AND_PERSISTENT
+
+
+def fill(port: int, count: int) -> None:
+    """Paths have about 115 bytes, names 24, and half of the znodes 92 bytes of data, which compress by half."""
+    session, rng = Session(port), random.Random(1)
+    begin, end = struct.pack(">i?i", CREATE, False, -1), struct.pack(">i?i", -1, True, -1)
+    session.request_all(CREATE, [create("/clickhouse"), create("/clickhouse/tables")])
+    for number in range(count // CHILDREN):
+        table = f"/clickhouse/tables/{rng.getrandbits(192):048x}"
+        parent = f"{table}/replica-{number % 100:02}-of-shard-01"
+        session.request_all(CREATE, [create(table), create(parent)])
+        creates = []
+        for child in range(CHILDREN):
+            data = b"" if child % 2 else b"part header format version: 1\n%062x" % rng.getrandbits(248)
+            creates.append(begin + create(f"{parent}/202612_{number:07}_{child:07}_0", data))
+        multis = [b"".join(creates[at : at + PER_MULTI]) + end for at in range(0, CHILDREN, PER_MULTI)]
+        if any(reply.startswith(b"\xff" * 4) for reply in session.request_all(MULTI, multis)):
+            sys.exit("a multi has failed")
+    session.close()
