@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        check: [simulator, soak, ageing, migration, caches, fuzz, advisories, slow, upgrade, debian-stable, debian-sid, arm64]
+        check: [simulator, soak, ageing, migration, caches, locks, fuzz, advisories, slow, upgrade, debian-stable, debian-sid, arm64]
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     container:
@@ -34,6 +34,7 @@ jobs:
           path: |
             fuzz/artifacts
             target/systems/curator_caches-*
+            target/systems/curator_locks-*
             target/tmp/migration
             target/tmp/soak
           if-no-files-found: ignore

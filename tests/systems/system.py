@@ -19,6 +19,7 @@ from servers import (  # noqa: F401
     TARGET,
     TIMEOUT,
     USERS,
+    Server,
     Servers,
     die_with_parent,
     free_port,
