@@ -347,8 +347,8 @@ mod tests {
     fn closed_handshakes_are_retried_only_for_the_timeout_of_a_connection() {
         let (options, _) = mock_server("starting: 10%".to_owned(), usize::MAX);
         let client = crate::Client::open(options.with_session_timeout(MIN_CONNECT_TIMEOUT), |_| ());
-        let error = client.wait_connected(Duration::ZERO).unwrap_err().to_string();
-        assert!(error.contains("starting: 10%"), "{error}");
+        let error = client.wait_connected(Duration::ZERO).unwrap_err();
+        assert!(matches!(&error, Error::NoServer { tried, .. } if tried.contains("starting: 10%")), "{error:?}");
     }
 
     #[test]
