@@ -54,7 +54,7 @@ impl World {
         self.endure(fault, learner);
 
         let new = |what| self.seen.times(what) - before.times(what);
-        assert!(new("synchronised by SNAP") <= 1 || learner.is_none(), "a snapshot transfer was restarted");
+        assert!(new("snapshot transfer begun") <= 1 || learner.is_none(), "a snapshot transfer was restarted");
         if !matches!(fault.kind, DegradationKind::LeaderPauses | DegradationKind::ElectionOnSlowDisks) {
             assert_eq!(new("leader established"), 0, "elections although no better leader exists");
             // The others might be expiring the session of a client that is held for longer.

@@ -169,6 +169,9 @@ impl World {
         }
         self.trace.note(now, &[5, from as u64, to as u64]);
         self.trace.say(now, || format!("{from} -> {to}: {}", brief(&message)));
+        if matches!(message, Message::Sync { start: SyncStart::Snap(_), .. }) {
+            self.seen.note("snapshot transfer begun");
+        }
         self.bring(to, Input::Message(id(from), message));
     }
 
