@@ -243,7 +243,8 @@ fn sessions_are_upgraded_once_whenever_the_leader_dies() {
             if ended.load(Ordering::Relaxed) {
                 break;
             }
-            let mut client = Client::connect(observer);
+            // The observer closes handshakes if it is slow to join a new leader.
+            let Some(mut client) = Client::connect_with(observer, &Default::default()) else { continue };
             let path = format!("/{name}-{round}");
             for (path, flags) in [(&path, 0), (&format!("{path}-e"), 1), (&format!("{path}-e"), 1)] {
                 client.send(op::CREATE, &create_body(path, b"", &open_acl(), flags).0);
