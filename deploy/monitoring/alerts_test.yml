@@ -1,6 +1,21 @@
 # Unit tests of the alert rules: promtool test rules alerts_test.yml
 rule_files: [alerts.yml]
 tests:
+  - name: high memory usage
+    interval: 1m
+    input_series:
+      - {series: 'ringkeeper_memory_used_bytes{job="ringkeeper", instance="leaks"}', values: 70+1x30}
+      - {series: 'ringkeeper_memory_limit_bytes{job="ringkeeper", instance="leaks"}', values: 100x30}
+      - {series: 'ringkeeper_memory_used_bytes{job="ringkeeper", instance="unlimited"}', values: 70x30}
+      - {series: 'ringkeeper_memory_limit_bytes{job="ringkeeper", instance="unlimited"}', values: 0x30}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="RingkeeperMemoryHigh", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="RingkeeperMemoryHigh", alertstate="firing"})
+        eval_time: 26m
+        exp_samples:
+          - {labels: '{instance="leaks"}', value: 1}
   - name: overdue backups
     interval: 1m
     input_series:

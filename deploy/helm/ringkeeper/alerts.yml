@@ -95,12 +95,20 @@ groups:
           summary: "{{ $labels.instance }} is rejecting writes: no disk space for the transaction log"
           description: "Free some space on the dataLogDir disk. The server then resumes automatically."
 
+      - alert: RingkeeperMemoryHigh
+        expr: ringkeeper_memory_used_bytes{job="ringkeeper"} / (ringkeeper_memory_limit_bytes{job="ringkeeper"} > 0) >= 0.8
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit"
+          description: "An application may be leaking znodes: ringkeeper status names the path that grows. Delete znodes, set a quota, or give the server more memory."
+
       - alert: RingkeeperMemoryShort
         expr: ringkeeper_memory_short{job="ringkeeper"} == 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is under memory pressure"
-          description: "The server is rejecting new sessions and writes that need more memory. Reads and deletes still work. Delete znodes, or give the server more memory."
+          description: "The server is rejecting the writes of applications that keep growing, and may soon reject all that add data, and new sessions. ringkeeper status names the path. Delete znodes, or give the server more memory."
 
       - alert: RingkeeperSlowDisk
         expr: |

@@ -40,6 +40,20 @@ const RECEIVE_BUFFER_FRACTION: u64 = 4096;
 const MIN_RECEIVE_BUFFER: usize = 32 << 10;
 const MAX_RECEIVE_BUFFER: usize = 1 << 20;
 
+/// Under memory pressure, each namespace may still grow by this fraction of the limit.
+const ALLOWANCE_FRACTION: u64 = 512;
+
+/// Level of memory pressure.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Pressure {
+    #[default]
+    None,
+    /// Each namespace may grow by so many bytes, and clients get new sessions.
+    Moderate { allowance: u64 },
+    /// Nothing may grow, and only operators get new sessions.
+    Severe,
+}
+
 /// Limit on the use of memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemoryBound {
@@ -67,6 +81,19 @@ impl MemoryBound {
         let relief = if was { self.limit / 200 } else { 0 };
         self.is_short(used.saturating_sub(freed), was)
             || self.is_exhausted(used.saturating_add(relief)) && self.is_short(used, was)
+    }
+
+    /// Returns the level of pressure; see [`MemoryBound::is_short_despite`]. It is severe from a quarter of the way between
+    /// the bound and the limit, which leaves room before memory [is exhausted](MemoryBound::is_exhausted).
+    pub fn pressure(&self, used: u64, freed: u64, before: Pressure) -> Pressure {
+        let ceiling = u128::from(self.limit) * (100 + 3 * u128::from(self.percent)) / 400;
+        if !self.is_short_despite(used, freed, before != Pressure::None) {
+            Pressure::None
+        } else if u128::from(used.saturating_sub(freed)) >= ceiling || self.is_exhausted(used) {
+            Pressure::Severe
+        } else {
+            Pressure::Moderate { allowance: self.limit / ALLOWANCE_FRACTION }
+        }
     }
 
     /// Returns true if half of the memory above the bound is used, too. Then clients that are already connected get no more
@@ -266,6 +293,18 @@ mod tests {
         let accepts =
             |pending, submitted| Budgets::of(320 * MIB, 1, MIB, pending * MIB).accepts_long_requests(submitted * MIB);
         assert_eq!([accepts(20, 20), accepts(21, 1), accepts(21, 21)], [true, true, false]);
+    }
+
+    #[test]
+    fn pressure_is_severe_from_the_ceiling_without_freed_memory() {
+        let bound = MemoryBound { limit: 512_000, percent: 90 };
+        let at = |used: u64, freed: u64| bound.pressure(used * 512, freed * 512, Pressure::None);
+        let moderate = Pressure::Moderate { allowance: 1_000 };
+        assert_eq!(
+            [at(899, 0), at(900, 0), at(924, 0), at(925, 0)],
+            [Pressure::None, moderate, moderate, Pressure::Severe]
+        );
+        assert_eq!([at(940, 20), at(950, 40)], [moderate, Pressure::Severe]);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::FrontendConfig;
 use ringkeeper_core::ids::ConnId;
 use ringkeeper_core::jute::{AclItem, List, Request, SetWatches, append_request};
+use ringkeeper_core::memory::Pressure;
 use ringkeeper_core::replica::ReplicaConfig;
 use ringkeeper_core::sasl::names::NameRules;
 use ringkeeper_core::sasl::{Answer, Exchange, Mechanism, Sasl};
@@ -84,7 +85,7 @@ fn memory_pressure_errors_do_not_leak_the_length_of_protected_data() {
     let mut server = Server::start();
     let (owner, other) = (server.client(), server.client());
     create_closed(&mut server, owner, "/closed", b"123");
-    server.frontend.set_memory_short(true);
+    server.frontend.set_memory_pressure(Pressure::Severe);
     for data in [&b"12"[..], b"123", b"1234"] {
         assert_eq!(server.call(other, &set("/closed", data, -1)), Err(NO_AUTH));
     }

@@ -5,6 +5,7 @@ use core::time::Duration;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::{ConnectRate, FrontendConfig, Limits};
 use ringkeeper_core::jute::{MultiOp, MultiRead, OpCode, PREFIX_LEN, Request, SetData, append_request};
+use ringkeeper_core::memory::Pressure;
 use ringkeeper_core::replica::{Input, ReplicaConfig};
 
 const THROTTLED: i32 = ErrorCode::ThrottledOp.wire();
@@ -27,7 +28,7 @@ fn leader_under_memory_pressure_rejects_only_writes_that_grow_the_tree() {
     server.call(client, &create("/a", b"123", 0)).unwrap();
     server.call(client, &create("/b", b"", 0)).unwrap();
     // The clients of a follower reach it without its own frontend.
-    server.input(Input::MemoryShort(true));
+    server.input(Input::MemoryPressure(Pressure::Severe));
     assert_eq!(server.call(client, &create("/c-", b"", 2)), Err(THROTTLED));
     assert_eq!(server.call(client, &set("/a", b"1234", -1)), Err(THROTTLED));
     assert_eq!(server.call(client, &set("/a", b"1234", 9)), Err(ErrorCode::BadVersion.wire()), "first things first");
@@ -38,7 +39,7 @@ fn leader_under_memory_pressure_rejects_only_writes_that_grow_the_tree() {
     assert_eq!(server.tree.get("/a").unwrap().data(), Some(&b"12"[..]), "the second step would grow: neither is done");
     server.call(client, &delete("/b", -1)).unwrap();
     assert_eq!(server.frontend.limit_counts().writes_refused_for_memory, 3);
-    server.input(Input::MemoryShort(false));
+    server.input(Input::MemoryPressure(Pressure::None));
     server.call(client, &create("/c-", b"", 2)).unwrap();
     assert!(server.tree.get("/c-0000000002").is_some(), "what was refused has used no number");
 }
@@ -48,7 +49,7 @@ fn frontend_under_memory_pressure_replies_in_request_order() {
     let mut server = Server::start();
     let client = server.client();
     server.call(client, &create("/a", b"123", 0)).unwrap();
-    server.frontend.set_memory_short(true);
+    server.frontend.set_memory_pressure(Pressure::Severe);
     server.call(client, &set("/a", b"xyz", -1)).expect("what is as long as before does not grow");
     server.send(client, 1, &set("/a", b"1", -1));
     server.send(client, 2, &create("/b", b"", 0));
@@ -66,7 +67,7 @@ fn memory_pressure_admits_only_a_few_loopback_sessions() {
     let mut server = Server::start();
     let client = server.client();
     server.call(client, &create("/large", &[7; 1000], 0)).unwrap();
-    server.frontend.set_memory_short(true);
+    server.frontend.set_memory_pressure(Pressure::Severe);
     let stranger = server.frontend.open(server.now, "10.0.0.7:4711".parse().unwrap());
     server.connect(stranger, 0, &[0; 16]);
     server.sync();
@@ -89,7 +90,7 @@ fn a_frontend_that_is_short_of_memory_looks_into_multis() {
     let client = server.client();
     server.call(client, &create("/a", b"123", 0)).unwrap();
     server.call(client, &create("/b", b"", 0)).unwrap();
-    server.frontend.set_memory_short(true);
+    server.frontend.set_memory_pressure(Pressure::Severe);
     let set_a = |data| MultiOp::SetData(SetData { path: "/a".into(), data: Some(data), version: -1 });
     let Request::Create(new) = create("/new", b"", 0) else { unreachable!("it makes one") };
     let check = MultiOp::Check { path: "/a".into(), version: 0 };

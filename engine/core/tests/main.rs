@@ -12,6 +12,7 @@ mod fairness;
 mod jute;
 mod large_deletions;
 mod large_values;
+mod leaks;
 mod limits;
 mod listings;
 mod local_sessions;

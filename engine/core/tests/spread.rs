@@ -7,6 +7,7 @@ use ringkeeper_core::exchange::Inbox;
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
 use ringkeeper_core::ids::{ConnId, Instant, WallMs};
 use ringkeeper_core::jute::{Request, WatcherEvent, append_request};
+use ringkeeper_core::memory::Pressure;
 use ringkeeper_core::replica::{Effect, Input, Replica, ReplicaConfig};
 use ringkeeper_core::tree::{Applied, Tree};
 use ringkeeper_core::watch::{WatchFilter, WatchKind, WatchTable};
@@ -262,7 +263,7 @@ fn a_batch_may_fire_a_watch_that_only_a_later_transaction_touches() {
 fn rejected_write_is_counted_by_the_frontend_that_received_it() {
     let mut spread = Spread::start();
     let client = spread.client(1);
-    spread.inputs.push(Input::MemoryShort(true));
+    spread.inputs.push(Input::MemoryPressure(Pressure::Severe));
     spread.send(client, 10, &create("/a", b"", 0));
     spread.settle();
     let counts = [0, 1].map(|at: usize| spread.frontends[at].limit_counts().writes_refused_for_memory);

@@ -1,5 +1,6 @@
 //! Limits as a client and an operator meet them, and settings that change while the server runs.
 
+mod leaks;
 mod memory;
 
 use crate::support::client::{Client, Conn, Fault, create_body, get_body};

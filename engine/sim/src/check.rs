@@ -9,6 +9,7 @@
 //! | All servers show the same transactions in the same order, each proposed before | [`Check::shows`] |
 //! | Transactions that are shown are on the disks of a quorum | `world::links` |
 //! | Equal histories make equal states | [`Check::shows`] |
+//! | The usage of each namespace equals a recount | [`Check::shows`] |
 //! | The state that a server shows never goes back in one life of it | [`Check::shows`] |
 //! | A request is executed once, and those of a session in the order in which they were asked | `order` |
 //! | A session that has ended does nothing more, unless a snapshot brings it back | `order` |
@@ -71,6 +72,11 @@ impl Check {
         if self.shown.get(&at) == Some(&last) {
             return;
         }
+        // A recount is expensive, so it follows only a load, a restore, and some other transactions.
+        let is_new_tree = self.shown.get(&at).is_none_or(|before| self.states.was_replaced(*before, last));
+        if is_new_tree || last.counter().is_multiple_of(64) {
+            assert_eq!(tree.check_usage(), Ok(()), "server {at} at {last}");
+        }
         if let Some(before) = self.shown.insert(at, last) {
             assert!(last > before, "server {at} went back from {before} to {last}");
         }
@@ -117,6 +123,7 @@ impl Check {
     /// Checks these states at the end of the run.
     pub fn end<'t>(&self, trees: impl Iterator<Item = &'t Tree>) {
         for tree in trees {
+            assert_eq!(tree.check_usage(), Ok(()));
             for (session, _) in tree.sessions_with_ephemerals() {
                 assert!(tree.session(session).is_some(), "{session} has ephemeral znodes, but no longer exists");
             }

@@ -105,6 +105,11 @@ pub const SCENARIOS: &[Scenario] = &[
             at(plan, 200 + n * 150, Fault::Blackout(CrashStyle::ALL[n as usize % CrashStyle::ALL.len()], SOON));
         }
     }),
+    force("a client leaks znodes while the leader changes", &["leak rejected", "kill"], |plan| {
+        plan.leaks = true;
+        at(plan, 500, Fault::Kill(Who::Leader, SOON));
+        at(plan, 1_000, Fault::Kill(Who::Leader, SOON));
+    }),
     force("a follower syncs by DIFF and all lose power", &["synchronised by DIFF", "blackout"], |plan| {
         for n in 0..4 {
             at(plan, 200 + n * 300, Fault::Kill(Who::Other(0), 20 * MS));

@@ -1,7 +1,7 @@
-//! Renders slow requests and busy paths as JSON, for the admin commands and the console.
+//! Renders slow requests, busy paths and namespaces as JSON, for the admin commands and the console.
 
 use crate::four_letter::hot::{HotRate, rates};
-use crate::model::{ServerStatus, SlowEntry, named_stages};
+use crate::model::{Namespace, ServerStatus, SlowEntry, named_stages};
 use serde_json::{Value, json};
 
 /// Returns the fields of each slow request, those of the newest first.
@@ -37,4 +37,12 @@ pub fn hot(server: &ServerStatus) -> Vec<Value> {
         })
     };
     rates(&server.clients.hot).into_iter().map(fields).collect()
+}
+
+/// Returns the fields of each of the largest namespaces.
+pub fn namespaces(server: &ServerStatus) -> impl Iterator<Item = Value> {
+    server.tree.namespaces.iter().flatten().map(|Namespace { path, usage, requests }| {
+        let [reads, writes] = requests.per_second;
+        json!({"path": path, "znodes": usage.znodes, "bytes": usage.bytes, "reads": reads, "writes": writes})
+    })
 }

@@ -19,6 +19,7 @@ pub mod health;
 pub mod hot_paths;
 mod membership;
 pub mod model;
+pub mod namespaces;
 mod output;
 mod parallel;
 mod poller;

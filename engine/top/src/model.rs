@@ -7,6 +7,7 @@ pub use poll_result::PollResult;
 
 use crate::clients::Clients;
 use crate::hot_paths::HotPaths;
+use crate::namespaces::Namespaces;
 use crate::sample::Sample;
 use ringkeeper_client::ProbeError;
 use std::collections::VecDeque;
@@ -182,6 +183,11 @@ impl Model {
     pub fn hot(&self) -> Option<HotPaths> {
         let mut serving = self.current_servers().filter_map(|server| Some(&server.sample()?.hot)).peekable();
         serving.peek().is_some().then(|| HotPaths::merge(serving))
+    }
+
+    /// Returns the largest top-level znodes, with the requests of all servers together.
+    pub fn namespaces(&self) -> Namespaces {
+        Namespaces::merge(self.current_servers().filter_map(|server| Some(&server.sample()?.namespaces)))
     }
 
     /// Returns the busiest client addresses of all servers together.

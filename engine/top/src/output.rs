@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 const MAX_PATHS: usize = 20;
 /// Largest number of busiest clients printed.
 const MAX_CLIENTS: usize = 10;
+/// Largest number of top-level znodes printed.
+const MAX_NAMESPACES: usize = 10;
 
 fn format_clock_skew((server, ms): &(String, i64)) -> String {
     let side = if *ms > 0 { "ahead" } else { "behind" };
@@ -46,6 +48,7 @@ pub(crate) fn text(model: &Model) -> String {
     }
     text.extend(model.clients().lines(MAX_CLIENTS).into_iter().map(|line| line + "\n"));
     text.extend(model.hot().iter().flat_map(|hot| hot.lines(MAX_PATHS)).map(|line| line + "\n"));
+    text.extend(model.namespaces().lines(MAX_NAMESPACES).into_iter().map(|line| line + "\n"));
     escape_controls_in_lines(&text).into_owned()
 }
 
@@ -61,6 +64,7 @@ pub(crate) fn json(model: &Model) -> Value {
         "connections": summary.connections,
         "busiestClients": model.clients().json(MAX_CLIENTS),
         "hottestPaths": model.hot().map(|hot| hot.json(MAX_PATHS)),
+        "largestNamespaces": model.namespaces().json(MAX_NAMESPACES),
         "servers": model.rows().iter().map(server_json).collect::<Vec<_>>(),
     })
 }

@@ -7,6 +7,7 @@ pub use fetch::{poll, send_command};
 use crate::clients::Clients;
 use crate::hot_paths::HotPaths;
 use crate::model::epoch;
+use crate::namespaces::Namespaces;
 use ringkeeper_client::ProbeError;
 use ringkeeper_client::four_letter::Fields;
 use ringkeeper_protocol::text::{MemberIds, Notice, PRODUCT};
@@ -41,6 +42,7 @@ pub struct Sample {
     /// Usage of the server's memory limit.
     pub memory_usage: Option<MemoryUsage>,
     pub hot: HotPaths,
+    pub namespaces: Namespaces,
     pub clients: Clients,
     /// Open file descriptors.
     pub descriptors: Option<u64>,
@@ -124,6 +126,7 @@ impl Sample {
         let latency_part = |at: usize| latency.as_ref().and_then(|parts| parts.get(at)?.parse::<f64>().ok());
         let warning = |notice| if let Notice::Warning(text) = notice { Some(text.to_owned()) } else { None };
         let note = |notice| if let Notice::Note(text) = notice { Some(text.to_owned()) } else { None };
+        let (hotp, usage) = hotp.split_once("\n\n").unwrap_or((hotp, hotp));
         Ok(Sample {
             member_ids: MemberIds::find(srvr),
             is_leaders_view: false,
@@ -153,6 +156,7 @@ impl Sample {
                 .zip(mntr_number("zk_memory_limit"))
                 .map(|(used, limit)| MemoryUsage { used, limit, short: mntr_number("zk_memory_short") == Some(1) }),
             hot: HotPaths::parse(hotp),
+            namespaces: Namespaces::parse(usage),
             clients: Clients::parse(hotc),
             descriptors: mntr_number("zk_open_file_descriptor_count"),
             uptime_ms: mntr_number("zk_uptime"),

@@ -37,42 +37,48 @@ const MAX_GRAPH_HEIGHT: u16 = 10;
 const MAX_PATHS: usize = 10;
 /// Largest number of busiest clients shown.
 const MAX_CLIENTS: usize = 5;
+/// Largest number of top-level znodes shown.
+const MAX_NAMESPACES: usize = 5;
 
 pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, view_state: &ViewState) {
     let rows = model.rows();
     let paths = model.hot().map(|hot| ranking_lines(&hot, MAX_PATHS)).unwrap_or_default();
     let clients = ranking_lines(&model.clients(), MAX_CLIENTS);
+    let namespaces = ranking_lines(&model.namespaces(), MAX_NAMESPACES);
     let lines = |n: usize| u16::try_from(n).unwrap_or(u16::MAX);
     // The titles and an empty line add two lines to the table.
     let table_height = lines(rows.len() + 2);
     let remaining =
         frame.area().height.saturating_sub(HEADLINE_HEIGHT + DETAILS_HEIGHT + KEYS_HEIGHT).saturating_sub(table_height);
-    // Each list takes at most half of the remaining lines; an odd line goes to the paths.
-    let paths_height = lines(paths.len() + 1).min(remaining.div_ceil(2));
-    let clients_height = if clients.is_empty() { 0 } else { lines(clients.len() + 1).min(remaining / 2) };
-    let history_height = (remaining - paths_height - clients_height).min(MAX_GRAPH_HEIGHT);
+    // The lists share the remaining lines equally; odd lines go to the paths.
+    let lists = if namespaces.is_empty() { 2 } else { 3 };
+    let height = |list: &[Line<'_>]| if list.is_empty() { 0 } else { lines(list.len() + 1).min(remaining / lists) };
+    let (clients_height, namespaces_height) = (height(&clients), height(&namespaces));
+    let paths_height = lines(paths.len() + 1).min(remaining / lists + remaining % lists);
+    let history_height = (remaining - paths_height - clients_height - namespaces_height).min(MAX_GRAPH_HEIGHT);
     let constraints = [
         Constraint::Length(HEADLINE_HEIGHT),
         Constraint::Max(table_height),
         Constraint::Length(DETAILS_HEIGHT),
         Constraint::Length(paths_height),
         Constraint::Length(clients_height),
+        Constraint::Length(namespaces_height),
         Constraint::Length(history_height),
         // Remaining lines stay empty, above the keys.
         Constraint::Min(0),
         Constraint::Length(KEYS_HEIGHT),
     ];
-    let [headlines, servers, detail, paths_area, clients_area, history, _, keys] =
+    let [headlines, servers, detail, paths_area, clients_area, namespaces_area, history, _, keys] =
         Layout::vertical(constraints).areas(frame.area());
     frame.render_widget(headline(model, view_state), headlines);
     frame.render_widget(server_table(&rows, servers, view_state), servers);
     if let Some(row) = rows.get(view_state.selected) {
         frame.render_widget(Paragraph::new(details(row)), detail);
     }
-    // The last line stays empty.
-    frame.render_widget(Paragraph::new(paths), Rect { height: paths_area.height.saturating_sub(1), ..paths_area });
-    frame
-        .render_widget(Paragraph::new(clients), Rect { height: clients_area.height.saturating_sub(1), ..clients_area });
+    for (list, area) in [(paths, paths_area), (clients, clients_area), (namespaces, namespaces_area)] {
+        // The last line stays empty.
+        frame.render_widget(Paragraph::new(list), Rect { height: area.height.saturating_sub(1), ..area });
+    }
     draw_history(frame, model, history, view_state);
     frame.render_widget(Paragraph::new("q quit   ↑ ↓ select server   space pause"), keys);
 }
@@ -218,6 +224,9 @@ pub(crate) mod tests {
                 writes_per_second: 0.4,
             }]),
             clients: Clients::parse("estimated_load\tconnections\taddress\n0.25\t3\t10.0.0.7\n"),
+            namespaces: Ranking::parse(
+                "znodes\tbytes\treads_per_second\twrites_per_second\tpath\n7\t900\t50\t0.5\t/app\n",
+            ),
             descriptors: Some(200),
             uptime_ms: Some(3_600_000),
             clock_ms: Some(-12),
@@ -273,6 +282,7 @@ pub(crate) mod tests {
         assert!(screen.contains("memory -, 230M of 1024M allowed   descriptors 200"), "{screen}");
         assert_eq!(lines[13..15], ["READS/S WRITES/S  HOTTEST PATH", "   2500      0.8  /app/config"], "{screen}");
         assert!(lines[16].contains("BUSIEST CLIENT") && lines[17] == "  50.0%        6  10.0.0.7", "{screen}");
+        assert!(lines[20].split_whitespace().eq(["100", "1.0", "7", "900B", "/app"]), "{screen}");
         assert!(lines[23].starts_with("q quit"), "{screen}");
     }
 

@@ -37,7 +37,7 @@ use std::time::Duration;
 use std::{env, fs, thread};
 
 /// Together these have every workload and runtime, and most faults. Choose again after a change to [`Plan::draw`].
-const DEFAULT_SEEDS: &str = "42,224,204,208,481";
+const DEFAULT_SEEDS: &str = "42,224,204,208,481,5";
 /// Small volumes, on which the retention settings or the backups would fill the disk.
 const DEFAULT_AGEING_SEEDS: &str = "1,6,15";
 

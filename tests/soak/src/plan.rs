@@ -59,6 +59,8 @@ pub enum Workload {
     Churn,
     /// Clients that request this much and stop reading. Only they may be disconnected.
     Stuck { bytes: usize },
+    /// A client that creates znodes of this size until the memory is full.
+    Leak { bytes: usize },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -128,7 +130,21 @@ impl Plan {
             faults.insert(usize::from(faults.first().is_some_and(|first| first.kind == FaultKind::BriefStall)), fault);
         }
         settings.sync_delay_us = rng.pick(&[0, 0, 2_000]);
+        if seed % 8 == 5 {
+            settings.memory_mib = 128;
+            // Heavier neighbours need more memory than a leak leaves.
+            let leak = Workload::Leak { bytes: rng.range(4_000..16_000) as usize };
+            let workloads = [(leak, 1), (Workload::Lock, 10), (Workload::Churn, 5)];
+            groups = workloads.map(|chosen| Group::draw(rng, &settings, chosen)).into();
+        }
         Plan { settings, groups, faults }
+    }
+
+    /// Returns true if memory pressure must not reject the writes of this group.
+    pub fn protects(&self, group: &Group) -> bool {
+        let leaks = |group: &Group| matches!(group.workload, Workload::Leak { .. });
+        // The backlog of a fault can take the memory above the ceiling.
+        self.faults.is_empty() && self.groups.iter().any(leaks) && !leaks(group)
     }
 }
 
@@ -184,7 +200,9 @@ impl Group {
             // A watcher that stays slower than the writes may be disconnected, so these have no bandwidth limit.
             Workload::Cache { .. } => [LinkShape::Loopback, LinkShape::Loopback, LinkShape::Fragmenting],
             Workload::Herd { .. } => [LinkShape::Loopback, ethernet(40_000), ethernet(40_000)],
-            Workload::Upload { .. } => [LinkShape::Loopback, LinkShape::Loopback, ethernet(40_000)],
+            Workload::Upload { .. } | Workload::Leak { .. } => {
+                [LinkShape::Loopback, LinkShape::Loopback, ethernet(40_000)]
+            }
             Workload::Bulk { .. } | Workload::Stuck { .. } => {
                 [LinkShape::Loopback, LinkShape::Loopback, ethernet(2_000)]
             }
@@ -249,6 +267,7 @@ impl Workload {
             Workload::Pipeline { .. } => "pipeline",
             Workload::Churn => "churn",
             Workload::Stuck { .. } => "stuck",
+            Workload::Leak { .. } => "leak",
         }
     }
 }

@@ -104,7 +104,8 @@ impl Run<'_> {
         let run_group = async |group: &Group| {
             let link = Link::new(group.link, group.tls.then(|| self.tls.clone()));
             let name = group.workload.name();
-            let context = Context { name, link, conditions: &self.conditions, findings: self.findings };
+            let is_protected = self.plan.protects(group);
+            let context = Context { name, link, is_protected, conditions: &self.conditions, findings: self.findings };
             workloads::run(group, &context, self.length).await;
         };
         join_all(self.plan.groups.iter().map(run_group)).await;

@@ -228,7 +228,7 @@ keys! {
     CONNECTION_WATCHES_MAX = Key::int("connection.watches.max", Group::Limits, 0, I32_MAX, "0").unit("paths").live()
         .help("Maximum number of paths that one connection may watch, enforced like watches.max. 0 means no limit.");
     MEMORY_REFUSE = Key::int("memory.refuse.percent", Group::Limits, 0, 100, "90").unit("%").live()
-        .help("Share of memory.limit.bytes from which the server rejects new sessions and writes that add data. 0 disables this protection. See docs/reference/overload.md#memory.");
+        .help("Share of memory.limit.bytes from which the server rejects writes that add data, first those of applications that keep growing. 0 disables this protection. See docs/reference/overload.md#memory.");
     MEMORY_LIMIT = Key::int("memory.limit.bytes", Group::Limits, 0, i64::MAX, "0").unit("bytes").live()
         .help("Memory limit of the server. With 0, the cgroup limit is used, or else the machine's total memory. See docs/reference/overload.md#memory.");
 
@@ -241,7 +241,7 @@ keys! {
 
     EXTENDED_TYPES = Key::bool("extendedTypesEnabled", Group::Tree, "false")
         .help("Enables znodes with a time to live (TTL). With false, creating one fails with the Unimplemented error.");
-    ENFORCE_QUOTA = Key::bool("enforceQuota", Group::Tree, "false")
+    ENFORCE_QUOTA = Key::bool("enforceQuota", Group::Tree, "false").live()
         .help("Rejects writes that exceed a hard quota. Soft quotas only log a warning, regardless of this setting.");
     CONTAINER_CHECK_INTERVAL = Key::int("znode.container.checkIntervalMs", Group::Tree, 1, I32_MAX, "60000").unit("ms")
         .help("Interval between scans that delete empty container znodes and expired TTL znodes.");

@@ -41,7 +41,7 @@ pub use config::{ClickHouseConfig, ConnectRate, FrontendConfig, Limits, Members}
 pub use connection::{FinishedSaslStep, SaslStep};
 pub use monitoring::{
     AddressUsage, AuditOutcome, AuditRecord, AuthFailure, ClientAhead, ConnInfo, FrontendMeasures, FrontendStats,
-    HotPath, HotPaths, Latency, LimitCounts, Requests, ResponseSize, SAMPLE, SlowRequest,
+    HotPath, HotPaths, Latency, LimitCounts, NamespaceRequests, Requests, ResponseSize, SAMPLE, SlowRequest,
 };
 pub use reads::VisibleNode;
 pub use steps::{Frontend, Output};

@@ -11,11 +11,13 @@ pub use overlay::{Overlay, Record};
 pub(crate) use removal::{Progress, Removal, TXN_ZNODES};
 
 use crate::acl::{self, Acl, AclRef, Checker, Id, Schemes, fixup, perms};
+use crate::allowances::Allowances;
 use crate::error_code::ErrorCode;
 use crate::exchange::Outcome;
 use crate::frame::{FrameBuf, FrameHeader, MAX_LEN, encode};
 use crate::ids::Stat;
 use crate::jute::{AclItem, AclList, Create, List, MultiOp, OpCode, Request, SetData};
+use crate::memory::Pressure;
 use crate::tree::path::Key;
 use crate::tree::{self, CONFIG_PATH, ENDED_PATH, GROUP, Kind, NodeLocation, Tree, path};
 use crate::txn::{self, TxnType, v1};
@@ -47,8 +49,6 @@ pub struct PrepareConfig {
     pub skip_acl: bool,
     /// Schemes that lists may name, beside `digest` users and addresses.
     pub schemes: Schemes,
-    /// Memory pressure: writes that make the tree larger are refused.
-    pub memory_short: bool,
     /// The nodes of ClickHouse Keeper's dialect are served: clients may not create others in their place.
     pub clickhouse: bool,
 }
@@ -71,6 +71,8 @@ pub struct Prepare<'a> {
     pub(crate) path_hash: Option<u64>,
     /// Limit of what the end of a session, or recursive deletes, may still put into the transaction.
     allowance: DeleteBudget,
+    /// `None` unless there is memory pressure.
+    memory: Option<&'a mut Allowances>,
 }
 
 impl<'a> Prepare<'a> {
@@ -92,12 +94,18 @@ impl<'a> Prepare<'a> {
             is_local_session: false,
             path_hash: None,
             allowance: DeleteBudget::new(TXN_ZNODES),
+            memory: None,
         }
     }
 
     /// Sets the number of znodes above which a deletion takes several transactions.
     pub(crate) fn splitting_above(self, znodes: usize) -> Prepare<'a> {
         Prepare { allowance: DeleteBudget::new(znodes), ..self }
+    }
+
+    /// Limits the growth of the tree under memory pressure.
+    pub(crate) fn limit_growth(&mut self, allowances: &'a mut Allowances) {
+        self.memory = (allowances.pressure() != Pressure::None).then_some(allowances);
     }
 
     /// Checks a write of a client with the identities `who`, and appends its frame to `out`. A refused write changes nothing.
@@ -232,9 +240,10 @@ impl<'a> Prepare<'a> {
         self.overlay.put_by_key(key, self.header.zxid, None);
     }
 
-    /// Refuses growth by `bytes_more` bytes of data under memory pressure.
-    fn check_memory(&self, bytes_more: i64) -> Result<(), ErrorCode> {
-        if self.config.memory_short && bytes_more > 0 { Err(ErrorCode::ThrottledOp) } else { Ok(()) }
+    /// Checks that memory pressure permits the creation or growth of a znode.
+    fn check_memory(&mut self, path: &str) -> Result<(), ErrorCode> {
+        let is_admitted = self.memory.as_mut().is_none_or(|memory| memory.admits(self.tree, path));
+        if is_admitted { Ok(()) } else { Err(ErrorCode::ThrottledOp) }
     }
 
     fn check_quota(&self, path: &str, bytes_more: i64, nodes_more: i64) -> Result<(), ErrorCode> {
@@ -425,8 +434,7 @@ impl Prepare<'_> {
         }
         let data_len = request.data.map_or(0, <[u8]>::len);
         self.check_quota(&node_path, data_len as i64, 1)?;
-        // A node takes memory even without data.
-        self.check_memory(data_len as i64 + 1)?;
+        self.check_memory(&node_path)?;
         let (zxid, wall) = (self.header.zxid.wire(), self.header.wall.0);
         parent.add_child(self.header.zxid);
         let parent_cversion = parent.creates;
@@ -516,7 +524,9 @@ impl Prepare<'_> {
         let bytes_more = data_len as i64 - node.data_len as i64;
         self.check_quota(node_path, bytes_more, 0)?;
         let version = next_version(node.version, *expected)?;
-        self.check_memory(bytes_more)?;
+        if bytes_more > 0 {
+            self.check_memory(node_path)?;
+        }
         (node.version, node.data_len) = (version, data_len);
         (node.stamps.mzxid, node.stamps.mtime) = (self.header.zxid.wire(), self.header.wall.0);
         self.overlay.put_by_key(key, self.header.zxid, Some(node));
@@ -534,9 +544,12 @@ impl Prepare<'_> {
         let mut node = self.node(node_path)?;
         self.allow(&node.acl, perms::ADMIN)?;
         let aversion = next_version(node.aversion, expected)?;
-        if self.config.memory_short {
+        if self.memory.is_some() {
             self.overlay.charge(work::NODE * node.acl.as_ref().map_or(0, |old| old.len()) as Work);
-            self.check_memory(acl::length(&acl) as i64 - acl::length(&node.acl) as i64)?;
+            // Allowances do not count ACLs.
+            if acl::length(&acl) > acl::length(&node.acl) {
+                return Err(ErrorCode::ThrottledOp);
+            }
         }
         (node.aversion, node.acl) = (aversion, acl.clone());
         self.overlay.put(node_path, self.header.zxid, Some(node));

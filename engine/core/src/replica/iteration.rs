@@ -2,6 +2,7 @@
 
 use crate::exchange::{Answer, ClientSink};
 use crate::ids::{ConnId, Instant, ServerId, WallMs, Zxid};
+use crate::memory::Pressure;
 use crate::tree::Tree;
 use crate::zab::{Completion, CopyStep, Effect, Epochs, LinkTraits, LogOutcome, LogRead, LossOutcome, Message};
 use core::time::Duration;
@@ -18,8 +19,10 @@ pub enum Input {
     LogRoom(bool),
     /// The log can grow only as snapshots free space (`true`), or has enough again.
     LogSpaceLow(bool),
-    /// True under memory pressure. The leader then rejects writes that make the tree larger.
-    MemoryShort(bool),
+    /// The level of memory pressure has changed. The leader applies it to the writes of all clients.
+    MemoryPressure(Pressure),
+    /// The value of `enforceQuota` after a reload.
+    EnforceQuota(bool),
     /// True while an event loop of this server makes next to no progress. Another server should lead then.
     Stalling(bool),
     /// The oracle permits this server to continue without the other one of two voters, or does not.

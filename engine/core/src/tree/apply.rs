@@ -7,7 +7,7 @@ use super::node::{Kind, NONE, NodeRecord, ROOT, Slot};
 use super::path::{Hashed, PathHash};
 use super::twin::Twin;
 use super::value::Source;
-use super::{GROUP, NodeLocation, SessionEntry, Tree, digest};
+use super::{GROUP, NodeLocation, SessionEntry, Tree, Usage, digest};
 use crate::acl::AclRef;
 use crate::frame::{Frame, FrameBatch};
 use crate::ids::{SessionId, Stat, Zxid};
@@ -120,7 +120,7 @@ impl Tree {
         (record.czxid, record.mzxid, record.pzxid) = (zxid, zxid, zxid);
         (record.ctime, record.mtime) = (wall, wall);
         let slot = self.insert(at.hash, record, kind);
-        self.size += path.len() as u64;
+        self.count_change(parent, Usage { znodes: 1, bytes: (path.len() + data.map_or(0, <[u8]>::len)) as i64 });
         self.change_children(at.parent_hash, parent, |tree| {
             tree.link(slot, parent);
             let above = &mut tree.slab[parent];
@@ -144,7 +144,6 @@ impl Tree {
     /// Adds a node without links to every table; its parent's list of children is left to the caller.
     fn insert(&mut self, hash: PathHash, record: NodeRecord, kind: Kind) -> Slot {
         self.digest = self.digest.wrapping_add(digest::of_node(hash, &record, kind, &self.acls));
-        self.size += record.data_len() as u64;
         let slot = self.slab.insert(record);
         self.hide_from_snapshot(slot);
         self.save_image(slot, Changing::Created);
@@ -239,10 +238,13 @@ impl Tree {
             let above = &mut tree.slab[parent];
             above.pzxid = above.pzxid.max(source.frame.zxid().0);
         });
+        if parent == ROOT {
+            self.forget_namespace(slot);
+        }
         let record = self.slab.remove(slot);
         self.digest = self.digest.wrapping_sub(digest::of_node(hash, &record, kind, &self.acls));
         self.acls.release(record.acl);
-        self.size -= (out.path(&range).len() + record.data_len()) as u64;
+        self.count_change(parent, Usage { znodes: -1, bytes: -((range.len() + record.data_len()) as i64) });
         self.quota_deleted(out.path(&range), slot, record.data_len());
     }
 
@@ -309,7 +311,7 @@ impl Tree {
         if reapable {
             self.reap.enter(slot, node);
         }
-        self.size = self.size.wrapping_add_signed(more);
+        self.count_resize(slot, more);
         more
     }
 

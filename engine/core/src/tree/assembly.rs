@@ -1,4 +1,4 @@
-//! Makes a tree of loaded records: links children to their parents, and computes the index, the digest and the size.
+//! Makes a tree of loaded records: links children to their parents, and computes the index, the digest and the usage.
 //!
 //! Only parents are handled serially. The records are visited once, in parts that workers share, and in the order of
 //! their slots: a walk from the root would wait for memory at every step.
@@ -9,7 +9,7 @@ use super::node::{AclTable, NONE, ROOT, Slot};
 use super::path::{PathHash, ROOT_HASH, child_hash};
 use super::reap::Reapable;
 use super::slab::{CHUNK, Part, Slab};
-use super::{Tree, digest, sequences};
+use super::{Tree, Usage, digest, sequences};
 use hashbrown::HashMap;
 use ringkeeper_base::workers::Workers;
 use std::collections::BTreeMap;
@@ -18,6 +18,8 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy)]
 struct Parent {
     slot: Slot,
+    /// The child of the root at or above it; the root for the root.
+    top: Slot,
     hash: PathHash,
     /// [`UNKNOWN`] until the hash is computed.
     path_len: u64,
@@ -31,6 +33,10 @@ struct Siblings {
     oldest: Slot,
     youngest: Slot,
     count: u32,
+    /// See [`Parent::top`].
+    top: Slot,
+    /// Bytes of their paths and data.
+    bytes: u64,
 }
 
 /// What a part adds to the tree.
@@ -39,7 +45,6 @@ struct PartSummary {
     siblings: Vec<Siblings>,
     busy_parents: Vec<Slot>,
     digest: u64,
-    size: u64,
 }
 
 /// Completes a tree that has its records, ACLs, sessions and ephemerals. `ids` and `parent_ids` are the snapshot's ids,
@@ -63,10 +68,17 @@ pub(super) fn assemble(
     let parts = tree.slab.parts(part_len).zip(numbers.chunks_mut(part_len));
     for part in workers.map(parts, |(part, numbers)| link_part(part, numbers, &parents, &tree.acls, &tree.reap)) {
         tree.digest = tree.digest.wrapping_add(part.digest);
-        tree.size += part.size;
         tree.busy_parents.extend(part.busy_parents);
-        part.siblings.iter().for_each(|siblings| link_to_parent(&mut tree.slab, siblings));
+        for namespace in part.siblings.chunk_by(|one, next| one.top == next.top) {
+            let mut usage = Usage::default();
+            for siblings in namespace {
+                link_to_parent(&mut tree.slab, siblings);
+                usage.add(Usage { znodes: siblings.count.into(), bytes: siblings.bytes as i64 });
+            }
+            tree.count_loaded(namespace[0].top, usage);
+        }
     }
+    tree.count_loaded(ROOT, Usage { znodes: 1, bytes: 1 + tree.slab[ROOT].data_len() as i64 });
     drop(parents);
 
     let slab = &tree.slab;
@@ -79,7 +91,7 @@ pub(super) fn assemble(
 /// Returns the parents, the root first, and replaces the ids in `numbers` by indexes of that list.
 fn find_parents(slab: &Slab, ids: &[u32], numbers: &mut [u32]) -> Result<Vec<Parent>, LoadError> {
     let slots = SlotsById::new(ids)?;
-    let mut parents = vec![Parent { slot: ROOT, hash: ROOT_HASH, path_len: 0 }];
+    let mut parents = vec![Parent { slot: ROOT, top: ROOT, hash: ROOT_HASH, path_len: 0 }];
     // By slot. Zero stands for the root and for leaves, so that the pages of leaves are never touched.
     let mut indexes = vec![0; ids.len()];
     // Siblings are often neighbours.
@@ -93,7 +105,7 @@ fn find_parents(slab: &Slab, ids: &[u32], numbers: &mut [u32]) -> Result<Vec<Par
                 return Err(wrong("ephemeral parent"));
             }
             *index = parents.len() as u32;
-            parents.push(Parent { slot, hash: 0, path_len: UNKNOWN });
+            parents.push(Parent { slot, top: slot, hash: 0, path_len: UNKNOWN });
         }
         siblings.fill(*index);
         at += siblings.len();
@@ -101,7 +113,7 @@ fn find_parents(slab: &Slab, ids: &[u32], numbers: &mut [u32]) -> Result<Vec<Par
     Ok(parents)
 }
 
-/// Computes the hash and length of each parent's path.
+/// Computes the hash and length of each parent's path, and its namespace.
 fn hash_parents(slab: &Slab, parent_indexes: &[u32], parents: &mut [Parent]) -> Result<(), LoadError> {
     let mut below = Vec::new();
     for mut at in 0..parents.len() {
@@ -117,6 +129,9 @@ fn hash_parents(slab: &Slab, parent_indexes: &[u32], parents: &mut [Parent]) -> 
             let (above, name) = (parents[at], slab[parents[child].slot].name());
             parents[child].hash = child_hash(above.hash, name);
             parents[child].path_len = above.path_len + 1 + name.len() as u64;
+            if above.slot != ROOT {
+                parents[child].top = above.top;
+            }
             at = child;
         }
     }
@@ -135,21 +150,22 @@ fn link_part(
     let mut by_parent: HashMap<Slot, u32> = HashMap::new();
     for (slot, number) in (part.first..).zip(numbers) {
         let node = part.record(slot);
-        let (mut hash, mut path_len, mut older) = (ROOT_HASH, 0, NONE);
+        let (mut hash, mut older) = (ROOT_HASH, NONE);
         if slot != ROOT {
             let parent = &parents[*number as usize];
-            (hash, path_len) = (child_hash(parent.hash, node.name()), parent.path_len + 1 + node.name_len() as u64);
+            hash = child_hash(parent.hash, node.name());
             let at = *by_parent.entry(parent.slot).or_insert_with(|| {
-                summary.siblings.push(Siblings { parent: parent.slot, oldest: slot, youngest: NONE, count: 0 });
+                let Parent { slot: parent, top, .. } = *parent;
+                summary.siblings.push(Siblings { parent, oldest: slot, youngest: NONE, count: 0, top, bytes: 0 });
                 summary.siblings.len() as u32 - 1
             });
             let siblings = &mut summary.siblings[at as usize];
             older = std::mem::replace(&mut siblings.youngest, slot);
             siblings.count += 1;
+            siblings.bytes += parent.path_len + (1 + node.name_len() + node.data_len()) as u64;
             (node.parent, node.next) = (parent.slot, older);
         }
         summary.digest = summary.digest.wrapping_add(digest::of_node(hash, node, reap.kind_of(slot, node), acls));
-        summary.size += path_len + node.data_len() as u64;
         if sequences::is_tracked(node.create_count) {
             summary.busy_parents.push(slot);
         }

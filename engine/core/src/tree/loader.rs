@@ -222,7 +222,7 @@ impl Loader {
         assembly::assemble(&mut tree, &self.ids, self.parent_ids, self.workers)?;
         self.reapable.into_iter().for_each(|slot| tree.reap.enter(slot, &tree.slab[slot]));
         self.lists.into_iter().for_each(|slot| tree.acls.release(slot));
-        tree.last_zxid = zxid;
+        (tree.last_zxid, tree.usage.loaded_at) = (zxid, zxid);
         tree.largest = tree.approximate_memory();
         tree.find_quotas();
         Ok(tree)

@@ -14,6 +14,7 @@
 //! | `prefetch` | loading of the next transactions' nodes into the CPU's cache |
 //! | `twin` | a second copy that shares the values, for readers on other threads |
 //! | `quota`, `reap` | usage of subtrees; containers and TTL nodes that may be deleted |
+//! | `usage` | znodes and bytes below each top-level znode |
 //! | `zookeeper_digest` | the number by which ZooKeeper's servers compare their trees |
 //! | `snapshot`, `loader`, `assembly` | the state of one zxid as bytes, and back; a tree built from nodes of another source |
 //! | `verifier` | the check of a new snapshot against its digest |
@@ -40,6 +41,7 @@ mod slab;
 mod snapshot;
 mod twin;
 mod undo;
+mod usage;
 mod value;
 mod verifier;
 mod view;
@@ -64,6 +66,8 @@ pub(crate) use removal::Bookmark;
 pub use restore::RestoreError;
 pub use twin::Journal;
 pub use undo::UndoIndex;
+pub(crate) use usage::AccountId;
+pub use usage::{NamespaceCursor, Usage};
 pub(crate) use value::SHARED_VALUE_BYTES;
 pub use verifier::Verifier;
 pub use view::{Layout, NodeId, View, ViewNode};
@@ -82,6 +86,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use twin::Twin;
+use usage::UsageTable;
 use zookeeper_digest::StoredStat;
 
 /// Path of the node with the ensemble's members.
@@ -106,6 +111,7 @@ pub struct Tree {
     ephemeral_count: usize,
     reap: Reapable,
     quotas: QuotaTable,
+    usage: UsageTable,
     /// Nodes whose count of creates is [tracked](sequences::is_tracked).
     busy_parents: BTreeSet<Slot>,
     digest: u64,
@@ -155,6 +161,8 @@ impl Tree {
         let mut tree = Tree::empty();
         let root = NodeRecord::new("", Some(b""), Kind::Persistent, node::OPEN);
         assert_eq!(tree.slab.insert(root), ROOT, "the root comes first");
+        // ZooKeeper counts the root's second name, `/`.
+        tree.count_loaded(ROOT, Usage { znodes: 1, bytes: 1 });
         for path in INITIAL_PATHS {
             let at = Hashed::new(path).expect("a path");
             let parent = tree.find_hashed(at.parent_hash, at.parent_path).expect("made before");
@@ -166,7 +174,7 @@ impl Tree {
             let slot = tree.slab.insert(record);
             tree.index.insert(at.hash, slot);
             tree.link(slot, parent);
-            tree.size += path.len() as u64;
+            tree.count_loaded(parent, Usage { znodes: 1, bytes: path.len() as i64 });
         }
         tree.digest = tree.recomputed_digest();
         tree
@@ -184,11 +192,11 @@ impl Tree {
             ephemeral_count: 0,
             reap: Reapable::default(),
             quotas: QuotaTable::default(),
+            usage: UsageTable::default(),
             busy_parents: BTreeSet::new(),
             digest: 0,
             ownerless_digest: 0,
-            // ZooKeeper counts the root's second name, `/`.
-            size: 1,
+            size: 0,
             largest: 0,
             walk: None,
             replaced: None,

@@ -10,6 +10,7 @@
 mod listing;
 
 use super::path::{Hashed, PathHash};
+use super::usage::{Account, AccountId, Usage};
 use super::{Slot, Tree, digest};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -89,6 +90,9 @@ struct Quota {
     stats: Option<(Slot, PathHash)>,
     count: i64,
     bytes: i64,
+    /// See [`Account::growth`]. Unlike the numbers above, it includes paths, and no client can overwrite it.
+    growth: i64,
+    account: AccountId,
 }
 
 /// Quotas by the path that they were set on.
@@ -169,6 +173,12 @@ impl Tree {
         Some(QuotaUse { root, count_hard, bytes_hard, count: quota.count, bytes: quota.bytes })
     }
 
+    /// Returns the account of the deepest quota at or above `path`.
+    pub(super) fn quota_account<'a>(&self, path: &'a str) -> Option<Account<'a>> {
+        let root = self.quotas.deepest(path)?;
+        self.quotas.by_root.get(root).map(|quota| Account { id: quota.account, path: root, growth: quota.growth })
+    }
+
     pub(super) fn quota_created(&mut self, path: &str, slot: Slot, data_len: usize) {
         match leaf_of(path) {
             Some((root, LIMITS)) => self.quota_begins(root, slot),
@@ -215,8 +225,16 @@ impl Tree {
         let hash = Hashed::new(&stats_path).expect("a path").hash;
         let stats = self.find_hashed(hash, &stats_path);
         let usage = Track::parse(stats.and_then(|slot| self.slab[slot].data()));
+        let account = self.account_id(limits);
         let limits = Track::parse(self.slab[limits].data());
-        let quota = Quota { limits, stats: stats.map(|slot| (slot, hash)), count: usage.count, bytes: usage.bytes };
+        let quota = Quota {
+            limits,
+            stats: stats.map(|slot| (slot, hash)),
+            count: usage.count,
+            bytes: usage.bytes,
+            growth: 0,
+            account,
+        };
         self.quotas.by_root.insert(root.into(), quota);
     }
 
@@ -237,7 +255,10 @@ impl Tree {
 
     fn quota_moves(&mut self, path: &str, count: i64, bytes: i64) {
         let Some(root) = self.quotas.deepest(path) else { return };
+        let growth = Usage { znodes: count, bytes: bytes + count * path.len() as i64 }.memory();
+        self.discount_growth(path, growth);
         let quota = self.quotas.by_root.get_mut(root).expect("found just now");
+        quota.growth += growth;
         let Some((stats, hash)) = quota.stats else { return };
         quota.count = quota.count.wrapping_add(count);
         quota.bytes = quota.bytes.wrapping_add(bytes);
@@ -253,10 +274,10 @@ impl Tree {
         write!(text, "count={count},bytes={bytes}").expect("writing to a string cannot fail");
         let node = &mut self.slab[slot];
         self.digest = self.digest.wrapping_sub(digest::of_data(hash, node));
-        self.size -= node.data_len() as u64;
+        let more = text.len() as i64 - node.data_len() as i64;
         node.set_data(Some(text.as_bytes()));
-        self.size += node.data_len() as u64;
         self.digest = self.digest.wrapping_add(digest::of_data(hash, node));
+        self.count_resize(slot, more);
     }
 
     /// Finds the leaves of a loaded tree.
@@ -299,7 +320,8 @@ mod tests {
             let mut some_path = || -> String {
                 (0..=rng.below(4)).map(|_| ["/a", "/a-", "/ab", "/ä", "/ö"][rng.below(5) as usize]).collect()
             };
-            let quota = Quota { limits: Track::NOTHING, stats: None, count: 0, bytes: 0 };
+            let quota =
+                Quota { limits: Track::NOTHING, stats: None, count: 0, bytes: 0, growth: 0, account: AccountId::ROOT };
             let by_root = (0..12).map(|_| (some_path().into(), quota.clone())).collect();
             let table = QuotaTable { by_root, ..QuotaTable::default() };
             let path = some_path();

@@ -31,6 +31,7 @@ const NOTHING: Needs = Needs {
     directories: false,
     metrics: false,
     paths: false,
+    namespaces: false,
     root_acl: false,
 };
 const CONNECTIONS: Needs = Needs { connections: true, ..NOTHING };

@@ -10,7 +10,8 @@ pub(super) fn handle(site: Site, call: Call<'_>) -> Response {
     // The metrics port has a trust store of its own, whose CAs must not be able to issue the identities of ACLs.
     let identities = if site == Site::Admin { &call.caller.identities[..] } else { &[] };
     let viewer = call.query_viewer_with(identities);
-    match viewer.and_then(|viewer| call.context.query_for(&viewer, Needs { metrics: true, ..Needs::default() }, None)) {
+    let needs = Needs { metrics: true, namespaces: true, ..Needs::default() };
+    match viewer.and_then(|viewer| call.context.query_for(&viewer, needs, None)) {
         Ok(server) => {
             let mut families = metrics::families(&server);
             call.context.server.quantile_window.lock().apply(server.process.uptime_ms, &mut families);

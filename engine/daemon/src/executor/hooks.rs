@@ -7,6 +7,7 @@ use super::{ServerContext, StartProgress};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::peer::ConsoleMessage;
 use ringkeeper_core::replica::{CopyReport, Input};
+use ringkeeper_core::tree::Tree;
 use ringkeeper_status::{ClientLoad, Needs, ServerStatus, TakeoverMetrics};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -74,6 +75,9 @@ pub(crate) trait Monitoring: Debug + Send + Sync {
     /// Runs the command, and collects the status with its listings. Blocks, so no executor may call it. Returns `None`
     /// if an executor does not respond in time.
     fn collect(&self, context: &ServerContext, executors: &Executors, request: StatusRequest) -> Option<ServerStatus>;
+
+    /// Returns true if an anonymous client may find and read the znode. Does not block.
+    fn is_public(&self, context: &ServerContext, tree: &Tree, path: &str) -> bool;
 
     /// Starts to transfer the leadership to the first of these servers that can lead. Does not block.
     fn transfer_leadership(&self, successors: Vec<ServerId>, progress: &Arc<StartProgress>);

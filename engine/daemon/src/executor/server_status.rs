@@ -4,6 +4,7 @@ use super::context::ServerContext;
 use super::peer_clocks::TOLERATED_SKEW_MS;
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_core::replica::ReplicaStatus;
+use ringkeeper_core::text::escape_controls;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zab::RoleChange;
 use ringkeeper_host::clock::{self, Readings};
@@ -81,6 +82,7 @@ impl ServerContext {
             },
             ..ServerStatus::default()
         };
+        self.add_memory_notice(&mut server, tree);
         // While a snapshot is loaded, the tree is empty, and its counts would look like a loss of all data.
         if let Some(snapshot) = io.loading_head() {
             server.tree.node_count = snapshot.nodes;
@@ -104,15 +106,33 @@ impl ServerContext {
         server
     }
 
-    /// Returns warnings about the server's disk, memory and clock. An executor calls this, so it reads no files.
+    /// Adds a warning under memory pressure, and a note before that. Anyone can read both.
+    fn add_memory_notice(&self, server: &mut ServerStatus, tree: &Tree) {
+        const ADVICE: &str = "delete znodes, or give the server more memory (memory.limit.bytes)";
+        let memory = self.live.memory();
+        if !memory.is_high() {
+            return;
+        }
+        let name = |path: &String| match self.monitoring.is_public(self, tree, path) {
+            true => escape_controls(path).into_owned(),
+            false => "a path that the server log names".to_owned(),
+        };
+        let mut paths: Vec<String> = self.live.growing_paths().iter().map(name).collect();
+        paths.dedup();
+        let cause =
+            if paths.is_empty() { String::new() } else { format!("; the growth is below {}", paths.join(", ")) };
+        if memory.short {
+            server.warnings.push(format!("memory pressure: {ADVICE}{cause}"));
+        } else {
+            server.notes.push(format!("{} % of the memory limit is in use{cause}", memory.used * 100 / memory.limit));
+        }
+    }
+
+    /// Returns warnings about the server's disk and clock. An executor calls this, so it reads no files.
     fn host_warnings(&self, has_log_space: bool) -> Vec<String> {
         let mut warnings = Vec::new();
         if !has_log_space {
             warnings.push("disk full, writes are rejected: free disk space".to_owned());
-        }
-        if self.live.memory().short {
-            warnings
-                .push("memory pressure: delete znodes, or give the server more memory (memory.limit.bytes)".to_owned());
         }
         let ahead_ms = self.live.clock_difference_ms();
         if self.ensemble.is_some() && ahead_ms.abs() > TOLERATED_SKEW_MS {
@@ -130,7 +150,7 @@ impl ServerContext {
         let expiries = self.live.expiries();
         let now = clock::wall();
         server.warnings.extend(self.live.rejoin_warning(now));
-        server.notes = self.live.notes(now);
+        server.notes.extend(self.live.notes(now));
         server.clients.busiest_clients = self.reports.busiest_clients();
         if needs.directories {
             server.storage.directories = Directories::measure(self.data.dir.clone(), self.data.log_dir.clone());

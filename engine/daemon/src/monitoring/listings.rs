@@ -3,15 +3,17 @@
 
 use crate::executor::{AdminCommand, Executors, Reader, ServerContext, View};
 use crate::monitoring::Viewer;
-use ringkeeper_core::frontend::{ConnInfo, Frontend};
+use ringkeeper_core::frontend::{ConnInfo, Frontend, NamespaceRequests};
 use ringkeeper_core::ids::{ConnId, SessionId};
 use ringkeeper_core::listing::Slice;
 use ringkeeper_core::replica::{DeadlineCursor, ListedDeadline};
-use ringkeeper_core::tree::{EphemeralCursor, ListedSession};
+use ringkeeper_core::tree::{EphemeralCursor, ListedSession, NamespaceCursor, Usage};
 use ringkeeper_core::watch::WatchCursor;
 use ringkeeper_core::work::{self, Budget};
 use ringkeeper_node::REPLICA;
-use ringkeeper_status::{Connection, Deadlines, MemoryUse, Needs, Reset, ServerStatus, WatchCounts, Watches};
+use ringkeeper_status::{
+    Connection, Deadlines, MemoryUse, Namespace, Needs, Reset, ServerStatus, WatchCounts, Watches,
+};
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
@@ -56,6 +58,9 @@ impl ServerContext {
                 },
             )?;
             viewer.restrict_quotas(reader("ACL check of quotas"), &mut status)?;
+        }
+        if needs.namespaces {
+            status.tree.namespaces = Some(reader("namespace listing").namespaces(viewer)?);
         }
         if needs.paths {
             viewer.restrict_requests(reader("ACL check of paths"), &mut status)?;
@@ -140,6 +145,30 @@ impl Reader<'_> {
         paths.sort_unstable();
         paths.dedup();
         Some(paths)
+    }
+
+    /// Lists the namespaces that take the most memory, the largest first.
+    pub(crate) fn largest_namespaces(self) -> Option<Vec<(String, Usage)>> {
+        let mut largest = Vec::new();
+        let start = NamespaceCursor::default();
+        self.list(start, |_, tree, from, budget| tree.list_namespaces(from, budget), |batch| largest.extend(batch))?;
+        Some(largest)
+    }
+
+    /// Lists those of the largest namespaces that the viewer may read, with the requests of this server's clients.
+    fn namespaces(self, viewer: &Viewer) -> Option<Vec<Namespace>> {
+        let largest = self.largest_namespaces()?;
+        let visible =
+            viewer.filter(self, largest, |viewer, tree, (path, _), budget| viewer.sees_znode(tree, path, budget))?;
+        let paths: Vec<String> = visible.iter().map(|(path, _)| path.clone()).collect();
+        let by_executor: Vec<Vec<NamespaceRequests>> =
+            self.read_each(move |frontend, _| paths.iter().map(|path| frontend.namespace_requests(path)).collect())?;
+        let with_requests = |(at, (path, usage))| {
+            let mut requests = NamespaceRequests::default();
+            by_executor.iter().for_each(|of_executor| requests.merge(&of_executor[at]));
+            Namespace { path, usage, requests }
+        };
+        Some(visible.into_iter().enumerate().map(with_requests).collect())
     }
 
     fn reset_connections(self) -> Option<()> {

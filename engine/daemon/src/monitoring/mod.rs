@@ -11,6 +11,8 @@ pub(crate) use visibility::Viewer;
 use crate::executor::hooks::{Monitoring, StatusRequest};
 use crate::executor::{Executors, ServerContext, StartProgress};
 use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::tree::Tree;
+use ringkeeper_core::work::{self, Budget};
 use ringkeeper_status::ServerStatus;
 use std::sync::Arc;
 
@@ -22,6 +24,10 @@ impl Monitoring for Monitor {
     fn collect(&self, context: &ServerContext, executors: &Executors, request: StatusRequest) -> Option<ServerStatus> {
         let viewer = if request.bypasses_acls { Viewer::Everything } else { Viewer::anonymous(context) };
         context.collect(&viewer, executors, request.needs, request.command, request.timeout)
+    }
+
+    fn is_public(&self, context: &ServerContext, tree: &Tree, path: &str) -> bool {
+        Viewer::anonymous(context).sees_znode(tree, path, &mut Budget::new(work::ITERATION))
     }
 
     fn transfer_leadership(&self, successors: Vec<ServerId>, progress: &Arc<StartProgress>) {

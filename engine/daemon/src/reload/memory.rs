@@ -2,10 +2,13 @@
 //! add hundreds of megabytes between two checks of the operator's thread.
 
 use parking_lot::Mutex;
-use ringkeeper_core::memory::MemoryBound;
+use ringkeeper_core::memory::{MemoryBound, Pressure};
 use ringkeeper_status::MemoryUse;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
+
+/// Number of paths that the status names.
+const MAX_NAMED_PATHS: usize = 5;
 
 /// A measurement, with the bound that was effective.
 #[derive(Debug, Clone, Copy)]
@@ -13,7 +16,7 @@ pub(crate) struct Measurement {
     pub(crate) bound: MemoryBound,
     /// Anonymous resident memory in bytes.
     pub(crate) used: u64,
-    pub(crate) under_pressure: bool,
+    pub(crate) pressure: Pressure,
     /// See [`Tree::freed_memory`](ringkeeper_core::tree::Tree::freed_memory).
     pub(super) freed: u64,
     /// The part of `freed` that was freed before `used` last came near the bound. It may have been returned to the
@@ -26,6 +29,16 @@ pub(super) struct MemoryMeter {
     /// `/proc/self/statm`. It stays open: a read then costs one system call, and works when descriptors have run out.
     statm: Option<File>,
     last: Mutex<Measurement>,
+    growing: Mutex<GrowingPaths>,
+}
+
+/// The paths that are filling the memory.
+#[derive(Debug, Default)]
+struct GrowingPaths {
+    /// The last ones that have used up their allowance during the current memory pressure.
+    exhausted: Vec<String>,
+    /// The namespace that has grown most, while memory usage is high.
+    fastest: Option<String>,
 }
 
 impl MemoryMeter {
@@ -33,16 +46,43 @@ impl MemoryMeter {
         let last = Measurement {
             bound: MemoryBound { limit: 0, percent: 0 },
             used: 0,
-            under_pressure: false,
+            pressure: Pressure::None,
             freed: 0,
             freed_earlier: 0,
         };
-        MemoryMeter { statm: File::open("/proc/self/statm").ok(), last: Mutex::new(last) }
+        MemoryMeter { statm: File::open("/proc/self/statm").ok(), last: Mutex::new(last), growing: Mutex::default() }
     }
 
     pub(super) fn last_usage(&self) -> MemoryUse {
-        let Measurement { bound, used, under_pressure, .. } = *self.last.lock();
-        MemoryUse { used, limit: bound.limit, short: under_pressure }
+        let Measurement { bound, used, pressure, .. } = *self.last.lock();
+        MemoryUse { used, limit: bound.limit, short: pressure != Pressure::None }
+    }
+
+    pub(super) fn growing_paths(&self) -> Vec<String> {
+        let growing = self.growing.lock();
+        if growing.exhausted.is_empty() { Vec::from_iter(growing.fastest.clone()) } else { growing.exhausted.clone() }
+    }
+
+    /// Logs that a path has used up its allowance, unless another executor has just reported it.
+    pub(super) fn report_exhausted(&self, path: String) {
+        let exhausted = &mut self.growing.lock().exhausted;
+        if self.last_usage().short && !exhausted.contains(&path) {
+            warn!(path, "memory pressure: rejecting writes that add data below this path, because it keeps growing");
+            exhausted.insert(0, path);
+            exhausted.truncate(MAX_NAMED_PATHS);
+        }
+    }
+
+    /// Notes the namespace that has grown most, and logs it if memory usage is high.
+    pub(super) fn report_fastest(&self, path: Option<String>) {
+        let memory = self.last_usage();
+        let path = path.filter(|_| memory.is_high());
+        if std::mem::replace(&mut self.growing.lock().fastest, path.clone()) != path
+            && let Some(path) = path
+        {
+            let (used_mib, limit_mib) = (memory.used >> 20, memory.limit >> 20);
+            warn!(path, used_mib, limit_mib, "memory usage is high, and the znodes below this path have grown most");
+        }
     }
 
     /// Replaces the bound from the next measurement on.
@@ -75,20 +115,27 @@ impl MemoryMeter {
         let mut last = self.last.lock();
         let Measurement { bound, freed, .. } = *last;
         let freed_earlier = if bound.is_near(used) { last.freed_earlier.min(freed) } else { freed };
-        let under_pressure = bound.is_short_despite(used, freed - freed_earlier, last.under_pressure);
-        let measurement = Measurement { bound, used, under_pressure, freed, freed_earlier };
+        let pressure = bound.pressure(used, freed - freed_earlier, last.pressure);
+        let measurement = Measurement { bound, used, pressure, freed, freed_earlier };
         let before = std::mem::replace(&mut *last, measurement);
         drop(last);
         let (used_mib, limit_mib) = (used >> 20, measurement.bound.limit >> 20);
-        match (before.under_pressure, measurement.under_pressure) {
-            (false, true) => error!(
+        match (before.pressure, pressure) {
+            (Pressure::None | Pressure::Severe, Pressure::Moderate { .. }) => error!(
+                used_mib,
+                limit_mib,
+                "memory pressure: rejecting the writes of applications that keep growing; delete their znodes, give \
+                 the server more memory, or adjust memory.refuse.percent and memory.limit.bytes"
+            ),
+            (Pressure::None | Pressure::Moderate { .. }, Pressure::Severe) => error!(
                 used_mib,
                 limit_mib,
                 "memory pressure: rejecting new sessions and writes that add data until memory is freed; delete \
                  znodes, give the server more memory, or adjust memory.refuse.percent and memory.limit.bytes. Clients \
                  on this machine can still open a few sessions to read and delete"
             ),
-            (true, false) => {
+            (Pressure::Moderate { .. } | Pressure::Severe, Pressure::None) => {
+                self.growing.lock().exhausted.clear();
                 info!(used_mib, limit_mib, "memory usage is back to normal: accepting new sessions and writes again")
             }
             _ => {}
@@ -117,7 +164,7 @@ mod tests {
         meter.set_bound(MemoryBound { limit: 1000, percent: 90 });
         let is_short = |used, freed| {
             meter.set_freed(freed);
-            meter.record(used).under_pressure
+            meter.record(used).pressure != Pressure::None
         };
         assert!(is_short(905, 0) && is_short(905, 20) && !is_short(905, 300));
         assert!(!is_short(945, 300) && is_short(950, 300), "large values do not fit into the gaps");

@@ -69,7 +69,7 @@ pub(crate) struct Live {
     /// Incremented with each change of `current`.
     version: AtomicU64,
     current: Mutex<Arc<Current>>,
-    /// Version that each executor with clients has applied.
+    /// Version that each executor has applied.
     applied_versions: Mutex<Vec<Weak<AtomicU64>>>,
     memory: MemoryMeter,
     /// Applications have used this server since the operator's thread last looked.
@@ -136,6 +136,15 @@ impl Live {
 
     pub(crate) fn memory(&self) -> MemoryUse {
         self.memory.last_usage()
+    }
+
+    /// Returns the paths that are filling the memory, if its usage is high.
+    pub(crate) fn growing_paths(&self) -> Vec<String> {
+        self.memory.growing_paths()
+    }
+
+    pub(crate) fn report_fastest_growing(&self, path: Option<String>) {
+        self.memory.report_fastest(path);
     }
 
     /// Returns free memory to the system, which can stall the executors, and measures what is still in use.
@@ -205,7 +214,7 @@ impl Live {
 mod tests {
     use super::*;
     use ringkeeper_config::Inputs;
-    use ringkeeper_core::memory::MemoryBound;
+    use ringkeeper_core::memory::{MemoryBound, Pressure};
 
     #[test]
     fn each_executor_applies_each_change_once() {
@@ -226,7 +235,7 @@ mod tests {
         live.memory.set_bound(MemoryBound { limit: 10, percent: 90 });
         for executor in [&one, &two] {
             assert_eq!(take_new_limit(executor), Some(7));
-            assert_eq!(executor.take_pressure_change(&executor.measure_memory()), Some(true));
+            assert_eq!(executor.take_pressure_change(&executor.measure_memory()), Some(Pressure::Severe));
             assert!(
                 take_new_limit(executor).is_none()
                     && executor.take_pressure_change(&executor.measure_memory()).is_none()

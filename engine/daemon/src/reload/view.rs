@@ -1,6 +1,7 @@
 //! Lets an executor detect what has changed in the shared state since its last tick, and publish its readings there.
 
 use super::{Current, Live, Measurement, ORACLE_ABSENT, ORACLE_PERMITS};
+use ringkeeper_core::memory::Pressure;
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,10 +11,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(crate) struct LiveView {
     live: Arc<Live>,
     version: Cell<u64>,
-    /// Copy of `version` for the operator's thread; `u64::MAX` until the executor has clients.
+    /// Copy of `version` for the operator's thread; `u64::MAX` until the executor's first tick.
     applied_version: Arc<AtomicU64>,
     // The values that this executor has last seen, to detect changes.
-    under_pressure: Cell<bool>,
+    pressure: Cell<Pressure>,
     leader_lacks_clickhouse: Cell<bool>,
     oracle: Cell<u8>,
     applied_writes: Cell<u64>,
@@ -27,7 +28,7 @@ impl LiveView {
         LiveView {
             version: Cell::new(0),
             applied_version,
-            under_pressure: Cell::new(false),
+            pressure: Cell::default(),
             leader_lacks_clickhouse: Cell::new(false),
             oracle: Cell::new(ORACLE_ABSENT),
             applied_writes: Cell::new(0),
@@ -89,8 +90,13 @@ impl LiveView {
         self.live.memory.measure()
     }
 
-    /// Returns whether there is memory pressure, if that has changed since the last call.
-    pub(crate) fn take_pressure_change(&self, memory: &Measurement) -> Option<bool> {
-        (self.under_pressure.replace(memory.under_pressure) != memory.under_pressure).then_some(memory.under_pressure)
+    /// Reports paths that have used up their allowance under memory pressure.
+    pub(crate) fn report_exhausted(&self, paths: Vec<String>) {
+        paths.into_iter().for_each(|path| self.live.memory.report_exhausted(path));
+    }
+
+    /// Returns the level of memory pressure, if that has changed since the last call.
+    pub(crate) fn take_pressure_change(&self, memory: &Measurement) -> Option<Pressure> {
+        (self.pressure.replace(memory.pressure) != memory.pressure).then_some(memory.pressure)
     }
 }

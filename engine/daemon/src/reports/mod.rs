@@ -2,6 +2,7 @@
 //! to their queries, so that any console can show the whole ensemble, even without a leader.
 
 mod clients;
+mod growth;
 mod history;
 mod peer_queries;
 mod report;

@@ -70,6 +70,8 @@ pub(crate) struct PeerResponse {
     pub(crate) names: Vec<String>,
     /// The busiest paths, in the JSON format of the admin commands.
     pub(crate) hot: Vec<Value>,
+    /// The largest namespaces, with the request rates of this server.
+    pub(crate) namespaces: Vec<Value>,
     /// Slow requests, in the JSON format of the admin commands.
     pub(crate) slow: Vec<Value>,
     /// Last changes, the newest first; `None` without an audit log, or if the user may not know them.

@@ -49,8 +49,8 @@ pub(crate) fn run_query(context: &ServerContext, executors: &Executors, kind: &Q
 /// Responds to `QueryKind::Requests`; `None` if an executor does not respond.
 fn summarize_requests(context: &ServerContext, executors: &Executors, sees_all: bool) -> Option<PeerResponse> {
     let viewer = if sees_all { Viewer::Everything } else { Viewer::anonymous(context) };
-    let server =
-        context.collect(&viewer, executors, Needs { paths: true, ..Needs::default() }, None, EXECUTOR_TIMEOUT)?;
+    let needs = Needs { paths: true, namespaces: true, ..Needs::default() };
+    let server = context.collect(&viewer, executors, needs, None, EXECUTOR_TIMEOUT)?;
     let count = server.measures.sockets.refused;
     let connection_limit_line =
         (count > 0).then(|| format!("{count} connections closed: maxClientCnxns or maxCnxns reached"));
@@ -61,6 +61,7 @@ fn summarize_requests(context: &ServerContext, executors: &Executors, sees_all: 
         names: connection_limit_line.into_iter().chain(other_limit_lines).collect(),
         clients: server.clients.busiest_clients.clone(),
         hot: truncate_list(json::hot(&server), json_length),
+        namespaces: truncate_list(json::namespaces(&server), json_length),
         slow: truncate_list(json::slow(&server), json_length),
         changes: audit.map(|audit| truncate_list(audit.recent().into_iter().rev(), json_length)),
         ..PeerResponse::default()

@@ -1,15 +1,17 @@
 //! The `reports` thread, which does the work for [`Reports`] that has to wait for the executors. Its periodic samples
-//! also advance the window of the quantile metrics, and reveal sequence numbers that are running out.
+//! also advance the window of the quantile metrics, and reveal leaks, and sequence numbers that are running out.
 
 use super::clients::Ranking;
+use super::growth::{Growth, Sizes};
 use super::report::{Reporter, Usage};
 use super::sequences::SequenceWarnings;
 use super::{PeerResponse, Reports, encode, run_query};
 use crate::executor::{Executors, ServerContext};
 use ringkeeper_core::peer::ConsoleMessage;
+use ringkeeper_core::tree;
 use ringkeeper_core::work::{self, Work};
 use ringkeeper_node::REPLICA;
-use ringkeeper_status::Needs;
+use ringkeeper_status::{Needs, TreeStatus};
 use rustix::fs::statvfs;
 use std::io;
 use std::path::Path;
@@ -34,6 +36,7 @@ pub(crate) fn start(reports: Arc<Reports>, context: Arc<ServerContext>, executor
         let mut next_report_at = Instant::now() + REPORT_INTERVAL;
         let mut ranking = Ranking::new(Instant::now());
         let mut sequences = SequenceWarnings::default();
+        let mut growth = Growth::default();
         loop {
             // Waiting for an executor also parks this thread, and may have consumed the wake-up of a query.
             if reports.incoming.is_empty() {
@@ -51,6 +54,7 @@ pub(crate) fn start(reports: Arc<Reports>, context: Arc<ServerContext>, executor
             let Some(server) = executors.query(needs, None).wait(EXECUTOR_TIMEOUT) else { continue };
             context.quantile_window.lock().observe(&server);
             sequences.warn(Instant::now(), &server.tree.highest_sequences);
+            context.live.report_fastest_growing(find_growth(&mut growth, &server.tree, &context, &executors));
             let disk = disk_usage(&context.data.log_dir);
             let now = Instant::now();
             reports.publish(reporter.sample(&context, &server, disk, now), now);
@@ -83,6 +87,22 @@ fn rank_clients(reports: &Reports, ranking: &mut Ranking, executors: &Executors)
         let ranked = ranking.sample(Instant::now(), &usage);
         *reports.busiest_clients.lock() = ranked;
     }
+}
+
+/// Returns the namespace that has grown most, unless the tree is too small to explain a high memory usage.
+fn find_growth(
+    growth: &mut Growth,
+    tree: &TreeStatus,
+    context: &ServerContext,
+    executors: &Executors,
+) -> Option<String> {
+    let total = tree::Usage { znodes: tree.node_count as i64, bytes: tree.data_size as i64 }.memory();
+    if total.unsigned_abs() < context.live.memory().limit / 10 {
+        growth.sample(&Sizes { total, ..Sizes::default() });
+        return None;
+    }
+    let largest = executors.reader("namespace listing", EXECUTOR_TIMEOUT).largest_namespaces()?;
+    growth.sample(&Sizes { total, largest: largest.into_iter().map(|(path, usage)| (path, usage.memory())).collect() })
 }
 
 /// Returns the usage of the file system of `dir`, without the blocks reserved for root. If it is unknown, the

@@ -77,7 +77,6 @@ pub(super) fn replica_config(config: &Config, inputs: ReplicaInputs) -> ReplicaC
                 x509_names: config.access.alternative_name.is_some(),
                 sasl: config.access.names_sasl_users,
             },
-            memory_short: false,
             clickhouse: config.clients.clickhouse.is_some(),
         },
         snap_count: u64::from(snapshots.every_transactions),

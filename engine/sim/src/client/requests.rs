@@ -19,7 +19,7 @@ use std::collections::VecDeque;
 use std::fmt::Arguments;
 
 /// Requests in flight from which on a client waits.
-const WINDOW: usize = 4;
+pub const WINDOW: usize = 4;
 /// Chance, in percent, that a shared session sends a burst, and the most requests in one.
 const BURSTS: u64 = 10;
 const BURST_MAX: u64 = 48;
@@ -31,6 +31,9 @@ const KEYS: u64 = 5;
 pub(super) const PAIR: [&str; 2] = ["/pair/a", "/pair/b"];
 /// A node whose children come one by one, and go together.
 pub(super) const HEAP: &str = "/heap";
+/// The parent of leaked znodes, and the size of each.
+pub const LEAK: &str = "/leak";
+pub const LEAK_BYTES: usize = 1 << 10;
 /// Most nodes that are deleted at once.
 const HEAP_MAX: u32 = 12;
 
@@ -38,6 +41,8 @@ const HEAP_MAX: u32 = 12;
 pub(super) enum What {
     Create(String),
     Sequential,
+    /// A node is added below [`LEAK`].
+    Leak,
     Set(String),
     Delete(String),
     Pair,
@@ -117,6 +122,10 @@ impl Client {
     pub(super) fn ask(&mut self, world: &mut World, wire: usize) {
         let full = self.waiting.len() >= WINDOW;
         if !self.stopped && !full {
+            if world.plan.leaks {
+                let what = self.choose_during_leak(world);
+                return self.submit(world, wire, what);
+            }
             if self.is_shared && self.rng.percent(BURSTS) {
                 return self.send_burst(world, wire);
             }
@@ -182,6 +191,15 @@ impl Client {
         }
     }
 
+    /// Only the first client adds ever more znodes.
+    fn choose_during_leak(&mut self, world: &World) -> What {
+        match self.choose_of_zookeepers() {
+            _ if self.name == 0 && !world.fault_free => What::Leak,
+            What::Sequential => What::Pair,
+            other => other,
+        }
+    }
+
     fn choose_of_zookeepers(&mut self) -> What {
         let watch = self.rng.percent(40);
         match self.rng.below(100) {
@@ -233,6 +251,7 @@ impl Client {
             What::Restore(path) => return codec::payload(|frame| append_restore_request(frame, xid, path)),
             What::Create(path) => create(path, data, i32::from(path.starts_with("/key") && self.rng.percent(40))),
             What::Sequential => create("/queue/n-", data, 3),
+            What::Leak => create("/leak/n-", &[0; LEAK_BYTES], 2),
             What::Set(path) => Request::SetData(set(path)),
             What::Delete(path) => Request::Delete { path: Cow::Borrowed(path), version: -1 },
             What::Pair => Request::Multi(List::new(&pair)),
@@ -276,7 +295,7 @@ impl Client {
 
     /// Creates the nodes that all clients need. The first client succeeds.
     pub(super) fn prepare(&mut self, world: &mut World, wire: usize) {
-        for path in ["/queue", "/pair", PAIR[0], PAIR[1]] {
+        for path in ["/queue", "/pair", PAIR[0], PAIR[1]].into_iter().chain(world.plan.leaks.then_some(LEAK)) {
             self.submit(world, wire, What::Create(path.into()));
         }
     }

@@ -109,6 +109,9 @@ impl Client {
         if asked.what == What::Login {
             return assert_eq!((header.zxid, header.err), (0, 0), "client {}: authentication must succeed", self.name);
         }
+        if asked.what == What::Leak && header.err == ErrorCode::ThrottledOp.wire() {
+            return world.seen.note("leak rejected");
+        }
         let zxid = Zxid(header.zxid as u64);
         let before = self.last_zxid;
         assert!(zxid >= before, "client {}: {asked:?} is answered with {zxid} after {before}", self.name);
@@ -255,7 +258,7 @@ impl Client {
                 let both = PAIR.iter().all(|path| view(path).is_some_and(|view| view.stat.mzxid == zxid.wire()));
                 assert!(both, "{who}: a multi must be atomic");
             }
-            What::Sequential => {
+            What::Sequential | What::Leak => {
                 let Ok(Response::Path(Some(path))) = Response::decode(OpCode::Create, body) else { panic!("{who}") };
                 assert!(made(view(&path), zxid), "{who}");
                 self.owns(owns(&path));

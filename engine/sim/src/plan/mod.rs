@@ -84,6 +84,8 @@ pub struct Plan {
     pub uses_observer_master: bool,
     /// The new ensemble finalizes its formats, so new disks need an admission. Otherwise it behaves as during an upgrade.
     pub finalizes: bool,
+    /// The first client leaks znodes, and the servers come under memory pressure.
+    pub leaks: bool,
     pub budgets: Budgets,
     pub defects: Defects,
 }
@@ -183,6 +185,7 @@ impl Plan {
             local_sessions,
             uses_observer_master,
             finalizes: !seed.is_multiple_of(3),
+            leaks: false,
             budgets: Budgets::draw(&mut Rng::new(seed ^ 0xB0D6)),
             defects: Defects::default(),
         }

@@ -175,7 +175,7 @@ impl World {
         self.bring(to, Input::Message(id(from), message));
     }
 
-    fn bring(&mut self, at: usize, input: Input) {
+    pub(super) fn bring(&mut self, at: usize, input: Input) {
         if let Some(process) = &self.servers[at].process {
             process.cable.bring(input);
             if process.link_executor.is_some() { self.wake_links(at) } else { self.wake(at) }

@@ -6,6 +6,7 @@ mod degraded;
 mod disks;
 mod inject;
 mod iterations;
+mod leak;
 mod links;
 mod members;
 mod scripts;

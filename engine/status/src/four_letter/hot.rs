@@ -1,6 +1,6 @@
 //! The four-letter words hotp and hotc: the most requested paths, and the busiest clients. ZooKeeper lacks them.
 
-use crate::model::{ClientLoad, ServerStatus};
+use crate::model::{ClientLoad, Namespace, ServerStatus};
 use ringkeeper_core::frontend::{HotPath, HotPaths, SAMPLE};
 use ringkeeper_core::text::escape_controls;
 
@@ -30,11 +30,19 @@ pub(crate) fn rates(hot: &HotPaths) -> Vec<HotRate> {
 
 /// hotp: a line of column names, then reads per second, writes per second and path, separated by tabs. The path extends
 /// to the end of its line. Paths with a single sample are left out, since it says nothing about the rate.
+///
+/// `hotp --usage` adds an empty line, and a table of the largest namespaces.
 pub(super) fn hotp(server: &ServerStatus, out: &mut String) {
     line!(out, "reads_per_second\twrites_per_second\tpath");
     let significant = rates(&server.clients.hot).into_iter().filter(|rate| rate.path.samples() > 1);
     for HotRate { path, reads_per_second, writes_per_second } in significant {
         line!(out, "{reads_per_second}\t{writes_per_second}\t{}", escape_controls(&path.path));
+    }
+    let Some(namespaces) = &server.tree.namespaces else { return };
+    line!(out, "\nznodes\tbytes\treads_per_second\twrites_per_second\tpath");
+    for Namespace { path, usage, requests } in namespaces {
+        let [reads, writes] = requests.per_second;
+        line!(out, "{}\t{}\t{reads:.1}\t{writes:.1}\t{}", usage.znodes, usage.bytes, escape_controls(path));
     }
 }
 

@@ -1,7 +1,7 @@
 //! Metrics that ZooKeeper lacks, or has with another meaning: families that begin with `ringkeeper_`.
 
 use super::family::{Family, Series, Unit, labelled};
-use crate::model::{ExecutorLoad, Measurements, Mode, ServerStatus};
+use crate::model::{ExecutorLoad, Measurements, Mode, Namespace, ServerStatus};
 use crate::version;
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::jute::OpCode;
@@ -21,6 +21,7 @@ pub fn families(server: &ServerStatus) -> Vec<Family> {
     all.extend(traffic(stats));
     all.extend(connections(stats));
     all.push(client_load(server));
+    all.extend(namespaces(server.tree.namespaces.as_deref().unwrap_or_default()));
     all.extend(limits(stats));
     all.extend(writes(stats));
     all.extend(log(stats));
@@ -305,6 +306,36 @@ fn client_load(server: &ServerStatus) -> Family {
     )
 }
 
+fn namespaces(largest: &[Namespace]) -> [Family; 3] {
+    // The label has the form of ZooKeeper's metrics per namespace.
+    let key = |path: &str| if path == "/" { path } else { &path[1..] }.to_owned();
+    let requests = largest.iter().flat_map(|Namespace { path, requests, .. }| {
+        let labels = ["read", "write"].map(|kind| vec![("key", key(path)), ("kind", kind.to_owned())]);
+        labels.into_iter().zip(requests.total.map(|count| count as f64))
+    });
+    [
+        Family::gauges(
+            "ringkeeper_namespace_znodes",
+            "Znodes below each of the 100 largest top-level znodes that the caller may read. The top-level znodes \
+             themselves count for the key /.",
+            "key",
+            largest.iter().map(|namespace| (key(&namespace.path), namespace.usage.znodes as f64)),
+        ),
+        Family::gauges(
+            "ringkeeper_namespace_bytes",
+            "Bytes of paths and data below each of the largest top-level znodes.",
+            "key",
+            largest.iter().map(|namespace| (key(&namespace.path), namespace.usage.bytes as f64)),
+        ),
+        Family {
+            name: "ringkeeper_namespace_requests_total",
+            help: "Reads and writes of this server's clients for each of the largest top-level znodes, estimated from \
+                   one request in 32. A multi counts once, for the path of its first operation.",
+            series: Series::Counter(requests.collect()),
+        },
+    ]
+}
+
 /// Metrics of limits. Connections and sessions that a limit has ended are counted in
 /// `ringkeeper_connections_closed_total`.
 fn limits(stats: &Measurements) -> [Family; 4] {
@@ -322,7 +353,7 @@ fn limits(stats: &Measurements) -> [Family; 4] {
         Family::gauge("ringkeeper_memory_limit_bytes", "Memory that the process may use.", memory.limit as f64),
         Family::gauge(
             "ringkeeper_memory_short",
-            "1 under memory pressure, while the server rejects new sessions and writes that need more memory.",
+            "1 under memory pressure, while the server rejects writes that add data, first those of growing applications.",
             memory.short,
         ),
     ]

@@ -314,7 +314,15 @@ fn leader_with_all_metrics() -> ServerStatus {
             busiest_clients: vec![ClientLoad { address: [10, 0, 0, 1].into(), connections: 1, load: 0.5 }],
             ..leader().clients
         },
-        tree: TreeStatus { quotas: BTreeMap::from([("app".to_owned(), NamespaceQuota::default())]), ..leader().tree },
+        tree: TreeStatus {
+            quotas: BTreeMap::from([("app".to_owned(), NamespaceQuota::default())]),
+            namespaces: Some(vec![crate::Namespace {
+                path: "/app".to_owned(),
+                usage: Default::default(),
+                requests: Default::default(),
+            }]),
+            ..leader().tree
+        },
         ..leader()
     }
 }

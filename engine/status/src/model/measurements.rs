@@ -68,6 +68,13 @@ pub struct MemoryUse {
     pub short: bool,
 }
 
+impl MemoryUse {
+    /// Returns true under memory pressure, and from 80 % of the limit, as the alert `RingkeeperMemoryHigh`.
+    pub fn is_high(&self) -> bool {
+        self.short || self.limit > 0 && self.used >= self.limit / 5 * 4
+    }
+}
+
 /// Counters of the admin server since the start or the last reset. Requests without permission, or for a command that
 /// is switched off, are not counted.
 #[derive(Debug, Clone, Default)]

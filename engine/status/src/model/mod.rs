@@ -30,7 +30,9 @@ pub use members::Members;
 pub use mode::Mode;
 pub use needs::Needs;
 pub use reset::Reset;
-pub use server::{ClientsStatus, ConsensusStatus, Listings, ProcessStatus, ServerStatus, StorageStatus, TreeStatus};
+pub use server::{
+    ClientsStatus, ConsensusStatus, Listings, Namespace, ProcessStatus, ServerStatus, StorageStatus, TreeStatus,
+};
 pub use slow_request::{SlowEntry, named_stages};
 pub use takeover::{TakeoverMetrics, TakeoverStage};
 pub use watches::{WatchCounts, Watches};

@@ -20,6 +20,8 @@ pub struct Needs {
     pub metrics: bool,
     /// `ClientsStatus::hot` and `slow`.
     pub paths: bool,
+    /// `TreeStatus::namespaces`.
+    pub namespaces: bool,
     /// `TreeStatus::root_acl`.
     pub root_acl: bool,
 }
@@ -35,6 +37,7 @@ impl Needs {
             directories: matches!(word, Word::Conf | Word::Dirs),
             metrics: matches!(word, Word::Mntr),
             paths: matches!(word, Word::Hotp),
+            namespaces: false,
             root_acl: false,
         }
     }

@@ -6,12 +6,12 @@ use super::{
 };
 use ringkeeper_config::Settings;
 use ringkeeper_core::acl::AclRef;
-use ringkeeper_core::frontend::{HotPaths, ResponseSize};
+use ringkeeper_core::frontend::{HotPaths, NamespaceRequests, ResponseSize};
 use ringkeeper_core::ids::{Epoch, ServerId, SessionId, Zxid};
 use ringkeeper_core::jute::clickhouse::Features;
 use ringkeeper_core::progress::Progress;
 use ringkeeper_core::text::{Cause, NotServing};
-use ringkeeper_core::tree::NamespaceQuota;
+use ringkeeper_core::tree::{NamespaceQuota, Usage};
 use ringkeeper_core::zab::RoleChange;
 use ringkeeper_node::{DiskUse, Learner};
 use std::collections::BTreeMap;
@@ -157,12 +157,22 @@ pub struct TreeStatus {
     pub data_size: u64,
     /// Quotas, grouped by child of the root.
     pub quotas: BTreeMap<String, NamespaceQuota>,
+    /// The largest namespaces that the caller may read, the largest first; `None` unless they were requested.
+    pub namespaces: Option<Vec<Namespace>>,
     /// Paths and counters of the parents that have used the most sequence numbers, the highest first.
     pub highest_sequences: Vec<(String, u32)>,
     /// Digests of the tree with their zxids, for the `hash` command. The daemon reports only the current one.
     pub digests: Vec<(Zxid, u64)>,
     /// ACL of the root; `None` for the open one.
     pub root_acl: AclRef,
+}
+
+/// The znodes below a top-level znode, or the top-level znodes themselves if the path is `/`.
+#[derive(Debug, Clone)]
+pub struct Namespace {
+    pub path: String,
+    pub usage: Usage,
+    pub requests: NamespaceRequests,
 }
 
 /// Client ports, and totals of connections, sessions and requests.

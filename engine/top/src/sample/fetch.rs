@@ -78,9 +78,9 @@ fn fetch_responses(tls: Option<&Tls>, server: (&str, SocketAddr), timeout: Durat
     }
     let mntr = send("mntr")?;
     // Only Ringkeeper has `hotp`, and only ZooKeeper needs `envi`, for its heap size. These words and `hotc` only add
-    // details, so a failure leaves those out instead of failing the poll.
+    // details, so a failure leaves those out instead of failing the poll. Earlier releases ignore the argument.
     let (envi, hotp) = match srvr.contains(PRODUCT) {
-        true => (String::new(), send("hotp").unwrap_or_default()),
+        true => (String::new(), send("hotp --usage").unwrap_or_default()),
         false => (send("envi").unwrap_or_default(), String::new()),
     };
     // A server counts an unknown word as a protocol error. This metric was added together with `hotc`, so only

@@ -37,6 +37,8 @@ const GIVE_UP: Duration = Duration::from_secs(10);
 pub struct Context<'a> {
     pub name: &'static str,
     pub link: Link,
+    /// Memory pressure is no excuse for an error.
+    pub is_protected: bool,
     pub conditions: &'a Conditions,
     pub findings: &'a Findings,
 }
@@ -130,7 +132,7 @@ impl<'a> Client<'a> {
 
     /// Returns true if a request has succeeded. Fails the run for errors other than `allowed` and memory pressure.
     pub fn accept(&self, reply: &Reply, allowed: &[ErrorCode]) -> bool {
-        if reply.is(ErrorCode::ThrottledOp) {
+        if reply.is(ErrorCode::ThrottledOp) && !self.context.is_protected {
             self.context.findings.count("throttled");
         } else if reply.err != 0 && !allowed.iter().any(|code| reply.is(*code)) {
             self.fail(Failure::WrongReply, format_args!("error {}", reply.err));

@@ -6,6 +6,7 @@ mod bulk;
 mod cache;
 mod churn;
 mod herd;
+mod leak;
 mod lock;
 mod pipeline;
 mod stuck;
@@ -60,6 +61,7 @@ pub async fn run(group: &Group, context: &Context<'_>, length: Duration) {
         Workload::Upload { bytes } => upload::run(&mut crowd, bytes).await,
         Workload::Bulk { bytes } => bulk::run(&mut crowd, bytes).await,
         Workload::Pipeline { depth } => pipeline::run(&mut crowd, depth).await,
+        Workload::Leak { bytes } => leak::run(&mut crowd, bytes).await,
         Workload::Churn => churn::run(&mut crowd).await,
         Workload::Stuck { bytes } => stuck::run(&mut crowd, bytes).await,
     }

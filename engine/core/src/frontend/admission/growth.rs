@@ -1,12 +1,20 @@
-//! Estimates whether a write makes the tree larger. Under memory pressure, such writes are rejected.
+//! Estimates whether a write makes the tree larger than memory pressure permits.
 
 use crate::acl::{Acl, Checker, Id, allows, perms};
-use crate::jute::{AclItem, AclList, MultiOp, OpCode, Request, SetData};
+use crate::allowances::Allowances;
+use crate::jute::{AclItem, AclList, MultiOp, Request, SetData};
 use crate::tree::Tree;
 
-/// Returns true if a write would make the tree larger, as far as this server's copy shows. A client that may not write
-/// a znode is rejected for that reason, and learns nothing about the length of data that it may not read.
-pub fn grows_tree(op: i32, body: &[u8], auth: &[Id], skip_acl: bool, tree: &Tree) -> bool {
+/// Returns true if a write would add data without an allowance, as far as this server's copy shows. A client that may
+/// not write a znode is rejected for that reason, and learns nothing about the length of data that it may not read.
+pub fn exceeds_allowance(
+    (op, body): (i32, &[u8]),
+    auth: &[Id],
+    skip_acl: bool,
+    tree: &Tree,
+    allowances: &mut Allowances,
+) -> bool {
+    let mut is_full = |path: Option<&str>| !allowances.admits(tree, path.unwrap_or_default());
     let mut checker = Checker::new(auth);
     let mut longer = |set: &SetData<'_>| {
         let Some(node) = tree.get(&set.path) else { return set.data.is_some_and(|data| !data.is_empty()) };
@@ -21,15 +29,17 @@ pub fn grows_tree(op: i32, body: &[u8], auth: &[Id], skip_acl: bool, tree: &Tree
         may && acl_bytes(acl, auth) > before.map_or(0, |entries| entries.iter().map(bytes).sum())
     };
     match Request::decode(op, body) {
+        // Allowances do not count ACLs.
         Ok(Request::SetAcl { path, acl: Some(acl), .. }) => longer_acl(&path, &acl),
         Ok(Request::Create(create)) => {
             let exists = create.path.as_deref().is_some_and(|path| tree.get(path).is_some());
-            create.op != OpCode::CreateIfNotExists || !exists
+            // Applications create their root at each start, and expect "node exists".
+            (!exists || matches!(create.flags, 2 | 3 | 6)) && is_full(create.path.as_deref())
         }
-        Ok(Request::SetData(set)) => longer(&set),
+        Ok(Request::SetData(set)) => longer(&set) && is_full(Some(&set.path)),
         Ok(Request::Multi(ops)) => ops.iter().any(|op| match op {
-            MultiOp::Create(_) => true,
-            MultiOp::SetData(set) => longer(&set),
+            MultiOp::Create(create) => is_full(create.path.as_deref()),
+            MultiOp::SetData(set) => longer(&set) && is_full(Some(&set.path)),
             _ => false,
         }),
         _ => false,

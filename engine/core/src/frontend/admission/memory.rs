@@ -17,7 +17,6 @@ pub struct Memory {
     pending_requests: usize,
     multi_operations: usize,
     usual_input: usize,
-    is_short: bool,
     /// See [`crate::memory::MemoryBound::is_exhausted`].
     is_exhausted: bool,
     /// While watches fill the memory: the bytes that they had when that was noticed, with some slack.
@@ -33,7 +32,6 @@ impl Memory {
             pending_requests: usize::MAX,
             multi_operations: usize::MAX,
             usual_input: usize::MAX,
-            is_short: false,
             is_exhausted: false,
             watch_bytes_max: None,
         }
@@ -47,10 +45,6 @@ impl Memory {
 
     pub fn set_usual_input(&mut self, bytes: usize) {
         self.usual_input = bytes;
-    }
-
-    pub fn set_short(&mut self, is_short: bool) {
-        self.is_short = is_short;
     }
 
     pub fn set_exhausted(&mut self, is_exhausted: bool) {
@@ -79,11 +73,6 @@ impl Memory {
     /// Returns the longest request that memory allows while the server is not nearly full.
     pub fn usual_input(&self) -> usize {
         self.usual_input
-    }
-
-    /// Returns true under memory pressure.
-    pub fn is_short(&self) -> bool {
-        self.is_short
     }
 
     pub fn is_exhausted(&self) -> bool {

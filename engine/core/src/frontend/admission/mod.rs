@@ -5,7 +5,7 @@ mod large_requests;
 mod memory;
 mod sessions;
 
-pub use growth::grows_tree;
+pub use growth::exceeds_allowance;
 pub use large_requests::LargeRequests;
 pub use memory::Memory;
 pub use sessions::SessionAdmission;

@@ -6,6 +6,7 @@ use crate::frontend::protocol::is_update;
 use crate::histogram::Histogram;
 use crate::ids::{Instant, Zxid};
 use crate::jute::{OpCode, PREFIX_LEN};
+use crate::tree::Tree;
 use crate::watch::EventType;
 use core::net::SocketAddr;
 use std::collections::BTreeMap;
@@ -29,9 +30,9 @@ fn is_traffic(op: OpCode, body: &[u8]) -> bool {
 }
 
 impl Counters {
-    pub fn count_request(&mut self, op: OpCode, body: &[u8]) {
+    pub fn count_request(&mut self, op: OpCode, body: &[u8], tree: &Tree) {
         self.measures.requests.count(op);
-        self.sampler.request(op, body);
+        self.sampler.request(op, body, tree);
         self.has_traffic = self.has_traffic || is_traffic(op, body);
     }
 

@@ -1,18 +1,22 @@
-//! Finds the most requested paths by sampling.
+//! Finds the most requested paths, and counts the requests of namespaces, by sampling.
 //!
 //! Frequent paths are kept in a table of fixed size. When it is full, a new path replaces the rarest and inherits its
 //! rank, since it may have been as frequent before (the space-saving algorithm of Metwally, Agrawal and El Abbadi, ICDT
 //! 2005).
 
-use crate::frontend::protocol::{is_update, path_of};
+use crate::frontend::protocol::{first_path_of, is_update};
 use crate::ids::Instant;
 use crate::jute::OpCode;
+use crate::tree::Tree;
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 /// One request in this many is sampled.
 pub const SAMPLE: u32 = 32;
 /// Maximum number of paths in the table.
 const ENTRIES: usize = 128;
+/// Maximum number of namespaces whose requests are counted.
+const NAMESPACES: usize = 1024;
 /// Length of a counting period. The previous period is kept.
 const PERIOD: Duration = Duration::from_secs(10);
 
@@ -114,26 +118,77 @@ impl HotPaths {
     }
 }
 
+/// Estimated requests of a namespace: reads, then writes.
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
+pub struct NamespaceRequests {
+    pub total: [u64; 2],
+    pub per_second: [f64; 2],
+}
+
+impl NamespaceRequests {
+    pub fn merge(&mut self, other: &NamespaceRequests) {
+        self.total = [0, 1].map(|kind| self.total[kind] + other.total[kind]);
+        self.per_second = [0, 1].map(|kind| self.per_second[kind] + other.per_second[kind]);
+    }
+}
+
+/// Reads and writes of a namespace: in all, in the current period, and in the last one.
+#[derive(Debug, Default)]
+struct NamespaceCounts {
+    total: [u64; 2],
+    current: [u64; 2],
+    last: [u64; 2],
+}
+
 /// Samples of the current period and of the last one.
 #[derive(Debug, Default)]
 pub struct Sampler {
     /// Requests until the next sample.
     skip: u32,
+    /// Samples so far.
+    count: u32,
     since: Instant,
     current: HotPaths,
     last: HotPaths,
+    namespaces: BTreeMap<Box<str>, NamespaceCounts>,
 }
 
 impl Sampler {
-    pub fn request(&mut self, op: OpCode, body: &[u8]) {
-        if self.skip > 0 {
-            self.skip -= 1;
-            return;
+    #[inline]
+    pub fn request(&mut self, op: OpCode, body: &[u8], tree: &Tree) {
+        match self.skip.checked_sub(1) {
+            Some(skip) => self.skip = skip,
+            None => self.sample(op, body, tree),
         }
-        self.skip = SAMPLE - 1;
-        if let Some(path) = path_of(op, body) {
-            self.current.offer(path, is_update(op.wire()));
+    }
+
+    fn sample(&mut self, op: OpCode, body: &[u8], tree: &Tree) {
+        // One request of each `SAMPLE` is taken, at a varying position. A fixed one would always hit the same request of
+        // a client's loop.
+        let position = |count: u32| count.wrapping_mul(0x9E37_79B9) >> (u32::BITS - SAMPLE.ilog2());
+        let next = self.count.wrapping_add(1);
+        (self.skip, self.count) = (SAMPLE - 1 - position(self.count) + position(next), next);
+        let Some(path) = first_path_of(op, body) else { return };
+        let writes = is_update(op.wire());
+        self.current.offer(path, writes);
+        let Some(namespace) = tree.namespace_of_request(path) else { return };
+        let counts = match self.namespaces.get_mut(namespace) {
+            Some(counts) => counts,
+            None => self.add_namespace(namespace),
+        };
+        counts.total[usize::from(writes)] += u64::from(SAMPLE);
+        counts.current[usize::from(writes)] += u64::from(SAMPLE);
+    }
+
+    /// Adds a namespace. A full table first loses its less busy half, whose counters restart.
+    fn add_namespace(&mut self, namespace: &str) -> &mut NamespaceCounts {
+        if self.namespaces.len() == NAMESPACES {
+            let rank = |counts: &NamespaceCounts| counts.total[0] + counts.total[1];
+            let mut ranks: Vec<u64> = self.namespaces.values().map(rank).collect();
+            let median = *ranks.select_nth_unstable(NAMESPACES / 2).1;
+            self.namespaces.retain(|_, counts| rank(counts) > median);
         }
+        self.namespaces.entry(namespace.into()).or_default()
     }
 
     pub fn tick(&mut self, now: Instant) {
@@ -141,6 +196,7 @@ impl Sampler {
         if period >= PERIOD {
             self.current.period = period;
             self.last = core::mem::take(&mut self.current);
+            self.namespaces.values_mut().for_each(|counts| counts.last = core::mem::take(&mut counts.current));
             self.since = now;
         }
     }
@@ -151,6 +207,17 @@ impl Sampler {
             return HotPaths { period: now.since(self.since), ..self.current.clone() };
         }
         self.last.clone()
+    }
+
+    /// Returns the requests of a namespace, with their rates in the same period as [`Sampler::seen`].
+    pub fn requests_of(&self, namespace: &str, now: Instant) -> NamespaceRequests {
+        let Some(counts) = self.namespaces.get(namespace) else { return NamespaceRequests::default() };
+        let (recent, period) = match self.last.period.is_zero() {
+            true => (counts.current, now.since(self.since)),
+            false => (counts.last, self.last.period),
+        };
+        let seconds = period.as_secs_f64().max(1.0);
+        NamespaceRequests { total: counts.total, per_second: recent.map(|requests| requests as f64 / seconds) }
     }
 }
 
@@ -197,21 +264,29 @@ mod tests {
     fn sampler_records_every_nth_request() {
         let mut sampler = Sampler::default();
         for n in 0..64 * SAMPLE {
-            sampler.request(if n < 60 * SAMPLE { OpCode::GetData } else { OpCode::SetData }, &body("/a"));
+            sampler.request(if n < 60 * SAMPLE { OpCode::GetData } else { OpCode::SetData }, &body("/a"), &Tree::new());
         }
         let seen = sampler.seen(Instant(1)).hottest();
         assert_eq!((seen[0].reads, seen[0].writes), (60, 4));
     }
 
     #[test]
+    fn each_request_of_a_loop_is_sampled_about_equally() {
+        let (mut sampler, tree) = (Sampler::default(), Tree::new());
+        (0..400 * SAMPLE).for_each(|n| sampler.request(OpCode::GetData, &body(&format!("/{}", n % 4)), &tree));
+        let seen = sampler.seen(Instant(1)).hottest();
+        assert!(seen.iter().all(|path| (90..=110).contains(&path.reads)), "{seen:?}");
+    }
+
+    #[test]
     fn sampler_reports_the_last_complete_period() {
         let mut sampler = Sampler::default();
-        sampler.request(OpCode::GetData, &body("/a"));
-        (1..SAMPLE).for_each(|_| sampler.request(OpCode::GetData, &body("/skipped")));
+        sampler.request(OpCode::GetData, &body("/a"), &Tree::new());
+        (1..SAMPLE).for_each(|_| sampler.request(OpCode::GetData, &body("/skipped"), &Tree::new()));
         let early = sampler.seen(Instant(1_000_000_000));
         assert_eq!((early.period, early.hottest().len()), (Duration::from_secs(1), 1));
         sampler.tick(Instant(10_000_000_000));
-        sampler.request(OpCode::GetData, &body("/b"));
+        sampler.request(OpCode::GetData, &body("/b"), &Tree::new());
         let seen = sampler.seen(Instant(11_000_000_000));
         assert_eq!((seen.period, &*seen.hottest()[0].path), (PERIOD, "/a"));
     }

@@ -9,7 +9,7 @@ mod usage;
 
 pub use audit::{Audit, AuditOutcome, AuditRecord};
 pub use counters::{ClientAhead, Counters, FrontendMeasures, FrontendStats, LimitCounts, Requests};
-pub use hot_paths::{HotPath, HotPaths, SAMPLE};
+pub use hot_paths::{HotPath, HotPaths, NamespaceRequests, SAMPLE};
 pub use notices::{AuthFailure, Notices, REASON_BYTES, SlowRequest};
 pub use statistics::{Answered, ConnInfo, Latency, ResponseSize, Traffic};
 pub use usage::{AddressUsage, Addresses};

@@ -81,6 +81,16 @@ pub fn has_variable_cost(op: OpCode) -> bool {
     matches!(op, OpCode::GetData | OpCode::GetAcl | OpCode::WhoAmI) || is_bulk_read(op) && !restores_watches(op)
 }
 
+/// Returns the path of a request, or of the first operation of a multi.
+pub fn first_path_of(op: OpCode, body: &[u8]) -> Option<&str> {
+    /// An operation's opcode, end flag and error code, which its path follows.
+    const OPERATION_HEADER: usize = 9;
+    match op {
+        OpCode::Multi | OpCode::MultiRead => path_of(OpCode::Exists, body.get(OPERATION_HEADER..)?),
+        _ => path_of(op, body),
+    }
+}
+
 pub fn path_of(op: OpCode, body: &[u8]) -> Option<&str> {
     let has_path = matches!(
         op,

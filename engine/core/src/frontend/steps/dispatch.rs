@@ -4,7 +4,7 @@ use super::Frontend;
 use crate::error_code::ErrorCode;
 use crate::exchange::{ACT_FOR, END_SERVICE, FrontendRequest, Inbox, RESTORE, Request, hash_of_path};
 use crate::frame::MAX_LEN;
-use crate::frontend::admission::grows_tree;
+use crate::frontend::admission::exceeds_allowance;
 use crate::frontend::connection::{DeferredRead, Pending, SessionKind, Submission};
 use crate::frontend::protocol::{
     Dialect, Operation, asks_for_extensions, is_local_read, namespaces, reply_cost, request_cost,
@@ -12,6 +12,7 @@ use crate::frontend::protocol::{
 use crate::frontend::reads::Read;
 use crate::ids::{ConnId, Instant};
 use crate::jute::{self, OpCode, ReplyFrame, RequestHeader};
+use crate::memory::Pressure;
 use crate::shared_bytes::Shareable;
 use crate::tree::{Tree, View};
 use crate::work::{self, Work};
@@ -56,7 +57,7 @@ impl Frontend {
     fn dispatch_known(&mut self, id: ConnId, op: OpCode, request: &Incoming<'_>, tree: &Tree) {
         let (conn, xid, body) = (&self.conns[id], request.header.xid, request.body);
         let (is_read_only, dialect) = (conn.session.kind() == SessionKind::ReadOnly, conn.handshake.dialect());
-        self.counters.count_request(op, body);
+        self.counters.count_request(op, body, tree);
         match op {
             OpCode::Auth => self.auth(id, xid, body),
             OpCode::Sasl => self.sasl(id, xid, body),
@@ -90,9 +91,14 @@ impl Frontend {
         }
     }
 
-    fn has_memory_for_write(&self, id: ConnId, op: OpCode, body: &[u8], tree: &Tree) -> bool {
-        let grows = || grows_tree(op.wire(), body, self.conns[id].client.identities(), self.config.skip_acl, tree);
-        (op != OpCode::Multi || self.memory.allows_multi(body)) && !(self.memory.is_short() && grows())
+    fn has_memory_for_write(&mut self, id: ConnId, op: OpCode, body: &[u8], tree: &Tree) -> bool {
+        if op == OpCode::Multi && !self.memory.allows_multi(body) {
+            return false;
+        }
+        self.allowances.pressure() == Pressure::None || {
+            let auth = self.conns[id].client.identities();
+            !exceeds_allowance((op.wire(), body), auth, self.config.skip_acl, tree, &mut self.allowances)
+        }
     }
 
     fn read_or_defer(&mut self, id: ConnId, op: OpCode, request: &Incoming<'_>, tree: &Tree) {

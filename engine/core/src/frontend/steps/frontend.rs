@@ -1,5 +1,6 @@
 //! The parts of a frontend, its settings that change at run time, and the rules that hold between the parts.
 
+use crate::allowances::Allowances;
 use crate::exchange::Inbox;
 use crate::frontend::admission::{LargeRequests, Memory, SessionAdmission};
 use crate::frontend::config::{FrontendConfig, Limits};
@@ -10,7 +11,7 @@ use crate::frontend::reads::{ListingCache, LongReads};
 use crate::frontend::scheduling::{Congestion, HeldReads, Scheduler, WriteWindow};
 use crate::ids::{ConnId, Instant};
 use crate::invariant::{Violation, require};
-use crate::memory::Budgets;
+use crate::memory::{Budgets, Pressure};
 use crate::sasl::Sasl;
 use crate::watch::{WatchFilter, WatchTable};
 use std::collections::BTreeMap;
@@ -36,6 +37,7 @@ pub struct Frontend {
     pub(super) overtaking: BTreeMap<u32, ConnId>,
 
     pub(super) memory: Memory,
+    pub(super) allowances: Allowances,
     pub(super) sessions: SessionAdmission,
     pub(super) large_requests: LargeRequests,
 
@@ -69,6 +71,7 @@ impl Frontend {
             to_replica: Inbox::new(),
             answered: Vec::new(),
             overtaking: BTreeMap::new(),
+            allowances: Allowances::default(),
             sessions: SessionAdmission::default(),
             large_requests: LargeRequests::default(),
             scheduler: Scheduler::new(config.iteration_work),
@@ -128,10 +131,13 @@ impl Frontend {
         self.memory.set_usual_input(bytes);
     }
 
-    /// Sets whether there is memory pressure. While there is, new clients get no session, and writes that enlarge the
-    /// tree are rejected.
-    pub fn set_memory_short(&mut self, is_short: bool) {
-        self.memory.set_short(is_short);
+    pub fn set_memory_pressure(&mut self, pressure: Pressure) {
+        self.allowances.set_pressure(pressure);
+    }
+
+    /// Returns the paths that have used up their allowance under memory pressure since the last call.
+    pub fn take_exhausted_paths(&mut self) -> Vec<String> {
+        self.allowances.take_exhausted()
     }
 
     /// Sets whether memory is nearly used up. While it is, connections get no more watches, and only a few identities.

@@ -6,6 +6,7 @@ use crate::frontend::connection::{Handshake, Phase, Session, SessionKind};
 use crate::frontend::monitoring::{Answered, ClientAhead};
 use crate::ids::{ConnId, SessionId, Zxid};
 use crate::jute::{ConnectRequest, OpCode};
+use crate::memory::Pressure;
 use crate::tree::Tree;
 use crate::work;
 
@@ -51,7 +52,7 @@ impl Frontend {
     /// Returns true if a client may get a new session now; counts the rejection if not.
     fn admits_session(&mut self, id: ConnId, tree: &Tree) -> bool {
         let conns = &self.conns;
-        let has_memory = !self.memory.is_short()
+        let has_memory = self.allowances.pressure() != Pressure::Severe
             || conns[id].client.is_operator() && self.sessions.take_reserved(id, |held| conns.contains(held));
         let fits = tree.session_count() < self.config.limits.sessions;
         self.counters.limits.sessions_refused_for_memory += u64::from(!has_memory);

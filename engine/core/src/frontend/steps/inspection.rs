@@ -5,7 +5,7 @@ use crate::acl::Id;
 use crate::error_code::ErrorCode;
 use crate::frontend::monitoring::{
     AddressUsage, AuditRecord, AuthFailure, ConnInfo, FrontendMeasures, FrontendStats, HotPaths, LimitCounts,
-    SlowRequest, Traffic,
+    NamespaceRequests, SlowRequest, Traffic,
 };
 use crate::frontend::reads::{VisibleNode, clickhouse_features};
 use crate::ids::{ConnId, Instant, SessionId};
@@ -43,6 +43,10 @@ impl Frontend {
 
     pub fn hot_paths(&self, now: Instant) -> HotPaths {
         self.counters.sampler.seen(now)
+    }
+
+    pub fn namespace_requests(&self, namespace: &str) -> NamespaceRequests {
+        self.counters.sampler.requests_of(namespace, self.now)
     }
 
     /// Returns the usage of every address with a connection now or within the last minute, in the order of addresses.

@@ -146,9 +146,10 @@ impl Replica {
         }
         let header = self.header(iteration.wall, session, cxid, tag);
         let (prepare_config, znodes) = (self.config.prepare, self.config.txn_znodes);
-        let LeaderState { overlay, batch, .. } = self.leader();
+        let LeaderState { overlay, batch, .. } = self.role.leader_mut().expect("only a leader prepares");
         let mut prepare = Prepare::new(&prepare_config, &iteration.tree, overlay, header).splitting_above(znodes);
         (prepare.is_local_session, prepare.path_hash) = (is_local, path_hash);
+        prepare.limit_growth(&mut self.allowances);
         let written = prepare.write(&decoded, &auth, batch).map(|()| self.zab.proposed_next(header.zxid));
         if is_large {
             self.seal_before(0);

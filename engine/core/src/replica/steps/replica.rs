@@ -1,6 +1,7 @@
 //! The parts of a replica, and the order in which an iteration works on them.
 
 use super::startup::start;
+use crate::allowances::Allowances;
 use crate::defect::inject_bug;
 use crate::exchange::{ClientSink, Inbox};
 use crate::frame::FrameBatch;
@@ -48,6 +49,7 @@ pub struct Replica {
     /// True if the tree has had the digest of a leader or a quorum since it was loaded.
     pub(super) has_matched: bool,
     pub(super) has_log_space: bool,
+    pub(super) allowances: Allowances,
     /// True once the data was handed back to ZooKeeper: the ensemble has no clients any more.
     pub(super) is_handed_back: bool,
     pub(super) is_halted: bool,
@@ -90,6 +92,7 @@ impl Replica {
             digests: Digests::default(),
             has_matched: false,
             has_log_space: true,
+            allowances: Allowances::default(),
             is_handed_back: tree.get(ENDED_PATH).is_some(),
             is_halted: false,
             last_iteration_at: Instant::default(),
@@ -274,6 +277,11 @@ impl Replica {
         }
     }
 
+    /// Returns the paths that have used up their allowance under memory pressure since the last call.
+    pub fn take_exhausted_paths(&mut self) -> Vec<String> {
+        self.allowances.take_exhausted()
+    }
+
     fn input(&mut self, iteration: &mut Iteration<'_>, input: Input) {
         match input {
             Input::EpochsSaved(epochs) => self.zab.epochs_saved(epochs),
@@ -288,7 +296,8 @@ impl Replica {
                 self.zab.set_disk_space(has_space);
             }
             Input::LogSpaceLow(is_low) => self.zab.set_space_low(is_low),
-            Input::MemoryShort(short) => self.config.prepare.memory_short = short,
+            Input::MemoryPressure(pressure) => self.allowances.set_pressure(pressure),
+            Input::EnforceQuota(is_on) => self.config.prepare.enforce_quota = is_on,
             Input::Stalling(is_stalling) => self.zab.set_stalling(is_stalling),
             Input::Oracle { permits } => self.zab.set_oracle(permits),
             Input::SnapshotEnded => self.snapshots.ended(),

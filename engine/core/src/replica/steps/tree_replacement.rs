@@ -6,6 +6,7 @@ use super::Replica;
 use crate::defect::inject_bug;
 use crate::error_code::ErrorCode;
 use crate::ids::Zxid;
+use crate::memory::Pressure;
 use crate::replica::iteration::Iteration;
 use crate::replica::leader::{ReplacementRequest, TreeReplacement};
 use crate::tree::RestoreError;
@@ -39,7 +40,7 @@ impl Replica {
     }
 
     fn propose_restore(&mut self, iteration: &Iteration<'_>, wanted: &ReplacementRequest) -> Result<Zxid, ErrorCode> {
-        if self.config.prepare.memory_short {
+        if self.allowances.pressure() != Pressure::None {
             return Err(ErrorCode::ThrottledOp);
         }
         let zxid = self.zab.next_zxid().expect("the epoch has a zxid left");

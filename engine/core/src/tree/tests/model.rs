@@ -391,6 +391,7 @@ impl Story {
 /// Checks the state that callers cannot read.
 fn check_inside(tree: &Tree) {
     assert_eq!(tree.digest(), tree.recomputed_digest());
+    assert_eq!(tree.check_usage(), Ok(()));
     assert_eq!(tree.index.len(), tree.node_count() - 1);
     let mut acl_users = BTreeMap::new();
     let mut occupied = 0;

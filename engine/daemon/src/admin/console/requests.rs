@@ -1,5 +1,5 @@
-//! The console's requests view, across all servers: the busiest clients and paths, slow requests, rejections by limits,
-//! and recent changes.
+//! The console's requests view, across all servers: the busiest clients and paths, the largest namespaces, slow
+//! requests, rejections by limits, and recent changes.
 
 use super::call::AllResponses;
 use super::{ConsoleRequest, JsonResult};
@@ -32,6 +32,7 @@ pub(super) fn handle(call: &ConsoleRequest<'_>) -> JsonResult {
     // The other servers do not know the user, so they send whole paths and this server shortens them.
     let AllResponses { mut responses, is_complete } = call.query_all_servers(QueryKind::Requests { sees_all: true })?;
     redact_paths(call, &viewer, &mut responses)?;
+    let namespaces = merge_namespaces(call, &viewer, &mut responses)?;
 
     let mut paths: BTreeMap<String, Rates> = BTreeMap::new();
     let (mut slow, mut rejections, mut changes) = (Vec::new(), Vec::new(), Vec::new());
@@ -61,6 +62,7 @@ pub(super) fn handle(call: &ConsoleRequest<'_>) -> JsonResult {
         "isComplete": is_complete,
         "clients": clients.collect::<Vec<_>>(),
         "hot": hot.collect::<Vec<_>>(),
+        "namespaces": namespaces,
         "slowMs": call.context.server.live.current().settings.int(&keys::SLOW_REQUEST),
         "slow": newest(slow, "answered"),
         "refusals": rejections,
@@ -68,6 +70,28 @@ pub(super) fn handle(call: &ConsoleRequest<'_>) -> JsonResult {
         // Audit records name znodes and users, so only administrators may see them.
         "changes": viewer.sees_everything().then(|| newest(changes, "at")),
     }))
+}
+
+/// Adds up the request rates of the namespaces that the user may read. All servers have the same znodes.
+fn merge_namespaces(
+    call: &ConsoleRequest<'_>,
+    viewer: &Viewer,
+    responses: &mut [(u8, PeerResponse)],
+) -> Result<Vec<Value>, StatusError> {
+    let mut merged: Vec<Value> = Vec::new();
+    for entry in responses.iter_mut().flat_map(|(_, response)| response.namespaces.drain(..)).filter(Value::is_object) {
+        let Some(known) = merged.iter_mut().find(|known| known["path"] == entry["path"]) else {
+            merged.push(entry);
+            continue;
+        };
+        for rate in ["reads", "writes"] {
+            known[rate] = (known[rate].as_f64().unwrap_or(0.0) + entry[rate].as_f64().unwrap_or(0.0)).into();
+        }
+    }
+    let visible = viewer.filter(call.reader("console: namespaces"), merged, |viewer, tree, entry, budget| {
+        entry["path"].as_str().is_some_and(|path| viewer.sees_znode(tree, path, budget))
+    });
+    visible.ok_or(StatusError::Unresponsive)
 }
 
 /// Shortens each path in the responses to the prefix that the user may see.

@@ -24,7 +24,17 @@ impl Lane {
 
     /// Returns the lane of a request; `None` if [`super::Executors::query`] alone can serve it.
     pub(crate) fn for_request(needs: Needs, command: Option<AdminCommand>) -> Option<Lane> {
-        let Needs { connections, watches, watch_counts, sessions, directories, metrics, paths, root_acl: _ } = needs;
+        let Needs {
+            connections,
+            watches,
+            watch_counts,
+            sessions,
+            directories,
+            metrics,
+            paths,
+            namespaces,
+            root_acl: _,
+        } = needs;
         // A request with several needs takes the first lane that matches.
         let lanes = [
             (watches, Lane::Watches),
@@ -32,7 +42,7 @@ impl Lane {
             (connections, Lane::Connections),
             (watch_counts || command == Some(AdminCommand::Reset(Reset::Connections)), Lane::Counts),
             (directories, Lane::Directories),
-            (metrics || paths, Lane::Metrics),
+            (metrics || paths || namespaces, Lane::Metrics),
         ];
         lanes.into_iter().find_map(|(needed, lane)| needed.then_some(lane))
     }

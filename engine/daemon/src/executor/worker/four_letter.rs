@@ -22,6 +22,8 @@ use tokio::sync::mpsc;
 /// Log filters name this target, so it does not follow the path of the module.
 const LOG_TARGET: &str = "ringkeeper::executor::worker::words";
 
+/// Adds the table of namespaces to hotp. Without it, the response stays the one table that scripts expect.
+const USAGE_ARGUMENT: &[u8; 8] = b" --usage";
 /// Bytes of a response that are sent, and encrypted, at once.
 const CHUNK_BYTES: usize = 256 << 10;
 /// Timeout for one response of an executor.
@@ -36,8 +38,8 @@ const CONNECTION_POLL_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Clone, Copy)]
 struct Request {
     word: Word,
-    /// Argument of stmk.
-    trace_mask: u64,
+    /// The eight bytes after the word, for stmk and hotp.
+    argument: u64,
     whitelist: Whitelist,
     command: Option<AdminCommand>,
 }
@@ -46,8 +48,7 @@ impl Request {
     fn response(self, context: &ServerContext, server: Option<ServerStatus>) -> Vec<u8> {
         let reason = server.as_ref().filter(|server| !server.serves_reads).and_then(ServerStatus::why_not_serving);
         let server = server.filter(|server| server.serves_reads);
-        let mut text =
-            format_response(self.word, self.trace_mask, self.whitelist, &context.environment, server.as_ref());
+        let mut text = format_response(self.word, self.argument, self.whitelist, &context.environment, server.as_ref());
         // ZooKeeper's tools read only the first line, so an additional one is safe.
         if self.word == Word::Srvr
             && let Some(reason) = reason
@@ -61,12 +62,12 @@ impl Request {
 impl Worker {
     /// Runs the word's command, if it has one, collects the status, responds, and closes the connection. No command
     /// runs if the word is not whitelisted, or the server is stopping.
-    pub(super) async fn serve_word(self: Rc<Self>, conn: ConnId, name: [u8; 4], trace_mask: u64) {
+    pub(super) async fn serve_word(self: Rc<Self>, conn: ConnId, name: [u8; 4], argument: u64) {
         let Some(word) = Word::from_bytes(name) else { unreachable!("the sockets pass on only known commands") };
         let context = &self.context;
         let snapshot = (word == Word::Csnp).then_some(AdminCommand::TakeSnapshot);
         let command = Reset::for_word(word).map(AdminCommand::Reset).or(snapshot);
-        let request = Request { word, trace_mask, whitelist: context.live.current().words, command };
+        let request = Request { word, argument, whitelist: context.live.current().words, command };
         let mut last_chunk = if !request.whitelist.admits(word) || self.is_stopping.get() {
             request.response(context, None)
         } else if let Some(lane) = Lane::for_request(Needs::for_word(word), command) {
@@ -96,7 +97,8 @@ impl Worker {
         let executors = self.executors.clone();
         let build = move || {
             let bypasses_acls = request.whitelist.bypasses_acls(request.word);
-            let needs = Needs::for_word(request.word);
+            let namespaces = request.word == Word::Hotp && request.argument.to_be_bytes() == *USAGE_ARGUMENT;
+            let needs = Needs { namespaces, ..Needs::for_word(request.word) };
             let command = request.command;
             let status_request = StatusRequest { needs, command, bypasses_acls, timeout: EXECUTOR_TIMEOUT };
             let server = context.monitoring.collect(&context, &executors, status_request);

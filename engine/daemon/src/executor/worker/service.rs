@@ -65,10 +65,10 @@ impl Service for Worker {
     }
 
     fn on_four_letter_word(&self, conn: ConnId, word: [u8; 4], rest: &[u8]) {
-        // Only stmk has an argument: a trace mask.
-        let mask = rest.first_chunk::<8>().map_or(0, |mask| u64::from_be_bytes(*mask));
+        // Only stmk and hotp have an argument.
+        let argument = rest.first_chunk::<8>().map_or(0, |bytes| u64::from_be_bytes(*bytes));
         let worker = self.weak_self.upgrade().expect("the executor holds it while sockets are read");
-        spawn_local(worker.serve_word(conn, word, mask)).detach();
+        spawn_local(worker.serve_word(conn, word, argument)).detach();
     }
 
     fn on_activity(&self, conn: ConnId) {

@@ -3,8 +3,9 @@
 use super::Worker;
 use super::role::ClientState;
 use crate::reload::Measurement;
+use ringkeeper_config::keys;
 use ringkeeper_core::frontend::Frontend;
-use ringkeeper_core::memory::Budgets;
+use ringkeeper_core::memory::{Budgets, Pressure};
 use ringkeeper_core::replica::Input;
 use ringkeeper_net::{MemoryLimits, Sockets};
 use ringkeeper_node::{Clock as _, ReplicaLoop};
@@ -27,6 +28,14 @@ impl Worker {
             self.live.set_only_voter(replica.io.replica.is_only_voter());
             self.context.progress.set_loading(replica.io.load_progress());
         }
+        self.live.apply_changes(|current| {
+            if let Some(frontend) = event_loop.frontend() {
+                frontend.set_sasl(current.sasl.clone());
+            }
+            if let Some(replica) = event_loop.replica() {
+                replica.io.inputs.extend([Input::EnforceQuota(current.settings.is_on(&keys::ENFORCE_QUOTA))]);
+            }
+        });
         let memory = self.live.measure_memory();
         let pressure_change = self.live.take_pressure_change(&memory);
         if let Some(audit) = &self.context.audit {
@@ -44,7 +53,8 @@ impl Worker {
         }
         let oracle_change = self.live.take_oracle_change();
         if let Some(replica) = event_loop.replica() {
-            replica.io.inputs.extend(pressure_change.map(Input::MemoryShort));
+            replica.io.inputs.extend(pressure_change.map(Input::MemoryPressure));
+            self.live.report_exhausted(replica.io.replica.take_exhausted_paths());
             replica.io.inputs.extend(oracle_change.map(|permits| Input::Oracle { permits }));
             self.update_membership_files(replica);
         }
@@ -61,22 +71,21 @@ impl Worker {
         }
     }
 
-    /// Runs the periodic work of connections. `pressure_change` is `Some(true)` if memory pressure has begun since the
-    /// last tick, and `Some(false)` if it has ended.
+    /// Runs the periodic work of connections.
     fn tick_clients(
         &self,
         clients: &ClientState,
         frontend: &mut Frontend,
         memory: &Measurement,
-        pressure_change: Option<bool>,
+        pressure_change: Option<Pressure>,
     ) {
         let now = std::time::Instant::now();
         let sockets = clients.sockets();
-        self.live.apply_changes(|current| frontend.set_sasl(current.sasl.clone()));
         self.apply_limits(frontend, sockets, memory);
-        if let Some(is_under_pressure) = pressure_change {
-            frontend.set_memory_short(is_under_pressure);
+        if let Some(pressure) = pressure_change {
+            frontend.set_memory_pressure(pressure);
         }
+        self.live.report_exhausted(frontend.take_exhausted_paths());
         if let Some(knows) = self.live.take_leader_knows_clickhouse_change() {
             frontend.set_leader_knows_clickhouse(knows);
         }

@@ -1,13 +1,15 @@
-// View of the requests: the busiest clients and paths, slow and throttled requests, and recent changes.
+// View of the requests: the busiest clients and paths, the largest namespaces, slow and throttled requests, and recent
+// changes.
 
 import { h } from "./dom.js";
-import { count, millis, rate, time } from "./format.js";
+import { count, millis, rate, size, time } from "./format.js";
 import { read } from "./server.js";
 import { ensemble } from "./status.js";
 import { badge, callout, card, linkToNode, note, pageHead, table } from "./widgets.js";
 
 /** @typedef {{address: string, server: number, connections: number, load: number}} ClientLoad */
 /** @typedef {{path: string, reads: number, writes: number}} HotPath */
+/** @typedef {HotPath & {znodes: number, bytes: number}} Namespace */
 /** @typedef {{server: number, line: string}} Refusal */
 /**
  * @typedef {object} SlowRequest
@@ -71,6 +73,21 @@ function describePaths(paths) {
   return card("Hot paths", h("small", {}, "One request in 32 is sampled"), content);
 }
 
+/** @param {Namespace[]} namespaces */
+function describeNamespaces(namespaces) {
+  /** @type {import("./widgets.js").Column<Namespace>[]} */
+  const columns = [
+    { name: "Path", class: "wide", cell: ({ path }) => linkToNode(path) },
+    { name: "Znodes", class: "number", cell: ({ znodes }) => count(znodes) },
+    { name: "Size", class: "number", cell: ({ bytes }) => size(bytes) },
+    { name: "Reads/s", class: "number", cell: ({ reads }) => rate(reads) },
+    { name: "Writes/s", class: "number", cell: ({ writes }) => rate(writes) },
+  ];
+  const rows = table(namespaces.slice(0, 20), columns, { key: ({ path }) => path });
+  const content = namespaces.length === 0 ? note("None that you may read.") : rows;
+  return card("Largest top-level znodes", h("small", {}, "With all znodes below them"), content);
+}
+
 /**
  * @param {SlowRequest[]} requests
  * @param {number} thresholdMs
@@ -123,10 +140,11 @@ export function requestsView() {
   /** @type {import("./dom.js").Child} */
   let content = null;
   const refresh = async () => {
-    const { isComplete, clients, hot, slowMs, slow, refusals, hasAudit, changes } = await read("requests");
+    const { isComplete, clients, hot, namespaces, slowMs, slow, refusals, hasAudit, changes } = await read("requests");
     const side = h("div", { class: "stack" }, describeClients(clients), describeThrottled(refusals));
     content = [
       !isComplete && callout("warn", "Some servers did not report, so their clients' requests are missing."),
+      describeNamespaces(namespaces),
       h("div", { class: "columns" }, describePaths(hot), side),
       describeSlow(slow, slowMs),
       describeChanges(changes, hasAudit),

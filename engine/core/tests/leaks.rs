@@ -1,0 +1,130 @@
+//! Under memory pressure, a leak is rejected while other applications keep working.
+
+use crate::support::{Server, create, delete, list, path_of, set};
+use ringkeeper_core::error_code::ErrorCode;
+use ringkeeper_core::frontend::SAMPLE;
+use ringkeeper_core::ids::ConnId;
+use ringkeeper_core::jute::{MultiOp, Request};
+use ringkeeper_core::memory::Pressure;
+use ringkeeper_core::replica::Input;
+use ringkeeper_core::tree::NamespaceCursor;
+use ringkeeper_core::work::Budget;
+
+const ALLOWANCE: usize = 10_000;
+const THROTTLED: i32 = ErrorCode::ThrottledOp.wire();
+
+/// Runs a test twice: with pressure only at the client's server, and only at the leader.
+fn under_pressure(test: impl Fn(&mut Server, ConnId)) {
+    for at_leader in [false, true] {
+        let mut server = Server::start();
+        let client = server.client();
+        server.create_all(client, ["/leak", "/leak/a", "/leak/b", "/other"].map(String::from), 0);
+        let pressure = Pressure::Moderate { allowance: ALLOWANCE as u64 };
+        match at_leader {
+            true => server.input(Input::MemoryPressure(pressure)),
+            false => server.frontend.set_memory_pressure(pressure),
+        }
+        test(&mut server, client);
+        assert_eq!(server.tree.check_usage(), Ok(()));
+    }
+}
+
+/// Repeats a write until it is rejected, which must be after about one allowance. Returns the reported paths.
+fn leak(server: &mut Server, mut write: impl FnMut(&mut Server, usize) -> Result<Vec<u8>, i32>) -> Vec<String> {
+    let before = server.tree.approximate_memory();
+    assert_eq!((0..1_000).find_map(|round| write(server, round).err()), Some(THROTTLED));
+    let grown = (server.tree.approximate_memory() - before) as usize;
+    assert!((ALLOWANCE..ALLOWANCE + 1_000).contains(&grown), "{grown}");
+    [server.frontend.take_exhausted_paths(), server.replica.take_exhausted_paths()].concat()
+}
+
+/// A new session takes more locks than would fit into an allowance.
+fn take_locks(server: &mut Server, parent: &str) {
+    let client = server.client_from([10, 0, 0, 7]);
+    for _ in 0..200 {
+        let lock = path_of(&server.call(client, &create(&format!("{parent}/lock-"), b"", 3)).unwrap());
+        server.call(client, &delete(&lock, -1)).unwrap();
+    }
+}
+
+#[test]
+fn a_leak_of_znodes_stops_only_its_namespace() {
+    for (prefix, flags, blamed) in [("/leak/n-", 2, "/leak"), ("/leak/a/n-", 3, "/leak"), ("/n-", 2, "/")] {
+        under_pressure(|server, client| {
+            take_locks(server, "/other");
+            assert_eq!(leak(server, |server, _| server.call(client, &create(prefix, b"", flags))), [blamed]);
+            assert_eq!(server.call(client, &create("/other", b"", 0)), Err(ErrorCode::NodeExists.wire()));
+            take_locks(server, "/other");
+        });
+    }
+}
+
+#[test]
+fn a_growing_value_is_stopped_until_it_shrinks() {
+    under_pressure(|server, client| {
+        let grow = |server: &mut Server, round| server.call(client, &set("/leak/a", &vec![0; 100 * round], -1));
+        assert_eq!(leak(server, grow), ["/leak"]);
+        server.call(client, &set("/leak/a", &[0; ALLOWANCE - 1], -1)).unwrap();
+        server.call(client, &set("/leak/b", &[0; 5 * ALLOWANCE], -1)).expect("one byte of the allowance remains");
+    });
+}
+
+#[test]
+fn new_top_level_znodes_share_the_allowance_of_the_root() {
+    under_pressure(|server, client| {
+        let run_job = |server: &mut Server, job| {
+            server.call(client, &create(&format!("/job-{job}"), b"", 0))?;
+            server.call(client, &create(&format!("/job-{job}/state"), &[0; 500], 0))
+        };
+        assert_eq!(leak(server, run_job), ["/"]);
+        take_locks(server, "/other");
+        (0..3).for_each(|job| _ = server.call(client, &delete(&format!("/job-{job}/state"), -1)).unwrap());
+        take_locks(server, "/job-0");
+    });
+}
+
+#[test]
+fn a_quota_on_either_application_separates_them_within_a_namespace() {
+    for (quota, blamed) in [("/leak/a", "/leak/a"), ("/leak/b", "/leak")] {
+        under_pressure(|server, client| {
+            let znodes =
+                ["/leak".into(), quota.into(), format!("{quota}/zookeeper_limits"), format!("{quota}/zookeeper_stats")];
+            for path in znodes {
+                server.call(client, &create(&format!("/zookeeper/quota{path}"), b"count=5,bytes=-1", 0)).unwrap();
+            }
+            take_locks(server, "/leak/b");
+            assert_eq!(leak(server, |server, _| server.call(client, &create("/leak/a/n-", b"", 2))), [blamed]);
+            take_locks(server, "/leak/b");
+        });
+    }
+}
+
+#[test]
+fn the_largest_namespaces_are_found_in_slices() {
+    let mut server = Server::start();
+    let client = server.client();
+    server.create_all(client, (1..=150).flat_map(|n| [format!("/{n}"), format!("/{n}/{}", "x".repeat(100 * n))]), 0);
+    let (mut next, mut listed) = (Some(NamespaceCursor::default()), Vec::new());
+    while let Some(cursor) = next {
+        let slice = server.tree.list_namespaces(cursor, &mut Budget::new(1));
+        listed.extend(slice.entries.into_iter().map(|(path, usage)| (path, usage.znodes)));
+        next = slice.next;
+    }
+    let expected = [("/".to_owned(), 152)].into_iter().chain((52..=150).rev().map(|n| (format!("/{n}"), 1)));
+    assert_eq!(listed, expected.collect::<Vec<_>>());
+}
+
+#[test]
+fn multis_count_for_their_namespace_and_as_hot_paths() {
+    let mut server = Server::start();
+    let client = server.client();
+    server.create_all(client, ["/app", "/app/a"].map(String::from), 0);
+    for path in ["/app/a", "/missing/a"] {
+        let ops = [MultiOp::Check { path: path.into(), version: -1 }];
+        (0..3 * SAMPLE).for_each(|_| _ = server.call(client, &Request::Multi(list(&ops))));
+    }
+    let totals = ["/app", "/missing"].map(|path| server.frontend.namespace_requests(path).total);
+    assert_eq!(totals, [[0, u64::from(3 * SAMPLE)], [0, 0]]);
+    let hottest = server.frontend.hot_paths(server.now).hottest().remove(0);
+    assert_eq!((&*hottest.path, hottest.writes), ("/app/a", 3));
+}
