@@ -137,7 +137,11 @@ def test_short_routines_keep_an_ensemble_secured(cluster: dict[str, Host]) -> No
 def test_all_routines(cluster: dict[str, Host], is_secured: bool, package: Path, old_package: Path) -> None:
     operator = Operator(cluster, is_secured)
     operator.configure()
-    operator.step(*blocks(DEPLOY, "5. Check the hosts"), blocks(DEPLOY, "6. Start")[0], *operator.security("Set ACLs"))
+    operator.step(*blocks(DEPLOY, "5. Check the hosts"))
+    # One member of the last release keeps the new ensemble at a format level that permits the downgrade below.
+    cluster["zk3"].write("old.deb", old_package.read_bytes())
+    cluster["zk3"].run("dpkg --force-confold --install old.deb")
+    operator.step(blocks(DEPLOY, "6. Start")[0], *operator.security("Set ACLs"))
     operator.look()
 
     operator.step(*operator.security("Downgrade"))

@@ -39,7 +39,14 @@ fn headers_are_frozen() {
         now += &hex(&format!("batch, {kind:?}"), &bytes);
     }
     for origin in [Origin::Local, Origin::Installed] {
-        let head = SnapshotHead { zxid, digest: 0x5566, nodes: 11, sessions: 12, wall: WallMs(1_700_000_000_123) };
+        let head = SnapshotHead {
+            zxid,
+            digest: 0x5566,
+            nodes: 11,
+            sessions: 12,
+            wall: WallMs(1_700_000_000_123),
+            version: Default::default(),
+        };
         now += &hex(&format!("snapshot, {origin:?}"), &FileHead { head, origin, log_batch: 13 }.encode());
     }
     for codec in [Codec::Raw, Codec::Zstd, Codec::End] {

@@ -8,7 +8,7 @@
 //! odd length, which no head of consensus has: see [`Traffic`].
 
 use crate::frame::{Fingerprint, FrameBatch, FrameBuf};
-use crate::ids::{Epoch, ServerId, Zxid};
+use crate::ids::{Epoch, ServerId, SnapshotVersion, Zxid};
 use crate::shared_bytes::{Payload, SharedBytes};
 use crate::voters::{ServerSet, VoterSet, VoterSets};
 use crate::zab::{
@@ -189,7 +189,9 @@ fn head(message: &Message) -> Head {
             let (start, zxid, state) = match start {
                 SyncStart::Diff => (0, Zxid::ZERO, (0, 0, 0)),
                 SyncStart::Trunc(to) => (1, to, (0, 0, 0)),
-                SyncStart::Snap(StateHead { zxid, digest, nodes, sessions }) => (2, zxid, (digest, nodes, sessions)),
+                SyncStart::Snap(StateHead { zxid, digest, nodes, sessions, version }) => {
+                    (1 + version as u8, zxid, (digest, nodes, sessions))
+                }
             };
             Head::Sync { epoch, ensemble, start, zxid, state }
         }
@@ -372,7 +374,8 @@ pub fn decode(head: &[u8], tail: Option<FrameBuf>) -> Result<Message, BadMessage
             let start = match start {
                 0 => SyncStart::Diff,
                 1 => SyncStart::Trunc(zxid),
-                2 => SyncStart::Snap(StateHead { zxid, digest, nodes, sessions }),
+                2 => SyncStart::Snap(StateHead { zxid, digest, nodes, sessions, version: SnapshotVersion::V1 }),
+                3 => SyncStart::Snap(StateHead { zxid, digest, nodes, sessions, version: SnapshotVersion::V2 }),
                 _ => return Err(BadMessage::Head),
             };
             Message::Sync { epoch, ensemble, start }
@@ -456,7 +459,13 @@ mod tests {
             Message::AckEpoch { epoch, fresh: true, current: Epoch(6), last: through },
             sync(SyncStart::Diff),
             sync(SyncStart::Trunc(through)),
-            sync(SyncStart::Snap(StateHead { zxid: through, digest: 1, nodes: 2, sessions: 3 })),
+            sync(SyncStart::Snap(StateHead {
+                zxid: through,
+                digest: 1,
+                nodes: 2,
+                sessions: 3,
+                version: SnapshotVersion::V1,
+            })),
             Message::SnapChunk { epoch, chunk: SnapshotChunk::state([1, 2, 3].into(), true) },
             Message::SnapChunk { epoch, chunk: SnapshotChunk { bytes: [4].into(), last: false, file_bytes: Some(9) } },
             Message::SnapTaken { epoch, bytes: 5 },

@@ -134,14 +134,18 @@ impl Pair {
         pair
     }
 
-    fn set_peers_upgraded(&mut self, can_finalize: bool) {
+    fn set_peers_upgraded(&mut self, is_upgraded: bool) {
+        self.set_peers_level(is_upgraded.into());
+    }
+
+    fn set_peers_level(&mut self, format_level: u32) {
         for (server, other) in self.servers.iter_mut().zip([2, 1]) {
             server.input(Input::LinkTraits(
                 ServerId(other),
                 LinkTraits {
-                    can_finalize,
+                    format_level,
                     takes_files: true,
-                    compares_data: can_finalize,
+                    compares_data: format_level > 0,
                     is_at_listed_address: true,
                     is_inbound: false,
                 },
@@ -229,6 +233,6 @@ fn an_ensemble_that_grows_from_a_standalone_takeover_does_not_finalize_itself() 
         unite(&mut servers);
         let mut pair = Pair { servers, leader: 0, follower: 1 };
         pair.set_peers_upgraded(true);
-        assert_eq!(pair.servers[0].tree.admissions().is_finalized(), finalizes);
+        assert_eq!(pair.servers[0].tree.admissions().was_finalized(), finalizes);
     }
 }

@@ -59,6 +59,7 @@ impl ReplicaIo {
             nodes: head.nodes,
             sessions: head.sessions,
             wall: clock.wall(),
+            version: head.version,
         };
         self.log().check_snapshots_with(Some(verify_state));
         inject_bug!(self.replica.defects(), OwnSnapshotNotVerified => self.log().check_snapshots_with(None));

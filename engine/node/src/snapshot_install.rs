@@ -147,14 +147,14 @@ impl ReplicaIo {
 
     /// Prepares to receive a full snapshot from the leader.
     pub(crate) fn begin_install(&mut self, head: StateHead, tree: &mut Tree, clock: &dyn Clock) {
-        let StateHead { zxid, digest, nodes, sessions } = head;
+        let StateHead { zxid, digest, nodes, sessions, version } = head;
         tracing::info!(%zxid, nodes, "receiving a snapshot from the leader");
         // A snapshot of a state that will be replaced is of no use, except to free the space of its log.
         if !self.lacks_space_to_install() {
             self.log().abort_snapshot();
             tree.snapshot_abort();
         }
-        let head = SnapshotHead { zxid, digest, nodes, sessions, wall: clock.wall() };
+        let head = SnapshotHead { zxid, digest, nodes, sessions, version, wall: clock.wall() };
         let step = Step::Receiving { chunks: VecDeque::new(), is_writing: false };
         let may_load_early = tree.is_unwritten();
         let began_at = self.now;

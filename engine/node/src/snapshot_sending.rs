@@ -252,8 +252,9 @@ impl ReplicaIo {
         };
         if !transfer.is_announced {
             transfer.is_announced = true;
-            let SnapshotHead { zxid, digest, nodes, sessions, .. } = head;
-            if !self.replica.begin_snapshot_transfer(transfer.to, StateHead { zxid, digest, nodes, sessions }) {
+            let SnapshotHead { zxid, digest, nodes, sessions, version, .. } = head;
+            if !self.replica.begin_snapshot_transfer(transfer.to, StateHead { zxid, digest, nodes, sessions, version })
+            {
                 return false;
             }
             tracing::info!(learner, %zxid, nodes, "sending a snapshot to the learner");

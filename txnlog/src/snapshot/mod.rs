@@ -16,15 +16,14 @@ pub use writer::SnapshotWriter;
 pub(crate) use writer::mark_as_installed;
 
 use crate::error::{Corruption, OpenError};
-use crate::format::{BLOCK, BlockBuf, check_header, header_block, parse_numbered_name, u64_at};
-use ringkeeper_protocol::ids::{WallMs, Zxid};
+use crate::format::{BLOCK, BlockBuf, check_header, header_block, header_field, parse_numbered_name, u64_at};
+use ringkeeper_protocol::ids::{SnapshotVersion, WallMs, Zxid};
 use std::ops::Range;
 
 /// Maximum bytes of state in one block. A file that claims more is corrupt.
 pub const MAX_BLOCK: usize = 16 << 20;
 
 const MAGIC: &[u8; 8] = b"RK-SNAPS";
-const VERSION: u32 = 1;
 
 // Layout of the file header, after the part that all file types share.
 const ZXID_FIELD: Range<usize> = 16..24;
@@ -45,6 +44,7 @@ pub struct SnapshotHead {
     pub sessions: u64,
     /// Wall-clock timestamp of the snapshot.
     pub wall: WallMs,
+    pub version: SnapshotVersion,
 }
 
 /// Where a snapshot came from.
@@ -81,8 +81,8 @@ pub fn snapshot_zxid(name: &str) -> Option<Zxid> {
 
 impl FileHead {
     pub(crate) fn encode(&self) -> BlockBuf {
-        header_block(MAGIC, VERSION, BLOCK, |block| {
-            let SnapshotHead { zxid, digest, nodes, sessions, wall } = self.head;
+        header_block(MAGIC, self.head.version as u32, BLOCK, |block| {
+            let SnapshotHead { zxid, digest, nodes, sessions, wall, version: _ } = self.head;
             block[ZXID_FIELD].copy_from_slice(&zxid.0.to_le_bytes());
             block[DIGEST_FIELD].copy_from_slice(&digest.to_le_bytes());
             block[NODES_FIELD].copy_from_slice(&nodes.to_le_bytes());
@@ -94,13 +94,16 @@ impl FileHead {
     }
 
     pub(crate) fn parse(block: &[u8], name: &str) -> Result<FileHead, OpenError> {
-        check_header(block, MAGIC, VERSION, name, "the snapshot's header fails its checksum")?;
+        let is_first = block.get(header_field::VERSION) == Some(&1u32.to_le_bytes());
+        let version = if is_first { SnapshotVersion::V1 } else { SnapshotVersion::V2 };
+        check_header(block, MAGIC, version as u32, name, "the snapshot's header fails its checksum")?;
         let head = SnapshotHead {
             zxid: Zxid(u64_at(block, ZXID_FIELD.start)),
             digest: u64_at(block, DIGEST_FIELD.start),
             nodes: u64_at(block, NODES_FIELD.start),
             sessions: u64_at(block, SESSIONS_FIELD.start),
             wall: WallMs(u64_at(block, WALL_FIELD.start) as i64),
+            version,
         };
         if snapshot_zxid(name.trim_end_matches(".tmp")) != Some(head.zxid) {
             let description = "the snapshot's zxid does not match its file name";

@@ -121,7 +121,14 @@ mod tests {
         let state: Vec<u8> =
             (0..1_u32 << 20).flat_map(|n| n.wrapping_mul(crc32c::crc32c(&n.to_le_bytes())).to_le_bytes()).collect();
         let disk = Arc::new(SimDisk::new(0));
-        let head = SnapshotHead { zxid: Zxid::ZERO, digest: 0, nodes: 1, sessions: 0, wall: WallMs(1) };
+        let head = SnapshotHead {
+            zxid: Zxid::ZERO,
+            digest: 0,
+            nodes: 1,
+            sessions: 0,
+            wall: WallMs(1),
+            version: Default::default(),
+        };
         let mut writer = SnapshotWriter::create(disk.clone(), head, Origin::Local, 0, config).unwrap();
         writer.write(&state).unwrap();
         writer.complete().unwrap();

@@ -116,6 +116,7 @@ impl World {
             nodes: entries.len() as u64,
             sessions: 0,
             wall: WallMs(0),
+            version: Default::default(),
         }
     }
 

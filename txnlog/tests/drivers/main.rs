@@ -132,7 +132,14 @@ async fn durable(log: &mut Log, counter: u32) {
 }
 
 async fn snapshot(log: &mut Log, counter: u32, bytes: &[u8]) {
-    let head = SnapshotHead { zxid: zxid(counter), digest: 1, nodes: 2, sessions: 3, wall: WallMs(4) };
+    let head = SnapshotHead {
+        zxid: zxid(counter),
+        digest: 1,
+        nodes: 2,
+        sessions: 3,
+        wall: WallMs(4),
+        version: Default::default(),
+    };
     log.begin_snapshot(head, Origin::Local).unwrap();
     let mut chunks = bytes.chunks(1000).peekable();
     let mut events = Vec::new();

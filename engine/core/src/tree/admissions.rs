@@ -1,9 +1,9 @@
-//! Replicated state about the servers themselves: whether the upgrade is finalized, and the transaction that admitted each
+//! Replicated state about the servers themselves: the format level, and the transaction that admitted each
 //! server's current disk. Clients do not see it, and it is not part of the digest.
 
 use super::Tree;
 use super::apply::ApplyError;
-use crate::frame::{FORMAT_LEVEL, Frame};
+use crate::frame::{FORMAT_LEVEL, Frame, LEVEL_ADMISSIONS};
 use crate::ids::{ServerId, Zxid};
 use crate::txn::{self, TxnType};
 use std::collections::BTreeMap;
@@ -16,9 +16,13 @@ pub struct Admissions {
 }
 
 impl Admissions {
-    /// Returns true if servers may write everything that this release knows.
-    pub fn is_finalized(&self) -> bool {
-        self.level >= FORMAT_LEVEL
+    pub fn level(&self) -> u32 {
+        self.level
+    }
+
+    /// Returns true if the ensemble was ever finalized. The upgrade to this release may still be pending.
+    pub fn was_finalized(&self) -> bool {
+        self.level >= LEVEL_ADMISSIONS
     }
 
     /// Returns true if a history that ends with `last` is on a disk that was replaced: the current disk of that server has its
@@ -27,8 +31,8 @@ impl Admissions {
         self.by_server.get(&server).is_some_and(|admitted| last < *admitted)
     }
 
-    pub(crate) fn finalize(&mut self) {
-        self.level = FORMAT_LEVEL;
+    pub(crate) fn finalize(&mut self, level: u32) {
+        self.level = self.level.max(level);
     }
 
     pub(crate) fn admit(&mut self, server: ServerId, zxid: Zxid) {
@@ -41,7 +45,7 @@ impl Admissions {
         match TxnType::from_wire(frame.txn_type()) {
             Some(TxnType::Finalize) => match txn::read_finalize(frame.body())?.level.to_native() {
                 level if level > FORMAT_LEVEL => return Err(ApplyError::UnknownType(frame.txn_type())),
-                level => self.level = self.level.max(level),
+                level => self.finalize(level),
             },
             Some(TxnType::Admit) => self.admit(ServerId(txn::read_admit(frame.body())?.server), frame.zxid()),
             _ => {}

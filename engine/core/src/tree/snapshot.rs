@@ -10,7 +10,7 @@
 use super::node::{AclTable, Kind, NodeRecord, OPEN, Slot};
 use super::{Admissions, NodeState, SessionEntry, Tree, path};
 use crate::acl::Acl;
-use crate::ids::{ServerId, SessionId, StateHead, Tag, Zxid};
+use crate::ids::{ServerId, SessionId, SnapshotVersion, StateHead, Tag, Zxid};
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 
@@ -94,6 +94,7 @@ impl Tree {
             digest: self.digest,
             nodes: self.node_count() as u64,
             sessions: self.sessions.len() as u64,
+            version: FILE_VERSIONS[self.admissions.level as usize],
         };
         let (mut pending, mut records) = (Vec::new(), 1);
         let (is_restored, is_finalized) = (self.restored_at != Zxid::ZERO, self.admissions.level > 0);
@@ -335,6 +336,9 @@ pub(super) const FORMAT: u32 = 1;
 pub(super) const FORMAT_RESTORED: u32 = 2;
 /// Format of a finalized ensemble.
 pub(super) const FORMAT_FINALIZED: u32 = 3;
+/// The version of the file for each format level.
+const FILE_VERSIONS: [SnapshotVersion; super::FORMAT_LEVEL as usize + 1] =
+    [SnapshotVersion::V1, SnapshotVersion::V1, SnapshotVersion::V2];
 /// Longest record: a node whose name and data fill a frame.
 pub(super) const LEN_MAX: usize = crate::frame::MAX_LEN + 1024;
 /// Bytes of the length field.
@@ -475,7 +479,7 @@ pub(super) fn read(bytes: &[u8]) -> Option<Record<'_>> {
         HEAD => {
             let format = from.u32()?;
             let (zxid, digest) = (Zxid(from.u64()?), from.u64()?);
-            let head = StateHead { zxid, digest, nodes: from.u64()?, sessions: from.u64()? };
+            let head = StateHead { zxid, digest, nodes: from.u64()?, sessions: from.u64()?, ..StateHead::default() };
             Record::Head { format, head }
         }
         LIST => {

@@ -4,7 +4,7 @@
 use super::storage::record_membership;
 use super::{Effect, Notice, Quorum, RoleStatus, Shared, Status, VotingRights, Zab};
 use crate::defect::inject_bug;
-use crate::frame::FrameBatch;
+use crate::frame::{FORMAT_LEVEL, FrameBatch};
 use crate::ids::{Epoch, Epochs, Instant, ServerId, Zxid};
 use crate::tree::Admissions;
 use crate::voters::{ServerSet, VoterSets};
@@ -17,8 +17,8 @@ const SUPERSEDED: u64 = 2;
 /// What the handshake of a link has shown about the peer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct LinkTraits {
-    /// The peer's release reads the formats of a finalized ensemble.
-    pub can_finalize: bool,
+    /// The highest format level that the peer's release reads.
+    pub format_level: u32,
     /// The peer's release accepts a snapshot as it is stored.
     pub takes_files: bool,
     /// The peer's release compares histories and digests.
@@ -67,14 +67,14 @@ impl Zab {
         self.shared.describe_data_to(peer);
     }
 
-    /// Returns true if there is a link to this server, and it reads the formats of a finalized ensemble.
-    pub fn can_finalize(&self, peer: ServerId) -> bool {
-        self.shared.peers.traits(peer).is_some_and(|traits| traits.can_finalize)
+    /// Returns the highest format level that a server reads; 0 without a link to it.
+    pub fn level_of(&self, peer: ServerId) -> u32 {
+        self.shared.peers.traits(peer).map_or(0, |traits| traits.format_level)
     }
 
-    /// Returns true if all servers with a link read the formats of a finalized ensemble.
-    pub fn all_can_finalize(&self) -> bool {
-        self.shared.peers.ids().all(|peer| self.can_finalize(peer))
+    /// Returns the highest format level that this server and all with a link to it read.
+    pub fn level_of_linked(&self) -> u32 {
+        self.shared.peers.ids().map(|peer| self.level_of(peer)).fold(FORMAT_LEVEL, u32::min)
     }
 
     /// Returns true if this server leads the first epoch of a new ensemble, other than that of a standalone server.
@@ -85,14 +85,24 @@ impl Zab {
         is_first && leading.has_bootstrapped()
     }
 
-    /// Returns true if the history, committed or not, finalizes the upgrade.
-    pub fn is_finalized(&self) -> bool {
-        self.shared.identity.admissions.is_finalized()
+    /// Returns true if the history, committed or not, has any finalization.
+    pub fn was_finalized(&self) -> bool {
+        self.shared.identity.admissions.was_finalized()
+    }
+
+    /// Returns the format level at the end of the history, committed or not.
+    pub fn format_level(&self) -> u32 {
+        self.shared.identity.admissions.level()
+    }
+
+    /// Returns true if this server leads, and had no transaction when its epoch began.
+    pub fn leads_without_earlier_history(&self) -> bool {
+        self.leading().is_some_and(|leading| leading.has_no_earlier_history())
     }
 
     /// Notes that this leader has proposed to finalize the upgrade.
-    pub fn proposed_finalization(&mut self) {
-        self.shared.identity.admissions.finalize();
+    pub fn proposed_finalization(&mut self, level: u32) {
+        self.shared.identity.admissions.finalize(level);
     }
 
     /// Returns a learner with a new disk for which this leader must propose an admission.
@@ -138,8 +148,8 @@ impl Zab {
 }
 
 impl Identity {
-    pub(super) fn is_finalized(&self) -> bool {
-        self.admissions.is_finalized()
+    pub(super) fn was_finalized(&self) -> bool {
+        self.admissions.was_finalized()
     }
 }
 

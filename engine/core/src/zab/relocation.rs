@@ -45,7 +45,7 @@ impl Zab {
         let may_have_leader = shared.quorum_to_lead().is_reached_by(|id| awaited.contains(id));
         shared.relocation = Relocation {
             awaited: if is_leaving { ServerSet::all() } else { awaited },
-            asks: may_have_leader && shared.identity.is_finalized() && !is_leaving,
+            asks: may_have_leader && shared.identity.was_finalized() && !is_leaving,
             asks_from: None,
         };
     }

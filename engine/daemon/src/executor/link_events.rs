@@ -2,7 +2,7 @@
 
 use super::hooks::PeerReports;
 use super::peer_clocks::PeerClocks;
-use ringkeeper_core::frame::FrameBuf;
+use ringkeeper_core::frame::{FORMAT_LEVEL, FrameBuf};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::peer::{self, Traffic};
 use ringkeeper_core::replica::Input;
@@ -18,8 +18,8 @@ use std::sync::Arc;
 /// Log filters name this target, so it does not follow the path of the module.
 const LOG_TARGET: &str = "ringkeeper::executor::peer_links";
 
-/// First version of the link protocol whose servers read the formats of a finalized ensemble.
-const FINALIZES_SINCE_VERSION: u16 = 4;
+/// For each format level from 1 on, the first version of the link protocol whose servers read it.
+const LEVELS_SINCE_VERSION: [u16; FORMAT_LEVEL as usize] = [4, 9];
 /// First version of the link protocol whose servers accept a snapshot as it is stored.
 const SNAPSHOT_FILES_SINCE_VERSION: u16 = 7;
 /// First version of the link protocol whose servers compare their histories and digests.
@@ -70,10 +70,10 @@ impl LinkService for LinkEvents {
     }
 
     fn handshake(&self, peer: ServerId, version: u16, is_at_listed_address: bool, is_inbound: bool) {
-        let can_finalize = version >= FINALIZES_SINCE_VERSION;
+        let format_level = LEVELS_SINCE_VERSION.partition_point(|since| *since <= version) as u32;
         let takes_files = version >= SNAPSHOT_FILES_SINCE_VERSION;
         let compares_data = version >= COMPARES_SINCE_VERSION;
-        let traits = LinkTraits { can_finalize, takes_files, compares_data, is_at_listed_address, is_inbound };
+        let traits = LinkTraits { format_level, takes_files, compares_data, is_at_listed_address, is_inbound };
         self.inputs.borrow_mut().push(Input::LinkTraits(peer, traits));
     }
 

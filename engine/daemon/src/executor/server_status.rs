@@ -5,7 +5,7 @@ use super::peer_clocks::TOLERATED_SKEW_MS;
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_core::replica::ReplicaStatus;
 use ringkeeper_core::text::escape_controls;
-use ringkeeper_core::tree::Tree;
+use ringkeeper_core::tree::{FORMAT_LEVEL, Tree};
 use ringkeeper_core::zab::RoleChange;
 use ringkeeper_host::clock::{self, Readings};
 use ringkeeper_net::TlsEndpoint;
@@ -46,7 +46,7 @@ impl ServerContext {
                 proposal_size: io.replica.measures().proposal_size,
                 learners: io.learners(now, status.proposed),
                 server_id: self.ensemble.as_ref().map_or(0, |ensemble| ensemble.id),
-                is_upgrade_pending: members.is_some() && status.serving && !tree.admissions().is_finalized(),
+                is_upgrade_pending: members.is_some() && status.serving && tree.admissions().level() < FORMAT_LEVEL,
                 is_takeover_pending: io.replica.derives_passwords(tree),
                 members,
                 ..ConsensusStatus::default()

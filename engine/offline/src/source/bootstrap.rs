@@ -78,7 +78,7 @@ fn write(directories: &Directories, tree: &mut Tree, epoch: Epoch, wall: WallMs)
 fn install_snapshot(log: &mut Log, tree: &mut Tree, wall: WallMs, clock: Clock) -> anyhow::Result<()> {
     let head = tree.snapshot_begin();
     let (zxid, digest) = (head.zxid, head.digest);
-    let head = SnapshotHead { zxid, digest, nodes: head.nodes, sessions: head.sessions, wall };
+    let head = SnapshotHead { zxid, digest, nodes: head.nodes, sessions: head.sessions, wall, version: head.version };
     log.begin_snapshot(head, Origin::Installed)?;
     let mut is_fully_submitted = false;
     let submit_work = |log: &mut Log| {

@@ -37,8 +37,13 @@ use core::ops::Range;
 use rkyv::util::AlignedVec;
 use thiserror::Error;
 
-/// Newest level of stored formats that this release reads. Release 0.1.0 has level 0.
-pub const FORMAT_LEVEL: u32 = 1;
+/// Newest level of stored formats that this release reads. Release 0.1.0 has level 0. A feature compares the level
+/// with its own constant, never with this one.
+pub const FORMAT_LEVEL: u32 = LEVEL_SUBTREE_RESTORE;
+/// From this level on, new disks are admitted by a transaction, and session passwords are random.
+pub const LEVEL_ADMISSIONS: u32 = 1;
+/// From this level on, a create in a multi may raise its parent's sequence counter by more than one.
+pub const LEVEL_SUBTREE_RESTORE: u32 = 2;
 
 /// Buffer that frames are built in and read from: 16-aligned.
 pub type FrameBuf = AlignedVec<16>;

@@ -10,7 +10,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 pub use epochs::{Epochs, Standing};
 pub use stat::Stat;
-pub use state_head::StateHead;
+pub use state_head::{SnapshotVersion, StateHead};
 pub use time::{Instant, WallMs};
 
 /// Position in the ensemble's single order of transactions: epoch in the high 32 bits, counter in the low 32.

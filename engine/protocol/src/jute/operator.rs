@@ -19,13 +19,18 @@ const ANY_CONFIG_VERSION: i64 = -1;
 impl Reconfig<'_> {
     /// Creates the request to finalize the upgrade to this program's `FORMAT_LEVEL`.
     pub fn finalize_upgrade() -> Reconfig<'static> {
-        let leaving = Some(format!("{FINALIZE_PREFIX}{FORMAT_LEVEL}").into());
+        Reconfig::finalize_to(FORMAT_LEVEL)
+    }
+
+    /// Creates the request to raise the format level to at least `level`.
+    pub fn finalize_to(level: u32) -> Reconfig<'static> {
+        let leaving = Some(format!("{FINALIZE_PREFIX}{level}").into());
         Reconfig { joining: None, leaving, new_members: None, config_id: ANY_CONFIG_VERSION }
     }
 
-    /// Returns true if this is the request to finalize the upgrade to exactly this program's `FORMAT_LEVEL`.
-    pub fn finalizes(&self) -> bool {
-        self.parse_argument(FINALIZE_PREFIX) == Some(FORMAT_LEVEL)
+    /// Returns the level to finalize to; `None` for other requests, and for a level that this program does not know.
+    pub fn format_level(&self) -> Option<u32> {
+        self.parse_argument(FINALIZE_PREFIX).filter(|level| (1..=FORMAT_LEVEL).contains(level))
     }
 
     /// Creates the request to transfer the leadership to `server`. It applies only in the epoch of `last_seen_zxid`,
@@ -75,7 +80,8 @@ mod tests {
         assert_eq!((request.next_leader(), request.clients_to_move(), request.config_id), (Some(ServerId(2)), None, 7));
         let rebalance = Reconfig::rebalance(300);
         assert_eq!((rebalance.next_leader(), rebalance.clients_to_move()), (None, Some(300)));
-        assert!(Reconfig::finalize_upgrade().finalizes() && !request.finalizes());
+        let levels = [0, 1, FORMAT_LEVEL, FORMAT_LEVEL + 1].map(|level| Reconfig::finalize_to(level).format_level());
+        assert_eq!((levels, request.format_level()), ([None, Some(1), Some(FORMAT_LEVEL), None], None));
         for other in ["2", "leader=", "leader=x", "leader=300", "2,leader=2"] {
             let change = Reconfig { leaving: Some(other.into()), ..request.clone() };
             assert_eq!(change.next_leader(), None, "{other}");

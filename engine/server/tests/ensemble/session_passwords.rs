@@ -135,10 +135,11 @@ fn the_console_closes_local_and_global_sessions_without_showing_their_passwords(
 }
 
 #[test]
-fn finalize_succeeds_on_a_standalone_server_with_nothing_to_finalize() {
+fn finalize_succeeds_on_a_standalone_server_without_permission() {
     let server = Server::start(Target::Ringkeeper, &[]);
     let output = ringkeeper(&[&"members", &"-s", &server.addr().to_string(), &"finalize"]);
     assert!(output.status == Some(0) && output.out.contains("standalone server"), "{output:?}");
+    assert!(output.err.contains("warning: the new formats stay disabled"), "{output:?}");
 }
 
 #[test]

@@ -143,8 +143,12 @@ fn status_shows_a_transfer_and_advises_to_wait() {
 fn snapshots_go_to_and_come_from_the_last_release() {
     let Some(old) = old_program() else { return };
     let is_compressed = sends_stored_snapshots(&old);
-    for (leaders, learners) in [(ringkeeper_binary(), old.clone()), (old, ringkeeper_binary())] {
+    for (leaders, learners) in [(ringkeeper_binary(), old.clone()), (old.clone(), ringkeeper_binary())] {
         let mut ensemble = prepare(&[]);
+        // An ensemble that begins on this release takes a format level that the last one may not read.
+        ensemble.iter_mut().for_each(|server| server.program.clone_from(&old));
+        ensemble.launch_all();
+        ensemble.iter_mut().for_each(Server::stop);
         ensemble.iter_mut().for_each(|server| server.program.clone_from(&leaders));
         ensemble.launch_all();
         let (leader, _) = fill(&ensemble);

@@ -389,7 +389,7 @@ fn invalid_snapshot_is_rejected_and_changes_nothing() {
     let unreadable = [
         (b"nonsense".to_vec(), "not a Ringkeeper snapshot"),
         ([b"ZKSN\0\0\0\x02", &bytes[8..]].concat(), "ringkeeper import"),
-        (with_header(&bytes, VERSION, 2), "format version 2"),
+        (with_header(&bytes, VERSION, 9), "format version 9"),
         (with_header(&bytes, DIGEST, bytes[DIGEST] ^ 1), "digest"),
         (with(&bytes, DIGEST, bytes[DIGEST] ^ 1), "checksum"),
         (with(&bytes, 4200, bytes[4200] ^ 1), "4096"),
@@ -461,7 +461,7 @@ fn written(nodes: &[NodeState<'_>]) -> Vec<u8> {
     let mut tree = builder.finish(Zxid(1)).unwrap();
     let head = tree.snapshot_begin();
     let (zxid, digest, nodes, sessions) = (head.zxid, head.digest, head.nodes, head.sessions);
-    let head = SnapshotHead { zxid, digest, nodes, sessions, wall: WallMs(1) };
+    let head = SnapshotHead { zxid, digest, nodes, sessions, wall: WallMs(1), version: Default::default() };
     let dir = tempfile::tempdir().unwrap();
     let disk = FsDisk::open(dir.path()).unwrap();
     let mut writer = SnapshotWriter::create(disk, head, Origin::Local, 0, &SnapshotConfig::default()).unwrap();

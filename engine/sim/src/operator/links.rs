@@ -179,7 +179,7 @@ impl Datacenter {
         self.displace_holder(called, caller);
         for (at, machine) in [(caller, called), (called, caller)] {
             let traits = LinkTraits {
-                can_finalize: true,
+                format_level: ringkeeper_core::tree::FORMAT_LEVEL,
                 takes_files: true,
                 compares_data: true,
                 is_at_listed_address: self.is_listed(at, machine),

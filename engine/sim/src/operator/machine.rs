@@ -290,7 +290,7 @@ pub(super) fn restored_disk(mut tree: Tree, rng: &mut Rng) -> SimDisk {
     tree.snapshot_abort();
     let head = tree.snapshot_begin();
     let (zxid, digest, nodes, sessions) = (head.zxid, head.digest, head.nodes, head.sessions);
-    let head = SnapshotHead { zxid, digest, nodes, sessions, wall: clock(0).wall() };
+    let head = SnapshotHead { zxid, digest, nodes, sessions, version: head.version, wall: clock(0).wall() };
     log.begin_snapshot(head, Origin::Installed).expect("the log is empty");
     run(&mut log, Some(&mut tree));
     disk.copy()

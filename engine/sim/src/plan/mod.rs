@@ -111,6 +111,11 @@ impl Budgets {
 }
 
 impl Plan {
+    /// Returns the format level that a server announces. In some runs, the first one runs the last release.
+    pub fn level_of(&self, server: usize) -> u32 {
+        ringkeeper_core::tree::FORMAT_LEVEL - u32::from(server == 0 && self.seed % 7 < 2)
+    }
+
     pub fn of(seed: u64, mode: Mode) -> Plan {
         if mode == Mode::Degraded {
             return degraded::plan(seed);

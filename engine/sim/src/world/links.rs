@@ -298,7 +298,8 @@ impl World {
         self.bring(b, Input::LinkUp(id(a)));
         if self.plan.finalizes {
             let traits = LinkTraits {
-                can_finalize: true,
+                // Both ends see the lower version.
+                format_level: self.plan.level_of(a).min(self.plan.level_of(b)),
                 takes_files: true,
                 compares_data: true,
                 is_at_listed_address: true,

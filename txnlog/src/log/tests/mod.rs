@@ -128,7 +128,14 @@ impl Bench {
 
     /// Hands a snapshot over, up to the step before it is verified.
     fn hand_over(&mut self, zxid: u64, origin: Origin) {
-        let head = SnapshotHead { zxid: Zxid(zxid), digest: 0, nodes: 0, sessions: 0, wall: WallMs(0) };
+        let head = SnapshotHead {
+            zxid: Zxid(zxid),
+            digest: 0,
+            nodes: 0,
+            sessions: 0,
+            wall: WallMs(0),
+            version: Default::default(),
+        };
         self.log.begin_snapshot(head, origin).unwrap();
         while !self.log.poll_snapshot_ready() {
             self.poll();
@@ -216,7 +223,8 @@ fn changing_the_ensemble_id_of_a_member_panics() {
 #[test]
 fn snapshot_is_written_incrementally_and_renamed_last() {
     let mut bench = Bench::with(10);
-    let head = SnapshotHead { zxid: Zxid(5), digest: 0, nodes: 0, sessions: 0, wall: WallMs(0) };
+    let head =
+        SnapshotHead { zxid: Zxid(5), digest: 0, nodes: 0, sessions: 0, wall: WallMs(0), version: Default::default() };
     bench.log.begin_snapshot(head, Origin::Local).unwrap();
     bench.settle();
     assert_eq!(bench.device.waiting(), [], "the job waits for bytes");
@@ -399,7 +407,14 @@ fn read_of_a_recycled_segment_returns_gone() {
         for _ in 0..steps {
             bench.step_job("read");
         }
-        let head = SnapshotHead { zxid: Zxid(30), digest: 0, nodes: 0, sessions: 0, wall: WallMs(0) };
+        let head = SnapshotHead {
+            zxid: Zxid(30),
+            digest: 0,
+            nodes: 0,
+            sessions: 0,
+            wall: WallMs(0),
+            version: Default::default(),
+        };
         bench.log.begin_snapshot(head, Origin::Local).unwrap();
         bench.log.push_snapshot_chunk(crate::snapshot::Chunk::State(vec![7; 1000]), true);
         bench.poll();

@@ -73,7 +73,14 @@ fn a_failed_overwrite_or_snapshot_frees_space_at_once() {
         if is_overwrite {
             bench.log.append(Arc::new(batch(73, &[100])));
         } else {
-            let head = SnapshotHead { zxid: Zxid(73), digest: 0, nodes: 0, sessions: 0, wall: WallMs(0) };
+            let head = SnapshotHead {
+                zxid: Zxid(73),
+                digest: 0,
+                nodes: 0,
+                sessions: 0,
+                wall: WallMs(0),
+                version: Default::default(),
+            };
             bench.log.begin_snapshot(head, Origin::Local).unwrap();
             bench.log.push_snapshot_chunk(crate::snapshot::Chunk::State(vec![7; 1000]), true);
         }

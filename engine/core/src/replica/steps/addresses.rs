@@ -4,6 +4,7 @@
 use super::Replica;
 use super::proposals::NO_REQUEST;
 use crate::defect::inject_bug;
+use crate::frame::LEVEL_ADMISSIONS;
 use crate::ids::ServerId;
 use crate::membership::Membership;
 use crate::relocation::{AddressEdits, Entries};
@@ -117,7 +118,7 @@ impl Replica {
         let entries = [(leader, of_leader), (self.config.id, self.members.edits().get(self.config.id))];
         let lines = entries.into_iter().filter_map(|(id, entry)| Some(format!("server.{}={}", id.0, entry?)));
         let text = lines.collect::<Vec<_>>().join("\n");
-        if !text.is_empty() && self.zab.can_finalize(leader) {
+        if !text.is_empty() && self.zab.level_of(leader) >= LEVEL_ADMISSIONS {
             self.zab.send_parts(leader, text.as_bytes().into());
         }
     }

@@ -7,7 +7,7 @@ use crate::acl::Id;
 use crate::defect::inject_bug;
 use crate::error_code::ErrorCode;
 use crate::exchange::Outcome;
-use crate::frame::{FrameBatch, FrameBuf, FrameHeader, encode};
+use crate::frame::{FrameBatch, FrameBuf, FrameHeader, LEVEL_ADMISSIONS, encode};
 use crate::ids::{SessionId, Tag};
 use crate::replica::iteration::Iteration;
 use crate::replica::state::HistorySummary;
@@ -29,43 +29,48 @@ impl Replica {
         self.zab.set_history_summary(summary.admissions, summary.has_members);
     }
 
-    /// Finalizes a new ensemble, which has no release to return to, as soon as all its members are known to run this
-    /// one.
+    /// Finalizes a new ensemble, which has no release to return to, as soon as the releases of all its members are
+    /// known. Data that an ensemble begins with may come from the last release, and must stay readable for it.
     pub(super) fn finalize_new_ensemble(&mut self, iteration: &Iteration<'_>) {
-        let is_due = self.role.leader().is_some_and(|leader| !leader.has_ended) && !self.zab.is_finalized();
+        let is_due = self.role.leader().is_some_and(|leader| !leader.has_ended) && !self.zab.was_finalized();
         // A standalone server that has taken over may seed an ensemble. Only the operator ends its way back to
         // ZooKeeper.
         let is_new = is_due && self.zab.has_bootstrapped() && !self.derives_passwords(&iteration.tree);
-        if is_new && self.can_propose() && self.all_can_finalize() {
-            self.propose_finalization(iteration);
+        if is_new && self.can_propose() {
+            let highest = if self.zab.leads_without_earlier_history() { FORMAT_LEVEL } else { LEVEL_ADMISSIONS };
+            self.raise_level(iteration, highest.min(self.common_level()));
         }
     }
 
-    /// Returns true if every member has a link to this server, and every server with a link reads the new formats.
-    pub(super) fn all_can_finalize(&self) -> bool {
+    /// Returns the highest format level that all members and all linked servers read; 0 if a member has no link.
+    pub(super) fn common_level(&self) -> u32 {
         let configured = self.config.reconfig.as_ref().map(|config| &config.members);
         let members = self.members.replicated().or(configured);
         let members = members.map_or(*self.zab.voters(), |members| members.voters().union(members.observers()));
-        members.without(self.config.id).iter().all(|id| self.zab.can_finalize(id)) && self.zab.all_can_finalize()
+        members
+            .without(self.config.id)
+            .iter()
+            .map(|id| self.zab.level_of(id))
+            .fold(self.zab.level_of_linked(), u32::min)
     }
 
     /// Handles an operator's request to finalize the upgrade. The answer waits until the transaction is applied.
-    pub(super) fn finalize(&mut self, iteration: &Iteration<'_>, auth: &[Id]) -> Outcome {
+    pub(super) fn finalize(&mut self, iteration: &Iteration<'_>, auth: &[Id], level: u32) -> Outcome {
         if let Err(error) = self.check_right_to_reconfigure(&iteration.tree, auth) {
             return error.into();
         }
-        if !self.all_can_finalize() && !self.zab.is_finalized() {
+        if level > self.common_level().max(self.zab.format_level()) {
             return ErrorCode::NoNode.into();
         }
-        self.propose_finalization(iteration);
+        self.raise_level(iteration, level);
         Outcome::Fulfilled
     }
 
-    fn propose_finalization(&mut self, iteration: &Iteration<'_>) {
-        if !self.zab.is_finalized() {
-            let txn = v1::Finalize { level: FORMAT_LEVEL };
+    fn raise_level(&mut self, iteration: &Iteration<'_>, level: u32) {
+        if level > self.zab.format_level() {
+            let txn = v1::Finalize { level };
             self.propose(iteration, NO_REQUEST, TxnType::Finalize, |buf| txn::write_finalize(buf, &txn));
-            self.zab.proposed_finalization();
+            self.zab.proposed_finalization(level);
         }
     }
 

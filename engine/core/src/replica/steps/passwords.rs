@@ -6,6 +6,7 @@
 //!   any stored password, but knows no way to pass one to the leader.
 
 use super::Replica;
+use crate::frame::LEVEL_ADMISSIONS;
 use crate::ids::SessionId;
 use crate::replica::state::RequestedPassword;
 use crate::session::Password;
@@ -17,7 +18,7 @@ impl Replica {
     /// finalized.
     pub fn derives_passwords(&self, tree: &Tree) -> bool {
         let took_over = is_successor_id(self.ensemble_id()) || self.config.took_over || self.config.copies;
-        took_over && !tree.admissions().is_finalized()
+        took_over && !tree.admissions().was_finalized()
     }
 
     /// Returns the password of a global session, or of one that only this server knows.
@@ -50,6 +51,6 @@ impl Replica {
 
     /// Returns true if a server of release 0.1 leads, or could be elected.
     pub(super) fn may_have_old_leader(&self, tree: &Tree) -> bool {
-        !tree.admissions().is_finalized() && !self.zab.all_can_finalize()
+        !tree.admissions().was_finalized() && self.zab.level_of_linked() < LEVEL_ADMISSIONS
     }
 }

@@ -127,8 +127,8 @@ impl Replica {
                 self.check_right_to_reconfigure(&iteration.tree, &auth)?;
                 return Err(Outcome::Fulfilled);
             }
-            if change.finalizes() {
-                return Err(self.finalize(iteration, &auth));
+            if let Some(level) = change.format_level() {
+                return Err(self.finalize(iteration, &auth, level));
             }
             if let Some(next) = change.next_leader() {
                 return self.move_leadership(iteration, tag, &auth, (next, Zxid(change.config_id.cast_unsigned())));

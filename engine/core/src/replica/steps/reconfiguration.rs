@@ -10,6 +10,7 @@ use super::proposals::NO_REQUEST;
 use crate::acl::{Id, allows, perms};
 use crate::defect::inject_bug;
 use crate::error_code::ErrorCode;
+use crate::frame::LEVEL_ADMISSIONS;
 use crate::ids::{Epoch, ServerId, SessionId, Tag};
 use crate::jute::Reconfig;
 use crate::membership::{Member, Membership, has_clickhouse_form};
@@ -120,7 +121,7 @@ impl Replica {
             match self.members.known_as() {
                 Some(known) => members = members.with_peers(self.config.id, &known.peers),
                 // Older releases do not send it.
-                None if learners.iter().any(|learner| self.zab.can_finalize(learner.id)) => return,
+                None if learners.iter().any(|learner| self.zab.level_of(learner.id) >= LEVEL_ADMISSIONS) => return,
                 None => {}
             }
         }
@@ -140,7 +141,7 @@ impl Replica {
         if !is_disabled || !self.can_propose() || !iteration.can_write || iteration.tree.config().is_none() {
             return;
         }
-        let is_understood = self.zab.is_finalized() || self.all_can_finalize();
+        let is_understood = self.zab.was_finalized() || self.common_level() >= LEVEL_ADMISSIONS;
         if is_understood && self.zab.is_voter_set_of_all(self.zab.voters()) {
             self.propose_membership(iteration, None, NO_REQUEST);
         }

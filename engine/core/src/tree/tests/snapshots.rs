@@ -349,7 +349,7 @@ fn znodes_that_form_no_tree_fail_with_specific_errors() {
         bytes
     };
     let load = |nodes: &[Vec<u8>]| {
-        let head = StateHead { zxid: Zxid(5), digest: 0, nodes: nodes.len() as u64, sessions: 0 };
+        let head = StateHead { zxid: Zxid(5), digest: 0, nodes: nodes.len() as u64, ..StateHead::default() };
         let mut bytes = Vec::new();
         snapshot::write_head(&mut bytes, snapshot::FORMAT, &head);
         bytes.extend(nodes.concat());

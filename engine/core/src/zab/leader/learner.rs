@@ -122,7 +122,7 @@ impl Leading {
                 return Ok(());
             }
             // An admission that no disk has used yet serves for this one, too.
-            if shared.identity.is_finalized() {
+            if shared.identity.was_finalized() {
                 self.admissions.entry(from).or_default();
             }
         }

@@ -125,7 +125,11 @@ impl Leading {
     }
 
     pub(super) fn began_empty(&self) -> bool {
-        self.electorate == Electorate::Bootstrap && self.start == Zxid::ZERO
+        self.electorate == Electorate::Bootstrap && self.has_no_earlier_history()
+    }
+
+    pub(super) fn has_no_earlier_history(&self) -> bool {
+        self.start == Zxid::ZERO
     }
 
     /// Returns what this leader's messages to its learners carry, once it has an epoch.

@@ -63,7 +63,7 @@ fn a_leader_steps_down_for_a_quorum_that_needs_its_vote() {
 fn a_leader_with_a_peer_of_an_older_release_steps_down_without_waiting() {
     let (mut world, leader) = World::undisturbed(5);
     let older = LinkTraits {
-        can_finalize: true,
+        format_level: 1,
         takes_files: true,
         compares_data: false,
         is_at_listed_address: true,

@@ -41,7 +41,7 @@ fn the_synchronization_of_an_earlier_attempt_is_ignored() {
 fn a_new_disk_joins_once_its_admission_is_committed_without_another_write() {
     let (mut world, leader, follower) = established();
     let mut admissions = Admissions::default();
-    admissions.finalize();
+    admissions.finalize(1);
     world.zab(leader).set_history_summary(admissions, false);
     world.crash(follower);
     world.nodes[follower] = Node::default();

@@ -13,21 +13,40 @@ pub(super) fn finalize(connector: &Connector) -> Result<Report, String> {
     let committed = match fetch_config(&client) {
         // A standalone server has no members, but it may have taken over.
         Err(_) if poll_any_server(connector, |sample| sample.is_takeover_pending) => None,
-        // There is nothing to finalize, or an earlier run has done it. The transaction would only prevent a downgrade.
+        // Earlier releases had nothing to do here, so scripts run the command without permission and expect success.
         Err(_) if poll_any_server(connector, |sample| sample.role.as_deref() == Some("standalone")) => {
+            match client.finalize_upgrade() {
+                Ok(()) => note_older_leader(connector),
+                Err(error @ Error::Refused { .. }) => {
+                    eprintln!("warning: the new formats stay disabled: {}", errors::describe_admin_error(&error))
+                }
+                Err(error) => return Err(errors::describe(&error)),
+            }
             return Ok(Report::default());
         }
         committed => Some(committed?),
     };
     let survey = || committed.as_ref().map_or_else(Survey::default, |committed| Survey::collect(connector, committed));
     match client.finalize_upgrade() {
-        Ok(()) => Ok(Report { survey: survey(), ..Report::default() }),
+        Ok(()) => {
+            note_older_leader(connector);
+            Ok(Report { survey: survey(), ..Report::default() })
+        }
         Err(Error::Refused { code: code::NO_NODE, .. }) => Err(format!(
             "every member must run this release and be connected to the leader: upgrade, start or remove those that \
              do not\n{}",
             format_table(&survey()).trim_end()
         )),
         Err(error) => Err(errors::describe_admin_error(&error)),
+    }
+}
+
+/// The request succeeds with an older leader, too, but leaves the level where that release has it.
+fn note_older_leader(connector: &Connector) {
+    let is_this_release = |version: &String| version.contains(env!("CARGO_PKG_VERSION"));
+    let is_done = |sample: &Sample| !sample.is_upgrade_pending && sample.version.as_ref().is_some_and(is_this_release);
+    if !poll_any_server(connector, is_done) && poll_any_server(connector, |_| true) {
+        eprintln!("note: the leader runs another release than this command, so only the formats of both are enabled");
     }
 }
 
