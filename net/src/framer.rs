@@ -101,6 +101,9 @@ pub struct Framer {
     has_trace_contexts: bool,
     /// Bytes reserved for the partial frame; 0 again when it is handed out.
     reserved: usize,
+    /// The connection comes from this process, so [`Rules::max_frame`] does not apply. Restoring a znode takes a longer
+    /// request than writing it did.
+    pub(crate) is_internal: bool,
 }
 
 impl Framer {
@@ -157,11 +160,15 @@ impl Framer {
     /// trace context, it is a lower bound.
     pub(crate) fn partial_frame_len(&self, rules: &Rules) -> usize {
         match self.held().first_chunk() {
-            Some(prefix) if self.is_protocol_checked && u32::from_be_bytes(*prefix) <= rules.max_frame => {
+            Some(prefix) if self.is_protocol_checked && u32::from_be_bytes(*prefix) <= self.max_frame(rules) => {
                 self.held().len() + self.missing()
             }
             _ => 0,
         }
+    }
+
+    fn max_frame(&self, rules: &Rules) -> u32 {
+        if self.is_internal { i32::MAX.cast_unsigned() } else { rules.max_frame }
     }
 
     /// Returns the bytes to reserve for the trace context after a frame.
@@ -318,7 +325,7 @@ impl Frames<'_> {
 
     /// Checks that an announced payload length is neither negative nor over the limit.
     fn check_length(&self, announced: i32) -> Result<usize, Fault> {
-        let limit = self.rules.max_frame;
+        let limit = self.framer.max_frame(self.rules);
         match u32::try_from(announced) {
             Err(_) => Err(Fault::Negative(announced)),
             Ok(len) if len > limit => Err(Fault::TooLong { len, limit }),

@@ -82,6 +82,7 @@ impl Sockets {
         let transport = if protocol == ListenerProtocol::Either { Transport::Undecided } else { Transport::Plain };
         let conn = self.table.borrow_mut().insert(|token| Connection::new(id, peer, token, fd, transport));
         conn.is_counted.set(is_counted);
+        conn.framer.borrow_mut().is_internal = !is_counted;
         if is_counted && let Err(error) = conn.limit_kernel_output() {
             tracing::debug!(target: LOG_TARGET, %peer, %error, "cannot limit the socket's unsent output");
         }

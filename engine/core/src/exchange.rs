@@ -12,7 +12,7 @@ use crate::tree::path::plain_hash;
 use crate::tree::{Applied, Tree};
 use std::sync::Arc;
 
-pub use crate::jute::{ACT_FOR, END_SERVICE, RESTORE};
+pub use crate::jute::{ACT_FOR, END_SERVICE, RESTORE, RESTORE_ZNODES};
 
 /// Request of a frontend to the replica.
 #[derive(Clone, Debug)]

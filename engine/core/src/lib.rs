@@ -24,6 +24,7 @@ pub mod relocation;
 pub mod replica;
 pub mod sasl;
 pub mod session;
+pub mod subtree;
 pub mod takeover;
 #[cfg(test)]
 mod testing;

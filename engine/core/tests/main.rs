@@ -22,6 +22,7 @@ mod pipelines;
 mod read_only;
 mod session_passwords;
 mod spread;
+mod subtree_restore;
 mod support;
 mod takeover;
 mod work_budget;

@@ -6,7 +6,7 @@ use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::ids::SessionId;
 use ringkeeper_core::jute::{
     self, ConnectRequest, ConnectResponse, OpCode, ReplyHeader, append_act_for_request, append_connect_request,
-    append_end_request, append_request, append_restore_request,
+    append_end_request, append_request, append_restore_request, append_restore_znodes_request,
 };
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
@@ -148,6 +148,11 @@ impl InternalSession {
     pub(crate) fn restore(&mut self, path: &str) -> Result<Reply, InternalSessionError> {
         self.send_with(|bytes, xid| append_restore_request(bytes, xid, path))?;
         self.reply(|| "replacing the tree".to_owned())
+    }
+
+    /// Sends an encoded batch of a subtree restore.
+    pub(crate) fn send_restored_znodes(&mut self, batch: &[u8]) -> Result<(), InternalSessionError> {
+        self.send_with(|bytes, xid| append_restore_znodes_request(bytes, xid, |writer| writer.raw(batch)))
     }
 
     /// Permanently stops the ensemble's service.

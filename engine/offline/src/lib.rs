@@ -14,6 +14,7 @@ pub mod ownership;
 pub mod reserve;
 pub mod source;
 pub mod stop_marker;
+pub mod subtree_file;
 pub mod unfinished;
 pub mod zookeeper;
 

@@ -228,6 +228,10 @@ impl States {
         self.changes.entry(node.to_owned()).or_default().push((zxid, what));
     }
 
+    pub fn format_level(&self) -> u32 {
+        self.tree.admissions().level()
+    }
+
     /// Returns the digest of the state at a transaction that was shown.
     pub fn digest(&self, at: Zxid) -> u64 {
         self.digests.get(&at).copied().unwrap_or_else(|| Tree::new().digest())

@@ -110,6 +110,10 @@ pub const SCENARIOS: &[Scenario] = &[
         at(plan, 500, Fault::Kill(Who::Leader, SOON));
         at(plan, 1_000, Fault::Kill(Who::Leader, SOON));
     }),
+    force("subtrees are restored while the leader changes", &["subtree restored", "kill"], |plan| {
+        (plan.restores_subtrees, plan.finalizes) = (true, true);
+        (1..4).for_each(|n| at(plan, n * 350, Fault::Kill(Who::Leader, SOON)));
+    }),
     force("a follower syncs by DIFF and all lose power", &["synchronised by DIFF", "blackout"], |plan| {
         for n in 0..4 {
             at(plan, 200 + n * 300, Fault::Kill(Who::Other(0), 20 * MS));

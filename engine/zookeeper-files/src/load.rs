@@ -45,7 +45,8 @@ pub fn load(files: &impl Files, through: Option<i64>, progress: &mut dyn FnMut()
                         .expecting(named_zxids(&names));
                     return replay.run(files, &logs, progress, tail.digest);
                 }
-                skipped_snapshots.push(format!("{name} contains transactions after the requested zxid"));
+                skipped_snapshots
+                    .push(format!("{name} contains transactions after the requested zxid, through {fuzzy_end:#x}"));
             }
             Err(error) if error.is_corruption() => skipped_snapshots.push(error.to_string()),
             Err(error) => return Err(error),

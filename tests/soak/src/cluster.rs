@@ -8,6 +8,7 @@ use crate::plan::{KIB, MIB, Settings};
 use ringkeeper_client::four_letter::{Fields, send_command};
 use ringkeeper_test_harness::disk_and_clock::{self, DiskAndClock};
 use ringkeeper_test_harness::ensemble::{Ensemble, Plan};
+use ringkeeper_test_harness::server::{ADMIN, SUPER};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -49,6 +50,7 @@ pub fn prepare(settings: &Settings) -> Ensemble<Soak> {
     .map(|(key, value)| (key, value.to_string()));
     let mut lines = vec![("runtime", settings.runtime), ("log.driver", settings.log_driver)];
     lines.extend(numbers.iter().map(|(key, value)| (*key, value.as_str())));
+    lines.extend([ADMIN, SUPER].into_iter().filter(|_| settings.restores));
     let (voters, observers) = (settings.voters, settings.observers);
     let mut servers =
         Ensemble::prepare(&Plan { voters, observers, settings: &lines, steady: false, ..Plan::default() });

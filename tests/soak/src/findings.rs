@@ -20,6 +20,7 @@ pub enum Failure {
     Leak,
     DigestsDiffer,
     History,
+    Restore,
     /// A panic of the test or of the harness.
     Panic,
 }

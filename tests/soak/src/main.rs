@@ -20,6 +20,7 @@ mod overload;
 mod packet_loss;
 mod plan;
 mod resources;
+mod restores;
 mod run;
 mod stall;
 mod tls;

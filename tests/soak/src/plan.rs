@@ -27,6 +27,8 @@ pub struct Settings {
     /// These two decide how a server catches up: from memory, from the log or from a snapshot.
     pub history_kib: usize,
     pub snap_count: usize,
+    /// An operator keeps restoring a subtree, through the admin servers.
+    pub restores: bool,
 }
 
 /// Clients that work together, behind one link.
@@ -130,6 +132,7 @@ impl Plan {
             faults.insert(usize::from(faults.first().is_some_and(|first| first.kind == FaultKind::BriefStall)), fault);
         }
         settings.sync_delay_us = rng.pick(&[0, 0, 2_000]);
+        settings.restores = seed.is_multiple_of(2);
         if seed % 8 == 5 {
             settings.memory_mib = 128;
             // Heavier neighbours need more memory than a leak leaves.
@@ -162,6 +165,7 @@ impl Settings {
             memory_mib: rng.pick(&[128, 128, 128, 256, 256, 1024]),
             history_kib: rng.pick(&[64, 1024, 8192]),
             snap_count: rng.pick(&[2_000, 100_000]),
+            restores: false,
         }
     }
 

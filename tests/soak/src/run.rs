@@ -11,14 +11,15 @@ use crate::findings::{Failure, Findings};
 use crate::history::HistoryCheck;
 use crate::overload::OverloadWatch;
 use crate::plan::{FaultKind, Group, Plan};
+use crate::restores::Restores;
 use crate::{Soak, tls, workloads};
 use futures_util::future::join_all;
 use ringkeeper_test_harness::Suite;
 use rustls::ClientConfig;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
@@ -76,14 +77,23 @@ impl Run<'_> {
         (0..count).for_each(|server| cluster.launch(server));
         let all_serve = || (0..count).all(|server| cluster.status(server).is_some()).then_some(());
         cluster.poll(RECOVERY, all_serve)?.ok_or_else(|| cluster.abort(Failure::NoRecovery, "no start".to_owned()))?;
+        let restores = self.plan.settings.restores.then(|| Restores::prepare(cluster)).transpose()?;
         let footprints = Footprint::of_all(cluster);
         let history = HistoryCheck::start(cluster, self.seed)?;
 
         self.findings.note("the load begins");
         self.has_load_begun.store(true, Relaxed);
         let mut injector = FaultInjector::new(cluster)?;
-        injector.run(&self.plan.faults, self.length)?;
-        self.conditions.end_load();
+        thread::scope(|scope| {
+            // The channel is also closed by a panic.
+            let (_is_running, running) = mpsc::channel::<()>();
+            if let Some(restores) = &restores {
+                scope.spawn(move || {
+                    restores.repeat(self.findings, || running.try_recv() != Err(mpsc::TryRecvError::Empty))
+                });
+            }
+            injector.run(&self.plan.faults, self.length).map(|()| self.conditions.end_load())
+        })?;
         // Each client bounds its own waits. This bound is for a round that makes progress and never ends.
         let cluster = injector.cluster();
         let left = cluster.poll(5 * RECOVERY, || self.have_clients_left.load(Relaxed).then_some(()))?;
@@ -93,6 +103,7 @@ impl Run<'_> {
 
         let cluster = injector.cluster();
         history.finish(cluster)?;
+        restores.map_or(Ok(()), |restores| restores.finish(cluster))?;
         check_digests(cluster)?;
         check_leaks(cluster, &footprints)
     }

@@ -6,6 +6,7 @@
 mod clickhouse;
 mod overlay;
 mod removal;
+mod subtree;
 
 pub use overlay::{Overlay, Record};
 pub(crate) use removal::{Progress, Removal, TXN_ZNODES};
@@ -15,7 +16,6 @@ use crate::allowances::Allowances;
 use crate::error_code::ErrorCode;
 use crate::exchange::Outcome;
 use crate::frame::{FrameBuf, FrameHeader, MAX_LEN, encode};
-use crate::ids::Stat;
 use crate::jute::{AclItem, AclList, Create, List, MultiOp, OpCode, Request, SetData};
 use crate::memory::Pressure;
 use crate::tree::path::Key;
@@ -435,22 +435,10 @@ impl Prepare<'_> {
         let data_len = request.data.map_or(0, <[u8]>::len);
         self.check_quota(&node_path, data_len as i64, 1)?;
         self.check_memory(&node_path)?;
-        let (zxid, wall) = (self.header.zxid.wire(), self.header.wall.0);
         parent.add_child(self.header.zxid);
         let parent_cversion = parent.creates;
-        let (owner, list) = (kind.owner(), acl.clone());
-        let stamps = Stat { czxid: zxid, mzxid: zxid, pzxid: zxid, ctime: wall, mtime: wall, ..Stat::default() };
-        let node = Record {
-            version: 0,
-            aversion: 0,
-            creates: 0,
-            children: 0,
-            owner,
-            data_len,
-            acl: list,
-            stamps,
-            slot: NodeLocation::UNKNOWN,
-        };
+        let owner = kind.owner();
+        let node = Record::created(&self.header, owner, data_len, acl.clone());
         self.overlay.put_by_key(parent_key, self.header.zxid, Some(parent));
         self.overlay.put_by_key(key, self.header.zxid, Some(node));
         let create2 = request.op != OpCode::Create || kind == Kind::Container;
@@ -541,8 +529,18 @@ impl Prepare<'_> {
     ) -> Result<Step<'r>, ErrorCode> {
         valid(node_path)?;
         let acl = self.stored_acl(acl)?;
-        let mut node = self.node(node_path)?;
+        let node = self.node(node_path)?;
         self.allow(&node.acl, perms::ADMIN)?;
+        self.put_acl(node_path.clone(), node, acl, expected)
+    }
+
+    fn put_acl<'r>(
+        &mut self,
+        path: Cow<'r, str>,
+        mut node: Record,
+        acl: AclRef,
+        expected: i32,
+    ) -> Result<Step<'r>, ErrorCode> {
         let aversion = next_version(node.aversion, expected)?;
         if self.memory.is_some() {
             self.overlay.charge(work::NODE * node.acl.as_ref().map_or(0, |old| old.len()) as Work);
@@ -552,8 +550,8 @@ impl Prepare<'_> {
             }
         }
         (node.aversion, node.acl) = (aversion, acl.clone());
-        self.overlay.put(node_path, self.header.zxid, Some(node));
-        Ok(Step::SetAcl { path: node_path.clone(), acl, aversion })
+        self.overlay.put(&path, self.header.zxid, Some(node));
+        Ok(Step::SetAcl { path, acl, aversion })
     }
 
     /// Converts a client's ACL into the one that is stored, and charges for that.

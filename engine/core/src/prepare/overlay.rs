@@ -4,6 +4,7 @@
 //! has the same data.
 
 use crate::acl::AclRef;
+use crate::frame::FrameHeader;
 use crate::ids::{SessionId, Stat, Zxid};
 use crate::tree::path::{Key, PathHash};
 use crate::tree::{Kind, Node, NodeLocation, Tree, visible_cversion};
@@ -53,6 +54,14 @@ impl Record {
         }
     }
 
+    /// Returns the record of a znode that this transaction creates.
+    #[inline]
+    pub(super) fn created(header: &FrameHeader, owner: i64, data_len: usize, acl: AclRef) -> Record {
+        let (zxid, wall, slot) = (header.zxid.wire(), header.wall.0, NodeLocation::UNKNOWN);
+        let stamps = Stat { czxid: zxid, mzxid: zxid, pzxid: zxid, ctime: wall, mtime: wall, ..Stat::default() };
+        Record { version: 0, aversion: 0, creates: 0, children: 0, owner, data_len, acl, stamps, slot }
+    }
+
     /// Counts a new child, created by the transaction `zxid`.
     pub fn add_child(&mut self, zxid: Zxid) {
         let creates = self.creates.wrapping_add(1);
@@ -63,7 +72,7 @@ impl Record {
     }
 
     /// Returns the owner of an ephemeral znode.
-    fn session(&self) -> Option<SessionId> {
+    pub(super) fn session(&self) -> Option<SessionId> {
         match Kind::from_owner(self.owner) {
             Some(Kind::Ephemeral(session)) => Some(session),
             _ => None,

@@ -110,7 +110,7 @@ impl Tree {
     ) -> Result<(), ApplyError> {
         let path: &str = &txn.path;
         let parent_cversion = txn.parent_cversion.to_native();
-        let (at, parent, kind) = self.check_create(path, txn.owner.to_native(), parent_cversion)?;
+        let (at, parent, kind) = self.check_create(source, path, txn.owner.to_native(), parent_cversion)?;
         let data = txn.data.as_ref().map(|data| &**data);
         let acl = self.acls.acquire(acl_entries(&txn.acl));
 
@@ -162,6 +162,7 @@ impl Tree {
     /// Returns the hashed path, the parent and the kind of a node that is to be created, or an error if it cannot be.
     fn check_create<'a>(
         &self,
+        source: Source<'_>,
         path: &'a str,
         owner: i64,
         parent_cversion: i32,
@@ -182,8 +183,10 @@ impl Tree {
             return Err(ApplyError::EphemeralParent(path.into()));
         }
         let count = above.create_count;
+        // The restore of a subtree skips numbers.
+        let skips = || parent_cversion > count && source.frame.txn_type() == TxnType::Multi as i32;
         // At the maximum the leader counts on and the tree does not, so the stated count is ignored.
-        if count != i32::MAX && parent_cversion != count + 1 {
+        if count != i32::MAX && parent_cversion != count + 1 && !skips() {
             return Err(ApplyError::CreateCount { path: path.into(), stated: parent_cversion, count });
         }
         let kind = Kind::from_owner(owner).ok_or_else(|| ApplyError::Owner { path: path.into(), owner })?;

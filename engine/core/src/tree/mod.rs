@@ -61,7 +61,7 @@ pub use node::Kind;
 pub(crate) use node::visible_cversion;
 pub(crate) use prefetch::{GROUP, NodeLocation};
 pub use quota::{NamespaceQuota, QuotaUse};
-pub(crate) use quota::{counted_root, namespace};
+pub(crate) use quota::{counted_root, namespace, quota_headroom};
 pub(crate) use removal::Bookmark;
 pub use restore::RestoreError;
 pub use twin::Journal;

@@ -144,6 +144,13 @@ fn leaf_of(path: &str) -> Option<(&str, &str)> {
     (root.len() > 1 && root.starts_with('/') && (leaf == LIMITS || leaf == STATS)).then_some((root, leaf))
 }
 
+/// Returns the znodes and the bytes that still fit into the hard limits of a quota, given the data of its two leaves.
+pub(crate) fn quota_headroom(limits: Option<&[u8]>, stats: Option<&[u8]>) -> (i64, i64) {
+    let (limits, usage) = (Track::parse(limits), Track::parse(stats));
+    let left = |limit: i64, used: i64| if limit < 0 { i64::MAX } else { limit.saturating_sub(used).max(0) };
+    (left(limits.count_hard, usage.count), left(limits.bytes_hard, usage.bytes))
+}
+
 /// Returns the child of the root at or above a path: `a` of `/a/b`.
 pub(crate) fn namespace(path: &str) -> Option<&str> {
     path.strip_prefix('/')?.split('/').next().filter(|name| !name.is_empty())

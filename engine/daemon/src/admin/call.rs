@@ -43,6 +43,15 @@ impl Call<'_> {
         )
     }
 
+    /// Returns the user of an authorized caller's password, or else the subject of its certificate.
+    pub(super) fn user_name(&self) -> Option<&str> {
+        let (scheme, credential) = self.request.authorization.as_deref()?.split_once(' ').unwrap_or_default();
+        match &*scheme.to_ascii_lowercase() {
+            "digest" | "sasl" => credential.trim().split_once(':').map(|(user, _)| user),
+            _ => self.caller.identities.iter().find(|id| &*id.scheme == "x509").map(|id| &*id.id),
+        }
+    }
+
     /// Returns the identities that `Authorization: sasl user:password` proves; `None` without a header of that form, or
     /// if SASL is not configured.
     fn sasl_identities(self) -> Option<Vec<Id>> {

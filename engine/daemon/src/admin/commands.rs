@@ -64,11 +64,12 @@ impl Command {
 const SNAPSHOT: &[&str] = &["snapshot", "snap"];
 const RESTORE: &[&str] = &["restore", "rest"];
 
+const RESTORE_PATH: &str = "restore_path";
 const TRANSACTIONS: &str = "transactions";
 const LOG: &str = "log";
 const TAKEOVER: &str = "takeover";
 
-/// All commands except snapshot, restore, transactions, log and takeover, which have handlers of their own.
+/// All commands except those above, which have handlers of their own.
 static COMMANDS: &[Command] = &[
     command(&["connection_stat_reset", "crst"], NOTHING, json::no_fields)
         .preceded_by(AdminCommand::Reset(Reset::Connections)),
@@ -112,7 +113,7 @@ fn primary_names() -> Vec<&'static str> {
     let mut names: Vec<&str> = COMMANDS
         .iter()
         .map(|command| command.names[0])
-        .chain([SNAPSHOT[0], RESTORE[0], TRANSACTIONS, LOG, TAKEOVER])
+        .chain([SNAPSHOT[0], RESTORE[0], RESTORE_PATH, TRANSACTIONS, LOG, TAKEOVER])
         .collect();
     names.sort_unstable();
     names
@@ -132,7 +133,9 @@ pub(super) fn pool(name: &str) -> Pool {
             Pool::Listings
         }
         Some(command) => command.pool,
-        None if [SNAPSHOT, RESTORE, &[TRANSACTIONS, LOG, TAKEOVER]].concat().contains(&name) => Pool::Privileged,
+        None if [SNAPSHOT, RESTORE, &[RESTORE_PATH, TRANSACTIONS, LOG, TAKEOVER]].concat().contains(&name) => {
+            Pool::Privileged
+        }
         None => Pool::Commands,
     }
 }
@@ -141,6 +144,7 @@ pub(super) fn handle(name: &str, call: Call<'_>, upload: &mut Upload<'_>) -> Res
     let (primary_name, result) = match name {
         _ if SNAPSHOT.contains(&name) => (SNAPSHOT[0], snapshot::handle(SNAPSHOT[0], call, upload)),
         _ if RESTORE.contains(&name) => (RESTORE[0], restore::handle(RESTORE[0], call, upload)),
+        RESTORE_PATH => (name, restore::subtree::handle(name, call, upload)),
         TAKEOVER => (name, takeover::handle(name, call, upload)),
         _ if call.request.method == Method::POST => return Response::method_not_allowed("GET, HEAD"),
         TRANSACTIONS => (name, transactions::handle(call, upload)),
@@ -204,6 +208,6 @@ mod tests {
     fn every_command_of_zookeeper_is_there() {
         let ours: BTreeSet<&str> = primary_names().into_iter().collect();
         assert!(ZOOKEEPER.split(' ').all(|name| ours.contains(name)));
-        assert_eq!(ours.len(), 28 + 5, "and hot_paths, log, slow_requests, takeover, transactions");
+        assert_eq!(ours.len(), 28 + 6, "and hot_paths, log, restore_path, slow_requests, takeover, transactions");
     }
 }

@@ -223,21 +223,24 @@ fn newest_snapshot(recovery: &Recovery) -> Option<Zxid> {
     recovery.snapshots().last().map(|(_, zxid)| zxid)
 }
 
-fn with_log<T>(from: &Directories, mut read: impl FnMut(&Recovery) -> anyhow::Result<T>) -> anyhow::Result<T> {
+pub(super) fn with_log<T>(
+    from: &Directories,
+    mut read: impl FnMut(&Recovery) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     from.read_with_retries(|dirs| read(&open_log(dirs)?)).with_context(|| from.data.display().to_string())
 }
 
 /// Result of [`read_log`].
-struct LogRead {
+pub(super) struct LogRead {
     /// The ensemble ID, which may be known even if reading has failed.
     ensemble: Option<u64>,
-    reach: anyhow::Result<Reach>,
+    pub(super) reach: anyhow::Result<Reach>,
     /// The uncommitted transactions, unless the server is serving.
-    omitted: Option<Uncommitted>,
+    pub(super) omitted: Option<Uncommitted>,
 }
 
 /// Passes the committed transactions after `after` to `each`, until it returns false.
-fn read_log(from: &Directories, mut after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> LogRead {
+pub(super) fn read_log(from: &Directories, mut after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> LogRead {
     let mut ensemble = None;
     let mut omitted = None;
     // What a serving server has applied is committed. An idle log records that only after an fsync, which may never

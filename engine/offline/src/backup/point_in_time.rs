@@ -1,9 +1,14 @@
-//! Maps a time to a transaction of a backup, tolerating leaders whose clocks were wrong.
+//! Maps a time to a transaction of a backup or a log, tolerating leaders whose clocks were wrong.
 
 use super::frames_file;
 use super::inventory::DataFile;
-use super::{BackupDir, Contents};
+use super::{BackupDir, Contents, Target};
+use crate::describe::utc_time;
+use crate::zookeeper::ZooKeeperDirs;
+use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
+use ringkeeper_zookeeper_files::{Files as _, LogReader, log_zxid, snapshot_zxid};
+use std::io::BufReader;
 
 /// Last transaction at or before a given time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,9 +47,36 @@ pub(super) fn find_txn_at_time(
     Ok(split_at_time(&states, wanted))
 }
 
+/// Returns the last transaction of the wanted state in ZooKeeper's files; `None` for the newest.
+pub fn zookeeper_zxid(dirs: &ZooKeeperDirs, target: Target) -> anyhow::Result<Option<i64>> {
+    let names = dirs.names()?;
+    let oldest = Zxid(names.iter().filter_map(|name| snapshot_zxid(name)).min().unwrap_or(0).cast_unsigned());
+    let too_old = |state: String| {
+        format!("ZooKeeper's files do not reach back that far: their oldest state is {state}, or shortly after")
+    };
+    let time = match target {
+        Target::Newest => return Ok(None),
+        Target::Zxid(zxid) if zxid < oldest => anyhow::bail!(too_old(oldest.to_string())),
+        Target::Zxid(zxid) => return Ok(Some(zxid.wire())),
+        Target::Time(time) => time,
+    };
+    let mut states = Vec::new();
+    for name in names.iter().filter(|name| log_zxid(name).is_some()) {
+        let mut log = LogReader::open(name, BufReader::new(dirs.open(name)?))?;
+        while let Some(entry) = log.next_entry()? {
+            states.push((Zxid(entry.header.zxid.cast_unsigned()), WallMs(entry.header.time)));
+        }
+    }
+    states.retain(|(zxid, _)| *zxid >= oldest);
+    states.sort_unstable();
+    let (first, wall) = *states.first().context("--to-time needs ZooKeeper's transaction logs: pass its zoo.cfg")?;
+    let found = split_at_time(&states, time).with_context(|| too_old(format!("{first} of {}", utc_time(wall))))?;
+    Ok(Some(found.zxid.wire()))
+}
+
 /// Finds the transaction that divides the history at a time with the fewest contradicting times. So a leader whose
 /// clock was wrong for a while is outvoted by the other transactions.
-fn split_at_time(states: &[(Zxid, WallMs)], wanted: WallMs) -> Option<TxnBeforeTime> {
+pub(super) fn split_at_time(states: &[(Zxid, WallMs)], wanted: WallMs) -> Option<TxnBeforeTime> {
     // The split starts before the whole history, where every time up to `wanted` is on the wrong side of it.
     let mut contradicting = states.iter().filter(|(_, wall)| *wall <= wanted).count() as u64;
     let mut fewest = contradicting;

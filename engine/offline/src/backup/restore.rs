@@ -7,6 +7,7 @@ use super::{BackupDir, Chain, Checkpoint, Contents};
 use crate::describe;
 use crate::source::read_snapshot;
 use anyhow::Context as _;
+use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_core::tree::{Applied, Tree};
 use ringkeeper_txnlog::snapshot::snapshot_name;
@@ -169,6 +170,24 @@ pub fn count_after(from: &BackupDir, state: Zxid) -> anyhow::Result<Option<u64>>
         })?;
     }
     Ok((last == inventory.reached).then_some(count))
+}
+
+/// Passes each transaction of a backup to `each`, in order and once.
+pub fn read_transactions(
+    from: &BackupDir,
+    mut each: impl FnMut(&Frame<'_>) -> std::io::Result<()>,
+) -> anyhow::Result<()> {
+    let mut last = Zxid::ZERO;
+    for file in from.inventory()?.files().filter(|file| matches!(file, DataFile::Frames(_))) {
+        read_frames_file(&from.path.join(file.name()), |frame| {
+            if frame.zxid() > last {
+                last = frame.zxid();
+                each(frame)?;
+            }
+            Ok(true)
+        })?;
+    }
+    Ok(())
 }
 
 /// Applies a chain's transactions through `wanted`, or all. Compares the digest of each state that is `expected`.

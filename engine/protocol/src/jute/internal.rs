@@ -1,7 +1,7 @@
 //! Requests that a server accepts only on connections that it makes to itself. ZooKeeper does not have these opcodes,
 //! and for all other clients they are unimplemented.
 
-use super::{RequestHeader, append_payload};
+use super::{RequestHeader, Writer, append_payload};
 use crate::identity::Id;
 use core::net::SocketAddr;
 
@@ -14,6 +14,17 @@ pub const END_SERVICE: i32 = -14;
 /// Makes the connection act on behalf of another client. The body is that client's address, and a vector of its
 /// identities, each a scheme and an ID.
 pub const ACT_FOR: i32 = -15;
+
+/// Recreates or reverts znodes, as a part of a subtree restore. The body begins with the path of the subtree.
+pub const RESTORE_ZNODES: i32 = -16;
+
+/// Appends a [`RESTORE_ZNODES`] request, whose body `write` encodes.
+pub fn append_restore_znodes_request(out: &mut Vec<u8>, xid: i32, write: impl FnOnce(&mut Writer<'_>)) {
+    append_payload(out, |w| {
+        RequestHeader { xid, op: RESTORE_ZNODES }.encode(w);
+        write(w);
+    });
+}
 
 /// Appends the request to end the ensemble's service, see [`END_SERVICE`].
 pub fn append_end_request(out: &mut Vec<u8>, xid: i32) {

@@ -32,7 +32,10 @@ mod watcher_event;
 pub use connect::{ConnectRequest, ConnectResponse};
 pub use framing::{PREFIX_LEN, append_connect_request, append_payload, append_request, first_payload};
 pub use header::{ReplyHeader, RequestHeader};
-pub use internal::{ACT_FOR, END_SERVICE, RESTORE, append_act_for_request, append_end_request, append_restore_request};
+pub use internal::{
+    ACT_FOR, END_SERVICE, RESTORE, RESTORE_ZNODES, append_act_for_request, append_end_request, append_restore_request,
+    append_restore_znodes_request,
+};
 pub use list::{AclItem, AclList, ClientInfo, Item, List, OPEN_ACL, StrList};
 pub use multi::{MultiOp, MultiRead, MultiResult};
 pub use opcode::OpCode;

@@ -3,6 +3,7 @@
 
 mod random;
 mod stopped_member;
+pub mod subtree;
 mod upkeep;
 
 use crate::support::client::{Client, create_body};

@@ -3,13 +3,14 @@
 //! `RINGKEEPER_OLD_BIN` names the program of the other release. `.ci/last-release` builds it.
 
 use super::reconfig::operator;
+use crate::backup::subtree::restore;
 use crate::support::client::{Client, Reconfig};
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
 use crate::support::load::{Load, check};
 use crate::support::network::Network;
 use crate::support::pki::TlsFiles;
-use crate::support::program::{assert_fails, json_object, stdout_of};
-use crate::support::server::{SUPER, Server, Settings, Target, ringkeeper_binary};
+use crate::support::program::{assert_fails, json_object, json_objects, ringkeeper, stdout_of};
+use crate::support::server::{ADMIN, SUPER, Server, Settings, Target, ringkeeper_binary};
 use crate::support::wire::ConnectRequest;
 use crate::support::workload::{self, NodeView, contents};
 use crate::support::{TIMEOUT, skipped, wait_until};
@@ -173,6 +174,71 @@ fn a_new_ensemble_is_finalized_and_one_with_older_data_only_on_request() {
     upgraded.iter_mut().for_each(Server::stop);
     upgraded.launch_all();
     assert!(!is_pending(&upgraded));
+}
+
+#[test]
+fn finalize_sets_only_a_level_that_the_tool_and_all_members_know() {
+    let Some(old) = old_program() else { return };
+    let mut ensemble = Ensemble::prepare(&Plan { settings: &[SUPER], client_ports: true, ..Plan::default() });
+    ensemble[2].program.clone_from(&old);
+    ensemble.launch_all();
+    let (hosts, data) = (ensemble.hosts(), ensemble[0].data_dir());
+    let logged = |kind: &str| -> Vec<_> {
+        json_objects(&[&"log", &"dump", &data]).into_iter().filter(|txn| txn["type"] == kind).collect()
+    };
+    let levels = || logged("finalize").iter().map(|txn| txn["level"].as_u64().unwrap()).collect::<Vec<_>>();
+    wait_until("the new ensemble takes the common level", || levels() == [1]);
+    json_object(&[&"members", &"-s", &hosts, &"lead", &"3"]);
+    let output = ringkeeper(&[&"members", &"-s", &hosts, &"--auth", &"digest:super:admin", &"finalize"]);
+    assert!(output.status == Some(0) && output.err.contains("the leader runs another release"), "{output:?}");
+
+    ensemble[2].stop();
+    ensemble.leader_without(2);
+    let admissions = logged("admit").len();
+    ensemble[2].wipe();
+    ensemble[2].program = ringkeeper_binary();
+    ensemble[2].restart();
+    stdout_of(Command::new(&old).args(["members", "-s", &hosts, "--auth", "digest:super:admin", "finalize"]));
+    assert!(!Client::connect(ensemble[0].addr()).has_derived_password());
+    wait_until("level 1 admits the new disk", || logged("admit").len() > admissions);
+    assert_eq!(levels(), [1]);
+    json_object(&[&"members", &"-s", &hosts, &"finalize"]);
+    wait_until("the level is raised", || levels() == [1, 2]);
+}
+
+#[test]
+fn the_last_release_rejects_snapshots_of_a_higher_level_without_discarding_them() {
+    let Some(old) = old_program() else { return };
+    let mut ensemble = Ensemble::of(&Plan { settings: &[SMALL, &[SUPER]].concat(), ..Plan::default() });
+    json_object(&[&"members", &"-s", &ensemble.hosts(), &"finalize"]);
+    ensemble[2].stop();
+    ensemble[2].wipe();
+    fill(ensemble[ensemble.leader_without(2)].addr(), 5, || ());
+    ensemble[2].restart();
+    ensemble[2].wait_for("installed the leader's snapshot");
+    ensemble[0].wait_for("snapshot taken");
+    ensemble.iter_mut().for_each(Server::stop);
+    for at in [0, 2] {
+        let new = std::mem::replace(&mut ensemble[at].program, old.clone());
+        ensemble[at].launch();
+        assert_eq!(ensemble[at].wait_for_exit(), Some(81));
+        ensemble[at].assert_logged(&["has format version 2"]);
+        ensemble[at].program = new;
+    }
+    ensemble.launch_all();
+    Client::connect(ensemble[2].addr()).exists("/last", false).unwrap();
+}
+
+#[test]
+fn an_ensemble_that_begins_with_data_takes_level_one() {
+    let mut ensemble = Ensemble::prepare(&Plan::default());
+    Stored { archive: fixture_path("76ae192b", "backup.tar.gz"), ..Stored::of("76ae192b", "ensemble") }
+        .unpack(&ensemble[0]);
+    let data = ensemble[0].data_dir();
+    json_object(&[&"restore", &data.with_file_name("backup"), &data]);
+    ensemble.launch_all();
+    wait_until("it is finalized", || json_objects(&[&"log", &"dump", &data]).iter().any(|txn| txn["level"] == 1));
+    assert!(ensemble[0].query("srvr").contains("Upgrade: not finalized"));
 }
 
 #[test]
@@ -490,7 +556,7 @@ fn store_standalone_fixture() {
 #[test]
 #[ignore = "writes what the tests above read"]
 fn store_release_fixtures() {
-    let mut ensemble = Ensemble::of(&Plan { settings: SMALL, ..Plan::default() });
+    let mut ensemble = Ensemble::of(&Plan { settings: &[SMALL, &[ADMIN, SUPER]].concat(), ..Plan::default() });
     let data = ensemble[0].data_dir();
     let back_up = || json_object(&[&"backup", &data, &data.with_file_name("backup")]);
     let mut client = fill(ensemble[0].addr(), 2, || {
@@ -503,10 +569,20 @@ fn store_release_fixtures() {
         ensemble.iter_mut().for_each(Server::stop);
         ensemble.launch_all();
     });
+    // A restored queue adds a transaction that skips sequence numbers.
+    client.create("/app/queue", b"", 0).unwrap();
+    for _ in 0..3 {
+        let item = client.create("/app/queue/n-", b"", 2).unwrap();
+        client.delete(&item, -1).unwrap();
+    }
+    let before = format!("{:#x}", client.set("/app/queue", b"restored", -1).unwrap().mzxid);
+    client.delete("/app/queue", -1).unwrap();
+    let restored = restore(&ensemble[0], &data, &[&"--to-zxid", &before]);
+    std::fs::copy(restored["safety_copy"].as_str().unwrap(), new_fixture_path("app.subtree")).unwrap();
+    let last = client.set("/last", b"written", -1).unwrap().mzxid;
     ensemble.wait_until_equal();
     let listed = list(&mut client, &ensemble[0].query("hash"));
-    let last = format!("{:#x}", client.exists("/last", false).unwrap().czxid);
-    wait_until("the backup has the last write", || back_up()["reaches_zxid"] == *last);
+    wait_until("the backup has the last write", || back_up()["reaches_zxid"] == format!("{last:#x}"));
     ensemble[0].stop();
     ensemble.kill_all();
     pack("ensemble", &ensemble[0], &["0", "1"], listed);

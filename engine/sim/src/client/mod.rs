@@ -74,6 +74,8 @@ pub struct Client {
     whims: Option<Rng>,
     /// Many threads share its session, so it sends bursts of writes with reads between them.
     is_shared: bool,
+    /// It restores subtrees to the state that it has kept here.
+    subtree: Option<ringkeeper_core::subtree::Batch>,
 }
 
 impl Client {

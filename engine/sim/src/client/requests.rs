@@ -10,8 +10,9 @@ use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::jute::clickhouse::{ListChildren, ListFields};
 use ringkeeper_core::jute::{
     AuthPacket, List, MultiOp, MultiRead, OpCode, Reconfig, ReplyHeader, Request, SetData, SetWatches,
-    append_restore_request,
+    append_restore_request, append_restore_znodes_request,
 };
+use ringkeeper_core::subtree::Batch;
 use ringkeeper_core::voters::VoterSet;
 use ringkeeper_txnlog::sim::Rng;
 use std::borrow::Cow;
@@ -65,6 +66,7 @@ pub(super) enum What {
     Stage(String, Vec<u8>),
     /// The tree is replaced by the snapshot that was put there.
     Restore(String),
+    RestoreSubtree(Batch),
     /// The ensemble gets these members.
     Reconfigure(VoterSet),
     /// The server with this number, from 0, is to lead.
@@ -132,6 +134,8 @@ impl Client {
             // A restore would bring back what a degraded ensemble has expired, or undo the steps of a script.
             let restores = world.plan.degradation.is_none() && world.plan.script.is_none();
             let what = self.next_members(world).or_else(|| restores.then(|| self.next_of_restore(world))?);
+            let restores_subtrees = restores && world.plan.restores_subtrees;
+            let what = what.or_else(|| restores_subtrees.then(|| self.next_of_subtree_restore(world))?);
             let what = what.unwrap_or_else(|| self.choose());
             return self.submit(world, wire, what);
         }
@@ -249,6 +253,9 @@ impl Client {
         let request = match what {
             What::Stage(path, piece) => create(path, piece, 0),
             What::Restore(path) => return codec::payload(|frame| append_restore_request(frame, xid, path)),
+            What::RestoreSubtree(batch) => {
+                return codec::payload(|frame| append_restore_znodes_request(frame, xid, |writer| batch.write(writer)));
+            }
             What::Create(path) => create(path, data, i32::from(path.starts_with("/key") && self.rng.percent(40))),
             What::Sequential => create("/queue/n-", data, 3),
             What::Leak => create("/leak/n-", &[0; LEAK_BYTES], 2),
@@ -389,6 +396,21 @@ impl Client {
             }
         }
         self.restoring.steps.pop_front()
+    }
+
+    /// Sometimes keeps a few znodes, or restores those that it has kept.
+    fn next_of_subtree_restore(&mut self, world: &World) -> Option<What> {
+        if self.rng.percent(8) {
+            let root =
+                if self.rng.percent(50) { self.key() } else { self.rng.pick(&["/queue", "/pair", HEAP]).to_owned() };
+            let subtree = world.subtree_at(self.at, &root)?;
+            let mut znodes: Vec<_> =
+                subtree.znodes().iter().filter(|znode| !znode.is_ephemeral()).take(4).cloned().collect();
+            // Another ensemble may be far ahead.
+            znodes.iter_mut().for_each(|znode| znode.counter += self.rng.pick(&[0, 0, 1, 1_000]));
+            self.subtree = Some(Batch { root, is_acl_only: false, znodes });
+        }
+        self.subtree.clone().filter(|_| self.rng.percent(10)).map(What::RestoreSubtree)
     }
 
     fn begin_restore(&mut self) {

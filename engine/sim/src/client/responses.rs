@@ -7,6 +7,7 @@ use crate::codec;
 use crate::trace::{MS, Time};
 use crate::world::World;
 use ringkeeper_core::error_code::ErrorCode;
+use ringkeeper_core::frame::LEVEL_SUBTREE_RESTORE;
 use ringkeeper_core::ids::{SessionId, Stat, Zxid};
 use ringkeeper_core::jute::{MultiResult, OpCode, ReplyHeader, Response, WatcherEvent};
 use ringkeeper_core::tree::CONFIG_PATH;
@@ -218,7 +219,9 @@ impl Client {
             let allowed = [ErrorCode::NoNode, ErrorCode::NodeExists, ErrorCode::SystemError, ErrorCode::SessionExpired];
             let incomplete = matches!(asked.what, What::Restore(_)) && err == ErrorCode::BadArguments as i32;
             let large = asked.what == What::Clear && err == ErrorCode::NotEmpty as i32;
-            assert!(incomplete || large || allowed.iter().any(|code| *code as i32 == err), "{who}");
+            let unrestorable = matches!(asked.what, What::RestoreSubtree(_))
+                && [ErrorCode::Unimplemented, ErrorCode::NoChildrenForEphemerals].map(ErrorCode::wire).contains(&err);
+            assert!(incomplete || large || unrestorable || allowed.iter().any(|code| *code as i32 == err), "{who}");
             world.seen.add("restore rejected", u64::from(matches!(asked.what, What::Restore(_))));
             return;
         }
@@ -268,6 +271,16 @@ impl Client {
                 assert!(world.check.states.was_replaced(asked.floor, zxid), "{who}");
                 assert_eq!(view(path), None, "{who}: what was put there for the restore goes with it");
                 world.seen.note("restores");
+            }
+            What::RestoreSubtree(batch) => {
+                assert!(world.check.states.format_level() >= LEVEL_SUBTREE_RESTORE, "{who}: before the finalization");
+                for znode in batch.znodes.iter().filter(|znode| znode.path != "/") {
+                    let View { stat, data } = view(&znode.path).unwrap_or_else(|| panic!("{who}: a znode is missing"));
+                    let counter = (stat.cversion + stat.num_children) / 2;
+                    assert_eq!(data.as_deref(), znode.data.as_deref(), "{who}");
+                    assert!(stat.version >= znode.version && counter >= znode.counter, "{who}: {stat:?}");
+                }
+                world.seen.note("subtree restored");
             }
             What::Close => self.closed(),
             _ => unreachable!("{who} is no write"),

@@ -86,6 +86,7 @@ pub struct Plan {
     pub finalizes: bool,
     /// The first client leaks znodes, and the servers come under memory pressure.
     pub leaks: bool,
+    pub restores_subtrees: bool,
     pub budgets: Budgets,
     pub defects: Defects,
 }
@@ -191,6 +192,7 @@ impl Plan {
             uses_observer_master,
             finalizes: !seed.is_multiple_of(3),
             leaks: false,
+            restores_subtrees: matches!(seed % 13, 7 | 11),
             budgets: Budgets::draw(&mut Rng::new(seed ^ 0xB0D6)),
             defects: Defects::default(),
         }

@@ -7,6 +7,7 @@ use crate::server::Output;
 use crate::trace::{MS, Time, US};
 use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::ids::{ConnId, Instant};
+use ringkeeper_core::subtree::Subtree;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_node::Clock as _;
 use std::collections::{BTreeMap, VecDeque};
@@ -45,6 +46,11 @@ impl World {
         let mut bytes = Vec::new();
         while !tree.snapshot_slice(usize::MAX, &mut bytes) {}
         Some(bytes)
+    }
+
+    /// The znodes that a server shows at and around a path; `None` if it does not run.
+    pub fn subtree_at(&self, at: usize, root: &str) -> Option<Subtree> {
+        Some(Subtree::copy(&self.servers[at].process.as_ref()?.tree(), root))
     }
 
     pub fn push_to_server(&mut self, number: usize, what: Carried) {

@@ -2,7 +2,8 @@
 
 use crate::acl::{Acl, Checker, Id, allows, perms};
 use crate::allowances::Allowances;
-use crate::jute::{AclItem, AclList, MultiOp, Request, SetData};
+use crate::jute::{AclItem, AclList, MultiOp, RESTORE_ZNODES, Request, SetData};
+use crate::subtree::{Batch, Znode};
 use crate::tree::Tree;
 
 /// Returns true if a write would add data without an allowance, as far as this server's copy shows. A client that may
@@ -15,6 +16,13 @@ pub fn exceeds_allowance(
     allowances: &mut Allowances,
 ) -> bool {
     let mut is_full = |path: Option<&str>| !allowances.admits(tree, path.unwrap_or_default());
+    if op == RESTORE_ZNODES {
+        let grows = |znode: &Znode| {
+            tree.get(&znode.path).is_none_or(|node| node.data().map_or(0, <[u8]>::len) < znode.data_len())
+        };
+        return Batch::decode(body)
+            .is_ok_and(|batch| batch.znodes.iter().any(|znode| grows(znode) && is_full(Some(&znode.path))));
+    }
     let mut checker = Checker::new(auth);
     let mut longer = |set: &SetData<'_>| {
         let Some(node) = tree.get(&set.path) else { return set.data.is_some_and(|data| !data.is_empty()) };

@@ -4,7 +4,7 @@
 //! Source: `AuditHelper`, `DataTree.killSession`.
 
 use crate::acl::{Id, host_address, perms, user_name};
-use crate::exchange::{Committed, END_SERVICE, RESTORE};
+use crate::exchange::{Committed, END_SERVICE, RESTORE, RESTORE_ZNODES};
 use crate::frontend::protocol::Expected;
 use crate::ids::{ConnId, Instant, SessionId, Tag};
 use crate::jute::{AclItem, Create, MultiOp, OpCode, Request, RequestHeader};
@@ -112,6 +112,10 @@ impl AuditedSteps {
     fn of(op: i32, body: &[u8]) -> Option<AuditedSteps> {
         if op == RESTORE {
             return Some(AuditedSteps::One(Step::new("restore", None)));
+        }
+        if op == RESTORE_ZNODES {
+            let root = crate::jute::Reader::new(body).required_string().ok();
+            return Some(AuditedSteps::One(Step::new("restorePath", root.as_deref())));
         }
         if op == END_SERVICE {
             return Some(AuditedSteps::One(Step::new("endService", None)));
@@ -263,7 +267,9 @@ impl AuditedRequest {
         let AuditedRequest { session, client, steps, .. } = self;
         let record = |step: Step, result: Option<(&Applied, &OpResult)>, outcome| {
             let made = match result {
-                Some((applied, OpResult::Created { path, .. })) => Some(applied.path(path).into()),
+                Some((applied, OpResult::Created { path, .. })) if step.operation == Some("create") => {
+                    Some(applied.path(path).into())
+                }
                 _ => None,
             };
             Some(AuditRecord {

@@ -2,7 +2,7 @@
 
 use super::Frontend;
 use crate::error_code::ErrorCode;
-use crate::exchange::{ACT_FOR, END_SERVICE, FrontendRequest, Inbox, RESTORE, Request, hash_of_path};
+use crate::exchange::{ACT_FOR, END_SERVICE, FrontendRequest, Inbox, RESTORE, RESTORE_ZNODES, Request, hash_of_path};
 use crate::frame::MAX_LEN;
 use crate::frontend::admission::exceeds_allowance;
 use crate::frontend::connection::{DeferredRead, Pending, SessionKind, Submission};
@@ -44,11 +44,14 @@ impl Frontend {
         match (op, header.op) {
             (_, ACT_FOR) if conn.client.is_internal() => self.act_for(id, header.xid, body),
             (Some(op), _) => self.dispatch_known(id, op, &request, tree),
-            (None, RESTORE | END_SERVICE) if conn.client.is_internal() && is_read_only => {
+            (None, RESTORE | RESTORE_ZNODES | END_SERVICE) if conn.client.is_internal() && is_read_only => {
                 self.reject(id, header.xid, tree.last_zxid().wire(), ErrorCode::NotReadOnly);
             }
-            (None, RESTORE | END_SERVICE) if conn.client.is_internal() => {
-                self.submit(id, &request, Operation::Write(header.op), tree);
+            (None, RESTORE | RESTORE_ZNODES | END_SERVICE) if conn.client.is_internal() => {
+                match self.has_memory_for_write(id, header.op, body, tree) {
+                    true => self.submit(id, &request, Operation::Write(header.op), tree),
+                    false => self.reject(id, header.xid, 0, ErrorCode::ThrottledOp),
+                }
             }
             (None, _) => self.reject_unknown(id, header.xid),
         }
@@ -79,7 +82,7 @@ impl Frontend {
                 _ => self.read_or_defer(id, op, request, tree),
             },
             _ if !op.is_write() => self.read_or_defer(id, op, request, tree),
-            _ if !self.has_memory_for_write(id, op, body, tree) => {
+            _ if !self.has_memory_for_write(id, op.wire(), body, tree) => {
                 self.counters.limits.writes_refused_for_memory += 1;
                 self.reject(id, xid, 0, ErrorCode::ThrottledOp);
             }
@@ -91,13 +94,13 @@ impl Frontend {
         }
     }
 
-    fn has_memory_for_write(&mut self, id: ConnId, op: OpCode, body: &[u8], tree: &Tree) -> bool {
-        if op == OpCode::Multi && !self.memory.allows_multi(body) {
+    fn has_memory_for_write(&mut self, id: ConnId, op: i32, body: &[u8], tree: &Tree) -> bool {
+        if op == OpCode::Multi.wire() && !self.memory.allows_multi(body) {
             return false;
         }
         self.allowances.pressure() == Pressure::None || {
             let auth = self.conns[id].client.identities();
-            !exceeds_allowance((op.wire(), body), auth, self.config.skip_acl, tree, &mut self.allowances)
+            !exceeds_allowance((op, body), auth, self.config.skip_acl, tree, &mut self.allowances)
         }
     }
 

@@ -3,8 +3,8 @@
 use super::Replica;
 use crate::defect::inject_bug;
 use crate::error_code::ErrorCode;
-use crate::exchange::{END_SERVICE, Outcome, RESTORE, Request};
-use crate::frame::{FrameBatch, FrameBuf, FrameHeader, encode};
+use crate::exchange::{END_SERVICE, Outcome, RESTORE, RESTORE_ZNODES, Request};
+use crate::frame::{FrameBatch, FrameBuf, FrameHeader, LEVEL_SUBTREE_RESTORE, encode};
 use crate::ids::{SessionId, Tag, WallMs, Zxid};
 use crate::jute::{self, OpCode};
 use crate::prepare::{Prepare, Removal};
@@ -12,6 +12,7 @@ use crate::replica::iteration::{Iteration, millis};
 use crate::replica::leader::{Closing, LeaderState, Removing, ReplacementRequest, TreeReplacement, address_of};
 use crate::replica::state::{Decision, RequestKind, RequestedPassword, SubmittedRequest};
 use crate::session::{Password, Rejection};
+use crate::subtree::Batch;
 use crate::tree::SHARED_VALUE_BYTES;
 use crate::txn::{self, TxnType, v1};
 use std::sync::Arc;
@@ -107,6 +108,9 @@ impl Replica {
             self.leader().replacement = TreeReplacement::Wanted(wanted);
             return Ok(());
         }
+        if op == RESTORE_ZNODES {
+            return Ok(self.restore_znodes(iteration, self.header(iteration.wall, session, cxid, tag), body)?);
+        }
         if op == END_SERVICE {
             let (header, config) = (self.header(iteration.wall, session, cxid, tag), self.config.prepare);
             let LeaderState { overlay, batch, has_ended, .. } = self.leader();
@@ -155,6 +159,17 @@ impl Replica {
             self.seal_before(0);
         }
         written
+    }
+
+    fn restore_znodes(&mut self, iteration: &Iteration<'_>, header: FrameHeader, body: &[u8]) -> Result<(), ErrorCode> {
+        if iteration.tree.admissions().level() < LEVEL_SUBTREE_RESTORE {
+            return Err(ErrorCode::Unimplemented);
+        }
+        let znodes = Batch::decode(body).map_err(|_| ErrorCode::MarshallingError)?;
+        let LeaderState { overlay, batch, .. } = self.role.leader_mut().expect("only a leader prepares");
+        let mut prepare = Prepare::new(&self.config.prepare, &iteration.tree, overlay, header);
+        prepare.limit_growth(&mut self.allowances);
+        prepare.restore(&znodes, batch).map(|()| self.zab.proposed_next(header.zxid))
     }
 
     /// Checks that the connection may execute a request for its session, and extends the session's deadline. Returns

@@ -8,7 +8,7 @@ use super::Replica;
 use crate::acl::Id;
 use crate::exchange::hash_of_path;
 use crate::ids::{ServerId, SessionId, Zxid};
-use crate::jute::OpCode;
+use crate::jute::{OpCode, RESTORE_ZNODES};
 use crate::replica::iteration::Iteration;
 use crate::replica::leader::{Task, Weight, address_of};
 use crate::replica::state::{Decision, ReplicaMessage, RequestKind, SubmittedRequest};
@@ -33,6 +33,7 @@ fn name_of(kind: &RequestKind<&[u8]>) -> &'static str {
         Some(OpCode::Multi) => "multi",
         Some(OpCode::RemoveRecursive) => "recursive delete",
         Some(OpCode::CloseSession) => "session close",
+        None if request.op == RESTORE_ZNODES => "subtree restore",
         _ => "write",
     }
 }
@@ -191,7 +192,7 @@ impl Replica {
         match OpCode::from_wire(write.op) {
             _ if write.body.len() > ORDINARY_BYTES || write.auth.len() > ORDINARY_COUNT => Weight::Large,
             Some(OpCode::Multi | OpCode::RemoveRecursive) => Weight::Unknown,
-            _ if sets_quota(write.body) => Weight::Unknown,
+            _ if sets_quota(write.body) || write.op == RESTORE_ZNODES => Weight::Unknown,
             Some(OpCode::CloseSession) if self.owns_many(iteration, request.session) => Weight::Large,
             _ => Weight::Ordinary,
         }

@@ -41,7 +41,7 @@ pub(super) fn open_session(call: &ConsoleRequest<'_>) -> Result<InternalSession,
     )?)
 }
 
-/// Rejects a request that is longer than a client's may be: the server would close the session without a reply.
+/// Rejects a request that is longer than a client's may be. An internal session has no such limit.
 fn check_length(request: &Request<'_>, server: &ServerStatus) -> Result<(), Rejection> {
     let mut bytes = Vec::new();
     append_request(&mut bytes, 0, request);

@@ -4,6 +4,7 @@
 mod capacity;
 mod receive;
 mod staging;
+pub(super) mod subtree;
 
 use crate::admin::call::Call;
 use crate::admin::command_io;
@@ -13,7 +14,6 @@ use crate::admin::rejection::{Rejection, lock_or_reject};
 use crate::internal_session::{InternalSession, InternalSessionError};
 use capacity::{check_disk_space, check_memory};
 use receive::receive_snapshot;
-use ringkeeper_config::keys;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::{Directories, stop_marker};
@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use staging::Staging;
 use std::time::Instant;
 
-/// Size of the chunks in which a snapshot is written to the tree; smaller if `jute.maxbuffer` requires it.
+/// Size of the chunks in which a snapshot is written to the tree.
 const CHUNK_BYTES: usize = 256 << 10;
 
 pub(super) fn handle(name: &str, call: Call<'_>, upload: &mut Upload<'_>) -> Result<Response, Rejection> {
@@ -31,12 +31,14 @@ pub(super) fn handle(name: &str, call: Call<'_>, upload: &mut Upload<'_>) -> Res
     Ok(command_io::response(name, Status::OK, None, fields))
 }
 
+fn require_enabled(context: &AdminContext) -> Result<(), Rejection> {
+    let reason = "restores over HTTP are disabled (admin.restore.enabled=false)";
+    if context.settings.restores { Ok(()) } else { Err(Rejection::new(Status::SERVICE_UNAVAILABLE, reason)) }
+}
+
 fn restore(call: Call<'_>, upload: &mut Upload<'_>) -> Result<Value, Rejection> {
     let context = call.context;
-    if !context.settings.restores {
-        let reason = "restores over HTTP are disabled (admin.restore.enabled=false)";
-        return Err(Rejection::new(Status::SERVICE_UNAVAILABLE, reason));
-    }
+    require_enabled(context)?;
     if call.request.method != Method::POST {
         let header = Some(("Allow", "POST".to_owned()));
         return Err(Rejection { header, ..Rejection::new(Status::METHOD_NOT_ALLOWED, "send the snapshot with POST") });
@@ -87,8 +89,6 @@ fn receive_and_replace(upload: &mut Upload<'_>, context: &AdminContext) -> Resul
 /// Replaces the ensemble's state with `tree`, and returns the fields of the response. If the session is lost during the
 /// commit, the outcome is unknown; after any other error, nothing was replaced.
 fn replace_state(tree: Tree, context: &AdminContext) -> Result<Value, Rejection> {
-    let max_buffer =
-        usize::try_from(context.server.live.current().settings.int(&keys::MAX_BUFFER)).unwrap_or(CHUNK_BYTES);
     let nodes = tree.node_count();
     let sessions = tree.session_count();
     let ephemerals = tree.ephemeral_count();
@@ -96,8 +96,7 @@ fn replace_state(tree: Tree, context: &AdminContext) -> Result<Value, Rejection>
     let nodes_digest = format!("{:016x}", tree.nodes_digest());
     let mut session = InternalSession::open(&context.server.progress).map_err(nothing_replaced)?;
     let mut staging = Staging::clear_and_begin(&mut session).map_err(nothing_replaced)?;
-    // Half of the request size limit leaves ample space for the path and the ACL of a chunk.
-    if let Err(error) = staging.upload(tree, CHUNK_BYTES.min(max_buffer / 2)) {
+    if let Err(error) = staging.upload(tree, CHUNK_BYTES) {
         return Err(abort(staging, error));
     }
     let committed = match staging.commit() {

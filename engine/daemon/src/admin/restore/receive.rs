@@ -12,7 +12,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 /// Subdirectory of the data directory that holds an upload while it is received and read. A crash leaves it behind.
-const TEMP_DIR: &str = "restore.tmp";
+pub(super) const TEMP_DIR: &str = "restore.tmp";
 /// Length of a snapshot's header in bytes.
 const HEADER_BYTES: usize = 4096;
 /// First bytes of ZooKeeper's snapshots.

@@ -6,6 +6,7 @@ use ringkeeper_config::{Inputs, Problems, Settings, keys};
 use ringkeeper_connect::directories::command_inputs;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::source::is_snapshot_file;
+use ringkeeper_offline::subtree_file::is_subtree_file;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
@@ -42,7 +43,7 @@ pub(super) fn zookeeper_dirs(path: &Path, log: Option<&Path>) -> anyhow::Result<
 pub(super) fn is_configuration(path: &Path) -> bool {
     // The dataDir may come from the environment.
     let has_settings = || is_named_like_configuration(path) || zookeeper_dirs(path, None).is_ok();
-    path.is_file() && !is_snapshot_file(path) && has_settings()
+    path.is_file() && !is_snapshot_file(path) && !is_subtree_file(path) && has_settings()
 }
 
 /// Reads the argument as a configuration if it is a regular file. Otherwise returns `None`, for a directory that need

@@ -29,7 +29,8 @@ Examples:
     ringkeeper log dump /var/lib/ringkeeper --from 0x300000001 --through 0x3ffffffff --json
   Verify every transaction, and show the range that the log covers:
     ringkeeper log check /var/lib/ringkeeper
-  Print the writes that a power failure has undone, or one file of a backup:
+  Print the transactions of a backup, or the writes that a power failure has undone:
+    ringkeeper log dump /backup/ringkeeper
     ringkeeper log dump /var/lib/ringkeeper/lost.0000000100000005-0000000100000010
   Read a ZooKeeper log, either one file or a whole directory:
     ringkeeper log dump /var/lib/zookeeper/version-2/log.100000001
@@ -61,7 +62,7 @@ pub(in crate::cli) enum Action {
 
 #[derive(Args)]
 pub(in crate::cli) struct Input {
-    /// Directory of the transaction log, or the server's zoo.cfg
+    /// Directory of the transaction log or of a backup, or the server's zoo.cfg
     #[arg(value_name = "DIR")]
     source: PathBuf,
     /// dataDir of the server [default: DIR]
@@ -133,6 +134,10 @@ fn check_history(location: &Location, scan: &LogScan) -> anyhow::Result<(Option<
     let Location { log, data } = location;
     if log.is_file() {
         return Ok((None, gaps(UNCHECKED_GAP_REMARK)));
+    }
+    if ringkeeper_offline::backup::BackupDir::is_backup(log) {
+        let unchecked = "only the backup's transactions were checked: `ringkeeper restore --verify` checks all of it";
+        return Ok((scan.last.map(Zxid), vec![Finding::warning(unchecked.to_owned())]));
     }
     if !zookeeper::is_zookeeper_dir(log) {
         let (end, findings) = verify_history(&location.directories()).with_context(|| log.display().to_string())?;

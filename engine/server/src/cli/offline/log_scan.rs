@@ -1,9 +1,9 @@
-//! Reads all transactions of a Ringkeeper log, a ZooKeeper log or a backup file, for `ringkeeper log`.
+//! Reads all transactions of a Ringkeeper log, a ZooKeeper log or a backup, for `ringkeeper log`.
 
 use anyhow::Context as _;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
-use ringkeeper_offline::backup::{read_frames, read_head};
+use ringkeeper_offline::backup::{BackupDir, read_frames, read_head, read_transactions};
 use ringkeeper_offline::describe::{self, Object};
 use ringkeeper_offline::zookeeper::{self, ZooKeeperDirs};
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
@@ -83,6 +83,11 @@ pub(super) fn read_log(location: &Location, visit: Visitor<'_>) -> anyhow::Resul
             false => "cannot be read alone: for a log segment, pass its directory or the server's zoo.cfg",
         };
         anyhow::bail!("{} {hint}", path.display());
+    } else if BackupDir::is_backup(path) {
+        read_transactions(&BackupDir::open(path)?, |frame| {
+            scan.record(frame.zxid().0);
+            visit(frame.zxid().0, &|| describe::frame(frame, true))
+        })?;
     } else if zookeeper::is_zookeeper_dir(path) {
         let dirs = ZooKeeperDirs::find(path, None)?;
         let mut names = dirs.names()?;

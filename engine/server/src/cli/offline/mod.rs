@@ -25,6 +25,8 @@ mod snapshot;
 mod snapshot_check;
 mod snapshot_file;
 mod stats;
+mod subtree;
+mod subtree_source;
 pub(super) mod target;
 mod time;
 pub(super) mod tree;

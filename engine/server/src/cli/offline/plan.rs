@@ -85,7 +85,7 @@ pub(super) fn needs_confirmation(skip_prompt: bool) -> bool {
 }
 
 /// Prints the plan. If it [needs confirmation](needs_confirmation), fails unless the user gives it.
-pub(super) fn print_and_confirm(plan: &Plan, skip_prompt: bool) -> anyhow::Result<()> {
+pub(super) fn print_and_confirm(plan: &dyn fmt::Display, skip_prompt: bool) -> anyhow::Result<()> {
     eprintln!("{plan}");
     if !needs_confirmation(skip_prompt) {
         return Ok(());

@@ -24,6 +24,10 @@ use std::process::ExitCode;
 /// are kept: they are valid backups, and the server limits how often it sends a snapshot.
 pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -> anyhow::Result<ExitCode> {
     let from = arguments.from.as_deref().context("no source: pass --from SNAPSHOT or --from BACKUP_DIR")?;
+    anyhow::ensure!(
+        !super::locate::is_configuration(from) && !Directories::new(from, None).has_log(),
+        "a server's own files are a source only for one subtree: add --path, or pass a backup or a snapshot to --from"
+    );
     // Declared here so that the directories, which have the snapshot, outlive the upload.
     let (scratch, unmarked);
     let mut snapshot = if from.is_dir() {

@@ -8,6 +8,7 @@ use super::plan::{Difference, Plan, print_and_confirm};
 use super::remote;
 use super::salvage::salvage;
 use super::server_flags::Remote;
+use super::subtree;
 use super::target::bootstrap;
 use super::time::{self, ParsedTime};
 use super::tree::tree_summary;
@@ -18,6 +19,7 @@ use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{self, BackupDir, Restored, Target};
 use ringkeeper_offline::describe::utc_time;
 use ringkeeper_offline::source::{epoch_after_restore, read_snapshot};
+use ringkeeper_offline::subtree_file::is_subtree_file;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -40,6 +42,8 @@ Examples:
   Replace the state of a running ensemble, on all its servers, from a snapshot or a backup:
     ringkeeper restore --server http://zk1:8080 --auth digest:super:secret --from /backup/today.snap
     ringkeeper restore --server http://zk1:8080 --from /backup/ringkeeper --to-time 2026-11-26T12:00:00Z
+  Undo one application's mistake, from a server's own files:
+    ringkeeper restore --server zk1:8080 --from /etc/ringkeeper/zoo.cfg --to-time 2026-11-26T12:00:00Z --path /app
 
 Before it changes anything, the command prints a plan to standard error: the target state, the transactions that are
 undone, and the znodes and sessions that are removed or recreated. At a terminal it asks for confirmation. The
@@ -49,8 +53,11 @@ current state of a running ensemble is saved next to the `--from` path, so that 
 it. For a time after the end of the backup, the newer transactions are fetched from the server; a restore into a
 directory fails in that case.
 
-A running ensemble can only be rolled back: the snapshot must be from one of its past transactions (or have no later
-zxid). Sessions created after the snapshot are closed, and watches notify clients of the differences.
+Without `--path`, a running ensemble can only be rolled back: the snapshot must have no later zxid. Sessions created
+after the snapshot are closed, and watches notify clients of the differences.
+
+With `--path`, missing znodes are recreated and changed ones reverted. Nothing is deleted, no session is changed, and
+the current subtree is saved in the working directory. The source may belong to another ensemble or to ZooKeeper.
 
 A restored directory belongs to a new ensemble. Start one server on it, either standalone, or once with `--bootstrap
 true` together with servers that have empty directories. Servers of the old ensemble reject it because its ensemble
@@ -74,9 +81,14 @@ pub(in crate::cli) struct Arguments {
     from_log_dir: Option<PathBuf>,
     #[command(flatten)]
     remote: Remote,
-    /// Snapshot or backup directory to restore into the running ensemble
+    /// Snapshot or backup directory to restore into the running ensemble; with `--path`, also a server's zoo.cfg or
+    /// dataDir
     #[arg(long, value_name = "SNAPSHOT|BACKUP_DIR", requires = "server")]
     pub(super) from: Option<PathBuf>,
+    /// With `--server`: restore only this znode and those below it
+    #[arg(long, value_name = "ZNODE", value_parser = subtree::parse_path, requires = "from", requires = "server")]
+    #[arg(conflicts_with_all = ["backup", "data-dir", "list", "verify"])]
+    path: Option<String>,
     /// With `--server`: do not save the current state first
     #[arg(long, requires = "server")]
     pub(super) no_safety_copy: bool,
@@ -109,13 +121,20 @@ fn find_empty_destination(arguments: &Arguments) -> anyhow::Result<Directories> 
 }
 
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let source = arguments.from.as_ref().or(arguments.backup.as_ref());
+    if let Some(file) = source.filter(|file| arguments.path.is_none() && is_subtree_file(file)) {
+        anyhow::bail!("{} has only one subtree: restore it with --server, --from and --path", file.display());
+    }
     if arguments.list
         && let Some(from) = &arguments.from
     {
         return list(&BackupDir::open(from)?, arguments.json);
     }
     if let Some(server) = arguments.remote.address()? {
-        return remote::restore(&server, arguments, requested_target(arguments));
+        return match &arguments.path {
+            Some(path) => subtree::restore(&server, arguments, requested_target(arguments), path),
+            None => remote::restore(&server, arguments, requested_target(arguments)),
+        };
     }
     let from = arguments.backup.as_deref().expect("clap requires it");
     let target = requested_target(arguments);

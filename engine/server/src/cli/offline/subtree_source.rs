@@ -1,0 +1,79 @@
+//! Reads the subtree that `ringkeeper restore --path` restores, from any kind of source. It never writes to the source.
+
+use super::locate;
+use super::output::print_findings;
+use super::restore::print_restore_warnings;
+use crate::cli::progress::with_progress;
+use anyhow::Context as _;
+use ringkeeper_core::ids::{WallMs, Zxid};
+use ringkeeper_core::subtree::Subtree;
+use ringkeeper_core::tree::Tree;
+use ringkeeper_offline::backup::{self, BackupDir, Target};
+use ringkeeper_offline::source::Source;
+use ringkeeper_offline::subtree_file;
+use ringkeeper_offline::zookeeper::{ZooKeeperDirs, is_zookeeper_dir};
+use std::path::Path;
+
+pub(super) struct SourceState {
+    pub(super) subtree: Subtree,
+    pub(super) zxid: Zxid,
+    /// Time of that transaction, if known.
+    pub(super) written_at: Option<WallMs>,
+}
+
+pub(super) fn read(from: &Path, target: Target, path: &str) -> anyhow::Result<SourceState> {
+    let name = from.display();
+    let is_single_state =
+        from.metadata().with_context(|| name.to_string())?.is_file() && !locate::is_configuration(from);
+    anyhow::ensure!(
+        !is_single_state || target == Target::Newest,
+        "{name} has only one state: --to-zxid and --to-time require a backup directory or a server's files"
+    );
+    let is_future = matches!(target, Target::Time(time) if time > ringkeeper_host::clock::wall());
+    anyhow::ensure!(!is_future, "--to-time is in the future; check its date and its time zone");
+    let state = if subtree_file::is_subtree_file(from) {
+        let (zxid, subtree) = subtree_file::decode(&std::fs::read(from)?, path).with_context(|| name.to_string())?;
+        SourceState { subtree, zxid, written_at: None }
+    } else {
+        let (tree, written_at) = if is_single_state { (read_file(from)?, None) } else { read_history(from, target)? };
+        SourceState { subtree: Subtree::copy(&tree, path), zxid: tree.last_zxid(), written_at }
+    };
+    let hint = if is_single_state { "" } else { ", or choose an earlier state with --to-time or --to-zxid" };
+    anyhow::ensure!(
+        state.subtree.get(path).is_some(),
+        "{path} does not exist in {name} after transaction {}: check the path{hint}",
+        state.zxid
+    );
+    Ok(state)
+}
+
+fn read_file(from: &Path) -> anyhow::Result<Tree> {
+    let (tree, findings) = with_progress("reading:", |step| Source::find(from, None)?.read(step))?;
+    print_findings(&findings);
+    Ok(tree)
+}
+
+fn read_history(from: &Path, target: Target) -> anyhow::Result<(Tree, Option<WallMs>)> {
+    let restored = if from.is_dir() && BackupDir::is_backup(from) {
+        with_progress("reading:", |step| backup::rebuild(&BackupDir::open(from)?, target, step))?
+    } else if let Some(dirs) = locate::zookeeper_dirs(from, None).ok().filter(|dirs| is_zookeeper_dir(&dirs.data)) {
+        let dirs = ZooKeeperDirs::find(&dirs.data, (dirs.log != dirs.data).then_some(&*dirs.log))?;
+        let converted = with_progress("reading:", |step| dirs.convert(backup::zookeeper_zxid(&dirs, target)?, step))?;
+        print_findings(&converted.findings);
+        let found = converted.tree.last_zxid();
+        if let Target::Zxid(wanted) = target {
+            anyhow::ensure!(
+                wanted == found,
+                "ZooKeeper's files have no transaction {wanted}; the one before it is {found}"
+            );
+        }
+        return Ok((converted.tree, None));
+    } else {
+        let dirs = locate::ringkeeper_dirs(from, None)?;
+        let (restored, omitted) = with_progress("reading:", |step| backup::rebuild_from_server(&dirs, target, step))?;
+        omitted.inspect(|omitted| eprintln!("warning: {}", omitted.describe_omitted()));
+        restored
+    };
+    print_restore_warnings(&restored);
+    Ok((restored.tree, restored.wall))
+}

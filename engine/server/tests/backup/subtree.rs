@@ -1,0 +1,133 @@
+//! `restore --path`, from each kind of source.
+
+use crate::ensemble::upgrade::old_program;
+use crate::support::client::Client;
+use crate::support::ensemble::{Ensemble, Plan};
+use crate::support::program::{Args, ProgramOutput, assert_fails, command, json_object, json_objects, run};
+use crate::support::server::{ADMIN, SUPER, Server, Settings, Target};
+use crate::support::wait_until;
+use crate::support::wire::Acl;
+use serde_json::Value;
+use std::path::Path;
+
+fn try_restore(server: &Server, from: &Path, more: Args<'_>) -> ProgramOutput {
+    let mut command = command(&[&"restore", &"--server", &server.admin().to_string(), &"--from", &from]);
+    run(command.args(["--path", "/app", "--auth", "digest:super:admin", "--json"]).args(more).current_dir(server.dir()))
+}
+
+pub fn restore(server: &Server, from: &Path, more: Args<'_>) -> Value {
+    let output = try_restore(server, from, more);
+    assert_eq!(output.status, Some(0), "{output:?}");
+    serde_json::from_str(&output.out).unwrap()
+}
+
+fn assert_rejected(server: &Server, from: &Path, more: Args<'_>, why: &str) {
+    let output = try_restore(server, from, more);
+    assert!(output.status == Some(1) && output.err.contains(why), "{why}: {output:?}");
+}
+
+fn shell(server: &Server, line: &str) {
+    let output =
+        run(command(&[&"cli", &"-s", &server.addr().to_string(), &"--auth", &"digest:super:admin"])
+            .args(line.split(' ')));
+    assert_eq!(output.status, Some(0), "{output:?}");
+}
+
+fn finalized(settings: Settings<'_>) -> Server {
+    let server = Server::start(Target::Ringkeeper, &[&[ADMIN, SUPER], settings].concat());
+    json_object(&[&"members", &"-s", &server.addr().to_string(), &"finalize"]);
+    server
+}
+
+/// Fills `/app` with four persistent znodes and a lock. Returns the last zxid.
+fn fill(client: &mut Client) -> String {
+    client.auth("digest", b"owner:password").unwrap();
+    client.create("/app", b"", 0).unwrap();
+    client.create_acl("/app/config", b"", &[Acl::new(31, "auth", "")], 0).unwrap();
+    client.create("/app/lock", b"", 1).unwrap();
+    client.create("/app/queue", b"", 0).unwrap();
+    let items: Vec<String> = (0..5).map(|_| client.create("/app/queue/q-", b"", 2).unwrap()).collect();
+    items[..4].iter().for_each(|item| client.delete(item, -1).unwrap());
+    format!("{:#x}", client.set("/app/config", &[7; 4_000], -1).unwrap().mzxid)
+}
+
+fn assert_restored(server: &Server) {
+    let mut client = Client::connect(server.addr());
+    assert!(client.get("/app/config", false).is_err(), "it has its ACL");
+    client.auth("digest", b"owner:password").unwrap();
+    let (data, stat) = client.get("/app/config", false).unwrap();
+    assert_eq!((data.unwrap(), stat.version), (vec![7; 4_000], 1));
+    assert_eq!(client.create("/app/queue/q-", b"", 2).unwrap(), "/app/queue/q-0000000005");
+}
+
+#[test]
+fn a_deleted_subtree_is_restored_from_the_files_of_a_running_server() {
+    // The largest value barely fits into a request.
+    let settings = &[ADMIN, SUPER, ("jute.maxbuffer", "4040"), ("client.cores", "2")];
+    let ensemble = Ensemble::of(&Plan { settings, client_ports: true, ..Plan::default() });
+    json_object(&[&"members", &"-s", &ensemble.hosts(), &"finalize"]);
+    let server = &ensemble[(ensemble.leader() + 1) % 3];
+    let (mut client, from) = (Client::connect(server.addr()), server.config_file());
+    let zxid = fill(&mut client);
+    shell(server, "deleteall /app");
+    client.create("/other-lock", b"", 1).unwrap();
+    assert_rejected(server, &from, &[], "choose an earlier state");
+    assert_rejected(server, &from, &[&"--to-time", &"2020-01-01T00:00:00Z"], "their oldest state is 0x");
+    assert_eq!(restore(server, &from, &[&"--to-zxid", &zxid])["recreated"], 4);
+    assert_eq!(restore(server, &from, &[&"--to-zxid", &zxid])["last_zxid"], Value::Null);
+    assert_restored(server);
+    client.exists("/other-lock", false).unwrap();
+    wait_until("the caller is logged", || server.has_logged(&["restoring a subtree", "super", "/app"]));
+
+    client.set("/app/config", b"bad", -1).unwrap();
+    let result = restore(server, &from, &[&"--to-zxid", &zxid]);
+    let copy = Path::new(result["safety_copy"].as_str().unwrap());
+    assert_fails(&[&"restore", &"--server", &server.admin().to_string(), &"--from", &copy], "--path");
+    assert_eq!(restore(server, copy, &[])["reverted"], 1);
+    assert_eq!(
+        client.get("/app/config", false).map(|(data, stat)| (data.unwrap(), stat.version)),
+        Ok((b"bad".to_vec(), 4))
+    );
+    ensemble.wait_until_equal();
+}
+
+#[test]
+fn a_subtree_moves_from_a_backup_a_snapshot_and_zookeeper_files() {
+    let (mut origin, server) =
+        (Server::start(Target::Ringkeeper, &[ADMIN, SUPER]), finalized(&[("enforceQuota", "true")]));
+    let zxid = fill(&mut Client::connect(origin.addr()));
+    let [backup, snapshot, exported] = ["backup", "today.snap", "zookeeper"].map(|name| origin.dir().join(name));
+    json_object(&[&"backup", &origin.data_dir(), &backup]);
+    assert!(json_objects(&[&"log", &"dump", &backup]).iter().any(|txn| txn["zxid"] == *zxid));
+    json_object(&[&"backup", &"--server", &origin.admin().to_string(), &"--to", &snapshot]);
+    assert_rejected(&origin, &backup, &[], "ringkeeper members finalize");
+    origin.stop();
+    json_object(&[&"export", &origin.data_dir(), &exported]);
+    assert_rejected(&server, &exported, &[&"--to-zxid", &"0x7000000000"], "have no transaction 0x7000000000");
+    for from in [&backup, &snapshot, &exported, &origin.data_dir()] {
+        restore(&server, from, &[]);
+        assert_restored(&server);
+        shell(&server, "deleteall /app");
+    }
+
+    let mut client = Client::connect(server.addr());
+    client.create("/app", b"", 0).unwrap();
+    shell(&server, "setquota -N 3 /app");
+    assert_rejected(&server, &backup, &[], "nothing was changed: the restore would exceed the hard quota of /app");
+    client.create("/app/queue", b"", 1).unwrap();
+    assert_rejected(&server, &backup, &[], "ephemeral znodes occupy");
+    assert_eq!(client.children("/app", false).unwrap().len(), 2);
+}
+
+#[test]
+fn an_older_server_changes_nothing() {
+    let Some(old) = old_program() else { return };
+    let mut server = Server::prepare(Target::Ringkeeper, &[ADMIN, SUPER]);
+    server.program = old;
+    server.restart();
+    let mut client = Client::connect(server.addr());
+    let zxid = fill(&mut client);
+    client.create("/other", b"", 0).unwrap();
+    assert_rejected(&server, &server.config_file(), &[&"--to-zxid", &zxid], "upgrade all servers");
+    client.exists("/other", false).unwrap();
+}
