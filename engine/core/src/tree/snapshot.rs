@@ -11,11 +11,14 @@ use super::node::{AclTable, Kind, NodeRecord, OPEN, Slot};
 use super::{Admissions, NodeState, SessionEntry, Tree, path};
 use crate::acl::Acl;
 use crate::ids::{ServerId, SessionId, SnapshotVersion, StateHead, Tag, Zxid};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 
 /// Bytes after which a slice ends, so that large nodes do not make it long.
 const SLICE_BYTES: usize = 1 << 20;
+/// Bytes after which a chunk of waiting records ends. During a mass delete, small chunks reuse the memory of the deleted
+/// nodes, whereas one large buffer would need as much again.
+const CHUNK_BYTES: usize = 8 << 10;
 
 /// Progress of a running snapshot.
 #[derive(Clone, Default)]
@@ -24,8 +27,8 @@ pub(super) struct Walk {
     /// Distinguishes this snapshot from others of the same tree.
     serial: u64,
     /// Records for the next slices: the head, then pre-images.
-    pending: Vec<u8>,
-    /// Bytes of `pending` that earlier slices have taken.
+    pub(super) pending: VecDeque<Vec<u8>>,
+    /// Bytes of the first chunk of `pending` that earlier slices have taken.
     taken: usize,
     records: u64,
     /// CRC-32C of all bytes that were taken.
@@ -55,16 +58,28 @@ impl Walk {
     /// Appends whole waiting records until `out` has `full` bytes, or none is left.
     fn take_pending(&mut self, full: usize, out: &mut Vec<u8>) {
         while out.len() < full
-            && let Some((len, _)) = self.pending[self.taken..].split_first_chunk::<LEN_SIZE>()
+            && let Some(chunk) = self.pending.front()
         {
+            let len = chunk[self.taken..].first_chunk().expect("a chunk holds whole records");
             let end = self.taken + LEN_SIZE + u32::from_le_bytes(*len) as usize;
-            out.extend_from_slice(&self.pending[self.taken..end]);
+            out.extend_from_slice(&chunk[self.taken..end]);
             self.taken = end;
+            if end == chunk.len() {
+                self.pending.pop_front();
+                self.taken = 0;
+            }
         }
-        if self.taken == self.pending.len() {
-            self.pending.clear();
-            self.taken = 0;
+    }
+
+    /// Queues the records that `write` appends, at least one.
+    fn add_pending(&mut self, write: impl FnOnce(&mut Walk, &mut Vec<u8>)) {
+        let unfilled = self.pending.pop_back_if(|chunk| chunk.len() < CHUNK_BYTES);
+        let mut chunk = unfilled.unwrap_or_else(|| Vec::with_capacity(2 * CHUNK_BYTES));
+        write(self, &mut chunk);
+        if chunk.len() >= CHUNK_BYTES {
+            chunk.shrink_to_fit();
         }
+        self.pending.push_back(chunk);
     }
 
     /// Writes a node, and its ACL before it if the snapshot does not have it yet.
@@ -115,7 +130,7 @@ impl Tree {
         self.walk = Some(Walk {
             head,
             serial: self.snapshots_begun,
-            pending,
+            pending: [pending].into(),
             records,
             limit: self.slab.limit(),
             ..Walk::default()
@@ -217,9 +232,8 @@ impl Tree {
     pub(super) fn save_for_snapshot(&mut self, slot: Slot) {
         if self.walk.as_ref().is_some_and(|walk| walk.has_ahead(slot)) && !self.slab[slot].is_skipped() {
             let mut walk = self.walk.take().expect("seen just now");
-            let mut pending = std::mem::take(&mut walk.pending);
-            self.write_early(&mut walk, slot, &mut pending);
-            self.walk = Some(Walk { pending, ..walk });
+            walk.add_pending(|walk, chunk| self.write_early(walk, slot, chunk));
+            self.walk = Some(walk);
         }
     }
 
@@ -252,7 +266,7 @@ impl Tree {
     pub(super) fn save_session_for_snapshot(&mut self, id: SessionId) {
         let (Some(walk), Some(entry)) = (&mut self.walk, self.sessions.get(&id)) else { return };
         if walk.has_session_ahead(id) && walk.skipped_sessions.insert(id) {
-            write_session(&mut walk.pending, id, entry);
+            walk.add_pending(|_, chunk| write_session(chunk, id, entry));
             walk.records += 1;
         }
     }

@@ -65,6 +65,20 @@ fn the_verifier_finds_a_tree_that_is_corrupt_in_memory() {
 }
 
 #[test]
+fn a_mass_delete_during_a_snapshot_needs_no_large_buffer() {
+    let (mut w, paths) = (Writer::new(), Vec::from_iter((0..3_000).map(|number| format!("/n{number}"))));
+    paths.iter().for_each(|path| w.create(path, &[7; 1_000]).unwrap());
+    let (head, mut bytes) = (w.tree.snapshot_begin(), Vec::new());
+    paths.iter().for_each(|path| w.delete(path).unwrap());
+    assert!(!w.tree.snapshot_slice(1, &mut bytes));
+    let buffers = w.tree.walk.as_ref().unwrap().pending.iter().map(Vec::capacity);
+    assert!(buffers.clone().all(|capacity| capacity <= 32 << 10));
+    assert!(buffers.sum::<usize>() < 2_400_000, "what a slice has taken is freed");
+    while !w.tree.snapshot_slice(100, &mut bytes) {}
+    assert_eq!(load(&bytes, 4_096).unwrap().digest, head.digest);
+}
+
+#[test]
 fn the_verifier_accepts_children_before_their_parents() {
     let mut w = Writer::new();
     w.create_all(&[("/a", "1", 0), ("/a/b", "2", 0), ("/a/b/c", "3", 0), ("/a/d", "", 0)]);
