@@ -85,7 +85,8 @@ function describeNamespaces(namespaces) {
   ];
   const rows = table(namespaces.slice(0, 20), columns, { key: ({ path }) => path });
   const content = namespaces.length === 0 ? note("None that you may read.") : rows;
-  return card("Largest top-level znodes", h("small", {}, "With all znodes below them"), content);
+  const hint = h("small", {}, "Everything below each; the row / has the top-level znodes themselves");
+  return card("Largest top-level znodes", hint, content);
 }
 
 /**
