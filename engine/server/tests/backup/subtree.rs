@@ -1,7 +1,7 @@
 //! `restore --path`, from each kind of source.
 
 use crate::ensemble::upgrade::old_program;
-use crate::support::client::Client;
+use crate::support::client::{Client, create_body};
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::program::{Args, ProgramOutput, assert_fails, command, json_object, json_objects, run};
 use crate::support::server::{ADMIN, SUPER, Server, Settings, Target};
@@ -117,6 +117,31 @@ fn a_subtree_moves_from_a_backup_a_snapshot_and_zookeeper_files() {
     client.create("/app/queue", b"", 1).unwrap();
     assert_rejected(&server, &backup, &[], "ephemeral znodes occupy");
     assert_eq!(client.children("/app", false).unwrap().len(), 2);
+}
+
+#[test]
+fn a_large_restore_keeps_a_copy_of_its_source_until_it_is_complete() {
+    let server = finalized(&[]);
+    let mut client = Client::connect(server.addr());
+    fill(&mut client);
+    let create = create_body("/app/queue/q-", b"", &[Acl::new(31, "world", "anyone")], 2);
+    for _ in 0..20 {
+        (0..500).for_each(|_| _ = client.send(1, &create.0));
+        (0..500).for_each(|_| _ = client.reply().unwrap());
+    }
+    let zxid = client.set("/app", b"", -1).unwrap().mzxid;
+    let to_zxid: Args<'_> = &[&"--to-zxid", &format!("{zxid:#x}")];
+    let copy = server.dir().join(format!("restore-source.{zxid:016x}-1.subtree"));
+    shell(&server, "deleteall /app");
+    restore(&server, &server.config_file(), to_zxid);
+    assert!(!copy.exists());
+
+    shell(&server, "deleteall /app");
+    client.create("/app", b"", 0).unwrap();
+    client.create("/app/config", b"", 1).unwrap();
+    assert_rejected(&server, &server.config_file(), to_zxid, "repeat it from this copy");
+    client.close();
+    assert_eq!(restore(&server, &copy, &[])["recreated"], 1);
 }
 
 #[test]

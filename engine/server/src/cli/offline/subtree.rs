@@ -22,6 +22,8 @@ use std::process::ExitCode;
 
 /// Bytes of batches from which a request is sent.
 const REQUEST_BYTES: usize = 2 << 20;
+/// Changes from which a restore may cause a snapshot, after which servers purge their oldest files.
+const LARGE_RESTORE_CHANGES: usize = 10_000;
 /// Paths that a warning names.
 const NAMED_PATHS: usize = 5;
 const UNCHANGED: &str = "nothing was changed";
@@ -71,12 +73,26 @@ pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target, p
         plan = Plan::new(&source.subtree, &current.subtree);
     }
     let saves = !arguments.no_safety_copy && plan.change_count() > 0 && current.subtree.get(path).is_some();
-    let safety_copy = saves.then(|| save(&current, path)).transpose().context(
+    let safety_copy = saves.then(|| save(&current.subtree, current.zxid, path, "before-restore")).transpose().context(
         "nothing was changed: cannot save the current subtree first (run the command in a directory that you may \
          write, or skip this step with --no-safety-copy)",
     )?;
-    let last_zxid = apply(server, &plan, path)
-        .context("the restore is incomplete; run the command again once the cause is gone")?;
+    if let Some(file) = &safety_copy {
+        eprintln!(
+            "note: the current subtree is saved in {file}: to return to it, delete {path}, and restore this file with \
+             the same `--path`"
+        );
+    }
+    let is_at_risk = source.is_server_data && plan.change_count() >= LARGE_RESTORE_CHANGES;
+    let source_copy = is_at_risk.then(|| save_source(&source, path)).flatten();
+    let last_zxid = apply(server, &plan, path).with_context(|| {
+        let how = source_copy.as_ref().map(|file| format!(", with `--from {file}` and no --to-zxid or --to-time"));
+        format!("the restore is incomplete; run the command again once the cause is gone{}", how.unwrap_or_default())
+    })?;
+    if let Some(file) = source_copy.filter(|_| plan.skipped.is_empty()) {
+        // A leftover copy does no harm.
+        let _ = std::fs::remove_file(file);
+    }
     let Counts { recreated, reverted, unchanged, kept, ephemeral } = plan.counts;
     let summary = json!({
         "restored": from.display().to_string(), "path": path, "source_zxid": source.zxid.to_string(),
@@ -140,22 +156,27 @@ fn describe(plan: &Plan<'_>, source: &SourceState, path: &str) -> String {
     text
 }
 
-/// Saves the current subtree in the working directory, and returns the file's path.
-fn save(current: &Current, path: &str) -> anyhow::Result<String> {
-    let mut names = (1..=u32::MAX).map(|number| format!("before-restore.{:016x}-{number}.subtree", current.zxid.0));
+/// Saves a subtree in the working directory, and returns the file's path.
+fn save(subtree: &Subtree, zxid: Zxid, path: &str, prefix: &str) -> anyhow::Result<String> {
+    let mut names = (1..=u32::MAX).map(|number| format!("{prefix}.{:016x}-{number}.subtree", zxid.0));
     let name = names.find(|name| !Path::new(name).exists()).context("no free file name")?;
     write_atomically(name.as_ref(), |file| {
-        let mut out = SubtreeWriter::begin(file, path, current.zxid)?;
-        current.subtree.znodes().chunks(64).try_for_each(|znodes| out.add(znodes))?;
+        let mut out = SubtreeWriter::begin(file, path, zxid)?;
+        subtree.znodes().chunks(64).try_for_each(|znodes| out.add(znodes))?;
         out.finish()
     })?;
     sync_directory(".".as_ref())?;
-    let file = display_absolute(name);
-    eprintln!(
-        "note: the current subtree is saved in {file}: to return to it, delete {path}, and restore this file with \
-         the same `--path`"
-    );
-    Ok(file)
+    Ok(display_absolute(name))
+}
+
+/// Saves the source, so that an interrupted restore can be repeated after its own writes have led to a purge.
+fn save_source(source: &SourceState, path: &str) -> Option<String> {
+    save(&source.subtree, source.zxid, path, "restore-source")
+        .inspect(|file| {
+            eprintln!("note: if the restore is interrupted, repeat it from this copy of the source: {file}")
+        })
+        .inspect_err(|error| eprintln!("warning: cannot copy the source, which the server may purge soon: {error:#}"))
+        .ok()
 }
 
 /// Sends the changes. Returns their last transaction, if there were any.

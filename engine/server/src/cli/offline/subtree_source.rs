@@ -19,6 +19,8 @@ pub(super) struct SourceState {
     pub(super) zxid: Zxid,
     /// Time of that transaction, if known.
     pub(super) written_at: Option<WallMs>,
+    /// True for a server's own files, which it purges as it writes more.
+    pub(super) is_server_data: bool,
 }
 
 pub(super) fn read(from: &Path, target: Target, path: &str) -> anyhow::Result<SourceState> {
@@ -31,12 +33,13 @@ pub(super) fn read(from: &Path, target: Target, path: &str) -> anyhow::Result<So
     );
     let is_future = matches!(target, Target::Time(time) if time > ringkeeper_host::clock::wall());
     anyhow::ensure!(!is_future, "--to-time is in the future; check its date and its time zone");
+    let is_server_data = !(is_single_state || from.is_dir() && BackupDir::is_backup(from));
     let state = if subtree_file::is_subtree_file(from) {
         let (zxid, subtree) = subtree_file::decode(&std::fs::read(from)?, path).with_context(|| name.to_string())?;
-        SourceState { subtree, zxid, written_at: None }
+        SourceState { subtree, zxid, written_at: None, is_server_data }
     } else {
         let (tree, written_at) = if is_single_state { (read_file(from)?, None) } else { read_history(from, target)? };
-        SourceState { subtree: Subtree::copy(&tree, path), zxid: tree.last_zxid(), written_at }
+        SourceState { subtree: Subtree::copy(&tree, path), zxid: tree.last_zxid(), written_at, is_server_data }
     };
     let hint = if is_single_state { "" } else { ", or choose an earlier state with --to-time or --to-zxid" };
     anyhow::ensure!(
