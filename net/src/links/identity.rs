@@ -172,9 +172,9 @@ mod tests {
 
     #[test]
     fn valid_peer_handshake_is_accepted() {
-        let three = AcceptedPeer { peer: ServerId(3), port: Some(2888), incarnation: 33, version: 8, uses_sasl: false };
+        let three = AcceptedPeer { peer: ServerId(3), port: Some(2888), incarnation: 33, version: 9, uses_sasl: false };
         assert_eq!(validate(&hello_from(3, "a", 2, 0), Origin::Accepted), Ok(three));
-        let one = AcceptedPeer { peer: ServerId(1), port: Some(2888), incarnation: 11, version: 8, uses_sasl: false };
+        let one = AcceptedPeer { peer: ServerId(1), port: Some(2888), incarnation: 11, version: 9, uses_sasl: false };
         assert_eq!(validate(&hello_from(1, "a", 2, 0), Origin::Dialled(ServerId(1))), Ok(one));
     }
 
@@ -217,9 +217,9 @@ mod tests {
         };
         assert_eq!(negotiate(1, 1), Ok(1));
         assert_eq!(negotiate(1, 2), Ok(2));
-        assert_eq!(negotiate(0, 9), Ok(8));
+        assert_eq!(negotiate(0, 10), Ok(9));
         assert_eq!(negotiate(1, 3), Ok(3));
-        assert_eq!(negotiate(9, 10), Err(HandshakeError::Versions { min: 9, max: 10 }));
+        assert_eq!(negotiate(10, 11), Err(HandshakeError::Versions { min: 10, max: 11 }));
         assert_eq!(negotiate(0, 0), Err(HandshakeError::Versions { min: 0, max: 0 }));
         assert_eq!(negotiate(2, 1), Err(HandshakeError::Versions { min: 2, max: 1 }));
     }

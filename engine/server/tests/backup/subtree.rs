@@ -1,6 +1,6 @@
 //! `restore --path`, from each kind of source.
 
-use crate::ensemble::upgrade::old_program;
+use crate::ensemble::upgrade::{fixture_path, old_program};
 use crate::support::client::{Client, create_body};
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::program::{Args, ProgramOutput, assert_fails, command, json_object, json_objects, run};
@@ -97,7 +97,9 @@ fn a_subtree_moves_from_a_backup_a_snapshot_and_zookeeper_files() {
         (Server::start(Target::Ringkeeper, &[ADMIN, SUPER]), finalized(&[("enforceQuota", "true")]));
     let zxid = fill(&mut Client::connect(origin.addr()));
     let [backup, snapshot, exported] = ["backup", "today.snap", "zookeeper"].map(|name| origin.dir().join(name));
-    json_object(&[&"backup", &origin.data_dir(), &backup]);
+    wait_until("the backup has the last write", || {
+        json_object(&[&"backup", &origin.data_dir(), &backup])["reaches_zxid"] == *zxid
+    });
     assert!(json_objects(&[&"log", &"dump", &backup]).iter().any(|txn| txn["zxid"] == *zxid));
     json_object(&[&"backup", &"--server", &origin.admin().to_string(), &"--to", &snapshot]);
     assert_rejected(&origin, &backup, &[], "ringkeeper members finalize");
@@ -142,6 +144,14 @@ fn a_large_restore_keeps_a_copy_of_its_source_until_it_is_complete() {
     assert_rejected(&server, &server.config_file(), to_zxid, "repeat it from this copy");
     client.close();
     assert_eq!(restore(&server, &copy, &[])["recreated"], 1);
+}
+
+#[test]
+fn a_stored_subtree_file_is_restored() {
+    let server = finalized(&[("extendedTypesEnabled", "true")]);
+    restore(&server, &fixture_path("f2c97965", "app.subtree"), &[]);
+    let (data, stat) = Client::connect(server.addr()).get("/app/kept", false).unwrap();
+    assert_eq!((data.unwrap(), stat.version), (b"599".to_vec(), 1200));
 }
 
 #[test]

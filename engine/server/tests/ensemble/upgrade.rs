@@ -209,7 +209,8 @@ fn finalize_sets_only_a_level_that_the_tool_and_all_members_know() {
 #[test]
 fn the_last_release_rejects_snapshots_of_a_higher_level_without_discarding_them() {
     let Some(old) = old_program() else { return };
-    let mut ensemble = Ensemble::of(&Plan { settings: &[SMALL, &[SUPER]].concat(), ..Plan::default() });
+    let settings = [SMALL, &[SUPER, ("ensemble.history.bytes", "65536")]].concat();
+    let mut ensemble = Ensemble::of(&Plan { settings: &settings, ..Plan::default() });
     json_object(&[&"members", &"-s", &ensemble.hosts(), &"finalize"]);
     ensemble[2].stop();
     ensemble[2].wipe();
@@ -287,8 +288,8 @@ fn the_leadership_moves_while_an_ensemble_is_upgraded() {
 // After a release, its program writes the next ones:
 // `RINGKEEPER_BIN=program RINGKEEPER_STORE_AS=commit cargo test -p ringkeeper --test all upgrade::store_release -- --ignored`
 
-/// The releases with a stored ensemble and its backup.
-const RELEASES: [&str; 2] = ["8a12d00e", "76ae192b"];
+/// The commits with a stored ensemble and its backup: two releases, and the first one with all of format level 2.
+const RELEASES: [&str; 3] = ["8a12d00e", "76ae192b", "f2c97965"];
 /// Small segments and frequent snapshots: there are several of both in little space.
 const SMALL: Settings<'static> =
     &[("log.segment.bytes", "1048576"), ("snapCount", "300"), ("maxSessionTimeout", "86400000")];
@@ -296,7 +297,7 @@ const SMALL: Settings<'static> =
 const BLOCKS: usize = 600;
 const DAY_MS: i32 = 86_400_000;
 
-fn fixture_path(commit: &str, what: &str) -> PathBuf {
+pub fn fixture_path(commit: &str, what: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/ensemble/stored/{commit}-{what}"))
 }
 
