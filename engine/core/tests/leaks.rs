@@ -119,6 +119,8 @@ fn multis_count_for_their_namespace_and_as_hot_paths() {
     let mut server = Server::start();
     let client = server.client();
     server.create_all(client, ["/app", "/app/a"].map(String::from), 0);
+    // Completes the first group of requests, from each of which one is sampled.
+    server.create_all(client, (2..SAMPLE).map(|number| format!("/{number}")), 0);
     for path in ["/app/a", "/missing/a"] {
         let ops = [MultiOp::Check { path: path.into(), version: -1 }];
         (0..3 * SAMPLE).for_each(|_| _ = server.call(client, &Request::Multi(list(&ops))));

@@ -118,9 +118,10 @@ mod tests {
             ),
             "{text}"
         );
-        assert!(text.ends_with("READS/S WRITES/S  HOTTEST PATH\n   2500      0.8  /app/config\n"), "{text}");
+        assert!(text.contains("READS/S WRITES/S  HOTTEST PATH\n   2500      0.8  /app/config\n"), "{text}");
         assert!(text.contains("one core)\n  50.0%        6  10.0.0.7\n"), "{text}");
-        assert_eq!(text.lines().count(), 10);
+        assert!(text.ends_with("TOP-LEVEL ZNODE\n    100      1.0          7    900B  /app\n"), "{text}");
+        assert_eq!(text.lines().count(), 12);
     }
 
     #[test]

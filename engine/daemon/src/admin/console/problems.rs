@@ -16,7 +16,7 @@ mod help {
     pub(super) const DISK: &str =
         "Free at least needed_bytes (one log file); the server resumes within about a second.";
     pub(super) const MEMORY: &str =
-        "Find out what is growing (zk_znode_count, zk_approximate_data_size, zk_watch_count in mntr).";
+        "ringkeeper top shows the largest top-level znodes, and the numbers of watches and sessions.";
     pub(super) const CLOCK: &str =
         "Until you correct the clock, a leader uses the other servers' time for TTLs and znode timestamps";
     pub(super) const CERTIFICATE: &str = "Renew the certificate";
