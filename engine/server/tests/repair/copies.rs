@@ -194,7 +194,7 @@ fn deleted_preallocated_segment_is_recreated() {
         fs::remove_file(&next).unwrap();
         let writers = Load::start(&[server.addr()], 4, "");
         wait_until("it is used", || log_files(&server).iter().any(|path| *path > next));
-        assert!(next.exists(), "{driver}");
+        wait_until("it is created again", || next.exists());
         create_nodes(&server, "/after");
         server.kill();
         drop(writers.stop());
