@@ -52,6 +52,7 @@ class Workload:
     value_bytes: int = 100
     keys: int = 10_000
     mix: str = "set=1"
+    prefix: str = "/loadgen"
 
     def roles(self) -> list[str]:
         """Returns the role of each server."""
@@ -64,6 +65,8 @@ WORKLOADS = {
     "set-1k": Workload("setData of 1 KiB, 64 x 64, to the leader", LEADER, 200_000, value_bytes=1024),
     "forwarded-100": Workload("setData of 100 B, 64 x 64, through a follower", FORWARDER, 200_000),
     "forwarded-1k": Workload("setData of 1 KiB, 64 x 64, through a follower", FORWARDER, 200_000, value_bytes=1024),
+    "create-delete": Workload("create of 100 B and delete, 64 x 64, to the leader, below a path like ClickHouse's", LEADER, 200_000,
+                              mix="create=1,delete=1", prefix="/clickhouse/tables/01/events_local/replicas"),
     "writes": Workload("setData of 100 B, 64 x 1, to the leader", LEADER, 20_000, depth=1, keys=1000),
     "reads": Workload("getData of 100 B, 64 x 1, from the leader", LEADER, 50_000, depth=1, keys=1000, mix="get=1"),
     "single": Workload("setData of 100 B, 1 x 1, to the leader", LEADER, 2000, connections=1, depth=1, keys=100),
@@ -212,7 +215,8 @@ def send(cluster: Cluster, target: int, workload: Workload, operations: int) -> 
         send_pairs(cluster.ports[target], workload, operations)
     else:
         operations = cluster.loadgen(target, "run", "-c", workload.connections, "-d", workload.depth, "-v", workload.value_bytes,
-                                     "-k", workload.keys, "--mix", workload.mix, "-n", operations, "--warmup", "0s", "--seed", 1)
+                                     "-k", workload.keys, "--mix", workload.mix, "--prefix", workload.prefix, "-n", operations,
+                                     "--warmup", "0s", "--seed", 1)
     cluster.catch_up()
     return operations
 
