@@ -70,6 +70,12 @@ fn regression_seeds_pass() {
     scenario::run_seed(1_940_000_000_228, Mode::Degraded).unwrap();
 }
 
+/// The former leader returned with an uncommitted tail while the other voters were still storing the new epoch.
+#[test]
+fn a_longer_history_does_not_end_a_candidacy_on_equally_slow_disks() {
+    scenario::run_seed(2_150_000_020_869, Mode::Degraded).unwrap();
+}
+
 #[test]
 fn ping_may_overtake_requests_that_waited_through_a_failover() {
     scenario::run_seed(1_798_592_400_376, Mode::Liveness).unwrap();

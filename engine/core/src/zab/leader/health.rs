@@ -88,10 +88,11 @@ impl Leading {
     fn timeout_to_establish(&self, shared: &Shared) -> Option<Duration> {
         let usual = match self.phase {
             Phase::Broadcast(_) => return None,
-            // A slow disk is worth waiting for, unless another server should lead.
-            Phase::Discovery { .. } if self.awaits_accepted_epoch(shared) && !self.has_met_longer_history() => {
-                shared.disk_timeout()
-            }
+            // If another server could lead, a disk is worth waiting for only while it is about as slow as the others.
+            Phase::Discovery { .. } if self.awaits_accepted_epoch(shared) => match self.has_met_longer_history() {
+                true => shared.join_timeout(),
+                false => shared.disk_timeout(),
+            },
             Phase::Gathering | Phase::Discovery { .. } => return Some(shared.join_timeout()),
             Phase::Synchronisation { .. } if self.awaits_only_own_disk(shared) => shared.disk_timeout(),
             Phase::Synchronisation { .. } => shared.timing.sync,
