@@ -13,23 +13,51 @@ from servers import ROOT
 RESULTS = ROOT / "bench-results/results"
 OURS, THEIRS = "Ringkeeper", "ZooKeeper tuned"
 PIPELINED, UNPIPELINED, SINGLE = "writes, 64 clients x 64 in flight", "writes, 64 clients", "writes, 1 client"
-LOCKS, WATCH = "locks, 60 clients", "one change, 300 watchers"
-SHARED = "shared session, 1 client x 256 in flight"
-SLOW_DISK = "2 ms disk, without overlap"
+WATCH = "one change, 300 watchers"
+FAULTS = ["leader killed", "leader paused"]
+TIMES_BETTER = "Times better"
+
+# The metrics that the tables show, and their labels.
+LATENCIES = {"p50_us": "latency, p50", "p99_us": "latency, p99"}
+DOWNTIMES = {"write_gap_p50_ms": "write downtime, median", "write_gap_max_ms": "write downtime, longest"}
+CURATOR_WAITS = {"wait_p50_us": "median", "wait_max_us": "worst"}
+LARGE_TREE = {
+    "bytes_each": "Memory per znode",
+    "start_s": "Restart",
+    "start_cpu_s": "Restart, CPU time",
+    "catch_up_s": "An empty follower serves, under 5,000 writes/s",
+    "catch_up_cpu_s": "An empty follower's CPU time until it serves",
+}
+
+CURATOR_SYSTEMS = {"ringkeeper": OURS, "zookeeper": "ZooKeeper", "zookeeper-short-tick": "ZooKeeper, `tickTime=200`"}
 
 
 def load(name: str) -> Any:
     return json.loads((RESULTS / f"{name}.json").read_text())
 
 
-def digits(value: float) -> str:
+def rounded(value: float) -> float:
     """Three significant digits: the noise is far larger than the fourth."""
-    rounded = float(f"{value:.3g}")
-    return f"{rounded:,.0f}" if rounded >= 100 else f"{rounded:#.3g}"
+    return float(f"{value:.3g}")
+
+
+def digits(value: float) -> str:
+    value = rounded(value)
+    return f"{value:,.0f}" if value >= 100 else f"{value:#.3g}"
+
+
+def ratio_text(ratio: float) -> str:
+    if ratio >= 10:
+        return digits(ratio)
+    return f"{ratio:.1f}" if ratio >= 2 else f"{ratio:.2f}" if ratio >= 0.1 else f"{ratio:#.2g}"
 
 
 def duration(us: float) -> str:
     return next(f"{digits(us / scale)} {unit}" for scale, unit in [(1e6, "s"), (1e3, "ms"), (1, "µs")] if us >= 0.9995 * scale or scale == 1)
+
+
+def is_rate(key: str) -> bool:
+    return key == "rate" or key.endswith("per_second")
 
 
 def shown(key: str, value: float) -> str:
@@ -38,9 +66,13 @@ def shown(key: str, value: float) -> str:
         return duration(value)
     if key.endswith("_ms"):
         return duration(value * 1e3)
+    if key.endswith("_s"):
+        return duration(value * 1e6)
+    if key == "bytes_each":
+        return f"{digits(value)} bytes"
     if key.endswith("_bytes"):
         return f"{digits(value / 2**20)} MiB"
-    if key == "rate" or key.endswith("per_second"):
+    if is_rate(key):
         return f"{digits(value)}/s"
     return f"{value:,.0f}" if value == int(value) and "_per_" not in key else digits(value)
 
@@ -49,6 +81,25 @@ def table(head: list[str], rows: list[list[str]], labels: int = 1) -> str:
     """The first `labels` columns are text, the others numbers."""
     rule = "|" + "---|" * labels + "--:|" * (len(head) - labels)
     return "\n".join([f"| {' | '.join(head)} |", rule, *(f"| {' | '.join(row)} |" for row in rows)])
+
+
+@dataclasses.dataclass(frozen=True)
+class Pair:
+    """A metric of Ringkeeper and of another system. The key gives its unit, as for `shown`."""
+
+    label: str
+    key: str
+    ours: float
+    theirs: float
+
+    def times_better(self) -> float:
+        """Divides the values as they are printed, so that a reader gets the same ratio."""
+        unit = 2**20 if self.key.endswith("_bytes") else 1
+        ours, theirs = rounded(self.ours / unit), rounded(self.theirs / unit)
+        return ours / theirs if is_rate(self.key) else theirs / ours
+
+    def row(self) -> list[str]:
+        return [self.label, shown(self.key, self.ours), shown(self.key, self.theirs), ratio_text(self.times_better())]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -61,8 +112,7 @@ class Ratio:
     is_different: bool
 
     def __str__(self) -> str:
-        estimate, low, high = (f"{ratio:.1f}" if ratio >= 2 else f"{ratio:.2f}" if ratio >= 0.1 else f"{ratio:#.2g}"
-                               for ratio in (self.estimate, self.low, self.high))
+        estimate, low, high = map(ratio_text, (self.estimate, self.low, self.high))
         return f"{estimate} ({low} to {high})" + ("" if self.is_different else " †")
 
 
@@ -101,11 +151,14 @@ class Comparison:
         behind = [run["kept_up"] is False or 2 * run["held_back"] > run["operations"] for run in runs]
         return 2 * sum(behind) >= len(behind)
 
-    def against_zookeeper(self, workload: str, key: str) -> Ratio:
-        return self.paired(workload, [OURS, THEIRS], key)
+    def pair(self, label: str, workload: str, key: str, ours: str = OURS) -> Pair:
+        return Pair(label, key, self.value(workload, ours, key), self.value(workload, THEIRS, key))
 
-    def row(self, label: str, workload: str, key: str) -> list[str]:
-        return [label, *(self.plain(workload, variant, key) for variant in (OURS, THEIRS)), str(self.against_zookeeper(workload, key))]
+    def row(self, label: str, workload: str, key: str, ours: str = OURS) -> list[str]:
+        """The label, both systems' values, and how many times better ours is, with the interval of the paired runs."""
+        pair = self.pair(label, workload, key, ours)
+        paired = self.paired(workload, [ours, THEIRS] if is_rate(key) else [THEIRS, ours], key)
+        return [*pair.row()[:-1], str(dataclasses.replace(paired, estimate=pair.times_better()))]
 
     def closed_loops(self) -> list[str]:
         return [name for name in self.workloads if "rate" in self.cells[name, OURS]["overall"] and "offered" not in name]
@@ -132,73 +185,49 @@ def setup() -> str:
     ])
 
 
-def headline() -> str:
-    found, apps, slow = Comparison("zookeeper"), Comparison("applications"), Comparison("slow-disk")
-    # Every published throughput ratio. At an offered rate, the load generator sets the throughput.
-    loads = [(one, name) for one in (found, apps, Comparison("tls"), slow) for name in one.closed_loops()]
-
-    def throughput_row(label: str, comparison: Comparison, workload: str) -> list[str]:
-        disk = f", {SLOW_DISK}" if comparison is slow else ""
-        return comparison.row(f"{label}: {workload}{disk}", workload, "rate")
-
-    (weak, weakest), *_, (strong, best) = sorted(loads, key=lambda load: load[0].against_zookeeper(load[1], "rate").estimate)
-    rows = [
-        throughput_row("Best throughput ratio", strong, best),
-        throughput_row("Weakest throughput ratio", weak, weakest),
-        found.row("Write throughput, 64 clients x 64 in flight", PIPELINED, "rate"),
-        found.row("CPU per write under that load, all servers", PIPELINED, "cpu_us_per_op"),
-        found.row("Write throughput, 64 clients, unpipelined", UNPIPELINED, "rate"),
-        found.row("Write latency under that load, p99", UNPIPELINED, "p99_us"),
-        found.row("Write latency of a single client, p50", SINGLE, "p50_us"),
-        found.row("The same, p99", SINGLE, "p99_us"),
-        slow.row(f"{SLOW_DISK}: write throughput, 64 clients, unpipelined", UNPIPELINED, "rate"),
-        slow.row(f"{SLOW_DISK}: throughput of a shared session, 256 in flight", SHARED, "rate"),
-        apps.row("Lock operations, 60 clients, unpipelined", LOCKS, "rate"),
-        apps.row("Delay of a watch event, 300 watchers, p50", WATCH, "event_p50_us"),
-        found.row("Leader crash: write downtime for clients of the surviving servers, median of 12", "leader killed", "write_gap_p50_ms"),
-        found.row("The same, longest of 12", "leader killed", "write_gap_max_ms"),
-    ]
-    text = table(["", OURS, f"ZooKeeper {found.zookeeper_version()}, tuned", "Ratio"], rows)
-    writes = [name for name in found.workloads if name == PIPELINED or "offered" in name]
-    highest = max(found.value(name, THEIRS, "rate") for name in writes)
-    if highest > found.value(PIPELINED, THEIRS, "rate"):
-        ratio = found.value(PIPELINED, OURS, "rate") / highest
-        text += (
-            "\n\nIn the throughput rows, clients send as fast as they get responses. With writes sent at a fixed rate instead,\n"
-            f"ZooKeeper reached a higher throughput, {shown('rate', highest)}. "
-            f"Ringkeeper's pipelined write throughput is {ratio:.1f} times that."
-        )
-    return text + ("\n\n† marks an interval that allows a difference of less than 5 %." if "†" in text else "")
-
-
 def throughput() -> str:
     found = Comparison("zookeeper")
-    return table(["Throughput", *found.variants, "Ratio"], [found.row(name, name, "rate") for name in found.closed_loops()])
+    return table(["Throughput", *found.variants, TIMES_BETTER], [found.row(name, name, "rate") for name in found.closed_loops()])
+
+
+def cost_loads(found: Comparison) -> list[str]:
+    equal_load = [name for name in found.workloads if "offered" in name and not any(found.fell_behind(name, v) for v in found.variants)]
+    return found.closed_loops() + equal_load
 
 
 def cost() -> str:
     found = Comparison("zookeeper")
-    equal_load = [name for name in found.workloads if "offered" in name and not any(found.fell_behind(name, v) for v in found.variants)]
-    rows = [found.row(name, name, "cpu_us_per_op") for name in found.closed_loops() + equal_load]
+    rows = [found.row(name, name, "cpu_us_per_op") for name in cost_loads(found)]
     rows.append(found.row("resident memory under pipelined writes", PIPELINED, "rss_bytes"))
-    return table(["CPU per operation and memory, all servers", *found.variants, "Ratio"], rows)
+    return table(["CPU per operation and memory, all servers", *found.variants, TIMES_BETTER], rows)
+
+
+def application_metrics(workload: str) -> dict[str, str]:
+    if workload == WATCH:
+        return {"event_p50_us": "event delay, p50", "last_event_p99_us": "last event, p99"}
+    return {"rate": "throughput", "p99_us": "latency, p99", "cpu_us_per_op": "CPU per operation"}
+
+
+def application_table(results: list[str], ours: str = OURS) -> str:
+    rows = [
+        ["" if at else name, *found.row(label, name, key, ours)]
+        for found in map(Comparison, results)
+        for name in found.workloads
+        for at, (key, label) in enumerate(application_metrics(name).items())
+    ]
+    return table(["Workload", "", ours, THEIRS, TIMES_BETTER], rows, labels=2)
 
 
 def applications() -> str:
-    rows = []
-    for found in (Comparison("applications"), Comparison("tls")):
-        for name in found.workloads:
-            metrics = {"event_p50_us": "event delay, p50", "last_event_p99_us": "last event, p99"} if name == WATCH else {
-                "rate": "throughput", "p99_us": "latency, p99", "cpu_us_per_op": "CPU per operation"}
-            rows += [["" if at else name, *found.row(label, name, key)] for at, (key, label) in enumerate(metrics.items())]
-    return table(["Workload", "", *found.variants, "Ratio"], rows, labels=2)
+    return application_table(["applications", "tls"])
 
 
 def slow_disk() -> str:
-    found = Comparison("slow-disk")
-    metrics = {"rate": "throughput", "p99_us": "latency, p99", "cpu_us_per_op": "CPU per operation"}
-    rows = [["" if at else name, *found.row(label, name, key)] for name in found.workloads for at, (key, label) in enumerate(metrics.items())]
-    return table(["Workload", "", *found.variants, "Ratio"], rows, labels=2)
+    return application_table(["slow-disk"])
+
+
+def latency_loads(found: Comparison) -> list[str]:
+    return [SINGLE, UNPIPELINED, "reads, 64 clients", *(name for name in found.workloads if "offered" in name)]
 
 
 def latency() -> str:
@@ -207,34 +236,32 @@ def latency() -> str:
     def cell(name: str, variant: str) -> str:
         if found.fell_behind(name, variant):
             return f"overloaded at {found.plain(name, variant, 'rate')}"
-        return " / ".join(found.plain(name, variant, key) for key in ("p50_us", "p99_us"))
+        return " / ".join(found.plain(name, variant, key) for key in LATENCIES)
 
-    names = [SINGLE, UNPIPELINED, "reads, 64 clients", *(name for name in found.workloads if "offered" in name)]
+    names = latency_loads(found)
     return table(["Latency, p50 / p99", *found.variants], [[name, *(cell(name, variant) for variant in found.variants)] for name in names])
 
 
 def failover() -> str:
     found, rows = Comparison("zookeeper"), []
-    for name in ("leader killed", "leader paused"):
+    for name in FAULTS:
         runs = {variant: found.cells[name, variant]["repetitions"] for variant in found.variants}
         rounds = sum(len(run["rounds"]) for run in runs[OURS])
-        for label, key in [("median", "write_gap_p50_ms"), ("longest", "write_gap_max_ms")]:
-            values = (found.plain(name, variant, key) for variant in found.variants)
-            ratio = str(found.against_zookeeper(name, key)) if name == "leader killed" else ""
-            rows.append([f"{name}: write downtime, {label} of {rounds}", *values, ratio])
+        for key, label in DOWNTIMES.items():
+            *cells, ratio = found.row(f"{name}: {label} of {rounds}", name, key)
+            rows.append([*cells, ratio if name == "leader killed" else ""])
         for label, group, count in [("connections to surviving servers lost", "survivors", "connections_lost"),
                                     ("acknowledged writes lost", "verification", "lost")]:
             rows.append([f"{name}: {label}", *(str(sum(run[group][count] for run in all_)) for all_ in runs.values()), ""])
-    return table(["", *found.variants, "Ratio"], rows)
+    return table(["", *found.variants, TIMES_BETTER], rows)
 
 
 def curator() -> str:
     found, rows = load("curator"), []
-    systems = {"ringkeeper": OURS, "zookeeper": "ZooKeeper", "zookeeper-short-tick": "ZooKeeper, `tickTime=200`"}
     for row in sorted(found["rows"], key=lambda row: (row["fault"], row["settings"])):
-        waits = " / ".join(duration(row[key]) for key in ("wait_p50_us", "wait_max_us"))
+        waits = " / ".join(duration(row[key]) for key in CURATOR_WAITS)
         losses = (str(row[key]) for key in ("connections_lost", "leaderships_lost", "sessions_lost"))
-        rows.append([f"{row['fault']} x {row['rounds']}", row["settings"], systems[row["label"]], waits, *losses])
+        rows.append([f"{row['fault']} x {row['rounds']}", row["settings"], CURATOR_SYSTEMS[row["label"]], waits, *losses])
     head = ["Fault", "Client settings", "Servers", "Wait: median / worst client", "Connections lost", "Leaderships lost", "Sessions lost"]
     return (
         f"{table(head, rows, labels=3)}\n\nCurator {found['curator_version']}, ZooKeeper {found['zookeeper_version']}, "
@@ -273,12 +300,20 @@ def tuning() -> str:
     return table(["", "1 client: p50", "CPU", "64 clients: throughput", "CPU", "64 x 64: throughput", "CPU"], rows)
 
 
+def light_client(found: Comparison, workload: str, variant: str) -> dict[str, float]:
+    """The latencies of the light client of `loadgen neighbours`, in microseconds."""
+    return {
+        "read p99": found.value(workload, variant, "read_p99_us"),
+        "write p50": found.value(workload, variant, "write_p50_us"),
+        "longest request": max(found.value(workload, variant, key) for key in ("read_max_us", "write_max_us")),
+    }
+
+
 def neighbours() -> str:
     found = Comparison("neighbours")
 
     def cell(name: str, variant: str) -> str:
-        longest = max(found.value(name, variant, key) for key in ("read_max_us", "write_max_us"))
-        return f"{found.plain(name, variant, 'read_p99_us')} / {found.plain(name, variant, 'write_p50_us')} / {duration(longest)}"
+        return " / ".join(map(duration, light_client(found, name, variant).values()))
 
     def total(variant: str, key: str) -> str:
         return str(sum(run["rows"][0][key] for name in found.workloads for run in found.cells[name, variant]["repetitions"]))
@@ -295,8 +330,9 @@ def etcd() -> str:
         ours, theirs = ({key: statistics.median(run[at][key] for run in found[system]) for key in ("rate", "p50_us", "cpu_us_per_op")}
                         for system in ("ringkeeper", "etcd"))
         values = (shown(key, value) for system in (ours, theirs) for key, value in system.items())
-        rows.append([f"{operation}s, {connections} x {depth}", *values, f"{ours['cpu_us_per_op'] / theirs['cpu_us_per_op']:.2f}"])
-    return table(["Clients x in flight", "Ringkeeper: throughput", "p50", "CPU", "etcd: throughput", "p50", "CPU", "CPU ratio"], rows)
+        cpu = Pair(f"{operation}s, {connections} x {depth}", "cpu_us_per_op", ours["cpu_us_per_op"], theirs["cpu_us_per_op"])
+        rows.append([cpu.label, *values, ratio_text(cpu.times_better())])
+    return table(["Clients x in flight", "Ringkeeper: throughput", "p50", "CPU", "etcd: throughput", "p50", "CPU", "CPU: times better"], rows)
 
 
 def growth() -> str:
@@ -311,19 +347,8 @@ def growth() -> str:
 def large_tree() -> str:
     found = load("large-tree")
     ours, theirs = found["ringkeeper"], found["zookeeper"]
-    labels = {
-        "bytes_each": "Memory per znode",
-        "start_s": "Restart",
-        "start_cpu_s": "Restart, CPU time",
-        "catch_up_s": "An empty follower serves, under 5,000 writes/s",
-        "catch_up_cpu_s": "The same, the follower's CPU time",
-    }
-
-    def cell(key: str, value: float) -> str:
-        return f"{digits(value)} bytes" if key == "bytes_each" else duration(value * 1e6)
-
-    rows = [[label, cell(key, ours[key]), cell(key, theirs[key]), f"{ours[key] / theirs[key]:.2f}"] for key, label in labels.items()]
-    return table([f"{found['nodes']:,} znodes", "Ringkeeper", "ZooKeeper", "Ratio"], rows)
+    rows = [Pair(label, key, ours[key], theirs[key]).row() for key, label in LARGE_TREE.items()]
+    return table([f"{found['nodes']:,} znodes", "Ringkeeper", "ZooKeeper", TIMES_BETTER], rows)
 
 
 def regions() -> str:
@@ -381,6 +406,6 @@ def copies() -> str:
 
 TABLES: dict[str, Callable[[], str]] = {
     make.__name__: make
-    for make in [setup, headline, throughput, cost, latency, failover, applications, fsync, tuning, neighbours, etcd, growth, large_tree,
+    for make in [setup, throughput, cost, latency, failover, applications, fsync, tuning, neighbours, etcd, growth, large_tree,
                  curator, slow_disk, regions, counts, times, copies]
 }
