@@ -3,6 +3,7 @@
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
+#include <sys/prctl.h>
 #include <time.h>
 
 enum { DELAY_NS = 2 * 1000 * 1000 };
@@ -16,9 +17,13 @@ __attribute__((constructor)) static void find_functions(void) {
 }
 
 static void delay(void) {
+    // By default a sleep may end 50 us late. The io_uring timeout of `log.sync.delay.us` has no such slack.
+    unsigned long slack_ns = prctl(PR_GET_TIMERSLACK);
+    prctl(PR_SET_TIMERSLACK, 1UL);
     struct timespec left = {.tv_nsec = DELAY_NS};
     while (clock_nanosleep(CLOCK_MONOTONIC, 0, &left, &left) == EINTR) {
     }
+    prctl(PR_SET_TIMERSLACK, slack_ns);
 }
 
 int fsync(int descriptor) {
