@@ -16,6 +16,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BIN = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "release"
@@ -27,7 +28,9 @@ CLASS_PATH = os.environ.get(
 class Servers:
     """A standalone server or an ensemble, in directories on the disk (not in /tmp, which may be memory)."""
 
-    def __init__(self, kind, out, count=1, settings=None, class_path: str = CLASS_PATH):
+    def __init__(self, kind, out, count=1, settings=None, class_path: str = CLASS_PATH, program: Sequence[str | pathlib.Path] = ()):
+        """`program` replaces the start of the command: the `ringkeeper` binary, or `java`."""
+        self.program = [*map(str, program or [BIN / "ringkeeper" if kind == "ringkeeper" else "java"])]
         self.kind, self.out, self.count, self.class_path = kind, out, count, class_path
         base = ROOT / "target/bench"
         base.mkdir(parents=True, exist_ok=True)
@@ -52,8 +55,8 @@ class Servers:
     def command(self, n):
         config = str(self.dir / f"{n}.cfg")
         if self.kind == "ringkeeper":
-            return [str(BIN / "ringkeeper"), "serve", config]
-        return ["java", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dzookeeper.admin.enableServer=false", "-cp",
+            return [*self.program, "serve", config]
+        return [*self.program, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dzookeeper.admin.enableServer=false", "-cp",
                 self.class_path, "org.apache.zookeeper.server.quorum.QuorumPeerMain", config]
 
     def start(self):
@@ -180,6 +183,26 @@ def free_port():
             free.bind(("127.0.0.1", port))
             return port
     sys.exit("no port is free")
+
+
+def fetch_jars(name: str) -> pathlib.Path:
+    jars = ROOT / "target" / name
+    subprocess.run(["mvn", "-q", "-B", "-f", ROOT / "bench-results" / name, "dependency:copy-dependencies", f"-DoutputDirectory={jars}"],
+                   check=True)
+    return jars
+
+
+def jar_version(jars: pathlib.Path, artifact: str) -> str:
+    [jar] = jars.glob(f"{artifact}-[0-9]*.jar")
+    return jar.stem.removeprefix(f"{artifact}-")
+
+
+def build_identity() -> dict[str, str]:
+    """The commit and the build profile, as a result names them."""
+    return {
+        "commit": subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=ROOT, text=True).strip(),
+        "build": "profile-guided" if (BIN / "ringkeeper.profdata").exists() else f"`{BIN.resolve().name}` profile",
+    }
 
 
 def loadgen(out, name, server, command, *args):

@@ -37,29 +37,36 @@ NODE = """<solr><solrcloud>
 </solrcloud></solr>"""
 
 
-def run(directory: pathlib.Path, version: str) -> str:
+def jars_of(version: str) -> str:
     jetty = [f"org.eclipse.jetty:jetty-{part}:{JETTY}" for part in ["server", "servlet", "security"]]
     artifacts = [f"org.apache.solr:solr-{part}:{version}" for part in ["core", "solrj", "solrj-zookeeper"]]
-    jars = class_path(*artifacts, *jetty, f"org.eclipse.jetty.http2:http2-server:{JETTY}")
-    jars = f"{compiled(directory, 'solr', jars)}:{jars}"
+    return class_path(*artifacts, *jetty, f"org.eclipse.jetty.http2:http2-server:{JETTY}")
+
+
+def bootstrap_properties(directory: pathlib.Path) -> dict[str, object]:
+    """Writes the configuration set `documents`. Returns the system properties with which a node uploads it."""
     configuration = directory / "documents"
     configuration.mkdir()
     for name, text in CONFIGURATION.items():
         (configuration / name).write_text(text)
+    return {"solr.install.dir": directory, "createZkChroot": "true", "bootstrap_confdir": configuration,
+            "collection.configName": "documents"}
+
+
+def run(directory: pathlib.Path, version: str) -> str:
+    jars = jars_of(version)
+    jars = f"{compiled(directory, 'solr', jars)}:{jars}"
+    bootstrap = bootstrap_properties(directory)
     ensemble = Ensemble(directory / "ensemble")
 
     def node(name: str) -> Java:
         home, port = directory / name, free_port()
         home.mkdir()
         (home / "solr.xml").write_text(NODE.format(port=port))
-        properties = {
+        properties = bootstrap | {
             "solr.solr.home": home,
-            "solr.install.dir": directory,
             "solr.log.dir": home,
             "zkHost": f"{ensemble.hosts()}/solr",
-            "createZkChroot": "true",
-            "bootstrap_confdir": configuration,
-            "collection.configName": "documents",
             "log4j2.level": "INFO",
         }
         return Java(directory / f"{name}.txt", jars, *(f"-D{key}={value}" for key, value in properties.items()), "SolrNode", port)
