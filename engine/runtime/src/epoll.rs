@@ -5,24 +5,25 @@ use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
 };
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::Instant;
 
-/// Shorter waits use a kernel timer: the timeout of `epoll_wait` is in whole milliseconds, which would be too late.
-const TIMERFD_THRESHOLD: Duration = Duration::from_millis(3);
+const ZERO: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
+/// The timer is the first descriptor to be watched.
+const TIMER_TOKEN: usize = 0;
 /// Events of one wait. Sockets are in sets of their own, so few descriptors are watched here.
 const MAX_EVENTS: usize = 16;
-/// Longest single wait. It keeps the timeout within the range of `epoll_wait`.
-pub(crate) const MAX_WAIT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Epoll {
     fd: OwnedFd,
-    /// A timerfd that ends short waits.
+    /// A timerfd that ends waits. With a timeout instead, the kernel would start and cancel a timer in each of them.
     timer: OwnedFd,
+    /// Time for which `timer` is set, until its expiry has been seen.
+    timer_at: Cell<Option<Instant>>,
     /// The signal of each watched descriptor, by token; `None` marks a free token.
     signals: RefCell<Vec<Option<Rc<Signal>>>>,
 }
@@ -30,7 +31,8 @@ pub(crate) struct Epoll {
 impl Epoll {
     pub(crate) fn new() -> io::Result<Epoll> {
         let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
-        let epoll = Epoll { fd: epoll::create(CreateFlags::CLOEXEC)?, timer, signals: RefCell::default() };
+        let fd = epoll::create(CreateFlags::CLOEXEC)?;
+        let epoll = Epoll { fd, timer, timer_at: Cell::new(None), signals: RefCell::default() };
         // The timer only has to interrupt `wait`, so no task waits for its signal.
         epoll.watch(epoll.timer.as_fd(), &Rc::default())?;
         Ok(epoll)
@@ -59,29 +61,43 @@ impl Epoll {
         self.signals.borrow_mut()[token] = None;
     }
 
-    /// Waits for events or the timeout, and raises the signals of the descriptors that have become readable.
-    pub(crate) fn wait(&self, timeout: Duration) {
-        const ZERO: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
-        if !timeout.is_zero() && timeout < TIMERFD_THRESHOLD {
-            let once =
-                Itimerspec { it_interval: ZERO, it_value: Timespec { tv_nsec: timeout.subsec_nanos().into(), ..ZERO } };
-            // Setting it also resets it. If that fails, the timeout below ends the wait a little later.
-            let _ = timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once);
-        }
-        // Whole milliseconds make this `epoll_pwait`, which every kernel has.
-        let rounded = Duration::from_millis(timeout.as_micros().div_ceil(1_000).min(MAX_WAIT.as_millis()) as u64);
+    /// Raises the signals of the descriptors that have become readable. If it `may_sleep`, it first waits for one, or
+    /// for the `deadline`. Returns true if that deadline, or an earlier one of a former call, has passed.
+    pub(crate) fn wait(&self, may_sleep: bool, deadline: Option<Instant>) -> bool {
+        let mut has_expired = deadline.is_some_and(|deadline| !self.expire_by(deadline));
         let mut events = [MaybeUninit::<Event>::uninit(); MAX_EVENTS];
-        // The conversion cannot fail, because `rounded` is at most `MAX_WAIT`.
-        match epoll::wait(&self.fd, &mut events, Timespec::try_from(rounded).ok().as_ref()) {
+        match epoll::wait(&self.fd, &mut events, (has_expired || !may_sleep).then_some(&ZERO)) {
             Ok((events, _)) => {
                 let signals = self.signals.borrow();
-                events
-                    .iter()
-                    .filter_map(|event| signals[{ event.data }.u64() as usize].as_ref())
-                    .for_each(|signal| signal.raise());
+                for token in events.iter().map(|event| { event.data }.u64() as usize) {
+                    if token == TIMER_TOKEN {
+                        self.timer_at.set(None);
+                        has_expired = true;
+                    } else if let Some(signal) = &signals[token] {
+                        signal.raise();
+                    }
+                }
             }
             Err(rustix::io::Errno::INTR) => {}
             Err(error) => panic!("cannot wait for the executor's own epoll set: {error}"),
         }
+        has_expired
+    }
+
+    /// Makes the timer expire no later than `deadline`. Returns false if it is too late for that.
+    fn expire_by(&self, deadline: Instant) -> bool {
+        if self.timer_at.get().is_some_and(|at| at <= deadline) {
+            return true;
+        }
+        let left = deadline.saturating_duration_since(Instant::now());
+        if left.is_zero() {
+            return false;
+        }
+        let it_value = Timespec::try_from(left).expect("an instant is a timespec, too");
+        // Setting it also resets it, so it is never read.
+        timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &Itimerspec { it_interval: ZERO, it_value })
+            .expect("the descriptor and the time are valid");
+        self.timer_at.set(Some(deadline));
+        true
     }
 }

@@ -3,7 +3,7 @@
 //! Waking a task of the same thread takes no lock. Waking one of another thread takes a system call only if that thread
 //! sleeps.
 
-use crate::epoll::{Epoll, MAX_WAIT};
+use crate::epoll::Epoll;
 use crate::signal::Signal;
 use crate::timers::Timers;
 use rustix::event::{EventfdFlags, eventfd};
@@ -142,11 +142,11 @@ impl Scheduler {
             if let Some(result) = main.state.result.take() {
                 return Ok(result);
             }
-            let now = Instant::now();
-            if polls > 0 {
-                last_run_at = now;
+            let busy_poll = running.0.busy_poll.get();
+            if polls > 0 && !busy_poll.is_zero() {
+                last_run_at = Instant::now();
             }
-            running.0.wait(now, now - last_run_at < running.0.busy_poll.get());
+            running.0.wait(!busy_poll.is_zero() && last_run_at.elapsed() < busy_poll);
         }
     }
 
@@ -201,21 +201,21 @@ impl Scheduler {
 
     /// Checks for I/O, timers and wake-ups by other threads. Sleeps until there is one, unless tasks are ready or
     /// `is_busy_polling` is set.
-    fn wait(&self, now: Instant, is_busy_polling: bool) {
+    fn wait(&self, is_busy_polling: bool) {
         let must_stay_awake = is_busy_polling || !self.ready.borrow().is_empty() || !self.after_io.borrow().is_empty();
         let sleeps = !must_stay_awake && {
             let mut remote = self.remote.state();
             remote.is_asleep = remote.woken.is_empty();
             remote.is_asleep
         };
-        let next_timer = self.timers.next_deadline();
-        let timeout = next_timer.map_or(MAX_WAIT, |at| at.saturating_duration_since(now));
-        self.epoll.wait(if sleeps { timeout } else { Duration::ZERO });
+        let has_timer_expired = self.epoll.wait(sleeps, self.timers.next_deadline());
         let mut remote = self.remote.state();
         remote.is_asleep = false;
-        self.ready.borrow_mut().extend(remote.woken.drain(..));
+        if !remote.woken.is_empty() {
+            self.ready.borrow_mut().extend(remote.woken.drain(..));
+        }
         drop(remote);
-        if next_timer.is_some() {
+        if has_timer_expired {
             self.timers.wake_expired(Instant::now());
         }
         self.after_io.borrow_mut().drain(..).for_each(Waker::wake);

@@ -87,6 +87,25 @@ fn short_timer_does_not_wait_for_a_long_one_that_was_set_first() {
 }
 
 #[test]
+fn timer_expires_after_an_earlier_one_was_cancelled_and_before_a_later_one() {
+    on_each_runtime("a cancelled timer", || async {
+        let has_timed_out = Rc::new(Cell::new(false));
+        let flag = Rc::clone(&has_timed_out);
+        let _long = spawn_local(async move {
+            sleep(TIMEOUT).await;
+            flag.set(true);
+        });
+        yield_to_io().await;
+        let cancelled = spawn_local(sleep(Duration::from_millis(20)));
+        yield_to_io().await;
+        cancelled.cancel().await;
+        sleep(Duration::from_millis(50)).await;
+        yield_to_io().await;
+        assert!(!has_timed_out.get());
+    });
+}
+
+#[test]
 fn tasks_that_only_yield_do_not_starve_timers() {
     on_each_runtime("tasks that only yield", || async {
         let (is_done, deadline) = (Rc::new(Cell::new(false)), Instant::now() + TIMEOUT);
