@@ -14,8 +14,12 @@ pub(crate) fn send(socket: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<usize> {
     Ok(retry_interrupted(|| Ok(rustix::net::send(socket, bytes, SEND_FLAGS)?))?.unwrap_or(0))
 }
 
-/// Like [`send`], with one `sendmsg`.
+/// Like [`send`], for several slices in one system call.
 pub(crate) fn send_vectored(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+    // The kernel need not copy a header and a vector for this one.
+    if let [only] = slices {
+        return send(socket, only);
+    }
     let flags = SEND_FLAGS.bits().cast_signed();
     Ok(retry_interrupted(|| SockRef::from(&socket).send_vectored_with_flags(slices, flags))?.unwrap_or(0))
 }

@@ -2,7 +2,7 @@
 
 use crate::links::envelope::{ENVELOPE_BYTES, Envelope};
 use crate::links::tail::Tail;
-use crate::nonblocking::send_vectored;
+use crate::nonblocking::{send, send_vectored};
 use crate::tls::Session;
 use ringkeeper_protocol::checksum;
 use ringkeeper_protocol::shared_bytes::{Payload, SharedBytes};
@@ -96,6 +96,11 @@ impl Outbound {
 
     /// Sends as much as one system call takes. Returns false if the socket is full.
     pub(crate) fn send(&mut self, socket: BorrowedFd<'_>) -> io::Result<bool> {
+        // The usual case under light traffic needs no array.
+        if self.chunks.len() == 1 && self.len <= SYSCALL_BYTES {
+            self.advance(send(socket, &self.chunks[0].bytes()[self.sent..])?);
+            return Ok(self.len == 0);
+        }
         let mut slices = [IoSlice::new(&[]); MAX_SLICES];
         let (count, offered) = self.fill_slices(&mut slices, SYSCALL_BYTES);
         let taken = send_vectored(socket, &slices[..count])?;
