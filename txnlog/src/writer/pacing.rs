@@ -30,12 +30,15 @@ const MAX_RUN: u32 = 256;
 
 // Credit is in percent of the baseline.
 const TOLERATED_LATENCY: i64 = 125;
-const INITIAL_CREDIT: i64 = 75;
+/// Any disk has an occasional write that takes several times as long, and a busy CPU looks the same.
+const INITIAL_CREDIT: i64 = 600;
 /// With less credit, only two writes are in flight. So a failed attempt delays few transactions.
-const PROVEN_CREDIT: i64 = 200;
+const PROVEN_CREDIT: i64 = INITIAL_CREDIT + 125;
 const MAX_CREDIT: i64 = 3_200;
 
-/// Writes without overlap after the first failure, the second, and so on. The first may have been a single hiccup.
+/// Writes without overlap after the first failure, the second, and all later ones. The first two may have been stalls,
+/// so they last only for the time that these writes would take: light traffic needs hours for them. The third is
+/// counted, or each burst on a throttled disk would make all servers try at once.
 const FALLBACK_PAUSES: [u32; 3] = [1_024, 8_192, 32_768];
 /// Each of those pauses is longer by up to this many writes, so that servers try again at different times.
 /// While an attempt stalls one throttled disk, the others then still form a quorum.
@@ -54,6 +57,8 @@ pub(super) struct Pacing {
     run: u32,
     /// Writes that must complete before the next overlap.
     pause: u32,
+    /// No write is joined that has started before this time.
+    retry_at: Instant,
     credit: i64,
     /// Index into [`FALLBACK_PAUSES`].
     failures: usize,
@@ -68,6 +73,7 @@ impl Default for Pacing {
             last_overlaps: false,
             run: 0,
             pause: BASELINE_SAMPLES,
+            retry_at: Instant::default(),
             credit: INITIAL_CREDIT,
             failures: 0,
             writes_since_failure: 0,
@@ -79,10 +85,14 @@ impl Pacing {
     /// Returns the time from which a write may join the `in_flight` ones; `None` if it must wait for a completion.
     pub(super) fn next_start(&self, in_flight: usize, limit: usize) -> Option<Instant> {
         let limit = if self.credit < PROVEN_CREDIT { limit.min(2) } else { limit };
-        if self.pause > 0 || self.run >= MAX_RUN || in_flight >= limit {
+        if self.is_paused() || self.run >= MAX_RUN || in_flight >= limit {
             return None;
         }
         Some(self.last_start.plus(MIN_GAP.max(self.baseline? / limit as u32)))
+    }
+
+    fn is_paused(&self) -> bool {
+        self.pause > 0 || self.last_start < self.retry_at
     }
 
     pub(super) fn on_start(&mut self, now: Instant, overlaps: bool) {
@@ -99,7 +109,7 @@ impl Pacing {
             self.run = 0;
             self.pause = self.pause.saturating_sub(1);
             self.update_baseline(latency);
-        } else if overlapped && self.pause == 0 {
+        } else if overlapped && !self.is_paused() {
             self.update_credit(latency);
         }
         if !(MIN_LATENCY..=MAX_LATENCY).contains(&latency) {
@@ -130,8 +140,13 @@ impl Pacing {
             self.failures = 0;
         }
         // The last digits of a measured time differ between servers, and keep a simulation deterministic.
-        self.pause = FALLBACK_PAUSES[self.failures] + latency.subsec_nanos() % PAUSE_JITTER;
-        self.failures = (self.failures + 1).min(FALLBACK_PAUSES.len() - 1);
+        let pause = FALLBACK_PAUSES[self.failures] + latency.subsec_nanos() % PAUSE_JITTER;
+        if self.failures + 1 < FALLBACK_PAUSES.len() {
+            self.retry_at = self.last_start.plus(baseline * pause);
+            self.failures += 1;
+        } else {
+            self.pause = pause;
+        }
         self.writes_since_failure = 0;
         self.credit = INITIAL_CREDIT;
     }
@@ -144,14 +159,14 @@ mod tests {
     const LATENCY: Duration = Duration::from_millis(2);
 
     fn write_alone(pacing: &mut Pacing) {
-        pacing.on_start(Instant::default(), false);
+        pacing.on_start(pacing.last_start.plus(LATENCY), false);
         pacing.on_completion(LATENCY, false);
     }
 
     /// Runs a write on an idle disk, and a second one that joins it.
     fn write_pair(pacing: &mut Pacing, first: Duration, second: Duration) {
-        pacing.on_start(Instant::default(), false);
-        pacing.on_start(Instant::default(), true);
+        pacing.on_start(pacing.last_start.plus(LATENCY), false);
+        pacing.on_start(pacing.last_start, true);
         pacing.on_completion(first, false);
         pacing.on_completion(second, true);
     }
@@ -170,10 +185,28 @@ mod tests {
     #[test]
     fn overlap_pauses_on_a_serial_disk_that_completes_both_writes_with_one_flush() {
         let mut pacing = with_baseline();
-        for _ in 0..10 {
+        for _ in 0..30 {
             write_pair(&mut pacing, LATENCY * 2, LATENCY * 3 / 2);
         }
         assert!(!may_overlap(&pacing), "{pacing:?}");
+    }
+
+    #[test]
+    fn one_slow_write_does_not_end_an_attempt() {
+        let mut pacing = with_baseline();
+        write_pair(&mut pacing, LATENCY, LATENCY * 5);
+        assert!(may_overlap(&pacing), "{pacing:?}");
+    }
+
+    #[test]
+    fn only_the_first_two_pauses_pass_while_nothing_is_written() {
+        let mut pacing = with_baseline();
+        for passes in [true, true, false] {
+            write_pair(&mut pacing, LATENCY, LATENCY * 50);
+            assert!(!may_overlap(&pacing), "{pacing:?}");
+            pacing.on_start(pacing.last_start.plus(Duration::from_secs(600)), false);
+            assert_eq!(may_overlap(&pacing), passes, "{pacing:?}");
+        }
     }
 
     #[test]

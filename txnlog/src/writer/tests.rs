@@ -24,14 +24,14 @@ fn serial() -> Disk {
     })
 }
 
-/// Allows 50 writes in each 100 ms, as a cgroup with 500 IOPS does.
-fn throttled() -> Disk {
-    const SLICE: u64 = 100 * MS;
+/// Allows 500 IOPS as a cgroup does: a write beyond the quota of a `slice` waits for the next one.
+fn throttled(slice: u64) -> Disk {
+    let quota = slice / (2 * MS);
     let mut next_slot = 0;
     Box::new(move |start| {
-        let slot = (start / SLICE * 50).max(next_slot);
+        let slot = (start / slice * quota).max(next_slot);
         next_slot = slot + 1;
-        start.max(slot / 50 * SLICE) + 2 * MS
+        start.max(slot / quota * slice) + 2 * MS
     })
 }
 
@@ -146,7 +146,8 @@ fn a_serial_disk_is_no_slower() {
 
 #[test]
 fn a_throttled_disk_is_no_slower() {
-    assert_ratios(throttled, 1.05, 1.1);
+    assert_ratios(|| throttled(100 * MS), 1.05, 1.1);
+    assert_ratios(|| throttled(20 * MS), 1.05, 1.1);
 }
 
 #[test]
