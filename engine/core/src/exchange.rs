@@ -8,7 +8,7 @@ use crate::frame::{Frame, FrameBatch};
 use crate::ids::{ConnId, Instant, SessionId, Stat, Tag, Zxid};
 use crate::jute::{OpCode, Reader, Refusal};
 use crate::shared_bytes::SharedBytes;
-use crate::tree::path::plain_hash;
+use crate::tree::path::{PathHashes, plain_hash};
 use crate::tree::{Applied, Tree};
 use std::sync::Arc;
 
@@ -45,14 +45,14 @@ pub struct Request<B> {
     /// Identities that the connection had proved when the request was read.
     pub auth: Arc<[Id]>,
     /// Result of `hash_of_path`, if it is known already.
-    pub path_hash: Option<u64>,
+    pub path_hash: Option<PathHashes>,
     pub body: B,
 }
 
 /// Validates and hashes the path of a setData, a create or a delete. That needs no order, so a client executor can do it, or the
 /// leader for a group of requests. Returns `None` for other requests and for unusual paths, which are checked when they are
 /// prepared.
-pub(crate) fn hash_of_path(op: i32, body: &[u8]) -> Option<u64> {
+pub(crate) fn hash_of_path(op: i32, body: &[u8]) -> Option<PathHashes> {
     use OpCode::{Create, Create2, Delete, SetData};
     let begins_with_path = matches!(OpCode::from_wire(op)?, SetData | Create | Create2 | Delete);
     plain_hash(begins_with_path.then(|| Reader::new(body).buffer().ok().flatten())??)

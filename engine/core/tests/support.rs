@@ -125,7 +125,7 @@ impl Server {
         for effect in effects {
             match effect {
                 Effect::SaveEpochs(epochs) => {
-                    self.epochs = epochs;
+                    self.epochs = *epochs;
                     self.inputs.push(Input::EpochsSaved(epochs));
                 }
                 Effect::Append(batch) => {

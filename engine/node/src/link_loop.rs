@@ -47,8 +47,10 @@ impl LinkLoop {
         self.links.flush();
     }
 
-    /// Publishes the links' problems for the replica's status. The driver calls it every few milliseconds.
+    /// Runs the links' periodic work, and publishes their problems for the replica's status. The driver calls it every
+    /// few milliseconds.
     pub fn tick(&self) {
+        self.links.tick();
         let link_errors = self.links.link_errors();
         *self.queues.link_errors.lock().unwrap_or_else(PoisonError::into_inner) = link_errors;
     }

@@ -19,6 +19,8 @@ pub trait PeerLinks {
     fn unlink(&self, peer: ServerId);
     /// Sends the queued messages.
     fn flush(&self);
+    /// Runs periodic work, whose messages go with the next flush.
+    fn tick(&self) {}
     /// Makes links to the members of the ensemble, which have changed.
     fn set_members(&self, _members: &Membership) {}
     /// Makes links to the servers of the configuration again: the members in the data were dropped.

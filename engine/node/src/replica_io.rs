@@ -146,7 +146,7 @@ impl ReplicaIo {
 
     /// Returns the time at which the log needs an iteration even if nothing happens.
     pub fn log_deadline(&mut self) -> Option<Instant> {
-        self.log().next_deadline().map(|(at, _)| at)
+        self.log().poll_at()
     }
 
     /// Returns the time until which neither the replica nor the log needs a tick; `None` while work is in progress.
@@ -165,6 +165,9 @@ impl ReplicaIo {
 
     /// Moves the log's events to the replica's inputs, and lets the log start the writes that are due.
     pub(crate) fn poll_log(&mut self, now: Instant) -> Result<(), Halted> {
+        if !self.log().needs_poll(now) && self.lost_writes.is_none() {
+            return Ok(());
+        }
         let mut events = std::mem::take(&mut self.events);
         self.log().poll(now, &mut events);
         let growth = self.log().take_growth();
@@ -186,7 +189,7 @@ impl ReplicaIo {
             }
             LogEvent::SpaceAvailable(has_space) => self.inputs.push(Input::LogRoom(has_space)),
             LogEvent::SpaceLow(is_low) => self.inputs.push(Input::LogSpaceLow(is_low)),
-            LogEvent::EpochsSaved(epochs) => self.inputs.push(Input::EpochsSaved(epochs)),
+            LogEvent::EpochsSaved(epochs) => self.inputs.push(Input::EpochsSaved(Box::new(epochs))),
             LogEvent::SnapshotNeeded => {
                 self.is_snapshot_requested = true;
                 self.needs_iteration = true;
@@ -228,9 +231,13 @@ impl ReplicaIo {
             self.slowness.observe_log_lag(self.replica.log_lag());
             self.update_snapshot_peers();
         }
-        if self.peers.is_some() {
-            let link_errors = || self.peers.as_ref().map_or_else(Vec::new, |peers| peers.link_errors());
-            self.role_log.observe_role(now, tree.last_zxid(), &self.replica, link_errors);
+        if let Some(peers) = &self.peers {
+            if has_tick {
+                peers.tick();
+            }
+            if has_tick || self.replica.role() != self.role_log.role {
+                self.role_log.observe_role(now, tree.last_zxid(), &self.replica, || peers.link_errors());
+            }
             self.update_link_members();
             self.update_relocation();
         }
@@ -256,7 +263,7 @@ impl ReplicaIo {
                     self.timeline.append(self.now, &batch);
                     self.log().append(batch);
                 }
-                Effect::SaveEpochs(epochs) => self.log().save_epochs(epochs),
+                Effect::SaveEpochs(epochs) => self.log().save_epochs(*epochs),
                 Effect::Truncate(to) => self.truncate(to)?,
                 Effect::Send(to, message) => self.peers().send(to, &message),
                 Effect::Unlink(peer) => self.peers().unlink(peer),

@@ -45,7 +45,7 @@ impl RoleStats {
 
 /// The state that was last logged, so that only changes are logged, and the counters.
 pub(crate) struct RoleLog {
-    role: RoleChange,
+    pub(crate) role: RoleChange,
     /// Start of the interval until the next log line about a missing leader; the default before the first step.
     quiet_since: Instant,
     is_read_only: bool,

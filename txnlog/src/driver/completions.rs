@@ -43,6 +43,8 @@ pub struct Completions {
     /// Set with `Release` after a push, and cleared with `AcqRel`, so an executor that sees it also sees the
     /// completion.
     is_notified: AtomicBool,
+    /// The same, but cleared by the log's poll instead of the task that waits.
+    has_news: AtomicBool,
     waker: Mutex<Option<Waker>>,
 }
 
@@ -55,11 +57,22 @@ impl Completions {
 
     /// Wakes the executor, so that it polls the log.
     pub fn notify(&self) {
+        self.has_news.store(true, Ordering::Release);
         self.is_notified.store(true, Ordering::Release);
         let waker = self.waker.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(waker) = waker {
             waker.wake();
         }
+    }
+
+    /// Returns true if [`notify`](Self::notify) was called since [`clear_news`](Self::clear_news).
+    pub(crate) fn has_news(&self) -> bool {
+        self.has_news.load(Ordering::Acquire)
+    }
+
+    /// Call it before looking for results.
+    pub(crate) fn clear_news(&self) {
+        self.has_news.swap(false, Ordering::AcqRel);
     }
 
     pub fn pop(&self) -> Option<Completion> {

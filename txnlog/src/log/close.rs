@@ -25,6 +25,7 @@ impl Log {
         self.log_config.file_check_interval = None;
         self.saving.cancel_retry();
         self.writer.finish();
+        self.has_work = true;
     }
 
     /// Returns true if, after [`finish`](Self::finish), all possible work is done and no write or sync is in

@@ -120,6 +120,10 @@ pub struct Log {
     reported_has_space: bool,
     /// [`LogEvent::Failed`] was reported.
     failed: bool,
+    /// The last poll has left work, or the writer has got some since.
+    has_work: bool,
+    /// [`Log::next_deadline`] after the last poll.
+    deadline: Option<Instant>,
 }
 
 impl Log {
@@ -203,6 +207,8 @@ impl Log {
             reported_durable,
             reported_has_space: true,
             failed: false,
+            has_work: true,
+            deadline: None,
         };
         log.invariants();
         log
@@ -233,13 +239,18 @@ impl Log {
         assert!(epoch <= self.epochs.accepted, "{epoch:?} is accepted durably before anything of it is logged");
         self.reserve.on_caught_up();
         self.writer.append(batch);
+        self.has_work = true;
     }
 
     /// Notes that everything through `zxid` is committed, see
     /// [`LogWriter::set_committed`](crate::writer::LogWriter::set_committed). Once a later batch has recorded that, the
     /// next start applies it without asking a leader. Call this before each [`poll`](Self::poll).
     pub fn set_committed(&mut self, zxid: Zxid) {
-        self.writer.set_committed(zxid);
+        if zxid > self.writer.known_committed() {
+            let seal_due_at = self.writer.seal_due_at();
+            self.writer.set_committed(zxid);
+            self.has_work |= self.writer.seal_due_at() != seal_due_at;
+        }
     }
 
     /// Returns the transaction after which the log begins; `None` if it has no segment.
@@ -280,10 +291,38 @@ impl Log {
         self.generation
     }
 
+    /// Advances the log's clock, and returns false if a [`poll`](Self::poll) would do nothing else. That holds for most
+    /// iterations under light traffic.
+    pub fn needs_poll(&mut self, now: Instant) -> bool {
+        self.writer.tick(now);
+        let is_needed = self.has_work
+            || self.completions.has_news()
+            || self.deadline.is_some_and(|at| at <= now)
+            || self.has_background_work();
+        debug_assert!(is_needed || self.writer.poll_op().is_none(), "a request is due, but no poll");
+        is_needed
+    }
+
+    /// Returns true during work whose steps do not all have a completion or a deadline.
+    fn has_background_work(&self) -> bool {
+        self.snapshot.is_some() || self.reserve.has_work() || self.writer.segments.awaits_permit()
+    }
+
+    /// Returns the time of [`next_deadline`](Self::next_deadline), without computing it again if nothing has changed.
+    pub fn poll_at(&self) -> Option<Instant> {
+        let compute = || self.next_deadline().map(|(at, _)| at);
+        if self.has_work || self.has_background_work() {
+            return compute();
+        }
+        debug_assert_eq!(self.deadline, compute(), "the deadline has changed without a poll");
+        self.deadline
+    }
+
     /// Processes the completions, and submits the requests that are due. Call it after the appends of the executor's
     /// iteration.
     pub fn poll(&mut self, now: Instant, events: &mut Vec<LogEvent>) {
         self.writer.tick(now);
+        self.completions.clear_news();
         self.device.poll();
         while let Some(completion) = self.completions.pop() {
             self.on_completion(now, completion, events);
@@ -300,6 +339,8 @@ impl Log {
             self.device.hurry();
         }
         self.report_changes(events);
+        self.has_work = self.has_background_work();
+        self.deadline = self.next_deadline().map(|(at, _)| at);
         self.invariants();
     }
 

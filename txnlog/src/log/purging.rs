@@ -54,6 +54,7 @@ impl Log {
     /// may still be deleted if disk space is low. `None` means that no learner needs any.
     pub fn keep_after(&mut self, zxid: Option<Zxid>) {
         if std::mem::replace(&mut self.retention.kept_after, zxid) != zxid {
+            self.has_work = true;
             self.writer.release_through(self.retention.releasable());
         }
     }

@@ -43,6 +43,7 @@ impl Log {
         }
         self.snapshots.retain(|&snapshot| snapshot <= last_kept);
         self.generation += 1;
+        self.has_work = true;
         self.writer.truncate(last_kept);
         self.release_unneeded();
         self.invariants();

@@ -82,7 +82,7 @@ impl LogWriter {
     }
 
     /// Returns the time of the next seal. A seal asserts that all earlier batches are durable, so it waits for that.
-    pub(super) fn seal_due_at(&self) -> Option<Instant> {
+    pub(crate) fn seal_due_at(&self) -> Option<Instant> {
         let wanted = self.kind != BatchKind::Seal || self.has_unlogged_commit();
         let due = wanted && !self.frozen && self.is_synced();
         // A mark is sealed at once. If it were corrupted with no batch after it, it would look like a torn write, and

@@ -249,6 +249,11 @@ impl Segments {
         self.permit == Permit::Pending
     }
 
+    /// Like [`Segments::is_held`], but also before the request is taken.
+    pub(crate) fn awaits_permit(&self) -> bool {
+        matches!(self.permit, Permit::Requested | Permit::Pending)
+    }
+
     pub(crate) fn allow_next(&mut self) {
         if self.is_held() {
             self.permit = Permit::Given;

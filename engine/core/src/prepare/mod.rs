@@ -18,7 +18,7 @@ use crate::exchange::Outcome;
 use crate::frame::{FrameBuf, FrameHeader, MAX_LEN, encode};
 use crate::jute::{AclItem, AclList, Create, List, MultiOp, OpCode, Request, SetData};
 use crate::memory::Pressure;
-use crate::tree::path::Key;
+use crate::tree::path::{Key, PathHashes};
 use crate::tree::{self, CONFIG_PATH, ENDED_PATH, GROUP, Kind, NodeLocation, Tree, path};
 use crate::txn::{self, TxnType, v1};
 use crate::work::{self, Work};
@@ -68,7 +68,7 @@ pub struct Prepare<'a> {
     /// Only the client's server knows its session. Such a session owns no ephemeral nodes.
     pub is_local_session: bool,
     /// Hash of the path of the request, or of the present step of a multi, if that path was validated already.
-    pub(crate) path_hash: Option<u64>,
+    pub(crate) path_hash: Option<PathHashes>,
     /// Limit of what the end of a session, or recursive deletes, may still put into the transaction.
     allowance: DeleteBudget,
     /// `None` unless there is memory pressure.
@@ -132,7 +132,8 @@ impl<'a> Prepare<'a> {
         let (mut steps, mut length) = (Vec::with_capacity(ops.len()), 0);
         for (failed, op) in ops.iter().enumerate() {
             if failed % GROUP == 0 {
-                self.tree.prefetch(hashes[failed..].iter().take(GROUP).flatten().copied().map(NodeLocation::of), false);
+                self.tree
+                    .prefetch(hashes[failed..].iter().take(GROUP).flatten().copied().map(NodeLocation::from), false);
             }
             self.path_hash = hashes[failed];
             let before = steps.len();
@@ -272,7 +273,7 @@ fn write_multi(steps: &[Step<'_>], header: FrameHeader, out: &mut FrameBuf) {
 }
 
 /// Returns the hash of a step's path, if that is valid and of the usual kind.
-fn hash_of_path(op: &MultiOp<'_>) -> Option<u64> {
+fn hash_of_path(op: &MultiOp<'_>) -> Option<PathHashes> {
     let path = match op {
         MultiOp::Create(create) => create.path.as_ref()?,
         MultiOp::SetData(SetData { path, .. }) | MultiOp::Delete { path, .. } | MultiOp::Check { path, .. } => path,
@@ -409,22 +410,24 @@ impl Prepare<'_> {
             return Err(ErrorCode::EphemeralOnLocalSession);
         }
         let asked = request.path.as_ref().ok_or(ErrorCode::MarshallingError)?;
-        if !asked.contains('/') || asked.contains('\0') {
+        let hashes = self.path_hash.take();
+        if hashes.is_none() && is_malformed(asked) {
             return Err(ErrorCode::BadArguments);
         }
         let acl = self.stored_acl(request.acl.as_ref())?;
-        let (parent_key, mut key) = keys_as_zookeeper_cuts(asked)?;
+        let (parent_key, mut key) = keys_as_zookeeper_cuts(asked, hashes)?;
         let mut parent = self.node_by_key(parent_key)?;
         self.allow(&parent.acl, perms::CREATE)?;
         let node_path = if sequential { numbered(asked, parent.creates).into() } else { asked.clone() };
-        if sequential || self.path_hash.take().is_none() {
+        // A number cannot make a valid path invalid.
+        if hashes.is_none() {
             valid(&node_path)?;
         }
         if node_path == ENDED_PATH || self.config.clickhouse && clickhouse::is_served(&node_path) {
             return Err(ErrorCode::BadArguments);
         }
         if sequential {
-            key = Key::new(&node_path).ok_or(ErrorCode::BadArguments)?;
+            key = parent_key.child(&node_path).ok_or(ErrorCode::BadArguments)?;
         }
         if self.node_by_key(key).is_ok() {
             return Err(ErrorCode::NodeExists);
@@ -480,10 +483,11 @@ impl Prepare<'_> {
     }
 
     fn delete<'r>(&mut self, node_path: &Cow<'r, str>, version: i32) -> Result<Step<'r>, ErrorCode> {
-        if !node_path.contains('/') || node_path.contains('\0') || RESERVED.contains(&&**node_path) {
+        let hashes = self.path_hash.take();
+        if hashes.is_none() && is_malformed(node_path) || RESERVED.contains(&&**node_path) {
             return Err(ErrorCode::BadArguments);
         }
-        let (parent_key, key) = keys_as_zookeeper_cuts(node_path)?;
+        let (parent_key, key) = keys_as_zookeeper_cuts(node_path, hashes)?;
         let parent = self.node_by_key(parent_key)?;
         self.allow(&parent.acl, perms::DELETE)?;
         let node = self.node_by_key(key)?;
@@ -498,7 +502,7 @@ impl Prepare<'_> {
     fn set_data<'r>(&mut self, request: &SetData<'r>) -> Result<Step<'r>, ErrorCode> {
         let SetData { path: node_path, data, version: expected } = request;
         let key = match self.path_hash.take() {
-            Some(hash) => Key { path: node_path, hash },
+            Some(hashes) => Key { path: node_path, hash: hashes.own },
             None => valid(node_path).and(Key::new(node_path).ok_or(ErrorCode::NoNode))?,
         };
         debug_assert_eq!(Key::new(node_path).map(|key| key.hash), Some(key.hash), "{node_path}");
@@ -589,9 +593,17 @@ fn valid(node_path: &str) -> Result<(), ErrorCode> {
     path::validate(node_path).map_err(|_| ErrorCode::BadArguments)
 }
 
+/// Returns true for a path that ZooKeeper rejects before it looks up the parent.
+fn is_malformed(node_path: &str) -> bool {
+    !node_path.contains('/') || node_path.contains('\0')
+}
+
 /// Returns the keys of the parent and of the node itself, for a path that may be invalid. ZooKeeper looks the parent up first,
 /// and takes "/" for the root there too.
-fn keys_as_zookeeper_cuts(node_path: &str) -> Result<(Key<'_>, Key<'_>), ErrorCode> {
+fn keys_as_zookeeper_cuts(node_path: &str, hashes: Option<PathHashes>) -> Result<(Key<'_>, Key<'_>), ErrorCode> {
+    if let Some(hashes) = hashes {
+        return Ok(Key::with_hashes(node_path, hashes));
+    }
     let (parent, key) = Key::with_parent(node_path).ok_or(ErrorCode::NoNode)?;
     Ok((if parent.path == "/" { Key::ROOT } else { parent }, key))
 }

@@ -245,7 +245,8 @@ impl Overlay {
         sorted.range::<str, _>((Bound::Included(&*first), Bound::Excluded(&*end)))
     }
 
-    /// Returns the changes in their order, each with its transaction and the place of its znode.
+    /// Returns the changes in their order, each with its transaction and the place of its znode. A create or a delete
+    /// changes the parent first: the tree relies on that when it applies them.
     pub(crate) fn places(&self) -> impl Iterator<Item = (Zxid, Option<NodeLocation>)> {
         self.changes.queue.iter().map(|change| {
             let slot = change.record.as_ref().map_or(NodeLocation::UNKNOWN, |record| record.slot);

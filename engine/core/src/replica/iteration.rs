@@ -11,7 +11,7 @@ use core::time::Duration;
 #[derive(Clone, Debug)]
 pub enum Input {
     /// These epochs, which [`Effect::SaveEpochs`] named, are durable, and so are all earlier ones.
-    EpochsSaved(Epochs),
+    EpochsSaved(Box<Epochs>),
     /// Everything appended through this zxid is durable. `generation` is the log's, and rises with each
     /// [`Effect::Truncate`]: reports of an earlier one, about a truncated tail, are ignored.
     LogDurable { through: Zxid, generation: u32 },

@@ -4,7 +4,7 @@
 
 use super::history::{Changing, Image};
 use super::node::{Kind, NONE, NodeRecord, ROOT, Slot};
-use super::path::{Hashed, PathHash};
+use super::path::{Hashed, PathHash, PathHashes};
 use super::twin::Twin;
 use super::value::Source;
 use super::{GROUP, NodeLocation, SessionEntry, Tree, Usage, digest};
@@ -31,7 +31,7 @@ impl Tree {
     }
 
     /// As [`Tree::apply`]. A large value may stay in `batch`, which holds the frame. For a setData, `place` may be that
-    /// of [`txn::path_of`].
+    /// of [`txn::path_of`]; for a create or a delete, that of its parent.
     pub(crate) fn apply_at(
         &mut self,
         frame: &Frame<'_>,
@@ -47,14 +47,20 @@ impl Tree {
         let source = Source { frame: *frame, batch };
         let kind = TxnType::from_wire(frame.txn_type()).ok_or(ApplyError::UnknownType(frame.txn_type()))?;
         self.begin_images(out.images.take());
+        let place_for =
+            |path: &str| place.filter(|_| txn::path_of(frame).is_some_and(|seen| core::ptr::eq(seen, path.as_bytes())));
         match kind {
-            TxnType::Create => self.create(source, txn::read_create(frame.body())?, false, out)?,
-            TxnType::Delete => self.delete(source, &txn::read_delete(frame.body())?.path, out)?,
+            TxnType::Create => {
+                let txn = txn::read_create(frame.body())?;
+                self.create(source, txn, false, place_for(&txn.path), out)?;
+            }
+            TxnType::Delete => {
+                let txn = txn::read_delete(frame.body())?;
+                self.delete(source, &txn.path, place_for(&txn.path), out)?;
+            }
             TxnType::SetData => {
                 let txn = txn::read_set_data(frame.body())?;
-                let is_its_path = |path: &[u8]| core::ptr::eq(path, txn.path.as_bytes());
-                let place = place.filter(|_| txn::path_of(frame).is_some_and(is_its_path));
-                self.set_data(source, txn, place, out)?;
+                self.set_data(source, txn, place_for(&txn.path), out)?;
             }
             TxnType::Reconfig => {
                 let text: &str = &txn::read_reconfig(frame.body())?.text;
@@ -84,16 +90,17 @@ impl Tree {
 
     fn multi(&mut self, source: Source<'_>, txn: &v1::ArchivedMulti<'_>, out: &mut Applied) -> Result<(), ApplyError> {
         for group in txn.ops.chunks(GROUP) {
-            let mut places = [None; GROUP];
+            let mut hashes = [None; GROUP];
             if !self.twin.is_repeating() {
-                places.iter_mut().zip(group).for_each(|(place, op)| *place = place_of(op));
-                self.prefetch(places.into_iter().flatten(), true);
+                hashes.iter_mut().zip(group).for_each(|(hashes, op)| *hashes = hashes_of(op));
+                self.prefetch(hashes.iter().flatten().copied().map(NodeLocation::from), true);
             }
-            for (op, place) in group.iter().zip(places) {
+            for (op, hashes) in group.iter().zip(&hashes) {
+                let parent = hashes.map(|hashes| NodeLocation::of(hashes.parent));
                 match op {
-                    v1::ArchivedOp::Create { txn, create2 } => self.create(source, txn, *create2, out)?,
-                    v1::ArchivedOp::Delete(txn) => self.delete(source, &txn.path, out)?,
-                    v1::ArchivedOp::SetData(txn) => self.set_data(source, txn, place, out)?,
+                    v1::ArchivedOp::Create { txn, create2 } => self.create(source, txn, *create2, parent, out)?,
+                    v1::ArchivedOp::Delete(txn) => self.delete(source, &txn.path, parent, out)?,
+                    v1::ArchivedOp::SetData(txn) => self.set_data(source, txn, hashes.map(NodeLocation::from), out)?,
                     v1::ArchivedOp::Check => out.results.push(OpResult::Checked),
                 }
             }
@@ -106,11 +113,12 @@ impl Tree {
         source: Source<'_>,
         txn: &v1::ArchivedCreate<'_>,
         create2: bool,
+        parent: Option<NodeLocation>,
         out: &mut Applied,
     ) -> Result<(), ApplyError> {
         let path: &str = &txn.path;
         let parent_cversion = txn.parent_cversion.to_native();
-        let (at, parent, kind) = self.check_create(source, path, txn.owner.to_native(), parent_cversion)?;
+        let (at, parent, kind) = self.check_create(source, path, parent, txn.owner.to_native(), parent_cversion)?;
         let data = txn.data.as_ref().map(|data| &**data);
         let acl = self.acls.acquire(acl_entries(&txn.acl));
 
@@ -164,18 +172,14 @@ impl Tree {
         &self,
         source: Source<'_>,
         path: &'a str,
+        parent: Option<NodeLocation>,
         owner: i64,
         parent_cversion: i32,
     ) -> Result<(Hashed<'a>, Slot, Kind), ApplyError> {
-        let at = Hashed::new(path).filter(|at| !at.name.is_empty());
-        let at = at.ok_or_else(|| ApplyError::BadPath(path.into()))?;
-        let parent = self.find_hashed(at.parent_hash, at.parent_path);
+        let (at, parent) = self.resolve_parent(path, parent)?;
+        let parent = parent.or_else(|| self.find_hashed(at.parent_hash, at.parent_path));
         let parent = parent.ok_or_else(|| ApplyError::NoParent(path.into()))?;
-        let is_it = |slot| {
-            let node = &self.slab[slot];
-            node.parent == parent && node.name() == at.name.as_bytes()
-        };
-        if self.index.find(at.hash, is_it).is_some() {
+        if self.find_below(parent, &at).is_some() {
             return Err(ApplyError::NodeExists(path.into()));
         }
         let above = &self.slab[parent];
@@ -196,11 +200,42 @@ impl Tree {
         }
     }
 
-    fn delete(&mut self, source: Source<'_>, path: &str, out: &mut Applied) -> Result<(), ApplyError> {
-        let (at, slot) = self.existing(path)?;
-        if slot == ROOT {
-            return Err(ApplyError::BadPath(path.into()));
-        }
+    /// Hashes what is still unknown of a path that is created or deleted. Also returns its parent's slot, if that is
+    /// known.
+    #[inline]
+    fn resolve_parent<'a>(
+        &self,
+        path: &'a str,
+        parent: Option<NodeLocation>,
+    ) -> Result<(Hashed<'a>, Option<Slot>), ApplyError> {
+        let at = match parent {
+            Some(parent) => Hashed::below(parent.hash, path),
+            None => Hashed::new(path).filter(|at| !at.name.is_empty()),
+        };
+        let at = at.ok_or_else(|| ApplyError::BadPath(path.into()))?;
+        let slot = parent.map(|parent| parent.slot).filter(|slot| *slot != NodeLocation::UNKNOWN);
+        debug_assert!(slot.is_none() || slot == self.find_hashed(at.parent_hash, at.parent_path), "{path}");
+        Ok((at, slot))
+    }
+
+    /// Finds a child without comparing the names of its ancestors.
+    fn find_below(&self, parent: Slot, at: &Hashed<'_>) -> Option<Slot> {
+        self.index.find(at.hash, |slot| {
+            let node = &self.slab[slot];
+            node.parent == parent && node.name() == at.name.as_bytes()
+        })
+    }
+
+    fn delete(
+        &mut self,
+        source: Source<'_>,
+        path: &str,
+        parent: Option<NodeLocation>,
+        out: &mut Applied,
+    ) -> Result<(), ApplyError> {
+        let (at, parent) = self.resolve_parent(path, parent)?;
+        let slot = parent.map_or_else(|| self.find_hashed(at.hash, path), |parent| self.find_below(parent, &at));
+        let slot = slot.ok_or_else(|| ApplyError::NoNode(path.into()))?;
         if self.slab[slot].child_count() > 0 {
             return Err(ApplyError::NotEmpty(path.into()));
         }
@@ -421,14 +456,14 @@ impl Tree {
     }
 }
 
-fn place_of(op: &v1::ArchivedOp<'_>) -> Option<NodeLocation> {
+fn hashes_of(op: &v1::ArchivedOp<'_>) -> Option<PathHashes> {
     let path = match op {
         v1::ArchivedOp::Create { txn, .. } => &txn.path,
         v1::ArchivedOp::Delete(txn) => &txn.path,
         v1::ArchivedOp::SetData(txn) => &txn.path,
         v1::ArchivedOp::Check => return None,
     };
-    Hashed::new(path).map(|at| NodeLocation::of(at.hash))
+    Hashed::new(path).map(|at| PathHashes { own: at.hash, parent: at.parent_hash })
 }
 
 fn acl_entries<'a>(

@@ -59,9 +59,30 @@ fn is_plain(path: &[u8]) -> bool {
     !wrong && path.first() == Some(&b'/') && path.last() != Some(&b'/')
 }
 
-/// Returns the hash of a path if it is valid and of the usual kind, which includes that it is ASCII.
-pub(crate) fn plain_hash(path: &[u8]) -> Option<PathHash> {
-    is_plain(path).then(|| hashes(path).2)
+/// The hashes of a path and of its parent, so that a write computes them once.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PathHashes {
+    pub(crate) own: PathHash,
+    pub(crate) parent: PathHash,
+}
+
+/// Returns the hashes of a path if it is valid and of the usual kind, which includes that it is ASCII and not the root.
+pub(crate) fn plain_hash(path: &[u8]) -> Option<PathHashes> {
+    is_plain(path).then(|| hashes(path)).map(|(_, parent, own)| PathHashes { own, parent })
+}
+
+/// Splits a path at its last slash. The search takes eight bytes at a time.
+#[inline]
+fn split_name(path: &str) -> Option<(&str, &str)> {
+    let mut rest = path.as_bytes();
+    let slash = loop {
+        let Some((before, word)) = rest.split_last_chunk() else { break rest.iter().rposition(|byte| *byte == b'/')? };
+        match bytes_equal(u64::from_le_bytes(*word), b'/').checked_ilog2() {
+            Some(bit) => break before.len() + bit as usize / 8,
+            None => rest = before,
+        }
+    };
+    Some((&path[..slash], &path[slash + 1..]))
 }
 
 /// Returns the path of the parent. The root is its own parent.
@@ -204,6 +225,18 @@ impl<'a> Key<'a> {
         Hashed::new(path).map(|at| (Key::of(at.parent_path, at.parent_hash), Key::of(path, at.hash)))
     }
 
+    /// As [`Key::with_parent`], for a path whose [`plain_hash`] is known.
+    pub fn with_hashes(path: &'a str, hashes: PathHashes) -> (Key<'a>, Key<'a>) {
+        debug_assert_eq!(plain_hash(path.as_bytes()), Some(hashes), "{path}");
+        let (parent_path, _) = split_name(path).expect("a valid path has a slash");
+        (Key::of(parent_path, hashes.parent), Key { path, hash: hashes.own })
+    }
+
+    /// Returns the key of a valid path whose parent this is.
+    pub fn child(self, path: &str) -> Option<Key<'_>> {
+        Hashed::below(self.hash, path).map(|at| Key { path, hash: at.hash })
+    }
+
     fn of(path: &'a str, hash: PathHash) -> Key<'a> {
         Key { path: if path.is_empty() { "/" } else { path }, hash }
     }
@@ -232,6 +265,15 @@ impl<'a> Hashed<'a> {
         }
         let (start, parent_hash, hash) = hashes(bytes);
         Some(Hashed { parent_path: &path[..start - 1], name: &path[start..], parent_hash, hash })
+    }
+
+    /// As [`Hashed::new`], if the hash of the parent is known. Returns `None` for a path without a name.
+    #[inline]
+    pub fn below(parent_hash: PathHash, path: &'a str) -> Option<Hashed<'a>> {
+        let (parent_path, name) = split_name(path).filter(|(_, name)| !name.is_empty())?;
+        let hash = component_hash(parent_hash, path.as_bytes(), parent_path.len() + 1);
+        debug_assert_eq!(Hashed::new(path).map(|at| at.hash), Some(hash), "{path}");
+        Some(Hashed { parent_path, name, parent_hash, hash })
     }
 }
 
@@ -315,7 +357,8 @@ mod tests {
             assert_eq!(validate(&path).is_ok(), is_valid, "{path:?}");
             let hash = names().fold(ROOT_HASH, |hash, name| child_hash(hash, name.as_bytes()));
             assert_eq!(Key::new(&path).map(|key| key.hash), Some(hash), "{path:?}");
-            assert!(plain_hash(path.as_bytes()).is_none_or(|plain| plain == hash && is_valid && path.is_ascii()));
+            assert!(plain_hash(path.as_bytes()).is_none_or(|plain| plain.own == hash && is_valid && path.is_ascii()));
+            assert_eq!(split_name(&path), path.rsplit_once('/'));
             let mut other = path.clone().into_bytes();
             assert!(is_same_name(path.as_bytes(), &other));
             other[rng.below(path.len() as u64) as usize] ^= 1;

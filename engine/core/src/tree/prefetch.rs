@@ -5,7 +5,7 @@
 
 use super::Tree;
 use super::node::{NONE, NodeRecord, Slot};
-use super::path::PathHash;
+use super::path::{PathHash, PathHashes};
 
 /// Number of znodes in a group: about as many as the CPU has loads in flight.
 pub(crate) const GROUP: usize = 16;
@@ -26,6 +26,12 @@ impl NodeLocation {
 
     pub fn of(hash: PathHash) -> NodeLocation {
         NodeLocation { hash, slot: NodeLocation::UNKNOWN }
+    }
+}
+
+impl From<PathHashes> for NodeLocation {
+    fn from(hashes: PathHashes) -> NodeLocation {
+        NodeLocation::of(hashes.own)
     }
 }
 

@@ -140,13 +140,13 @@ pub enum LeaveLeader {
 
 // Notices for the operator of a server that goes on.
 
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Error)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Error)]
 pub enum Notice {
     #[error(
         "voter set mismatch: server {} has the voters {theirs} in its configuration, this server has {ours}: give all \
          servers the same server.N entries, then do a rolling restart", .peer.0
     )]
-    VotersDiffer { peer: ServerId, theirs: VoterSet, ours: VoterSet },
+    VotersDiffer { peer: ServerId, theirs: Box<VoterSet>, ours: Box<VoterSet> },
     #[error(
         "this server is leaving its ensemble and bootstrapping a new one from its data (last zxid {last}): servers \
          that still have data of the former ensemble can join only with empty data directories"

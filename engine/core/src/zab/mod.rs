@@ -234,7 +234,7 @@ impl Zab {
             && before != Some(theirs)
             && self.is_misconfigured(from, theirs)
         {
-            let ours = self.shared.voters.current();
+            let (theirs, ours) = (Box::new(theirs), Box::new(self.shared.voters.current()));
             self.shared.emit(Effect::Notice(Notice::VotersDiffer { peer: from, theirs, ours }));
         }
         self.shared.check_identity(from, status);
@@ -557,6 +557,10 @@ impl Zab {
         let is_blocked = self.shared.storage.is_full() || self.interruption.is_some();
         self.takeover.is_none() && self.is_installing()
             || !is_blocked && self.following().is_some_and(follower::Following::is_catching_up)
+    }
+
+    pub fn has_output(&self) -> bool {
+        !self.shared.out.is_empty()
     }
 
     /// Moves all pending outputs to `into`, in order.

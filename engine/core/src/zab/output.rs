@@ -36,7 +36,7 @@ pub enum Output {
 pub enum Effect {
     /// Make the epochs durable, then call [`Zab::epochs_saved`]. Epochs whose write has not begun when newer ones come
     /// may be skipped.
-    SaveEpochs(Epochs),
+    SaveEpochs(Box<Epochs>),
     /// Append the frames to the log, then call [`Zab::log_durable`].
     Append(Arc<FrameBatch>),
     /// Truncate the log: the history ends with this transaction. When the truncation is durable, call
@@ -76,6 +76,9 @@ pub enum Effect {
     /// An invariant is broken, by a bug or a disk that lies: stop the process at once, and acknowledge nothing more.
     Halt(String),
 }
+
+// Every message is moved several times as one of these, so rare variants box what is large.
+const _: () = assert!(size_of::<Output>() <= 96);
 
 /// Role of a server, as the users of consensus see it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

@@ -86,7 +86,12 @@ impl Quorum {
         } else if voter_set.is_weighted() {
             reached_by_groups(&voter_set, value_of)
         } else {
-            half(voter_set.iter().map(|id| (value_of(id), 1)).collect())
+            let mut values = voter_set.iter().map(value_of);
+            if voter_set.len() == 3 {
+                let [a, b, c] = core::array::from_fn(|_| values.next().expect("there are three"));
+                return c.clamp(a.min(b), a.max(b));
+            }
+            half(values.map(|value| (value, 1)).collect())
         }
     }
 }

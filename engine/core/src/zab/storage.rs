@@ -194,7 +194,7 @@ impl Shared {
         assert!(next.accepted >= before.accepted && next.current >= before.current, "epochs never fall");
         self.storage.pending_epochs = next;
         self.storage.saving.push_back(next);
-        self.emit(Effect::SaveEpochs(next));
+        self.emit(Effect::SaveEpochs(Box::new(next)));
     }
 
     pub(super) fn append(&mut self, batch: Arc<FrameBatch>) {

@@ -160,6 +160,10 @@ impl LinkExecutor {
                 // The replica resumes after this iteration, and must see the messages that arrived during the stall.
                 peers.receive_now();
             }
+            let is_tick = has_ticked.take();
+            if is_tick {
+                link_loop.tick();
+            }
             link_loop.iterate();
             let ended_at = clock.now();
             self.last_iteration_at.store(ended_at.0, Ordering::Release);
@@ -170,8 +174,7 @@ impl LinkExecutor {
             if let Some(long) = iterations.end(ended_at, Heaviest::default(), thread_time) {
                 long.log(NAME);
             }
-            if has_ticked.take() {
-                link_loop.tick();
+            if is_tick {
                 *self.load.lock() = Some(iterations.load(NAME.to_owned()));
             }
             if is_stopped {

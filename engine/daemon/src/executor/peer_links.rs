@@ -111,9 +111,6 @@ impl Peers {
     /// [`POLL_INTERVAL`], and at once after a link has come up.
     fn poll_peers(&self) {
         let now = std::time::Instant::now();
-        if !self.events.has_new_link.take() && now.duration_since(self.polled_at.get()) < POLL_INTERVAL {
-            return;
-        }
         self.polled_at.set(now);
         let monotonic = now.duration_since(*CLOCK_ORIGIN);
         let wall = clock::wall().0;
@@ -140,11 +137,8 @@ impl Peers {
         Some(self.links.stats(peer)?.up?.version)
     }
 
-    /// Sends this server's report to the others, once each, and the queries and responses of the console.
-    fn send_reports(&self) {
-        while let Some((to, message)) = self.events.reports.next_outgoing() {
-            self.links.send(to, &message, Tail::None);
-        }
+    /// Sends this server's report to the others, once each.
+    fn send_report(&self) {
         let Some((number, report)) = self.events.reports.unsent_report(self.last_report_sent.get()) else { return };
         self.last_report_sent.set(number);
         for peer in &*self.peer_ids.borrow() {
@@ -196,12 +190,23 @@ impl PeerLinks for Peers {
         self.links.disconnect(peer);
     }
 
-    /// Also runs the periodic work of the links, whose messages are sent with the same flush.
     fn flush(&self) {
-        self.ports.register_new_listeners(&self.links);
-        self.poll_peers();
-        self.send_reports();
+        if self.events.has_new_link.take() {
+            self.poll_peers();
+        }
+        // Queries and responses of the console.
+        while let Some((to, message)) = self.events.reports.next_outgoing() {
+            self.links.send(to, &message, Tail::None);
+        }
         self.links.flush();
+    }
+
+    fn tick(&self) {
+        self.ports.register_new_listeners(&self.links);
+        if self.polled_at.get().elapsed() >= POLL_INTERVAL {
+            self.poll_peers();
+        }
+        self.send_report();
     }
 
     fn set_members(&self, members: &Membership) {

@@ -382,7 +382,7 @@ impl Server {
                 self.zab.link_down(peer);
                 self.zab.settle();
             }
-            Output::Effect(zab::Effect::SaveEpochs(epochs)) => self.disk.saving.push_back(epochs),
+            Output::Effect(zab::Effect::SaveEpochs(epochs)) => self.disk.saving.push_back(*epochs),
             Output::Effect(zab::Effect::Append(batch)) => {
                 self.history.extend(numbers(core::slice::from_ref(&batch)));
                 self.disk.writing.push_back(Write::Append(batch));

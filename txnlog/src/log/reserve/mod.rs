@@ -82,6 +82,10 @@ impl Reserve {
         self.phase == Phase::Idle
     }
 
+    pub(super) fn has_work(&self) -> bool {
+        self.is_measurement_due || self.wanted_snapshot.is_some()
+    }
+
     /// Returns true while a job removes snapshots. It would remove a new one, too.
     pub(super) fn is_releasing(&self) -> bool {
         matches!(self.phase, Phase::Releasing { .. })

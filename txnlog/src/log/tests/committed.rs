@@ -106,3 +106,17 @@ fn committed_zxid_continues_from_an_installed_snapshot() {
     bench.append(54, 54, 100);
     assert_eq!(restarted(bench), (52, 54));
 }
+
+#[test]
+fn a_commit_needs_a_poll_only_if_it_makes_a_seal_due() {
+    let mut bench = Bench::with(5);
+    bench.log.set_committed(Zxid(3));
+    assert!(!bench.log.needs_poll(Instant(1)), "the seal was planned already");
+    let seal_at = bench.log.poll_at().expect("an idle log is sealed");
+    assert!(bench.log.needs_poll(seal_at));
+    bench.settle_at(seal_at);
+    assert_eq!(last_batch(&bench).kind, BatchKind::Seal);
+    assert!(!bench.log.needs_poll(seal_at));
+    bench.log.set_committed(Zxid(5));
+    assert!(bench.log.needs_poll(seal_at));
+}

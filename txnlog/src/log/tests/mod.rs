@@ -87,7 +87,9 @@ impl Bench {
     }
 
     fn poll_at(&mut self, now: Instant) {
-        self.log.poll(now, &mut self.events);
+        if self.log.needs_poll(now) {
+            self.log.poll(now, &mut self.events);
+        }
     }
 
     /// Carries out all requests and jobs.

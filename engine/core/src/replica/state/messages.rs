@@ -10,6 +10,7 @@ use crate::ids::{SessionId, Tag, Zxid};
 use crate::jute::Refusal;
 use crate::session::Password;
 use crate::shared_bytes::{Payload, SharedBytes};
+use crate::tree::path::PathHashes;
 use rkyv::api::high::to_bytes_in;
 use rkyv::rancor::Error as RkyvError;
 use rkyv::ser::{Positional, Writer};
@@ -213,7 +214,7 @@ impl ForwardedRequest {
     }
 
     /// Returns the [`hash_of_path`] of the request with these bytes.
-    pub fn path_hash(&self, bytes: &[u8]) -> Option<u64> {
+    pub fn path_hash(&self, bytes: &[u8]) -> Option<PathHashes> {
         if let ForwardedKind::Request { op, .. } = self.kind { hash_of_path(op, bytes) } else { None }
     }
 
@@ -222,7 +223,7 @@ impl ForwardedRequest {
         &self,
         bytes: &'a [u8],
         auth: &[Arc<[Id]>],
-        path_hash: Option<u64>,
+        path_hash: Option<PathHashes>,
     ) -> Option<SubmittedRequest<&'a [u8]>> {
         let kind = match self.kind {
             ForwardedKind::Open { timeout_ms, password } => RequestKind::Open { timeout_ms, password: password.into() },

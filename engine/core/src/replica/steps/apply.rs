@@ -43,7 +43,8 @@ impl Replica {
     /// Applies committed transactions: `all` of them, or as many as this step can afford, which is at least one. Takes
     /// on a new role as soon as everything before it is applied.
     pub(super) fn apply_committed(&mut self, iteration: &mut Iteration<'_>, all: bool) -> Result<(), String> {
-        let (mut current, mut lookahead): (Option<Arc<_>>, _) = (None, Lookahead::default());
+        let mut current: Option<Arc<_>> = None;
+        let mut lookahead = Lookahead::default();
         loop {
             if let Role::Pending { role, after } = self.role
                 && after <= iteration.tree.last_zxid()

@@ -284,7 +284,7 @@ impl Replica {
 
     fn input(&mut self, iteration: &mut Iteration<'_>, input: Input) {
         match input {
-            Input::EpochsSaved(epochs) => self.zab.epochs_saved(epochs),
+            Input::EpochsSaved(epochs) => self.zab.epochs_saved(*epochs),
             Input::LogDurable { through, generation }
                 if generation == self.backlog.generation() && !self.zab.has_pending_truncation() =>
             {
@@ -359,7 +359,8 @@ impl Replica {
     }
 
     fn act_on_output(&mut self, iteration: &mut Iteration<'_>) {
-        if self.is_halted {
+        let is_role_pending = matches!(self.role, Role::Pending { .. });
+        if self.is_halted || !(self.zab.has_output() || self.is_applying() || is_role_pending) {
             return;
         }
         let mut output = core::mem::take(&mut self.output);

@@ -45,10 +45,15 @@ impl Replica {
             return false;
         }
         let prepares = self.role.leader().is_some_and(|leader| {
-            let waits = !self.forwarded.is_empty() || self.submitted.has_more() || leader.parked.has_unblocked();
-            (waits || leader.parked.is_ready() && self.window_is_open()) && self.can_prepare()
+            (self.has_requests_to_prepare() || leader.parked.is_ready() && self.window_is_open()) && self.can_prepare()
         });
         prepares || self.is_applying() || self.expires_more() || self.has_digests_to_compare()
+    }
+
+    fn has_requests_to_prepare(&self) -> bool {
+        self.role.leader().is_some_and(|leader| {
+            !self.forwarded.is_empty() || self.submitted.has_more() || leader.parked.has_unblocked()
+        })
     }
 
     /// Returns false while nothing can be proposed, while applying must catch up, or while the tree may be wrong.
@@ -60,7 +65,7 @@ impl Replica {
 
     /// Prepares new requests. This server's clients get half of the budget if they need it.
     pub(super) fn prepare_new(&mut self, iteration: &Iteration<'_>) {
-        if self.role.leads() && self.can_prepare() {
+        if self.has_requests_to_prepare() && self.can_prepare() {
             self.prepare_unblocked(iteration);
             self.prepare_forwarded(iteration, self.budgets.ordinary.left().div_ceil(2));
             self.prepare_own(iteration);
@@ -92,7 +97,7 @@ impl Replica {
                     request.path_hash = request.path_hash.or_else(|| hash_of_path(request.op, &request.body));
                     request.path_hash
                 });
-                iteration.tree.prefetch(hashes.map(NodeLocation::of), false);
+                iteration.tree.prefetch(hashes.map(NodeLocation::from), false);
             }
             let Some(request) = submitted.hand_over() else { break };
             let tag = request.tag;
@@ -139,7 +144,7 @@ impl Replica {
                     let request = message.requests.get(done + ahead)?;
                     request.path_hash(rest.split_off(..request.byte_count())?)
                 });
-                iteration.tree.prefetch(hashes.into_iter().flatten().map(NodeLocation::of), false);
+                iteration.tree.prefetch(hashes.into_iter().flatten().map(NodeLocation::from), false);
             }
             let path_hash = hashes[done % GROUP];
             let bytes = bodies[begin..].get(..forwarded.byte_count())?;

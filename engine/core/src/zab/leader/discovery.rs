@@ -29,7 +29,8 @@ impl Leading {
 
     /// Sends the epoch to each learner that may be asked to accept it, and has not been.
     pub(super) fn send_epoch(&mut self, shared: &mut Shared) {
-        let Some(epoch) = self.epoch() else { return };
+        let has_unasked = self.learners.values().any(|learner| learner.epoch_ack == EpochAck::NotAsked);
+        let Some(epoch) = self.epoch().filter(|_| has_unasked) else { return };
         let unasked = self.learners.iter().filter(|(_, learner)| learner.epoch_ack == EpochAck::NotAsked);
         let ready = unasked.filter(|(id, learner)| self.may_be_sent_epoch(shared, **id, learner));
         for id in ready.map(|(id, _)| *id).collect::<Vec<_>>() {

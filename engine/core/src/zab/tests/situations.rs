@@ -189,7 +189,7 @@ impl Member {
             for output in out.drain(..) {
                 match output {
                     Output::Effect(Effect::Send(_, message)) => sent.push(message),
-                    Output::Effect(Effect::SaveEpochs(epochs)) => self.zab.epochs_saved(epochs),
+                    Output::Effect(Effect::SaveEpochs(epochs)) => self.zab.epochs_saved(*epochs),
                     Output::Effect(Effect::ReadLog(read)) => self.zab.log_read(&read, LogOutcome::Gone),
                     Output::Effect(Effect::SendSnapshot { to, at_least }) => {
                         self.oldest_snapshot = Some(at_least);
@@ -286,8 +286,8 @@ fn an_epoch_of_another_ensemble_does_not_count_as_recorded() {
     learner.zab.take_output(&mut out);
     let is_ack = |message: &Message| matches!(message, Message::AckNewLeader { .. });
     assert!(!out.iter().any(|output| matches!(output, Output::Effect(Effect::Send(_, sent)) if is_ack(sent))));
-    let Output::Effect(Effect::SaveEpochs(epochs)) = out[0] else { panic!("the record is not saved: {out:?}") };
-    learner.zab.epochs_saved(epochs);
+    let Output::Effect(Effect::SaveEpochs(epochs)) = &out[0] else { panic!("the record is not saved: {out:?}") };
+    learner.zab.epochs_saved(**epochs);
     assert!(learner.answer(Message::Ping).iter().any(is_ack));
 }
 

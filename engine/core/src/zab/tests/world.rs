@@ -466,7 +466,7 @@ impl World {
             Output::Effect(Effect::Send(to, message)) => self.transmit(at, to.0 as usize - 1, message),
             Output::Effect(Effect::SaveEpochs(epochs)) => {
                 let after = disk.saving.back().map_or(0, |(when, _)| *when);
-                disk.saving.push_back((after.max(now + delay), epochs));
+                disk.saving.push_back((after.max(now + delay), *epochs));
             }
             Output::Effect(Effect::Append(batch)) => {
                 disk.log.extend(batch.frames().map(|frame| (frame.zxid(), frame.cxid())));
