@@ -36,9 +36,8 @@ const INITIAL_CREDIT: i64 = 600;
 const PROVEN_CREDIT: i64 = INITIAL_CREDIT + 125;
 const MAX_CREDIT: i64 = 3_200;
 
-/// Writes without overlap after the first failure, the second, and all later ones. The first two may have been stalls,
-/// so they last only for the time that these writes would take: light traffic needs hours for them. The third is
-/// counted, or each burst on a throttled disk would make all servers try at once.
+/// Writes without overlap after the first failure, the second, and so on. The first may have been a single hiccup.
+/// A pause of a fixed time would end between two bursts, and each burst would then stall all throttled disks at once.
 const FALLBACK_PAUSES: [u32; 3] = [1_024, 8_192, 32_768];
 /// Each of those pauses is longer by up to this many writes, so that servers try again at different times.
 /// While an attempt stalls one throttled disk, the others then still form a quorum.
@@ -57,8 +56,6 @@ pub(super) struct Pacing {
     run: u32,
     /// Writes that must complete before the next overlap.
     pause: u32,
-    /// No write is joined that has started before this time.
-    retry_at: Instant,
     credit: i64,
     /// Index into [`FALLBACK_PAUSES`].
     failures: usize,
@@ -73,7 +70,6 @@ impl Default for Pacing {
             last_overlaps: false,
             run: 0,
             pause: BASELINE_SAMPLES,
-            retry_at: Instant::default(),
             credit: INITIAL_CREDIT,
             failures: 0,
             writes_since_failure: 0,
@@ -85,14 +81,10 @@ impl Pacing {
     /// Returns the time from which a write may join the `in_flight` ones; `None` if it must wait for a completion.
     pub(super) fn next_start(&self, in_flight: usize, limit: usize) -> Option<Instant> {
         let limit = if self.credit < PROVEN_CREDIT { limit.min(2) } else { limit };
-        if self.is_paused() || self.run >= MAX_RUN || in_flight >= limit {
+        if self.pause > 0 || self.run >= MAX_RUN || in_flight >= limit {
             return None;
         }
         Some(self.last_start.plus(MIN_GAP.max(self.baseline? / limit as u32)))
-    }
-
-    fn is_paused(&self) -> bool {
-        self.pause > 0 || self.last_start < self.retry_at
     }
 
     pub(super) fn on_start(&mut self, now: Instant, overlaps: bool) {
@@ -109,7 +101,7 @@ impl Pacing {
             self.run = 0;
             self.pause = self.pause.saturating_sub(1);
             self.update_baseline(latency);
-        } else if overlapped && !self.is_paused() {
+        } else if overlapped && self.pause == 0 {
             self.update_credit(latency);
         }
         if !(MIN_LATENCY..=MAX_LATENCY).contains(&latency) {
@@ -140,13 +132,8 @@ impl Pacing {
             self.failures = 0;
         }
         // The last digits of a measured time differ between servers, and keep a simulation deterministic.
-        let pause = FALLBACK_PAUSES[self.failures] + latency.subsec_nanos() % PAUSE_JITTER;
-        if self.failures + 1 < FALLBACK_PAUSES.len() {
-            self.retry_at = self.last_start.plus(baseline * pause);
-            self.failures += 1;
-        } else {
-            self.pause = pause;
-        }
+        self.pause = FALLBACK_PAUSES[self.failures] + latency.subsec_nanos() % PAUSE_JITTER;
+        self.failures = (self.failures + 1).min(FALLBACK_PAUSES.len() - 1);
         self.writes_since_failure = 0;
         self.credit = INITIAL_CREDIT;
     }
@@ -159,14 +146,14 @@ mod tests {
     const LATENCY: Duration = Duration::from_millis(2);
 
     fn write_alone(pacing: &mut Pacing) {
-        pacing.on_start(pacing.last_start.plus(LATENCY), false);
+        pacing.on_start(Instant::default(), false);
         pacing.on_completion(LATENCY, false);
     }
 
     /// Runs a write on an idle disk, and a second one that joins it.
     fn write_pair(pacing: &mut Pacing, first: Duration, second: Duration) {
-        pacing.on_start(pacing.last_start.plus(LATENCY), false);
-        pacing.on_start(pacing.last_start, true);
+        pacing.on_start(Instant::default(), false);
+        pacing.on_start(Instant::default(), true);
         pacing.on_completion(first, false);
         pacing.on_completion(second, true);
     }
@@ -199,14 +186,11 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_two_pauses_pass_while_nothing_is_written() {
+    fn a_pause_outlasts_the_time_between_two_bursts() {
         let mut pacing = with_baseline();
-        for passes in [true, true, false] {
-            write_pair(&mut pacing, LATENCY, LATENCY * 50);
-            assert!(!may_overlap(&pacing), "{pacing:?}");
-            pacing.on_start(pacing.last_start.plus(Duration::from_secs(600)), false);
-            assert_eq!(may_overlap(&pacing), passes, "{pacing:?}");
-        }
+        write_pair(&mut pacing, LATENCY, LATENCY * 50);
+        pacing.on_start(Instant::default().plus(Duration::from_secs(60)), false);
+        assert!(!may_overlap(&pacing), "{pacing:?}");
     }
 
     #[test]
