@@ -3,6 +3,7 @@
 import dataclasses
 from collections.abc import Callable, Iterator
 
+import task_tables
 from tables import (
     CURATOR_SYSTEMS,
     CURATOR_WAITS,
@@ -13,6 +14,7 @@ from tables import (
     OURS,
     PIPELINED,
     SINGLE,
+    SLOW_DISK_VARIANTS,
     THEIRS,
     TIMES_BETTER,
     UNPIPELINED,
@@ -26,8 +28,6 @@ from tables import (
     ratio_text,
     table,
 )
-
-LOCKS = "locks, 60 clients"
 
 
 def large_tree_pair(label: str, key: str) -> Pair:
@@ -48,17 +48,23 @@ def basic_pairs() -> Iterator[Pair]:
 
 
 def application_pairs() -> Iterator[Pair]:
-    for result, disk in [("applications", ""), ("tls", ""), ("slow-disk", ", 2 ms disk")]:
+    default, serial = SLOW_DISK_VARIANTS
+    for result, ours, disk in [
+        ("applications", OURS, ""),
+        ("tls", OURS, ""),
+        ("slow-disk", default, ", 2 ms disk"),
+        ("slow-disk", serial, ", 2 ms disk, without io_uring"),
+    ]:
         found = Comparison(result)
         for name in found.workloads:
-            yield from (found.pair(f"{name}{disk} ({label})", name, key) for key, label in application_metrics(name).items())
+            yield from (found.pair(f"{name}{disk} ({label})", name, key, ours) for key, label in application_metrics(name).items())
 
 
 def neighbour_pairs() -> Iterator[Pair]:
     found = Comparison("neighbours")
     for name in found.workloads:
         ours, theirs = (light_client(found, name, variant) for variant in (OURS, "ZooKeeper"))
-        yield from (Pair(f"a light client's {label}, under load ({name})", "latency_us", ours[label], theirs[label]) for label in ours)
+        yield from (Pair(f"a light client's {label} ({name})", "latency_us", ours[label], theirs[label]) for label in ours)
 
 
 def curator_pairs() -> Iterator[Pair]:
@@ -71,6 +77,11 @@ def curator_pairs() -> Iterator[Pair]:
                 yield Pair(label, key, ours[key], theirs[key])
 
 
+def task_pairs(disk: str) -> list[Pair]:
+    found = load("tasks")
+    return [Pair(f"{task}, {disk}", "time_ms", *task_tables.headline(found, task, disk)) for task in task_tables.tasks(found)]
+
+
 def published_pairs() -> list[Pair]:
     """Every rate, time and size that a table shows for both systems, whether or not it prints their ratio."""
     return [
@@ -78,6 +89,7 @@ def published_pairs() -> list[Pair]:
         *application_pairs(),
         *neighbour_pairs(),
         *curator_pairs(),
+        *(pair for disk in task_tables.DISKS for pair in task_pairs(disk)),
         *(large_tree_pair(label, key) for key, label in LARGE_TREE.items()),
     ]
 
@@ -90,12 +102,15 @@ def weakest_pairs() -> tuple[Pair, Pair]:
 
 
 def headline_applications() -> list[Pair]:
-    return [Comparison("applications").pair("Lock requests, 60 clients", LOCKS, "rate")]
+    """The tasks with the highest and the lowest ratio, on the disk that is most like a cloud volume."""
+    pairs = sorted(task_pairs(task_tables.SLOW_DISK), key=Pair.times_better)
+    chosen = {"Best": pairs[-1], "Weakest": pairs[0]}
+    return [dataclasses.replace(pair, label=f"{rank} of {len(pairs)} application tasks ({pair.label})") for rank, pair in chosen.items()]
 
 
 def headline() -> str:
     found = Comparison("zookeeper")
-    weakest_rate, weakest = weakest_pairs()
+    _, weakest = weakest_pairs()
     pairs = [
         found.pair("Write throughput at saturation, 4,096 in flight", PIPELINED, "rate"),
         found.pair("Commit latency, 1 client, p50", SINGLE, "p50_us"),
@@ -103,30 +118,40 @@ def headline() -> str:
         *headline_applications(),
         found.pair("Failover: write downtime after a leader crash", "leader killed", "write_gap_p50_ms"),
         large_tree_pair("Memory per znode", "bytes_each"),
+        dataclasses.replace(weakest, label=f"Weakest of all results: {weakest.label}"),
     ]
-    if weakest.key != "rate":
-        pairs.append(dataclasses.replace(weakest_rate, label=f"Weakest throughput: {weakest_rate.label}"))
-    pairs.append(dataclasses.replace(weakest, label=f"Weakest of all results: {weakest.label}"))
     return table(["", OURS, f"ZooKeeper {found.zookeeper_version()}", TIMES_BETTER], [pair.row() for pair in pairs])
 
 
-def versus(pair: Pair) -> str:
-    _, ours, theirs, _ = pair.row()
-    return f"{ours} vs. {theirs}"
+def versus(*pairs: Pair) -> str:
+    return "; ".join(f"{ours} vs. {theirs} for {label}" for label, ours, theirs, _ in map(Pair.row, pairs))
+
+
+def task_range(disk: str) -> str:
+    ratios = [pair.times_better() for pair in task_pairs(disk)]
+    return f"{ratio_text(min(ratios))} to {ratio_text(max(ratios))}"
 
 
 def summary() -> str:
     found = Comparison("zookeeper")
     weakest_rate, weakest = weakest_pairs()
-    saturated = found.pair("writes at saturation", PIPELINED, "rate")
     lines = {
-        "[Throughput](#zookeeper)": [saturated, dataclasses.replace(weakest_rate, label=f"the weakest case ({weakest_rate.label})")],
-        "[Latency](#latency)": [found.pair("a single client's median write", SINGLE, "p50_us")],
-        "[Failover](#failover)": [found.pair("writes to resume after a leader crash", "leader killed", "write_gap_p50_ms")],
-        "[Memory](#memory-and-restart)": [large_tree_pair("each znode", "bytes_each")],
-        "Weakest result": [weakest],
+        "[Throughput](#zookeeper)": versus(
+            found.pair("writes at saturation", PIPELINED, "rate"),
+            dataclasses.replace(weakest_rate, label=f"the weakest case ({weakest_rate.label})"),
+        ),
+        "[Latency](#latency)": versus(found.pair("a single client's median write", SINGLE, "p50_us")),
+        "[Applications](#real-applications)": (
+            f"tasks of Curator, Kafka, ClickHouse and Solr are {task_range(task_tables.THIS_DISK)} times as fast; "
+            f"{task_range(task_tables.SLOW_DISK)} on a {task_tables.SLOW_DISK}"
+        ),
+        "[Failover](#failover) and [memory](#memory-and-restart)": versus(
+            found.pair("writes to resume after a leader crash", "leader killed", "write_gap_p50_ms"),
+            dataclasses.replace(large_tree_pair("Memory", "bytes_each"), label="a znode"),
+        ),
+        "Weakest result": versus(weakest),
     }
-    return "\n".join(f"- **{title}:** {'; '.join(f'{versus(pair)} for {pair.label}' for pair in pairs)}." for title, pairs in lines.items())
+    return "\n".join(f"- **{title}:** {text}." for title, text in lines.items())
 
 
 def peak_caveat() -> str:

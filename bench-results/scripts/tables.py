@@ -15,6 +15,7 @@ OURS, THEIRS = "Ringkeeper", "ZooKeeper tuned"
 PIPELINED, UNPIPELINED, SINGLE = "writes, 64 clients x 64 in flight", "writes, 64 clients", "writes, 1 client"
 WATCH = "one change, 300 watchers"
 FAULTS = ["leader killed", "leader paused"]
+SLOW_DISK_VARIANTS = [OURS, "Ringkeeper without overlap"]
 TIMES_BETTER = "Times better"
 
 # The metrics that the tables show, and their labels.
@@ -223,7 +224,23 @@ def applications() -> str:
 
 
 def slow_disk() -> str:
-    return application_table(["slow-disk"])
+    return "\n\n".join(application_table(["slow-disk"], variant) for variant in SLOW_DISK_VARIANTS)
+
+
+def fsync_delay() -> str:
+    plain, preloaded = Comparison("fsync-delay"), Comparison("fsync-delay-preloaded")
+    setting, thread = "log.sync.delay.us=2000", "log.driver=thread"
+
+    def row(label: str, baseline: str, delayed: Comparison, variant: str) -> list[str]:
+        before, after = plain.value(SINGLE, baseline, "p50_us"), delayed.value(SINGLE, variant, "p50_us")
+        return [label, *map(duration, (before, after, rounded(after) - rounded(before)))]
+
+    rows = [
+        row("the library, thread driver", thread, preloaded, thread),
+        row("the setting, default driver", "default", plain, setting),
+        row("both, default driver", "default", preloaded, setting),
+    ]
+    return table(["Write p50 of a single client, delayed by", "No delay", "Delayed", "Added"], rows)
 
 
 def latency_loads(found: Comparison) -> list[str]:
@@ -407,5 +424,5 @@ def copies() -> str:
 TABLES: dict[str, Callable[[], str]] = {
     make.__name__: make
     for make in [setup, throughput, cost, latency, failover, applications, fsync, tuning, neighbours, etcd, growth, large_tree,
-                 curator, slow_disk, regions, counts, times, copies]
+                 curator, slow_disk, fsync_delay, regions, counts, times, copies]
 }
