@@ -79,7 +79,7 @@ def curator_pairs() -> Iterator[Pair]:
 
 def task_pairs(disk: str) -> list[Pair]:
     found = load("tasks")
-    return [Pair(f"{task}, {disk}", "time_ms", *task_tables.headline(found, task, disk)) for task in task_tables.tasks(found)]
+    return [Pair(task, "time_ms", *task_tables.headline(found, task, disk)) for task in task_tables.tasks(found)]
 
 
 def published_pairs() -> list[Pair]:
@@ -89,7 +89,7 @@ def published_pairs() -> list[Pair]:
         *application_pairs(),
         *neighbour_pairs(),
         *curator_pairs(),
-        *(pair for disk in task_tables.DISKS for pair in task_pairs(disk)),
+        *(dataclasses.replace(pair, label=f"{pair.label}, {disk}") for disk in task_tables.DISKS for pair in task_pairs(disk)),
         *(large_tree_pair(label, key) for key, label in LARGE_TREE.items()),
     ]
 
@@ -105,7 +105,8 @@ def headline_applications() -> list[Pair]:
     """The tasks with the highest and the lowest ratio, on the disk that is most like a cloud volume."""
     pairs = sorted(task_pairs(task_tables.SLOW_DISK), key=Pair.times_better)
     chosen = {"Best": pairs[-1], "Weakest": pairs[0]}
-    return [dataclasses.replace(pair, label=f"{rank} of {len(pairs)} application tasks ({pair.label})") for rank, pair in chosen.items()]
+    among = f"{len(pairs)} application tasks on a {task_tables.SLOW_DISK}"
+    return [dataclasses.replace(pair, label=f"{rank} of {among} ({pair.label})") for rank, pair in chosen.items()]
 
 
 def headline() -> str:
