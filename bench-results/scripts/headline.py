@@ -53,7 +53,7 @@ def application_pairs() -> Iterator[Pair]:
         ("applications", OURS, ""),
         ("tls", OURS, ""),
         ("slow-disk", default, ", 2 ms disk"),
-        ("slow-disk", serial, ", 2 ms disk, without io_uring"),
+        ("slow-disk", serial, ", 2 ms disk, without overlap"),
     ]:
         found = Comparison(result)
         for name in found.workloads:
@@ -130,7 +130,7 @@ def versus(*pairs: Pair) -> str:
 
 def task_range(disk: str) -> str:
     ratios = [pair.times_better() for pair in task_pairs(disk)]
-    return f"{ratio_text(min(ratios))} to {ratio_text(max(ratios))}"
+    return f"{min(ratios):.2f} to {max(ratios):.2f}"
 
 
 def summary() -> str:
@@ -161,7 +161,7 @@ def peak_caveat() -> str:
     best = max(writes, key=lambda name: found.value(name, THEIRS, "rate"))
     pair = Pair(best, "rate", found.value(PIPELINED, OURS, "rate"), found.value(best, THEIRS, "rate"))
     return (
-        f"ZooKeeper's highest write throughput, in a closed or an open loop, was {found.plain(best, THEIRS, 'rate')} ({best}).\n"
+        f"ZooKeeper's highest median write throughput, in a closed or an open loop, was {found.plain(best, THEIRS, 'rate')} ({best}).\n"
         f"Ringkeeper's throughput at saturation is {ratio_text(pair.times_better())} times that."
     )
 

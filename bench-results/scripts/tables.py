@@ -255,8 +255,12 @@ def latency() -> str:
             return f"overloaded at {found.plain(name, variant, 'rate')}"
         return " / ".join(found.plain(name, variant, key) for key in LATENCIES)
 
-    names = latency_loads(found)
-    return table(["Latency, p50 / p99", *found.variants], [[name, *(cell(name, variant) for variant in found.variants)] for name in names])
+    def ratios(name: str) -> list[str]:
+        is_overloaded = any(found.fell_behind(name, variant) for variant in found.variants)
+        return ["" if is_overloaded else found.row(name, name, key)[-1] for key in LATENCIES]
+
+    rows = [[name, *(cell(name, variant) for variant in found.variants), *ratios(name)] for name in latency_loads(found)]
+    return table(["Latency, p50 / p99", *found.variants, f"{TIMES_BETTER}: p50", "p99"], rows)
 
 
 def failover() -> str:
