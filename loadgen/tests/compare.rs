@@ -168,6 +168,18 @@ fn bad_definitions_are_rejected_before_anything_is_started() {
 /// A workload that takes no time.
 const QUICK: &str = "[[workload]]\nname = 'w'\nrun = '-c 3 --read-ratio 0 --keys 9 -w 0s -n 90'\n";
 
+/// The profile-guided build depends on this: a server that is forced to stop writes no profile.
+#[test]
+fn every_server_shuts_down_gracefully() {
+    let Some(_) = ringkeeper() else { return };
+    let comparison = Comparison::new();
+    comparison.compare(&format!("servers = 5\nrepetitions = 1\n[[variant]]\nname = 'r'\n{QUICK}")).expect(0);
+    let files = fs::read_dir(comparison.path("out/logs")).unwrap();
+    let logs: String = files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap()).collect();
+    assert_eq!(logs.matches("executor: stopped").count(), 5, "{logs}");
+    comparison.assert_clean();
+}
+
 #[test]
 fn settings_that_are_misspelt_or_have_no_effect_are_rejected_before_the_run() {
     let Some(_) = ringkeeper() else { return };

@@ -6,7 +6,7 @@ use crate::arguments::addresses::resolve;
 use crate::arguments::child_credentials::remove_variables;
 use crate::arguments::credentials::Credentials;
 use crate::servers::launch::{Plan, StartCommand};
-use crate::servers::process::{has_exited, logged_command, signal};
+use crate::servers::process::{has_exited, logged_command, process_group, signal};
 use crate::servers::role::{Role, check_tls_accepted, query_role};
 use crate::servers::variant::{Commands, System, Variant};
 use anyhow::{Context, Result, bail, ensure};
@@ -137,15 +137,20 @@ impl<'a> Ensemble<'a> {
             .collect()
     }
 
+    /// Signals each process once: a second SIGTERM would abort a server's graceful shutdown.
     fn signal_all(&mut self, kind: Signal) {
-        for pid in self.pids_using_directory() {
-            // A process that ended meanwhile needs no signal.
-            let _ = signal(pid, kind);
-        }
+        let mut signalled_groups = Vec::new();
         for child in &mut self.children {
-            if matches!(child.try_wait(), Ok(None)) {
-                // The child leads a group of its own and was not waited for, so the ID is still that of its group.
-                let _ = kill_process_group(Pid::from_child(child), kind);
+            // The child leads a group of its own. Until it is waited for, its ID is still that of its group.
+            let group = Pid::from_child(child);
+            if matches!(child.try_wait(), Ok(None)) && kill_process_group(group, kind).is_ok() {
+                signalled_groups.push(child.id());
+            }
+        }
+        for pid in self.pids_using_directory() {
+            if process_group(pid).is_none_or(|group| !signalled_groups.contains(&group)) {
+                // A process that ended meanwhile needs no signal.
+                let _ = signal(pid, kind);
             }
         }
     }

@@ -8,4 +8,4 @@ mod pid;
 pub use launch_command::LaunchCommand;
 pub use listener::listening_on;
 pub use logged::logged_command;
-pub use pid::{has_exited, parent, signal};
+pub use pid::{has_exited, parent, process_group, signal};

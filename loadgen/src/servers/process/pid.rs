@@ -31,9 +31,18 @@ pub fn signal(pid: u32, signal: Signal) -> Result<()> {
 
 /// Returns the ID of the parent process; `None` if the process is gone or its `/proc` entry cannot be read.
 pub fn parent(pid: u32) -> Option<u32> {
+    stat_field(pid, 1)
+}
+
+/// Returns the ID of the process group; `None` if the process is gone or its `/proc` entry cannot be read.
+pub fn process_group(pid: u32) -> Option<u32> {
+    stat_field(pid, 2)
+}
+
+/// `index` counts the fields after the name: the state, the parent's ID, the group's ID.
+fn stat_field(pid: u32, index: usize) -> Option<u32> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The fields after the name are the state and then the parent's ID.
-    stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(1)?.parse().ok()
+    stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(index)?.parse().ok()
 }
 
 #[cfg(test)]
