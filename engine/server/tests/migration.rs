@@ -226,6 +226,8 @@ fn import_and_export_round_trip_with_zookeeper() {
     let mut passing = Client::connect_with(zookeeper.addr(), &session(10_000)).unwrap();
     passing.create(&format!("{PASSING}/e"), b"", 1).unwrap();
     zookeeper.kill();
+    // ZooKeeper takes snapshots at random intervals, so the newest may be incomplete, or have no transaction after it.
+    fs::remove_file(newest_snapshot(&zookeeper)).unwrap();
 
     let mut ringkeeper = Server::prepare(Target::Ringkeeper, &settings);
     let json_objects = json_object(&[&"import", &zookeeper.data_dir(), &ringkeeper.data_dir()]);
@@ -265,6 +267,12 @@ fn import_and_export_round_trip_with_zookeeper() {
         (&true.into(), &exported["nodes"])
     );
     assert_same(&zookeeper.data_dir(), again.path());
+}
+
+fn newest_snapshot(zookeeper: &Server) -> PathBuf {
+    let zxid = |path: &PathBuf| u64::from_str_radix(path.file_name()?.to_str()?.strip_prefix("snapshot.")?, 16).ok();
+    let files = fs::read_dir(zookeeper.data_dir().join("version-2")).unwrap();
+    files.map(|file| file.unwrap().path()).max_by_key(zxid).unwrap()
 }
 
 /// Checks that the tools report the same on ZooKeeper's files as on ours.
