@@ -28,7 +28,8 @@ impl ClientProperties {
     pub fn read(env: &[(String, String)], file: Option<&Path>, is_zkcli: bool) -> Result<ClientProperties, String> {
         let mut merged = if is_zkcli { zkcli_properties(env) } else { native_properties(env) };
         if let Some(file) = file {
-            for entry in read_entries(file).map_err(|reason| format!("{}: {reason}", printable_path(file)))? {
+            let with_flag = |reason| format!("--client-configuration {}: {reason}", printable_path(file));
+            for entry in read_entries(file).map_err(with_flag)? {
                 merged.set(entry.key, entry.value);
             }
         }
@@ -49,9 +50,9 @@ impl ClientProperties {
             return Ok(None);
         }
         let Some(value) = self.get(keys::JAAS_FILE.name) else { return Ok(None) };
-        parse_jaas_path(value, &self.0)
-            .map(Some)
-            .map_err(|JaasError { reason, .. }| format!("{} {reason}", printable_path(value.as_ref())))
+        parse_jaas_path(value, &self.0).map(Some).map_err(|JaasError { reason, .. }| {
+            format!("{}={} {reason}", keys::JAAS_FILE.name, printable_path(value.as_ref()))
+        })
     }
 
     /// Returns the file that replaces `krb5.conf`, if any.
@@ -64,13 +65,13 @@ impl ClientProperties {
         self.0.is_on("zookeeper.sasl.client.canonicalize.hostname", true)
     }
 
-    /// Reads the client's section of a JAAS file.
+    /// Reads the client's section of a JAAS file. In messages, `source` precedes its path, as in `--login FILE`.
     ///
     /// # Errors
     /// The file cannot be read or parsed, or its section is missing or incomplete.
-    pub fn read_login(&self, file: &Path) -> Result<ClientLogin, String> {
+    pub fn read_login(&self, source: &str, file: &Path) -> Result<ClientLogin, String> {
         let name = self.get("zookeeper.sasl.clientconfig").unwrap_or("Client");
-        let path = printable_path(file);
+        let path = format!("{source}{}", printable_path(file));
         let section = JaasSection::from_file(file, name, &self.0)
             .map_err(|JaasError { reason, .. }| format!("{path}: {reason}"))?;
         let mut section = section.ok_or_else(|| format!("{path} has no section {name}"))?;

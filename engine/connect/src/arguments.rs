@@ -97,17 +97,64 @@ pub fn without_secrets(error: clap::Error, arguments: &[impl AsRef<OsStr>]) -> c
     if !is_secret {
         return error;
     }
-    // A value parser's own message may quote any part of the value.
-    let cause = error
-        .source()
-        .map(ToString::to_string)
-        .filter(|cause| cause.starts_with("expected ") && !cause.contains(['"', '\'']) && !cause.contains(quoted));
-    let message = match (option, cause) {
-        (Some(option), Some(cause)) => format!("invalid value {NOT_SHOWN} for '{option}': {cause}"),
-        (Some(option), None) => format!("invalid value {NOT_SHOWN} for '{option}'"),
-        (None, _) => format!(
-            "unexpected argument {NOT_SHOWN}; pass a key as the path of its file, and a password as --flag='VALUE'"
-        ),
+    let message = match option {
+        Some(option) => format!("invalid value {NOT_SHOWN} for '{option}': {}", masked_cause(&error, quoted)),
+        None => {
+            // The flags before the rejected argument have been accepted, so their names are no secret.
+            let accepted = arguments.iter().position(|argument| argument.starts_with(quoted)).unwrap_or(0);
+            let flag = arguments[..accepted].iter().take_while(|argument| **argument != "--");
+            let flag = flag.filter_map(|argument| argument.strip_prefix("--")?.split('=').next()).last();
+            format!(
+                "unexpected argument {NOT_SHOWN}{}; pass a key as the path of its file, and a password as --flag='VALUE'",
+                flag.map(|name| format!(" after --{name}")).unwrap_or_default()
+            )
+        }
     };
     clap::Error::raw(error.kind(), message + "\n\nFor more information, try '--help'.\n")
+}
+
+/// Returns why a value was rejected, without any part of the value.
+fn masked_cause(error: &clap::Error, value: &str) -> String {
+    match (error.source(), error.get(ContextKind::ValidValue)) {
+        (Some(cause), _) => mask_value(cause.to_string(), value),
+        (None, Some(choices)) => format!("expected one of {choices}"),
+        (None, None) => error.kind().to_string(),
+    }
+}
+
+/// Masks what a value parser's message may have taken from the value: quoted text, and words that occur in it.
+fn mask_value(mut message: String, value: &str) -> String {
+    const MASK: &str = "***";
+    const QUOTES: [char; 2] = ['"', '\''];
+    // The value may contain quotes itself, so they cannot be paired.
+    if let Some((first, last)) = message.find(QUOTES).zip(message.rfind(QUOTES)).filter(|(first, last)| first < last) {
+        message.replace_range(first..=last, MASK);
+    }
+    // The description of the expected form is constant.
+    let expected = message.rfind("expected ").filter(|_| !value.contains("expected "));
+    let (problem, expected) = message.split_at(expected.unwrap_or(message.len()));
+    let parts = |text: &str| -> Vec<String> {
+        text.split(|c: char| !c.is_alphanumeric()).filter(|part| !part.is_empty()).map(str::to_lowercase).collect()
+    };
+    let secret = parts(value);
+    let mask_word = |word| if parts(word).iter().any(|part| secret.contains(part)) { MASK } else { word };
+    problem.split(' ').map(mask_word).collect::<Vec<_>>().join(" ") + expected
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_masked_cause_keeps_all_but_the_value() {
+        for (message, value, masked) in [
+            ("invalid port in 'b:1x'; expected host:1", "a,b:1x", "invalid port in ***; expected host:1"),
+            (r#""a\" b' c" is no number"#, "a\" b' c", "*** is no number"),
+            ("pa$$word:// is not supported", "Pa$$word://a", "*** is not supported"),
+            ("unknown: expected guest", "expected guest", "unknown: *** ***"),
+            ("the server's own znodes", "/zookeeper", "the server's own znodes"),
+        ] {
+            assert_eq!(mask_value(message.to_owned(), value), masked);
+        }
+    }
 }

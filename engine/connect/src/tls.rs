@@ -96,7 +96,7 @@ pub(crate) fn store_in_properties<'a>(property: impl Fn(&str) -> Option<&'a str>
         (None, None) => Password::None,
     };
     let setting = format!("zookeeper.ssl.{store_name}.location={}", printable_path(location.as_ref()));
-    Some(Store { path: location.into(), key_path: None, password, setting })
+    Some(Store { path: location.into(), key_path: None, key_source: None, password, setting })
 }
 
 #[cfg(test)]

@@ -42,9 +42,13 @@ impl StoreReader<'_> {
 
     fn key_setting(&self) -> String {
         match &self.0.key_path {
-            Some(path) => format!("{} with keyPath={}", self.0.setting, printable_path(path)),
+            Some(path) => format!("{} with {}", self.0.setting, self.named_key_path(path)),
             None => self.0.setting.clone(),
         }
+    }
+
+    fn named_key_path(&self, path: &Path) -> String {
+        format!("{}={}", self.0.key_source.unwrap_or("keyPath"), printable_path(path))
     }
 
     fn defect_error(&self, defect: &Defect) -> UnusablePath {
@@ -155,7 +159,7 @@ impl StoreReader<'_> {
                 let trim = |text: String| text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned();
                 fs::read_to_string(path).map(|text| Some(trim(text))).map_err(|error| {
                     let path = printable_password_path(path);
-                    let problem = format!("has its password in {path}, which cannot be read: {error}");
+                    let problem = format!("has its password in passwordPath={path}, which cannot be read: {error}");
                     self.store_error(problem, "correct the path, or make the file readable by the server")
                 })
             }
@@ -213,7 +217,7 @@ impl StoreReader<'_> {
     /// Reads the separate file with the private key.
     fn read_key_file(&self, path: &Path, warnings: &mut Vec<String>) -> Result<Vec<Key>, UnusablePath> {
         let key_file_error = |problem: &str, hint| {
-            self.store_error(format!("has its private key in {}, which {problem}", printable_path(path)), hint)
+            self.store_error(format!("has its private key in {}, which {problem}", self.named_key_path(path)), hint)
         };
         let bytes = read_bounded(path, MAX_FILE_BYTES).map_err(|error| {
             key_file_error(&format!("cannot be read: {error}"), "correct its path, or make the file readable")
@@ -338,7 +342,10 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             let path = dir.path().join("store.jks");
             fs::write(&path, bytes).unwrap();
-            Fixture { store: Store { path, key_path: None, password, setting: "store".to_owned() }, dir }
+            Fixture {
+                store: Store { path, key_path: None, key_source: None, password, setting: "store".to_owned() },
+                dir,
+            }
         }
 
         /// Returns the subject of the certificate that belongs to the key.

@@ -61,7 +61,7 @@ impl Credentials {
             Connection::new(&ConnectionArgs { server: file, credentials: self.flags.clone() }, sources)?
         } else {
             // loadgen parses these addresses itself, because their syntax differs.
-            reject_credentials(&text).map_err(|error| error.to_string())?;
+            reject_credentials(&text).map_err(|error| format!("--servers: {error}"))?;
             Connection::without_servers(&self.flags, sources)?
         };
         let servers = if connection.names_servers() {

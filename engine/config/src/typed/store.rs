@@ -11,6 +11,8 @@ pub struct Store {
     pub path: PathBuf,
     /// Separate file with the private key of a PEM key store.
     pub key_path: Option<PathBuf>,
+    /// The flag or variable that gave `key_path`, for messages; `None` for the store's own setting.
+    pub key_source: Option<&'static str>,
     /// Password of the file, or the path of a file with the password.
     pub password: Password,
     /// The setting with its source, for messages.
@@ -54,5 +56,5 @@ pub(super) fn build(settings: &Settings, name: &str, problems: &mut Problems) ->
     // Only some stores have this setting. For the others, the look-up finds the catch-all key of the prefix.
     let key_path =
         Some(key_for("keyPath")).filter(|key| !key.family).and_then(|key| settings.text(key)).map(PathBuf::from);
-    Some(Store { path, key_path, password, setting: settings.named(key_for("location")) })
+    Some(Store { path, key_path, key_source: None, password, setting: settings.named(key_for("location")) })
 }

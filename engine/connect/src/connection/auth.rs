@@ -3,9 +3,9 @@
 use super::Connection;
 use crate::login::{HostName, SaslLogin};
 use crate::variables::{AUTH, LOGIN};
-use ringkeeper_config::OwnCredentials;
 use ringkeeper_config::client::ClientLogin;
 use ringkeeper_config::secret::Secret;
+use ringkeeper_config::{OwnCredentials, keys};
 use ringkeeper_credentials::kerberos;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -25,7 +25,9 @@ impl Connection {
     /// Loads the SASL credentials of `--login` or its variable. It may set `KRB5_CONFIG`, so call it before the process
     /// has a second thread.
     pub fn load_login(&self) -> Result<Option<SaslLogin>, String> {
-        self.flags.login.clone().or_else(|| self.variable_path(LOGIN)).map(|file| self.set_up_sasl(&file)).transpose()
+        let source = if self.flags.login.is_some() { "--login ".to_owned() } else { format!("{LOGIN}=") };
+        let file = self.flags.login.clone().or_else(|| self.variable_path(LOGIN));
+        file.map(|file| self.set_up_sasl(&source, &file)).transpose()
     }
 
     /// As [`Connection::load_login`], or else the JAAS file in the client properties, such as `CLIENT_JVMFLAGS`. If the
@@ -35,7 +37,9 @@ impl Connection {
         if let Some(login) = self.load_login()? {
             return Ok(Some(login));
         }
-        let login = self.properties.jaas_file().and_then(|file| file.map(|file| self.set_up_sasl(&file)).transpose());
+        let source = format!("{}=", keys::JAAS_FILE.name);
+        let login =
+            self.properties.jaas_file().and_then(|file| file.map(|file| self.set_up_sasl(&source, &file)).transpose());
         if !self.is_zkcli {
             return login;
         }
@@ -47,8 +51,8 @@ impl Connection {
     }
 
     /// Reads a JAAS file, points Kerberos to the configured `krb5.conf`, and prints any warnings.
-    fn set_up_sasl(&self, file: &Path) -> Result<SaslLogin, String> {
-        let ClientLogin { credentials, mut warnings } = self.properties.read_login(file)?;
+    fn set_up_sasl(&self, source: &str, file: &Path) -> Result<SaslLogin, String> {
+        let ClientLogin { credentials, mut warnings } = self.properties.read_login(source, file)?;
         warnings.extend(self.properties.kerberos_file().and_then(|file| kerberos::use_configuration(file).err()));
         warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
         let is_canonical = self.is_zkcli && self.properties.canonicalizes_host();

@@ -62,9 +62,10 @@ impl Connection {
         let is_overridden = self.flags.tls_cert.is_some() && self.variables.contains_key(TLS_CERT);
         let variable_key = if is_overridden { None } else { self.variable_path(TLS_KEY) };
         let key_path = self.flags.tls_key.clone().or(variable_key);
+        let key_source = Some(if self.flags.tls_key.is_some() { "--tls-key" } else { TLS_KEY });
         match self.resolve_store("--tls-cert", &self.flags.tls_cert, TLS_CERT) {
             None if self.flags.tls_key.is_some() => Err(format!("--tls-key requires --tls-cert FILE ({TLS_CERT})")),
-            store => Ok(store.map(|store| Store { key_path, ..store })),
+            store => Ok(store.map(|store| Store { key_path, key_source, ..store })),
         }
     }
 
@@ -82,7 +83,13 @@ impl Connection {
             .into_iter()
             .filter_map(in_properties)
             .find(|store| store.path == path);
-        Some(Store { setting, path, key_path: None, password: known.map_or(Password::None, |store| store.password) })
+        Some(Store {
+            setting,
+            path,
+            key_path: None,
+            key_source: None,
+            password: known.map_or(Password::None, |store| store.password),
+        })
     }
 }
 

@@ -45,8 +45,13 @@ impl Bench {
     }
 
     fn tls(&self, key_store: PathBuf) -> Tls {
-        let store =
-            |path| Store { path, key_path: None, password: Password::None, setting: "zoo.cfg:1: store".to_owned() };
+        let store = |path| Store {
+            path,
+            key_path: None,
+            key_source: None,
+            password: Password::None,
+            setting: "zoo.cfg:1: store".to_owned(),
+        };
         Tls {
             peer_kind: PeerKind::Clients,
             key_store: store(key_store),

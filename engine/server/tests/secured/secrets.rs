@@ -51,8 +51,8 @@ impl Fixture {
         Fixture { canary: Canary::new(SECRET, &key), files, server, certificate, key }
     }
 
-    /// Runs a command line, which may begin with variables. `{}` stands for `value`.
-    fn run(&mut self, line: &str, value: &str) {
+    /// Runs a command line, which may begin with variables. `{}` stands for `value`. Returns the output.
+    fn run(&mut self, line: &str, value: &str) -> String {
         let mut command = command(&[]);
         command.current_dir(self.files.dir.path()).env("RINGKEEPER_SERVERS", self.server.addr().to_string());
         for word in line.split(' ') {
@@ -64,7 +64,9 @@ impl Fixture {
         let output = run(&mut command);
         let is_typo = output.err.contains("unexpected argument '--");
         assert!(output.status != Some(101) && (!is_typo || output.err.contains("-----")), "{line}: {}", output.err);
-        self.canary.search(line, &(output.out + &output.err));
+        let text = output.out + &output.err;
+        self.canary.search(line, &text);
+        text
     }
 
     /// Runs a command on the server's configuration with more lines.
@@ -191,6 +193,34 @@ fn no_message_quotes_a_password_in_a_flag_a_variable_or_a_url() {
     ] {
         fixture.run(line, SECRET);
     }
+    fixture.canary.assert_no_leak();
+}
+
+#[test]
+fn an_error_about_a_masked_value_names_the_flag_and_the_cause() {
+    const MISSING: &str = "No such file";
+    let mut fixture = Fixture::start();
+    let mut unclear = Vec::new();
+    for (line, flag, cause) in [
+        ("cli --login {} ls /", "--login", MISSING),
+        ("RINGKEEPER_LOGIN={} cli ls /", "RINGKEEPER_LOGIN", MISSING),
+        ("CLIENT_JVMFLAGS=-Djava.security.auth.login.config={} cli ls /", "login.config", MISSING),
+        ("cli --client-configuration {} ls /", "--client-configuration", MISSING),
+        ("cli --tls-ca ca.pem --tls-cert server.pem --tls-key {} ls /", "--tls-key", MISSING),
+        ("RINGKEEPER_TLS_KEY={} cli --tls-ca ca.pem --tls-cert server.pem ls /", "RINGKEEPER_TLS_KEY", MISSING),
+        ("config --check zoo.cfg --set ssl.keyStore.keyPath={}", "keyPath", MISSING),
+        ("status --auth digest:a:b 127.0.0.1:{}", "SERVERS", "invalid port"),
+        ("status --auth digest:a:b ./{}", "SERVERS", MISSING),
+        ("members --auth digest:a:two {}", "after --auth", "unexpected argument"),
+        ("dev --client-port a:{}@b", "--client-port", "invalid digit"),
+        ("completions a:{}@b", "SHELL", "expected one of bash"),
+    ] {
+        let output = fixture.run(line, SECRET);
+        if !output.lines().any(|line| ["not shown", flag, cause].iter().all(|part| line.contains(part))) {
+            unclear.push(format!("{line}: {output}"));
+        }
+    }
+    assert!(unclear.is_empty(), "{unclear:#?}");
     fixture.canary.assert_no_leak();
 }
 
