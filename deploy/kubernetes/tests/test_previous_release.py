@@ -11,7 +11,7 @@ from harness.release import CHART, Release
 from launcher.system import ROOT
 
 COMMIT = "dc3f096"
-LATEST_COMMIT = "76ae192b"
+LATEST_COMMIT = "3bff2f8b"
 
 
 def files_of(release: Release, commit: str) -> str:

@@ -1,6 +1,6 @@
 //! `restore --path`, from each kind of source.
 
-use crate::ensemble::upgrade::{fixture_path, old_program};
+use crate::ensemble::upgrade::{fixture_path, format_level, old_program};
 use crate::support::client::{Client, create_body};
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::program::{Args, ProgramOutput, assert_fails, command, json_object, json_objects, run};
@@ -147,15 +147,17 @@ fn a_large_restore_keeps_a_copy_of_its_source_until_it_is_complete() {
 }
 
 #[test]
-fn a_stored_subtree_file_is_restored() {
-    let server = finalized(&[("extendedTypesEnabled", "true")]);
-    restore(&server, &fixture_path("f2c97965", "app.subtree"), &[]);
-    let (data, stat) = Client::connect(server.addr()).get("/app/kept", false).unwrap();
-    assert_eq!((data.unwrap(), stat.version), (b"599".to_vec(), 1200));
+fn stored_subtree_files_are_restored() {
+    for commit in ["f2c97965", "3bff2f8b"] {
+        let server = finalized(&[("extendedTypesEnabled", "true")]);
+        restore(&server, &fixture_path(commit, "app.subtree"), &[]);
+        let (data, stat) = Client::connect(server.addr()).get("/app/kept", false).unwrap();
+        assert_eq!((data.unwrap(), stat.version), (b"599".to_vec(), 1200), "{commit}");
+    }
 }
 
 #[test]
-fn an_older_server_changes_nothing() {
+fn a_server_of_the_last_release_restores_only_at_format_level_two() {
     let Some(old) = old_program() else { return };
     let mut server = Server::prepare(Target::Ringkeeper, &[ADMIN, SUPER]);
     server.program = old;
@@ -165,4 +167,10 @@ fn an_older_server_changes_nothing() {
     client.create("/other", b"", 0).unwrap();
     assert_rejected(&server, &server.config_file(), &[&"--to-zxid", &zxid], "upgrade all servers");
     client.exists("/other", false).unwrap();
+    if format_level(&server.program) >= 2 {
+        json_object(&[&"members", &"-s", &server.addr().to_string(), &"finalize"]);
+        shell(&server, "deleteall /app");
+        restore(&server, &server.config_file(), &[&"--to-zxid", &zxid]);
+        assert_restored(&server);
+    }
 }

@@ -39,15 +39,16 @@ pub fn sends_stored_snapshots(release: &Path) -> bool {
     !matches!(banner.split_whitespace().nth(1), Some("0.1.0" | "0.2.0")) || banner.contains("2c486a78")
 }
 
-/// Returns true if this build has a higher format level than the release, by the manual's table of versions.
+/// Returns a program's format level, by the manual's table of versions.
+pub fn format_level(program: &Path) -> u64 {
+    let banner = stdout_of(Command::new(program).arg("--version"));
+    let version = format!("| {} |", banner.split_whitespace().nth(1).unwrap());
+    let row = include_str!("../../../../docs/internals/formats.md").lines().find(|line| line.starts_with(&version));
+    row.expect("the table has each version").split('|').nth(3).unwrap().trim().parse().unwrap()
+}
+
 fn has_newer_formats_than(release: &Path) -> bool {
-    let level = |program: &Path| -> u32 {
-        let banner = stdout_of(Command::new(program).arg("--version"));
-        let version = format!("| {} |", banner.split_whitespace().nth(1).unwrap());
-        let row = include_str!("../../../../docs/internals/formats.md").lines().find(|line| line.starts_with(&version));
-        row.expect("the table has each version").split('|').nth(3).unwrap().trim().parse().unwrap()
-    };
-    level(&ringkeeper_binary()) > level(release)
+    format_level(&ringkeeper_binary()) > format_level(release)
 }
 
 impl Fleet {
@@ -187,7 +188,8 @@ fn finalize_sets_only_a_level_that_the_tool_and_all_members_know() {
         json_objects(&[&"log", &"dump", &data]).into_iter().filter(|txn| txn["type"] == kind).collect()
     };
     let levels = || logged("finalize").iter().map(|txn| txn["level"].as_u64().unwrap()).collect::<Vec<_>>();
-    wait_until("the new ensemble takes the common level", || levels() == [1]);
+    let mut expected = vec![format_level(&old)];
+    wait_until("the new ensemble takes the common level", || levels() == expected);
     json_object(&[&"members", &"-s", &hosts, &"lead", &"3"]);
     let output = ringkeeper(&[&"members", &"-s", &hosts, &"--auth", &"digest:super:admin", &"finalize"]);
     assert!(output.status == Some(0) && output.err.contains("the leader runs another release"), "{output:?}");
@@ -200,14 +202,16 @@ fn finalize_sets_only_a_level_that_the_tool_and_all_members_know() {
     ensemble[2].restart();
     stdout_of(Command::new(&old).args(["members", "-s", &hosts, "--auth", "digest:super:admin", "finalize"]));
     assert!(!Client::connect(ensemble[0].addr()).has_derived_password());
-    wait_until("level 1 admits the new disk", || logged("admit").len() > admissions);
-    assert_eq!(levels(), [1]);
+    wait_until("the common level admits the new disk", || logged("admit").len() > admissions);
+    assert_eq!(levels(), expected);
     json_object(&[&"members", &"-s", &hosts, &"finalize"]);
-    wait_until("the level is raised", || levels() == [1, 2]);
+    expected.push(format_level(&ringkeeper_binary()));
+    expected.dedup();
+    wait_until("the ensemble has this build's level", || levels() == expected);
 }
 
 #[test]
-fn the_last_release_rejects_snapshots_of_a_higher_level_without_discarding_them() {
+fn the_last_release_reads_snapshots_of_its_level_and_rejects_others_without_discarding_them() {
     let Some(old) = old_program() else { return };
     let settings = [SMALL, &[SUPER, ("ensemble.history.bytes", "65536")]].concat();
     let mut ensemble = Ensemble::of(&Plan { settings: &settings, ..Plan::default() });
@@ -221,10 +225,14 @@ fn the_last_release_rejects_snapshots_of_a_higher_level_without_discarding_them(
     ensemble.iter_mut().for_each(Server::stop);
     for at in [0, 2] {
         let new = std::mem::replace(&mut ensemble[at].program, old.clone());
-        ensemble[at].launch();
-        assert_eq!(ensemble[at].wait_for_exit(), Some(81));
-        ensemble[at].assert_logged(&["has format version 2"]);
-        ensemble[at].program = new;
+        if has_newer_formats_than(&old) {
+            ensemble[at].launch();
+            assert_eq!(ensemble[at].wait_for_exit(), Some(81));
+            ensemble[at].assert_logged(&["has format version 2"]);
+            ensemble[at].program = new;
+        }
+        // A server must not replace a snapshot that it cannot read with the leader's.
+        ensemble[at].configure(&[("ensemble.repair", "refuse")]);
     }
     ensemble.launch_all();
     Client::connect(ensemble[2].addr()).exists("/last", false).unwrap();
@@ -288,8 +296,8 @@ fn the_leadership_moves_while_an_ensemble_is_upgraded() {
 // After a release, its program writes the next ones:
 // `RINGKEEPER_BIN=program RINGKEEPER_STORE_AS=commit cargo test -p ringkeeper --test all upgrade::store_release -- --ignored`
 
-/// The commits with a stored ensemble and its backup: two releases, and the first one with all of format level 2.
-const RELEASES: [&str; 3] = ["8a12d00e", "76ae192b", "f2c97965"];
+/// The commits with a stored ensemble and its backup: the releases, and the first one with all of format level 2.
+const RELEASES: [&str; 4] = ["8a12d00e", "76ae192b", "f2c97965", "3bff2f8b"];
 /// Small segments and frequent snapshots: there are several of both in little space.
 const SMALL: Settings<'static> =
     &[("log.segment.bytes", "1048576"), ("snapCount", "300"), ("maxSessionTimeout", "86400000")];
