@@ -31,7 +31,7 @@ fn follow(page: &str) {
     let Ok(_network) = Network::new(0).inspect_err(|why| skipped("the commands of the manual", why)) else { return };
     let (dir, binary) = (scratch(), ringkeeper_binary());
     let path = format!("{}:{}", binary.parent().unwrap().display(), std::env::var("PATH").unwrap());
-    let mut commands = session(page).into_iter().skip_while(|(command, _)| command.starts_with("cargo build"));
+    let mut commands = session(page).into_iter().skip_while(|(command, _)| command.starts_with("export PATH="));
     let (first, shown) = commands.next().unwrap();
     let arguments: Vec<&str> = first.strip_prefix("ringkeeper dev ").expect("it starts servers").split(' ').collect();
     let mut dev = Dev::start(dir.path(), &arguments);
