@@ -12,12 +12,15 @@ from hosts import HERE, OPERATOR, SERVERS, Host, Unavailable, booted, make_root,
 
 ROOT = HERE.parents[1]
 BINARY = Path(os.environ.get("RINGKEEPER_BIN", ROOT / "target/debug/ringkeeper"))
+# The output of a real `./release`, to test instead of BINARY.
+DIST = os.environ.get("RINGKEEPER_DIST")
 RELEASED = ["deploy", "docs", "README.md", "CHANGELOG.md"]
 ALLOWED_SKIPS = tuple(line.split(":")[0] + ":" for line in (ROOT / "tests/allowed-skips.txt").read_text().splitlines())
 
 
 def skip(what: str, reason: object) -> None:
     assert os.environ.get("FORBID_SKIPS") != "1" or f"{what}:" in ALLOWED_SKIPS, f"{what} may not be skipped in CI: {reason}"
+    assert not DIST, f"cannot test the release in {DIST}: {reason}"
     pytest.skip(f"{what}: {reason}")
 
 
@@ -41,6 +44,9 @@ def root(request: pytest.FixtureRequest) -> Path:
 @pytest.fixture(scope="session")
 def dist(root: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """A directory with the archive and the Debian package, as `./release` names and lays them out."""
+    if DIST:
+        yield Path(DIST)
+        return
     directory = tmp_path_factory.mktemp("dist")
     version = run(BINARY, "--version").stdout.split()[1]
     tree = directory / f"ringkeeper-{version}-linux-{platform.machine()}"

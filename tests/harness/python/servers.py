@@ -5,12 +5,15 @@ Each server has its own directory and free loopback ports.
 """
 
 import ctypes
+import fcntl
+import functools
 import itertools
 import os
 import pathlib
 import signal
 import socket
 import subprocess
+import tempfile
 import time
 from collections.abc import Iterable
 
@@ -48,12 +51,20 @@ def die_with_parent(signal_number: int = signal.SIGKILL) -> None:
 port_candidates = itertools.count(os.getpid() * 7919)
 
 
+@functools.cache
+def port_locks() -> int:
+    """The file in which a test process locks one byte for each of its ports, as tests/harness/src/ports.rs does."""
+    return os.open(f"{tempfile.gettempdir()}/ringkeeper-test-ports-{os.geteuid()}", os.O_RDWR | os.O_CREAT, 0o644)
+
+
 def free_port() -> int:
-    """Returns a port that nothing listens on, below those that the system gives to outgoing connections."""
+    """Reserves a port that nothing listens on, below those that the system gives to outgoing connections."""
+    locks = port_locks()
     while True:
         port = 10_000 + next(port_candidates) % 22_000
         with socket.socket() as probe:
             try:
+                fcntl.lockf(locks, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
                 probe.bind(("127.0.0.1", port))
                 return port
             except OSError:
