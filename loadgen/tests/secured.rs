@@ -251,6 +251,7 @@ fn no_message_quotes_a_secret() {
         format!("--auth 'digest:a:{PASSWORD}' --generator 'RINGKEEPER_AUTH=digest:a:{PASSWORD} false'"),
         format!("--login a:{PASSWORD}"),
         format!("-s {url}"),
+        format!("-s ./a:{PASSWORD}@b"),
         format!("--server-metrics {url}"),
         format!("--server-metrics '{url}/a b'"),
         format!("--server-metrics x{url}"),

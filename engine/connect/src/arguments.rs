@@ -100,10 +100,11 @@ pub fn without_secrets(error: clap::Error, arguments: &[impl AsRef<OsStr>]) -> c
     let message = match option {
         Some(option) => format!("invalid value {NOT_SHOWN} for '{option}': {}", masked_cause(&error, quoted)),
         None => {
-            // The flags before the rejected argument have been accepted, so their names are no secret.
-            let accepted = arguments.iter().position(|argument| argument.starts_with(quoted)).unwrap_or(0);
-            let flag = arguments[..accepted].iter().take_while(|argument| **argument != "--");
-            let flag = flag.filter_map(|argument| argument.strip_prefix("--")?.split('=').next()).last();
+            // It may be the value of a flag, or the rest of one. That flag was accepted, so its name is no secret.
+            let options: Vec<&str> = arguments.iter().map(|text| &**text).take_while(|text| *text != "--").collect();
+            let at = options.iter().position(|argument| argument.starts_with(quoted)).unwrap_or(0);
+            let flag = options[at.saturating_sub(2)..at].iter().rfind(|argument| argument.starts_with('-'));
+            let flag = flag.and_then(|argument| argument.strip_prefix("--")?.split('=').next());
             format!(
                 "unexpected argument {NOT_SHOWN}{}; pass a key as the path of its file, and a password as --flag='VALUE'",
                 flag.map(|name| format!(" after --{name}")).unwrap_or_default()
@@ -134,7 +135,9 @@ fn mask_value(mut message: String, value: &str) -> String {
     let expected = message.rfind("expected ").filter(|_| !value.contains("expected "));
     let (problem, expected) = message.split_at(expected.unwrap_or(message.len()));
     let parts = |text: &str| -> Vec<String> {
-        text.split(|c: char| !c.is_alphanumeric()).filter(|part| !part.is_empty()).map(str::to_lowercase).collect()
+        let parts = text.split(|c: char| !c.is_alphanumeric()).filter(|part| !part.is_empty());
+        // A parser may print a number or a name in its normal form.
+        parts.map(|part| part.trim_start_matches('0').to_lowercase()).collect()
     };
     let secret = parts(value);
     let mask_word = |word| if parts(word).iter().any(|part| secret.contains(part)) { MASK } else { word };
@@ -151,6 +154,7 @@ mod tests {
             ("invalid port in 'b:1x'; expected host:1", "a,b:1x", "invalid port in ***; expected host:1"),
             (r#""a\" b' c" is no number"#, "a\" b' c", "*** is no number"),
             ("pa$$word:// is not supported", "Pa$$word://a", "*** is not supported"),
+            ("420 is not in 0..=255", "+0420", "*** is not in 0..=255"),
             ("unknown: expected guest", "expected guest", "unknown: *** ***"),
             ("the server's own znodes", "/zookeeper", "the server's own znodes"),
         ] {

@@ -7,6 +7,7 @@ use super::addresses::{reject_credentials, resolve_host_names, resolve_one};
 use clap::Args;
 use loadgen_driver::engine::{Clock, ConnectOptions, Engine, Failure, Options, Stop};
 use loadgen_driver::security::{AuthInfo, Security};
+use ringkeeper_config::secret::{NOT_SHOWN, may_be_secret};
 use ringkeeper_connect::{Connection, ConnectionArgs, CredentialArgs, Servers, Sources};
 use rustls::client::Resumption;
 use serde::ser::SerializeMap;
@@ -56,7 +57,8 @@ impl Credentials {
         let sources = Sources { ignores_variables: variables == Variables::Ignore, ..Sources::default() };
         let text = given.join(",");
         let file = Servers::is_path(&text).then(|| Servers::read(Path::new(&text))).transpose();
-        let file = file.map_err(|error| format!("--servers {text}: {error}"))?;
+        let shown = if may_be_secret(&text) { NOT_SHOWN } else { &text };
+        let file = file.map_err(|error| format!("--servers {shown}: {error}"))?;
         let connection = if file.is_some() || given.is_empty() {
             Connection::new(&ConnectionArgs { server: file, credentials: self.flags.clone() }, sources)?
         } else {

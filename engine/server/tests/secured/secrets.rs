@@ -209,11 +209,11 @@ fn an_error_about_a_masked_value_names_the_flag_and_the_cause() {
         ("cli --tls-ca ca.pem --tls-cert server.pem --tls-key {} ls /", "--tls-key", MISSING),
         ("RINGKEEPER_TLS_KEY={} cli --tls-ca ca.pem --tls-cert server.pem ls /", "RINGKEEPER_TLS_KEY", MISSING),
         ("config --check zoo.cfg --set ssl.keyStore.keyPath={}", "keyPath", MISSING),
-        ("status --auth digest:a:b 127.0.0.1:{}", "SERVERS", "invalid port"),
-        ("status --auth digest:a:b ./{}", "SERVERS", MISSING),
+        ("status --auth digest:a:b 127.0.0.1:{}", "HOST:PORT", "invalid port"),
+        ("status --auth digest:a:b ./{}", "HOST:PORT", MISSING),
         ("members --auth digest:a:two {}", "after --auth", "unexpected argument"),
         ("dev --client-port a:{}@b", "--client-port", "invalid digit"),
-        ("completions a:{}@b", "SHELL", "expected one of bash"),
+        ("completions a:{}@b", "<shell>", "expected one of bash"),
     ] {
         let output = fixture.run(line, SECRET);
         if !output.lines().any(|line| ["not shown", flag, cause].iter().all(|part| line.contains(part))) {
