@@ -56,6 +56,18 @@ def test_a_named_step_gets_only_what_it_needs() -> None:
     assert run(".ci/test quick") == (0, {"quick": "passed"})
 
 
+def test_nothing_compiles_alongside_the_servers_of_another_step() -> None:
+    assert "build" not in run(".ci/test soak")[1]
+    run(".ci/test costs kazoo")
+    assert calls().index("end build") < calls().index("start kazoo")
+
+
+def test_a_command_that_exits_with_77_is_no_skip() -> None:
+    shutil.copy(REPOSITORY / ".ci/step", ".ci/step")
+    Path(".ci/costs").write_text("#!/bin/sh\necho output of costs,\nexit 77\n")
+    assert run(".ci/test costs") == (1, {"costs": "FAILED"})
+
+
 def test_a_failed_build_stops_only_the_steps_that_need_it() -> None:
     status, results = run(".ci/test releases kazoo", FAILS="last-release")
     assert (status, results["releases"], results["kazoo"]) == (1, "not run: needs last-release", "passed")
