@@ -153,6 +153,7 @@ async fn snapshot(log: &mut Log, counter: u32, bytes: &[u8]) {
             log.ready().await;
         }
         log.poll(now(), &mut events);
+        assert!(!events.iter().any(|event| matches!(event, LogEvent::SnapshotFailed { .. })), "{events:?}");
     }
     let done = LogEvent::SnapshotDone { zxid: zxid(counter) };
     if !events.contains(&done) {
@@ -336,6 +337,13 @@ fn a_directory_that_is_removed_under_a_running_log_is_made_again() {
             assert_eq!(error.kind(), std::io::ErrorKind::DirectoryNotEmpty);
         }
         wait(&mut log, |e| *e == LogEvent::SnapshotNeeded).await;
+        // If that check ran during the removal, only the next one finds the directory missing.
+        let began = now();
+        while !dir.exists() {
+            assert!(now().since(began) < PATIENCE, "the directory was not created again");
+            ringkeeper_runtime::sleep(Duration::from_millis(10)).await;
+            log.poll(now(), &mut Vec::new());
+        }
         snapshot(&mut log, 9, &[7; 5000]).await;
         log.append(frames(10, 12));
         durable(&mut log, 12).await;
