@@ -14,6 +14,7 @@ use crate::units::exact;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
 use itertools::Itertools;
+use ringkeeper_config::secret::may_be_secret;
 use ringkeeper_connect::{redact, without_secrets};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -112,7 +113,11 @@ impl WorkloadEntry {
             options.all(|option| option.split('=').next() != Some("--auth")),
             "the options of a workload are recorded in the results: pass --auth to `loadgen compare` itself"
         );
-        let error_context = || format!("workload {:?}", redact(&self.name));
+        let error_context = || {
+            let name = redact(&self.name);
+            let mut words = name.split(' ').map(|word| if may_be_secret(word) { "***" } else { word });
+            format!("workload {:?}", words.join(" "))
+        };
         let generators: Vec<String> = generators.iter().map(|command| format!("--generator={command}")).collect();
         let Some(rates) = &self.rates else {
             return Ok(vec![Workload::new(self.clone(), &generators).with_context(error_context)?]);
