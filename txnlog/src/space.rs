@@ -21,7 +21,7 @@ pub struct DiskUse {
     pub reserve: u64,
 }
 
-/// A limit that the file system does not report: a write has failed although there seemed to be space.
+/// A limit that the file system does not report: a write has failed twice although there seemed to be space.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Quota {
     /// Size of the server's snapshots and segments on that disk after the failure.

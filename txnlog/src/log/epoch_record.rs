@@ -1,6 +1,6 @@
 //! Saves the epoch record of a running server in the background, and retries while the disk is full.
 
-use super::reserve::DATA_DISK;
+use super::reserve::Allocation;
 use super::{Log, LogEvent};
 use crate::background::Job;
 use crate::driver::Completion;
@@ -85,6 +85,7 @@ impl Log {
     ) {
         match result {
             Ok(()) => {
+                self.reserve.on_allocated(Allocation::EpochRecord);
                 self.epochs = epochs;
                 self.saving.current = None;
                 events.push(LogEvent::EpochsSaved(epochs));
@@ -99,7 +100,7 @@ impl Log {
                     "no disk space for the epoch record: this server cannot follow a new leader until space is \
                      available"
                 );
-                self.reserve.on_no_space(DATA_DISK);
+                self.reserve.on_no_space(Allocation::EpochRecord);
                 self.saving.retry_at = Some(now.plus(self.log_config.retry_after));
             }
             Err(SaveError::Failed(error)) => {

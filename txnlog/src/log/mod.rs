@@ -53,6 +53,7 @@ use crate::snapshot::StateCheck;
 use crate::writer::{Done, LogMetrics, LogWriter, WriteError};
 use epoch_record::Saving;
 use files::FileCheck;
+use reserve::Allocation;
 use ringkeeper_protocol::frame::FrameBatch;
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use segment_record::SegmentRecord;
@@ -354,10 +355,14 @@ impl Log {
         match completion {
             Completion::Log(done) => {
                 self.report_failed_segment(&done);
-                if let Done::Write { result, .. } | Done::Prepared { result, .. } = &done
-                    && matches!(result, Err(WriteError::NoSpace))
-                {
-                    self.reserve.on_no_space(reserve::LOG_DISK);
+                if let Done::Write { result, .. } | Done::Prepared { result, .. } = &done {
+                    let allocation =
+                        if matches!(done, Done::Write { .. }) { Allocation::Batch } else { Allocation::Segment };
+                    match result {
+                        Ok(()) => self.reserve.on_allocated(allocation),
+                        Err(WriteError::NoSpace) => self.reserve.on_no_space(allocation),
+                        Err(WriteError::Failed(_)) => {}
+                    }
                 }
                 let slow_before = self.writer.metrics().slow;
                 self.writer.on_completion(done);

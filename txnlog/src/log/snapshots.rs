@@ -1,6 +1,6 @@
 //! The life cycle of a running server's snapshots, whether taken locally or received from the leader.
 
-use super::reserve::DATA_DISK;
+use super::reserve::Allocation;
 use super::{Log, LogEvent};
 use crate::driver::Completion;
 use crate::error::{LogFailed, OpenError, SnapshotError};
@@ -222,7 +222,7 @@ impl Log {
             }
             Err(error) => {
                 if error.is_disk_full() {
-                    self.reserve.on_no_space(DATA_DISK);
+                    self.reserve.on_no_space(Allocation::Snapshot);
                 }
                 match error {
                     Failure::Aborted => {}

@@ -22,7 +22,11 @@ impl LogWriter {
             Done::Prepared { segment, result } => {
                 return self.segments.on_prepared(segment, result, self.now, self.config.retry_after);
             }
-            Done::Deleted { result: Ok(()), .. } => return self.segments.on_deleted(),
+            Done::Deleted { result: Ok(()), .. } => {
+                // A write that found no space may fit now.
+                self.retry_writes_at = self.retry_writes_at.map(|_| self.now);
+                return self.segments.on_deleted();
+            }
             Done::Deleted { segment, result: Err(e) } => (format!("removing segment {segment:016x}"), e),
         };
         self.failed.get_or_insert(LogFailed { operation, error, durable: self.durable });

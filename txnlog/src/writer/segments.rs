@@ -177,6 +177,11 @@ impl Segments {
         matches!(self.next, Next::NoSpace { .. } | Next::Preparing { was_disk_full: true, .. })
     }
 
+    /// Makes the next attempt count as the first one.
+    pub(crate) fn forget_lack_of_space(&mut self) {
+        self.lacked_space = false;
+    }
+
     pub(crate) fn retry_at(&self, urgent: bool) -> Option<Instant> {
         match self.next {
             Next::NoSpace { retry_at } => Some(retry_at),

@@ -22,10 +22,19 @@ use std::time::Duration;
 /// `LogConfig::retry_after`.
 const LONG_PAUSE_FACTOR: u32 = 10;
 // Indexes into `Reserve::disks`.
-pub(super) const LOG_DISK: usize = 0;
-pub(super) const DATA_DISK: usize = 1;
+const LOG_DISK: usize = 0;
+const DATA_DISK: usize = 1;
 /// Allowance for the header of a snapshot file, and for its padded end.
 const SNAPSHOT_OVERHEAD_BYTES: u64 = 2 * BLOCK as u64;
+
+/// What needs disk space. Each is retried when it finds none.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Allocation {
+    Batch,
+    Segment,
+    Snapshot,
+    EpochRecord,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Phase {
@@ -51,9 +60,11 @@ pub(super) struct Reserve {
     measure_at: Option<Instant>,
     /// The disks of the log and of the snapshots, as last measured.
     disks: [Option<DiskUse>; 2],
-    /// For each disk, true if a write has found no space since then.
+    /// For each disk, true if the retry of a write has found no space since then.
     has_failed_write: [bool; 2],
     quotas: [Option<Quota>; 2],
+    /// For each [`Allocation`], the number of consecutive attempts that have found no space.
+    failures: [u8; 4],
     /// True if a local snapshot has found no space, and none was stored since.
     pub(super) snapshot_lacked_space: bool,
     /// Value of the last [`LogEvent::SpaceLow`].
@@ -100,14 +111,23 @@ impl Reserve {
         self.install_hit_full_disk = false;
     }
 
-    pub(super) fn on_no_space(&mut self, disk: usize) {
-        self.has_failed_write[disk] = true;
+    /// Only a failed retry can indicate a quota: another program may have filled the disk for a moment.
+    pub(super) fn on_no_space(&mut self, allocation: Allocation) {
+        let disk = if matches!(allocation, Allocation::Batch | Allocation::Segment) { LOG_DISK } else { DATA_DISK };
+        let failures = &mut self.failures[allocation as usize];
+        self.has_failed_write[disk] |= *failures > 0;
+        *failures = failures.saturating_add(1);
         self.is_measurement_due = true;
+    }
+
+    pub(super) fn on_allocated(&mut self, allocation: Allocation) {
+        self.failures[allocation as usize] = 0;
     }
 
     pub(super) fn on_snapshot_stored(&mut self, now: Instant, zxid: Zxid) {
         self.verified = Some(zxid);
         self.snapshot_lacked_space = false;
+        self.on_allocated(Allocation::Snapshot);
         // A quota may have been raised. It is safe to run into it again now, because older files can be deleted.
         self.quotas = self.quotas.map(|quota| quota.filter(|quota| !quota.is_outdated(now)));
     }
@@ -243,6 +263,11 @@ impl Log {
             events.push(LogEvent::SpaceLow(is_low));
         }
         if shortage.total() == 0 {
+            // The next attempt only shows whether there is a quota. If so, one more follows without a pause.
+            self.reserve.snapshot_lacked_space &= self.reserve.failures[Allocation::Snapshot as usize] > 1;
+            if self.reserve.failures[Allocation::Segment as usize] == 1 {
+                self.writer.segments.forget_lack_of_space();
+            }
             self.reserve.wanted_snapshot = None;
             self.writer.segments.allow_next();
         } else if !self.reserve.is_measurement_due && !self.writer.is_finishing() {

@@ -19,6 +19,19 @@ impl Bench {
         }
     }
 
+    fn attempt_snapshot(&mut self, zxid: u64) {
+        let head = SnapshotHead {
+            zxid: Zxid(zxid),
+            digest: 0,
+            nodes: 0,
+            sessions: 0,
+            wall: WallMs(0),
+            version: Default::default(),
+        };
+        self.log.begin_snapshot(head, Origin::Local).unwrap();
+        self.log.push_snapshot_chunk(crate::snapshot::Chunk::State(vec![7; 1000]), true);
+    }
+
     fn oldest_segment(&self) -> u64 {
         self.disk.names().iter().find_map(|name| segment_sequence(name)).unwrap()
     }
@@ -41,7 +54,7 @@ fn a_small_disk_never_fills_and_keeps_as_much_as_fits() {
 }
 
 #[test]
-fn a_quota_is_respected_after_one_failed_write_until_it_is_outdated() {
+fn a_quota_is_respected_after_a_failed_retry_until_it_is_outdated() {
     // The first snapshot has to fit into what the last segment leaves.
     let (mut bench, quota) = (Bench::new(&config(SEGMENT), KEEP_ALL), 20 * SEGMENT + SEGMENT / 2);
     bench.disk.report_size(1 << 30);
@@ -60,7 +73,7 @@ fn a_quota_is_respected_after_one_failed_write_until_it_is_outdated() {
 }
 
 #[test]
-fn a_failed_overwrite_or_snapshot_frees_space_at_once() {
+fn a_failed_overwrite_or_snapshot_frees_space_at_once_or_under_a_quota_after_a_retry() {
     for (is_overwrite, is_quota) in [(true, false), (true, true), (false, false), (false, true)] {
         let mut bench = Bench::new(&config(SEGMENT), KEEP_ALL);
         if is_quota {
@@ -73,26 +86,50 @@ fn a_failed_overwrite_or_snapshot_frees_space_at_once() {
         if is_overwrite {
             bench.log.append(Arc::new(batch(73, &[100])));
         } else {
-            let head = SnapshotHead {
-                zxid: Zxid(73),
-                digest: 0,
-                nodes: 0,
-                sessions: 0,
-                wall: WallMs(0),
-                version: Default::default(),
-            };
-            bench.log.begin_snapshot(head, Origin::Local).unwrap();
-            bench.log.push_snapshot_chunk(crate::snapshot::Chunk::State(vec![7; 1000]), true);
+            bench.attempt_snapshot(73);
         }
         bench.settle();
+        if is_quota {
+            assert_eq!(bench.oldest_segment(), 1, "one failure shows no quota");
+            if !is_overwrite {
+                bench.events.clear();
+                bench.attempt_snapshot(73);
+            }
+        }
+        let now = Instant(1).plus(config(SEGMENT).retry_after * u32::from(is_quota));
+        bench.settle_at(now);
+        assert_eq!(bench.log.durable(), Zxid(73 + u64::from(is_overwrite)));
         assert_eq!(bench.oldest_segment(), 4, "overwrite: {is_overwrite}, quota: {is_quota}");
         assert_eq!(bench.events.contains(&LogEvent::SnapshotNeeded), !is_overwrite);
         // A shortage that the file system has reported ends as soon as it reports space.
         bench.disk.set_capacity(1 << 30);
         bench.log.schedule_measurement();
-        bench.settle();
+        bench.settle_at(now);
         assert_eq!(bench.log.reserve.is_half_free(), !is_quota);
     }
+}
+
+#[test]
+fn allocations_that_succeed_when_retried_delete_nothing() {
+    let mut bench = Bench::new(&config(SEGMENT), KEEP_ALL);
+    bench.disk.report_size(1 << 30);
+    bench.serve(70);
+    bench.snapshot(70, Origin::Local);
+    let mut attempts = 0;
+    for zxid in 70..100 {
+        bench.log.append(Arc::new(batch(zxid, &[100])));
+        bench.poll();
+        while let Some(next) = bench.device.waiting().first() {
+            let is_segment = matches!(next, Waiting::Prepare { .. });
+            attempts += usize::from(is_segment);
+            bench.disk.set_capacity(if is_segment && attempts % 2 == 1 { bench.disk.used() } else { 1 << 30 });
+            bench.device.step(0);
+            bench.poll();
+        }
+    }
+    assert!(attempts >= 8, "each of four segments has failed once: {attempts}");
+    assert_eq!((bench.oldest_segment(), bench.log.durable()), (1, Zxid(100)));
+    assert!(bench.log.reserve.is_half_free());
 }
 
 #[test]
