@@ -187,7 +187,9 @@ fn a_large_fan_out_is_spread_over_iterations_and_precedes_newer_replies() {
 
 #[test]
 fn deep_pipelines_get_a_smaller_window_only_while_a_light_client_writes() {
-    let mut server = Server::start();
+    let mut frontend = ringkeeper_core::frontend::FrontendConfig::default();
+    frontend.limits.connection_pending = 10_000;
+    let mut server = Server::start_with(Default::default(), frontend);
     let (light, heavy) = (server.client(), server.client());
     let in_one_commit = |server: &mut Server| {
         (0..10_000).for_each(|xid| server.send(heavy, xid, &set("/", b"x", -1)));

@@ -137,7 +137,7 @@ fn total_pending_bytes_limit_pauses_input() {
 }
 
 #[test]
-fn input_pauses_while_a_client_does_not_read_its_replies() {
+fn requests_wait_while_a_client_does_not_read_its_replies() {
     let frontend = FrontendConfig { max_unsent: 2000, ..FrontendConfig::default() };
     let mut server = Server::start_with(ReplicaConfig::default(), frontend);
     let client = server.client();
@@ -149,9 +149,44 @@ fn input_pauses_while_a_client_does_not_read_its_replies() {
     server.iterate();
     assert!(server.frontend.accepts_input(client));
     server.frontend.unsent(client, 2001);
-    assert!(!server.frontend.accepts_input(client), "the socket did not take them");
+    server.send(client, 3, &get("/a", false));
+    server.iterate();
+    assert_eq!(server.xids(client), [1, 2], "the socket did not take them");
     server.frontend.unsent(client, 2000);
-    assert!(server.frontend.accepts_input(client));
+    server.iterate();
+    assert_eq!(server.xids(client), [3]);
+}
+
+/// Sends writes on a connection with a full socket until it is no longer read. Returns their number.
+fn read_ahead(server: &mut Server, conn: ringkeeper_core::ids::ConnId) -> i32 {
+    server.frontend.unsent(conn, 2 << 20);
+    let mut sent = 0;
+    while server.frontend.accepts_input(conn) {
+        server.send(conn, sent, &set("/", &[7; 940], -1));
+        sent += 1;
+    }
+    server.iterate();
+    sent
+}
+
+#[test]
+fn a_slow_reader_is_read_ahead_within_a_quarter_of_the_global_limits() {
+    let limits = || Limits { connection_pending: 10, ..Limits::default() };
+    for limits in [Limits { pending_bytes: 2_050_000, ..limits() }, Limits { pending: 2000, ..limits() }] {
+        let mut server = limited(limits);
+        let (slow, frozen, other) = (server.client(), server.client(), server.client());
+        assert_eq!([slow, frozen].map(|conn| read_ahead(&mut server, conn)), [500, 1]);
+        server.send(other, 1, &set("/", b"", -1));
+        assert!(server.frontend.accepts_input(other));
+        server.sync();
+
+        server.frontend.unsent(slow, 0);
+        server.iterate();
+        assert_eq!(server.replica.status(&server.tree).outstanding, 10, "the connection's limit still applies");
+        server.sync();
+        assert_eq!(server.xids(slow), Vec::from_iter(0..500));
+        assert!(!server.frontend.accepts_input(frozen), "its old requests would renew its session");
+    }
 }
 
 #[test]
@@ -313,7 +348,6 @@ fn backpressured_client_keeps_its_session_while_it_pings_or_reads() {
     let (pinging, taking, silent) = (server.client(), server.client(), server.client());
     let all = [pinging, taking, silent];
     all.into_iter().for_each(|conn| server.frontend.unsent(conn, 1_000_000));
-    assert!(all.into_iter().all(|conn| !server.frontend.accepts_input(conn)));
     let mut left = 1_000_000;
     pass(&mut server, 40, |server| {
         // The server notices this client's pings; they wait behind its unsent output.

@@ -9,6 +9,9 @@ use std::collections::VecDeque;
 pub struct Backlog {
     frames: VecDeque<(SharedBytes, Instant)>,
     bytes: usize,
+    /// True if memory for reading ahead had run out when a frame last came or left. Memory that others free later must
+    /// not resume the input: the old requests of a frozen client would renew its session.
+    pub stops_read_ahead: bool,
 }
 
 impl Backlog {

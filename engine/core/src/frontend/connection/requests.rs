@@ -275,6 +275,10 @@ impl RequestQueue {
         self.backlog.push(frame, now);
     }
 
+    pub fn allow_read_ahead(&mut self, is_allowed: bool) {
+        self.backlog.stops_read_ahead = !is_allowed;
+    }
+
     /// Lends the backlog out while its requests are started, and takes it back.
     pub fn replace_backlog(&mut self, backlog: Backlog) -> Backlog {
         core::mem::replace(&mut self.backlog, backlog)

@@ -50,14 +50,18 @@ impl Frontend {
     /// Notes that requests of the connection have had to wait, so that its pings may not get through. That keeps its
     /// session alive, unless they wait for the client itself to read: a frozen client must lose its locks.
     pub fn delayed(&mut self, id: ConnId) {
-        let Some(Conn { output, .. }) = self.conns.get(id).filter(|conn| conn.phase() == Phase::Open) else { return };
-        let mut awaits_client =
-            output.is_socket_full() && (output.bytes() > self.congestion.output_limit() || output.has_queued());
+        let Some(conn) = self.conns.get(id).filter(|conn| conn.phase() == Phase::Open) else { return };
+        let mut awaits_client = self.awaits_client(conn);
         inject_bug!(self.config.defects, FrozenClientRenewed => awaits_client = false);
         inject_bug!(self.config.defects, DelayedClientExpires => awaits_client = true);
         if !awaits_client {
             self.liveness.hear(id);
         }
+    }
+
+    /// Returns true if the connection's requests wait for its client to read.
+    pub(super) fn awaits_client(&self, Conn { output, .. }: &Conn) -> bool {
+        output.is_socket_full() && (output.bytes() > self.congestion.output_limit() || output.has_queued())
     }
 
     /// Restarts the timeout of a connection without a session, which waits for a long listing. Returns false if the

@@ -23,9 +23,7 @@
 use super::Frontend;
 use crate::error_code::ErrorCode;
 use crate::frontend::connection::{Backlog, Conn, Phase};
-use crate::frontend::protocol::{
-    Dialect, SMALL_OUTPUT, check_as_check_stat, is_ping, is_read, may_be_long, may_have_large_reply,
-};
+use crate::frontend::protocol::{Dialect, check_as_check_stat, is_ping, is_read, may_be_long, may_have_large_reply};
 use crate::ids::{ConnId, Instant};
 use crate::jute::{OpCode, PREFIX_LEN, ReplyFrame, ReplyHeader, Request, RequestHeader};
 use crate::shared_bytes::Shareable;
@@ -33,8 +31,12 @@ use crate::tree::Tree;
 use crate::work::{self, Work};
 use core::time::Duration;
 
-/// Bytes of a connection's backlog above which its socket is not read.
+/// Bytes of a connection's backlog above which its socket is not read, except to [read ahead](Frontend::reads_ahead).
 const BACKLOG_BYTES: usize = 256 << 10;
+/// Reading ahead ends at this fraction of the limits on all pending requests, so that it throttles no other client.
+const READ_AHEAD_DIVISOR: usize = 4;
+/// Memory of a request that was read ahead, in addition to its bytes.
+const REQUEST_OVERHEAD_BYTES: usize = 64;
 /// Bytes of a request that may stay in a shared receive buffer without counting as pending.
 const UNCOUNTED_BYTES: usize = 256;
 /// Pending requests that a connection may have while those of all connections exceed their memory.
@@ -48,9 +50,10 @@ impl Frontend {
     pub fn accepts_input(&self, id: ConnId) -> bool {
         self.conns.get(id).is_some_and(|conn| {
             let (limits, all, own) = (&self.config.limits, self.pending, &conn.requests);
-            let is_full = own.outstanding() >= limits.connection_pending
+            let is_at_own_limit = own.outstanding() >= limits.connection_pending
                 || own.backlog().bytes() > BACKLOG_BYTES
-                || conn.output.bytes() > self.config.max_unsent
+                || conn.output.bytes() > self.config.max_unsent;
+            let is_full = is_at_own_limit && !self.reads_ahead(conn)
                 // A connection without pending requests may always send one: busy connections cannot starve it.
                 || (all.count() >= limits.pending || all.bytes() > limits.pending_bytes) && own.outstanding() > 0
                 // Under memory pressure, a short pipeline that makes progress is not the cause.
@@ -58,6 +61,19 @@ impl Frontend {
                     && (!own.backlog().is_empty() || own.started() >= SHORT_PIPELINE);
             !is_full && conn.phase() < Phase::Ending
         })
+    }
+
+    /// Returns true if a connection is read beyond its own limits, because its requests wait for its client to read.
+    /// TCP may show that progress only every few megabytes, so the pings behind those requests must arrive.
+    fn reads_ahead(&self, conn: &Conn) -> bool {
+        self.awaits_client(conn) && !conn.requests.backlog().stops_read_ahead
+    }
+
+    fn has_memory_to_read_ahead(&self) -> bool {
+        let (limits, all) = (&self.config.limits, self.pending);
+        let budget = limits.pending_bytes.min(limits.large_bytes).min(self.memory.pending_requests());
+        all.bytes() + all.count() * REQUEST_OVERHEAD_BYTES < budget / READ_AHEAD_DIVISOR
+            && all.count() < limits.pending / READ_AHEAD_DIVISOR
     }
 
     /// Like [`Frontend::receive_shareable`], for a frame that is copied if it has to be kept.
@@ -111,7 +127,9 @@ impl Frontend {
         // A read behind a write waits for that anyway.
         let is_held =
             is_next && self.held_reads.is_holding() && conn.requests.started() == 0 && Frontend::may_hold(&frame);
-        let has_memory = !self.congestion.is_congested() || conn.output.bytes() <= SMALL_OUTPUT;
+        let awaits_client = self.awaits_client(conn);
+        let has_memory =
+            !awaits_client && !self.congestion.is_congested() || conn.output.bytes() <= self.congestion.output_limit();
         // One ping in an iteration goes first; a pipeline of them is work like any other.
         let has_share = self.scheduler.is_uncontended() && has_memory || !conn.output.is_listed() && is_ping(&frame);
         if is_next && !is_held && has_share && self.try_start(id, frame, self.now, tree) {
@@ -120,8 +138,11 @@ impl Frontend {
         if !is_next && is_ping(&frame) && self.overtake_with_ping(id) {
             return;
         }
-        let conn = &mut self.conns[id];
-        conn.requests.push_to_backlog(frame, self.now, &mut self.pending);
+        // A frame that may wait long must not keep a whole receive buffer.
+        let frame = if awaits_client { frame.unshared() } else { frame };
+        self.conns[id].requests.push_to_backlog(frame, self.now, &mut self.pending);
+        let (may_read_ahead, conn) = (self.has_memory_to_read_ahead(), &mut self.conns[id]);
+        conn.requests.allow_read_ahead(may_read_ahead);
         if is_held {
             self.held_reads.hold(id);
         } else if is_next && !has_share {
@@ -175,7 +196,9 @@ impl Frontend {
         if conn.requests.started() == 0 {
             return false;
         }
-        if conn.requests.has_trailing() || !self.is_within_read_budget(conn) {
+        // Only a backlog that was read ahead can exceed this limit.
+        let is_at_limit = conn.requests.started() >= self.config.limits.connection_pending;
+        if is_at_limit || conn.requests.has_trailing() || !self.is_within_read_budget(conn) {
             return true;
         }
         let Ok((header, body)) = RequestHeader::decode(frame) else { return false };
@@ -220,6 +243,7 @@ impl Frontend {
                 break;
             }
             self.pending.remove(frame.len());
+            backlog.stops_read_ahead = !self.has_memory_to_read_ahead();
             backlog.pop();
             if self.scheduler.spent() >= until {
                 has_more = !backlog.is_empty();
