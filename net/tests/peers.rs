@@ -322,7 +322,7 @@ pub fn assert_greets(found: &[u8], sender: u8, receiver: u8) {
     assert_eq!(
         found,
         greeting(sender, receiver, |bytes| {
-            bytes[10] = 9;
+            bytes[10] = 10;
             bytes[14..16].copy_from_slice(&found[14..16]);
         })
     );

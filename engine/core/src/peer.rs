@@ -8,6 +8,7 @@
 //! odd length, which no head of consensus has: see [`Traffic`].
 
 use crate::frame::{Fingerprint, FrameBatch, FrameBuf};
+use crate::histogram::nanos;
 use crate::ids::{Epoch, ServerId, SnapshotVersion, Zxid};
 use crate::shared_bytes::{Payload, SharedBytes};
 use crate::voters::{ServerSet, VoterSet, VoterSets};
@@ -15,6 +16,7 @@ use crate::zab::{
     Candidacy, Features, HistoryProof, Message, RoleStatus, SnapshotChunk, StandaloneHistory, StateHead, Status,
     SyncStart, Voters, VotingRights,
 };
+use core::time::Duration;
 use rkyv::rancor::Error as RkyvError;
 use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -124,6 +126,7 @@ enum Head {
     Quarantined,
     HistoryConflict,
     SnapshotWanted,
+    Unheard { silence_ns: u64 },
 }
 
 type FingerprintFields = (Zxid, Zxid, u64);
@@ -178,6 +181,7 @@ fn head(message: &Message) -> Head {
         Message::Quarantined => Head::Quarantined,
         Message::HistoryConflict => Head::HistoryConflict,
         Message::SnapshotWanted => Head::SnapshotWanted,
+        Message::Unheard { silence } => Head::Unheard { silence_ns: nanos(silence) },
         Message::Proof { epoch, ref proof } => {
             let HistoryProof { is_established, common, ref fingerprints } = **proof;
             Head::Proof { epoch, is_established, common, fingerprints: encode_fingerprints(fingerprints) }
@@ -363,6 +367,7 @@ pub fn decode(head: &[u8], tail: Option<FrameBuf>) -> Result<Message, BadMessage
         Head::Quarantined => Message::Quarantined,
         Head::HistoryConflict => Message::HistoryConflict,
         Head::SnapshotWanted => Message::SnapshotWanted,
+        Head::Unheard { silence_ns } => Message::Unheard { silence: Duration::from_nanos(silence_ns) },
         Head::Proof { epoch, is_established, common, fingerprints } => {
             let fingerprints = decode_fingerprints(fingerprints);
             Message::Proof { epoch, proof: Box::new(HistoryProof { is_established, common, fingerprints }) }
@@ -517,6 +522,7 @@ mod tests {
             Message::Quarantined,
             Message::HistoryConflict,
             Message::SnapshotWanted,
+            Message::Unheard { silence: Duration::from_nanos(0x102) },
         ]
     }
 
@@ -552,7 +558,7 @@ mod tests {
             let (head, _) = encode(&message);
             assert_eq!(Traffic::of(&head, false), Traffic::Consensus, "{message:?}");
         }
-        assert_eq!(kinds.len(), 28, "each variant of Head needs a sample");
+        assert_eq!(kinds.len(), 29, "each variant of Head needs a sample");
     }
 
     #[test]

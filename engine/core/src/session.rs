@@ -16,6 +16,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Time for which a member that cannot serve keeps clients waiting for a session, although other servers can. A client
 /// tries one server at a time, but most libraries pause before the next, so a short wait is cheaper than a close.
 pub const HANDSHAKE_HOLD: Duration = Duration::from_millis(100);
+/// A starting member with no more than this to load keeps them waiting as in an election. Such a start is slow only on
+/// a busy host, where the other members are often starting, too, and a closed handshake fails a program's first request.
+pub const SHORT_START_BYTES: u64 = 8 << 20;
 
 /// Volatile state of a live session.
 #[derive(Clone, Debug)]

@@ -9,6 +9,7 @@ mod back_pressure;
 mod clickhouse;
 mod console_users;
 mod fairness;
+mod held_clients;
 mod jute;
 mod large_deletions;
 mod large_values;

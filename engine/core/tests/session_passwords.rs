@@ -146,6 +146,7 @@ impl Pair {
                     format_level,
                     takes_files: true,
                     compares_data: format_level > 0,
+                    reports_silence: false,
                     is_at_listed_address: true,
                     is_inbound: false,
                 },

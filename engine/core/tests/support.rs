@@ -30,7 +30,7 @@ pub struct Server {
     /// The epochs that were saved last.
     pub epochs: Epochs,
     inbox: Inbox,
-    inputs: Vec<Input>,
+    pub inputs: Vec<Input>,
     appended: Option<Zxid>,
     pub sent: HashMap<ConnId, Vec<u8>>,
     pub closed: Vec<ConnId>,

@@ -41,6 +41,7 @@ A *learner* is a follower or an observer. Message names follow ZooKeeper's. *On 
 | `Standalone` | all, all | | The history of a formerly standalone server, which its clones compare with theirs. |
 | `HistoryConflict` | learner, candidate | | The two have different histories, and do not vote together. |
 | `Quarantined` | all, all | | The sender's data differs from a quorum's. |
+| `Unheard` | leader, all | | The time for which the leader has received nothing from the peer; zero when that ends. |
 | `Ping` | all, all | | Heartbeat on an idle link. The watchdog sends it while the event loop is busy. |
 
 In the traces, times are in milliseconds. Pings and repeated `Status` messages are omitted.

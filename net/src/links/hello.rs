@@ -29,7 +29,7 @@ pub(crate) const HELLO_BYTES: usize = 64;
 /// First bytes of every hello.
 pub(crate) const MAGIC: [u8; 6] = *b"RKPEER";
 /// Versions of the link protocol that this program speaks.
-pub(crate) const VERSIONS: RangeInclusive<u16> = 1..=9;
+pub(crate) const VERSIONS: RangeInclusive<u16> = 1..=10;
 /// Version from which a tail of frames is sent without a checksum of its own.
 pub(crate) const NO_TAIL_CRC_SINCE_VERSION: u16 = 5;
 /// Version from which servers exchange address hints.

@@ -172,9 +172,10 @@ mod tests {
 
     #[test]
     fn valid_peer_handshake_is_accepted() {
-        let three = AcceptedPeer { peer: ServerId(3), port: Some(2888), incarnation: 33, version: 9, uses_sasl: false };
+        let three =
+            AcceptedPeer { peer: ServerId(3), port: Some(2888), incarnation: 33, version: 10, uses_sasl: false };
         assert_eq!(validate(&hello_from(3, "a", 2, 0), Origin::Accepted), Ok(three));
-        let one = AcceptedPeer { peer: ServerId(1), port: Some(2888), incarnation: 11, version: 9, uses_sasl: false };
+        let one = AcceptedPeer { peer: ServerId(1), port: Some(2888), incarnation: 11, version: 10, uses_sasl: false };
         assert_eq!(validate(&hello_from(1, "a", 2, 0), Origin::Dialled(ServerId(1))), Ok(one));
     }
 

@@ -163,6 +163,9 @@ impl Recovery {
             segments.iter().filter(|segment| segment.first_batch.is_some()).map(|segment| segment.header.len).sum()
         };
         let total = used_bytes(&self.segments[start..]);
+        let last = self.segments.iter().rfind(|segment| segment.first_batch.is_some());
+        let full_bytes = total.saturating_sub(last.map_or(0, |segment| segment.header.len));
+        self.snapshot_config.recovery_progress.expect_at_least(full_bytes);
         let torn = loop {
             let replayed_bytes = used_bytes(&self.segments[start..index]);
             self.snapshot_config.recovery_progress.set(Stage::ReplayingLog, (replayed_bytes, total));

@@ -137,8 +137,11 @@ impl Recovery {
             _ => UnusableSnapshot::classify(candidate, &e),
         })?;
         state.begin(reader.head());
+        let (progress, mut loaded_bytes) = (&self.snapshot_config.recovery_progress, 0);
         let read = reader.read_in_parallel(&self.snapshot_config, |chunk, position| {
-            self.snapshot_config.recovery_progress.set(Stage::LoadingSnapshot, position);
+            loaded_bytes += chunk.len() as u64;
+            progress.expect_at_least(loaded_bytes.max(position.1));
+            progress.set(Stage::LoadingSnapshot, position);
             state.chunk(chunk)
         });
         let crc = read.map_err(|e| UnusableSnapshot::classify(candidate, &e))?;

@@ -103,6 +103,23 @@ impl Zab {
         }
     }
 
+    /// Returns true if this server's leader has timed out. An observer may still get the transactions from its master.
+    pub fn has_lost_leader(&self) -> bool {
+        self.following().is_some_and(|following| !self.shared.is_alive(following.leader()))
+    }
+
+    /// On the leader, notifies the peers whose heartbeats are missing, or have just returned.
+    pub(super) fn notify_unheard_peers(&mut self) {
+        if self.broadcast().is_none() {
+            return;
+        }
+        let (now, timing) = (self.shared.now, &self.shared.timing);
+        for (id, silence) in self.shared.peers.due_for_silence_report(now, timing, |id| self.is_spare_link(id)) {
+            self.shared.peers.set_silence_reported(id, (!silence.is_zero()).then_some(now));
+            self.shared.send(id, Message::Unheard { silence });
+        }
+    }
+
     /// Sends a ping over every link that has been idle for a heartbeat interval, whatever this server's role. Links
     /// that no server depends on get fewer.
     pub(super) fn send_heartbeats(&mut self) {

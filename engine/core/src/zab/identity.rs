@@ -23,6 +23,8 @@ pub struct LinkTraits {
     pub takes_files: bool,
     /// The peer's release compares histories and digests.
     pub compares_data: bool,
+    /// The peer's release sends and reads [`Message::Unheard`](super::Message::Unheard).
+    pub reports_silence: bool,
     /// The peer is at the address that this server has for its number.
     pub is_at_listed_address: bool,
     /// The peer has opened the connection, so it has this server's present address.

@@ -7,6 +7,7 @@ use super::{StandaloneHistory, Status};
 use crate::frame::{Fingerprint, FrameBatch};
 use crate::ids::{Epoch, Instant, ServerId, StateHead, Zxid};
 use crate::shared_bytes::Payload;
+use core::time::Duration;
 use std::sync::Arc;
 
 /// First step of a learner's synchronisation, which makes its history a prefix of the leader's.
@@ -91,6 +92,9 @@ pub enum Message {
     Commit { epoch: Epoch, through: Zxid, with_yours: Zxid },
     /// Heartbeat over an idle link, in either direction.
     Ping,
+    /// Leader to any peer, at each heartbeat: I have received nothing from you for this long. Zero, once, when that is
+    /// over. It is for the receiver's replica, whose clients' sessions may expire.
+    Unheard { silence: Duration },
     /// Leader to learner: do you still follow me? The round rises with each question.
     Confirm { epoch: Epoch, round: u64 },
     /// Learner to leader: yes.
@@ -123,6 +127,7 @@ impl Message {
             | Message::SnapshotWanted
             | Message::FollowerInfo { .. }
             | Message::Ping
+            | Message::Unheard { .. }
             | Message::HeartbeatSent { .. } => None,
             Message::LeaderInfo { epoch }
             | Message::AckEpoch { epoch, .. }

@@ -129,7 +129,7 @@ impl Unsettled {
     fn by(message: &Message) -> Unsettled {
         match message {
             // It only shows that its sender lives, and every tick looks at that.
-            Message::Ping => Unsettled::Nothing,
+            Message::Ping | Message::Unheard { .. } => Unsettled::Nothing,
             Message::Propose { .. }
             | Message::Ack { .. }
             | Message::Commit { .. }
@@ -341,6 +341,7 @@ impl Zab {
             }
             Role::Looking(_) => {}
         }
+        self.notify_unheard_peers();
         self.send_heartbeats();
     }
 

@@ -31,6 +31,8 @@ struct Peer {
     sent_at: Instant,
     /// Number of heartbeat intervals after which an idle link gets a ping.
     pace: u32,
+    /// Time of the last [`Message::Unheard`], unless that was a withdrawal.
+    silence_reported_at: Option<Instant>,
     /// `None` if the driver does not report them.
     traits: Option<LinkTraits>,
 }
@@ -44,7 +46,18 @@ impl Peer {
 impl Peers {
     pub(super) fn add(&mut self, id: ServerId, now: Instant) {
         let liveness = PeerLiveness::new(now);
-        self.links.insert(id, Peer { liveness, status: None, sent_status: None, sent_at: now, pace: 1, traits: None });
+        self.links.insert(
+            id,
+            Peer {
+                liveness,
+                status: None,
+                sent_status: None,
+                sent_at: now,
+                pace: 1,
+                silence_reported_at: None,
+                traits: None,
+            },
+        );
         self.last_sent = None;
     }
 
@@ -110,6 +123,32 @@ impl Peers {
             return Vec::new();
         }
         due_within(heartbeat / 2).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the peers that are due a [`Message::Unheard`], each with its silence.
+    pub(super) fn due_for_silence_report(
+        &self,
+        now: Instant,
+        timing: &Timing,
+        is_spare: impl Fn(ServerId) -> bool,
+    ) -> Vec<(ServerId, Duration)> {
+        let peers = self.links.iter().filter(|(_, peer)| peer.traits.is_some_and(|traits| traits.reports_silence));
+        let due = peers.filter_map(|(&id, peer)| {
+            let silence = peer.liveness.silence(now);
+            // The failure-detection timeout can grow beyond the margin that a short session leaves.
+            let excess = silence.saturating_sub(timing.silence_min);
+            if excess.is_zero() || excess <= timing.heartbeat * MAX_SPARE_PACE && is_spare(id) {
+                return peer.silence_reported_at.map(|_| (id, Duration::ZERO));
+            }
+            peer.silence_reported_at.is_none_or(|at| now.since(at) >= timing.heartbeat).then_some((id, silence))
+        });
+        due.collect()
+    }
+
+    pub(super) fn set_silence_reported(&mut self, id: ServerId, at: Option<Instant>) {
+        if let Some(peer) = self.links.get_mut(&id) {
+            peer.silence_reported_at = at;
+        }
     }
 
     /// Returns the first time at which a link needs a ping or a peer times out, which may have passed.

@@ -24,6 +24,8 @@ const LEVELS_SINCE_VERSION: [u16; FORMAT_LEVEL as usize] = [4, 9];
 const SNAPSHOT_FILES_SINCE_VERSION: u16 = 7;
 /// First version of the link protocol whose servers compare their histories and digests.
 const COMPARES_SINCE_VERSION: u16 = 8;
+/// First version of the link protocol that has [`Message::Unheard`].
+const SILENCE_REPORTS_SINCE_VERSION: u16 = 10;
 
 /// Events of the links that the next iteration takes.
 pub(super) struct LinkEvents {
@@ -73,7 +75,9 @@ impl LinkService for LinkEvents {
         let format_level = LEVELS_SINCE_VERSION.partition_point(|since| *since <= version) as u32;
         let takes_files = version >= SNAPSHOT_FILES_SINCE_VERSION;
         let compares_data = version >= COMPARES_SINCE_VERSION;
-        let traits = LinkTraits { format_level, takes_files, compares_data, is_at_listed_address, is_inbound };
+        let reports_silence = version >= SILENCE_REPORTS_SINCE_VERSION;
+        let traits =
+            LinkTraits { format_level, takes_files, compares_data, reports_silence, is_at_listed_address, is_inbound };
         self.inputs.borrow_mut().push(Input::LinkTraits(peer, traits));
     }
 

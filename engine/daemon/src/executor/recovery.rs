@@ -41,7 +41,7 @@ pub(super) async fn recover_server(
 ) -> Result<RecoveredServer, ServerFailed> {
     let advice = settings.advice();
     let began_at = Instant::now();
-    let report = StartReport::begin(settings.progress(), Arc::clone(context), listeners);
+    let report = StartReport::begin(settings.progress(), Arc::clone(context), listeners, config.hold_clients);
     let report = report.map_err(failed("the thread that reports the start"))?;
     let recovered = storage::recover(settings, clock).await;
     let (mut recovered, log) = recovered.map_err(|error| match error.is_data_unusable() {

@@ -1,13 +1,13 @@
 //! Reports the progress of a slow start: in the log, to the admin server, and to `ringkeeper status`.
 //!
 //! No executor runs yet, so a thread responds to `srvr` on the ports that accept plaintext. It closes requests for a
-//! session if other servers can grant them. Other connections wait for the start; if there are too many, the oldest are
-//! closed.
+//! session if the load is long and other servers can grant them. Other connections wait for the start; if there are too
+//! many, the oldest are closed.
 
 use super::ServerContext;
 use ringkeeper_config::four_letter::Word;
 use ringkeeper_core::progress::{LOG_INTERVAL, Progress};
-use ringkeeper_core::session::HANDSHAKE_HOLD;
+use ringkeeper_core::session::{HANDSHAKE_HOLD, SHORT_START_BYTES};
 use ringkeeper_core::text::{NotServing, Notice};
 use ringkeeper_net::{EarlyConnection, ListenerProtocol, Listening};
 use ringkeeper_status::four_letter::format_response;
@@ -36,10 +36,12 @@ pub(super) struct StartReport {
 }
 
 impl StartReport {
+    /// `hold_clients`: the time after which even a start with little to load closes handshakes.
     pub(super) fn begin(
         recovery: Arc<RecoveryProgress>,
         context: Arc<ServerContext>,
         mut listeners: Vec<Listening>,
+        hold_clients: Duration,
     ) -> io::Result<StartReport> {
         let (stop_sender, stop_receiver) = channel();
         let has_other_voters =
@@ -51,7 +53,8 @@ impl StartReport {
             let mut stage_began_at = began_at;
             while stop_receiver.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 let srvr_response = context.progress.loading().filter(|_| began_at.elapsed() >= RESPONSE_DELAY);
-                let closes_handshakes = has_other_voters && began_at.elapsed() >= HANDSHAKE_HOLD;
+                let is_long = recovery.known_bytes() > SHORT_START_BYTES || began_at.elapsed() >= hold_clients;
+                let closes_handshakes = has_other_voters && is_long && began_at.elapsed() >= HANDSHAKE_HOLD;
                 for listening in &mut listeners {
                     if closes_handshakes || srvr_response.is_some() && listening.protocol != ListenerProtocol::Tls {
                         serve(listening, &context, srvr_response.as_ref(), closes_handshakes);

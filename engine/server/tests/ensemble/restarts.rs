@@ -125,6 +125,8 @@ fn a_loading_member_closes_handshakes_and_keeps_four_letter_words() {
         let server = &mut ensemble[0];
         let acl = [Acl::new(31, "x509", "CN=app,O=Example")];
         connect(server.addr(), Some(&files)).unwrap().create_acl("/app", b"", &acl, 0).unwrap();
+        let mut writer = Client::connect(server.addr());
+        (0..10).for_each(|_| _ = writer.create("/large", &vec![7; 1_000_000], SEQUENTIAL).unwrap());
         server.stop();
         let library = disk_and_clock::compile(server.dir());
         let disk = DiskAndClock::prepare(server, &library);
@@ -151,6 +153,33 @@ fn a_loading_member_closes_handshakes_and_keeps_four_letter_words() {
         let listed = command.join().unwrap();
         assert!(listed.out.contains("app"), "{}", listed.err);
     }
+}
+
+#[test]
+fn a_member_with_little_to_load_holds_handshakes_for_a_limited_time() {
+    let files = TlsFiles::new();
+    let mut ensemble = start(&files, &[("ssl.handshake.timeout.ms", "60000")]);
+    let server = &mut ensemble[0];
+    server.stop();
+    let library = disk_and_clock::compile(server.dir());
+    let disk = DiskAndClock::prepare(server, &library);
+    disk.delay_syncs(Duration::from_millis(200));
+    server.launch();
+    let addr = server.addr();
+    wait_until("the client port", || TcpStream::connect(addr).is_ok());
+    thread::scope(|scope| {
+        for tls in [None, Some(&files)] {
+            scope.spawn(move || connect(addr, tls).expect("the first attempt succeeds"));
+        }
+    });
+
+    server.kill();
+    server.configure(&[("ensemble.hold.clients.ms", "300")]);
+    disk.delay_syncs(Duration::from_secs(5));
+    server.launch();
+    wait_until("the client port", || TcpStream::connect(addr).is_ok());
+    assert_handshakes_are_closed(server, &files);
+    assert_eq!(server.output().matches("state recovered").count(), 2, "the third start has not ended");
 }
 
 #[test]

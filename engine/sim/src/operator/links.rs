@@ -182,6 +182,7 @@ impl Datacenter {
                 format_level: ringkeeper_core::tree::FORMAT_LEVEL,
                 takes_files: true,
                 compares_data: true,
+                reports_silence: true,
                 is_at_listed_address: self.is_listed(at, machine),
                 is_inbound: at == called,
             };

@@ -302,6 +302,7 @@ impl World {
                 format_level: self.plan.level_of(a).min(self.plan.level_of(b)),
                 takes_files: true,
                 compares_data: true,
+                reports_silence: self.plan.level_of(a) == self.plan.level_of(b),
                 is_at_listed_address: true,
                 is_inbound: false,
             };
@@ -350,6 +351,7 @@ fn brief(message: &Message) -> String {
         }
         Message::Commit { through, .. } => format!("Commit: through {through}"),
         Message::Ping | Message::HeartbeatSent { .. } => "Ping".to_owned(),
+        Message::Unheard { silence } => format!("Unheard: for {} ms", silence.as_millis()),
         Message::Confirm { round, .. } => format!("Confirm: round {round}"),
         Message::Confirmed { round, .. } => format!("Confirmed: round {round}"),
         Message::Payload { bytes, .. } => format!("Payload: {} bytes for the replica", bytes.len()),

@@ -48,6 +48,10 @@ impl Backlog {
         self.batches.is_empty()
     }
 
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub fn is_overfull(&self) -> bool {
         self.bytes > BYTES_MAX
     }

@@ -101,6 +101,11 @@ impl Clients {
             .extend(leader_heard.filter(|(session, at)| heard_at(*session) > Some(*at)).map(|(session, _)| session));
     }
 
+    /// Reports the sessions again that this server has heard from since this time.
+    pub fn touch_heard_since(&mut self, since: Instant) {
+        self.touched.extend(self.heard_at.iter().filter(|(_, at)| **at >= since).map(|(session, _)| *session));
+    }
+
     pub fn take_touched(&mut self) -> BTreeSet<SessionId> {
         core::mem::take(&mut self.touched)
     }

@@ -3,28 +3,25 @@
 use crate::ids::Instant;
 use core::time::Duration;
 
-/// Interval at which a server without a leader looks for sessions that it can no longer serve.
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-
 #[derive(Debug, Default)]
 pub struct Leaderless {
     /// The first of the ticks that have found no leader since one did.
     since: Option<Instant>,
-    /// Time at which this server last led, or heard from the leader that it follows.
-    leader_seen_at: Instant,
-    sessions_checked_at: Instant,
+    has_had_leader: bool,
     /// The first of the ticks at which the other servers have served without this one.
     behind_since: Option<Instant>,
 }
 
 impl Leaderless {
-    pub fn leader_seen(&mut self, now: Instant) {
-        self.leader_seen_at = now;
+    /// Returns true until this server has its first leader.
+    pub fn is_starting(&self) -> bool {
+        !self.has_had_leader
     }
 
     /// Notes a tick. Returns the time without a leader; `None` if there is one.
     pub fn tick(&mut self, now: Instant, has_leader: bool) -> Option<Duration> {
         self.since = self.since.or(Some(now)).filter(|_| !has_leader);
+        self.has_had_leader |= has_leader;
         self.behind_since.take_if(|_| has_leader);
         self.since.map(|since| now.since(since))
     }
@@ -33,14 +30,6 @@ impl Leaderless {
     pub fn time_behind(&mut self, now: Instant, others_serve: bool) -> Duration {
         self.behind_since = self.behind_since.or(Some(now)).filter(|_| others_serve);
         self.behind_since.map_or(Duration::ZERO, |since| now.since(since))
-    }
-
-    /// If a check of the sessions is due, returns the time without contact to a leader by the next one.
-    pub fn check_sessions(&mut self, now: Instant) -> Option<Duration> {
-        (now.since(self.sessions_checked_at) >= CHECK_INTERVAL).then(|| {
-            self.sessions_checked_at = now;
-            now.since(self.leader_seen_at) + CHECK_INTERVAL
-        })
     }
 }
 
@@ -54,8 +43,5 @@ mod tests {
         let ticks = [(10, false), (30, false), (50, true), (70, false)];
         let waited = ticks.map(|(ms, has_leader)| leaderless.tick(at(ms), has_leader).map(|time| time.as_millis()));
         assert_eq!(waited, [Some(0), Some(20), None, Some(0)]);
-        leaderless.leader_seen(at(50));
-        let silence = [150, 249].map(|ms| leaderless.check_sessions(at(ms)));
-        assert_eq!(silence, [Some(Duration::from_millis(200)), None]);
     }
 }

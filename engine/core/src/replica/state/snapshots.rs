@@ -47,6 +47,11 @@ impl Snapshots {
         self.log.disk_bytes += disk_bytes;
     }
 
+    /// Returns the bytes of the transactions that were applied since the last snapshot.
+    pub fn logged_bytes(&self) -> u64 {
+        self.log.bytes
+    }
+
     pub fn set_overdue(&mut self) {
         self.is_overdue = true;
     }

@@ -23,7 +23,7 @@ use crate::replica::iteration::{Iteration, millis};
 use crate::replica::leader::{TreeReplacement, is_marked};
 use crate::replica::role::Role;
 use crate::replica::state::Digests;
-use crate::session::HANDSHAKE_HOLD;
+use crate::session::{HANDSHAKE_HOLD, SHORT_START_BYTES};
 use crate::tree::SessionEntry;
 use crate::zab::{LeaveLeader, RoleChange, RoleEnded, StepDown};
 
@@ -68,6 +68,9 @@ impl Replica {
 
     pub(super) fn begin_role(&mut self, iteration: &mut Iteration<'_>, role: RoleChange) {
         self.clients.forget_unless(|session| iteration.tree.session(session).is_some());
+        if let Some(since) = self.contact.begin_role(iteration.now) {
+            self.clients.touch_heard_since(since);
+        }
         self.role = Role::Following;
         if matches!(role, RoleChange::Leading { .. }) {
             assert!(self.backlog.is_empty(), "a new leader has applied everything that it brings");
@@ -127,7 +130,9 @@ impl Replica {
     pub(super) fn hold_clients(&mut self, iteration: &mut Iteration<'_>) {
         let Some(waited) = self.leaderless.tick(iteration.now, self.visible_role() != RoleChange::Looking) else {
             if self.role.leads() {
-                self.leaderless.leader_seen(iteration.now);
+                self.contact.reset(iteration.now);
+            } else if self.contact.is_unheard(iteration.now) || self.zab.has_lost_leader() {
+                self.release_short_sessions(iteration);
             }
             self.connect_waiting(iteration);
             if self.turns_clients_away() {
@@ -141,8 +146,11 @@ impl Replica {
         }
         if waited >= self.config.hold_clients || self.is_lagging() {
             self.forget_clients(iteration);
+            self.contact.reset(iteration.now);
         }
-        if self.leaderless.time_behind(iteration.now, self.zab.others_serve()) >= HANDSHAKE_HOLD {
+        if self.leaderless.time_behind(iteration.now, self.zab.others_serve()) >= HANDSHAKE_HOLD
+            && !self.is_short_start(iteration)
+        {
             iteration.close(self.local.take_waiting().into_keys());
             // The client of an upgrade has its session already, and is held like the others.
             iteration.close(self.submitted.take_session_requests(|entry| entry.upgraded().is_none()));
@@ -156,12 +164,20 @@ impl Replica {
         }
     }
 
+    /// Returns true while this server starts, and has had little to load and to catch up.
+    fn is_short_start(&self, iteration: &Iteration<'_>) -> bool {
+        let logged = self.snapshots.logged_bytes() + self.backlog.bytes() as u64;
+        self.leaderless.is_starting()
+            && !self.zab.is_installing()
+            && logged.max(iteration.tree.approximate_memory()) <= SHORT_START_BYTES
+    }
+
     /// Closes connections whose sessions the other servers may end soon: they may have a leader that hears nothing of
     /// these sessions, and gives their locks to others. Clients ping after a third of their timeout, so the last ping
     /// that reached the leader may be that much older than the last contact. Half of the timeout leaves a sixth for the
     /// delay of that ping, and for the client to react: the Java client alone takes 100 ms to report a close.
     fn release_short_sessions(&mut self, iteration: &mut Iteration<'_>) {
-        let Some(silence) = self.leaderless.check_sessions(iteration.now) else { return };
+        let Some(silence) = self.contact.check_sessions(iteration.now) else { return };
         // The connection of a marked session only waits for the reply to its close.
         let is_short = |entry: &SessionEntry| !is_marked(entry) && silence >= millis(entry.timeout_ms) / 2;
         let conns = self.clients.detach_if(|session: SessionId| iteration.tree.session(session).is_none_or(is_short));

@@ -11,8 +11,8 @@ use crate::replica::config::ReplicaConfig;
 use crate::replica::iteration::{Input, Iteration, LentTree};
 use crate::replica::role::Role;
 use crate::replica::state::{
-    Backlog, Budgets, Clients, Comparison, DigestMessage, Digests, Leaderless, LocalSessions, LogSinceSnapshot,
-    Members, ReplicaMeasures, ReplicaMessage, SilentSessions, Snapshots, Submitted,
+    Backlog, Budgets, Clients, Comparison, DigestMessage, Digests, LeaderContact, Leaderless, LocalSessions,
+    LogSinceSnapshot, Members, ReplicaMeasures, ReplicaMessage, SilentSessions, Snapshots, Submitted,
 };
 use crate::tree::{Applied, ENDED_PATH, Tree};
 use crate::zab::{Effect, Epochs, Message, Notice, Output, RoleChange, Zab};
@@ -27,6 +27,7 @@ pub struct Replica {
     pub(super) zab: Zab,
     pub(super) role: Role,
     pub(super) leaderless: Leaderless,
+    pub(super) contact: LeaderContact,
     pub(super) members: Members,
 
     pub(super) clients: Clients,
@@ -78,6 +79,7 @@ impl Replica {
             zab,
             role: Role::Leaderless,
             leaderless: Leaderless::default(),
+            contact: LeaderContact::default(),
             members,
             clients: Clients::default(),
             local: LocalSessions::new(config.tick, config.local_sessions),
@@ -310,10 +312,8 @@ impl Replica {
             Input::LinkDown(peer) => self.zab.link_down(peer),
             Input::RoundTrip(peer, takes) => self.zab.round_trip(peer, takes),
             Input::Message(from, message) => {
-                if matches!(self.zab.role(), RoleChange::Following { leader, .. } if leader == from)
-                    && !self.is_interrupted()
-                {
-                    self.leaderless.leader_seen(iteration.now);
+                if matches!(self.zab.role(), RoleChange::Following { leader, .. } if leader == from) {
+                    self.contact.on_leader_message(iteration.now, &message, self.is_interrupted());
                 }
                 self.zab.message(from, message);
             }

@@ -66,6 +66,7 @@ fn a_leader_with_a_peer_of_an_older_release_steps_down_without_waiting() {
         format_level: 1,
         takes_files: true,
         compares_data: false,
+        reports_silence: false,
         is_at_listed_address: true,
         is_inbound: false,
     };
