@@ -31,6 +31,8 @@ spec:
       port: 2888
 ---
 # Clients: ringkeeper.coordination.svc:2181. A session stays on one server while the client and that server are healthy.
+# Curator's grace period needs the pods' names instead (docs/guides/configure-your-clients.md#grace-period). Do not give
+# those to a client that resolves names once, such as Go's.
 apiVersion: v1
 kind: Service
 metadata:
