@@ -78,10 +78,10 @@ public final class Clients {
 
         Client(String hosts, String settings) throws Exception {
             this.settings = settings;
-            boolean isRecommended = settings.equals("recommended");
+            boolean hasGracePeriod = settings.equals("grace-period");
             CuratorFrameworkFactory.Builder builder = CuratorFrameworkFactory.builder().connectString(hosts);
-            if (isRecommended) {
-                // As in docs/guides/configure-your-clients.md.
+            if (hasGracePeriod) {
+                // As in docs/guides/configure-your-clients.md#grace-period.
                 builder.sessionTimeoutMs(15_000)
                         .retryPolicy(new RetryUntilElapsed(30_000, 50))
                         .connectionStateErrorPolicy(new SessionConnectionStateErrorPolicy())
@@ -104,7 +104,8 @@ public final class Clients {
             latch.addListener(this);
             latch.start();
             repeat(100, this::write);
-            if (isRecommended) {
+            if (hasGracePeriod) {
+                // The traffic of a holder that follows the guide's rule.
                 repeat(500, () -> curator.sync().forPath("/"));
             }
         }
