@@ -34,7 +34,7 @@ jobs:
           path: |
             fuzz/artifacts
             target/systems/curator_caches-*
-            target/systems/curator_locks-*
+            target/systems/locks-*
             target/tmp/migration
             target/tmp/soak
           if-no-files-found: ignore

@@ -1,0 +1,152 @@
+import java.io.FileOutputStream;
+import java.io.IOException;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executors;
+import java.util.concurrent.ScheduledExecutorService;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.apache.curator.framework.CuratorFramework;
+import org.apache.curator.framework.api.CuratorWatcher;
+import org.apache.curator.framework.recipes.leader.LeaderLatch;
+import org.apache.curator.framework.recipes.leader.LeaderSelector;
+import org.apache.curator.framework.recipes.locks.InterProcessMutex;
+import org.apache.curator.framework.state.ConnectionState;
+import org.apache.zookeeper.WatchedEvent;
+
+/** Curator's workers of the lock test. tests/systems/locks.py describes their arguments and events. */
+public final class LockWorkers {
+    private static final ScheduledExecutorService TIMER = Executors.newSingleThreadScheduledExecutor();
+    private static FileOutputStream events;
+    private static volatile boolean isFinishing;
+
+    public static void main(String[] arguments) throws Exception {
+        events = new FileOutputStream(arguments[0], true);
+        List<Thread> threads = new ArrayList<>();
+        for (String worker : List.of(arguments).subList(1, arguments.length)) {
+            threads.add(new Thread(new Worker(worker.split(" "))));
+        }
+        threads.forEach(Thread::start);
+        System.in.readAllBytes();
+        isFinishing = true;
+        for (Thread thread : threads) {
+            thread.join();
+        }
+        System.exit(0);
+    }
+
+    private static final class Worker implements Runnable {
+        final String path;
+        final String name;
+        final List<String> options;
+        final CuratorFramework client;
+        final AtomicInteger sessionsLost = new AtomicInteger();
+        volatile Long termEnd;
+        volatile boolean isFinished;
+
+        Worker(String[] fields) throws Exception {
+            path = fields[0];
+            name = fields[1];
+            options = List.of(fields).subList(3, fields.length);
+            client = options.contains("grace") ? GuideSettings.withGrace(fields[2]) : GuideSettings.connect(fields[2]);
+            client.getConnectionStateListenable().addListener((client, state) -> {
+                if (state == ConnectionState.LOST) {
+                    sessionsLost.incrementAndGet();
+                }
+            });
+            if (options.contains("watcher")) {
+                // It is called for Disconnected too, and its retries then block the event thread.
+                new CuratorWatcher() {
+                    @Override
+                    public void process(WatchedEvent event) throws Exception {
+                        client.getData().usingWatcher(this).forPath("/zookeeper");
+                    }
+                }.process(null);
+            }
+            if (options.contains("0.4.0")) {
+                TIMER.scheduleWithFixedDelay(this::sync, 0, 500, TimeUnit.MILLISECONDS);
+            }
+        }
+
+        @Override
+        public void run() {
+            while (!isFinished) {
+                termEnd = null;
+                try {
+                    holdOnce();
+                } catch (Exception error) {
+                    System.err.println(path + " " + name + ": " + error);
+                }
+            }
+        }
+
+        void holdOnce() throws Exception {
+            if (options.contains("0.4.0")) {
+                holdAsRelease040Advised();
+            } else if (options.contains("mutex")) {
+                SafeLocks.withMutex(client, path, this::step);
+            } else if (options.contains("latch")) {
+                SafeLocks.withLatch(client, path, this::step);
+            } else {
+                try (LeaderSelector selector = SafeLocks.selector(client, path, this::step)) {
+                    selector.autoRequeue();
+                    selector.start();
+                    while (!isFinished) {
+                        Thread.sleep(100);
+                    }
+                }
+            }
+        }
+
+        /** The holder stops only when Curator notifies it. */
+        void holdAsRelease040Advised() throws Exception {
+            if (options.contains("latch")) {
+                try (LeaderLatch latch = new LeaderLatch(client, path)) {
+                    latch.start();
+                    latch.await();
+                    while (latch.hasLeadership() && step()) {}
+                }
+                return;
+            }
+            InterProcessMutex mutex = new InterProcessMutex(client, path);
+            mutex.acquire();
+            try {
+                for (int before = sessionsLost.get(); sessionsLost.get() == before && step(); ) {}
+            } finally {
+                mutex.release();
+            }
+        }
+
+        void sync() {
+            try {
+                client.sync().forPath("/");
+            } catch (Exception error) {
+                System.err.println(path + " " + name + ": " + error);
+            }
+        }
+
+        boolean step() throws Exception {
+            ThreadLocalRandom random = ThreadLocalRandom.current();
+            if (termEnd == null) {
+                termEnd = System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(random.nextLong(30_000));
+            }
+            report("enter");
+            // Unlike a sleep, this ignores a selector's interrupt, as most work does.
+            new CompletableFuture<Void>().completeOnTimeout(null, random.nextLong(100, 500), TimeUnit.MILLISECONDS).join();
+            report("leave");
+            isFinished = isFinishing;
+            if (isFinished || System.nanoTime() - termEnd >= 0) {
+                report("done");
+                termEnd = null;
+                return false;
+            }
+            return true;
+        }
+
+        void report(String event) throws IOException {
+            events.write((event + " " + path + " " + name + "\n").getBytes());
+        }
+    }
+}

@@ -1,0 +1,66 @@
+"""Builds the lock test's workers from the client guide's settings and examples, optionally without one part of its rule."""
+
+import re
+import shutil
+import subprocess
+import textwrap
+from pathlib import Path
+
+from clients import PROGRAMS
+from system import REPOSITORY, Java, Program, class_path
+
+GUIDE = REPOSITORY / "docs/guides/configure-your-clients.md"
+EXAMPLES = {"curator": "SafeLocks.java", "kazoo": "safe_locks.py", "go": "safe_locks.go"}
+# For each library and omitted part: the example's text, and its replacement.
+OMISSIONS = {
+    ("curator", "owner-check"): ("stat.getEphemeralOwner() != session.getSessionId()", "false"),
+    ("curator", "deadline"): ("System.nanoTime() - deadline.get() < 0", "true"),
+    ("kazoo", "deadline"): ("time.monotonic() >= deadline", "False"),
+    ("go", "deadline"): ("time.Now().Before(*deadline.Load())", "true"),
+}
+JAVA_IMPORTS = ["org.apache.curator.framework", "org.apache.curator.framework.state", "org.apache.curator.retry"]
+
+
+def guide_blocks(language: str) -> list[str]:
+    return re.findall(rf"(?ms)^```{language}\n(.*?)^```", GUIDE.read_text())
+
+
+def replace_once(text: str, old: str, new: str) -> str:
+    assert text.count(old) == 1, f"the guide's code has changed: expected {old!r} once"
+    return text.replace(old, new)
+
+
+def java_settings() -> str:
+    settings, grace_period = guide_blocks("java")
+    # With the tracker, the servers' own addresses would lead around the proxies.
+    settings = replace_once(settings, '("zk1:2181,zk2:2181,zk3:2181")', "(hosts).ensembleTracker(false)")
+    bodies = {"connect": settings, "withGrace": replace_once(settings, ".build()", f"{grace_period}.build()")}
+    methods = "".join(f"static CuratorFramework {name}(String hosts) {{\n{body}return client;\n}}\n" for name, body in bodies.items())
+    return "".join(f"import {package}.*;\n" for package in JAVA_IMPORTS) + f"class GuideSettings {{\n{methods}}}\n"
+
+
+def python_settings() -> str:
+    [settings] = guide_blocks("python")
+    imports = "import random\nfrom kazoo.client import KazooClient\nfrom kazoo.retry import KazooRetry\n"
+    return f"{imports}def connect(hosts):\n{textwrap.indent(settings, '    ')}    return client\n"
+
+
+def start_workers(directory: Path, library: str, omitted: str | None, curator_version: str, arguments: list[str]) -> Program:
+    directory.mkdir()
+    example = (REPOSITORY / "docs/examples" / EXAMPLES[library]).read_text()
+    (directory / EXAMPLES[library]).write_text(replace_once(example, *OMISSIONS[library, omitted]) if omitted else example)
+    output = directory / "output.txt"
+    if library == "curator":
+        jars = class_path(f"org.apache.curator:curator-recipes:{curator_version}", "org.apache.zookeeper:zookeeper:3.9.4")
+        (directory / "GuideSettings.java").write_text(java_settings())
+        shutil.copy(REPOSITORY / "tests/java/locks/LockWorkers.java", directory)
+        subprocess.run(["javac", "-nowarn", "-cp", jars, *directory.glob("*.java")], check=True)
+        return Java(output, f"{directory}:{jars}", "LockWorkers", *arguments)
+    if library == "kazoo":
+        (directory / "guide_settings.py").write_text(python_settings())
+        return Program(output, REPOSITORY / ".venv/bin/python", shutil.copy(PROGRAMS / "locks/workers.py", directory), *arguments)
+    for source in ("locks/workers.go", "go/go.mod", "go/go.sum"):
+        shutil.copy(PROGRAMS / source, directory)
+    for command in (["vet"], ["build", "-buildvcs=false", "-o", "workers"]):
+        subprocess.run(["go", *command, "."], cwd=directory, check=True)
+    return Program(output, directory / "workers", *arguments)

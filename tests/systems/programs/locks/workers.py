@@ -1,0 +1,60 @@
+"""kazoo's workers of the lock test. tests/systems/locks.py describes their arguments and events."""
+
+import os
+import random
+import sys
+import threading
+import time
+
+from guide_settings import connect
+from kazoo.exceptions import KazooException
+from safe_locks import with_lock
+
+TIMEOUT = 10
+events = os.open(sys.argv[1], os.O_WRONLY | os.O_APPEND)
+finishing = threading.Event()
+
+
+class Worker:
+    def __init__(self, path: str, name: str, hosts: str, *options: str) -> None:
+        self.path, self.name = path, name
+        self.term_end: float | None = None
+        self.is_finished = False
+        self.client = connect(hosts.split(","))
+        self.client.start(timeout=120)
+        if "watcher" in options:
+            # Every hold triggers it. It blocks the thread that runs all watchers until it has a connection.
+            self.client.ensure_path(path)
+            self.client.ChildrenWatch(path, lambda _: self.client.retry(self.client.get, path))
+
+    def run(self) -> None:
+        while not self.is_finished:
+            self.term_end = None
+            try:
+                with_lock(self.client, TIMEOUT, self.path, self.step)
+            except KazooException as error:
+                print(f"{self.path} {self.name}: {error!r}", file=sys.stderr)
+                time.sleep(0.1)
+
+    def step(self) -> bool:
+        self.term_end = self.term_end or time.monotonic() + random.uniform(0, 30)
+        self.report("enter")
+        time.sleep(random.uniform(0.1, 0.5))
+        self.report("leave")
+        self.is_finished = finishing.is_set()
+        if self.is_finished or time.monotonic() >= self.term_end:
+            self.report("done")
+            return False
+        return True
+
+    def report(self, event: str) -> None:
+        os.write(events, f"{event} {self.path} {self.name}\n".encode())
+
+
+threads = [threading.Thread(target=Worker(*worker.split()).run) for worker in sys.argv[2:]]
+for thread in threads:
+    thread.start()
+sys.stdin.read()
+finishing.set()
+for thread in threads:
+    thread.join()
