@@ -157,6 +157,19 @@ fn requests_wait_while_a_client_does_not_read_its_replies() {
     assert_eq!(server.xids(client), [3]);
 }
 
+#[test]
+fn time_that_a_client_takes_to_read_is_not_the_servers_latency() {
+    let mut server = Server::start();
+    let client = server.client();
+    server.frontend.unsent(client, 2 << 20);
+    server.send(client, 1, &get("/", false));
+    server.pass(Duration::from_secs(2));
+    server.frontend.unsent(client, 0);
+    server.iterate();
+    let reads = &server.frontend.measures().reads;
+    assert_eq!((reads.count(), reads.sum()), (1, 0));
+}
+
 /// Sends writes on a connection with a full socket until it is no longer read. Returns their number.
 fn read_ahead(server: &mut Server, conn: ringkeeper_core::ids::ConnId) -> i32 {
     server.frontend.unsent(conn, 2 << 20);

@@ -12,6 +12,8 @@ pub struct Backlog {
     /// True if memory for reading ahead had run out when a frame last came or left. Memory that others free later must
     /// not resume the input: the old requests of a frozen client would renew its session.
     pub stops_read_ahead: bool,
+    /// Last time at which the frames waited for the client to read. Their latency counts from then.
+    pub awaited_client_at: Instant,
 }
 
 impl Backlog {

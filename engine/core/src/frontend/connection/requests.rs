@@ -279,6 +279,10 @@ impl RequestQueue {
         self.backlog.stops_read_ahead = !is_allowed;
     }
 
+    pub fn note_awaited_client(&mut self, now: Instant) {
+        self.backlog.awaited_client_at = now;
+    }
+
     /// Lends the backlog out while its requests are started, and takes it back.
     pub fn replace_backlog(&mut self, backlog: Backlog) -> Backlog {
         core::mem::replace(&mut self.backlog, backlog)

@@ -36,6 +36,9 @@ impl Frontend {
     /// Sets the number of output bytes that could not be written to the socket yet. A client that reads them counts as
     /// alive even if it sends nothing: it may be unable to send before it has the whole reply.
     pub fn unsent(&mut self, id: ConnId, bytes: usize) {
+        if self.conns.get(id).is_some_and(|conn| self.awaits_client(conn)) {
+            self.conns[id].requests.note_awaited_client(self.now);
+        }
         let Some(conn) = self.conns.get_mut(id) else { return };
         if conn.output.set_unsent(bytes) {
             if conn.output.unread() <= self.congestion.output_limit() && conn.output.set_stalled(false) {

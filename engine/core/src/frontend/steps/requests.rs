@@ -239,7 +239,7 @@ impl Frontend {
                 break;
             }
             let is_skipped = conn.is_gone() && is_read(&frame);
-            if !is_skipped && !self.try_start(id, frame, arrived_at, tree) {
+            if !is_skipped && !self.try_start(id, frame, arrived_at.max(backlog.awaited_client_at), tree) {
                 break;
             }
             self.pending.remove(frame.len());
