@@ -164,7 +164,9 @@ impl Recovery {
         };
         let total = used_bytes(&self.segments[start..]);
         let last = self.segments.iter().rfind(|segment| segment.first_batch.is_some());
-        let full_bytes = total.saturating_sub(last.map_or(0, |segment| segment.header.len));
+        // The snapshot may cover nearly all of the first segment, and the last may be nearly empty.
+        let after_first = used_bytes(self.segments.get(start + 1..).unwrap_or_default());
+        let full_bytes = after_first.saturating_sub(last.map_or(0, |segment| segment.header.len));
         self.snapshot_config.recovery_progress.expect_at_least(full_bytes);
         let torn = loop {
             let replayed_bytes = used_bytes(&self.segments[start..index]);

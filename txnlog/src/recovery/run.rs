@@ -83,7 +83,7 @@ impl<'a, S: Rebuild> Run<'a, S> {
             let (slot, detail) = match scanner.read(self.expected) {
                 Found::Batch(header, payload) => {
                     let replayed = self.replay_batch(segment, &header, payload, valid_through);
-                    self.recovery.snapshot_config.recovery_progress.expect_at_least(self.expected.offset);
+                    self.recovery.snapshot_config.recovery_progress.expect_at_least(self.bytes);
                     // Small batches are collected, so that the state can prefetch.
                     if replayed.is_err() || self.pending.has_full_buffer() {
                         self.apply_committed()?;
