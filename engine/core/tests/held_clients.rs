@@ -193,6 +193,24 @@ fn a_paused_follower_or_a_busy_leader_disconnects_no_client() {
 }
 
 #[test]
+fn a_paused_follower_whose_link_was_closed_disconnects_no_client() {
+    let mut ensemble = Ensemble::start(6000, true);
+    let conn = ensemble.client(FOLLOWER);
+    ensemble.stopped = Some(FOLLOWER);
+    ensemble.run(3300, |_, _, _| false);
+    ensemble.stopped = None;
+    // It reads the reports that have queued up, and then the end of the link.
+    let reports = ensemble.servers[LEADER].outbox.extract_if(.., |(to, _)| *to == id(FOLLOWER));
+    let reports = Vec::from_iter(reports.map(|(_, message)| Input::Message(id(LEADER), message)));
+    ensemble.servers[FOLLOWER].inputs.extend(reports.into_iter().chain([Input::LinkDown(id(LEADER))]));
+    ensemble.servers[FOLLOWER].send(conn, ReplyHeader::PING, &Request::Ping);
+    ensemble.run(100, |from, to, _| from == LEADER && to == FOLLOWER);
+    ensemble.link(FOLLOWER, LEADER);
+    ensemble.run(2000, |_, _, _| false);
+    assert!(!ensemble.has_closed(FOLLOWER));
+}
+
+#[test]
 fn a_starting_member_holds_handshakes_unless_it_has_much_to_catch_up() {
     for megabytes in [0, 10] {
         let mut ensemble = Ensemble::without_follower(10_000, true);

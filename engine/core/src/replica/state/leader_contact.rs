@@ -58,7 +58,8 @@ impl LeaderContact {
 
     /// If a check of the sessions is due, returns the time without evidence by the next one.
     pub fn check_sessions(&mut self, now: Instant) -> Option<Duration> {
-        (now.since(self.sessions_checked_at) >= CHECK_INTERVAL).then(|| {
+        let may_be_outdated = self.reported_at.is_some() && !self.is_unheard(now);
+        (!may_be_outdated && now.since(self.sessions_checked_at) >= CHECK_INTERVAL).then(|| {
             self.sessions_checked_at = now;
             now.since(self.heard_at) + CHECK_INTERVAL
         })
