@@ -1,4 +1,4 @@
-import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
@@ -8,6 +8,9 @@ import org.apache.curator.framework.recipes.leader.LeaderLatchListener;
 import org.apache.curator.framework.recipes.leader.LeaderSelector;
 import org.apache.curator.framework.recipes.leader.LeaderSelectorListenerAdapter;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
+import org.apache.curator.framework.state.ConnectionState;
+import org.apache.curator.framework.state.ConnectionStateListener;
+import org.apache.curator.utils.ZKPaths;
 import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.ZooKeeper;
 import org.apache.zookeeper.data.Stat;
@@ -22,7 +25,12 @@ import org.apache.zookeeper.data.Stat;
 public final class SafeLocks {
     private static final long SYNC_INTERVAL_NANOS = TimeUnit.MILLISECONDS.toNanos(500);
 
-    public static void withMutex(CuratorFramework client, String path, Callable<Boolean> step) throws Exception {
+    public interface Step {
+        /** Gets the lock's znode and its czxid, a fencing token. Returns true if there is more to do. */
+        boolean run(String znode, long czxid) throws Exception;
+    }
+
+    public static void withMutex(CuratorFramework client, String path, Step step) throws Exception {
         var mutex = new InterProcessMutex(client, path) {
             String znode() {
                 return getLockPath();
@@ -36,12 +44,23 @@ public final class SafeLocks {
         }
     }
 
-    public static void withLatch(CuratorFramework client, String path, Callable<Boolean> step) throws Exception {
+    public static void withLatch(CuratorFramework client, String path, Step step) throws Exception {
+        // A latch that reconnects before it leads can create two znodes, and later delete the one that has won. So it
+        // leaves the election instead.
+        CompletableFuture<Boolean> isElected = new CompletableFuture<>();
+        ConnectionStateListener onReconnect = (ignored, state) -> {
+            if (state == ConnectionState.RECONNECTED) {
+                isElected.complete(false);
+            }
+        };
         Object working = new Object();
+        client.getConnectionStateListenable().addListener(onReconnect);
         try (LeaderLatch latch = new LeaderLatch(client, path)) {
             latch.addListener(new LeaderLatchListener() {
                 @Override
-                public void isLeader() {}
+                public void isLeader() {
+                    isElected.complete(true);
+                }
 
                 // The latch may delete its znode as soon as this returns, so wait for the current step.
                 @Override
@@ -50,15 +69,21 @@ public final class SafeLocks {
                 }
             });
             latch.start();
-            latch.await();
-            synchronized (working) {
-                work(client, latch.getLastPathIsLeader(), () -> latch.hasLeadership() && step.call());
+            if (isElected.get()) {
+                synchronized (working) {
+                    work(client, latch.getLastPathIsLeader(), (znode, czxid) -> latch.hasLeadership() && step.run(znode, czxid));
+                }
+                return;
             }
+        } finally {
+            client.getConnectionStateListenable().removeListener(onReconnect);
         }
+        // If a watcher has delayed the events of the former session, Curator is about to close the new one, too.
+        Thread.sleep(1000);
     }
 
     /** Returns a selector that has yet to be started. It interrupts the step when the connection is lost. */
-    public static LeaderSelector selector(CuratorFramework client, String path, Callable<Boolean> step) {
+    public static LeaderSelector selector(CuratorFramework client, String path, Step step) {
         return new LeaderSelector(client, path, new LeaderSelectorListenerAdapter() {
             @Override
             public void takeLeadership(CuratorFramework client) throws Exception {
@@ -71,10 +96,10 @@ public final class SafeLocks {
         });
     }
 
-    private static void work(CuratorFramework client, String znode, Callable<Boolean> step) throws Exception {
+    private static void work(CuratorFramework client, String znode, Step step) throws Exception {
         // This handle has one session for life. Curator's own requests would be retried in the next one.
         ZooKeeper session = client.getZookeeperClient().getZooKeeper();
-        Stat stat = session.exists(znode, false);
+        Stat stat = session.exists(ZKPaths.makePath(client.getNamespace(), znode), false);
         if (stat == null || stat.getEphemeralOwner() != session.getSessionId()) {
             return;
         }
@@ -93,6 +118,9 @@ public final class SafeLocks {
                     }
                 }, null);
             }
-        } while (firstSync.await(limit, TimeUnit.NANOSECONDS) && System.nanoTime() - deadline.get() < 0 && step.call());
+        } while (firstSync.await(limit, TimeUnit.NANOSECONDS)
+                && System.nanoTime() - deadline.get() < 0
+                && session.getState().isAlive()
+                && step.run(znode, stat.getCzxid()));
     }
 }

@@ -13,8 +13,9 @@ import (
 const syncInterval = 500 * time.Millisecond
 
 // withLock acquires the lock, calls step until it returns false or the lock is no longer safe, and releases the lock.
-// It may call no step at all. The servers must grant the session timeout, and a step must take less than a fifth of it.
-func withLock(servers []string, timeout time.Duration, path string, step func() bool) error {
+// It may call no step at all. A step gets the lock's znode and its czxid, a fencing token. It must take less than a
+// fifth of the session timeout, which the servers must grant.
+func withLock(servers []string, timeout time.Duration, path string, step func(znode string, czxid int64) bool) error {
 	conn, _, err := zk.Connect(servers, timeout)
 	if err != nil {
 		return err
@@ -32,7 +33,8 @@ func withLock(servers []string, timeout time.Duration, path string, step func() 
 	}
 	sequence := func(i int) string { return names[i][len(names[i])-10:] }
 	sort.Slice(names, func(i, j int) bool { return sequence(i) < sequence(j) })
-	_, stat, err := conn.Get(path + "/" + names[0])
+	znode := path + "/" + names[0]
+	_, stat, err := conn.Get(znode)
 	if err != nil {
 		return err
 	}
@@ -59,7 +61,7 @@ func withLock(servers []string, timeout time.Duration, path string, step func() 
 			}
 		}
 	}()
-	for time.Now().Before(*deadline.Load()) && step() {
+	for time.Now().Before(*deadline.Load()) && step(znode, stat.Czxid) {
 	}
 	return nil
 }

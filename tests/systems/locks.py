@@ -1,8 +1,9 @@
 """Tests that the code of the client guide never lets two workers hold a lock at once, and that work resumes after every fault.
 
 A worker program has the arguments `EVENTS WORKER...`, where a worker is `LOCK NAME HOSTS OPTION...`. Each worker takes its lock again
-and again, for a random term of up to 30 s, in steps of up to 0.5 s. It appends `enter LOCK NAME` and `leave LOCK NAME` to the file
-EVENTS around each step, and `done LOCK NAME` if it completes its term. When the input ends, each worker holds its lock once more.
+and again, for a random term of up to 30 s, in steps of up to 0.5 s; with `slow`, they end 0.5 s before their limit. It appends
+`enter LOCK NAME` and `leave LOCK NAME` to the file EVENTS around each step, and `done LOCK NAME` if it completes its term. When the
+input ends, each worker holds its lock once more.
 """
 
 import collections
@@ -51,10 +52,15 @@ class Group:
 GROUPS = [
     *(Group("curator", f"{recipe} {watcher} {address}")
       for recipe in ("mutex", "latch", "selector") for watcher in ("", "watcher") for address in ("", "one-address")),
+    Group("curator", "mutex namespace"),
+    *(Group("curator", f"{recipe} slow") for recipe in ("mutex", "latch", "selector")),
     Group("curator", "latch grace"),
+    Group("curator", "latch grace slow"),
     Group("curator", "latch grace watcher"),
     *(Group("kazoo", f"{watcher} {address}") for watcher in ("", "watcher") for address in ("", "one-address")),
+    Group("kazoo", "slow"),
     Group("go"),
+    Group("go", "slow"),
     Group("go", "one-address"),
     Group("curator", "mutex grace 0.4.0"),
     Group("curator", "latch grace watcher 0.4.0"),
@@ -132,7 +138,8 @@ def start_programs(directory: Path, version: str, cluster: Cluster, history: His
 def run(directory: Path, version: str) -> str:
     seed = int(os.environ.get("FIRST_SEED", "1"))
     rng = random.Random(seed)
-    groups = [group for group in GROUPS if not (Ensemble.quick and group.is_control)]
+    # In CI, other tests load the machine, and would delay slow steps beyond their limit.
+    groups = [group for group in GROUPS if not (Ensemble.quick and (group.is_control or "slow" in group.options))]
     locks = {f"/{group.name}-{n}": group for group in groups for n in range(1 if Ensemble.quick else 4 if group.is_control else 3)}
     history = History(directory / "events.txt", locks)
     with contextlib.ExitStack() as cleanup:

@@ -50,7 +50,8 @@ public final class LockWorkers {
             path = fields[0];
             name = fields[1];
             options = List.of(fields).subList(3, fields.length);
-            client = options.contains("grace") ? GuideSettings.withGrace(fields[2]) : GuideSettings.connect(fields[2]);
+            CuratorFramework root = options.contains("grace") ? GuideSettings.withGrace(fields[2]) : GuideSettings.connect(fields[2]);
+            client = options.contains("namespace") ? root.usingNamespace("app") : root;
             client.getConnectionStateListenable().addListener((client, state) -> {
                 if (state == ConnectionState.LOST) {
                     sessionsLost.incrementAndGet();
@@ -86,11 +87,11 @@ public final class LockWorkers {
             if (options.contains("0.4.0")) {
                 holdAsRelease040Advised();
             } else if (options.contains("mutex")) {
-                SafeLocks.withMutex(client, path, this::step);
+                SafeLocks.withMutex(client, path, (znode, czxid) -> step());
             } else if (options.contains("latch")) {
-                SafeLocks.withLatch(client, path, this::step);
+                SafeLocks.withLatch(client, path, (znode, czxid) -> step());
             } else {
-                try (LeaderSelector selector = SafeLocks.selector(client, path, this::step)) {
+                try (LeaderSelector selector = SafeLocks.selector(client, path, (znode, czxid) -> step())) {
                     selector.autoRequeue();
                     selector.start();
                     while (!isFinished) {
@@ -134,7 +135,8 @@ public final class LockWorkers {
             }
             report("enter");
             // Unlike a sleep, this ignores a selector's interrupt, as most work does.
-            new CompletableFuture<Void>().completeOnTimeout(null, random.nextLong(100, 500), TimeUnit.MILLISECONDS).join();
+            long millis = options.contains("slow") ? 2500 : random.nextLong(100, 500);
+            new CompletableFuture<Void>().completeOnTimeout(null, millis, TimeUnit.MILLISECONDS).join();
             report("leave");
             isFinished = isFinishing;
             if (isFinished || System.nanoTime() - termEnd >= 0) {

@@ -17,16 +17,20 @@ const timeout = 10 * time.Second
 
 var finishing atomic.Bool
 
-func work(events *os.File, path, name string, servers []string) {
+func work(events *os.File, path, name string, servers []string, isSlow bool) {
 	report := func(event string) { fmt.Fprintln(events, event, path, name) }
 	for isFinished := false; !isFinished; {
 		var termEnd time.Time
-		err := withLock(servers, timeout, path, func() bool {
+		err := withLock(servers, timeout, path, func(string, int64) bool {
 			if termEnd.IsZero() {
 				termEnd = time.Now().Add(time.Duration(rand.Intn(30_000)) * time.Millisecond)
 			}
 			report("enter")
-			time.Sleep(time.Duration(100+rand.Intn(400)) * time.Millisecond)
+			millis := 100 + rand.Intn(400)
+			if isSlow {
+				millis = 1500
+			}
+			time.Sleep(time.Duration(millis) * time.Millisecond)
 			report("leave")
 			isFinished = finishing.Load()
 			if isFinished || time.Now().After(termEnd) {
@@ -53,7 +57,7 @@ func main() {
 		workers.Add(1)
 		go func() {
 			defer workers.Done()
-			work(events, fields[0], fields[1], strings.Split(fields[2], ","))
+			work(events, fields[0], fields[1], strings.Split(fields[2], ","), fields[len(fields)-1] == "slow")
 		}()
 	}
 	io.ReadAll(os.Stdin)

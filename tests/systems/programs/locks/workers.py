@@ -17,13 +17,13 @@ finishing = threading.Event()
 
 class Worker:
     def __init__(self, path: str, name: str, hosts: str, *options: str) -> None:
-        self.path, self.name = path, name
+        self.path, self.name, self.is_slow = path, name, "slow" in options
         self.term_end: float | None = None
         self.is_finished = False
         self.client = connect(hosts.split(","))
         self.client.start(timeout=120)
         if "watcher" in options:
-            # Every hold triggers it. It blocks the thread that runs all watchers until it has a connection.
+            # Every handover triggers it. It blocks the thread that runs all watchers until it has a connection.
             self.client.ensure_path(path)
             self.client.ChildrenWatch(path, lambda _: self.client.retry(self.client.get, path))
 
@@ -36,10 +36,10 @@ class Worker:
                 print(f"{self.path} {self.name}: {error!r}", file=sys.stderr)
                 time.sleep(0.1)
 
-    def step(self) -> bool:
+    def step(self, _znode: str, _czxid: int) -> bool:
         self.term_end = self.term_end or time.monotonic() + random.uniform(0, 30)
         self.report("enter")
-        time.sleep(random.uniform(0.1, 0.5))
+        time.sleep(1.5 if self.is_slow else random.uniform(0.1, 0.5))
         self.report("leave")
         self.is_finished = finishing.is_set()
         if self.is_finished or time.monotonic() >= self.term_end:
@@ -51,10 +51,12 @@ class Worker:
         os.write(events, f"{event} {self.path} {self.name}\n".encode())
 
 
-threads = [threading.Thread(target=Worker(*worker.split()).run) for worker in sys.argv[2:]]
+workers = [Worker(*worker.split()) for worker in sys.argv[2:]]
+threads = [threading.Thread(target=worker.run) for worker in workers]
 for thread in threads:
     thread.start()
 sys.stdin.read()
 finishing.set()
 for thread in threads:
     thread.join()
+sys.exit(not all(worker.is_finished for worker in workers))
