@@ -214,7 +214,7 @@ keys! {
     LARGE_REQUEST_BYTES = Key::int("largeRequestMaxBytes", Group::Limits, 1, i64::MAX, "104857600").unit("bytes").live()
         .help("Maximum total size of outstanding large requests (see largeRequestThreshold). A request that would exceed it closes its connection.");
     CONNECTION_OUTSTANDING = Key::int("connection.outstanding.requests", Group::Limits, 1, I32_MAX, "1000").unit("requests").live()
-        .help("Maximum number of outstanding requests per connection, and so per session. At the limit, the server stops reading from the connection (backpressure). Only while the client is slow to read its responses does the server queue more, to receive its pings.");
+        .help("Maximum number of outstanding requests per connection, and so per session. At the limit, the server stops reading from the connection (backpressure). It queues more for a slow reader, to receive its pings.");
     OUTSTANDING_LIMIT = Key::int("globalOutstandingLimit", Group::Limits, 0, I32_MAX, "0").unit("requests").live()
         .help("Maximum number of outstanding requests across all connections. At the limit, the server reads only from connections with no outstanding request. With 0, only outstanding.bytes applies; ZooKeeper's default is 1000.");
     OUTSTANDING_BYTES = Key::int("outstanding.bytes", Group::Limits, 64 * 1024, i64::MAX, "67108864").unit("bytes").live()
