@@ -1,7 +1,11 @@
+import java.util.Collections;
+import java.util.Set;
+import java.util.WeakHashMap;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
+import org.apache.curator.CuratorZookeeperClient;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.recipes.leader.LeaderLatch;
 import org.apache.curator.framework.recipes.leader.LeaderLatchListener;
@@ -24,6 +28,7 @@ import org.apache.zookeeper.data.Stat;
  */
 public final class SafeLocks {
     private static final long SYNC_INTERVAL_NANOS = TimeUnit.MILLISECONDS.toNanos(500);
+    private static final Set<ZooKeeper> SETTLED = Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
 
     public interface Step {
         /** Gets the lock's znode and its czxid, a fencing token. Returns true if there is more to do. */
@@ -73,13 +78,10 @@ public final class SafeLocks {
                 synchronized (working) {
                     work(client, latch.getLastPathIsLeader(), (znode, czxid) -> latch.hasLeadership() && step.run(znode, czxid));
                 }
-                return;
             }
         } finally {
             client.getConnectionStateListenable().removeListener(onReconnect);
         }
-        // If a watcher has delayed the events of the former session, Curator is about to close the new one, too.
-        Thread.sleep(1000);
     }
 
     /** Returns a selector that has yet to be started. It interrupts the step when the connection is lost. */
@@ -99,6 +101,9 @@ public final class SafeLocks {
     private static void work(CuratorFramework client, String znode, Step step) throws Exception {
         // This handle has one session for life. Curator's own requests would be retried in the next one.
         ZooKeeper session = client.getZookeeperClient().getZooKeeper();
+        if (!isSettled(client.getZookeeperClient(), session)) {
+            return;
+        }
         Stat stat = session.exists(ZKPaths.makePath(client.getNamespace(), znode), false);
         if (stat == null || stat.getEphemeralOwner() != session.getSessionId()) {
             return;
@@ -122,5 +127,21 @@ public final class SafeLocks {
                 && System.nanoTime() - deadline.get() < 0
                 && session.getState().isAlive()
                 && step.run(znode, stat.getCzxid()));
+    }
+
+    /**
+     * If a watcher has delayed the former session's expiry event until Curator is connected again, Curator closes the
+     * new session, with no time to stop. So a replacement is used only after it has been connected for a second.
+     */
+    private static boolean isSettled(CuratorZookeeperClient client, ZooKeeper session) throws InterruptedException {
+        if (client.getInstanceIndex() == 1 || SETTLED.contains(session)) {
+            return true;
+        }
+        boolean wasConnected = client.isConnected();
+        Thread.sleep(1000);
+        if (wasConnected && client.isConnected()) {
+            SETTLED.add(session);
+        }
+        return SETTLED.contains(session);
     }
 }
