@@ -218,9 +218,9 @@ mod tests {
         };
         assert_eq!(negotiate(1, 1), Ok(1));
         assert_eq!(negotiate(1, 2), Ok(2));
-        assert_eq!(negotiate(0, 10), Ok(9));
+        assert_eq!(negotiate(0, 11), Ok(10));
         assert_eq!(negotiate(1, 3), Ok(3));
-        assert_eq!(negotiate(10, 11), Err(HandshakeError::Versions { min: 10, max: 11 }));
+        assert_eq!(negotiate(11, 12), Err(HandshakeError::Versions { min: 11, max: 12 }));
         assert_eq!(negotiate(0, 0), Err(HandshakeError::Versions { min: 0, max: 0 }));
         assert_eq!(negotiate(2, 1), Err(HandshakeError::Versions { min: 2, max: 1 }));
     }
