@@ -65,7 +65,7 @@ GROUPS = [
     Group("curator", "mutex grace 0.4.0"),
     Group("curator", "latch grace watcher 0.4.0"),
     Group("curator", "mutex", "owner-check"),
-    Group("curator", "latch watcher", "deadline"),
+    Group("curator", "mutex", "deadline"),
     Group("kazoo", "", "deadline"),
     Group("go", "", "deadline"),
 ]
