@@ -1,11 +1,7 @@
-import java.util.Collections;
-import java.util.Set;
-import java.util.WeakHashMap;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
-import org.apache.curator.CuratorZookeeperClient;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.recipes.leader.LeaderLatch;
 import org.apache.curator.framework.recipes.leader.LeaderLatchListener;
@@ -15,8 +11,12 @@ import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.framework.state.ConnectionState;
 import org.apache.curator.framework.state.ConnectionStateListener;
 import org.apache.curator.utils.ZKPaths;
+import org.apache.curator.utils.ZookeeperFactory;
 import org.apache.zookeeper.KeeperException;
+import org.apache.zookeeper.Watcher;
 import org.apache.zookeeper.ZooKeeper;
+import org.apache.zookeeper.admin.ZooKeeperAdmin;
+import org.apache.zookeeper.client.ZKClientConfig;
 import org.apache.zookeeper.data.Stat;
 
 /**
@@ -24,11 +24,10 @@ import org.apache.zookeeper.data.Stat;
  *
  * <p>Each method acquires the lock at {@code path}, calls {@code step} until it returns false or the lock is no longer
  * safe, and releases the lock. It may call no step at all. A step must take less than a fifth of the session timeout.
- * Do not call these methods from a watcher or a listener.
+ * Do not call these methods from a watcher or a listener. Give each client its own {@link Handles}.
  */
 public final class SafeLocks {
     private static final long SYNC_INTERVAL_NANOS = TimeUnit.MILLISECONDS.toNanos(500);
-    private static final Set<ZooKeeper> SETTLED = Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
 
     public interface Step {
         /** Gets the lock's znode and its czxid, a fencing token. Returns true if there is more to do. */
@@ -101,9 +100,6 @@ public final class SafeLocks {
     private static void work(CuratorFramework client, String znode, Step step) throws Exception {
         // This handle has one session for life. Curator's own requests would be retried in the next one.
         ZooKeeper session = client.getZookeeperClient().getZooKeeper();
-        if (!isSettled(client.getZookeeperClient(), session)) {
-            return;
-        }
         Stat stat = session.exists(ZKPaths.makePath(client.getNamespace(), znode), false);
         if (stat == null || stat.getEphemeralOwner() != session.getSessionId()) {
             return;
@@ -130,18 +126,27 @@ public final class SafeLocks {
     }
 
     /**
-     * If a watcher has delayed the former session's expiry event until Curator is connected again, Curator closes the
-     * new session, with no time to stop. So a replacement is used only after it has been connected for a second.
+     * Hides the events of a handle that Curator has replaced. If a watcher has delayed them, Curator would apply them to
+     * the new session: it would close it with no time to stop, or consider it disconnected for good.
      */
-    private static boolean isSettled(CuratorZookeeperClient client, ZooKeeper session) throws InterruptedException {
-        if (client.getInstanceIndex() == 1 || SETTLED.contains(session)) {
-            return true;
+    public static final class Handles implements ZookeeperFactory {
+        private final AtomicLong newest = new AtomicLong();
+
+        @Override
+        public ZooKeeper newZooKeeper(String hosts, int timeout, Watcher watcher, boolean readOnly) throws Exception {
+            return newZooKeeper(hosts, timeout, watcher, readOnly, null);
         }
-        boolean wasConnected = client.isConnected();
-        Thread.sleep(1000);
-        if (wasConnected && client.isConnected()) {
-            SETTLED.add(session);
+
+        @Override
+        public ZooKeeper newZooKeeper(String hosts, int timeout, Watcher watcher, boolean readOnly, ZKClientConfig config)
+                throws Exception {
+            long number = newest.incrementAndGet();
+            Watcher ifNewest = event -> {
+                if (newest.get() == number) {
+                    watcher.process(event);
+                }
+            };
+            return new ZooKeeperAdmin(hosts, timeout, ifNewest, readOnly, config);
         }
-        return SETTLED.contains(session);
     }
 }

@@ -31,10 +31,11 @@ def replace_once(text: str, old: str, new: str) -> str:
 
 
 def java_settings() -> str:
-    settings, grace_period = guide_blocks("java")
+    settings, handles, grace_period = guide_blocks("java")
     # With the tracker, the servers' own addresses would lead around the proxies.
     settings = replace_once(settings, '("zk1:2181,zk2:2181,zk3:2181")', "(hosts).ensembleTracker(false)")
-    bodies = {"connect": settings, "withGrace": replace_once(settings, ".build()", f"{grace_period}.build()")}
+    additions = {"connect": handles, "withGrace": handles + grace_period, "ofRelease040": grace_period}
+    bodies = {name: replace_once(settings, ".build()", f"{lines}.build()") for name, lines in additions.items()}
     methods = "".join(f"static CuratorFramework {name}(String hosts) {{\n{body}return client;\n}}\n" for name, body in bodies.items())
     return "".join(f"import {package}.*;\n" for package in JAVA_IMPORTS) + f"class GuideSettings {{\n{methods}}}\n"
 

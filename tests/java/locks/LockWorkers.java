@@ -50,7 +50,8 @@ public final class LockWorkers {
             path = fields[0];
             name = fields[1];
             options = List.of(fields).subList(3, fields.length);
-            CuratorFramework root = options.contains("grace") ? GuideSettings.withGrace(fields[2]) : GuideSettings.connect(fields[2]);
+            CuratorFramework root = options.contains("0.4.0") ? GuideSettings.ofRelease040(fields[2])
+                    : options.contains("grace") ? GuideSettings.withGrace(fields[2]) : GuideSettings.connect(fields[2]);
             client = options.contains("namespace") ? root.usingNamespace("app") : root;
             client.getConnectionStateListenable().addListener((client, state) -> {
                 if (state == ConnectionState.LOST) {
