@@ -126,7 +126,7 @@ fn a_loading_member_closes_handshakes_and_keeps_four_letter_words() {
         let acl = [Acl::new(31, "x509", "CN=app,O=Example")];
         connect(server.addr(), Some(&files)).unwrap().create_acl("/app", b"", &acl, 0).unwrap();
         let mut writer = Client::connect(server.addr());
-        (0..10).for_each(|_| _ = writer.create("/large", &vec![7; 1_000_000], SEQUENTIAL).unwrap());
+        (0..16).for_each(|_| _ = writer.create("/large", &vec![7; 1_000_000], SEQUENTIAL).unwrap());
         server.stop();
         let library = disk_and_clock::compile(server.dir());
         let disk = DiskAndClock::prepare(server, &library);
