@@ -14,6 +14,7 @@ import os
 import random
 import sys
 import time
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from lock_faults import SITES, Cluster
@@ -27,6 +28,7 @@ SETTINGS = "[client guide](../guides/configure-your-clients.md)"
 
 HANDOVERS, FORCED_HANDOVERS = 1000, 200
 MAX_FAULTS = 60
+LONGEST_SESSION_SECONDS = 15
 # Longer than every session timeout, and shorter than Curator's retries.
 LONG_FAULT_SECONDS = 22
 
@@ -109,9 +111,11 @@ class History:
         except TimeoutError as error:
             raise AssertionError(f"no work under {', '.join(sorted(idle))}") from error
 
+    def controls_without_overlap(self) -> set[Group]:
+        return {group for group in self.locks.values() if group.is_control and not self.overlapping_steps[group]}
+
     def unmet_goals(self) -> list[str]:
-        controls = {group.name for group in self.locks.values() if group.is_control and not self.overlapping_steps[group]}
-        goals = [f"an overlap in {name}" for name in sorted(controls)]
+        goals = sorted(f"an overlap in {group.name}" for group in self.controls_without_overlap())
         goals += [f"{HANDOVERS} handovers"] * (self.handovers.total() < HANDOVERS)
         return goals + [f"{FORCED_HANDOVERS} forced handovers"] * (self.forced.total() < FORCED_HANDOVERS)
 
@@ -135,6 +139,29 @@ def start_programs(directory: Path, version: str, cluster: Cluster, history: His
     return programs
 
 
+def plan(cluster: Cluster, history: History, rng: random.Random) -> Iterator[tuple[Callable[[float], None], float]]:
+    """Yields faults with their lengths, and pauses between them, until every kind has run and all goals are met."""
+    # Each control needs one of these, and a holder whose term happens to outlast it.
+    needed = {
+        (cluster.partition_clients, LONG_FAULT_SECONDS): lambda group: group.omitted == "deadline" or "watcher" in group.options,
+        (cluster.reject_clients, 4): lambda group: "mutex grace" in group.options,
+        (cluster.crash_all_servers, 18): lambda group: group.omitted == "owner-check",
+    }
+    for fault, is_for in needed.items():
+        while True:
+            yield fault
+            time.sleep(LONGEST_SESSION_SECONDS)  # an abandoned session outlives the fault
+            history.read()
+            if not any(map(is_for, history.controls_without_overlap())):
+                break
+    faults = rng.sample(cluster.faults(), len(cluster.faults()))
+    for count, fault in enumerate(itertools.cycle(faults)):
+        if count >= len(faults) and not history.unmet_goals():
+            return
+        yield fault, rng.uniform(1, LONG_FAULT_SECONDS)
+        time.sleep(rng.uniform(0, LONGEST_SESSION_SECONDS))
+
+
 def run(directory: Path, version: str) -> str:
     seed = int(os.environ.get("FIRST_SEED", "1"))
     rng = random.Random(seed)
@@ -147,19 +174,11 @@ def run(directory: Path, version: str) -> str:
         programs = start_programs(directory, version, cluster, history, cleanup)
         history.wait_for_work()
 
-        # The first three are the faults that the controls need.
-        plan = [(cluster.reject_clients, 4.0), (cluster.partition_clients, LONG_FAULT_SECONDS), (cluster.crash_all_servers, 18.0)]
-        while len(plan) < MAX_FAULTS:
-            plan += [(fault, rng.uniform(1, LONG_FAULT_SECONDS)) for fault in rng.sample(cluster.faults(), len(cluster.faults()))]
-        for count, (fault, seconds) in enumerate(plan[1:2] if Ensemble.quick else plan, 1):
+        for count, (fault, seconds) in enumerate(itertools.islice(plan(cluster, history, rng), 1 if Ensemble.quick else MAX_FAULTS), 1):
             print(f"seed {seed}, fault {count}: {fault.__name__} for {seconds:.1f} s", file=sys.stderr)
             fault(seconds)
             history.wait_for_work()
             history.assert_no_overlap()
-            if Ensemble.quick or count >= 3 + len(cluster.faults()) and not history.unmet_goals():
-                break
-            # An abandoned session outlives the fault by up to its timeout.
-            time.sleep(15 if count <= 3 else rng.uniform(0, 15))
 
         for program in programs:
             program.finish()
