@@ -125,9 +125,9 @@ fn a_loading_member_closes_handshakes_and_keeps_four_letter_words() {
         let server = &mut ensemble[0];
         let acl = [Acl::new(31, "x509", "CN=app,O=Example")];
         connect(server.addr(), Some(&files)).unwrap().create_acl("/app", b"", &acl, 0).unwrap();
-        let mut writer = Client::connect(server.addr());
-        (0..16).for_each(|_| _ = writer.create("/large", &vec![7; 1_000_000], SEQUENTIAL).unwrap());
         server.stop();
+        // The slow fsyncs come before the start knows how much it has to load, so only its time makes it long.
+        server.configure(&[("ensemble.hold.clients.ms", "100")]);
         let library = disk_and_clock::compile(server.dir());
         let disk = DiskAndClock::prepare(server, &library);
         disk.delay_syncs(Duration::from_secs(2));
