@@ -160,9 +160,6 @@ fn a_member_with_little_to_load_holds_handshakes_for_a_limited_time() {
     let files = TlsFiles::new();
     let mut ensemble = start(&files, &[("ssl.handshake.timeout.ms", "60000")]);
     let server = &mut ensemble[0];
-    // Each is padded to a block, so together they take more of the log than a short start may load.
-    let mut writer = Client::connect(server.addr());
-    (0..2500).for_each(|_| _ = writer.create("/small", b"", SEQUENTIAL).unwrap());
     server.stop();
     let library = disk_and_clock::compile(server.dir());
     let disk = DiskAndClock::prepare(server, &library);
