@@ -355,3 +355,33 @@ fn a_directory_that_is_removed_under_a_running_log_is_made_again() {
         assert_eq!((record.snapshot, record.bytes, record.frames.len()), (Some(zxid(9)), vec![7; 5000], 3));
     });
 }
+
+#[test]
+fn the_known_size_of_a_recovery_counts_transactions_but_no_padding() {
+    let tmp = tempfile::tempdir().unwrap();
+    let dir = tmp.path().join("data");
+    on_executor(Runtime::Epoll, move || async move {
+        let log_config = LogConfig { segment_bytes: 4 << 20, ..config() };
+        // Each batch takes at least a block of the log.
+        for (first, batches, per_batch, expected) in [(1, 100, 1, 0..50_000), (101, 10, 500, 500_000..1_300_000)] {
+            let (recovery, disk, ..) = recover(&dir, log_config.clone());
+            let mut log = Log::repair_and_start(recovery, &disk, DriverKind::Thread, now()).await.unwrap();
+            let epochs = Epochs { accepted: EPOCH, current: EPOCH, ..Epochs::default() };
+            log.save_epochs(epochs);
+            wait(&mut log, |e| *e == LogEvent::EpochsSaved(epochs)).await;
+            for from in (0..batches).map(|n| first + n * per_batch) {
+                let to = from + per_batch - 1;
+                log.append(frames(from, to));
+                durable(&mut log, to).await;
+                log.set_committed(zxid(to));
+            }
+            log.close(now).await.unwrap();
+
+            let snapshots = SnapshotConfig::default();
+            let progress = Arc::clone(&snapshots.recovery_progress);
+            let mut recovery = Recovery::open(Dirs::one(disk), log_config.clone(), snapshots).unwrap();
+            recovery.replay(&mut Record::default()).unwrap();
+            assert!(expected.contains(&progress.known_bytes()), "{}", progress.known_bytes());
+        }
+    });
+}
