@@ -207,7 +207,7 @@ impl<R: BufRead> LogReader<R> {
     /// Returns true if each transaction in `rest`, the corrupt end of the file, can be identified as one that the
     /// snapshot has. Counting them would not do: zxids jump at a new epoch, and after a snapshot from the leader.
     fn snapshot_covers(&self, rest: &[u8]) -> bool {
-        let mut rest = &rest[..rest.iter().rposition(|byte| *byte != 0).map_or(0, |index| index + 1)];
+        let mut rest = without_padding(rest);
         let mut last = self.last_zxid;
         while rest.len() > PREFIX_LEN {
             let Some((adler, len)) = parse_prefix(rest) else { return false };
@@ -240,7 +240,7 @@ impl<R: BufRead> LogReader<R> {
     fn find_next_intact(&mut self, offset: u64, bytes: &mut Vec<u8>) -> Result<Option<IntactTxn>, FileError> {
         let mut start = offset;
         // Usually only zeros follow, which are dropped. The last few stay, since a checksum begins with zeros.
-        while bytes.iter().all(|byte| *byte == 0) {
+        while without_padding(bytes).is_empty() {
             let chunk = self.input.read_up_to(SCAN_BYTES)?;
             if chunk.is_empty() {
                 return Ok(None);
@@ -252,7 +252,8 @@ impl<R: BufRead> LogReader<R> {
         }
         bytes.extend(self.input.read_up_to(u64::MAX)?);
         let mut attempts = 0;
-        for index in 0..bytes.len().saturating_sub(PREFIX_LEN + TXN_HEADER_LEN) {
+        // A transaction ends with its trailer, so none begins in the padding.
+        for index in 0..without_padding(bytes).len().saturating_sub(PREFIX_LEN + TXN_HEADER_LEN) {
             let Some(zxid) = transaction_at(&bytes[index..], &mut attempts) else { continue };
             let is_after_offset = index > 0 || start > offset;
             if zxid > self.last_zxid && is_after_offset {
@@ -269,6 +270,15 @@ struct IntactTxn {
     zxid: i64,
     /// Bytes read from `offset` on.
     bytes: Vec<u8>,
+}
+
+/// Removes the zeros at the end. ZooKeeper preallocates 64 MiB, and a takeover reads them while clients wait, so they
+/// are compared in blocks.
+fn without_padding(mut bytes: &[u8]) -> &[u8] {
+    while let Some(rest) = bytes.strip_suffix(&[0; 4096]) {
+        bytes = rest;
+    }
+    &bytes[..bytes.iter().rposition(|byte| *byte != 0).map_or(0, |index| index + 1)]
 }
 
 /// Parses the checksum and length of a payload; `None` if they are truncated, or the length is not positive.
