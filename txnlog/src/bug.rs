@@ -36,6 +36,8 @@ pub enum Bug {
     WatermarkTooHigh,
     /// A shortened or emptied segment is taken for the end of the log.
     IncompleteSegmentAccepted,
+    /// The epoch record is saved before the acknowledged writes of the log are synced.
+    EpochsBeforeLog,
 }
 
 /// The injected bug, if any.

@@ -1,8 +1,13 @@
 //! Saves the epoch record of a running server in the background, and retries while the disk is full.
+//!
+//! The record never gets ahead of the log. Its current epoch claims the history with which that epoch began, and
+//! elections trust the claim. A server that had lost the history in a power failure would win with a short log, and undo
+//! writes that all others have fsynced.
 
 use super::reserve::Allocation;
 use super::{Log, LogEvent};
 use crate::background::Job;
+use crate::bug::inject_bug;
 use crate::driver::Completion;
 use crate::epochs::{self, Epochs, SaveError};
 use crate::error::LogFailed;
@@ -17,19 +22,18 @@ const LOG_TARGET: &str = "ringkeeper_txnlog::log";
 pub(super) struct Saving {
     /// The record that is being written.
     current: Option<Epochs>,
-    /// The one to be written after it. Invariant: there is none without a current one.
+    /// The one to be written next.
     next: Option<Epochs>,
-    /// Time of the next attempt at the current record, if the disk was full.
+    /// The log's batches before this number must be on stable storage before `next` is written.
+    log_batch: u64,
+    /// Time of the next attempt, if the disk was full.
     pub(super) retry_at: Option<Instant>,
 }
 
 impl Saving {
     pub(super) fn invariants(&self) {
-        let is_waiting = self.next.is_some() || self.retry_at.is_some();
-        assert!(
-            self.current.is_some() || !is_waiting,
-            "{self:?}: a queued record or a retry requires a current record"
-        );
+        let is_between_attempts = self.current.is_none() && self.next.is_some();
+        assert!(self.retry_at.is_none() || is_between_attempts, "{self:?}: only a waiting record is retried");
     }
 
     /// Returns the record requested last, if it is not durable yet.
@@ -38,7 +42,7 @@ impl Saving {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.current.is_none()
+        self.newest().is_none()
     }
 
     /// Discards a record that did not fit on the disk. That is safe, because its epochs were never acknowledged.
@@ -50,21 +54,25 @@ impl Saving {
 }
 
 impl Log {
-    /// Replaces the epoch record; [`LogEvent::EpochsSaved`] follows when it is durable. Of several that are asked for
-    /// in a row, some may be skipped in favour of later ones. On a full disk, the write is retried until it succeeds or
-    /// the log is closed. Panics if the record is not a valid successor of the last one, for example if an epoch
-    /// decreases.
+    /// Replaces the epoch record, once all transactions that are [durable](Self::durable) now are on stable storage.
+    /// [`LogEvent::EpochsSaved`] follows when it is durable. Of several that are asked for in a row, some may be
+    /// skipped in favour of later ones. On a full disk, the write is retried until it succeeds or the log is closed.
+    /// Panics if the record is not a valid successor of the last one, for example if an epoch decreases.
     pub fn save_epochs(&mut self, epochs: Epochs) {
         epochs::assert_follows(&epochs, &self.saving.newest().unwrap_or(self.epochs));
-        if self.saving.is_idle() {
-            self.start_saving(epochs);
-        } else {
-            self.saving.next = Some(epochs);
-        }
+        self.saving.next = Some(epochs);
+        inject_bug!(self.log_config.bug, EpochsBeforeLog => return self.start_saving());
+        self.saving.log_batch = self.writer.request_sync();
+        self.has_work |= self.writer.durable_before() < self.saving.log_batch;
+        self.start_saving();
     }
 
-    pub(super) fn start_saving(&mut self, epochs: Epochs) {
-        self.saving.current = Some(epochs);
+    /// Starts to write the next record, unless it must wait.
+    fn start_saving(&mut self) {
+        let Saving { current, next, log_batch, retry_at } = &mut self.saving;
+        let may_start = current.is_none() && retry_at.is_none() && *log_batch <= self.writer.durable_before();
+        let Some(epochs) = next.take_if(|_| may_start) else { return };
+        *current = Some(epochs);
         let (disk, bug) = (Arc::clone(&self.dirs.data), self.log_config.bug);
         let job = Job::once("epochs", Arc::clone(&self.completions), move || {
             let result = epochs::try_save(&*disk, epochs, bug);
@@ -89,9 +97,7 @@ impl Log {
                 self.epochs = epochs;
                 self.saving.current = None;
                 events.push(LogEvent::EpochsSaved(epochs));
-                if let Some(next) = self.saving.next.take() {
-                    self.start_saving(next);
-                }
+                self.start_saving();
             }
             Err(SaveError::NoSpace(reason)) => {
                 tracing::error!(
@@ -101,6 +107,8 @@ impl Log {
                      available"
                 );
                 self.reserve.on_no_space(Allocation::EpochRecord);
+                self.saving.next = self.saving.newest();
+                self.saving.current = None;
                 self.saving.retry_at = Some(now.plus(self.log_config.retry_after));
             }
             Err(SaveError::Failed(error)) => {
@@ -112,13 +120,9 @@ impl Log {
         }
     }
 
-    /// Saves the newest record again when the pause after a full disk is over.
-    pub(super) fn retry_epochs(&mut self, now: Instant) {
-        if self.saving.retry_at.take_if(|at| *at <= now).is_some()
-            && let Some(newest) = self.saving.newest()
-        {
-            self.saving.next = None;
-            self.start_saving(newest);
-        }
+    /// Saves a record that has waited for the log's sync, or for the end of the pause after a full disk.
+    pub(super) fn advance_epochs(&mut self, now: Instant) {
+        self.saving.retry_at.take_if(|at| *at <= now);
+        self.start_saving();
     }
 }

@@ -66,7 +66,7 @@ impl Log {
             }
         };
         if !found.has_epoch_record && self.saving.is_idle() {
-            self.start_saving(self.epochs);
+            self.save_epochs(self.epochs);
         }
         // The log itself may have deleted obsolete files since the listing was started.
         let still_needed: BTreeSet<u64> = self.writer.segments.files().collect();

@@ -328,7 +328,7 @@ impl Log {
         while let Some(completion) = self.completions.pop() {
             self.on_completion(now, completion, events);
         }
-        self.retry_epochs(now);
+        self.advance_epochs(now);
         self.advance_snapshot(events);
         self.submit();
         if self.poll_reserve(now, events) {

@@ -182,7 +182,8 @@ impl Log {
             Origin::Local => self.writer.stable() >= zxid,
             Origin::Installed => snapshot.task.is_some(),
         };
-        if !is_log_synced {
+        // An installed snapshot has frozen the log, which requests its sync.
+        if !is_log_synced && self.writer.durable() >= zxid {
             self.writer.request_sync();
         }
         let Some(task) = &mut snapshot.task else { return };

@@ -145,8 +145,8 @@ pub struct LogWriter {
     released: Zxid,
     /// Kind of the last batch.
     kind: BatchKind,
-    /// A sync was requested, whatever the durability policy.
-    sync_wanted: bool,
+    /// A sync of all batches before this number was requested, whatever the durability policy.
+    sync_wanted_before: u64,
     /// See [`LogWriter::freeze`].
     frozen: bool,
     /// See [`LogWriter::finish`].
@@ -203,7 +203,7 @@ impl LogWriter {
         assert!(released <= written, "released through {released}, but written only through {written}");
         let all_written: bool = written == appended;
         assert_eq!(self.queue.is_empty(), all_written, "appended through {appended}, written through {written}");
-        let oldest: u64 = self.in_flight.front().map_or(self.next_batch, |write| write.sequence);
+        let oldest: u64 = self.acknowledged_before();
         assert!(self.synced_before <= oldest, "batch {oldest} is in flight, and not on stable storage");
         let hit_full_disk: bool = self.in_flight.iter().any(|write| write.hit_full_disk);
         assert!(

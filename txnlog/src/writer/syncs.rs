@@ -6,9 +6,17 @@ use ringkeeper_protocol::ids::Instant;
 use std::time::Duration;
 
 impl LogWriter {
-    /// Asks for everything written so far to be made durable, also under a policy that does not sync by itself.
-    pub fn request_sync(&mut self) {
-        self.sync_wanted = true;
+    /// Asks for all acknowledged writes to be made durable, also under a policy that does not sync by itself. Returns
+    /// the value that [`durable_before`](Self::durable_before) then reaches.
+    pub fn request_sync(&mut self) -> u64 {
+        let before = self.acknowledged_before();
+        self.sync_wanted_before = self.sync_wanted_before.max(before);
+        before
+    }
+
+    /// Every batch before this number is acknowledged. A sync that starts now covers exactly these.
+    pub(super) fn acknowledged_before(&self) -> u64 {
+        self.in_flight.front().map_or(self.next_batch, |write| write.sequence)
     }
 
     pub(super) fn sync_due_at(&self) -> Option<Instant> {
@@ -21,20 +29,16 @@ impl LogWriter {
     }
 
     pub(super) fn poll_sync(&mut self) -> Option<LogOp> {
-        if self.syncing.is_some() || self.synced_before == self.next_batch {
-            // A request stays pending only while unsynced batches remain.
-            self.sync_wanted &= self.synced_before != self.next_batch;
+        let covers = self.acknowledged_before();
+        if self.syncing.is_some() || covers <= self.synced_before {
             return None;
         }
-        // A sync covers the writes that have ended; the ones in progress belong to the next. This bound is exclusive.
-        let covers = self.in_flight.front().map_or(self.next_batch, |write| write.sequence);
-        let due = self.sync_due_at().is_some_and(|at| self.now >= at);
-        let wanted = (self.sync_wanted || self.finishing) && self.in_flight.is_empty();
-        if !(due || wanted || self.must_sync_to_rotate()) || covers <= self.synced_before {
+        let is_due = self.sync_due_at().is_some_and(|at| self.now >= at);
+        let is_wanted = self.synced_before < self.sync_wanted_before && self.sync_wanted_before <= covers;
+        let is_last = self.finishing && self.in_flight.is_empty();
+        if !(is_due || is_wanted || is_last || self.must_sync_to_rotate()) {
             return None;
         }
-        // A request stays pending if writes are in flight, because this sync does not cover them.
-        self.sync_wanted &= !wanted;
         let id = self.take_id();
         self.syncing =
             Some(Syncing { id, covers, through: self.durable, started_at: self.now, stalled: Duration::ZERO });

@@ -34,7 +34,7 @@ impl LogWriter {
     /// truncation of written transactions.
     pub fn freeze(&mut self) {
         self.frozen = true;
-        self.sync_wanted = true;
+        self.sync_wanted_before = self.next_batch;
     }
 
     /// Ends [`freeze`](Self::freeze).

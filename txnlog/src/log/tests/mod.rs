@@ -1,6 +1,7 @@
 //! The log of a server on a simulated disk, with every step in the test's hand.
 
 mod committed;
+mod deferred_fsync;
 mod full_disk;
 mod incomplete;
 mod reserve;

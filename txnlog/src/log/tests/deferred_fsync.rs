@@ -1,0 +1,76 @@
+//! Tests: the durability modes that acknowledge a write before its fsync.
+
+use super::*;
+use crate::config::Durability;
+
+const INTERVAL: Durability = Durability::Interval(Duration::from_millis(10));
+const MODES: [Durability; 2] = [INTERVAL, Durability::Os];
+
+fn deferring(durability: Durability) -> LogConfig {
+    LogConfig { durability, ..config(8 << 20) }
+}
+
+fn epoch(number: u32) -> Epochs {
+    Epochs { accepted: Epoch(number), current: Epoch(number), ..Epochs::default() }
+}
+
+impl Bench {
+    /// Carries out the requests and jobs that the disk is ready for.
+    fn settle_only(&mut self, now: Instant, is_ready: impl Fn(&Waiting) -> bool) {
+        self.poll_at(now);
+        while let Some(index) = self.device.waiting().iter().position(&is_ready) {
+            self.device.step(index);
+            self.poll_at(now);
+        }
+    }
+
+    /// Appends a transaction while the disk completes no fsync of the log. Returns true if it is acknowledged.
+    fn append_without_fsync(&mut self, now: Instant) -> bool {
+        let prev = self.log.writer().appended().0;
+        self.poll_at(now);
+        self.log.append(Arc::new(batch(prev, &[100])));
+        self.settle_only(now, |waiting| !matches!(waiting, Waiting::Sync { .. }));
+        self.log.durable() > Zxid(prev)
+    }
+}
+
+#[test]
+fn the_epoch_record_waits_for_the_fsync_of_acknowledged_writes() {
+    for durability in MODES {
+        let config = deferring(durability);
+        let mut bench = Bench::new(&config, 1);
+        bench.append(1, 5, 100);
+        bench.log.save_epochs(epoch(1));
+        assert!(bench.append_without_fsync(Instant(1)));
+        assert_eq!(bench.log.epochs, Epochs::default(), "{durability:?}");
+        bench.settle();
+        let (bench, count) = bench.restart(&config, 1);
+        assert_eq!(bench.log.epochs, epoch(1));
+        assert!(count.frames >= 5, "{durability:?}: {} transactions", count.frames);
+    }
+}
+
+#[test]
+fn a_later_epoch_record_waits_for_its_own_history() {
+    let config = deferring(Durability::Os);
+    let mut bench = Bench::new(&config, 1);
+    bench.log.save_epochs(epoch(1));
+    bench.log.append(Arc::new(batch(0, &[100])));
+    bench.settle_only(Instant(1), |waiting| matches!(waiting, Waiting::Write { .. }));
+    bench.log.save_epochs(epoch(2));
+    assert!(bench.append_without_fsync(Instant(1)));
+    assert_eq!(bench.log.epochs, epoch(1));
+    bench.settle();
+    assert_eq!(bench.log.epochs, epoch(2));
+}
+
+#[test]
+fn writes_in_flight_do_not_delay_the_fsync_for_an_epoch_record() {
+    let mut bench = Bench::new(&deferring(Durability::Os), 1);
+    bench.append(1, 5, 100);
+    bench.log.append(Arc::new(batch(5, &[100])));
+    bench.poll();
+    bench.log.save_epochs(epoch(1));
+    bench.settle_only(Instant(1), |waiting| !matches!(waiting, Waiting::Write { .. }));
+    assert_eq!((bench.log.epochs, bench.log.durable()), (epoch(1), Zxid(5)));
+}
