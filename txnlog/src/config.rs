@@ -28,17 +28,26 @@ pub enum Durability {
     /// When the device has confirmed that it is on stable storage. Survives power loss.
     #[default]
     Always,
-    /// When it has been handed to the device (or, where the file system does not support direct I/O, to the kernel); a
-    /// sync starts at most this long after the write, or when the previous sync has completed. **Power loss can take
-    /// acknowledged transactions of about the last interval**; a crash of the process takes none.
+    /// When it is in the page cache; a sync starts at most this long after the write, or when the previous sync has
+    /// completed. **Power loss or a crash of the kernel can take acknowledged transactions of about the last
+    /// interval**; a crash of the process takes none.
     Interval(Duration),
-    /// When it has been handed to the device or the kernel; the log syncs only for a change of segment, a truncation, a
-    /// snapshot or a shutdown. **Power loss or a crash of the kernel can take any number of acknowledged transactions
-    /// of the current segment**; a crash of the process takes none.
+    /// When it is in the page cache; the log syncs only after each 2 MiB, and for a change of segment, a truncation, an
+    /// epoch record, a snapshot or a shutdown. **Power loss or a crash of the kernel can take any number of
+    /// acknowledged transactions of the current segment**; a crash of the process takes none.
     Os,
 }
 
-/// Driver that carries out the log's writes.
+impl Durability {
+    /// Returns true if writes are acknowledged before their sync. They then go to the page cache: on a network volume
+    /// it is the direct write that is slow, not the sync.
+    pub fn defers_fsync(self) -> bool {
+        self != Durability::Always
+    }
+}
+
+/// Driver that carries out the log's writes. None uses `O_DIRECT` if the durability [defers the
+/// fsync](Durability::defers_fsync).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum DriverKind {
     /// `UringDsync`; `Thread` where the kernel denies io_uring, or the file system has no direct I/O.

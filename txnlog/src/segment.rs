@@ -51,13 +51,14 @@ fn quarantine(disk: &dyn Disk, op: &PrepareOp) {
 }
 
 /// Recreates a segment whose file was removed before its first batch.
-pub(crate) fn recreate(disk: &dyn Disk, op: &WriteOp, bug: InjectedBug) -> io::Result<Arc<dyn DiskFile>> {
+pub(crate) fn recreate(disk: &dyn Disk, op: &WriteOp, bug: InjectedBug) -> io::Result<()> {
     tracing::error!(
         file = disk.describe(&segment_name(op.segment)),
         "this transaction log file was deleted: creating it again"
     );
     let (segment, generation, len) = (op.segment, op.batch.header.generation, op.segment_len);
-    create(disk, &PrepareOp { segment, generation, len, reuse: None, filled: false, urgent: true }, bug, &mut |_| {})
+    let prepare = PrepareOp { segment, generation, len, reuse: None, filled: false, urgent: true };
+    create(disk, &prepare, bug, &mut |_| {}).map(drop)
 }
 
 /// Like [`prepare`], at once and for a caller that cannot continue without the segment.

@@ -18,7 +18,8 @@ pub const PROBE: &str = "probe";
 
 /// A directory of a mounted file system. Files are opened with `O_DIRECT` where that is supported: recovery then
 /// reads what the device holds, not what the page cache remembers of a write that failed, and background writing
-/// pushes nothing out of the cache.
+/// pushes nothing out of the cache. The exception is a segment whose writes are acknowledged before their sync. Direct
+/// reads see those writes too, because the kernel first writes back the pages that they cover.
 pub struct FsDisk {
     dir: PathBuf,
     /// Files are opened with `O_DIRECT`.
@@ -66,8 +67,12 @@ impl FsDisk {
     }
 
     /// Opens a file for a driver that does its own I/O.
-    pub(crate) fn open_file(&self, name: &str) -> io::Result<File> {
-        self.options().open(self.dir.join(name))
+    pub(crate) fn open_file(&self, name: &str, is_buffered: bool) -> io::Result<File> {
+        let mut options = self.options();
+        if is_buffered {
+            options.custom_flags(0);
+        }
+        options.open(self.dir.join(name))
     }
 
     fn options(&self) -> OpenOptions {
@@ -171,6 +176,10 @@ impl Disk for FsDisk {
             drop_cache(&file);
         }
         Ok(Arc::new(FsFile::new(file, self.direct)))
+    }
+
+    fn open_buffered(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
+        Ok(Arc::new(FsFile::new(self.open_file(name, true)?, false)))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

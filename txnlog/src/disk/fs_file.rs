@@ -1,6 +1,6 @@
 //! The [`DiskFile`] implementation for a real file.
 
-use super::DiskFile;
+use super::{DiskFile, is_full};
 use crate::format::{BLOCK, zeros};
 use rustix::fs::{Advice, fadvise};
 use std::fs::File;
@@ -83,12 +83,15 @@ impl DiskFile for FsFile {
 
     fn write_at(&self, offset: u64, buf: &[u8]) -> io::Result<()> {
         assert!(offset.is_multiple_of(BLOCK as u64) && buf.len().is_multiple_of(BLOCK), "writes are whole blocks");
-        if self.must_copy(buf) {
+        let result = if self.must_copy(buf) {
             let mut aligned = zeros(buf.len());
             aligned.copy_from_slice(buf);
-            return self.latch_failure(self.file.write_all_at(&aligned, offset));
-        }
-        self.latch_failure(self.file.write_all_at(buf, offset))
+            self.file.write_all_at(&aligned, offset)
+        } else {
+            self.file.write_all_at(buf, offset)
+        };
+        // A full disk leaves earlier writes intact, and must not fail a sync of them that runs on another thread.
+        if result.as_ref().is_err_and(is_full) { result } else { self.latch_failure(result) }
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -110,6 +113,10 @@ impl DiskFile for FsFile {
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
+    }
+
+    fn drop_cache(&self) {
+        drop_cache(&self.file);
     }
 }
 
@@ -143,7 +150,7 @@ fn read_fully(
 }
 
 /// Asks the kernel to forget the clean pages of a file. This is only advice, so a failure is ignored.
-pub(super) fn drop_cache(file: &File) {
+pub(crate) fn drop_cache(file: &File) {
     let _ = fadvise(file, 0, None, Advice::DontNeed);
 }
 

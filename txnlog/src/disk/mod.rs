@@ -11,6 +11,7 @@ mod view;
 mod window;
 
 pub use fs::{FsDisk, PROBE, space_of};
+pub(crate) use fs_file::drop_cache;
 pub use lock::LOCK;
 pub use view::ViewDisk;
 pub(crate) use window::Window;
@@ -56,6 +57,10 @@ pub trait Disk: Send + Sync {
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
     /// Opens an existing file for reading and writing.
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
+    /// Like [`Disk::open`], but a write completes when it is in the page cache.
+    fn open_buffered(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
+        self.open(name)
+    }
     /// Renames a file, and replaces any file that has the new name.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     fn remove(&self, name: &str) -> io::Result<()>;
@@ -86,6 +91,8 @@ pub trait DiskFile: Send + Sync {
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
+    /// Removes the synced contents from the page cache.
+    fn drop_cache(&self) {}
 }
 
 /// Returns true if an error means that there is no space: the disk is full, or a quota or the limit on the size of

@@ -89,7 +89,7 @@ impl Disk for ViewDisk {
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         let stored_name = if self.includes_damaged { self.files()?.remove(name).map(|entry| entry.name) } else { None };
         let path = self.dir.join(stored_name.as_deref().unwrap_or(name));
-        // The server's writes bypass the page cache, so reads do too if the file system supports that.
+        // Like the server's own reads, these bypass the page cache if the file system supports that.
         let direct = OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(&path);
         let is_direct = direct.is_ok();
         // An error that has nothing to do with direct I/O recurs here, and is returned.

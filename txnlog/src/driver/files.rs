@@ -2,6 +2,7 @@
 
 use super::write_buffer::WriteBuffer;
 use crate::bug::{InjectedBug, inject_bug};
+use crate::config::LogConfig;
 use crate::disk::{Disk, DiskFile};
 use crate::format::segment_name;
 use crate::fsync::sync_file;
@@ -16,17 +17,21 @@ pub(super) struct Files {
     disk: Arc<dyn Disk>,
     /// Open files by segment number.
     open_files: BTreeMap<u64, Arc<dyn DiskFile>>,
+    /// Writes go to the page cache.
+    is_buffered: bool,
     buf: WriteBuffer,
     bug: InjectedBug,
 }
 
 impl Files {
     pub(super) fn new(disk: Arc<dyn Disk>, bug: InjectedBug) -> Files {
-        Files { disk, open_files: BTreeMap::new(), buf: WriteBuffer::default(), bug }
+        Files { disk, open_files: BTreeMap::new(), is_buffered: false, buf: WriteBuffer::default(), bug }
     }
 
-    pub(super) fn with_huge_page(self) -> Files {
-        Files { buf: WriteBuffer::on_huge_page(), ..self }
+    /// Returns an instance for the thread that writes the batches.
+    pub(super) fn for_appends(disk: Arc<dyn Disk>, config: &LogConfig) -> Files {
+        let is_buffered = config.durability.defers_fsync();
+        Files { is_buffered, buf: WriteBuffer::on_huge_page(), ..Files::new(disk, config.bug) }
     }
 
     /// Executes a request. While a segment is zero-filled, `pace` gets the size of each write, and may sleep.
@@ -48,11 +53,12 @@ impl Files {
         }
     }
 
-    fn get_or_open(&mut self, segment: u64) -> io::Result<Arc<dyn DiskFile>> {
+    pub(super) fn get_or_open(&mut self, segment: u64) -> io::Result<Arc<dyn DiskFile>> {
         if let Some(file) = self.open_files.get(&segment) {
             return Ok(Arc::clone(file));
         }
-        let file = self.disk.open(&segment_name(segment))?;
+        let name = segment_name(segment);
+        let file = if self.is_buffered { self.disk.open_buffered(&name) } else { self.disk.open(&name) }?;
         self.open_files.insert(segment, Arc::clone(&file));
         Ok(file)
     }
@@ -61,17 +67,20 @@ impl Files {
     pub(super) fn write(&mut self, op: &WriteOp) -> io::Result<()> {
         let file = match self.get_or_open(op.segment) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && op.is_first() => {
-                let file = segment::recreate(&*self.disk, op, self.bug)?;
-                self.open_files.insert(op.segment, Arc::clone(&file));
-                file
+                segment::recreate(&*self.disk, op, self.bug)?;
+                self.get_or_open(op.segment)?
             }
             opened => opened?,
         };
-        // The writer never returns to an earlier segment, so those files can be closed.
-        self.open_files.retain(|&segment, _| segment >= op.segment);
+        self.take_finished(op.segment);
         let bytes = self.buf.bytes(op.batch.padded_len());
         op.batch.fill(bytes);
         file.write_at(op.offset, bytes)
+    }
+
+    /// Removes an open file that precedes the current segment. The writer never returns to it, so there is at most one.
+    pub(super) fn take_finished(&mut self, current: u64) -> Option<Arc<dyn DiskFile>> {
+        self.open_files.first_entry().filter(|entry| *entry.key() < current).map(|entry| entry.remove())
     }
 
     pub(super) fn sync(&mut self, segment: u64) -> io::Result<()> {
@@ -80,8 +89,8 @@ impl Files {
         result
     }
 
-    /// Returns the completion of a write. If the disk was full, the file is closed: a handle stays failed after an
-    /// error, so the retry needs a new one. Data that was synced earlier is unaffected.
+    /// Returns the completion of a write. If the disk was full, the file is closed: a handle stays failed after a
+    /// failed sync, so the retry needs a new one. Data that was synced earlier is unaffected.
     pub(super) fn finish_write(&mut self, op: &WriteOp, result: io::Result<()>) -> Done {
         let result = result.map_err(WriteError::from);
         if result == Err(WriteError::NoSpace) {

@@ -2,7 +2,7 @@
 //! for a stalled file system. Only the driver's start and drop do so on the executor.
 
 use crate::bug::InjectedBug;
-use crate::disk::FsDisk;
+use crate::disk::{FsDisk, drop_cache};
 use crate::format::segment_name;
 use crate::segment;
 use crate::writer::{Done, WriteError, WriteOp};
@@ -15,13 +15,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The open segment files by sequence number.
 pub(super) struct OpenSegments {
     disk: Arc<FsDisk>,
+    /// Writes go to the page cache.
+    is_buffered: bool,
     /// Never locked during a system call.
     files: Mutex<BTreeMap<u64, Arc<File>>>,
 }
 
 impl OpenSegments {
-    pub(super) fn new(disk: Arc<FsDisk>) -> Arc<OpenSegments> {
-        Arc::new(OpenSegments { disk, files: Mutex::default() })
+    pub(super) fn new(disk: Arc<FsDisk>, is_buffered: bool) -> Arc<OpenSegments> {
+        Arc::new(OpenSegments { disk, is_buffered, files: Mutex::default() })
     }
 
     fn files(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<File>>> {
@@ -33,7 +35,7 @@ impl OpenSegments {
     }
 
     pub(super) fn open(&self, segment: u64) -> io::Result<()> {
-        let file = Arc::new(self.disk.open_file(&segment_name(segment))?);
+        let file = Arc::new(self.disk.open_file(&segment_name(segment), self.is_buffered)?);
         // The binding closes a replaced file only after the lock is released.
         let _replaced = self.files().insert(segment, file);
         Ok(())
@@ -57,7 +59,10 @@ impl OpenSegments {
     }
 
     pub(super) fn close_before(&self, segment: u64) {
-        // The binding closes the files only after the lock is released.
-        let _finished: Vec<_> = self.files().extract_if(..segment, |_, _| true).collect();
+        // The files are used and closed only after the lock is released.
+        let finished: Vec<_> = self.files().extract_if(..segment, |_, _| true).collect();
+        if self.is_buffered {
+            finished.iter().for_each(|(_, file)| drop_cache(file));
+        }
     }
 }

@@ -9,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 
-/// Before the first write to a segment, closes the earlier segments and makes sure that its file still exists.
+/// Before the first write to a segment, makes sure that its file still exists. Then closes the earlier segments.
 pub(super) struct SegmentSwitch {
     thread: Worker<WriteOp>,
     results: Receiver<(WriteOp, io::Result<()>)>,
@@ -23,11 +23,12 @@ impl SegmentSwitch {
     ) -> io::Result<Self> {
         let (sender, results) = channel();
         let thread = Worker::start("log-switch", move |first_write: WriteOp| {
-            segments.close_before(first_write.segment);
+            let segment = first_write.segment;
             let result = segments.recreate_if_deleted(&first_write, bug);
             // The send cannot fail: `thread` is dropped, and so joined, before `results`.
             let _ = sender.send((first_write, result));
             completions.notify();
+            segments.close_before(segment);
         })?;
         Ok(SegmentSwitch { thread, results })
     }

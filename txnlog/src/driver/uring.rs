@@ -1,14 +1,14 @@
-//! The io_uring driver, which uses direct I/O. It has its own ring, and an eventfd signals completions to the executor.
+//! The io_uring driver. It has its own ring, and an eventfd signals completions to the executor.
 //!
 //! With synchronous writes a commit is one operation; without, a write and then a fdatasync, which the kernel hands to
-//! a worker thread.
+//! a worker thread. Writes use direct I/O, unless the durability defers their sync.
 
 use super::open_segments::OpenSegments;
 use super::preparer::Preparer;
 use super::ring::Ring;
 use super::segment_switch::SegmentSwitch;
 use super::{Completion, Completions, LogDevice};
-use crate::config::{DriverKind, Durability, LogConfig};
+use crate::config::{DriverKind, LogConfig};
 use crate::disk::FsDisk;
 use crate::error::{IoContext, OpenError};
 use crate::format::segment_name;
@@ -64,7 +64,7 @@ impl UringDevice {
         }
         let (ring, reaper) =
             Ring::start(config.sync_delay, Arc::clone(&completions)).context(|| "creating an io_uring".into())?;
-        let segments = OpenSegments::new(Arc::clone(&disk));
+        let segments = OpenSegments::new(Arc::clone(&disk), config.durability.defers_fsync());
         segments
             .open(last_segment)
             .context(|| format!("opening {}", disk.path().join(segment_name(last_segment)).display()))?;
@@ -72,7 +72,7 @@ impl UringDevice {
         let opener = Arc::clone(&segments);
         let open = move |done| opener.open_prepared(done);
         let preparer = Preparer::start(Arc::clone(&disk) as Arc<_>, config, Arc::clone(&completions), open);
-        let wants_dsync = kind != DriverKind::UringFdatasync && config.durability == Durability::Always;
+        let wants_dsync = kind != DriverKind::UringFdatasync && !config.durability.defers_fsync();
         if wants_dsync && !disk.synchronous_writes() {
             tracing::info!(
                 log = %disk.path().display(),

@@ -54,6 +54,8 @@ impl LogWriter {
             if write.synced {
                 self.synced_before = write.sequence + 1;
                 self.stable = self.durable;
+            } else {
+                self.unsynced_bytes += write.op.batch.padded_len();
             }
         }
         if !self.in_flight.iter().any(|write| write.hit_full_disk) {

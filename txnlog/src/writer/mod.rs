@@ -122,6 +122,8 @@ pub struct LogWriter {
     synced_before: u64,
     /// No batch that still needs a sync was acknowledged before this time.
     unsynced_since: Instant,
+    /// Bytes of the batches that were acknowledged without a sync since the last sync began.
+    unsynced_bytes: usize,
     /// Last transaction appended.
     ///
     /// Invariant: `stable <= durable <= written <= appended`. They fall only when the log is truncated or restarted.

@@ -5,6 +5,10 @@ use crate::config::Durability;
 use ringkeeper_protocol::ids::Instant;
 use std::time::Duration;
 
+/// A sync starts after this many bytes under every policy, so that a new segment, a snapshot or an epoch record never
+/// waits for a large flush. Starting the kernel's writeback would not do: it leaves the data in the device's cache.
+const EARLY_SYNC_BYTES: usize = 2 << 20;
+
 impl LogWriter {
     /// Asks for all acknowledged writes to be made durable, also under a policy that does not sync by itself. Returns
     /// the value that [`durable_before`](Self::durable_before) then reaches.
@@ -33,12 +37,13 @@ impl LogWriter {
         if self.syncing.is_some() || covers <= self.synced_before {
             return None;
         }
-        let is_due = self.sync_due_at().is_some_and(|at| self.now >= at);
+        let is_due = self.unsynced_bytes >= EARLY_SYNC_BYTES || self.sync_due_at().is_some_and(|at| self.now >= at);
         let is_wanted = self.synced_before < self.sync_wanted_before && self.sync_wanted_before <= covers;
         let is_last = self.finishing && self.in_flight.is_empty();
         if !(is_due || is_wanted || is_last || self.must_sync_to_rotate()) {
             return None;
         }
+        self.unsynced_bytes = 0;
         let id = self.take_id();
         self.syncing =
             Some(Syncing { id, covers, through: self.durable, started_at: self.now, stalled: Duration::ZERO });

@@ -40,7 +40,6 @@ use ringkeeper_net::{ConnectionLimiter, raise_fd_limit};
 use ringkeeper_offline::Directories;
 use ringkeeper_status::four_letter::Environment;
 use ringkeeper_status::version;
-use ringkeeper_txnlog::config::Durability;
 use security::{Reloaders, Security};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -83,7 +82,7 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     let context = Arc::new(open_context(&config, live, &ports, &security, &features)?);
     let executors = Executors::new(u8::try_from(config.executors.client_cores).unwrap_or(u8::MAX));
     features.start(&config, client_ports, &security, &context, &executors)?;
-    let defers_fsync = config.log.durability != Durability::Always;
+    let defers_fsync = config.log.durability.defers_fsync();
     let heartbeat = lock_file::start(Arc::clone(&context), executors.clone(), defers_fsync)
         .map_err(failed("the lock file thread"))?;
 

@@ -74,3 +74,17 @@ fn writes_in_flight_do_not_delay_the_fsync_for_an_epoch_record() {
     bench.settle_only(Instant(1), |waiting| !matches!(waiting, Waiting::Write { .. }));
     assert_eq!((bench.log.epochs, bench.log.durable()), (epoch(1), Zxid(5)));
 }
+
+#[test]
+fn a_sync_starts_after_2_mib_and_writes_do_not_wait_for_it() {
+    for durability in [Durability::Interval(Duration::from_secs(60)), Durability::Os] {
+        let mut bench = Bench::new(&deferring(durability), 1);
+        let blocks = (2 << 20) / BLOCK as u64;
+        for zxid in 1..2 * blocks {
+            assert!(bench.append_without_fsync(Instant(1)));
+            assert_eq!(bench.device.waiting().len(), usize::from(zxid >= blocks), "{durability:?}: {zxid}");
+        }
+        bench.settle();
+        assert_eq!(bench.log.writer().stable(), Zxid(blocks));
+    }
+}
