@@ -29,8 +29,8 @@ pub enum Durability {
     #[default]
     Always,
     /// When it is in the page cache; a sync starts at most this long after the write, or when the previous sync has
-    /// completed. **Power loss or a crash of the kernel can take acknowledged transactions of about the last
-    /// interval**; a crash of the process takes none.
+    /// completed. Writes wait if it has not completed 1 s later. **Power loss or a crash of the kernel can take
+    /// acknowledged transactions of the last interval and up to 1 s more**; a crash of the process takes none.
     Interval(Duration),
     /// When it is in the page cache; the log syncs only after each 2 MiB, and for a change of segment, a truncation, an
     /// epoch record, a snapshot or a shutdown. **Power loss or a crash of the kernel can take any number of

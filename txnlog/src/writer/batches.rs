@@ -16,7 +16,7 @@ impl LogWriter {
         }
         let may_start = self.in_flight.is_empty() || self.overlap_due_at().is_some_and(|at| self.now >= at);
         // Nothing may follow a truncation or restart marker until that is on stable storage.
-        if !may_start || self.frozen || self.last_mark_batch >= self.synced_before {
+        if !may_start || self.frozen || self.last_mark_batch >= self.synced_before || self.is_sync_overdue() {
             return None;
         }
         if self.mark.is_some() {

@@ -8,6 +8,8 @@ use std::time::Duration;
 /// A sync starts after this many bytes under every policy, so that a new segment, a snapshot or an epoch record never
 /// waits for a large flush. Starting the kernel's writeback would not do: it leaves the data in the device's cache.
 const EARLY_SYNC_BYTES: usize = 2 << 20;
+/// Time by which a write may be unsynced beyond the fsync interval before no more are acknowledged.
+const MAX_SYNC_DELAY: Duration = Duration::from_secs(1);
 
 impl LogWriter {
     /// Asks for all acknowledged writes to be made durable, also under a policy that does not sync by itself. Returns
@@ -30,6 +32,13 @@ impl LogWriter {
             }
             _ => None,
         }
+    }
+
+    /// Returns true if new writes must wait for a sync. The page cache takes them even while the disk hangs, and a power
+    /// failure would lose far more than the interval.
+    pub(super) fn is_sync_overdue(&self) -> bool {
+        let Durability::Interval(interval) = self.config.durability else { return false };
+        self.synced_before < self.next_batch && self.now.since(self.unsynced_since) >= interval + MAX_SYNC_DELAY
     }
 
     pub(super) fn poll_sync(&mut self) -> Option<LogOp> {

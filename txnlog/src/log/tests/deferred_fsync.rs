@@ -88,3 +88,18 @@ fn a_sync_starts_after_2_mib_and_writes_do_not_wait_for_it() {
         assert_eq!(bench.log.writer().stable(), Zxid(blocks));
     }
 }
+
+#[test]
+fn a_hanging_fsync_stops_acknowledgements_after_the_interval_and_a_second() {
+    let ms = |ms: u64| Instant(1).plus(Duration::from_millis(ms));
+    for (durability, is_bounded) in [(INTERVAL, true), (Durability::Os, false)] {
+        let mut bench = Bench::new(&deferring(durability), 1);
+        // An idle log has no overdue sync.
+        for at in [5_000, 5_010, 6_009] {
+            assert!(bench.append_without_fsync(ms(at)), "{durability:?} after {at} ms");
+        }
+        assert_eq!(bench.append_without_fsync(ms(6_010)), !is_bounded, "{durability:?}");
+        bench.settle_at(ms(60_000));
+        assert_eq!(bench.log.durable(), Zxid(4), "{durability:?}");
+    }
+}
