@@ -48,6 +48,8 @@ enum Command {
     Damage(Damage),
     /// Copy, restore, wipe and move servers, and edit their files, as operators do
     Operators(Operators),
+    /// Crash servers and cut their power in each `log.durability`: nothing that a quorum has fsynced may be lost
+    Durability(Operators),
     /// Model-check the consensus protocol: explore every execution of a small ensemble
     Exhaustive(Exhaustive),
     /// Print docs/internals/server-protocol.md: the messages between servers, with example traces
@@ -64,7 +66,10 @@ pub(crate) fn main() -> ExitCode {
         Command::Bugs(bugs) => bugs.run(),
         Command::Scenarios(scenarios) => scenarios.run(),
         Command::Damage(damage) => damage.run(),
-        Command::Operators(operators) => operators.run(),
+        Command::Operators(seeds) => seeds.run("operators", operator::Plan::of, operator::never_done),
+        Command::Durability(seeds) => {
+            seeds.run("durability", operator::Plan::for_durability, operator::missing_durability_events)
+        }
         Command::Exhaustive(exhaustive) => exhaustive.run(),
         Command::Protocol => {
             print!("{}", protocol::page());
@@ -223,23 +228,23 @@ struct Operators {
 }
 
 impl Operators {
-    fn run(&self) -> bool {
+    fn run(&self, name: &str, plan: fn(u64) -> operator::Plan, missing: fn(&Seen) -> Vec<&'static str>) -> bool {
         let end = self.from + if self.trace { 1 } else { self.seeds };
         let (began, found) = (Instant::now(), Mutex::new(Found::default()));
-        let one = |seed| match operator::run(operator::Plan::of(seed), self.trace) {
+        let one = |seed| match operator::run(plan(seed), self.trace) {
             Ok(seen) => lock(&found).seen.merge(&seen),
             Err(what) => {
-                println!("seed {seed}: {what}\n  replay: ringkeeper-sim operators --from {seed} --trace");
+                println!("seed {seed}: {what}\n  replay: ringkeeper-sim {name} --from {seed} --trace");
                 lock(&found).failures += 1;
             }
         };
         let seeds = for_seeds(self.from..end, cores(), || lock(&found).failures >= MOST_FAILURES, one);
         let found = lock(&found);
         found.seen.iter().for_each(|(what, times)| println!("  {times:>12} {what}"));
-        let missing = if seeds >= ENOUGH { operator::never_done(&found.seen) } else { Vec::new() };
+        let missing = if seeds >= ENOUGH { missing(&found.seen) } else { Vec::new() };
         missing.iter().for_each(|what| println!("  never happened: {what}"));
         let (failed, seconds) = (found.failures, began.elapsed().as_secs_f64());
-        println!("operators: {failed} of {seeds} seeds failed, in {seconds:.1} s");
+        println!("{name}: {failed} of {seeds} seeds failed, in {seconds:.1} s");
         failed == 0 && missing.is_empty()
     }
 }

@@ -100,6 +100,15 @@ fn operator_procedures_preserve_invariants() {
 }
 
 #[test]
+fn power_failures_lose_nothing_that_a_quorum_has_fsynced() {
+    for seed in 0..20 {
+        if let Err(what) = operator::run(operator::Plan::for_durability(seed), false) {
+            panic!("seed {seed}: {what}");
+        }
+    }
+}
+
+#[test]
 fn a_seed_makes_the_same_run_every_time() {
     for seed in 0..5 {
         for mode in [Mode::Safety, Mode::Liveness] {

@@ -61,6 +61,7 @@ impl Datacenter {
             Action::LoseUnsynced => self.lose_unsynced_writes(),
             Action::ApplyWrongly => self.apply_wrongly(),
             Action::FlipBit => self.flip_bit(),
+            Action::DeferFsync => self.defer_fsync(),
         }
     }
 

@@ -10,6 +10,7 @@ use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::zab::RoleChange;
 use ringkeeper_txnlog::sim::{CrashStyle, Rng};
+use std::collections::BTreeMap;
 
 pub(super) const STEP: Time = 2 * MS;
 /// Steps between two ticks of a process. It dials at each tick, and may write.
@@ -33,6 +34,8 @@ pub(super) struct Datacenter {
     pub(super) production: usize,
     /// For each write that was sent, the deployment of its client.
     pub(super) writers: Vec<usize>,
+    /// The transaction of each acknowledged write.
+    pub(super) zxids: BTreeMap<usize, Zxid>,
     pub(super) write_bytes: usize,
     /// Time until which processes crash and links break.
     pub(super) faults_until: Time,
@@ -58,6 +61,7 @@ impl Datacenter {
             deployments: Vec::new(),
             production: 0,
             writers: Vec::new(),
+            zxids: BTreeMap::new(),
             write_bytes: 4,
             faults_until: 0,
             may_diverge: false,
@@ -143,17 +147,23 @@ impl Datacenter {
 
     /// Ends a process. The machine stays off until [`Datacenter::switch_on`].
     pub(super) fn switch_off(&mut self, at: usize) {
+        if self.kill(at) && !self.rng.percent(50) {
+            self.machines[at].disk.power_loss(self.rng.pick(&CrashStyle::ALL));
+        }
+    }
+
+    /// Like [`Datacenter::switch_off`], but never with a power failure. Returns false if no process was running.
+    pub(super) fn kill(&mut self, at: usize) -> bool {
         self.machines[at].starts = None;
         let peers: Vec<ServerId> =
             self.process(at).iter().flat_map(|process| process.state.links.keys()).copied().collect();
         peers.into_iter().for_each(|peer| self.unlink(at, peer));
-        if self.machines[at].process.take().is_some() {
+        let was_running = self.machines[at].process.take().is_some();
+        if was_running {
             self.say(|| format!("machine {at} is off"));
-            match self.rng.percent(50) {
-                true => self.machines[at].disk.restart(),
-                false => self.machines[at].disk.power_loss(self.rng.pick(&CrashStyle::ALL)),
-            }
+            self.machines[at].disk.restart();
         }
+        was_running
     }
 
     pub(super) fn switch_on(&mut self, at: usize) {
@@ -295,10 +305,15 @@ impl Datacenter {
         let machine = &mut self.machines[at];
         let deployment = &mut self.deployments[machine.deployment];
         assert!(!deployment.is_forbidden, "machine {at} acknowledges a write although the oracle forbids it");
+        if write < deployment.first_safe_write {
+            return;
+        }
         let before = &deployment.acknowledged[floor.saturating_sub(RECENT)..floor];
         let lost = machine.process.as_ref().and_then(|process| Deployment::missing(before, &process.tree()));
         assert_eq!(lost, None, "machine {at} acknowledges a write, and lacks an earlier one");
         deployment.acknowledged.push(write);
+        let created = machine.process.as_ref().and_then(|process| Some(process.tree().get(&path_of(write))?.stat().czxid));
+        self.zxids.insert(write, Zxid(created.expect("a server has the write that it acknowledges").cast_unsigned()));
         machine.wrote = self.now;
         self.seen.note("acknowledged writes");
     }

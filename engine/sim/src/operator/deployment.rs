@@ -23,6 +23,9 @@ pub(super) struct Deployment {
     /// Number of its first write. Earlier ones may be inherited.
     pub(super) first_write: usize,
     pub(super) acknowledged: Vec<usize>,
+    /// Number of the first write after the last power failure of a server that defers its fsyncs. Earlier ones may have
+    /// been committed with an acknowledgement that the failure has undone.
+    pub(super) first_safe_write: usize,
     /// True while its clients send no writes.
     pub(super) is_paused: bool,
     /// True while no write may be acknowledged.

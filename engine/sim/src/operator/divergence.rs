@@ -9,9 +9,12 @@ use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::tree::{Corruption, Tree};
 use ringkeeper_core::zab::RoleChange;
 use ringkeeper_node::Recovered;
+use ringkeeper_txnlog::config::Durability;
+use std::time::Duration;
 
 /// Number of writes after which servers with frequent snapshots have purged all earlier ones from their logs.
 const PURGING_WRITES: usize = 120;
+const PERIODIC_FSYNC: Durability = Durability::Interval(Duration::from_millis(1));
 
 impl Datacenter {
     /// A standalone server is cloned twice, and continues. Later the three get their entries.
@@ -73,8 +76,9 @@ impl Datacenter {
             self.restart_all();
         }
         // No power failure explains a forgotten epoch, or the loss of several segments.
-        self.machines[keeper].files.defers_fsync =
-            (elections > 0 || lost.len() >= PURGING_WRITES) && self.rng.percent(50);
+        if (elections > 0 || lost.len() >= PURGING_WRITES) && self.rng.percent(50) {
+            self.machines[keeper].files.durability = PERIODIC_FSYNC;
+        }
         self.switch_on(keeper);
         self.expect_quarantine(keeper);
         self.wait_for_writes(PURGING_WRITES);
@@ -103,7 +107,7 @@ impl Datacenter {
         let id = self.rng.pick(&self.deployments[self.production].dispensable());
         let down = self.current().entries[&id].machine;
         self.switch_off(down);
-        self.machines[keeper].files.defers_fsync = true;
+        self.machines[keeper].files.durability = PERIODIC_FSYNC;
         self.switch_on(keeper);
         let time = self.rng.below(600) * MS;
         self.run_for(time);
@@ -250,7 +254,7 @@ impl Datacenter {
         assert_eq!(self.stored(at).summary.last, before, "machine {at} has mixed two histories");
     }
 
-    fn stored(&mut self, at: usize) -> Recovered {
+    pub(super) fn stored(&mut self, at: usize) -> Recovered {
         self.machines[at].stored(&mut self.rng)
     }
 
@@ -265,7 +269,7 @@ impl Datacenter {
         self.current().machines().into_iter().for_each(|at| self.restart(at));
     }
 
-    fn replace_disk(&mut self, at: usize) {
+    pub(super) fn replace_disk(&mut self, at: usize) {
         self.switch_off(at);
         self.wipe(at);
         self.configure_and_start(at);

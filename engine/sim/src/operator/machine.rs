@@ -36,8 +36,7 @@ pub(super) struct Files {
     pub(super) bootstrap: bool,
     /// What the oracle's file says, if there is one.
     pub(super) oracle: Option<bool>,
-    /// `log.durability` is not `always`.
-    pub(super) defers_fsync: bool,
+    pub(super) durability: Durability,
     /// It does not verify its own snapshots, like the last release.
     pub(super) skips_verification: bool,
 }
@@ -94,9 +93,8 @@ impl Machine {
     pub(super) fn start(&mut self, plan: &Plan, now: Time, rng: &mut Rng) {
         let has_peers =
             self.files.entries.as_ref().is_some_and(|entries| !entries.voters().without(self.id).is_empty());
-        let durability =
-            if self.files.defers_fsync { Durability::Interval(Duration::from_millis(1)) } else { Durability::Always };
-        let mut storage = open(&self.disk, has_peers, durability, clock(now).now(), rng);
+        let log = LogConfig { durability: self.files.durability, bug: plan.log_bug, ..default_log() };
+        let mut storage = open(&self.disk, has_peers, &log, clock(now).now(), rng);
         // Each process counts the transactions until its next snapshot from zero.
         storage.recovered.replayed_log = LogSinceSnapshot::default();
         let mut replica = storage.recovered.replica(self.config(plan, rng));
@@ -191,7 +189,7 @@ impl Machine {
 
     /// Returns what a start would load now.
     pub(super) fn stored(&self, rng: &mut Rng) -> Recovered {
-        open(&self.disk.copy(), false, Durability::Always, clock(0).now(), rng).recovered
+        open(&self.disk.copy(), false, &default_log(), clock(0).now(), rng).recovered
     }
 
     pub(super) fn set_oracle(&mut self, permits: bool) {
@@ -254,15 +252,18 @@ impl Process {
     }
 }
 
-fn open(disk: &SimDisk, has_peers: bool, durability: Durability, now: Instant, rng: &mut Rng) -> Storage {
-    let log = LogConfig { durability, ..log_config(32 << 10, 8 << 10) };
-    Storage::open(disk, &log, &snapshot_config(), has_peers, now, rng).expect("no disk fails here")
+fn default_log() -> LogConfig {
+    log_config(32 << 10, 8 << 10)
+}
+
+fn open(disk: &SimDisk, has_peers: bool, log: &LogConfig, now: Instant, rng: &mut Rng) -> Storage {
+    Storage::open(disk, log, &snapshot_config(), has_peers, now, rng).expect("no disk fails here")
 }
 
 /// Returns a new disk with this state, as `ringkeeper restore` writes it.
 pub(super) fn restored_disk(mut tree: Tree, rng: &mut Rng) -> SimDisk {
     let disk = SimDisk::new(rng.next_u64());
-    let Storage { mut log, device, .. } = open(&disk, false, Durability::Always, clock(0).now(), rng);
+    let Storage { mut log, device, .. } = open(&disk, false, &default_log(), clock(0).now(), rng);
     let run = |log: &mut Log, mut feed: Option<&mut Tree>| loop {
         let mut events = Vec::new();
         log.poll(clock(0).now(), &mut events);

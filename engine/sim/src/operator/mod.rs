@@ -16,6 +16,7 @@
 //!   plan        what a seed stands for, and the injected bugs
 //!   actions     the operator's procedures
 //!   divergence  accidents after which servers have different data
+//!   durability  crashes and power failures of servers that acknowledge before their fsync
 //!   deployment  an ensemble as its operator sees it: entries, machines, acknowledged writes
 //!   datacenter  all machines, and time
 //!   links       who connects to whom, by the server's own rules
@@ -28,6 +29,7 @@ mod client;
 mod datacenter;
 mod deployment;
 mod divergence;
+mod durability;
 mod links;
 mod machine;
 mod plan;
@@ -48,5 +50,11 @@ pub fn run(plan: Plan, printed: bool) -> Result<Seen, String> {
 
 /// Returns the actions that no run has had the conditions for.
 pub fn never_done(seen: &Seen) -> Vec<&'static str> {
-    plan::ACTIONS.into_iter().map(|(_, _, name)| name).filter(|name| seen.times(name) == 0).collect()
+    let drawn = plan::ACTIONS.into_iter().filter(|(_, weight, _)| *weight > 0);
+    drawn.map(|(_, _, name)| name).filter(|name| seen.times(name) == 0).collect()
+}
+
+/// Returns the events that runs of [`Plan::for_durability`] must have had, and have not.
+pub fn missing_durability_events(seen: &Seen) -> Vec<&'static str> {
+    durability::EVENTS.into_iter().filter(|name| seen.times(name) == 0).collect()
 }

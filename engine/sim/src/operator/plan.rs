@@ -3,6 +3,7 @@
 use crate::plan::draw_weighted;
 use ringkeeper_core::defect::{Defect, Defects};
 use ringkeeper_core::link_rules::ClaimDefect;
+use ringkeeper_txnlog::bug::{Bug as LogBug, InjectedBug};
 use ringkeeper_txnlog::sim::Rng;
 
 #[derive(Clone, Debug)]
@@ -25,6 +26,7 @@ pub struct Plan {
     pub(super) actions: Vec<Action>,
     pub(super) first_start: FirstStart,
     pub(super) defects: Defects,
+    pub(super) log_bug: InjectedBug,
     pub(super) claim_defect: Option<ClaimDefect>,
 }
 
@@ -66,10 +68,11 @@ pub(super) enum Action {
     LoseUnsynced,
     ApplyWrongly,
     FlipBit,
+    DeferFsync,
 }
 
 /// Each action with its weight, and the name under which it is counted.
-pub(super) const ACTIONS: [(Action, u64, &str); 24] = [
+pub(super) const ACTIONS: [(Action, u64, &str); 25] = [
     (Action::Clone, 12, "volumes cloned"),
     (Action::RestoreElsewhere, 6, "restored elsewhere"),
     (Action::Wipe, 12, "disk wiped"),
@@ -95,6 +98,8 @@ pub(super) const ACTIONS: [(Action, u64, &str); 24] = [
     (Action::LoseUnsynced, 4, "writes without fsync lost"),
     (Action::ApplyWrongly, 4, "transaction applied wrongly"),
     (Action::FlipBit, 6, "bit flipped in a tree"),
+    // It has plans of its own.
+    (Action::DeferFsync, 0, "fsync deferred"),
 ];
 
 impl Action {
@@ -111,6 +116,7 @@ impl Action {
                 | Action::LoseUnsynced
                 | Action::ApplyWrongly
                 | Action::FlipBit
+                | Action::DeferFsync
         )
     }
 
@@ -147,8 +153,14 @@ impl Plan {
                 FirstStart::Majority,
             ]),
             defects: Defects::default(),
+            log_bug: InjectedBug::default(),
             claim_defect: None,
         }
+    }
+
+    /// Returns the plan of a seed in which servers defer their fsyncs, crash and lose power.
+    pub fn for_durability(seed: u64) -> Plan {
+        Plan { actions: vec![Action::DeferFsync], ..Plan::of(seed) }
     }
 }
 
@@ -162,6 +174,7 @@ pub struct Bug {
 enum BugDefect {
     Core(Defect),
     LinkRules(ClaimDefect),
+    Log(LogBug),
 }
 
 impl Bug {
@@ -171,6 +184,7 @@ impl Bug {
         match self.defect {
             BugDefect::Core(defect) => Plan { defects: Defects::injected(defect), ..plan },
             BugDefect::LinkRules(defect) => Plan { claim_defect: Some(defect), ..plan },
+            BugDefect::Log(bug) => Plan { log_bug: InjectedBug::new(bug), ..plan },
         }
     }
 }
@@ -212,4 +226,5 @@ pub const BUGS: &[Bug] = &[
     bug("serves while disputed", Defect::ServesWhileDisputed, Action::ApplyWrongly),
     bug("own snapshot not verified", Defect::OwnSnapshotNotVerified, Action::FlipBit),
     bug("received snapshot not verified", Defect::ReceivedSnapshotNotVerified, Action::FlipBit),
+    Bug { name: "epoch record before the log", defect: BugDefect::Log(LogBug::EpochsBeforeLog), action: Action::DeferFsync },
 ];
