@@ -19,6 +19,7 @@ pub struct Settings {
     pub observers: usize,
     pub runtime: &'static str,
     pub log_driver: &'static str,
+    pub durability: &'static str,
     /// With a delay, writes to the log overlap.
     pub sync_delay_us: usize,
     pub client_cores: usize,
@@ -132,6 +133,8 @@ impl Plan {
             faults.insert(usize::from(faults.first().is_some_and(|first| first.kind == FaultKind::BriefStall)), fault);
         }
         settings.sync_delay_us = rng.pick(&[0, 0, 2_000]);
+        // The test cuts no power, so every mode must keep all acknowledged writes.
+        settings.durability = SplitMix64::new(!seed).pick(&["always", "always", "interval:10", "os"]);
         settings.restores = seed.is_multiple_of(2);
         if seed % 8 == 5 {
             settings.memory_mib = 128;
@@ -159,6 +162,7 @@ impl Settings {
             observers: rng.pick(&[0, 0, 0, 1, 2]).min(5 - voters),
             runtime: rng.pick(&["auto", "auto", "auto", "ring", "epoll", "io_uring"]),
             log_driver: rng.pick(&["auto", "auto", "auto", "uring-dsync", "uring-fdatasync", "thread"]),
+            durability: "always",
             sync_delay_us: 0,
             client_cores: rng.pick(&[0, 0, 0, 1, 2, 2, 3]),
             tls: rng.percent(50),
