@@ -66,6 +66,7 @@ pub fn quiet(seed: u64) -> Plan {
     };
     plan.faults.clear();
     plan.permanent.clear();
+    plan.durabilities.clear();
     plan.late_blackout = None;
     plan.founding = None;
     plan.grows_from = None;

@@ -48,7 +48,11 @@ pub fn prepare(settings: &Settings) -> Ensemble<Soak> {
         ("ensemble.silence.max.ms", 8_000),
     ]
     .map(|(key, value)| (key, value.to_string()));
-    let mut lines = vec![("runtime", settings.runtime), ("log.driver", settings.log_driver), ("log.durability", settings.durability)];
+    let mut lines = vec![
+        ("runtime", settings.runtime),
+        ("log.driver", settings.log_driver),
+        ("log.durability", settings.durability),
+    ];
     lines.extend(numbers.iter().map(|(key, value)| (*key, value.as_str())));
     lines.extend([ADMIN, SUPER].into_iter().filter(|_| settings.restores));
     let (voters, observers) = (settings.voters, settings.observers);

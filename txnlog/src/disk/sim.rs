@@ -129,8 +129,17 @@ impl SimDisk {
 
     /// Returns an independent disk with the same durable contents and the same random state.
     pub fn copy(&self) -> SimDisk {
+        self.copy_files(|file| &file.durable)
+    }
+
+    /// Like [`SimDisk::copy`], but the files also have the writes that are not synced.
+    pub fn copy_with_cache(&self) -> SimDisk {
+        self.copy_files(|file| &file.current)
+    }
+
+    fn copy_files(&self, bytes_of: fn(&Content) -> &Arc<Vec<u8>>) -> SimDisk {
         let state = self.state();
-        let files = state.durable_names.values().map(|id| (*id, state.files[id].copy()));
+        let files = state.durable_names.values().map(|id| (*id, state.files[id].copy(bytes_of(&state.files[id]))));
         let copied = State {
             rng: state.rng.clone(),
             files: files.collect(),
@@ -376,9 +385,9 @@ fn overlay(bytes: &mut Arc<Vec<u8>>, offset: usize, data: &[u8]) {
 }
 
 impl Content {
-    /// Returns the file as the medium has it.
-    fn copy(&self) -> Content {
-        let (durable, current) = (Arc::clone(&self.durable), Arc::clone(&self.durable));
+    /// Returns the file with these bytes on the medium.
+    fn copy(&self, bytes: &Arc<Vec<u8>>) -> Content {
+        let (durable, current) = (Arc::clone(bytes), Arc::clone(bytes));
         Content { durable, current, unreadable: self.unreadable.clone(), ..Content::default() }
     }
 

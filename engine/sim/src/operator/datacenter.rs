@@ -312,7 +312,8 @@ impl Datacenter {
         let lost = machine.process.as_ref().and_then(|process| Deployment::missing(before, &process.tree()));
         assert_eq!(lost, None, "machine {at} acknowledges a write, and lacks an earlier one");
         deployment.acknowledged.push(write);
-        let created = machine.process.as_ref().and_then(|process| Some(process.tree().get(&path_of(write))?.stat().czxid));
+        let created =
+            machine.process.as_ref().and_then(|process| Some(process.tree().get(&path_of(write))?.stat().czxid));
         self.zxids.insert(write, Zxid(created.expect("a server has the write that it acknowledges").cast_unsigned()));
         machine.wrote = self.now;
         self.seen.note("acknowledged writes");

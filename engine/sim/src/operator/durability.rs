@@ -7,18 +7,11 @@
 use super::client::path_of;
 use super::datacenter::Datacenter;
 use super::machine::Process;
+use crate::plan::draw_durabilities;
 use crate::trace::MS;
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_txnlog::config::Durability;
 use ringkeeper_txnlog::sim::CrashStyle;
-use std::time::Duration;
-
-const MODES: [Durability; 4] = [
-    Durability::Os,
-    Durability::Interval(Duration::from_millis(10)),
-    Durability::Interval(Duration::from_millis(300)),
-    Durability::Always,
-];
 
 const CRASHES_ONLY: &str = "run without a power failure";
 const MIXED: &str = "run with mixed modes";
@@ -31,13 +24,13 @@ impl Datacenter {
     /// Switches the ensemble to weaker modes, and then stops and starts its servers at random.
     pub(super) fn defer_fsync(&mut self) -> Option<()> {
         let machines = self.current().machines();
-        let common = self.rng.percent(60).then(|| self.rng.pick(&MODES[..3]));
-        for at in &machines {
+        let durabilities = draw_durabilities(&mut self.rng, machines.len());
+        for (at, durability) in machines.iter().zip(&durabilities) {
             self.restart(*at);
-            self.machines[*at].files.durability = common.unwrap_or_else(|| self.rng.pick(&MODES));
+            self.machines[*at].files.durability = *durability;
         }
         let has_power_failures = self.rng.percent(75);
-        self.seen.add(MIXED, common.is_none().into());
+        self.seen.add(MIXED, durabilities.iter().any(|one| *one != durabilities[0]).into());
         self.seen.add(CRASHES_ONLY, (!has_power_failures).into());
 
         let mut at_risk = Vec::new();
@@ -58,7 +51,8 @@ impl Datacenter {
             }
         }
         self.recover(&machines);
-        let is_lost = |write: &usize| self.process(machines[0]).is_some_and(|one| one.tree().get(&path_of(*write)).is_none());
+        let is_lost =
+            |write: &usize| self.process(machines[0]).is_some_and(|one| one.tree().get(&path_of(*write)).is_none());
         self.seen.add(LOSS, at_risk.iter().any(is_lost).into());
         Some(())
     }

@@ -226,5 +226,9 @@ pub const BUGS: &[Bug] = &[
     bug("serves while disputed", Defect::ServesWhileDisputed, Action::ApplyWrongly),
     bug("own snapshot not verified", Defect::OwnSnapshotNotVerified, Action::FlipBit),
     bug("received snapshot not verified", Defect::ReceivedSnapshotNotVerified, Action::FlipBit),
-    Bug { name: "epoch record before the log", defect: BugDefect::Log(LogBug::EpochsBeforeLog), action: Action::DeferFsync },
+    Bug {
+        name: "epoch record before the log",
+        defect: BugDefect::Log(LogBug::EpochsBeforeLog),
+        action: Action::DeferFsync,
+    },
 ];

@@ -13,7 +13,7 @@ use ringkeeper_core::replica::ReplicaConfig;
 use ringkeeper_core::work::{self, Work};
 use ringkeeper_core::zab::{Defects, Timing};
 use ringkeeper_txnlog::bug::InjectedBug;
-use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
+use ringkeeper_txnlog::config::{Durability, LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::sim::{CrashStyle, Rng};
 use std::fmt;
 
@@ -87,6 +87,9 @@ pub struct Plan {
     /// The first client leaks znodes, and the servers come under memory pressure.
     pub leaks: bool,
     pub restores_subtrees: bool,
+    /// The durability of each server; empty if all have `always`. Otherwise no fault loses what a disk was given, so
+    /// that all checks apply. The command `durability` has the real power failures.
+    pub durabilities: Vec<Durability>,
     pub budgets: Budgets,
     pub defects: Defects,
 }
@@ -115,6 +118,15 @@ impl Plan {
     /// Returns the format level that a server announces. In some runs, the first one runs the last release.
     pub fn level_of(&self, server: usize) -> u32 {
         ringkeeper_core::tree::FORMAT_LEVEL - u32::from(server == 0 && self.seed % 7 < 2)
+    }
+
+    pub fn durability_of(&self, server: usize) -> Durability {
+        self.durabilities.get(server).copied().unwrap_or_default()
+    }
+
+    /// Returns what a power failure of this style leaves in this run.
+    pub fn crash_style(&self, style: CrashStyle) -> CrashStyle {
+        if self.durabilities.is_empty() { style } else { CrashStyle::All }
     }
 
     pub fn of(seed: u64, mode: Mode) -> Plan {
@@ -172,6 +184,12 @@ impl Plan {
             faults.append(&mut grow(&mut rare, faults_end));
         }
         let late_blackout = (mode == Mode::Liveness && rare.percent(15)).then(|| rare.below(100) * MS);
+        let mut durabilities = Vec::new();
+        if matches!(seed % 17, 10 | 11) {
+            durabilities = draw_durabilities(&mut Rng::new(seed ^ 0xF5_1C), limits.servers());
+            // A failed sync drops writes.
+            faults.retain(|planned| !matches!(planned.fault, Fault::FailSync(..)));
+        }
         Plan {
             seed,
             mode,
@@ -193,10 +211,19 @@ impl Plan {
             finalizes: !seed.is_multiple_of(3),
             leaks: false,
             restores_subtrees: matches!(seed % 13, 7 | 11),
+            durabilities,
             budgets: Budgets::draw(&mut Rng::new(seed ^ 0xB0D6)),
             defects: Defects::default(),
         }
     }
+}
+
+/// Returns the durability of each server: one that defers the fsync for all, or a mixture that may include `always`.
+pub(crate) fn draw_durabilities(rng: &mut Rng, servers: usize) -> Vec<Durability> {
+    let interval = |ms| Durability::Interval(Duration::from_millis(ms));
+    let modes = [Durability::Always, interval(10), interval(300), Durability::Os];
+    let common = rng.percent(60).then(|| rng.pick(&modes[1..]));
+    (0..servers).map(|_| common.unwrap_or_else(|| rng.pick(&modes))).collect()
 }
 
 impl fmt::Display for Plan {
@@ -208,6 +235,9 @@ impl fmt::Display for Plan {
         writeln!(f, "finalized: {}", self.finalizes)?;
         writeln!(f, "{:?}", self.limits)?;
         writeln!(f, "{:?}", self.budgets)?;
+        if !self.durabilities.is_empty() {
+            writeln!(f, "durability: {:?}", self.durabilities)?;
+        }
         if let Some(degradation) = &self.degradation {
             writeln!(f, "{degradation:?}")?;
         }

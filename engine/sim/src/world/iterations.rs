@@ -207,7 +207,7 @@ impl World {
         (server.paused_until, server.stopped_until) = (0, 0);
         match end {
             End::Process => server.disk.restart(),
-            End::Power(style) => server.disk.power_loss(style),
+            End::Power(style) => server.disk.power_loss(self.plan.crash_style(style)),
         }
         self.check.ended(at);
         let told = end == End::Process;
@@ -251,7 +251,7 @@ impl World {
             Err(_) if self.servers[at].disk.has_crashed() => {
                 self.seen.note("crash during recovery");
                 let (style, down) = self.servers[at].crashes.take().unwrap_or((CrashStyle::Half, RESTART));
-                self.servers[at].disk.power_loss(style);
+                self.servers[at].disk.power_loss(self.plan.crash_style(style));
                 self.queue.at(self.now + down, Event::Start(at));
             }
             Err(error) => self.cannot_start(at, &error),
@@ -298,7 +298,7 @@ impl World {
         } else if server.disk_faults {
             server.disk.heal();
             server.disk_faults = false;
-            server.disk.power_loss(CrashStyle::None);
+            server.disk.power_loss(self.plan.crash_style(CrashStyle::None));
         } else {
             assert!(!server.sound, "server {at} cannot start although its disk had no fault: {error}");
             self.seen.note("corruption detected");
@@ -337,7 +337,7 @@ impl World {
         // A leader without followers that vote may show what it has sent to no other server.
         let is_unsent = |last: Zxid| self.plan.members.is_some() && !self.check.order.is_known(last);
         if last.is_some_and(|last| last > before && (self.alone || is_unsent(last))) {
-            let disk = self.servers[at].disk.copy();
+            let disk = self.servers[at].acknowledged_disk(&self.plan);
             self.learn_log(at, &disk);
         }
         if let Some(process) = &self.servers[at].process

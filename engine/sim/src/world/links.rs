@@ -112,7 +112,7 @@ impl World {
                 let Some(epochs) = Server::stored_epochs(&server.disk.copy()) else { return };
                 assert!(epochs.accepted >= *epoch, "server {from} accepts {epoch:?}, but has stored {epochs:?}");
                 if matches!(message, Message::AckNewLeader { .. }) {
-                    let Ok(last) = Server::stored(&self.plan, &server.disk.copy()) else { return };
+                    let Ok(last) = Server::stored(&self.plan, &server.acknowledged_disk(&self.plan)) else { return };
                     assert!(epochs.current >= *epoch, "server {from} has joined {epoch:?}, but has stored {epochs:?}");
                     let Some(process) = &server.process else { return };
                     let status = process.status();
@@ -122,7 +122,7 @@ impl World {
                 }
             }
             Message::Ack { through, .. } if self.rng.below(DURABILITY_CHECKS) == 0 => {
-                let Ok(last) = Server::stored(&self.plan, &server.disk.copy()) else { return };
+                let Ok(last) = Server::stored(&self.plan, &server.acknowledged_disk(&self.plan)) else { return };
                 assert!(last >= *through, "server {from} acknowledges {through}, but has stored only {last}");
             }
             _ => {}
@@ -139,7 +139,8 @@ impl World {
             return;
         }
         let has_it = |server: &Server| {
-            !server.sound || Server::stored(&self.plan, &server.disk.copy()).map_or(true, |last| last >= zxid)
+            !server.sound
+                || Server::stored(&self.plan, &server.acknowledged_disk(&self.plan)).map_or(true, |last| last >= zxid)
         };
         if self.plan.members.is_some() {
             return self.shown_by_members(at, zxid, has_it);

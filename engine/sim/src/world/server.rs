@@ -15,6 +15,7 @@ use ringkeeper_core::session::PasswordKey;
 use ringkeeper_core::voters::VoterSet;
 use ringkeeper_core::zab::{Quorum, RoleChange};
 use ringkeeper_node::{Clock as _, TickSchedule, Watchdog};
+use ringkeeper_txnlog::config::LogConfig;
 use ringkeeper_txnlog::epochs;
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::recovery::{Ignore, Recovery, Summary};
@@ -130,6 +131,11 @@ impl Server {
         Ok(recovery(plan, disk)?.replay(&mut Ignore)?.last)
     }
 
+    /// Returns a copy of the disk with what the server's durability lets it acknowledge.
+    pub fn acknowledged_disk(&self, plan: &Plan) -> SimDisk {
+        if plan.durability_of(self.at).defers_fsync() { self.disk.copy_with_cache() } else { self.disk.copy() }
+    }
+
     /// Returns the epochs on a disk, unless their record is damaged or missing.
     pub fn stored_epochs(disk: &SimDisk) -> Option<Epochs> {
         epochs::load(disk).ok().flatten()
@@ -159,7 +165,8 @@ impl Server {
         self.life += 1;
         self.clock.origin = rng.below(1_000_000) * MS;
         let (limits, now) = (&plan.limits, self.clock.read(now).now());
-        let mut storage = Storage::open(&self.disk, &limits.log(), &limits.snapshots(), false, now, rng)?;
+        let log = LogConfig { durability: plan.durability_of(self.at), ..limits.log() };
+        let mut storage = Storage::open(&self.disk, &log, &limits.snapshots(), false, now, rng)?;
         let found = (storage.recovered.summary.clone(), storage.recovered.epochs);
         let replica = storage.recovered.replica(self.config(plan, alone || self.runs_alone, rng.next_u64()));
         let frontend = FrontendConfig {
