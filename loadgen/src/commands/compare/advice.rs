@@ -15,14 +15,14 @@ const FORCE_SYNC: &str = "forceSync";
 /// An undecided difference that cannot be larger than this is still worth stating by its bound.
 const MAX_SMALL_DIFFERENCE: f64 = 0.25;
 
-/// Names the acknowledged writes that a variant loses if a quorum loses power, and the setting; `None` unless its
+/// Names the acknowledged writes that a variant can lose in a power failure, and the setting; `None` unless its
 /// settings turn durability off.
 fn data_at_risk(variant: &Variant) -> Option<String> {
     let (key, value) = [DURABILITY, FORCE_SYNC].into_iter().find_map(|key| variant.settings.0.get_key_value(key))?;
     let lost = match value.strip_prefix("interval:") {
-        Some(millis) if millis.parse::<u32>().is_ok() => format!("those of the last {millis} ms"),
-        Some(time) => format!("those of the last {time}"),
-        None if value == "os" || value == "no" => "all that the kernel has not flushed".into(),
+        Some(millis) if millis.parse::<u32>().is_ok() => format!("those of about the last {millis} ms"),
+        Some(time) => format!("those of about the last {time}"),
+        None if value == "os" || value == "no" => "all that no quorum has fsynced".into(),
         None => return None,
     };
     Some(format!("{lost} with {key}={value}"))
@@ -185,7 +185,7 @@ impl<'c> Adviser<'c> {
         let advice = "Use that only for data that you can rebuild.";
         Item::new(
             "Without durability",
-            format!("If a quorum loses power, acknowledged writes are lost: {losses}. {advice}"),
+            format!("A power failure or kernel crash of one server can lose acknowledged writes: {losses}. {advice}"),
         )
     }
 
@@ -262,9 +262,9 @@ mod tests {
                 "Cost of the slower disk | 1 client: p50 latency is higher, 2.50 ms vs. 500 µs (5.00×, 5.00 to 5.00). \
                  saturated: throughput is equivalent (1.00×, 1.00 to 1.00).",
                 "delay | 1 client: p50 latency is higher, 7.50 ms vs. 2.50 ms (3.00×, 3.00 to 3.00).",
-                "Without durability | If a quorum loses power, acknowledged writes are lost: those of the last 10 ms with \
-                 log.durability=interval:10; all that the kernel has not flushed with forceSync=no. Use that only for data \
-                 that you can rebuild.",
+                "Without durability | A power failure or kernel crash of one server can lose acknowledged writes: \
+                 those of about the last 10 ms with log.durability=interval:10; all that no quorum has fsynced with \
+                 forceSync=no. Use that only for data that you can rebuild.",
                 "zoo.cfg | Keep the default settings:log.durability=always",
             ]
         );
