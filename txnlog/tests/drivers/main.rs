@@ -4,6 +4,7 @@
 
 #[path = "../../../engine/runtime/tests/available/mod.rs"]
 mod available;
+mod deferred_fsync;
 mod forgetful;
 #[path = "../../../tests/harness/src/skip.rs"]
 mod skip;
@@ -243,6 +244,7 @@ write_restart_read! {
     uring_dsync_always: Epoll, DriverKind::UringDsync, Durability::Always, 1;
     uring_dsync_on_glommio: Glommio, DriverKind::UringDsync, Durability::Always, 2;
     uring_dsync_interval: Epoll, DriverKind::UringDsync, INTERVAL, 1;
+    uring_dsync_os: Epoll, DriverKind::UringDsync, Durability::Os, 1;
     uring_fdatasync_always: Epoll, DriverKind::UringFdatasync, Durability::Always, 1;
     auto_always: Epoll, DriverKind::Auto, Durability::Always, 1;
 }
