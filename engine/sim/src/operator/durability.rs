@@ -8,7 +8,7 @@ use super::client::path_of;
 use super::datacenter::Datacenter;
 use super::machine::Process;
 use crate::plan::draw_durabilities;
-use crate::trace::MS;
+use crate::trace::{MS, SECOND};
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_txnlog::config::Durability;
 use ringkeeper_txnlog::sim::CrashStyle;
@@ -34,27 +34,45 @@ impl Datacenter {
         self.seen.add(CRASHES_ONLY, (!has_power_failures).into());
 
         let mut at_risk = Vec::new();
-        for _ in 0..6 + self.rng.below(12) {
-            // Some faults hit an election or a catch-up, others a serving ensemble.
-            let longest = self.rng.pick(&[120, 400, 400]);
-            let time = self.rng.below(longest) * MS;
-            self.run_for(time);
+        for _ in 0..4 + self.rng.below(8) {
+            let running = self.draw_quorum();
             for at in machines.iter().copied() {
-                if self.machines[at].starts.is_none() && self.rng.percent(70) {
-                    self.switch_on(at);
-                } else if self.rng.percent(25) {
+                if !running.contains(&at) || self.rng.percent(40) {
                     self.kill(at);
-                    if has_power_failures && self.rng.percent(50) {
+                    if has_power_failures && self.rng.percent(60) {
                         at_risk.append(&mut self.lose_power(at));
                     }
                 }
+                if running.contains(&at) {
+                    self.switch_on(at);
+                }
             }
+            // The next faults hit an election, a server that has just caught up, or a serving ensemble.
+            if self.rng.percent(80) {
+                self.happens_within(SECOND, |all| running.iter().all(|at| all.is_serving(*at)));
+            }
+            let longest = self.rng.pick(&[1, 120, 400]);
+            let time = self.rng.below(longest) * MS;
+            self.run_for(time);
         }
         self.recover(&machines);
         let is_lost =
             |write: &usize| self.process(machines[0]).is_some_and(|one| one.tree().get(&path_of(*write)).is_none());
         self.seen.add(LOSS, at_risk.iter().any(is_lost).into());
         Some(())
+    }
+
+    /// Returns the machines of a quorum. Most are just large enough, so that the others miss writes and whole epochs.
+    fn draw_quorum(&mut self) -> Vec<usize> {
+        let ids: Vec<ServerId> = self.current().entries.keys().copied().collect();
+        let mut missing = Vec::new();
+        for _ in 0..self.rng.below(8) {
+            missing.push(self.rng.pick(&ids));
+            if !self.current().has_quorum_without(&missing) {
+                missing.pop();
+            }
+        }
+        ids.iter().filter(|id| !missing.contains(id)).map(|id| self.current().entries[id].machine).collect()
     }
 
     /// Cuts the power of a machine whose process is gone. Returns the acknowledged writes that may be lost from now on.
