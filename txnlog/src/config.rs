@@ -32,9 +32,9 @@ pub enum Durability {
     /// completed. Writes wait if it has not completed 1 s later. **Power loss or a crash of the kernel can take
     /// acknowledged transactions of the last interval and up to 1 s more**; a crash of the process takes none.
     Interval(Duration),
-    /// When it is in the page cache; the log syncs only after each 2 MiB, and for a change of segment, a truncation, an
-    /// epoch record, a snapshot or a shutdown. **Power loss or a crash of the kernel can take any number of
-    /// acknowledged transactions of the current segment**; a crash of the process takes none.
+    /// When it is in the page cache; a sync starts after 5 s, and writes wait for one only at the end of a segment.
+    /// **Power loss or a crash of the kernel can take any number of acknowledged transactions of the current
+    /// segment**; a crash of the process takes none.
     Os,
 }
 

@@ -143,6 +143,6 @@ pub struct LogFailed {
     /// The operation that has failed.
     pub operation: String,
     pub error: String,
-    /// Last transaction that is durable as the durability policy defines it. Only `Always` implies that it is synced.
+    /// Last transaction on stable storage. Unless the durability is `Always`, later ones may have been acknowledged.
     pub durable: Zxid,
 }

@@ -59,7 +59,7 @@ fn log_summary(state: &Recovered, started_at: Instant) {
             file,
             offset,
             "truncated an incomplete write at the end of the transaction log; as far as can be determined, it was \
-             never acknowledged"
+             never acknowledged, unless log.durability allowed that before the fsync"
         );
     }
     let snapshot = summary.snapshot.map_or("none".to_owned(), |zxid| zxid.to_string());

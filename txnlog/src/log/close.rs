@@ -82,7 +82,7 @@ impl Log {
                 let failure = LogFailed {
                     operation: "closing the transaction log".into(),
                     error: "the disk has stopped responding".into(),
-                    durable: self.writer.durable(),
+                    durable: self.writer.stable(),
                 };
                 // The device's threads wait for the disk, and dropping the device would wait for them.
                 std::mem::forget(self);

@@ -113,7 +113,7 @@ impl Log {
             }
             Err(SaveError::Failed(error)) => {
                 self.fail(
-                    LogFailed { operation: "saving the epoch record".into(), error, durable: self.writer.durable() },
+                    LogFailed { operation: "saving the epoch record".into(), error, durable: self.writer.stable() },
                     events,
                 );
             }

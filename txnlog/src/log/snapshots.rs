@@ -210,7 +210,7 @@ impl Log {
             Err(error) if installed && may_be_published => {
                 // The next start may or may not find it; to continue in the old history would contradict it.
                 let operation = format!("installing the snapshot of {zxid}");
-                self.fail(LogFailed { operation, error: error.to_string(), durable: self.writer.durable() }, events);
+                self.fail(LogFailed { operation, error: error.to_string(), durable: self.writer.stable() }, events);
             }
             Err(Failure::WrongState(reason)) if installed => {
                 self.snapshot_failed(zxid, SnapshotError::Unloadable(reason), events);
@@ -219,7 +219,7 @@ impl Log {
             // there.
             Err(error @ Failure::WrongState(_)) => {
                 let operation = format!("verifying the snapshot of {zxid}");
-                self.fail(LogFailed { operation, error: error.to_string(), durable: self.writer.durable() }, events);
+                self.fail(LogFailed { operation, error: error.to_string(), durable: self.writer.stable() }, events);
             }
             Err(error) => {
                 if error.is_disk_full() {

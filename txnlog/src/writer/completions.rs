@@ -29,7 +29,7 @@ impl LogWriter {
             }
             Done::Deleted { segment, result: Err(e) } => (format!("removing segment {segment:016x}"), e),
         };
-        self.failed.get_or_insert(LogFailed { operation, error, durable: self.durable });
+        self.failed.get_or_insert(LogFailed { operation, error, durable: self.stable });
     }
 
     /// Returns the write that a completion belongs to.

@@ -362,7 +362,7 @@ impl LogWriter {
             && self.waits_for_segment()
         {
             let operation = "creation of the next log segment, which appended transactions are waiting for".to_owned();
-            self.failed.get_or_insert(LogFailed { operation, error: error.to_owned(), durable: self.durable });
+            self.failed.get_or_insert(LogFailed { operation, error: error.to_owned(), durable: self.stable });
         }
         if self.failed.is_some() {
             return None;

@@ -5,9 +5,12 @@ use crate::config::Durability;
 use ringkeeper_protocol::ids::Instant;
 use std::time::Duration;
 
-/// A sync starts after this many bytes under every policy, so that a new segment, a snapshot or an epoch record never
-/// waits for a large flush. Starting the kernel's writeback would not do: it leaves the data in the device's cache.
+/// A sync starts after this many bytes under every policy, so that a new segment, a snapshot or an epoch record meets no
+/// large flush while the disk keeps up. Starting the kernel's writeback would leave the data in the device's cache.
 const EARLY_SYNC_BYTES: usize = 2 << 20;
+/// The fsync interval of [`Durability::Os`]. Only a sync reports a failed writeback, and a quiet log needs hours for
+/// [`EARLY_SYNC_BYTES`]. The kernel's own writeback would begin after 30 s.
+const OS_SYNC_INTERVAL: Duration = Duration::from_secs(5);
 /// Time by which a write may be unsynced beyond the fsync interval before no more are acknowledged.
 const MAX_SYNC_DELAY: Duration = Duration::from_secs(1);
 
@@ -26,12 +29,12 @@ impl LogWriter {
     }
 
     pub(super) fn sync_due_at(&self) -> Option<Instant> {
-        match self.config.durability {
-            Durability::Interval(interval) if self.synced_before < self.next_batch && self.syncing.is_none() => {
-                Some(self.unsynced_since.plus(interval))
-            }
-            _ => None,
-        }
+        let interval = match self.config.durability {
+            Durability::Always => return None,
+            Durability::Interval(interval) => interval,
+            Durability::Os => OS_SYNC_INTERVAL,
+        };
+        (self.synced_before < self.next_batch && self.syncing.is_none()).then(|| self.unsynced_since.plus(interval))
     }
 
     /// Returns true if new writes must wait for a sync. The page cache takes them even while the disk hangs, and a power

@@ -36,7 +36,8 @@ fn writes_go_to_the_page_cache_where_readers_and_recovery_find_them() {
         let tmp = tempfile::tempdir().unwrap();
         let dir = tmp.path().to_path_buf();
         on_executor(Runtime::Epoll, move || async move {
-            let mut log = start(&dir, kind, LogConfig { durability: Durability::Os, ..config() }).await;
+            let durability = Durability::Interval(PATIENCE);
+            let mut log = start(&dir, kind, LogConfig { durability, ..config() }).await;
             for last in (10..=50).step_by(10) {
                 log.append(frames(last - 9, last));
                 durable(&mut log, last).await;

@@ -301,7 +301,7 @@ keys! {
         .help("I/O method for writing the transaction log. `auto` uses io_uring where that works, and a thread elsewhere. See docs/reference/threads-and-io.md#log-driver.");
     LOG_DURABILITY = Key::shaped("log.durability", Group::Log, "always | interval:<ms> | os", "always", |text| values::parse_durability(text).map(drop))
         .or_derived("always, or os if forceSync is no")
-        .help("When the transaction log is fsynced: before a write is acknowledged, at an interval, or only after each 2 MiB. Unless it is `always`, one power failure can lose writes. See docs/guides/tuning.md#fsync-and-batching.");
+        .help("When the transaction log is fsynced: before a write is acknowledged, at an interval, or in the background only. Unless it is `always`, one power failure can lose writes. See docs/guides/tuning.md#fsync-and-batching.");
     FORCE_SYNC = Key::yes_no("forceSync", Group::Log, "yes")
         .help("ZooKeeper's setting for durability: `no` is equivalent to log.durability=os. Ignored if log.durability is set.");
     LOG_BATCH_MAX_BYTES = Key::int("log.batch.max.bytes", Group::Log, 4_096, 16 * MIB, "4194304").unit("bytes")

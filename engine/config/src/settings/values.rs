@@ -20,7 +20,7 @@ pub(crate) const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.Pro
 /// Describes the guarantee for an acknowledged write, for the startup log message.
 pub fn describe_durability(durability: Durability) -> String {
     const RISK: &str = "an acknowledged write survives process crashes, but until a quorum has fsynced it, a power \
-                        failure or kernel crash of one server can lose it";
+                        failure, kernel crash or disk error of one server can lose it";
     match durability {
         Durability::Always => "always: an acknowledged write is on disk".to_owned(),
         Durability::Interval(period) => format!("interval:{}: {RISK}", period.as_millis()),

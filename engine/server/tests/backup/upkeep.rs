@@ -245,7 +245,7 @@ fn backups_of_the_last_release_are_extended_verified_and_restored() {
     assert_eq!(dumped(&dir.path().join("rolled-back")), dumped(&dir.path().join("restored")));
 }
 
-/// Without an fsync, no seal follows the last batch, so the log never records that it is committed.
+/// Until an fsync, no seal follows the last batch, so the log does not record that it is committed.
 #[test]
 fn the_last_write_is_backed_up_with_every_durability() {
     for durability in ["always", "interval:60000", "os"] {

@@ -185,7 +185,7 @@ impl<'c> Adviser<'c> {
         let advice = "Use that only for data that you can rebuild.";
         Item::new(
             "Without durability",
-            format!("A power failure or kernel crash of one server can lose acknowledged writes: {losses}. {advice}"),
+            format!("A power failure or disk error of one server can lose acknowledged writes: {losses}. {advice}"),
         )
     }
 
@@ -262,7 +262,7 @@ mod tests {
                 "Cost of the slower disk | 1 client: p50 latency is higher, 2.50 ms vs. 500 µs (5.00×, 5.00 to 5.00). \
                  saturated: throughput is equivalent (1.00×, 1.00 to 1.00).",
                 "delay | 1 client: p50 latency is higher, 7.50 ms vs. 2.50 ms (3.00×, 3.00 to 3.00).",
-                "Without durability | A power failure or kernel crash of one server can lose acknowledged writes: \
+                "Without durability | A power failure or disk error of one server can lose acknowledged writes: \
                  those of about the last 10 ms with log.durability=interval:10; all that no quorum has fsynced with \
                  forceSync=no. Use that only for data that you can rebuild.",
                 "zoo.cfg | Keep the default settings:log.durability=always",

@@ -103,3 +103,19 @@ fn a_hanging_fsync_stops_acknowledgements_after_the_interval_and_a_second() {
         assert_eq!(bench.log.durable(), Zxid(4), "{durability:?}");
     }
 }
+
+#[test]
+fn a_failed_writeback_stops_a_quiet_log_and_names_the_last_synced_transaction() {
+    for durability in MODES {
+        let mut bench = Bench::new(&deferring(durability), 1);
+        bench.append(1, 2, 100);
+        bench.log.save_epochs(epoch(1));
+        bench.append(3, 3, 100);
+        bench.append(4, 4, 100);
+        let synced = bench.log.writer().stable();
+        bench.disk.inject(Fault::Sync, 0);
+        bench.settle_at(Instant(1).plus(Duration::from_secs(5)));
+        let has_failed = |event: &LogEvent| matches!(event, LogEvent::Failed(failure) if failure.durable == synced);
+        assert!(synced < Zxid(4) && bench.events.iter().any(has_failed), "{durability:?}: {:?}", bench.events);
+    }
+}
