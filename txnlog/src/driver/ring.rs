@@ -196,8 +196,8 @@ fn new_ring() -> io::Result<(IoUring, AsyncFd)> {
     // Not with IORING_SETUP_DEFER_TASKRUN: Linux 7.3 at times leaves a deferred completion pending without signalling
     // the eventfd, even with one operation in flight, and the log would wait for ever.
     let uring = IoUring::new(SUBMISSION_ENTRIES)?;
-    // The first ring of a thread limits its kernel workers to one per entry, and that was a probe's or glommio's. Writes
-    // would queue behind a sync. Before Linux 5.12 each ring has its own workers; before 5.15 this call fails.
+    // The first ring of a thread limits its kernel workers to one per entry, and that may have been the probe's.
+    // Writes would queue behind a sync. Before Linux 5.12 each ring has its own workers; before 5.15 this call fails.
     let _ = uring.submitter().register_iowq_max_workers(&mut [SUBMISSION_ENTRIES, 0]);
     let eventfd = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
     uring.submitter().register_eventfd(eventfd.as_raw_fd())?;

@@ -1,8 +1,8 @@
 //! Saves the epoch record of a running server in the background, and retries while the disk is full.
 //!
 //! The record never gets ahead of the log. Its current epoch claims the history with which that epoch began, and
-//! elections trust the claim. A server that had lost the history in a power failure would win with a short log, and undo
-//! writes that all others have fsynced.
+//! elections trust the claim. A server that had lost the history in a power failure would win with a short log, and
+//! undo writes that all others have fsynced.
 
 use super::reserve::Allocation;
 use super::{Log, LogEvent};

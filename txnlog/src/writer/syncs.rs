@@ -5,8 +5,8 @@ use crate::config::Durability;
 use ringkeeper_protocol::ids::Instant;
 use std::time::Duration;
 
-/// A sync starts after this many bytes under every policy, so that a new segment, a snapshot or an epoch record meets no
-/// large flush while the disk keeps up. Starting the kernel's writeback would leave the data in the device's cache.
+/// A sync starts after this many bytes under every policy, so that a new segment, a snapshot or an epoch record meets
+/// no large flush while the disk keeps up. Starting the kernel's writeback would leave the data in the device's cache.
 const EARLY_SYNC_BYTES: usize = 2 << 20;
 /// The fsync interval of [`Durability::Os`]. Only a sync reports a failed writeback, and a quiet log needs hours for
 /// [`EARLY_SYNC_BYTES`]. The kernel's own writeback would begin after 30 s.
@@ -37,8 +37,8 @@ impl LogWriter {
         (self.synced_before < self.next_batch && self.syncing.is_none()).then(|| self.unsynced_since.plus(interval))
     }
 
-    /// Returns true if new writes must wait for a sync. The page cache takes them even while the disk hangs, and a power
-    /// failure would lose far more than the interval.
+    /// Returns true if new writes must wait for a sync. The page cache takes them even while the disk hangs, and a
+    /// power failure would lose far more than the interval.
     pub(super) fn is_sync_overdue(&self) -> bool {
         let Durability::Interval(interval) = self.config.durability else { return false };
         self.synced_before < self.next_batch && self.now.since(self.unsynced_since) >= interval + MAX_SYNC_DELAY
