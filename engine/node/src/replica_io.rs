@@ -301,8 +301,11 @@ impl ReplicaIo {
         self.continue_install()?;
         self.store_epoch_starts();
         self.log_progress();
-        // Everything that was applied to the tree is committed, and the log's next writes record that.
-        self.log().set_committed(tree.last_zxid());
+        // Everything that was applied to the tree is committed, and the log's next writes record that. During an
+        // install, the log restarts before the tree is replaced, and that tree may have a longer history.
+        if self.install.is_none() {
+            self.log().set_committed(tree.last_zxid());
+        }
         self.log().set_state_bytes(tree.approximate_snapshot_size());
         if let Some(peers) = &self.peers {
             peers.flush();
