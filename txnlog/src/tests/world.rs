@@ -207,6 +207,8 @@ impl World {
         }
         if !summary.unusable_snapshots.is_empty() {
             self.note("snapshot not usable");
+            // The commit point of the last start may have been stored only in that snapshot.
+            self.model.now.stated = (0, 0);
         }
         if restarting {
             self.note("restart finished by recovery");
