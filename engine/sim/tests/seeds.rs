@@ -101,8 +101,9 @@ fn operator_procedures_preserve_invariants() {
 
 #[test]
 fn power_failures_lose_nothing_that_a_quorum_has_fsynced() {
-    // In the last one, a server kept the commit point of lost writes after its leader's snapshot had replaced them.
-    for seed in (0..20).chain([126_206_655]) {
+    // A server kept the commit point of lost writes after its leader's snapshot had replaced them. And a rule of the
+    // simulator: a write was fsynced on a server that crashed before the end of its catch-up.
+    for seed in (0..20).chain([126_206_655, 126_307_588]) {
         if let Err(what) = operator::run(operator::Plan::for_durability(seed), false) {
             panic!("seed {seed}: {what}");
         }

@@ -89,7 +89,7 @@ impl Datacenter {
         self.seen.note(POWER_FAILURE);
         let entries = self.current().entries.clone();
         let synced: Vec<(ServerId, Zxid)> =
-            entries.into_iter().map(|(id, entry)| (id, self.stored(entry.machine).summary.last)).collect();
+            entries.into_iter().map(|(id, entry)| (id, self.synced_through(entry.machine))).collect();
         // These writes were not at risk so far, so every history that reaches their zxids has them.
         let mut ends: Vec<Zxid> = synced.iter().map(|(_, last)| *last).collect();
         ends.retain(|end| {
@@ -101,6 +101,13 @@ impl Datacenter {
         let deployment = &mut self.deployments[self.production];
         let earlier = std::mem::replace(&mut deployment.first_safe_write, self.writers.len());
         deployment.acknowledged.extract_if(.., |write| *write >= earlier && self.zxids[write] > safe_through).collect()
+    }
+
+    /// Returns the last fsynced transaction that counts in an election. Those of an epoch whose catch-up the server has
+    /// not completed do not, because elections compare the current epochs first.
+    fn synced_through(&mut self, at: usize) -> Zxid {
+        let stored = self.stored(at);
+        stored.summary.last.min(Zxid::new(stored.epochs.current, u32::MAX))
     }
 
     /// Starts all machines, replaces the disks of quarantined servers as the manual says, and checks all znodes.
