@@ -3,9 +3,10 @@
 //! Only parents are handled serially. The records are visited once, in parts that workers share, and in the order of
 //! their slots: a walk from the root would wait for memory at every step.
 
+use super::acl_table::AclTable;
 use super::index::PathIndex;
 use super::loader::LoadError;
-use super::node::{AclTable, NONE, ROOT, Slot};
+use super::node::{NONE, ROOT, Slot};
 use super::path::{PathHash, ROOT_HASH, child_hash};
 use super::reap::Reapable;
 use super::slab::{CHUNK, Part, Slab};

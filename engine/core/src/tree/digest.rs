@@ -4,7 +4,8 @@
 //! A node adds three hashes, one for each group of fields that changes together, so that creating a child does not hash
 //! the parent's data again. Each is bound to the node by the hash of its path.
 
-use super::node::{AclTable, Kind, NodeRecord};
+use super::acl_table::AclTable;
+use super::node::{Kind, NodeRecord};
 use super::path::{Hashed, PathHash, fold};
 use super::{CONFIG_PATH, NodeState, SessionEntry, Tree};
 use crate::ids::{SessionId, Zxid};

@@ -4,9 +4,10 @@
 //! Each piece is read twice. [`Loader::scan`] finds its records and allocates their memory, in one thread.
 //! [`Loader::fill`] builds them, a chunk of the slab for each worker.
 
+use super::acl_table::OPEN;
 use super::node::{Kind, NAME_MAX, NONE, NodeRecord, ROOT, Slot};
 use super::snapshot::{self, NodeOutline, Record};
-use super::{FORMAT_LEVEL, SessionEntry, Tree, assembly, digest, node};
+use super::{FORMAT_LEVEL, SessionEntry, Tree, assembly, digest};
 use crate::acl::Acl;
 use crate::ids::{SessionId, StateHead, Zxid};
 use ringkeeper_base::workers::{Serial, Workers, spare_addresses};
@@ -92,7 +93,7 @@ impl Loader {
     pub fn with_workers(workers: &'static dyn Workers) -> Loader {
         let mut tree = Tree::empty();
         // The root's slot is reserved for it, wherever its record stands.
-        tree.slab.insert(NodeRecord::new("", None, Kind::Persistent, node::OPEN));
+        tree.slab.insert(NodeRecord::new("", None, Kind::Persistent, OPEN));
         Loader {
             workers,
             tree,
@@ -101,7 +102,7 @@ impl Loader {
             fed_crc: 0,
             stated_crc: None,
             partial: Vec::new(),
-            lists: vec![node::OPEN],
+            lists: vec![OPEN],
             ids: vec![ROOT],
             parent_ids: vec![NONE],
             reapable: Vec::new(),

@@ -5,7 +5,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `node` | record of a node; ACLs, each stored once |
+//! | `node`, `acl_table` | record of a node; ACLs, each stored once |
 //! | `digest` | one number for the entire tree, and each node's part of it |
 //! | `path`, `index`, `slab` | rules and hashes of paths; from a path to a node; the storage of nodes |
 //! | `apply` | application of one transaction, with its results and changes |
@@ -20,6 +20,7 @@
 //! | `verifier` | the check of a new snapshot against its digest |
 //! | `sequences` | parents that approach the last sequence number |
 
+mod acl_table;
 mod admissions;
 mod apply;
 mod assembly;
@@ -75,8 +76,9 @@ pub use view::{Layout, NodeId, View, ViewNode};
 use crate::acl::{AclRef, perms};
 use crate::ids::{SessionId, Tag, WallMs, Zxid};
 use crate::membership::Membership;
+use acl_table::AclTable;
 use index::PathIndex;
-use node::{AclTable, NONE, NodeRecord, ROOT, Slot};
+use node::{NONE, NodeRecord, ROOT, Slot};
 use path::{Hashed, Key, PathHash, ROOT_HASH};
 use quota::QuotaTable;
 use reap::Reapable;
@@ -159,14 +161,14 @@ impl Tree {
     /// Source: `DataTree` (constructor, `addConfigNode`).
     pub fn new() -> Tree {
         let mut tree = Tree::empty();
-        let root = NodeRecord::new("", Some(b""), Kind::Persistent, node::OPEN);
+        let root = NodeRecord::new("", Some(b""), Kind::Persistent, acl_table::OPEN);
         assert_eq!(tree.slab.insert(root), ROOT, "the root comes first");
         // ZooKeeper counts the root's second name, `/`.
         tree.count_loaded(ROOT, Usage { znodes: 1, bytes: 1 });
         for path in INITIAL_PATHS {
             let at = Hashed::new(path).expect("a path");
             let parent = tree.find_hashed(at.parent_hash, at.parent_path).expect("made before");
-            let mut record = NodeRecord::new(at.name, Some(b""), Kind::Persistent, node::OPEN);
+            let mut record = NodeRecord::new(at.name, Some(b""), Kind::Persistent, acl_table::OPEN);
             if at.name == "config" {
                 record.acl = tree.acls.acquire([(perms::READ, "world", "anyone")].into_iter());
                 record.aversion = -1;

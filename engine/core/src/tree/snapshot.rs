@@ -7,7 +7,8 @@
 //! node that it changes and of its ancestors, which always come first, for the [`Verifier`](super::Verifier).
 //! A tree that is replaced as a whole stays until its snapshot has been taken.
 
-use super::node::{AclTable, Kind, NodeRecord, OPEN, Slot};
+use super::acl_table::{AclTable, OPEN};
+use super::node::{Kind, NodeRecord, Slot};
 use super::{Admissions, NodeState, SessionEntry, Tree, path};
 use crate::acl::Acl;
 use crate::ids::{ServerId, SessionId, SnapshotVersion, StateHead, Tag, Zxid};

@@ -4,9 +4,10 @@
 //! It takes eight bytes for each znode, because [`Tree::snapshot_slice`](super::Tree::snapshot_slice) writes parents before
 //! their children. In a snapshot of an earlier release, a znode may have to wait for its parent, without its data.
 
+use super::acl_table::content_hash;
 use super::digest::HashedFields;
 use super::loader::{LoadError, check};
-use super::node::{ROOT, Slot, content_hash};
+use super::node::{ROOT, Slot};
 use super::path::{PathHash, ROOT_HASH, child_hash};
 use super::slab::CHUNK;
 use super::snapshot::{self, LEN_SIZE, NodeOutline, Record};

@@ -402,7 +402,7 @@ fn check_inside(tree: &Tree) {
             continue;
         }
         occupied += 1;
-        if node.acl != super::super::node::OPEN {
+        if node.acl != super::super::acl_table::OPEN {
             *acl_users.entry(node.acl).or_insert(0) += 1;
         }
         if node.next != NONE {
