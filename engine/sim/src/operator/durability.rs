@@ -2,7 +2,8 @@
 //!
 //! - Process crashes alone lose no acknowledged write.
 //! - A power failure loses none that a quorum has fsynced, and none at all on a server with `always`.
-//! - Afterwards every server rejoins, or is quarantined because its own settings cannot explain a loss.
+//! - Afterwards every server rejoins, or is quarantined because its own settings cannot explain a loss. If too many
+//!   servers with `always` reject a loss, there is no leader until they get a weaker mode.
 
 use super::client::path_of;
 use super::datacenter::Datacenter;
@@ -29,6 +30,7 @@ impl Datacenter {
             self.restart(*at);
             self.machines[*at].files.durability = *durability;
         }
+        self.say(|| format!("durability: {durabilities:?}"));
         let has_power_failures = self.rng.percent(75);
         self.seen.add(MIXED, durabilities.iter().any(|one| *one != durabilities[0]).into());
         self.seen.add(CRASHES_ONLY, (!has_power_failures).into());
@@ -110,13 +112,29 @@ impl Datacenter {
         stored.summary.last.min(Zxid::new(stored.epochs.current, u32::MAX))
     }
 
+    /// Restarts the servers that have `always` with a mode that explains a loss, as the manual says.
+    fn accept_losses(&mut self, machines: &[usize]) {
+        for at in machines.iter().copied() {
+            if !self.machines[at].files.durability.defers_fsync() {
+                self.seen.note("server with always that got a weaker mode, for lack of a leader");
+                self.kill(at);
+                self.machines[at].files.durability = Durability::Os;
+                self.switch_on(at);
+            }
+        }
+    }
+
     /// Starts all machines, replaces the disks of quarantined servers as the manual says, and checks all znodes.
     fn recover(&mut self, machines: &[usize]) {
         machines.iter().for_each(|at| self.switch_on(*at));
         let is_quarantined = |process: &Process| process.replica().is_quarantined();
-        self.wait_until("every server is serving or quarantined", |all| {
+        let has_recovered = |all: &Datacenter| {
             machines.iter().all(|at| all.is_serving(*at) || all.process(*at).is_some_and(is_quarantined))
-        });
+        };
+        if self.may_diverge && !self.happens_within(5 * SECOND, has_recovered) {
+            self.accept_losses(machines);
+        }
+        self.wait_until("every server is serving or quarantined", has_recovered);
         for at in machines.iter().copied() {
             let has_saved = self.machines[at].disk.names().iter().any(|name| name.starts_with("lost."));
             self.seen.add(SAVED, has_saved.into());
