@@ -1,6 +1,6 @@
 //! Reads a snapshot file from the disk.
 
-use super::block::{BLOCK_HEADER, BlockHeader, Codec, TOTALS_BYTES};
+use super::block::{BLOCK_HEADER, BlockHeader, Codec, TOTALS_BYTES, Totals};
 use super::{Blocks, FileHead, SnapshotHead};
 use crate::config::SnapshotConfig;
 use crate::disk::{Disk, DiskFile};
@@ -38,19 +38,24 @@ impl SnapshotReader {
     /// Returns true if the file ends with the last block of a snapshot. It reads only that, and so detects a truncation
     /// cheaply.
     pub fn has_end(&self) -> Result<bool, OpenError> {
+        Ok(self.state_len()?.is_some())
+    }
+
+    /// Returns the uncompressed length that the last block states; `None` if the file does not end with that block.
+    pub fn state_len(&self) -> Result<Option<u64>, OpenError> {
         if !self.len.is_multiple_of(BLOCK as u64) {
-            return Ok(false);
+            return Ok(None);
         }
         // The end block is followed by padding, and can span two disk blocks.
         let mut tail = zeros(2 * BLOCK);
         let offset = self.len.saturating_sub(2 * BLOCK as u64);
         self.file.read_at(offset, &mut tail).map_err(|e| Corruption::unreadable(&self.name, offset, &e))?;
-        let is_end = |block: &[u8]| {
-            let (header, stored) = block.split_at(BLOCK_HEADER);
+        let mut blocks = tail.windows(BLOCK_HEADER + TOTALS_BYTES).map(|block| block.split_at(BLOCK_HEADER));
+        let end = blocks.find(|(header, stored)| {
             BlockHeader::parse(header).is_some_and(|header| header.codec == Codec::End)
                 && BlockHeader::checksum_matches(header, self.file_head.head.zxid, stored)
-        };
-        Ok(tail.windows(BLOCK_HEADER + TOTALS_BYTES).any(is_end))
+        });
+        Ok(end.map(|(_, totals)| Totals::decode(totals).raw))
     }
 
     /// Reads everything into `sink`, in the calling thread.

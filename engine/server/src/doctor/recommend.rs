@@ -1,9 +1,9 @@
 //! Recommends a configuration for a host, with reasons.
 
 use super::facts::{Cpus, Facts, Reachability};
-use super::rules::{TIMEOUT_STEP_MS, fastest_driver};
+use super::rules::{BASE_BYTES, TIMEOUT_STEP_MS, fastest_driver};
 use super::timing::Percentiles;
-use super::units::format_micros;
+use super::units::{bytes, format_micros};
 use ringkeeper_config::Profile;
 use ringkeeper_daemon::executor::DEDICATED_CORES;
 use serde::Serialize;
@@ -13,7 +13,7 @@ const MAX_CLIENT_CORES: usize = 4;
 /// Another driver is recommended only if its writes take less than this share of the time with uring-dsync, the first
 /// choice of `auto`. The margin makes up for the higher CPU use of the other drivers (bench-results/README.md).
 const DRIVER_SWITCH_RATIO: f64 = 0.6;
-/// With less memory than this, the second copy of the tree's index that client executors need is too expensive.
+/// With less memory than this, the second copy of the tree that client executors need leaves it no room to grow.
 const CLIENT_EXECUTOR_MIN_MEMORY: u64 = 2 << 30;
 /// With less memory than this a smaller history for followers is recommended.
 const LOW_MEMORY_BYTES: u64 = 1 << 30;
@@ -135,13 +135,31 @@ fn client_cores(facts: &Facts) -> Advice {
         return cores(0, "with few cores, passing requests between threads costs more than it gains");
     }
     if !has_enough_memory {
-        return cores(0, "client executors need about 150 more bytes per znode, and this host has too little memory");
+        return cores(0, "client executors keep a second copy of the tree, and this host has too little memory");
+    }
+    if !fits_second_tree(facts) {
+        let reason = format!(
+            "client executors keep a second copy of the tree, which may not fit: the stored one takes up to {}",
+            bytes(facts.tree_bytes())
+        );
+        return cores(0, &reason);
     }
     let reason = "this leaves cores to order and log writes, for peer connections and for the kernel. The value is an \
                estimate, not measured on this kind of machine: verify it with loadgen compare, and use 0 if there are \
                few clients";
     // Set two cores aside, and give half of the rest to clients.
     cores(((usable - 2) / 2).min(MAX_CLIENT_CORES), reason)
+}
+
+/// Returns true if two trees fit, each with the quarter that the sizing page adds.
+fn fits_second_tree(facts: &Facts) -> bool {
+    let (one, memory) = (facts.tree_bytes() / 4 * 5, &facts.memory);
+    let base = BASE_BYTES + facts.requirements.history_bytes;
+    let is_running = facts.storage.iter().any(|storage| storage.in_use_by.is_some());
+    // What a running server holds is not available, and not needed again.
+    let held = if is_running { 1 + u64::from(facts.requirements.client_cores > 0) } else { 0 };
+    memory.limit.is_none_or(|limit| one <= limit.saturating_sub(base) / 2)
+        && memory.available.is_none_or(|available| one.saturating_mul(2 - held) <= available)
 }
 
 fn history_size(facts: &Facts) -> Option<Advice> {
@@ -205,6 +223,22 @@ mod tests {
         assert_eq!(profile_and_cores(&pod), ("shared", "0".to_owned()), "32 cores, of which half a one may be used");
         pod.cpus.quota = None;
         assert_eq!(profile_and_cores(&pod), ("dedicated", "0".to_owned()), "there is no memory for a second tree");
+    }
+
+    #[test]
+    fn client_executors_are_recommended_only_if_a_second_tree_fits() {
+        let (mut facts, began) = (machine(include_str!("fixtures/arm.txt")), std::time::SystemTime::now());
+        let cores = |facts: &Facts| value(facts, "client.cores").unwrap();
+        (facts.memory.available, facts.memory.limit) = (Some(10 << 30), None);
+        facts.storage[0].newest_snapshot = Some((4 << 30, began));
+        facts.storage.last_mut().unwrap().segments = vec![(1 << 30, std::time::UNIX_EPOCH)];
+        assert_eq!(cores(&facts), "3");
+        facts.storage.last_mut().unwrap().segments.push((1 << 30, began));
+        assert_eq!(cores(&facts), "0", "the log may have added znodes");
+        facts.storage[0].in_use_by = Some(7);
+        assert_eq!(cores(&facts), "3", "the running server has the first tree");
+        facts.memory.limit = Some(12 << 30);
+        assert_eq!(cores(&facts), "0");
     }
 
     #[test]

@@ -4,11 +4,17 @@ use super::devices::{Device, find_devices};
 use ringkeeper_daemon::directory::Mount;
 use ringkeeper_host::procfs::Files;
 use ringkeeper_host::scratch::private_dir;
-use ringkeeper_txnlog::disk::FsDisk;
+use ringkeeper_txnlog::disk::{Disk, FsDisk, ViewDisk};
+use ringkeeper_txnlog::snapshot::{SnapshotReader, snapshot_name, snapshot_zxid};
 use rustix::fs::{AtFlags, CWD, StatxFlags, statvfs, statx};
 use serde::Serialize;
+use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+/// Most bytes by which a znode is larger in memory than in an uncompressed snapshot, apart from rare fields.
+const ZNODE_EXTRA_BYTES: u64 = 60;
 
 /// A directory that the server uses.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -38,9 +44,12 @@ pub(in crate::doctor) struct Storage {
     pub alignment: Option<u64>,
     /// Length of the largest existing snapshot, bytes.
     pub snapshot: Option<u64>,
-    /// Bytes of the existing transaction log.
+    /// Upper estimate of the memory of the newest snapshot's tree, and the time at which the snapshot began.
     #[serde(skip)]
-    pub log_bytes: u64,
+    pub newest_snapshot: Option<(u64, SystemTime)>,
+    /// Length and time of the last change of each log segment.
+    #[serde(skip)]
+    pub segments: Vec<(u64, SystemTime)>,
     /// Bytes of `*.damaged` files.
     #[serde(skip)]
     pub damaged_bytes: u64,
@@ -70,12 +79,19 @@ impl Storage {
             Ok(scratch) => self.probe_direct_io(scratch.path()),
             Err(error) => self.write_error = Some(error.to_string()),
         }
-        self.snapshot = file_lengths(&path, |name| name.starts_with("snap.")).max();
-        self.log_bytes = file_lengths(&path, |name| ringkeeper_txnlog::format::segment_sequence(name).is_some()).sum();
-        self.damaged_bytes = file_lengths(&path, |name| name.ends_with(".damaged")).sum();
+        self.snapshot = files_in(&path, |name| name.starts_with("snap.")).map(|file| file.len()).max();
+        self.newest_snapshot = newest_snapshot(&path);
+        let segments = files_in(&path, |name| ringkeeper_txnlog::format::segment_sequence(name).is_some());
+        self.segments = segments.filter_map(|file| Some((file.len(), file.modified().ok()?))).collect();
+        self.damaged_bytes = files_in(&path, |name| name.ends_with(".damaged")).map(|file| file.len()).sum();
         let locks = files.text("/proc/locks").unwrap_or_default();
         let lock = path.join("lock").metadata().ok();
         self.in_use_by = lock.and_then(|lock| lock_holder(&locks, lock.dev(), lock.ino()));
+    }
+
+    /// Returns the bytes of the log's segments that have changed since this time.
+    pub(in crate::doctor) fn log_bytes_since(&self, time: SystemTime) -> u64 {
+        self.segments.iter().filter(|(_, changed)| *changed >= time).map(|(len, _)| len).sum()
     }
 
     fn probe_direct_io(&mut self, scratch: &Path) {
@@ -104,11 +120,20 @@ fn find_mount(mountinfo: &str, dir: &str) -> Option<Mount> {
     containing.max_by_key(|mount| mount.point.len())
 }
 
-/// Returns the lengths of the matching files. Unreadable entries are skipped: a running server may delete files.
-fn file_lengths(dir: &Path, matches_name: fn(&str) -> bool) -> impl Iterator<Item = u64> {
+/// Returns the matching files. Unreadable entries are skipped: a running server may delete files.
+fn files_in(dir: &Path, matches_name: fn(&str) -> bool) -> impl Iterator<Item = Metadata> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     let matching = entries.filter(move |entry| matches_name(&entry.file_name().to_string_lossy()));
-    matching.filter_map(|entry| Some(entry.metadata().ok()?.len()))
+    matching.filter_map(|entry| entry.metadata().ok())
+}
+
+/// See [`Storage::newest_snapshot`].
+fn newest_snapshot(dir: &Path) -> Option<(u64, SystemTime)> {
+    let disk = ViewDisk::new(dir);
+    let zxid = disk.list().ok()?.iter().filter_map(|entry| snapshot_zxid(&entry.name)).max()?;
+    let snapshot = SnapshotReader::open(&*disk, &snapshot_name(zxid)).ok()?;
+    let began = SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(snapshot.head().wall.0.try_into().ok()?))?;
+    Some((snapshot.state_len().ok()??.saturating_add(snapshot.head().nodes.saturating_mul(ZNODE_EXTRA_BYTES)), began))
 }
 
 /// Returns the process that holds a lock on a file. Fields of `/proc/locks`: number, kind, mode, access, process,

@@ -14,6 +14,7 @@ mod tests;
 mod tuned;
 
 pub(super) use log_latency::fastest_driver;
+pub(super) use memory::BASE_BYTES;
 
 use super::facts::Facts;
 use super::finding::{CheckResult, Finding};

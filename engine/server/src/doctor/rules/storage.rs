@@ -198,7 +198,9 @@ pub(super) fn space(facts: &Facts) -> Vec<CheckResult> {
         let segment_bytes = facts.requirements.segment_bytes;
         let reserve = RESERVE_SEGMENTS * segment_bytes;
         // The space of an existing log is reused.
-        let required = (segment_bytes * MIN_SEGMENTS).saturating_sub(storage.log_bytes).max(reserve) + snapshot_bytes;
+        let required =
+            (segment_bytes * MIN_SEGMENTS).saturating_sub(storage.log_bytes_since(std::time::UNIX_EPOCH)).max(reserve)
+                + snapshot_bytes;
         let impact = "when space is low, the server deletes old snapshots and transaction logs early; when the disk is \
                    full, it rejects writes and continues to serve reads";
         Some(if free < required {

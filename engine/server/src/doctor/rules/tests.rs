@@ -161,8 +161,8 @@ fn memory_check_accounts_for_history_and_tree_copies() {
     assert_eq!(with(128 << 20, 0, 0).0, Error);
     assert_eq!(with(140 << 20, 0, 0).0, Warning);
     let (severity, text) = with(1 << 30, 0, 64 << 20);
-    assert!(severity == Ok && text.contains("about 3.4 million znodes"), "{text}");
-    assert!(with(1 << 30, 2, 64 << 20).1.contains("about 1.7 million znodes"), "two copies");
+    assert!(severity == Ok && text.contains("about 3.8 million znodes"), "{text}");
+    assert!(with(1 << 30, 2, 64 << 20).1.contains("about 1.9 million znodes"), "two copies");
 }
 
 #[test]
