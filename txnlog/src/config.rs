@@ -146,6 +146,8 @@ settings! {
         pub rate: u64 = 128 << 20,
         /// A snapshot is loaded on all cores.
         pub parallel: bool = true,
+        /// Most bytes of state that are loaded at once, unless that is less than a block.
+        pub max_chunk_bytes: usize = usize::MAX,
         /// Receives the progress of a recovery.
         pub recovery_progress: Arc<RecoveryProgress> = Arc::default(),
         /// Has an effect only in this crate's unit tests.
@@ -163,7 +165,8 @@ impl SnapshotConfig {
     /// Returns the bytes of state that are loaded at once: enough to be worth a thread for each worker, and few enough
     /// for an iteration of an event loop to scan them.
     pub fn chunk_bytes(&self) -> usize {
-        self.block_bytes * (CHUNK_BLOCKS_PER_WORKER * self.workers().count()).min(MAX_CHUNK_BLOCKS)
+        let blocks = (CHUNK_BLOCKS_PER_WORKER * self.workers().count()).min(MAX_CHUNK_BLOCKS);
+        self.block_bytes * (self.max_chunk_bytes / self.block_bytes).clamp(1, blocks)
     }
 
     pub fn check(&self) -> Result<(), String> {

@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 const RECOUNT_FRACTION: u64 = 32;
 /// Paths that are kept until the driver takes them.
 const MAX_REPORTED: usize = 16;
+/// Memory for the first changes of znodes that have no allowance, at each level of pressure.
+const FIRST_CHANGE_BYTES: u64 = 1 << 20;
 
 /// Decides whether a write may add data. Each frontend has one, and so has the leader.
 #[derive(Debug, Default)]
@@ -20,6 +22,9 @@ pub struct Allowances {
     ledger: Option<Ledger>,
     /// Paths whose first write was rejected since the driver last asked.
     exhausted: Vec<String>,
+    /// [`Tree::memory`] when a first change first lacked an allowance.
+    first_change_baseline: Option<u64>,
+    was_severe: bool,
 }
 
 #[derive(Debug)]
@@ -42,8 +47,13 @@ struct Baseline {
 
 impl Allowances {
     pub fn set_pressure(&mut self, pressure: Pressure) {
+        // Severe pressure keeps its baseline while it comes and goes.
+        let is_first_severe = pressure == Pressure::Severe && !core::mem::replace(&mut self.was_severe, true);
+        if pressure == Pressure::None {
+            (self.ledger, self.was_severe) = (None, false);
+        }
+        self.first_change_baseline.take_if(|_| pressure == Pressure::None || is_first_severe);
         self.pressure = pressure;
-        self.ledger.take_if(|_| pressure == Pressure::None);
     }
 
     pub fn pressure(&self) -> Pressure {
@@ -59,6 +69,13 @@ impl Allowances {
             Pressure::Moderate { allowance } => self.has_allowance(tree, path, allowance),
             Pressure::Severe => false,
         }
+    }
+
+    /// Returns true if a znode's data or ACL may be changed for the first time, which enlarges its record although it
+    /// adds no data. That uses no allowance. But for each znode of a leak, it could take half as much again as the leak.
+    pub fn admits_first_change(&mut self, tree: &Tree, path: &str) -> bool {
+        self.admits(tree, path)
+            || tree.memory() < *self.first_change_baseline.get_or_insert(tree.memory()) + FIRST_CHANGE_BYTES
     }
 
     fn has_allowance(&mut self, tree: &Tree, path: &str, allowance: u64) -> bool {

@@ -4,7 +4,7 @@ use crate::support::{Server, create, delete, list, path_of, set};
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::SAMPLE;
 use ringkeeper_core::ids::ConnId;
-use ringkeeper_core::jute::{MultiOp, Request};
+use ringkeeper_core::jute::{MultiOp, Request, SetData};
 use ringkeeper_core::memory::Pressure;
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::tree::NamespaceCursor;
@@ -67,6 +67,42 @@ fn a_growing_value_is_stopped_until_it_shrinks() {
         server.call(client, &set("/leak/a", &[0; ALLOWANCE - 1], -1)).unwrap();
         server.call(client, &set("/leak/b", &[0; 5 * ALLOWANCE], -1)).expect("one byte of the allowance remains");
     });
+}
+
+/// Sets each of these znodes to empty data, a hundred at a time. Returns the number that were set.
+fn set_all(server: &mut Server, client: ConnId, paths: &[String]) -> usize {
+    let before = server.tree.last_zxid().wire();
+    for paths in paths.chunks(100) {
+        let ops =
+            paths.iter().map(|path| MultiOp::SetData(SetData { path: path.into(), data: Some(b""), version: -1 }));
+        _ = server.call(client, &Request::Multi(list(&ops.collect::<Vec<_>>())));
+    }
+    paths.iter().filter(|path| server.tree.get(path).unwrap().stat().mzxid > before).count()
+}
+
+#[test]
+fn first_sets_are_stopped_only_if_they_enlarge_a_leak_by_much() {
+    for at_leader in [false, true] {
+        let mut server = Server::start();
+        let client = server.client();
+        let paths = |prefix: &str, count| Vec::from_iter((0..count).map(|n| format!("{prefix}{n:05}")));
+        let (short, leaked, other) =
+            (paths("/leak/", 200), paths("/leak/a-long-", 23_000), paths("/other/a-long-", 300));
+        server.create_all(client, ["/leak", "/other"].map(String::from), 0);
+        server.create_all(client, [&short[..], &leaked, &other].concat(), 0);
+        let pressure = Pressure::Moderate { allowance: ALLOWANCE as u64 };
+        match at_leader {
+            true => server.input(Input::MemoryPressure(pressure)),
+            false => server.frontend.set_memory_pressure(pressure),
+        }
+        leak(&mut server, |server, _| server.call(client, &create("/leak/n-", b"", 2)));
+        // Each takes 48 bytes, and a mebibyte is accepted.
+        assert_eq!(set_all(&mut server, client, &leaked), 21_900);
+        for paths in [&leaked[..200], &short, &other] {
+            assert_eq!(set_all(&mut server, client, paths), paths.len());
+        }
+        take_locks(&mut server, "/other");
+    }
 }
 
 #[test]

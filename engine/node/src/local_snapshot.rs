@@ -38,9 +38,8 @@ pub(crate) struct LocalSnapshot {
 /// # Errors
 /// The file is corrupt or cannot be read. [`OpenError::Rejected`] means that the state in it is invalid.
 pub fn verify_state(snapshot: &SnapshotReader) -> Result<(), OpenError> {
-    let mut verifier = Verifier::default();
-    snapshot.read(|bytes| verifier.feed(bytes).map_err(|error| error.to_string()))?;
-    verifier.finish().map_err(|error| OpenError::Rejected(error.to_string()))
+    let read = |verifier: &mut Verifier| snapshot.read(|bytes| verifier.feed(bytes).map_err(|error| error.to_string()));
+    Verifier::run(read)?.map_err(|error| OpenError::Rejected(error.to_string()))
 }
 
 impl ReplicaIo {

@@ -59,7 +59,7 @@ enum BuildStep {
 
 impl SnapshotLoad {
     fn new(log: &Log, copies: usize, read_step: ReadStep) -> SnapshotLoad {
-        let loader = Box::new(Loader::with_workers(log.snapshot_config().workers()));
+        let loader = Box::new(Loader::with_workers(log.snapshot_config().workers()).for_two_copies(copies > 1));
         let build_step = BuildStep::Idle { loader, spare: Vec::new() };
         SnapshotLoad { chunk_sender: None, read_step, build_step, copies, position: None }
     }

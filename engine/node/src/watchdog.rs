@@ -7,6 +7,8 @@
 use ringkeeper_core::ids::{Instant, ServerId};
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::zab::Message;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Time without an iteration after which an event loop counts as hung.
@@ -36,6 +38,8 @@ pub struct Watchdog {
     is_hung: bool,
     /// End of work that is known to take long. `hung_after` counts from then on.
     allowed_until: Instant,
+    /// A counter that long work raises, and its value at the last check.
+    progress: (Arc<AtomicU64>, u64),
     /// Time by which a tick may be late before the loop counts as busy.
     tick_tolerance: Duration,
     /// Time of the loop's next tick, until which it may sleep.
@@ -70,6 +74,7 @@ impl Watchdog {
             heartbeats: Vec::new(),
             is_hung: false,
             allowed_until: now,
+            progress: Default::default(),
             tick_tolerance,
             next_tick_at: now,
         }
@@ -94,10 +99,19 @@ impl Watchdog {
         self.allowed_until = self.allowed_until.max(now.plus(time));
     }
 
+    /// Notes that the loop is not hung while this counter changes.
+    pub fn follow(&mut self, progress: &Arc<AtomicU64>) {
+        self.progress = (Arc::clone(progress), progress.load(Ordering::Relaxed));
+    }
+
     /// Returns what the driver must do now. The next call is due at [`Watchdog::next_check`].
     pub fn check(&mut self, now: Instant) -> WatchdogAction {
         if self.is_hung || now < self.next_heartbeat() {
             return WatchdogAction::None;
+        }
+        let progress = self.progress.0.load(Ordering::Relaxed);
+        if std::mem::replace(&mut self.progress.1, progress) != progress {
+            self.allow(now, Duration::ZERO);
         }
         if now.since(self.iteration_began_at.max(self.allowed_until)) <= self.hung_after {
             self.heartbeats.push(now);
@@ -186,6 +200,17 @@ mod tests {
             (began..).find(|now| watchdog.check(ms(*now)) == WatchdogAction::ReportHung).unwrap()
         };
         assert_eq!([hung_at(20_000), hung_at(40_000)], [35_040, 45_040]);
+    }
+
+    #[test]
+    fn a_loop_is_hung_only_after_its_progress_has_stopped() {
+        let (mut watchdog, progress) = (watchdog(40), Arc::default());
+        watchdog.follow(&progress);
+        let hung_at = (0..).find(|now| {
+            progress.store(*now.min(&20_000), Ordering::Relaxed);
+            watchdog.check(ms(*now)) == WatchdogAction::ReportHung
+        });
+        assert_eq!(hung_at, Some(25_040));
     }
 
     #[test]

@@ -247,6 +247,14 @@ impl<'a> Prepare<'a> {
         if is_admitted { Ok(()) } else { Err(ErrorCode::ThrottledOp) }
     }
 
+    /// Checks that memory pressure permits a change that adds no data, if the znode `grows` by it.
+    fn check_first_change(&mut self, path: &str, grows: impl FnOnce(tree::Node<'_>) -> bool) -> Result<(), ErrorCode> {
+        let tree = self.tree;
+        let admits =
+            |memory: &mut Allowances| !tree.get(path).is_some_and(grows) || memory.admits_first_change(tree, path);
+        if self.memory.as_deref_mut().is_none_or(admits) { Ok(()) } else { Err(ErrorCode::ThrottledOp) }
+    }
+
     fn check_quota(&self, path: &str, bytes_more: i64, nodes_more: i64) -> Result<(), ErrorCode> {
         if !self.config.enforce_quota {
             return Ok(());
@@ -518,6 +526,8 @@ impl Prepare<'_> {
         let version = next_version(node.version, *expected)?;
         if bytes_more > 0 {
             self.check_memory(node_path)?;
+        } else if self.memory.is_some() {
+            self.check_first_change(node_path, |node| node.grows_by_set(data_len))?;
         }
         (node.version, node.data_len) = (version, data_len);
         (node.stamps.mzxid, node.stamps.mtime) = (self.header.zxid.wire(), self.header.wall.0);
@@ -552,6 +562,7 @@ impl Prepare<'_> {
             if acl::length(&acl) > acl::length(&node.acl) {
                 return Err(ErrorCode::ThrottledOp);
             }
+            self.check_first_change(&path, |node| node.grows_by_set_acl())?;
         }
         (node.aversion, node.acl) = (aversion, acl.clone());
         self.overlay.put(&path, self.header.zxid, Some(node));

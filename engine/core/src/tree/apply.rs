@@ -3,11 +3,12 @@
 //! Source of the rules: `DataTree.processTxn` and what it calls.
 
 use super::history::{Changing, Image};
-use super::node::{Kind, NONE, NodeRecord, ROOT, Slot};
+use super::node::{Directory, Kind, Modified, NONE, NodeRecord, ROOT, Slot};
 use super::path::{Hashed, PathHash, PathHashes};
 use super::twin::Twin;
+use super::usage::Footprint;
 use super::value::Source;
-use super::{GROUP, NodeLocation, SessionEntry, Tree, Usage, digest};
+use super::{GROUP, NodeLocation, NodeState, SessionEntry, Tree, digest};
 use crate::acl::AclRef;
 use crate::frame::{Frame, FrameBatch};
 use crate::ids::{SessionId, Stat, Zxid};
@@ -83,7 +84,7 @@ impl Tree {
             }
         }
         self.last_zxid = zxid;
-        self.largest = self.largest.max(self.approximate_memory());
+        self.largest = self.largest.max(self.memory);
         (out.zxid, out.images) = (zxid, self.images.take());
         Ok(())
     }
@@ -118,31 +119,37 @@ impl Tree {
     ) -> Result<(), ApplyError> {
         let path: &str = &txn.path;
         let parent_cversion = txn.parent_cversion.to_native();
-        let (at, parent, kind) = self.check_create(source, path, parent, txn.owner.to_native(), parent_cversion)?;
-        let data = txn.data.as_ref().map(|data| &**data);
+        let owner = txn.owner.to_native();
+        let (at, parent) = self.check_create(source, path, parent, owner, parent_cversion)?;
+        let value = self.twin.value(Some(source), NodeLocation::of(0), txn.data.as_ref().map(|data| &**data));
         let acl = self.acls.acquire(acl_entries(&txn.acl));
 
         self.save_for_snapshot(parent);
-        let mut record = self.twin.new_record(source, (at.name, data), kind, acl);
         let (zxid, wall) = (source.frame.zxid().0, source.frame.wall().0);
-        (record.czxid, record.mzxid, record.pzxid) = (zxid, zxid, zxid);
-        (record.ctime, record.mtime) = (wall, wall);
-        let slot = self.insert(at.hash, record, kind);
-        self.count_change(parent, Usage { znodes: 1, bytes: (path.len() + data.map_or(0, <[u8]>::len)) as i64 });
+        let state = NodeState { name: at.name, acl, owner, ..NodeState::created(zxid, wall) };
+        let record = NodeRecord::new_in(Vec::new(), &state, value);
+        let added = Footprint::of(path.len(), &record);
+        // A znode may grow with its first child.
+        let childless = (self.slab[parent].child_count() == 0).then(|| Footprint::of(0, &self.slab[parent]));
+        let slot = self.insert(at.hash, record);
+        self.count_change(parent, added);
         self.change_children(at.parent_hash, parent, |tree| {
             tree.link(slot, parent);
             let above = &mut tree.slab[parent];
             // At its maximum the count stays, and pzxid with it.
-            if parent_cversion > above.create_count {
-                (above.create_count, above.pzxid) = (parent_cversion, zxid);
+            if parent_cversion > above.create_count() {
+                above.set_directory(Directory { create_count: parent_cversion, pzxid: zxid, ..above.directory() });
             }
         });
+        if let Some(before) = childless {
+            self.count_resize(parent, before);
+        }
         if super::sequences::is_tracked(parent_cversion) {
             self.busy_parents.insert(parent);
         }
 
         let stat = self.stat_of(slot);
-        self.quota_created(path, slot, data.map_or(0, <[u8]>::len));
+        self.quota_created(path, slot, added.data);
         let path = out.push_path(path);
         out.results.push(OpResult::Created { path: path.clone(), stat, create2 });
         self.push_change(EventType::NodeCreated, path, acl, Some(parent), out);
@@ -150,24 +157,23 @@ impl Tree {
     }
 
     /// Adds a node without links to every table; its parent's list of children is left to the caller.
-    fn insert(&mut self, hash: PathHash, record: NodeRecord, kind: Kind) -> Slot {
-        self.digest = self.digest.wrapping_add(digest::of_node(hash, &record, kind, &self.acls));
+    fn insert(&mut self, hash: PathHash, record: NodeRecord) -> Slot {
+        self.digest = self.digest.wrapping_add(digest::of_node(hash, &record, &self.acls));
+        let (session, is_reapable) = (record.session(), record.is_reapable());
         let slot = self.slab.insert(record);
         self.hide_from_snapshot(slot);
         self.save_image(slot, Changing::Created);
         self.index.insert(hash, slot);
-        match kind {
-            Kind::Persistent => {}
-            Kind::Ephemeral(session) => {
-                self.ephemerals.entry(session).or_default().insert(slot);
-                self.ephemeral_count += 1;
-            }
-            Kind::Container | Kind::Ttl(_) => self.reap.add(slot, kind, &self.slab[slot]),
+        if let Some(session) = session {
+            self.ephemerals.entry(session).or_default().insert(slot);
+            self.ephemeral_count += 1;
+        } else if is_reapable {
+            self.reap.enter(slot, &self.slab[slot]);
         }
         slot
     }
 
-    /// Returns the hashed path, the parent and the kind of a node that is to be created, or an error if it cannot be.
+    /// Returns the hashed path and the parent of a node that is to be created, or an error if it cannot be.
     fn check_create<'a>(
         &self,
         source: Source<'_>,
@@ -175,7 +181,7 @@ impl Tree {
         parent: Option<NodeLocation>,
         owner: i64,
         parent_cversion: i32,
-    ) -> Result<(Hashed<'a>, Slot, Kind), ApplyError> {
+    ) -> Result<(Hashed<'a>, Slot), ApplyError> {
         let (at, parent) = self.resolve_parent(path, parent)?;
         let parent = parent.or_else(|| self.find_hashed(at.parent_hash, at.parent_path));
         let parent = parent.ok_or_else(|| ApplyError::NoParent(path.into()))?;
@@ -186,7 +192,7 @@ impl Tree {
         if above.is_ephemeral() {
             return Err(ApplyError::EphemeralParent(path.into()));
         }
-        let count = above.create_count;
+        let count = above.create_count();
         // The restore of a subtree skips numbers.
         let skips = || parent_cversion > count && source.frame.txn_type() == TxnType::Multi as i32;
         // At the maximum the leader counts on and the tree does not, so the stated count is ignored.
@@ -196,7 +202,7 @@ impl Tree {
         let kind = Kind::from_owner(owner).ok_or_else(|| ApplyError::Owner { path: path.into(), owner })?;
         match kind {
             Kind::Ephemeral(session) if !self.sessions.contains_key(&session) => Err(ApplyError::NoSession(session)),
-            _ => Ok((at, parent, kind)),
+            _ => Ok((at, parent)),
         }
     }
 
@@ -222,7 +228,7 @@ impl Tree {
     fn find_below(&self, parent: Slot, at: &Hashed<'_>) -> Option<Slot> {
         self.index.find(at.hash, |slot| {
             let node = &self.slab[slot];
-            node.parent == parent && node.name() == at.name.as_bytes()
+            node.parent() == parent && node.name() == at.name.as_bytes()
         })
     }
 
@@ -255,35 +261,37 @@ impl Tree {
         range: Range<usize>,
         out: &mut Applied,
     ) {
-        let (parent, kind) = (self.slab[slot].parent, self.kind_of(slot));
-        self.push_change(EventType::NodeDeleted, range.clone(), self.slab[slot].acl, Some(parent), out);
+        let parent = self.slab[slot].parent();
+        self.push_change(EventType::NodeDeleted, range.clone(), self.slab[slot].acl(), Some(parent), out);
         self.save_for_snapshot(slot);
         self.save_for_snapshot(parent);
         self.busy_parents.remove(&slot);
         self.save_image(slot, Changing::Deleted(hash));
         // That sibling's link leads to this node.
-        if self.slab[slot].prev != NONE {
-            self.save_image(self.slab[slot].prev, Changing::Metadata);
+        if self.slab[slot].prev() != NONE {
+            self.save_image(self.slab[slot].prev(), Changing::Metadata);
         }
-        match kind {
-            Kind::Persistent => {}
-            Kind::Ephemeral(session) => self.forget_ephemeral(session, slot),
-            Kind::Container | Kind::Ttl(_) => self.reap.remove(slot, &self.slab[slot]),
+        if let Some(session) = self.slab[slot].session() {
+            self.forget_ephemeral(session, slot);
+        } else if self.slab[slot].is_reapable() {
+            self.reap.leave(slot, &self.slab[slot]);
         }
         self.index.remove(hash, slot);
         self.change_children(parent_hash, parent, |tree| {
             tree.unlink(slot);
             let above = &mut tree.slab[parent];
-            above.pzxid = above.pzxid.max(source.frame.zxid().0);
+            let directory = above.directory();
+            above.set_directory(Directory { pzxid: directory.pzxid.max(source.frame.zxid().0), ..directory });
         });
         if parent == ROOT {
             self.forget_namespace(slot);
         }
         let record = self.slab.remove(slot);
-        self.digest = self.digest.wrapping_sub(digest::of_node(hash, &record, kind, &self.acls));
-        self.acls.release(record.acl);
-        self.count_change(parent, Usage { znodes: -1, bytes: -((range.len() + record.data_len()) as i64) });
-        self.quota_deleted(out.path(&range), slot, record.data_len());
+        self.digest = self.digest.wrapping_sub(digest::of_node(hash, &record, &self.acls));
+        self.acls.release(record.acl());
+        let change = Footprint::default() - Footprint::of(range.len(), &record);
+        self.count_change(parent, change);
+        self.quota_deleted(out.path(&range), slot, -change.data);
     }
 
     fn set_data(
@@ -314,8 +322,8 @@ impl Tree {
         };
         debug_assert_eq!(self.existing(path).ok().map(|(at, slot)| (at.hash, slot)), Some((hash, slot)), "{path}");
         self.save_for_snapshot(slot);
-        let more =
-            self.overwrite(hash, slot, (data, Some(source)), (source.frame.zxid().0, source.frame.wall().0, version));
+        let modified = Modified { mzxid: source.frame.zxid().0, mtime: source.frame.wall().0, version };
+        let more = self.overwrite(hash, slot, (data, Some(source)), modified);
         if self.twin.is_repeating() {
             self.quota_set(path, slot, more);
             return Ok(());
@@ -323,7 +331,7 @@ impl Tree {
         out.results.push(OpResult::SetData(self.stat_of(slot)));
         self.quota_set(path, slot, more);
         let range = out.push_path(path);
-        self.push_change(EventType::NodeDataChanged, range, self.slab[slot].acl, None, out);
+        self.push_change(EventType::NodeDataChanged, range, self.slab[slot].acl(), None, out);
         Ok(())
     }
 
@@ -333,38 +341,35 @@ impl Tree {
         hash: PathHash,
         slot: Slot,
         (data, source): (Option<&[u8]>, Option<Source<'_>>),
-        (mzxid, mtime, version): (u64, i64, i32),
+        modified: Modified,
     ) -> i64 {
         self.save_image(slot, Changing::Data);
         let node = &mut self.slab[slot];
-        let reapable = node.is_ttl() || node.is_container();
-        if reapable {
+        if node.is_reapable() {
             self.reap.leave(slot, node);
         }
-        let less = digest::of_data(hash, node);
-        let more = data.map_or(0, <[u8]>::len) as i64 - node.data_len() as i64;
-        self.twin.set_data(source, node, NodeLocation { hash, slot }, data);
-        (node.mzxid, node.mtime, node.version) = (mzxid, mtime, version);
-        self.digest = self.digest.wrapping_sub(less).wrapping_add(digest::of_data(hash, node));
-        if reapable {
+        let value = self.twin.value(source, NodeLocation { hash, slot }, data);
+        let (less, more) = (digest::of_data(hash, node), digest::of_value(hash, &value, modified));
+        self.digest = self.digest.wrapping_sub(less).wrapping_add(more);
+        let before = Footprint::of(0, node);
+        let is_resized = node.set_data(value, modified);
+        if node.is_reapable() {
             self.reap.enter(slot, node);
         }
-        self.count_resize(slot, more);
-        more
+        if is_resized { self.count_resize(slot, before) } else { 0 }
     }
 
     fn set_acl(&mut self, txn: &v1::ArchivedSetAcl<'_>, out: &mut Applied) -> Result<(), ApplyError> {
         let (at, slot) = self.existing(&txn.path)?;
         self.save_for_snapshot(slot);
         self.save_image(slot, Changing::Metadata);
-        let kind = self.kind_of(slot);
         let acl = self.acls.acquire(acl_entries(&txn.acl));
         let node = &mut self.slab[slot];
-        let less = digest::of_birth(at.hash, node, kind, &self.acls);
-        let old = std::mem::replace(&mut node.acl, acl);
-        node.aversion = txn.aversion.to_native();
-        self.digest = self.digest.wrapping_sub(less).wrapping_add(digest::of_birth(at.hash, node, kind, &self.acls));
+        let (less, before, old) = (digest::of_birth(at.hash, node, &self.acls), Footprint::of(0, node), node.acl());
+        node.set_acl(acl, txn.aversion.to_native());
+        self.digest = self.digest.wrapping_sub(less).wrapping_add(digest::of_birth(at.hash, node, &self.acls));
         self.acls.release(old);
+        self.count_resize(slot, before);
         out.results.push(OpResult::SetAcl(self.stat_of(slot)));
         Ok(())
     }
@@ -411,7 +416,7 @@ impl Tree {
         let Some(slots) = self.ephemerals.get(&id) else { return Vec::new() };
         let mut nodes: Vec<_> = slots
             .iter()
-            .map(|slot| (self.slab[*slot].czxid, out.push_path_with(|text| self.push_path_of(*slot, text)), *slot))
+            .map(|slot| (self.slab[*slot].czxid(), out.push_path_with(|text| self.push_path_of(*slot, text)), *slot))
             .collect();
         nodes.sort_unstable_by(|(a_zxid, a, _), (b_zxid, b, _)| (a_zxid, out.path(a)).cmp(&(b_zxid, out.path(b))));
         nodes
@@ -437,7 +442,7 @@ impl Tree {
     fn change_children(&mut self, hash: PathHash, parent: Slot, change: impl FnOnce(&mut Tree)) {
         self.save_image(parent, Changing::Metadata);
         let above = &self.slab[parent];
-        let reapable = above.is_container() || above.is_ttl();
+        let reapable = above.is_reapable();
         self.digest = self.digest.wrapping_sub(digest::of_children(hash, above));
         if reapable {
             self.reap.leave(parent, above);
@@ -451,7 +456,7 @@ impl Tree {
     }
 
     fn push_change(&self, kind: EventType, path: Range<usize>, acl: u32, parent: Option<Slot>, out: &mut Applied) {
-        let parent_acl = parent.and_then(|parent| self.acls.get(self.slab[parent].acl).clone());
+        let parent_acl = parent.and_then(|parent| self.acls.get(self.slab[parent].acl()).clone());
         out.changes.push(Change { kind, path, acl: self.acls.get(acl).clone(), parent_acl });
     }
 }

@@ -1,222 +1,254 @@
 //! Makes a tree of loaded records: links children to their parents, and computes the index, the digest and the usage.
 //!
-//! Only parents are handled serially. The records are visited once, in parts that workers share, and in the order of
-//! their slots: a walk from the root would wait for memory at every step.
+//! A server must be able to load what it has accepted, so this needs hardly more memory than the finished tree. The
+//! index comes last, and until then the tables together take less than its 16 bytes for each znode.
+//!
+//! The records are visited in the order of their slots: a walk from the root would wait for memory at every step.
 
-use super::acl_table::AclTable;
 use super::index::PathIndex;
 use super::loader::LoadError;
-use super::node::{NONE, ROOT, Slot};
+use super::node::{NONE, NodeRecord, ROOT, Slot};
 use super::path::{PathHash, ROOT_HASH, child_hash};
-use super::reap::Reapable;
-use super::slab::{CHUNK, Part, Slab};
-use super::{Tree, Usage, digest, sequences};
+use super::prefetch::{GROUP, prefetch_record};
+use super::slab::Slab;
+use super::usage::Footprint;
+use super::{Tree, digest, sequences};
 use hashbrown::HashMap;
 use ringkeeper_base::workers::Workers;
-use std::collections::BTreeMap;
 
-/// A node that has children.
+/// Slots that a worker hashes at a time, which bounds the size of its summary.
+const PART_SLOTS: usize = 1 << 15;
+
+/// What the children of a node need to know of its path. Until the nodes are linked, each parent keeps this in its own
+/// link fields: a table would take a third as much as a tree of empty directories.
 #[derive(Clone, Copy)]
-struct Parent {
-    slot: Slot,
-    /// The child of the root at or above it; the root for the root.
-    top: Slot,
+struct Place {
     hash: PathHash,
-    /// [`UNKNOWN`] until the hash is computed.
-    path_len: u64,
-}
-
-const UNKNOWN: u64 = u64::MAX;
-
-/// The children of one parent within one part, linked to each other.
-struct Siblings {
-    parent: Slot,
-    oldest: Slot,
-    youngest: Slot,
-    count: u32,
-    /// See [`Parent::top`].
+    path_len: u32,
+    /// The child of the root at or above the node; the root for the root.
     top: Slot,
-    /// Bytes of their paths and data.
-    bytes: u64,
 }
 
-/// What a part adds to the tree.
+impl Place {
+    fn is_stored(slab: &Slab, slot: Slot) -> bool {
+        slot == ROOT || slab[slot].prev() != NONE
+    }
+
+    fn stored(slab: &Slab, slot: Slot) -> Place {
+        if slot == ROOT {
+            return Place { hash: ROOT_HASH, path_len: 0, top: ROOT };
+        }
+        let node = &slab[slot];
+        let hash = (u64::from(node.child_count()) << 32) | u64::from(node.first_child());
+        Place { hash, path_len: node.next(), top: node.prev() }
+    }
+
+    fn store(self, node: &mut NodeRecord) {
+        node.set_children(self.hash as u32, (self.hash >> 32) as u32);
+        node.set_next(self.path_len);
+        node.set_prev(self.top);
+    }
+
+    #[inline]
+    fn of_child(self, slot: Slot, name: &[u8]) -> Place {
+        let path_len = self.path_len.saturating_add(1 + name.len() as u32);
+        Place { hash: child_hash(self.hash, name), path_len, top: if self.top == ROOT { slot } else { self.top } }
+    }
+}
+
+/// What a part of the slots adds to the tree.
 #[derive(Default)]
 struct PartSummary {
-    siblings: Vec<Siblings>,
+    /// By [`Place::top`] of the parent.
+    usage: HashMap<Slot, Footprint>,
     busy_parents: Vec<Slot>,
+    has_reapable: bool,
     digest: u64,
+}
+
+impl PartSummary {
+    #[inline(always)]
+    fn add(&mut self, tree: &Tree, slot: Slot, node: &NodeRecord, hash: PathHash) {
+        self.digest = self.digest.wrapping_add(digest::of_node(hash, node, &tree.acls));
+        self.has_reapable |= node.is_reapable();
+        if sequences::is_tracked(node.create_count()) {
+            self.busy_parents.push(slot);
+        }
+    }
 }
 
 /// Completes a tree that has its records, ACLs, sessions and ephemerals. `ids` and `parent_ids` are the snapshot's ids,
 /// by slot.
 pub(super) fn assemble(
     tree: &mut Tree,
-    ids: &[u32],
+    ids: Vec<u32>,
     parent_ids: Vec<u32>,
     workers: &dyn Workers,
 ) -> Result<(), LoadError> {
-    // One number for each slot: first its parent's id, then that parent's index in `parents`, then its own hash.
-    let mut numbers = parent_ids;
-    let mut parents = find_parents(&tree.slab, ids, &mut numbers)?;
-    hash_parents(&tree.slab, &numbers, &mut parents)?;
+    let parents = find_parents(&ids, parent_ids)?;
+    let with_children = store_places(&mut tree.slab, &parents, &ids)?;
     if let Some((_, slots)) = tree.ephemerals.iter().find(|(session, _)| !tree.sessions.contains_key(session)) {
         let id = slots.first().map_or(ROOT, |slot| ids[*slot as usize]);
         return Err(LoadError::Structure { what: "the owning session does not exist", id });
     }
 
-    let part_len = ids.len().div_ceil(workers.count()).next_multiple_of(CHUNK);
-    let parts = tree.slab.parts(part_len).zip(numbers.chunks_mut(part_len));
-    for part in workers.map(parts, |(part, numbers)| link_part(part, numbers, &parents, &tree.acls, &tree.reap)) {
-        tree.digest = tree.digest.wrapping_add(part.digest);
-        tree.busy_parents.extend(part.busy_parents);
-        for namespace in part.siblings.chunk_by(|one, next| one.top == next.top) {
-            let mut usage = Usage::default();
-            for siblings in namespace {
-                link_to_parent(&mut tree.slab, siblings);
-                usage.add(Usage { znodes: siblings.count.into(), bytes: siblings.bytes as i64 });
-            }
-            tree.count_loaded(namespace[0].top, usage);
-        }
-    }
-    tree.count_loaded(ROOT, Usage { znodes: 1, bytes: 1 + tree.slab[ROOT].data_len() as i64 });
+    // The low halves of the paths' hashes take the place of the ids.
+    let mut hashes = ids;
+    let has_reapable = hash_nodes(tree, &parents, &mut hashes, workers);
+    with_children.into_iter().for_each(|slot| tree.slab[slot].set_children(NONE, 0));
+    link_nodes(tree, &parents);
     drop(parents);
+    tree.count_loaded(ROOT, Footprint::of(1, &tree.slab[ROOT]));
+    if has_reapable {
+        let reapable = tree.slab.records_mut().filter(|(_, node)| node.is_reapable());
+        reapable.for_each(|(slot, node)| tree.reap.enter(slot, node));
+    }
 
     let slab = &tree.slab;
-    let is_same_path = |a: Slot, b: Slot| slab[a].parent == slab[b].parent && slab[a].name() == slab[b].name();
-    tree.index = PathIndex::of(&numbers, workers, &is_same_path)
-        .map_err(|slot| LoadError::Structure { what: "duplicate path", id: ids[slot as usize] })?;
+    let is_same_path = |a: Slot, b: Slot| slab[a].parent() == slab[b].parent() && slab[a].name() == slab[b].name();
+    let index = PathIndex::of(hashes, workers, &is_same_path);
+    tree.index = index.map_err(|slot| LoadError::DuplicatePath(tree.path_of(slot)))?;
     Ok(())
 }
 
-/// Returns the parents, the root first, and replaces the ids in `numbers` by indexes of that list.
-fn find_parents(slab: &Slab, ids: &[u32], numbers: &mut [u32]) -> Result<Vec<Parent>, LoadError> {
-    let slots = SlotsById::new(ids)?;
-    let mut parents = vec![Parent { slot: ROOT, top: ROOT, hash: ROOT_HASH, path_len: 0 }];
-    // By slot. Zero stands for the root and for leaves, so that the pages of leaves are never touched.
-    let mut indexes = vec![0; ids.len()];
+/// Replaces the ids of the parents by their slots.
+fn find_parents(ids: &[u32], mut parents: Vec<u32>) -> Result<Vec<Slot>, LoadError> {
+    let (slots, mut at) = (SlotsById::new(ids)?, 1);
     // Siblings are often neighbours.
-    let mut at = 1;
-    for siblings in numbers[1..].chunk_by_mut(|a, b| a == b) {
-        let wrong = |what| LoadError::Structure { what, id: ids[at] };
-        let slot = slots.get(siblings[0]).ok_or_else(|| wrong("missing parent"))?;
-        let index = &mut indexes[slot as usize];
-        if *index == 0 && slot != ROOT {
-            if slab[slot].is_ephemeral() {
-                return Err(wrong("ephemeral parent"));
-            }
-            *index = parents.len() as u32;
-            parents.push(Parent { slot, top: slot, hash: 0, path_len: UNKNOWN });
-        }
-        siblings.fill(*index);
+    for siblings in parents[1..].chunk_by_mut(|a, b| a == b) {
+        let slot =
+            slots.get(siblings[0]).ok_or_else(|| LoadError::Structure { what: "missing parent", id: ids[at] })?;
+        siblings.fill(slot);
         at += siblings.len();
     }
     Ok(parents)
 }
 
-/// Computes the hash and length of each parent's path, and its namespace.
-fn hash_parents(slab: &Slab, parent_indexes: &[u32], parents: &mut [Parent]) -> Result<(), LoadError> {
-    let mut below = Vec::new();
-    for mut at in 0..parents.len() {
-        while parents[at].path_len == UNKNOWN {
-            below.push(at);
-            if below.len() > parents.len() {
+/// Stores the [`Place`] of each node that has children, apart from the root. Returns those nodes.
+fn store_places(slab: &mut Slab, parents: &[Slot], ids: &[u32]) -> Result<Vec<Slot>, LoadError> {
+    let mut stored = Vec::new();
+    for first in (1..parents.len()).filter(|at| parents[*at] != parents[at - 1]) {
+        let (known, mut child) = (stored.len(), first);
+        while !Place::is_stored(slab, parents[child]) {
+            if slab[parents[child]].is_ephemeral() {
+                return Err(LoadError::Structure { what: "ephemeral parent", id: ids[child] });
+            }
+            if stored.len() == parents.len() {
                 // These nodes form a cycle, each the parent of the next.
                 return Err(LoadError::Structure { what: "znodes unreachable from the root", id: ROOT });
             }
-            at = parent_indexes[parents[at].slot as usize] as usize;
+            stored.push(parents[child]);
+            child = parents[child] as usize;
         }
-        while let Some(child) = below.pop() {
-            let (above, name) = (parents[at], slab[parents[child].slot].name());
-            parents[child].hash = child_hash(above.hash, name);
-            parents[child].path_len = above.path_len + 1 + name.len() as u64;
-            if above.slot != ROOT {
-                parents[child].top = above.top;
-            }
-            at = child;
+        for slot in stored[known..].iter().copied().rev() {
+            Place::stored(slab, parents[slot as usize]).of_child(slot, slab[slot].name()).store(&mut slab[slot]);
         }
     }
-    Ok(())
+    Ok(stored)
 }
 
-/// Links the siblings within a part, and replaces the parents' indexes in `numbers` by the low halves of path hashes.
-fn link_part(
-    mut part: Part<'_>,
-    numbers: &mut [u32],
-    parents: &[Parent],
-    acls: &AclTable,
-    reap: &Reapable,
-) -> PartSummary {
-    let mut summary = PartSummary::default();
-    let mut by_parent: HashMap<Slot, u32> = HashMap::new();
-    for (slot, number) in (part.first..).zip(numbers) {
-        let node = part.record(slot);
-        let (mut hash, mut older) = (ROOT_HASH, NONE);
-        if slot != ROOT {
-            let parent = &parents[*number as usize];
-            hash = child_hash(parent.hash, node.name());
-            let at = *by_parent.entry(parent.slot).or_insert_with(|| {
-                let Parent { slot: parent, top, .. } = *parent;
-                summary.siblings.push(Siblings { parent, oldest: slot, youngest: NONE, count: 0, top, bytes: 0 });
-                summary.siblings.len() as u32 - 1
-            });
-            let siblings = &mut summary.siblings[at as usize];
-            older = std::mem::replace(&mut siblings.youngest, slot);
-            siblings.count += 1;
-            siblings.bytes += parent.path_len + (1 + node.name_len() + node.data_len()) as u64;
-            (node.parent, node.next) = (parent.slot, older);
+/// Fills `hashes`, and adds the nodes to the digest and, apart from the root, to the usage. Returns true if there are
+/// containers or TTL nodes.
+fn hash_nodes(tree: &mut Tree, parents: &[Slot], hashes: &mut [u32], workers: &dyn Workers) -> bool {
+    let mut root = PartSummary::default();
+    root.add(tree, ROOT, &tree.slab[ROOT], ROOT_HASH);
+    let (mut summaries, mut has_reapable) = (vec![root], false);
+    let mut parts =
+        (1..).step_by(PART_SLOTS).zip(parents[1..].chunks(PART_SLOTS).zip(hashes[1..].chunks_mut(PART_SLOTS)));
+    while !summaries.is_empty() {
+        for summary in summaries {
+            tree.digest = tree.digest.wrapping_add(summary.digest);
+            tree.busy_parents.extend(summary.busy_parents);
+            summary.usage.into_iter().for_each(|(top, loaded)| tree.count_loaded(top, loaded));
+            has_reapable |= summary.has_reapable;
         }
-        summary.digest = summary.digest.wrapping_add(digest::of_node(hash, node, reap.kind_of(slot, node), acls));
-        if sequences::is_tracked(node.create_count) {
-            summary.busy_parents.push(slot);
+        let round = parts.by_ref().take(workers.count());
+        summaries = workers.map(round, |(first, (parents, hashes))| hash_part(tree, first, parents, hashes));
+    }
+    has_reapable
+}
+
+fn hash_part(tree: &Tree, first: Slot, parents: &[Slot], hashes: &mut [u32]) -> PartSummary {
+    let (mut summary, mut slots) = (PartSummary::default(), (first..).zip(hashes));
+    for siblings in parents.chunk_by(|a, b| a == b) {
+        let (above, mut usage) = (Place::stored(&tree.slab, siblings[0]), Footprint::default());
+        for (slot, hash) in slots.by_ref().take(siblings.len()) {
+            prefetch_parent(&tree.slab, parents, (slot - first) as usize);
+            let node = &tree.slab[slot];
+            let place = above.of_child(slot, node.name());
+            summary.add(tree, slot, node, place.hash);
+            usage += Footprint::of(place.path_len as usize, node);
+            *hash = place.hash as u32;
         }
-        *number = hash as u32;
-        if older != NONE {
-            part.record(older).prev = slot;
-        }
+        *summary.usage.entry(above.top).or_default() += usage;
     }
     summary
 }
 
-/// Makes `siblings` the youngest children of their parent.
-fn link_to_parent(slab: &mut Slab, siblings: &Siblings) {
-    let parent = &mut slab[siblings.parent];
-    let (older, count) = (parent.first_child(), parent.child_count());
-    parent.set_children(siblings.youngest, count + siblings.count);
-    if older != NONE {
-        slab[older].prev = siblings.oldest;
-        slab[siblings.oldest].next = older;
+fn link_nodes(tree: &mut Tree, parents: &[Slot]) {
+    let mut slot = ROOT + 1;
+    for siblings in parents[1..].chunk_by(|a, b| a == b) {
+        prefetch_parent(&tree.slab, parents, slot as usize);
+        let (parent, end) = (siblings[0], slot + siblings.len() as Slot);
+        let (mut older, count) = (tree.slab[parent].first_child(), tree.slab[parent].child_count());
+        tree.slab[parent].set_children(end - 1, count + siblings.len() as u32);
+        if older != NONE {
+            tree.slab[older].set_prev(slot);
+        }
+        while slot < end {
+            let node = &mut tree.slab[slot];
+            node.set_parent(parent);
+            node.set_next(older);
+            node.set_prev(if slot + 1 < end { slot + 1 } else { NONE });
+            (older, slot) = (slot, slot + 1);
+        }
     }
 }
 
-/// Maps the snapshot's ids to slots. Ids are a slab's slots and so nearly always dense; only then do they index an
-/// array, whose size the number of nodes bounds.
+/// Loads the parents of the nodes that come soon after `at`. In a tree that has aged, neighbours have different ones.
+#[inline(always)]
+fn prefetch_parent(slab: &Slab, parents: &[Slot], at: usize) {
+    if let Some(&[near, .., far]) = parents.get(at + GROUP / 2..=at + GROUP)
+        && near != far
+    {
+        prefetch_record(&slab[far]);
+        slab[near].prefetch_tail(false);
+    }
+}
+
+/// Maps the snapshot's ids to slots, in at most eight bytes for each node. Ids are a slab's slots, and so dense unless
+/// the tree has shrunk.
 enum SlotsById {
     Dense(Vec<Slot>),
-    Sparse(BTreeMap<u32, Slot>),
+    /// Sorted.
+    Sparse(Vec<(u32, Slot)>),
 }
 
 impl SlotsById {
     fn new(ids: &[u32]) -> Result<SlotsById, LoadError> {
+        let duplicate = |id| Err(LoadError::Structure { what: "duplicate znode ID", id });
         let span = ids.iter().max().map_or(0, |max| *max as usize + 1);
-        let is_sparse = span > ids.len().saturating_mul(8);
-        let mut by_id = if is_sparse { SlotsById::Sparse(BTreeMap::new()) } else { SlotsById::Dense(vec![NONE; span]) };
-        for (slot, &id) in ids.iter().enumerate() {
-            let is_duplicate = match &mut by_id {
-                SlotsById::Dense(slots) => std::mem::replace(&mut slots[id as usize], slot as Slot) != NONE,
-                SlotsById::Sparse(slots) => slots.insert(id, slot as Slot).is_some(),
+        if span > 2 * ids.len() {
+            let mut slots: Vec<(u32, Slot)> = ids.iter().copied().zip(0..).collect();
+            slots.sort_unstable();
+            return match slots.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+                Some(pair) => duplicate(pair[0].0),
+                None => Ok(SlotsById::Sparse(slots)),
             };
-            if is_duplicate {
-                return Err(LoadError::Structure { what: "duplicate znode ID", id });
+        }
+        let mut slots = vec![NONE; span];
+        for (id, slot) in ids.iter().copied().zip(0..) {
+            if std::mem::replace(&mut slots[id as usize], slot) != NONE {
+                return duplicate(id);
             }
         }
-        Ok(by_id)
+        Ok(SlotsById::Dense(slots))
     }
 
     fn get(&self, id: u32) -> Option<Slot> {
         match self {
             SlotsById::Dense(slots) => slots.get(id as usize).copied().filter(|slot| *slot != NONE),
-            SlotsById::Sparse(slots) => slots.get(&id).copied(),
+            SlotsById::Sparse(slots) => slots.binary_search_by_key(&id, |(id, _)| *id).ok().map(|at| slots[at].1),
         }
     }
 }

@@ -2,10 +2,11 @@
 
 use super::Tree;
 use super::path::Hashed;
+use super::value::Value;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Corruption {
-    /// A bit of a value flips in memory. Its cached checksum, and so the digest, stay as they were.
+    /// A bit of a value flips in memory. The digest stays as it was.
     FlippedBit,
     /// A transaction was applied wrongly: the tree is consistent, but has another value.
     WrongValue,
@@ -21,10 +22,10 @@ impl Tree {
         let node = &mut self.slab[slot];
         let mut data = node.data().expect("the znode has a value").to_vec();
         data[0] ^= 1;
-        let stat = (node.mzxid, node.mtime, node.version);
+        let (modified, checksum) = (node.modified(), node.data_checksum());
         match how {
-            Corruption::FlippedBit => node.set_known_data(Some(&data), node.data_checksum, None),
-            Corruption::WrongValue => _ = self.overwrite(hash, slot, (Some(&data), None), stat),
+            Corruption::FlippedBit => _ = node.set_data(Value { data: Some(&data), checksum, shared: None }, modified),
+            Corruption::WrongValue => _ = self.overwrite(hash, slot, (Some(&data), None), modified),
         }
     }
 }

@@ -5,8 +5,9 @@
 //! the parent's data again. Each is bound to the node by the hash of its path.
 
 use super::acl_table::AclTable;
-use super::node::{Kind, NodeRecord};
+use super::node::{Directory, Modified, NodeRecord};
 use super::path::{Hashed, PathHash, fold};
+use super::value::Value;
 use super::{CONFIG_PATH, NodeState, SessionEntry, Tree};
 use crate::ids::{SessionId, Zxid};
 use ringkeeper_protocol::checksum::crc32c;
@@ -24,24 +25,36 @@ impl Tree {
     pub fn comparable_digest(&self) -> u64 {
         let config = Hashed::new(CONFIG_PATH).and_then(|at| Some((self.find_hashed(at.hash, CONFIG_PATH)?, at.hash)));
         let znodes = config.into_iter().chain(self.quotas.stats_leaves());
-        let hashes = znodes.map(|(slot, path)| of_node(path, &self.slab[slot], self.kind_of(slot), &self.acls));
+        let hashes = znodes.map(|(slot, path)| of_node(path, &self.slab[slot], &self.acls));
         hashes.fold(self.digest.wrapping_sub(self.ownerless_digest), u64::wrapping_sub)
     }
 }
 
 /// Hashes the fields that setting the data changes.
+#[inline(always)]
 pub(super) fn of_data(path: PathHash, node: &NodeRecord) -> u64 {
-    data(path, node.data().map(|data| (node.data_checksum, data.len())), node.mzxid, node.mtime, node.version)
+    let Modified { mzxid, mtime, version } = node.modified();
+    let checksum_and_len = node.data().is_some().then_some((node.data_checksum(), node.data_len()));
+    data(path, checksum_and_len, mzxid, mtime, version)
 }
 
+/// Returns what [`of_data`] will once a node has this value.
+#[inline(always)]
+pub(super) fn of_value(path: PathHash, value: &Value<'_>, Modified { mzxid, mtime, version }: Modified) -> u64 {
+    data(path, value.data.map(|data| (value.checksum, data.len())), mzxid, mtime, version)
+}
+
+#[inline(always)]
 fn data(path: PathHash, checksum_and_len: Option<(u32, usize)>, mzxid: u64, mtime: i64, version: i32) -> u64 {
     let data = checksum_and_len.map_or(u64::MAX, |(checksum, len)| u64::from(checksum) | ((len as u64) << 32));
     chain(DATA ^ path, [data, mzxid, mtime as u64, u64::from(version as u32)])
 }
 
 /// Hashes the fields that creating and deleting children changes.
+#[inline(always)]
 pub(super) fn of_children(path: PathHash, node: &NodeRecord) -> u64 {
-    children(path, node.pzxid, node.create_count)
+    let Directory { pzxid, create_count, .. } = node.directory();
+    children(path, pzxid, create_count)
 }
 
 fn children(path: PathHash, pzxid: u64, create_count: i32) -> u64 {
@@ -49,8 +62,9 @@ fn children(path: PathHash, pzxid: u64, create_count: i32) -> u64 {
 }
 
 /// Hashes the fields that never change, and the ACL.
-pub(super) fn of_birth(path: PathHash, node: &NodeRecord, kind: Kind, acls: &AclTable) -> u64 {
-    birth(path, node.czxid, node.ctime, kind.owner(), node.aversion, acls.hash(node.acl))
+#[inline(always)]
+pub(super) fn of_birth(path: PathHash, node: &NodeRecord, acls: &AclTable) -> u64 {
+    birth(path, node.czxid(), node.ctime(), node.owner(), node.aversion(), acls.hash(node.acl()))
 }
 
 fn birth(path: PathHash, czxid: u64, ctime: i64, owner: i64, aversion: i32, acl_hash: u64) -> u64 {
@@ -84,8 +98,8 @@ impl HashedFields {
 
 /// Returns the sum of a node's hashes.
 #[inline]
-pub(super) fn of_node(path: PathHash, node: &NodeRecord, kind: Kind, acls: &AclTable) -> u64 {
-    of_data(path, node).wrapping_add(of_children(path, node)).wrapping_add(of_birth(path, node, kind, acls))
+pub(super) fn of_node(path: PathHash, node: &NodeRecord, acls: &AclTable) -> u64 {
+    of_data(path, node).wrapping_add(of_children(path, node)).wrapping_add(of_birth(path, node, acls))
 }
 
 /// Hashes a session.

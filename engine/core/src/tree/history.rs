@@ -57,8 +57,8 @@ impl core::fmt::Debug for Image {
 
 impl Image {
     fn bytes(&self) -> usize {
-        let content = self.content.as_ref().map_or(0, |all| size_of::<NodeRecord>() + all.name_len() + all.data_len());
-        2 * size_of::<Image>() + content
+        let records = self.record.iter().chain(self.content.as_deref());
+        2 * size_of::<Image>() + records.map(NodeRecord::memory).sum::<usize>()
     }
 }
 
@@ -103,7 +103,7 @@ impl Tree {
         let image = Image {
             slot,
             record: (!matches!(changing, Changing::Created)).then(|| node.without_content()),
-            acl: self.acls.get(node.acl).clone(),
+            acl: self.acls.get(node.acl()).clone(),
             content: matches!(changing, Changing::Data | Changing::Deleted(_)).then(|| Arc::new(node.clone())),
             data_len: node.data_len(),
             deleted: if let Changing::Deleted(hash) = changing { Some(hash) } else { None },
@@ -196,7 +196,7 @@ impl History {
         };
         self.through = applied.zxid;
         for image in images {
-            let is_needed = |content: &NodeRecord| keeps_data(NodeId(image.slot), NodeId(content.parent));
+            let is_needed = |content: &NodeRecord| keeps_data(NodeId(image.slot), NodeId(content.parent()));
             match image.content.as_ref().filter(|content| content.data_len() > 0 && !is_needed(content)) {
                 Some(content) => {
                     let content = Some(Arc::new(content.without_data()));
@@ -220,7 +220,7 @@ impl History {
             }
         }
         // A znode that was created after the newest state is in none of them.
-        let created = |image: &Image| image.record.as_ref().map(|record| record.czxid);
+        let created = |image: &Image| image.record.as_ref().map(|record| record.czxid());
         if let Some(hash) = image.deleted
             && versions.last().is_some_and(|(_, last)| created(last) == created(image))
         {

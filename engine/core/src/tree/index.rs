@@ -148,19 +148,20 @@ impl PathIndex {
     ///
     /// # Errors
     /// A slot that has the same path as another one.
-    pub fn of(hashes: &[u32], workers: &dyn Workers, is_same_path: IsSamePath<'_>) -> Result<PathIndex, Slot> {
+    pub fn of(hashes: Vec<u32>, workers: &dyn Workers, is_same_path: IsSamePath<'_>) -> Result<PathIndex, Slot> {
         let homes = FIRST_BUCKETS.max((hashes.len() - 1).div_ceil(TARGET) as u32);
         let part_len = homes.div_ceil(workers.count().min(MAX_PARTS) as u32).next_multiple_of(Buckets::CHUNK as u32);
         let ranges = (0..homes).step_by(part_len as usize).map(|first| first..homes.min(first + part_len));
         let mut index =
             PathIndex { homes: Buckets::default(), spares: Buckets::default(), free: NONE, len: hashes.len() - 1 };
         let mut overflow = Vec::new();
-        for part in workers.map(ranges, |range| fill_buckets(range, homes, hashes, is_same_path, workers)) {
+        for part in workers.map(ranges, |range| fill_buckets(range, homes, &hashes, is_same_path, workers)) {
             let (buckets, entries) = part?;
             index.homes.chunks.extend(buckets.chunks);
             index.homes.len += buckets.len;
             overflow.push(entries);
         }
+        drop(hashes);
         for batch in overflow.iter().flat_map(|entries| entries.chunks(BATCH)) {
             batch.iter().for_each(|(hash, _)| index.prefetch((*hash).into()));
             for (hash, slot) in batch.iter().copied() {

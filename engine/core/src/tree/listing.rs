@@ -81,7 +81,7 @@ impl Tree {
         let listed = |(owner, slot): (SessionId, Slot)| {
             let path = self.path_of(slot);
             let work = path_work(&path);
-            (Some(ListedEphemeral { owner, czxid: self.slab[slot].czxid, path }), work)
+            (Some(ListedEphemeral { owner, czxid: self.slab[slot].czxid(), path }), work)
         };
         Slice::take(owned, budget, |next| EphemeralCursor { next, ..from }, listed)
     }
@@ -102,9 +102,9 @@ impl Node<'_> {
             tree.get(&path)
         });
         // New children are linked first, so those behind the anchor are exactly the ones that are left.
-        let first = anchor.map_or(self.record.first_child(), |anchor| anchor.record.next);
+        let first = anchor.map_or(self.record.first_child(), |anchor| anchor.record.next());
         let record = |slot: Slot| (slot != NONE).then(|| &tree.slab[slot]);
-        let children = core::iter::successors(record(first), |child| record(child.next));
+        let children = core::iter::successors(record(first), |child| record(child.next()));
         let slice = Slice::take(children, budget, drop, |child| {
             let name = name_of(child);
             let listed = ListedChild { name: name.to_owned(), has_children: child.child_count() > 0 };

@@ -6,7 +6,9 @@
 
 use super::acl_table::OPEN;
 use super::node::{Kind, NAME_MAX, NONE, NodeRecord, ROOT, Slot};
+use super::slab::Aligned;
 use super::snapshot::{self, NodeOutline, Record};
+use super::value::{SHARED_MIN, Value};
 use super::{FORMAT_LEVEL, SessionEntry, Tree, assembly, digest};
 use crate::acl::Acl;
 use crate::ids::{SessionId, StateHead, Zxid};
@@ -26,6 +28,8 @@ pub enum LoadError {
     Short { records: u64 },
     #[error("the snapshot's znodes do not form a tree: {what}, znode {id}")]
     Structure { what: &'static str, id: u32 },
+    #[error("the snapshot's znodes do not form a tree: duplicate path {0:?}")]
+    DuplicatePath(String),
     /// A number in the head or the end does not match the content.
     #[error("the snapshot's {what} does not match: expected {stated:#x}, found {found:#x}")]
     Mismatch { what: &'static str, stated: u64, found: u64 },
@@ -48,9 +52,9 @@ pub struct Loader {
     /// Snapshot's id of the node in each slot, and of its parent.
     ids: Vec<u32>,
     parent_ids: Vec<u32>,
-    /// Containers and TTL nodes. Whether they can be reaped depends on their children.
-    reapable: Vec<Slot>,
     root_seen: bool,
+    /// See [`Loader::for_two_copies`].
+    shares_data: bool,
     /// Nodes of the scanned piece that have a slot, and no record yet.
     scanned: Vec<ScannedNode>,
     /// Memory that workers prefault, and that is then freed for the contents of the next piece. The allocator writes
@@ -68,13 +72,15 @@ struct ScannedNode {
     /// Number of that record in the snapshot.
     number: u64,
     acl: u32,
-    /// Empty, with the capacity for the node's content.
+    /// Empty, with the capacity for the node's tail.
     content: Vec<u8>,
+    /// Empty, with the capacity for the data if that is to be shared.
+    shared: Vec<u8>,
 }
 
 /// Work of [`Loader::fill`].
 enum FillTask<'a> {
-    Chunk(&'a mut Vec<NodeRecord>, &'a mut [ScannedNode]),
+    Chunk(&'a mut Vec<Aligned>, &'a mut [ScannedNode]),
     Prefault(Range<usize>),
 }
 
@@ -93,7 +99,7 @@ impl Loader {
     pub fn with_workers(workers: &'static dyn Workers) -> Loader {
         let mut tree = Tree::empty();
         // The root's slot is reserved for it, wherever its record stands.
-        tree.slab.insert(NodeRecord::new("", None, Kind::Persistent, OPEN));
+        tree.slab.insert(NodeRecord::new(&NodeState::default()));
         Loader {
             workers,
             tree,
@@ -105,11 +111,17 @@ impl Loader {
             lists: vec![OPEN],
             ids: vec![ROOT],
             parent_ids: vec![NONE],
-            reapable: Vec::new(),
             root_seen: false,
+            shares_data: false,
             scanned: Vec::new(),
             prefaulted: Vec::new(),
         }
+    }
+
+    /// Makes long values shared at once. If another thread did that later, it would copy them without reusing their memory.
+    #[must_use]
+    pub fn for_two_copies(self, shares_data: bool) -> Loader {
+        Loader { shares_data, ..self }
     }
 
     pub fn feed(&mut self, piece: &[u8]) -> Result<(), LoadError> {
@@ -129,13 +141,17 @@ impl Loader {
             let (start, end) = (at + snapshot::LEN_SIZE, at + self.whole_len(&piece[at..])?);
             let Some(record) = piece.get(start..end) else { break };
             let is_amid_records = self.records > 0 && self.stated_crc.is_none();
-            match snapshot::outline(record).filter(|node| is_amid_records && node.id != ROOT) {
-                Some(node) => {
-                    let (acl, content) = (self.note_node(&node)?, Vec::with_capacity(node.content_len()));
+            match snapshot::outline(record).filter(|(node, _)| is_amid_records && node.id != ROOT) {
+                Some((node, state)) => {
+                    let acl = self.note_node(&node, &state)?;
+                    let own_data = Some(node.data_len).filter(|len| !self.shares_data || *len < SHARED_MIN);
+                    let len = NodeRecord::allocation_len(&NodeState { acl, ..state }, node.name_len, own_data);
+                    let content = Vec::with_capacity(len);
+                    let shared = if own_data.is_none() { Vec::with_capacity(node.data_len) } else { Vec::new() };
                     if (1..PAGE_BYTES).contains(&content.capacity()) {
                         small_bytes += content.capacity() + 2 * size_of::<usize>();
                     }
-                    self.scanned.push(ScannedNode { bytes: start..end, number: self.records, acl, content });
+                    self.scanned.push(ScannedNode { bytes: start..end, number: self.records, acl, content, shared });
                     self.records += 1;
                 }
                 None => self.take(record)?,
@@ -184,8 +200,11 @@ impl Loader {
             used += more;
             let have = self.partial.len();
             if have >= snapshot::LEN_SIZE && have == self.whole_len(&self.partial)? {
-                let record = std::mem::take(&mut self.partial);
+                // The buffer is kept: a new one for each large record would leave gaps between them.
+                let mut record = std::mem::take(&mut self.partial);
                 self.take(&record[snapshot::LEN_SIZE..])?;
+                record.clear();
+                self.partial = record;
             }
         }
         Ok(used)
@@ -218,13 +237,13 @@ impl Loader {
         if !self.root_seen {
             return Err(LoadError::Structure { what: "no root znode", id: ROOT });
         }
-        drop(self.scanned);
         let mut tree = self.tree;
-        assembly::assemble(&mut tree, &self.ids, self.parent_ids, self.workers)?;
-        self.reapable.into_iter().for_each(|slot| tree.reap.enter(slot, &tree.slab[slot]));
         self.lists.into_iter().for_each(|slot| tree.acls.release(slot));
+        drop((self.scanned, self.prefaulted, self.partial));
+        self.workers.release_free_memory();
+        assembly::assemble(&mut tree, self.ids, self.parent_ids, self.workers)?;
         (tree.last_zxid, tree.usage.loaded_at) = (zxid, zxid);
-        tree.largest = tree.approximate_memory();
+        tree.largest = tree.memory;
         tree.find_quotas();
         Ok(tree)
     }
@@ -297,8 +316,12 @@ impl Loader {
 
     /// Adds a node with its record. Only the root can be added while scanned nodes wait for theirs.
     fn take_node(&mut self, outline: &NodeOutline, state: &NodeState<'_>) -> Result<(), LoadError> {
-        let acl = self.note_node(outline)?;
-        let record = build(state, acl, Vec::new());
+        let acl = self.note_node(outline, state)?;
+        let mut value = Value::of(state.data);
+        if self.shares_data {
+            value.share(Vec::new());
+        }
+        let record = NodeRecord::new_in(Vec::new(), &NodeState { acl, ..*state }, value);
         if outline.id == ROOT {
             self.tree.slab[ROOT] = record;
         } else {
@@ -309,8 +332,8 @@ impl Loader {
 
     /// Enters a node in all tables but the slab. Returns the slot of its ACL.
     #[inline(always)]
-    fn note_node(&mut self, node: &NodeOutline) -> Result<u32, LoadError> {
-        let kind = Kind::from_owner(node.owner).ok_or_else(|| self.wrong("unknown owner marker"))?;
+    fn note_node(&mut self, node: &NodeOutline, state: &NodeState<'_>) -> Result<u32, LoadError> {
+        let kind = Kind::from_owner(state.owner).ok_or_else(|| self.wrong("unknown owner marker"))?;
         let is_root = node.id == ROOT;
         if is_root != (node.parent == NONE) || is_root != (node.name_len == 0) || node.id == NONE {
             return Err(self.wrong("invalid root znode"));
@@ -318,7 +341,7 @@ impl Loader {
         if is_root && (self.root_seen || kind != Kind::Persistent) {
             return Err(self.wrong("invalid znode"));
         }
-        let acl = *self.lists.get(node.acl as usize).ok_or_else(|| self.wrong("reference to an unknown ACL"))?;
+        let acl = *self.lists.get(state.acl as usize).ok_or_else(|| self.wrong("reference to an unknown ACL"))?;
         self.tree.acls.add_user(acl);
         if is_root {
             self.root_seen = true;
@@ -327,42 +350,27 @@ impl Loader {
         let slot = self.ids.len() as Slot;
         self.ids.push(node.id);
         self.parent_ids.push(node.parent);
-        match kind {
-            Kind::Persistent => {}
-            Kind::Ephemeral(session) => {
-                self.tree.ephemerals.entry(session).or_default().insert(slot);
-                self.tree.ephemeral_count += 1;
-            }
-            Kind::Container | Kind::Ttl(_) => {
-                self.tree.reap.note(slot, kind);
-                self.reapable.push(slot);
-            }
+        if let Kind::Ephemeral(session) = kind {
+            self.tree.ephemerals.entry(session).or_default().insert(slot);
+            self.tree.ephemeral_count += 1;
         }
         Ok(acl)
     }
 }
 
 /// Appends the records of `nodes`, which were scanned in `piece`.
-fn fill_chunk(records: &mut Vec<NodeRecord>, nodes: &mut [ScannedNode], piece: &[u8]) -> Result<(), LoadError> {
+fn fill_chunk(records: &mut Vec<Aligned>, nodes: &mut [ScannedNode], piece: &[u8]) -> Result<(), LoadError> {
     for node in nodes {
         let Some((_, state)) = snapshot::node(&piece[node.bytes.clone()]) else {
             return Err(LoadError::Record { at: node.number, what: "malformed" });
         };
-        records.push(build(&state, node.acl, std::mem::take(&mut node.content)));
+        let (content, mut value) = (std::mem::take(&mut node.content), Value::of(state.data));
+        if node.shared.capacity() > 0 {
+            value.share(std::mem::take(&mut node.shared));
+        }
+        records.push(Aligned(NodeRecord::new_in(content, &NodeState { acl: node.acl, ..state }, value)));
     }
     Ok(())
-}
-
-/// Returns the record of a node that has passed [`Loader::note_node`], without links. `content` is empty memory for its
-/// name and data.
-#[inline(always)]
-fn build(node: &NodeState<'_>, acl: u32, content: Vec<u8>) -> NodeRecord {
-    let kind = Kind::from_owner(node.owner).expect("the owner marker was checked");
-    let mut record = NodeRecord::new_in(content, node.name, node.data, kind, acl);
-    (record.czxid, record.mzxid, record.pzxid) = (node.czxid, node.mzxid, node.pzxid);
-    (record.ctime, record.mtime) = (node.ctime, node.mtime);
-    (record.version, record.create_count, record.aversion) = (node.version, node.create_count, node.aversion);
-    record
 }
 
 pub(super) fn check(what: &'static str, stated: u64, found: u64) -> Result<(), LoadError> {
@@ -390,6 +398,14 @@ pub struct NodeState<'a> {
     pub aversion: i32,
     /// Stored owner marker.
     pub owner: i64,
+}
+
+impl NodeState<'_> {
+    /// Returns the zxids and times of a node that a transaction has just created.
+    #[inline]
+    pub(super) fn created(zxid: u64, wall: i64) -> Self {
+        NodeState { czxid: zxid, mzxid: zxid, pzxid: zxid, ctime: wall, mtime: wall, ..NodeState::default() }
+    }
 }
 
 /// Builds a tree. ACLs must be added before the nodes that have them, and parents before their children.

@@ -78,7 +78,7 @@ use crate::ids::{SessionId, Tag, WallMs, Zxid};
 use crate::membership::Membership;
 use acl_table::AclTable;
 use index::PathIndex;
-use node::{NONE, NodeRecord, ROOT, Slot};
+use node::{Modified, NONE, NodeRecord, ROOT, Slot};
 use path::{Hashed, Key, PathHash, ROOT_HASH};
 use quota::QuotaTable;
 use reap::Reapable;
@@ -88,7 +88,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use twin::Twin;
-use usage::UsageTable;
+use usage::{Footprint, UsageTable};
 use zookeeper_digest::StoredStat;
 
 /// Path of the node with the ensemble's members.
@@ -121,7 +121,9 @@ pub struct Tree {
     ownerless_digest: u64,
     /// Bytes of all paths and data.
     size: u64,
-    /// Highest value that [`Tree::approximate_memory`] has had.
+    /// See [`Tree::memory`].
+    memory: u64,
+    /// Highest value that `memory` has had.
     largest: u64,
     /// Snapshot that is being taken.
     walk: Option<Walk>,
@@ -161,22 +163,24 @@ impl Tree {
     /// Source: `DataTree` (constructor, `addConfigNode`).
     pub fn new() -> Tree {
         let mut tree = Tree::empty();
-        let root = NodeRecord::new("", Some(b""), Kind::Persistent, acl_table::OPEN);
-        assert_eq!(tree.slab.insert(root), ROOT, "the root comes first");
-        // ZooKeeper counts the root's second name, `/`.
-        tree.count_loaded(ROOT, Usage { znodes: 1, bytes: 1 });
-        for path in INITIAL_PATHS {
+        let empty = NodeState { data: Some(b""), ..NodeState::default() };
+        assert_eq!(tree.slab.insert(NodeRecord::new(&empty)), ROOT, "the root comes first");
+        let slots = INITIAL_PATHS.map(|path| {
             let at = Hashed::new(path).expect("a path");
             let parent = tree.find_hashed(at.parent_hash, at.parent_path).expect("made before");
-            let mut record = NodeRecord::new(at.name, Some(b""), Kind::Persistent, acl_table::OPEN);
-            if at.name == "config" {
-                record.acl = tree.acls.acquire([(perms::READ, "world", "anyone")].into_iter());
-                record.aversion = -1;
+            let mut record = NodeRecord::new(&NodeState { name: at.name, ..empty });
+            if path == CONFIG_PATH {
+                record.set_acl(tree.acls.acquire([(perms::READ, "world", "anyone")].into_iter()), -1);
             }
             let slot = tree.slab.insert(record);
             tree.index.insert(at.hash, slot);
             tree.link(slot, parent);
-            tree.count_loaded(parent, Usage { znodes: 1, bytes: path.len() as i64 });
+            slot
+        });
+        // ZooKeeper counts the root's second name, `/`.
+        tree.count_loaded(ROOT, Footprint::of(1, &tree.slab[ROOT]));
+        for (slot, path) in slots.into_iter().zip(INITIAL_PATHS) {
+            tree.count_loaded(tree.slab[slot].parent(), Footprint::of(path.len(), &tree.slab[slot]));
         }
         tree.digest = tree.recomputed_digest();
         tree
@@ -199,6 +203,7 @@ impl Tree {
             digest: 0,
             ownerless_digest: 0,
             size: 0,
+            memory: 0,
             largest: 0,
             walk: None,
             replaced: None,
@@ -263,15 +268,21 @@ impl Tree {
         self.size
     }
 
-    /// Returns a rough measure of the tree's memory in bytes, and so of the work of loading it.
+    /// Returns a rough measure of the work of saving or loading the tree, in bytes. It counts whole paths, so it is
+    /// above [`Tree::memory`].
     pub fn approximate_memory(&self) -> u64 {
-        self.size + (size_of::<NodeRecord>() * self.node_count()) as u64
+        Usage { znodes: self.node_count() as i64, bytes: self.size as i64 }.memory() as u64
     }
 
-    /// Returns by how much [`Tree::approximate_memory`] is below its highest value. Unless whole pages have become free,
-    /// the process keeps that memory, and new znodes reuse it.
+    /// Returns the bytes that the znodes take, without their ACLs.
+    pub fn memory(&self) -> u64 {
+        self.memory
+    }
+
+    /// Returns by how much [`Tree::memory`] is below its highest value. Unless whole pages have become free, the process
+    /// keeps that memory, and new znodes reuse it.
     pub fn freed_memory(&self) -> u64 {
-        self.largest.saturating_sub(self.approximate_memory())
+        self.largest.saturating_sub(self.memory)
     }
 
     pub fn ephemeral_count(&self) -> usize {
@@ -305,7 +316,7 @@ impl Tree {
     pub fn ephemerals(&self, session: SessionId) -> Vec<String> {
         let Some(slots) = self.ephemerals.get(&session) else { return Vec::new() };
         let mut paths: Vec<(u64, String)> =
-            slots.iter().map(|slot| (self.slab[*slot].czxid, self.path_of(*slot))).collect();
+            slots.iter().map(|slot| (self.slab[*slot].czxid(), self.path_of(*slot))).collect();
         paths.sort_unstable();
         paths.into_iter().map(|(_, path)| path).collect()
     }
@@ -358,7 +369,7 @@ impl Tree {
             };
             let ([above @ .., b'/'], true) = (above, path::is_same_name(end, name)) else { return false };
             path = above;
-            slot = node.parent;
+            slot = node.parent();
         }
         path.is_empty()
     }
@@ -378,16 +389,12 @@ impl Tree {
         let mut at = slot;
         while at != ROOT {
             line.push(at);
-            at = self.slab[at].parent;
+            at = self.slab[at].parent();
         }
         for slot in line.into_iter().rev() {
             path.push('/');
             path.push_str(name_of(&self.slab[slot]));
         }
-    }
-
-    fn kind_of(&self, slot: Slot) -> Kind {
-        self.reap.kind_of(slot, &self.slab[slot])
     }
 
     fn stat_of(&self, slot: Slot) -> Stat {
@@ -405,7 +412,7 @@ impl Tree {
         let mut next = self.slab[slot].first_child();
         while next == NONE && slot != top {
             let node = &self.slab[slot];
-            (next, slot) = (node.next, node.parent);
+            (next, slot) = (node.next(), node.parent());
         }
         (next != NONE).then_some(next)
     }
@@ -413,7 +420,7 @@ impl Tree {
     /// Returns the direct children, the youngest first.
     fn children(&self, slot: Slot) -> impl Iterator<Item = Slot> {
         let link = |slot: Slot| (slot != NONE).then_some(slot);
-        std::iter::successors(link(self.slab[slot].first_child()), move |slot| link(self.slab[*slot].next))
+        std::iter::successors(link(self.slab[slot].first_child()), move |slot| link(self.slab[*slot].next()))
     }
 
     /// Links the node as the youngest child of `parent`.
@@ -422,20 +429,22 @@ impl Tree {
         let (second, count) = (above.first_child(), above.child_count());
         above.set_children(slot, count + 1);
         if second != NONE {
-            self.slab[second].prev = slot;
+            self.slab[second].set_prev(slot);
         }
         let node = &mut self.slab[slot];
-        (node.parent, node.next, node.prev) = (parent, second, NONE);
+        node.set_parent(parent);
+        node.set_next(second);
+        node.set_prev(NONE);
     }
 
     fn unlink(&mut self, slot: Slot) {
         let node = &self.slab[slot];
-        let (parent, next, prev) = (node.parent, node.next, node.prev);
+        let (parent, next, prev) = (node.parent(), node.next(), node.prev());
         if next != NONE {
-            self.slab[next].prev = prev;
+            self.slab[next].set_prev(prev);
         }
         if prev != NONE {
-            self.slab[prev].next = next;
+            self.slab[prev].set_next(next);
         }
         let above = &mut self.slab[parent];
         let first = if prev == NONE { next } else { above.first_child() };
@@ -450,8 +459,9 @@ impl Tree {
         let mut open = vec![(ROOT, ROOT_HASH)];
         while let Some((slot, hash)) = open.pop() {
             let node = &self.slab[slot];
-            assert!(node.keeps_its_checksum(), "{} has the checksum of other data", self.path_of(slot));
-            sum = sum.wrapping_add(digest::of_node(hash, node, self.kind_of(slot), &self.acls));
+            let checksum = crc32c::crc32c(node.data().unwrap_or_default());
+            assert_eq!(node.data_checksum(), checksum, "{} has the checksum of other data", self.path_of(slot));
+            sum = sum.wrapping_add(digest::of_node(hash, node, &self.acls));
             open.extend(self.children(slot).map(|child| (child, path::child_hash(hash, self.slab[child].name()))));
         }
         sum
@@ -479,11 +489,21 @@ impl<'a> Node<'a> {
 
     /// Returns true if the data is the ensemble's membership.
     pub fn is_membership(&self) -> bool {
-        self.record.version == MEMBERSHIP && self.record.data_len() > 0
+        self.record.modified().version == MEMBERSHIP && self.record.data_len() > 0
     }
 
     pub fn acl(&self) -> &'a AclRef {
-        self.tree.acls.get(self.record.acl)
+        self.tree.acls.get(self.record.acl())
+    }
+
+    /// Returns true if setting data of this length would take memory. The first set may, even if it adds no data.
+    pub(crate) fn grows_by_set(&self, data_len: usize) -> bool {
+        self.record.grows_by_set(data_len)
+    }
+
+    /// Returns true if setting the ACL would take memory, apart from that of the ACL.
+    pub(crate) fn grows_by_set_acl(&self) -> bool {
+        self.record.grows_by_set_acl()
     }
 
     pub(crate) fn slot(&self) -> Slot {
@@ -503,29 +523,29 @@ impl<'a> Node<'a> {
     /// Returns the number of children ever created: the persisted `cversion`, from which the suffixes of sequential
     /// nodes are made.
     pub fn create_count(&self) -> i32 {
-        self.record.create_count
+        self.record.create_count()
     }
 
     pub fn owner(&self) -> i64 {
-        self.kind().owner()
+        self.record.owner()
     }
 
     /// Returns the node's kind, which decides how it is removed if no client deletes it.
     pub fn kind(&self) -> Kind {
-        self.tree.kind_of(self.slot)
+        self.record.kind()
     }
 
     /// Returns the stat as ZooKeeper stores it.
     pub fn stored_stat(&self) -> StoredStat {
-        let NodeRecord { czxid, mzxid, pzxid, ctime, mtime, version, create_count, aversion, .. } = *self.record;
-        let [czxid, mzxid, pzxid] = [czxid, mzxid, pzxid].map(u64::cast_signed);
-        let (cversion, owner) = (create_count, self.owner());
+        let (record, Modified { mzxid, mtime, version }) = (self.record, self.record.modified());
+        let [czxid, mzxid, pzxid] = [record.czxid(), mzxid, record.directory().pzxid].map(u64::cast_signed);
+        let (ctime, cversion, aversion, owner) = (record.ctime(), self.create_count(), record.aversion(), self.owner());
         StoredStat { czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, owner }
     }
 
     /// Returns the time at which the data was last set.
     pub fn mtime(&self) -> WallMs {
-        WallMs(self.record.mtime)
+        WallMs(self.record.modified().mtime)
     }
 }
 

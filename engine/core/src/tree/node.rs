@@ -1,7 +1,12 @@
-//! Storage of a node: one record of 120 bytes in the slab, and one allocation for its data and, if it is long, its
-//! name.
+//! Storage of a node: one record of 64 bytes in the slab, and one allocation if its tail does not fit into that.
+//!
+//! The head has the fields that every node uses. The tail has, in this order, the groups of fields that the node has
+//! needed so far, its name, and its data. A missing group stands for the values at creation, so a leaf that was never
+//! modified has none. Other modules see only methods.
 
-use super::value::SharedContent;
+use super::NodeState;
+use super::prefetch::prefetch;
+use super::value::{SHARED_MIN, SharedContent, Value};
 use crate::ids::{SessionId, Stat};
 use ringkeeper_protocol::checksum::crc32c;
 use std::sync::Arc;
@@ -57,92 +62,201 @@ impl Kind {
             Kind::Ttl(ms) => (OWNER_EXTENDED | (ms & OWNER_VALUE)) as i64,
         }
     }
-
-    const fn tag(self) -> u32 {
-        match self {
-            Kind::Persistent => TAG_PERSISTENT,
-            Kind::Ephemeral(_) => TAG_EPHEMERAL,
-            Kind::Container => TAG_CONTAINER,
-            Kind::Ttl(_) => TAG_TTL,
-        }
-    }
 }
 
-/// Bits of [`NodeRecord::bits`] that hold the length of the name.
-const NAME_BITS: u32 = 27;
-const NAME_MASK: u32 = (1 << NAME_BITS) - 1;
-/// The data is null, which is not the same as empty.
-const NULL: u32 = 1 << 27;
-/// The running snapshot must pass over this record.
-const SKIP: u32 = 1 << 28;
-const VACANT: u32 = 1 << 29;
-const TAG_SHIFT: u32 = 30;
-const TAG_PERSISTENT: u32 = 0;
-const TAG_EPHEMERAL: u32 = 1;
-const TAG_CONTAINER: u32 = 2;
-const TAG_TTL: u32 = 3;
+// Flags of the groups, in the order of the tail.
+/// See [`Modified`].
+const MODIFIED: u8 = 1;
+/// See [`Directory`].
+const DIRECTORY: u8 = 2;
+/// The owner marker of an ephemeral or TTL node.
+const OWNER: u8 = 4;
+/// See [`Wide`].
+const WIDE: u8 = 8;
+const GROUPS: u8 = MODIFIED | DIRECTORY | OWNER | WIDE;
 
-/// Longest name that is stored in the record itself, so that finding a node does not touch its data. Names of
-/// sequential nodes fit, ten digits behind a short prefix.
-const INLINE: usize = 20;
-pub(super) const NAME_MAX: usize = NAME_MASK as usize;
+// Other flags.
+/// A container or, with an owner, a TTL node.
+const REAPABLE: u8 = 16;
+/// The data is null, which is not the same as empty.
+const NULL: u8 = 32;
+/// The running snapshot must pass over this record.
+const SKIP: u8 = 64;
+const VACANT: u8 = 128;
+
+/// Bytes of the groups, for each combination of their flags.
+const GROUPS_LEN: [u8; 16] = [0, 20, 20, 40, 8, 28, 28, 48, 12, 32, 32, 52, 20, 40, 40, 60];
+/// Longest tail that is stored in the record itself.
+const INLINE: usize = 30;
+/// A node's share of the path index.
+const INDEX_BYTES: usize = 16;
+
+pub(super) const NAME_MAX: usize = (1 << 27) - 1;
 const _: () = assert!(crate::frame::MAX_LEN <= NAME_MAX);
-const _: () = assert!(size_of::<NodeRecord>() == 120);
+const _: () = assert!(size_of::<NodeRecord>() == 64);
 
 /// A node. The tree maintains its links; all other fields concern the node alone.
 #[derive(Clone)]
-#[repr(C)]
 pub(super) struct NodeRecord {
-    /// The name, if it is short.
-    short_name: [u8; INLINE],
-    bits: u32,
-    /// `NONE` for the root.
-    pub parent: Slot,
-    /// CRC-32C of the data. It is stored here so that replacing the data does not read the old value.
-    pub data_checksum: u32,
-    /// The name, if it is long, then the data.
-    content: Content,
-    pub czxid: u64,
-    pub mzxid: u64,
-    pub pzxid: u64,
-    pub ctime: i64,
-    pub mtime: i64,
-    pub version: i32,
-    /// Number of children ever created: the persisted "cversion".
-    pub create_count: i32,
-    pub aversion: i32,
-    /// Sibling that was created before; in a vacant slot the next vacant one.
-    pub next: Slot,
-    /// Sibling that was created after.
-    pub prev: Slot,
-    /// Youngest child; of an ephemeral node, which has none, the low half of the session id.
-    first_child: Slot,
-    /// Number of children; of an ephemeral node the high half of the session id.
-    child_count: u32,
-    /// Slot in the ACL table.
-    pub acl: u32,
+    czxid: u64,
+    ctime: i64,
+    parent: Slot,
+    next: Slot,
+    prev: Slot,
+    /// This field and the next are void if there is a [`Wide`] group.
+    name_len: u8,
+    acl: u16,
+    flags: u8,
+    tail: Tail,
 }
-
-/// Shortest content that is shared. Two copies of shorter ones take hardly more memory, and are overwritten in place.
-const SHARED_MIN: usize = 128;
 
 #[derive(Clone)]
-enum Content {
-    Own(Box<[u8]>),
-    /// The second indirection keeps the record as small as it is with a `Box`.
-    Shared(Arc<SharedContent>),
+enum Tail {
+    Inline {
+        len: u8,
+        bytes: [u8; INLINE],
+    },
+    Heap {
+        /// CRC-32C of the data. It is stored so that replacing the data does not read the old value.
+        checksum: u32,
+        bytes: Box<[u8]>,
+        /// The data, if it is not in `bytes`.
+        shared: Option<Arc<SharedContent>>,
+    },
 }
 
-impl core::ops::Deref for Content {
-    type Target = [u8];
+impl Tail {
+    /// Concatenates the parts. `buffer` is empty, and may have the memory already.
+    #[inline(always)]
+    fn of(mut buffer: Vec<u8>, parts: [&[u8]; 3], checksum: u32, shared: Option<Arc<SharedContent>>) -> Tail {
+        let len = parts.iter().map(|part| part.len()).sum();
+        let parts = parts.into_iter().filter(|part| !part.is_empty());
+        if len > INLINE || shared.is_some() {
+            buffer.reserve_exact(len);
+            parts.for_each(|part| buffer.extend_from_slice(part));
+            return Tail::Heap { checksum, bytes: buffer.into(), shared };
+        }
+        let (mut bytes, mut at) = ([0; INLINE], 0);
+        for part in parts {
+            bytes[at..at + part.len()].copy_from_slice(part);
+            at += part.len();
+        }
+        Tail::Inline { len: len as u8, bytes }
+    }
 
-    #[inline]
-    fn deref(&self) -> &[u8] {
+    #[inline(always)]
+    fn bytes(&self) -> &[u8] {
         match self {
-            Content::Own(bytes) => bytes,
-            Content::Shared(bytes) => bytes,
+            Tail::Inline { len, bytes } => &bytes[..usize::from(*len).min(INLINE)],
+            Tail::Heap { bytes, .. } => bytes,
         }
     }
+
+    #[inline(always)]
+    fn bytes_mut(&mut self) -> &mut [u8] {
+        match self {
+            Tail::Inline { len, bytes } => &mut bytes[..usize::from(*len).min(INLINE)],
+            Tail::Heap { bytes, .. } => bytes,
+        }
+    }
+
+    #[inline(always)]
+    fn shared(&self) -> Option<&Arc<SharedContent>> {
+        if let Tail::Heap { shared, .. } = self { shared.as_ref() } else { None }
+    }
+}
+
+/// The fields that setting the data changes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Modified {
+    pub mzxid: u64,
+    pub mtime: i64,
+    pub version: i32,
+}
+
+/// The fields that creating and deleting children changes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Directory {
+    pub pzxid: u64,
+    /// Number of children ever created: the persisted "cversion".
+    pub create_count: i32,
+    /// The youngest child.
+    pub first_child: Slot,
+    pub child_count: u32,
+}
+
+/// The fields that the head has no room for in rare cases.
+#[derive(Clone, Copy)]
+struct Wide {
+    aversion: i32,
+    name_len: u32,
+    acl: u32,
+}
+
+/// Returns `N` bytes of a group.
+#[inline(always)]
+fn field<const N: usize>(group: &[u8], at: usize) -> [u8; N] {
+    *group[at..].first_chunk().expect("a group has all of its fields")
+}
+
+#[inline(always)]
+fn encode<const N: usize>(fields: &[&[u8]]) -> [u8; N] {
+    let (mut group, mut at) = ([0; N], 0);
+    for field in fields {
+        group[at..at + field.len()].copy_from_slice(field);
+        at += field.len();
+    }
+    group
+}
+
+impl Modified {
+    #[inline(always)]
+    fn encode(self) -> [u8; 20] {
+        encode(&[&self.mzxid.to_ne_bytes(), &self.mtime.to_ne_bytes(), &self.version.to_ne_bytes()])
+    }
+}
+
+impl Directory {
+    #[inline(always)]
+    fn encode(self) -> [u8; 20] {
+        let Directory { pzxid, create_count, first_child: first, child_count: count } = self;
+        encode(&[&pzxid.to_ne_bytes(), &create_count.to_ne_bytes(), &first.to_ne_bytes(), &count.to_ne_bytes()])
+    }
+}
+
+impl Wide {
+    fn is_needed(self) -> bool {
+        self.aversion != 0 || self.name_len > u8::MAX.into() || self.acl > u16::MAX.into()
+    }
+
+    fn encode(self) -> [u8; 12] {
+        encode(&[&self.aversion.to_ne_bytes(), &self.name_len.to_ne_bytes(), &self.acl.to_ne_bytes()])
+    }
+}
+
+#[inline(always)]
+fn groups_len(flags: u8) -> usize {
+    GROUPS_LEN[usize::from(flags & GROUPS)].into()
+}
+
+#[inline(always)]
+fn memory_with_tail(len: usize) -> usize {
+    size_of::<NodeRecord>() + INDEX_BYTES + if len > INLINE { (len + 8).next_multiple_of(16) } else { 0 }
+}
+
+/// Returns the flags of the groups and of the kind that a node needs. Its name and data are ignored.
+#[inline(always)]
+fn flags_of(node: &NodeState<'_>, name_len: usize) -> u8 {
+    let kind = match Kind::from_owner(node.owner) {
+        Some(Kind::Persistent) | None => 0,
+        Some(Kind::Ephemeral(_)) => OWNER,
+        Some(Kind::Container) => REAPABLE,
+        Some(Kind::Ttl(_)) => OWNER | REAPABLE,
+    };
+    let is_modified = (node.mzxid, node.mtime, node.version) != (node.czxid, node.ctime, 0);
+    let is_directory = (node.pzxid, node.create_count) != (node.czxid, 0);
+    let is_wide = Wide { aversion: node.aversion, name_len: name_len as u32, acl: node.acl }.is_needed();
+    kind | (u8::from(is_modified) * MODIFIED) | (u8::from(is_directory) * DIRECTORY) | (u8::from(is_wide) * WIDE)
 }
 
 /// Returns the number of children created plus children deleted, which clients see as `cversion`.
@@ -153,219 +267,399 @@ pub(crate) fn visible_cversion(creates: i32, children: u32) -> i32 {
 }
 
 impl NodeRecord {
-    /// Returns a node without links, its versions 0.
-    pub fn new(name: &str, data: Option<&[u8]>, kind: Kind, acl: u32) -> NodeRecord {
-        NodeRecord::new_in(Vec::new(), name, data, kind, acl)
+    /// Returns a node without links. Its `acl` is a slot of the ACL table.
+    pub fn new(node: &NodeState<'_>) -> NodeRecord {
+        NodeRecord::new_in(Vec::new(), node, Value::of(node.data))
     }
 
-    /// Returns the number of bytes that a node allocates.
-    pub fn content_len(name_len: usize, data_len: usize) -> usize {
-        if name_len <= INLINE { data_len } else { name_len + data_len }
-    }
-
-    /// As [`NodeRecord::new`]. `content` is empty, and may have the memory already.
+    /// Returns the bytes that a node with these fields allocates for a name and data of these lengths. `data_len` is
+    /// `None` if the data is shared.
     #[inline(always)]
-    pub fn new_in(mut content: Vec<u8>, name: &str, data: Option<&[u8]>, kind: Kind, acl: u32) -> NodeRecord {
+    pub fn allocation_len(node: &NodeState<'_>, name_len: usize, data_len: Option<usize>) -> usize {
+        let len = groups_len(flags_of(node, name_len)) + name_len + data_len.unwrap_or(0);
+        if len > INLINE || data_len.is_none() { len } else { 0 }
+    }
+
+    /// As [`NodeRecord::new`], with the data of `value`. `buffer` is empty, and may have the memory already.
+    #[inline(always)]
+    pub fn new_in(buffer: Vec<u8>, node: &NodeState<'_>, value: Value<'_>) -> NodeRecord {
+        let NodeState { name, acl, czxid, mzxid, pzxid, ctime, mtime, version, create_count, aversion, owner, .. } =
+            *node;
         assert!(name.len() <= NAME_MAX, "a name of {} bytes came through a frame", name.len());
-        let (first_child, child_count) = match kind {
-            Kind::Ephemeral(session) => (session.0 as u32, (session.0 >> 32) as u32),
-            _ => (NONE, 0),
+        let flags = flags_of(node, name.len()) | (u8::from(value.data.is_none()) * NULL);
+        let mut groups = [0; GROUPS_LEN[GROUPS as usize] as usize];
+        let mut put = |group: u8, bytes: &[u8]| {
+            if flags & group != 0 {
+                groups[groups_len(flags & (group - 1))..][..bytes.len()].copy_from_slice(bytes);
+            }
         };
-        let null = if data.is_none() { NULL } else { 0 };
-        let mut short_name = [0; INLINE];
-        content.reserve_exact(NodeRecord::content_len(name.len(), data.map_or(0, <[u8]>::len)));
-        match short_name.get_mut(..name.len()) {
-            Some(place) => place.copy_from_slice(name.as_bytes()),
-            None => content.extend_from_slice(name.as_bytes()),
-        }
-        content.extend_from_slice(data.unwrap_or_default());
-        NodeRecord {
-            short_name,
-            bits: name.len() as u32 | null | (kind.tag() << TAG_SHIFT),
-            parent: NONE,
-            data_checksum: crc32c(data.unwrap_or_default()),
-            content: Content::Own(content.into()),
-            czxid: 0,
-            mzxid: 0,
-            pzxid: 0,
-            ctime: 0,
-            mtime: 0,
-            version: 0,
-            create_count: 0,
-            aversion: 0,
-            next: NONE,
-            prev: NONE,
-            first_child,
-            child_count,
-            acl,
-        }
+        put(MODIFIED, &Modified { mzxid, mtime, version }.encode());
+        put(DIRECTORY, &Directory { pzxid, create_count, first_child: NONE, child_count: 0 }.encode());
+        put(OWNER, &owner.to_ne_bytes());
+        put(WIDE, &Wide { aversion, name_len: name.len() as u32, acl }.encode());
+        let parts = [&groups[..groups_len(flags)], name.as_bytes(), value.unshared_bytes()];
+        let tail = Tail::of(buffer, parts, value.checksum, value.shared);
+        let (name_len, acl) = (name.len() as u8, acl as u16);
+        NodeRecord { czxid, ctime, parent: NONE, next: NONE, prev: NONE, name_len, acl, flags, tail }
     }
 
+    /// Returns the record of a vacant slot, which links to the next vacant one.
     pub fn vacant(next: Slot) -> NodeRecord {
-        let mut record = NodeRecord::new("", None, Kind::Persistent, 0);
-        record.next = next;
-        record.bits |= VACANT;
-        record
+        let (flags, tail) = (VACANT | NULL, Tail::Inline { len: 0, bytes: [0; INLINE] });
+        NodeRecord { czxid: 0, ctime: 0, parent: NONE, next, prev: NONE, name_len: 0, acl: 0, flags, tail }
     }
 
-    /// Returns a copy without data or a long name, of which only the other fields may be read.
+    /// Returns a copy without name and data, of which only the other fields may be read.
     pub fn without_content(&self) -> NodeRecord {
-        NodeRecord { content: Content::Own(Box::default()), ..*self }
+        self.truncated(groups_len(self.flags))
     }
 
     /// Returns a copy whose data is empty.
     pub fn without_data(&self) -> NodeRecord {
-        NodeRecord { content: Content::Own(self.content[..self.data_start()].into()), ..*self }
+        self.truncated(self.data_start())
     }
 
-    pub fn stat(&self, data_len: usize) -> Stat {
-        Stat {
-            czxid: self.czxid as i64,
-            mzxid: self.mzxid as i64,
-            ctime: self.ctime,
-            mtime: self.mtime,
-            version: self.version,
-            cversion: self.visible_cversion(),
-            aversion: self.aversion,
-            ephemeral_owner: self.session().map_or(0, |session| session.0),
-            data_length: data_len as i32,
-            num_children: self.child_count() as i32,
-            pzxid: self.pzxid as i64,
+    fn truncated(&self, tail_len: usize) -> NodeRecord {
+        NodeRecord { tail: Tail::of(Vec::new(), [&self.tail.bytes()[..tail_len], &[], &[]], 0, None), ..*self }
+    }
+
+    /// Returns the bytes that the node takes in a tree, with the allocator's overhead. Sharing the data changes nothing.
+    #[inline(always)]
+    pub fn memory(&self) -> usize {
+        match self.tail.shared() {
+            Some(data) => memory_with_tail(self.tail.bytes().len() + data.len()),
+            None => memory_with_tail(self.tail.bytes().len()),
         }
     }
 
-    pub fn is_vacant(&self) -> bool {
-        self.bits & VACANT != 0
+    /// Returns true if the node would take more memory with data of this length.
+    pub fn grows_by_set(&self, data_len: usize) -> bool {
+        memory_with_tail(groups_len(self.flags | MODIFIED) + self.name_len() + data_len) > self.memory()
     }
 
+    /// Returns true if the node would take more memory after its ACL was set.
+    pub fn grows_by_set_acl(&self) -> bool {
+        memory_with_tail(groups_len(self.flags | WIDE) + self.name_len() + self.data_len()) > self.memory()
+    }
+
+    #[inline(always)]
+    fn group<const N: usize>(&self, group: u8) -> Option<&[u8; N]> {
+        if self.flags & group == 0 {
+            return None;
+        }
+        Some(self.tail.bytes()[groups_len(self.flags & (group - 1))..].first_chunk().expect("the tail has its groups"))
+    }
+
+    /// Overwrites a group, or adds it.
+    #[inline(always)]
+    fn put_group(&mut self, group: u8, bytes: &[u8]) {
+        let at = groups_len(self.flags & (group - 1));
+        if self.flags & group == 0 {
+            self.insert_group(group, at, bytes);
+        } else {
+            self.tail.bytes_mut()[at..at + bytes.len()].copy_from_slice(bytes);
+        }
+    }
+
+    #[cold]
+    fn insert_group(&mut self, group: u8, at: usize, bytes: &[u8]) {
+        let (before, after) = self.tail.bytes().split_at(at);
+        self.tail = Tail::of(Vec::new(), [before, bytes, after], self.data_checksum(), self.tail.shared().cloned());
+        self.flags |= group;
+    }
+
+    #[inline]
+    pub fn czxid(&self) -> u64 {
+        self.czxid
+    }
+
+    #[inline]
+    pub fn ctime(&self) -> i64 {
+        self.ctime
+    }
+
+    #[inline(always)]
+    pub fn modified(&self) -> Modified {
+        let Some(group) = self.group::<20>(MODIFIED) else {
+            return Modified { mzxid: self.czxid, mtime: self.ctime, version: 0 };
+        };
+        Modified {
+            mzxid: u64::from_ne_bytes(field(group, 0)),
+            mtime: i64::from_ne_bytes(field(group, 8)),
+            version: i32::from_ne_bytes(field(group, 16)),
+        }
+    }
+
+    #[inline(always)]
+    pub fn directory(&self) -> Directory {
+        let Some(group) = self.group::<20>(DIRECTORY) else {
+            return Directory { pzxid: self.czxid, create_count: 0, first_child: NONE, child_count: 0 };
+        };
+        Directory {
+            pzxid: u64::from_ne_bytes(field(group, 0)),
+            create_count: i32::from_ne_bytes(field(group, 8)),
+            first_child: u32::from_ne_bytes(field(group, 12)),
+            child_count: u32::from_ne_bytes(field(group, 16)),
+        }
+    }
+
+    #[inline(always)]
+    pub fn set_directory(&mut self, directory: Directory) {
+        self.put_group(DIRECTORY, &directory.encode());
+    }
+
+    #[inline(always)]
+    pub fn first_child(&self) -> Slot {
+        self.directory().first_child
+    }
+
+    #[inline(always)]
+    pub fn child_count(&self) -> u32 {
+        self.directory().child_count
+    }
+
+    #[inline(always)]
+    pub fn create_count(&self) -> i32 {
+        self.directory().create_count
+    }
+
+    #[inline(always)]
+    pub fn set_children(&mut self, first_child: Slot, child_count: u32) {
+        assert!(!self.is_ephemeral(), "an ephemeral node has no children");
+        self.set_directory(Directory { first_child, child_count, ..self.directory() });
+    }
+
+    #[inline(always)]
+    fn wide(&self) -> Wide {
+        let Some(group) = self.group::<12>(WIDE) else {
+            return Wide { aversion: 0, name_len: self.name_len.into(), acl: self.acl.into() };
+        };
+        Wide {
+            aversion: i32::from_ne_bytes(field(group, 0)),
+            name_len: u32::from_ne_bytes(field(group, 4)),
+            acl: u32::from_ne_bytes(field(group, 8)),
+        }
+    }
+
+    /// Returns the slot in the ACL table.
+    #[inline(always)]
+    pub fn acl(&self) -> u32 {
+        self.wide().acl
+    }
+
+    #[inline(always)]
+    pub fn aversion(&self) -> i32 {
+        self.wide().aversion
+    }
+
+    pub fn set_acl(&mut self, acl: u32, aversion: i32) {
+        self.put_group(WIDE, &Wide { acl, aversion, ..self.wide() }.encode());
+    }
+
+    /// Returns the stored owner marker.
+    #[inline(always)]
+    pub fn owner(&self) -> i64 {
+        match self.group(OWNER) {
+            Some(owner) => i64::from_ne_bytes(*owner),
+            None if self.is_reapable() => OWNER_CONTAINER,
+            None => 0,
+        }
+    }
+
+    #[inline]
+    pub fn kind(&self) -> Kind {
+        Kind::from_owner(self.owner()).expect("only known owner markers are stored")
+    }
+
+    #[inline(always)]
+    pub fn is_ephemeral(&self) -> bool {
+        self.flags & (OWNER | REAPABLE) == OWNER
+    }
+
+    /// Returns true for containers and TTL nodes.
+    #[inline(always)]
+    pub fn is_reapable(&self) -> bool {
+        self.flags & REAPABLE != 0
+    }
+
+    #[inline]
+    pub fn session(&self) -> Option<SessionId> {
+        self.is_ephemeral().then(|| SessionId(self.owner()))
+    }
+
+    #[inline(always)]
+    pub fn stat(&self, data_len: usize) -> Stat {
+        let (modified, directory) = (self.modified(), self.directory());
+        Stat {
+            czxid: self.czxid as i64,
+            mzxid: modified.mzxid as i64,
+            ctime: self.ctime,
+            mtime: modified.mtime,
+            version: modified.version,
+            cversion: visible_cversion(directory.create_count, directory.child_count),
+            aversion: self.aversion(),
+            ephemeral_owner: if self.is_ephemeral() { self.owner() } else { 0 },
+            data_length: data_len as i32,
+            num_children: directory.child_count as i32,
+            pzxid: directory.pzxid as i64,
+        }
+    }
+
+    /// Returns [`NONE`] for the root.
+    #[inline]
+    pub fn parent(&self) -> Slot {
+        self.parent
+    }
+
+    /// Returns the sibling that was created before.
+    #[inline]
+    pub fn next(&self) -> Slot {
+        self.next
+    }
+
+    /// Returns the sibling that was created after.
+    #[inline]
+    pub fn prev(&self) -> Slot {
+        self.prev
+    }
+
+    #[inline]
+    pub fn set_parent(&mut self, parent: Slot) {
+        self.parent = parent;
+    }
+
+    #[inline]
+    pub fn set_next(&mut self, next: Slot) {
+        self.next = next;
+    }
+
+    #[inline]
+    pub fn set_prev(&mut self, prev: Slot) {
+        self.prev = prev;
+    }
+
+    #[inline(always)]
     pub fn name(&self) -> &[u8] {
-        let len = self.name_len();
-        if len <= INLINE { &self.short_name[..len] } else { &self.content[..len] }
+        &self.tail.bytes()[groups_len(self.flags)..self.data_start()]
     }
 
+    #[inline(always)]
     pub fn name_len(&self) -> usize {
-        (self.bits & NAME_MASK) as usize
+        self.wide().name_len as usize
     }
 
-    /// Returns the name if it is part of the content, and nothing otherwise.
-    pub fn long_name(&self) -> &[u8] {
-        &self.content[..self.data_start()]
-    }
-
-    /// Returns the offset of the data in the content.
+    /// Returns the offset of the data in the tail.
+    #[inline(always)]
     fn data_start(&self) -> usize {
-        let len = self.name_len();
-        if len <= INLINE { 0 } else { len }
+        groups_len(self.flags) + self.name_len()
     }
 
+    #[inline(always)]
     pub fn data(&self) -> Option<&[u8]> {
-        let start = self.data_start();
-        if self.bits & NULL != 0 { None } else { Some(&self.content[start..start + self.data_len()]) }
+        match self.tail.shared() {
+            Some(data) => Some(data),
+            None if self.flags & NULL == 0 => Some(&self.tail.bytes()[self.data_start()..]),
+            None => None,
+        }
     }
 
     /// Returns the bytes of data; 0 for null.
+    #[inline(always)]
     pub fn data_len(&self) -> usize {
-        self.content.len() - self.data_start()
-    }
-
-    /// Returns true if the checksum matches the data.
-    pub fn keeps_its_checksum(&self) -> bool {
-        self.data_checksum == crc32c(self.data().unwrap_or_default())
-    }
-
-    pub fn set_data(&mut self, data: Option<&[u8]>) {
-        self.set_known_data(data, crc32c(data.unwrap_or_default()), None);
-    }
-
-    /// Sets data whose checksum is known, as is the whole content if it is shared.
-    pub fn set_known_data(&mut self, data: Option<&[u8]>, checksum: u32, shared: Option<Arc<SharedContent>>) {
-        let (bytes, start) = (data.unwrap_or_default(), self.data_start());
-        match (shared, &mut self.content) {
-            (Some(shared), content) => *content = Content::Shared(shared),
-            (None, Content::Own(content)) if content.len() == start + bytes.len() => {
-                content[start..].copy_from_slice(bytes)
-            }
-            (None, content) => *content = Content::Own([&content[..start], bytes].concat().into()),
-        }
-        self.data_checksum = checksum;
-        self.bits = if data.is_none() { self.bits | NULL } else { self.bits & !NULL };
-    }
-
-    pub fn prefetch_content(&self) {
-        match &self.content {
-            Content::Own(bytes) => super::prefetch::prefetch(&**bytes),
-            // It will be replaced, not overwritten.
-            Content::Shared(shared) => super::prefetch::prefetch(&**shared),
+        match self.tail.shared() {
+            Some(data) => data.len(),
+            None => self.tail.bytes().len() - self.data_start(),
         }
     }
 
-    /// Makes long content one that clones of this record share.
-    pub fn share_content(&mut self) {
-        if let Content::Own(bytes) = &mut self.content
-            && bytes.len() >= SHARED_MIN
+    /// Returns the CRC-32C of the data.
+    #[inline(always)]
+    pub fn data_checksum(&self) -> u32 {
+        match self.tail {
+            Tail::Inline { .. } => crc32c(self.data().unwrap_or_default()),
+            Tail::Heap { checksum, .. } => checksum,
+        }
+    }
+
+    /// Replaces the data. Returns false if the node is certain to have kept its size, as after most writes.
+    #[inline(always)]
+    pub fn set_data(&mut self, value: Value<'_>, modified: Modified) -> bool {
+        let start = self.data_start();
+        if self.flags & (MODIFIED | NULL) == MODIFIED
+            && let (Some(data), Tail::Heap { checksum, bytes, shared }) = (value.data, &mut self.tail)
         {
-            self.content = Content::Shared(Arc::new(SharedContent::Boxed(core::mem::take(bytes))));
+            match (shared, &value.shared) {
+                (None, None) if bytes.len() == start + data.len() => bytes[start..].copy_from_slice(data),
+                (Some(old), Some(_)) if old.len() == data.len() => *old = value.shared.expect("matched"),
+                _ => return self.resize(value, modified),
+            }
+            *bytes.first_chunk_mut().expect("the tail has its groups") = modified.encode();
+            *checksum = value.checksum;
+            return false;
+        }
+        self.resize(value, modified)
+    }
+
+    /// As [`NodeRecord::set_data`], with a new tail.
+    fn resize(&mut self, value: Value<'_>, modified: Modified) -> bool {
+        let is_modified = self.flags & MODIFIED != 0 || modified != self.modified();
+        let group: &[u8] = if is_modified { &modified.encode() } else { &[] };
+        let kept = &self.tail.bytes()[groups_len(self.flags & MODIFIED)..self.data_start()];
+        self.tail = Tail::of(Vec::new(), [group, kept, value.unshared_bytes()], value.checksum, value.shared);
+        self.flags =
+            (self.flags & !NULL) | (u8::from(value.data.is_none()) * NULL) | (u8::from(is_modified) * MODIFIED);
+        true
+    }
+
+    /// Loads the groups and the name into the CPU's cache, and `with_data` the data too.
+    #[inline]
+    pub fn prefetch_tail(&self, with_data: bool) {
+        if let Tail::Heap { bytes, shared, .. } = &self.tail {
+            let start = groups_len(self.flags) + usize::from(self.name_len);
+            prefetch(if with_data { &**bytes } else { &bytes[..start.min(bytes.len())] });
+            // Shared data will be replaced, not overwritten.
+            shared.iter().for_each(|data| prefetch(&**data));
         }
     }
 
-    pub fn shared_content(&self) -> Option<Arc<SharedContent>> {
-        if let Content::Shared(bytes) = &self.content { Some(Arc::clone(bytes)) } else { None }
-    }
-
-    /// Frees the content in favour of that of an equal record, if that is shared.
-    pub fn adopt_content(&mut self, equal: &NodeRecord) {
-        if let Some(shared) = equal.shared_content() {
-            self.content = Content::Shared(shared);
+    /// Makes long data one that clones of this record share.
+    pub fn share_data(&mut self) {
+        if self.tail.shared().is_none() && self.data_len() >= SHARED_MIN {
+            let shared = Arc::new(SharedContent::Boxed(self.data().unwrap_or_default().into()));
+            let own = &self.tail.bytes()[..self.data_start()];
+            self.tail = Tail::of(Vec::new(), [own, &[], &[]], self.data_checksum(), Some(shared));
         }
     }
 
-    pub fn is_ephemeral(&self) -> bool {
-        self.bits >> TAG_SHIFT == TAG_EPHEMERAL
+    /// Frees the data in favour of that of an equal record, if that is shared.
+    pub fn adopt_data(&mut self, equal: &NodeRecord) {
+        if let Some(shared) = equal.tail.shared() {
+            let value = Value { data: equal.data(), checksum: equal.data_checksum(), shared: Some(Arc::clone(shared)) };
+            self.set_data(value, self.modified());
+        }
     }
 
-    pub fn is_container(&self) -> bool {
-        self.bits >> TAG_SHIFT == TAG_CONTAINER
-    }
-
-    pub fn is_ttl(&self) -> bool {
-        self.bits >> TAG_SHIFT == TAG_TTL
-    }
-
-    pub fn session(&self) -> Option<SessionId> {
-        let id = (u64::from(self.child_count) << 32) | u64::from(self.first_child);
-        self.is_ephemeral().then_some(SessionId(id as i64))
-    }
-
-    pub fn first_child(&self) -> Slot {
-        if self.is_ephemeral() { NONE } else { self.first_child }
-    }
-
-    pub fn child_count(&self) -> u32 {
-        if self.is_ephemeral() { 0 } else { self.child_count }
-    }
-
-    pub fn set_children(&mut self, first: Slot, count: u32) {
-        assert!(!self.is_ephemeral(), "an ephemeral node has no children");
-        (self.first_child, self.child_count) = (first, count);
-    }
-
-    pub fn visible_cversion(&self) -> i32 {
-        visible_cversion(self.create_count, self.child_count())
+    #[inline]
+    pub fn is_vacant(&self) -> bool {
+        self.flags & VACANT != 0
     }
 
     /// Returns true if the running snapshot has this node already, or must not have it.
+    #[inline]
     pub fn is_skipped(&self) -> bool {
-        self.bits & SKIP != 0
+        self.flags & SKIP != 0
     }
 
+    #[inline]
     pub fn set_skipped(&mut self, skip: bool) {
-        self.bits = if skip { self.bits | SKIP } else { self.bits & !SKIP };
+        self.flags = if skip { self.flags | SKIP } else { self.flags & !SKIP };
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::Rng;
 
     #[test]
     fn owners_and_kinds_convert_both_ways() {
@@ -389,26 +683,153 @@ mod tests {
         }
     }
 
+    /// What a record stands for.
+    struct Plain {
+        state: NodeState<'static>,
+        name: String,
+        data: Option<Vec<u8>>,
+        links: [Slot; 3],
+        first_child: Slot,
+        child_count: u32,
+        is_skipped: bool,
+    }
+
+    fn draw_data(rng: &mut Rng) -> Option<Vec<u8>> {
+        let len = [0, rng.below(32), 40, 127 + rng.below(3), 200][rng.below(5) as usize];
+        (rng.below(6) > 0).then(|| (0..len).map(|_| rng.below(256) as u8).collect())
+    }
+
+    fn draw_acl(rng: &mut Rng) -> u32 {
+        [0, 0, 7, 65_535, 65_536, 70_000][rng.below(6) as usize]
+    }
+
+    /// Returns `usual` three times out of four.
+    fn mostly(rng: &mut Rng, usual: u64) -> u64 {
+        if rng.below(4) == 0 { rng.below(u64::MAX) } else { usual }
+    }
+
+    fn draw_node(rng: &mut Rng) -> Plain {
+        let (czxid, ctime) = (rng.below(u64::MAX), rng.below(u64::MAX));
+        let session = Kind::Ephemeral(SessionId(0x8123_4567_89ab_cdef_u64 as i64));
+        let kind = [Kind::Persistent, Kind::Container, Kind::Ttl(rng.below(1 << 40)), session][rng.below(4) as usize];
+        let state = NodeState {
+            acl: draw_acl(rng),
+            czxid,
+            mzxid: mostly(rng, czxid),
+            pzxid: mostly(rng, czxid),
+            ctime: ctime as i64,
+            mtime: mostly(rng, ctime) as i64,
+            version: mostly(rng, 0) as i32,
+            create_count: mostly(rng, 0) as i32,
+            aversion: mostly(rng, 0) as i32,
+            owner: kind.owner(),
+            ..NodeState::default()
+        };
+        let name_len = [rng.below(12), rng.below(34), 254 + rng.below(4), 5_000][rng.below(4) as usize];
+        let name = ('a'..='w').cycle().take(name_len as usize).collect();
+        let data = draw_data(rng);
+        Plain { state, name, data, links: [NONE; 3], first_child: NONE, child_count: 0, is_skipped: false }
+    }
+
+    fn change(rng: &mut Rng, record: &mut NodeRecord, plain: &mut Plain) {
+        let state = &mut plain.state;
+        match rng.below(8) {
+            0..=2 => {
+                if rng.below(4) > 0 {
+                    (state.mzxid, state.mtime, state.version) = (rng.below(u64::MAX), -5, rng.below(9) as i32 - 1);
+                }
+                plain.data = draw_data(rng);
+                let mut value = Value::of(plain.data.as_deref());
+                if rng.below(2) == 0 {
+                    value.share(Vec::new());
+                }
+                let modified = Modified { mzxid: state.mzxid, mtime: state.mtime, version: state.version };
+                let (before, len) = ((record.memory(), record.data_len()), value.data.map_or(0, <[u8]>::len));
+                let grows = (modified != record.modified()).then(|| record.grows_by_set(len));
+                assert!(record.set_data(value, modified) || before == (record.memory(), len));
+                assert!(grows.is_none_or(|grows| grows == (record.memory() > before.0)));
+            }
+            3 if !record.is_ephemeral() => {
+                (plain.first_child, plain.child_count) = (rng.below(1 << 32) as u32, rng.below(1 << 31) as u32);
+                (state.pzxid, state.create_count) = (rng.below(u64::MAX), rng.below(1 << 32) as i32);
+                record.set_children(plain.first_child, plain.child_count);
+                let (pzxid, create_count) = (state.pzxid, state.create_count);
+                record.set_directory(Directory { pzxid, create_count, ..record.directory() });
+            }
+            4 => {
+                (state.acl, state.aversion) = (draw_acl(rng), rng.below(3) as i32 - 1);
+                let (before, grows) = (record.memory(), record.grows_by_set_acl());
+                record.set_acl(state.acl, state.aversion);
+                assert_eq!(record.memory() > before, grows);
+            }
+            5 => {
+                let (memory, mut other) = (record.memory(), record.clone());
+                other.share_data();
+                assert_same(&other, plain);
+                assert_eq!(other.tail.shared().is_some(), other.data_len() >= SHARED_MIN);
+                record.adopt_data(&other);
+                assert_eq!([record.memory(), other.memory()], [memory; 2]);
+            }
+            _ => {
+                (plain.links, plain.is_skipped) = ([0; 3].map(|_| rng.below(1 << 32) as Slot), rng.below(2) == 0);
+                record.set_parent(plain.links[0]);
+                record.set_next(plain.links[1]);
+                record.set_prev(plain.links[2]);
+                record.set_skipped(plain.is_skipped);
+            }
+        }
+    }
+
+    fn assert_same(record: &NodeRecord, plain: &Plain) {
+        let (state, data) = (&plain.state, plain.data.as_deref());
+        let kind = Kind::from_owner(state.owner).unwrap();
+        let stat = Stat {
+            czxid: state.czxid as i64,
+            mzxid: state.mzxid as i64,
+            ctime: state.ctime,
+            mtime: state.mtime,
+            version: state.version,
+            cversion: visible_cversion(state.create_count, plain.child_count),
+            aversion: state.aversion,
+            ephemeral_owner: if matches!(kind, Kind::Ephemeral(_)) { state.owner } else { 0 },
+            data_length: data.map_or(0, <[u8]>::len) as i32,
+            num_children: plain.child_count as i32,
+            pzxid: state.pzxid as i64,
+        };
+        for copy in [record, &record.without_data(), &record.without_content()] {
+            assert_eq!((copy.stat(record.data_len()), copy.kind(), copy.acl()), (stat, kind, state.acl));
+            assert_eq!([copy.parent(), copy.next(), copy.prev()], plain.links);
+            assert_eq!((copy.first_child(), copy.create_count()), (plain.first_child, state.create_count));
+            assert_eq!((copy.is_skipped(), copy.is_vacant()), (plain.is_skipped, false));
+            assert!(copy.memory() <= record.memory());
+            assert_eq!(copy.is_reapable(), matches!(kind, Kind::Container | Kind::Ttl(_)));
+        }
+        assert!(record.name() == plain.name.as_bytes() && record.without_data().name() == record.name());
+        assert_eq!((record.data(), record.data_checksum()), (data, crc32c(data.unwrap_or_default())));
+        assert_eq!(record.without_data().data(), data.map(|_| &[][..]));
+    }
+
     #[test]
-    fn null_and_empty_data_differ_and_data_of_any_size_replaces_any_other() {
-        for name in ["", "näme", "exactly twenty bytes", "one more than that are", &"n".repeat(5000)] {
-            let mut record = NodeRecord::new(name, None, Kind::Container, 3);
-            let values: [Option<&[u8]>; 6] = [Some(b""), Some(b"abc"), Some(b"xyz"), None, Some(b"longer data"), None];
-            for data in values {
-                record.set_data(data);
-                assert_eq!(record.data(), data);
-                assert_eq!(record.data_len(), data.map_or(0, <[u8]>::len));
-                assert_eq!(record.name(), name.as_bytes());
-                assert!(record.is_container() && !record.is_vacant());
+    fn a_record_behaves_like_a_plain_struct() {
+        for seed in 0..2_000 {
+            let mut rng = Rng(seed);
+            let mut plain = draw_node(&mut rng);
+            let mut record =
+                NodeRecord::new(&NodeState { name: &plain.name, data: plain.data.as_deref(), ..plain.state });
+            let allocated = if let Tail::Heap { bytes, .. } = &record.tail { bytes.len() } else { 0 };
+            assert_eq!(NodeRecord::allocation_len(&plain.state, plain.name.len(), Some(record.data_len())), allocated);
+            for _ in 0..12 {
+                assert_same(&record, &plain);
+                change(&mut rng, &mut record, &mut plain);
             }
         }
     }
 
     #[test]
-    fn ephemeral_owner_is_stored_in_the_child_fields() {
-        let session = SessionId(0x8123_4567_89ab_cdef_u64 as i64);
-        let record = NodeRecord::new("e", None, Kind::Ephemeral(session), 0);
-        assert_eq!((record.session(), record.first_child(), record.child_count()), (Some(session), NONE, 0));
-        assert_eq!(NodeRecord::new("p", None, Kind::Persistent, 0).session(), None);
+    fn a_new_leaf_allocates_only_beyond_30_bytes_of_name_and_data() {
+        let memory = |data: &[u8]| {
+            NodeRecord::new(&NodeState { name: "log-01", data: Some(data), ..NodeState::default() }).memory()
+        };
+        assert_eq!([memory(&[0; 24]), memory(&[0; 25])], [80, 128]);
     }
 }

@@ -1,6 +1,6 @@
 //! Loads the znodes of coming transactions into the CPU's cache.
 //!
-//! A lookup reads a bucket, then a record, then its data, and each read waits for the one before. In a busy server all three miss
+//! A lookup reads a bucket, then a record, then its tail, and each read waits for the one before. In a busy server all three miss
 //! the cache. Done for a group of znodes step by step, the misses of each step overlap.
 
 use super::Tree;
@@ -65,13 +65,19 @@ pub(super) fn prefetch<T: ?Sized>(value: &T) {
     }
 }
 
+/// A record in the slab is exactly one line.
+#[inline]
+pub(super) fn prefetch_record(record: &NodeRecord) {
+    prefetch_line(core::ptr::from_ref(record).cast());
+}
+
 impl Tree {
-    /// Loads what a walk through the slots needs soon: a record, and the content of one that was loaded before.
+    /// Loads what a walk through the slots needs soon: a record, and the tail of one that was loaded before.
     #[inline]
     pub(super) fn prefetch_ahead_of(&self, slot: Slot) {
         let ahead = |groups: Slot| self.slab.get(slot.saturating_add(groups * GROUP as Slot));
-        ahead(2).into_iter().for_each(prefetch);
-        ahead(1).into_iter().for_each(NodeRecord::prefetch_content);
+        ahead(2).into_iter().for_each(prefetch_record);
+        ahead(1).into_iter().for_each(|record| record.prefetch_tail(true));
     }
 
     /// Loads the first [`GROUP`] of these znodes, if they exist, and `with_data` their values too.
@@ -91,16 +97,14 @@ impl Tree {
                 place.slot = self.index.find(place.hash, |_| true).unwrap_or(NONE);
             }
             if let Some(record) = self.slab.get(place.slot) {
-                prefetch(record);
+                prefetch_record(record);
             }
         }
         for record in group[..count].iter().filter_map(|place| self.slab.get(place.slot)) {
-            if let Some(parent) = self.slab.get(record.parent) {
-                prefetch_line(core::ptr::from_ref(parent).cast());
+            if let Some(parent) = self.slab.get(record.parent()) {
+                prefetch_record(parent);
             }
-            if with_data {
-                record.prefetch_content();
-            }
+            record.prefetch_tail(with_data);
         }
     }
 }

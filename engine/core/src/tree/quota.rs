@@ -9,12 +9,16 @@
 
 mod listing;
 
+use super::node::ROOT;
 use super::path::{Hashed, PathHash};
-use super::usage::{Account, AccountId, Usage};
+use super::usage::{Account, AccountId, Footprint, Usage};
+use super::value::Value;
 use super::{Slot, Tree, digest};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::ops::Bound;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 const QUOTA: &str = "/zookeeper/quota";
 const LIMITS: &str = "zookeeper_limits";
@@ -102,8 +106,8 @@ pub(super) struct QuotaTable {
     /// All stats leaves, also those without a limits leaf, and the hashes of their paths.
     stats_leaves: BTreeMap<Slot, PathHash>,
     text: String,
-    /// Znodes visited so far to find the usage of new quotas.
-    visited: u64,
+    /// See [`Tree::quota_progress`].
+    visited: Arc<AtomicU64>,
 }
 
 impl QuotaTable {
@@ -166,9 +170,14 @@ impl Tree {
         !self.quotas.by_root.is_empty()
     }
 
-    /// Returns the number of znodes visited so far to find the usage of new quotas.
+    /// Returns the counter of the znodes that this tree and its clones have visited to find the usage of new quotas. It
+    /// rises during the walk, so another thread can tell a long one from a hang.
+    pub fn quota_progress(&self) -> &Arc<AtomicU64> {
+        &self.quotas.visited
+    }
+
     pub(crate) fn visited_for_quotas(&self) -> u64 {
-        self.quotas.visited
+        self.quotas.visited.load(Ordering::Relaxed)
     }
 
     /// Returns the deepest quota that counts `path`, whether that node exists or not. `None` if there is none, or if
@@ -186,17 +195,17 @@ impl Tree {
         self.quotas.by_root.get(root).map(|quota| Account { id: quota.account, path: root, growth: quota.growth })
     }
 
-    pub(super) fn quota_created(&mut self, path: &str, slot: Slot, data_len: usize) {
+    pub(super) fn quota_created(&mut self, path: &str, slot: Slot, data_len: i64) {
         match leaf_of(path) {
             Some((root, LIMITS)) => self.quota_begins(root, slot),
             Some((root, _)) => self.quota_counts(root, path, slot),
             None => {}
         }
-        self.quota_moves(path, 1, data_len as i64);
+        self.quota_moves(path, 1, data_len);
     }
 
     /// Updates the quotas after a node with `data_len` bytes of data was deleted.
-    pub(super) fn quota_deleted(&mut self, path: &str, slot: Slot, data_len: usize) {
+    pub(super) fn quota_deleted(&mut self, path: &str, slot: Slot, data_len: i64) {
         match leaf_of(path) {
             Some((root, LIMITS)) => drop(self.quotas.by_root.remove(root)),
             Some((root, _)) => {
@@ -205,7 +214,7 @@ impl Tree {
             }
             None => {}
         }
-        self.quota_moves(path, -1, -(data_len as i64));
+        self.quota_moves(path, -1, -data_len);
     }
 
     /// Updates the quotas after a node's data was set, which has `more` bytes more than before.
@@ -245,13 +254,23 @@ impl Tree {
         self.quotas.by_root.insert(root.into(), quota);
     }
 
-    /// Starts a new stats leaf with the current usage. Walks the subtree.
+    /// Returns the number of znodes at and below `top`, and the bytes of their data. Walks them, unless it is a namespace.
+    fn count_subtree(&self, top: Slot) -> (i64, i64) {
+        if self.slab[top].parent() == ROOT {
+            let below = self.below_namespace(top);
+            return (1 + below.znodes, self.slab[top].data_len() as i64 + below.data);
+        }
+        let visited = self.visited_for_quotas();
+        self.subtree(top).fold((0, 0), |(count, bytes), slot| {
+            self.quotas.visited.store(visited + count as u64 + 1, Ordering::Relaxed);
+            (count + 1, bytes + self.slab[slot].data_len() as i64)
+        })
+    }
+
+    /// Starts a new stats leaf with the current usage.
     fn quota_counts(&mut self, root: &str, stats_path: &str, stats: Slot) {
         let top = Hashed::new(root).and_then(|at| self.find_hashed(at.hash, root));
-        let nodes = top.into_iter().flat_map(|top| self.subtree(top));
-        let (count, bytes) =
-            nodes.fold((0, 0), |(count, bytes), slot| (count + 1, bytes + self.slab[slot].data_len() as i64));
-        self.quotas.visited += count as u64;
+        let (count, bytes) = top.map_or((0, 0), |top| self.count_subtree(top));
         let hash = Hashed::new(stats_path).expect("a path").hash;
         self.quotas.stats_leaves.insert(stats, hash);
         if let Some(quota) = self.quotas.by_root.get_mut(root) {
@@ -281,10 +300,10 @@ impl Tree {
         write!(text, "count={count},bytes={bytes}").expect("writing to a string cannot fail");
         let node = &mut self.slab[slot];
         self.digest = self.digest.wrapping_sub(digest::of_data(hash, node));
-        let more = text.len() as i64 - node.data_len() as i64;
-        node.set_data(Some(text.as_bytes()));
+        let before = Footprint::of(0, node);
+        node.set_data(Value::of(Some(text.as_bytes())), node.modified());
         self.digest = self.digest.wrapping_add(digest::of_data(hash, node));
-        self.count_resize(slot, more);
+        self.count_resize(slot, before);
     }
 
     /// Finds the leaves of a loaded tree.

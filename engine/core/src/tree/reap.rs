@@ -4,7 +4,7 @@
 use super::node::{NodeRecord, Slot};
 use super::{Kind, Tree};
 use crate::ids::WallMs;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// Condition on which a childless node may be reaped.
 enum Wait {
@@ -16,11 +16,21 @@ enum Wait {
     Use(i64),
 }
 
-/// Childless containers and TTL nodes, and all TTLs.
+/// Returns `None` for nodes that are never reaped, or that have children.
+fn wait_of(node: &NodeRecord) -> Option<Wait> {
+    match node.kind() {
+        _ if node.child_count() > 0 => None,
+        // A TTL of 0 never expires.
+        Kind::Persistent | Kind::Ephemeral(_) | Kind::Ttl(0) => None,
+        Kind::Ttl(ms) => Some(Wait::Expiry(node.modified().mtime.saturating_add(ms as i64))),
+        Kind::Container if node.create_count() > 0 => Some(Wait::None),
+        Kind::Container => Some(Wait::Use(node.modified().mtime)),
+    }
+}
+
+/// Childless containers and TTL nodes.
 #[derive(Clone, Default)]
 pub(super) struct Reapable {
-    /// TTL of each TTL node, in milliseconds.
-    ttls: BTreeMap<Slot, u64>,
     /// TTL nodes without children, by the time after which they may be reaped.
     expiring: BTreeSet<(i64, Slot)>,
     /// Containers that have had children and have none.
@@ -30,41 +40,9 @@ pub(super) struct Reapable {
 }
 
 impl Reapable {
-    pub fn ttl(&self, slot: Slot) -> u64 {
-        *self.ttls.get(&slot).expect("every TTL node has its TTL here")
-    }
-
-    pub fn kind_of(&self, slot: Slot, node: &NodeRecord) -> Kind {
-        match node.session() {
-            Some(session) => Kind::Ephemeral(session),
-            None if node.is_container() => Kind::Container,
-            None if node.is_ttl() => Kind::Ttl(self.ttl(slot)),
-            None => Kind::Persistent,
-        }
-    }
-
-    pub fn add(&mut self, slot: Slot, kind: Kind, node: &NodeRecord) {
-        self.note(slot, kind);
-        self.enter(slot, node);
-    }
-
-    /// Remembers the TTL of a node whose children are not known yet.
-    pub fn note(&mut self, slot: Slot, kind: Kind) {
-        if let Kind::Ttl(ms) = kind {
-            self.ttls.insert(slot, ms);
-        }
-    }
-
-    pub fn remove(&mut self, slot: Slot, node: &NodeRecord) {
-        self.leave(slot, node);
-        if node.is_ttl() {
-            self.ttls.remove(&slot);
-        }
-    }
-
-    /// Removes a node from the lists before its children or mtime change.
+    /// Removes a node from the lists before it is deleted, or its children or mtime change.
     pub fn leave(&mut self, slot: Slot, node: &NodeRecord) {
-        match self.wait_of(slot, node) {
+        match wait_of(node) {
             Some(Wait::Expiry(at)) => drop(self.expiring.remove(&(at, slot))),
             Some(Wait::None) => drop(self.emptied.remove(&slot)),
             Some(Wait::Use(since)) => drop(self.unused.remove(&(since, slot))),
@@ -72,9 +50,9 @@ impl Reapable {
         }
     }
 
-    /// Adds a node to the lists after its children or mtime have changed.
+    /// Adds a node to the lists after it was created, or its children or mtime have changed.
     pub fn enter(&mut self, slot: Slot, node: &NodeRecord) {
-        match self.wait_of(slot, node) {
+        match wait_of(node) {
             Some(Wait::Expiry(at)) => drop(self.expiring.insert((at, slot))),
             Some(Wait::None) => drop(self.emptied.insert(slot)),
             Some(Wait::Use(since)) => drop(self.unused.insert((since, slot))),
@@ -82,24 +60,11 @@ impl Reapable {
         }
     }
 
-    /// Returns `None` for nodes that are never reaped, or that have children.
-    fn wait_of(&self, slot: Slot, node: &NodeRecord) -> Option<Wait> {
-        if node.child_count() > 0 {
-            None
-        } else if node.is_ttl() {
-            Some(Wait::Expiry(node.mtime.saturating_add(self.ttl(slot) as i64)))
-        } else if node.is_container() {
-            Some(if node.create_count > 0 { Wait::None } else { Wait::Use(node.mtime) })
-        } else {
-            None
-        }
-    }
-
     /// Returns the znodes that are due, by kind.
     fn due(&self, now: i64, max_never_used_ms: i64) -> [Box<dyn Iterator<Item = Slot> + '_>; 3] {
-        // A node is reaped when more than its time has passed, not at the exact moment. A TTL of 0 never expires.
+        // A node is reaped when more than its time has passed, not at the exact moment.
         let before = |limit: i64| ..(limit, 0);
-        let expired = self.expiring.range(before(now)).map(|(_, slot)| *slot).filter(|slot| self.ttl(*slot) > 0);
+        let expired = self.expiring.range(before(now)).map(|(_, slot)| *slot);
         let never_used = if max_never_used_ms > 0 { now.saturating_sub(max_never_used_ms) } else { i64::MIN };
         let unused = self.unused.range(before(never_used)).map(|(_, slot)| *slot);
         [Box::new(self.emptied.iter().copied()), Box::new(unused), Box::new(expired)]

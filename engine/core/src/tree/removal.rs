@@ -32,14 +32,14 @@ impl Tree {
         };
         let slots = std::iter::successors(top.map(first_leaf), move |slot| {
             let node = &self.slab[*slot];
-            (Some(*slot) != top).then(|| if node.next == NONE { node.parent } else { first_leaf(node.next) })
+            (Some(*slot) != top).then(|| if node.next() == NONE { node.parent() } else { first_leaf(node.next()) })
         });
         slots.map(|slot| self.path_of(slot))
     }
 
     /// Returns true if a walk can continue at the bookmark.
     pub(crate) fn has_bookmarked(&self, bookmark: &Bookmark) -> bool {
-        self.get(&bookmark.path).is_some_and(|node| node.record.czxid == bookmark.czxid)
+        self.get(&bookmark.path).is_some_and(|node| node.record.czxid() == bookmark.czxid)
     }
 
     /// Visits at most `most` znodes of the subtree `top`, parents first, beginning at `from` or else at `top`. Returns
@@ -57,6 +57,6 @@ impl Tree {
             visit(Node { tree: self, slot, record: &self.slab[slot] });
             slot = self.successor(slot, top)?;
         }
-        Some(Bookmark { path: self.path_of(slot), czxid: self.slab[slot].czxid })
+        Some(Bookmark { path: self.path_of(slot), czxid: self.slab[slot].czxid() })
     }
 }

@@ -72,7 +72,7 @@ impl Tree {
         let snapshot = self.last_zxid;
         let newest = self.subtree(super::ROOT).map(|slot| {
             let node = &self.slab[slot];
-            node.czxid.max(node.mzxid).max(node.pzxid)
+            node.czxid().max(node.modified().mzxid).max(node.directory().pzxid)
         });
         match newest.max() {
             Some(node) if node > snapshot.0 => Err(RestoreError::NodeNewer { snapshot, node: Zxid(node) }),
@@ -107,8 +107,8 @@ impl Tree {
         let find = |tree: &Tree| tree.find_hashed(at.hash, CONFIG_PATH);
         let (Some(from), Some(to)) = (find(present), find(self)) else { return };
         let node = &present.slab[from];
-        if node.version == MEMBERSHIP || self.slab[to].version == MEMBERSHIP {
-            self.overwrite(at.hash, to, (node.data(), None), (node.mzxid, node.mtime, node.version));
+        if node.modified().version == MEMBERSHIP || self.slab[to].modified().version == MEMBERSHIP {
+            self.overwrite(at.hash, to, (node.data(), None), node.modified());
         }
     }
 
@@ -155,7 +155,7 @@ pub(super) fn push_changes(old: &Tree, new: &Tree, out: &mut Applied) {
                 Some(twin) => both.push(Pair { old: child, new: twin, hash }),
                 None => {
                     same_names = false;
-                    push_deleted(old, child, &new.acls.get(after.acl).clone(), out);
+                    push_deleted(old, child, &new.acls.get(after.acl()).clone(), out);
                 }
             }
         }
@@ -166,7 +166,8 @@ pub(super) fn push_changes(old: &Tree, new: &Tree, out: &mut Applied) {
                 push_created(new, child, out);
             }
         }
-        if same_names && (before.pzxid, before.create_count) != (after.pzxid, after.create_count) {
+        let counters = |node: &NodeRecord| (node.directory().pzxid, node.create_count());
+        if same_names && counters(before) != counters(after) {
             push(out, EventType::NodeChildrenChanged, new, pair.new, None);
         }
     }
@@ -180,26 +181,26 @@ struct Pair {
 }
 
 fn has_other_data(before: &NodeRecord, after: &NodeRecord) -> bool {
-    let numbers = |node: &NodeRecord| (node.czxid, node.mzxid, node.mtime, node.version);
+    let numbers = |node: &NodeRecord| (node.czxid(), node.modified());
     numbers(before) != numbers(after) || before.data() != after.data()
 }
 
 /// Returns the child of `parent` with the name of `node`.
 fn twin(tree: &Tree, parent: Slot, hash: PathHash, node: &NodeRecord) -> Option<Slot> {
-    tree.index.find(hash, |slot| tree.slab[slot].parent == parent && tree.slab[slot].name() == node.name())
+    tree.index.find(hash, |slot| tree.slab[slot].parent() == parent && tree.slab[slot].name() == node.name())
 }
 
 fn push_deleted(old: &Tree, top: Slot, list_above: &AclRef, out: &mut Applied) {
     let gone: Vec<Slot> = old.subtree(top).collect();
     for slot in gone.into_iter().rev() {
-        let above = if slot == top { list_above.clone() } else { list(old, old.slab[slot].parent) };
+        let above = if slot == top { list_above.clone() } else { list(old, old.slab[slot].parent()) };
         push(out, EventType::NodeDeleted, old, slot, above);
     }
 }
 
 fn push_created(new: &Tree, top: Slot, out: &mut Applied) {
     for slot in new.subtree(top) {
-        push(out, EventType::NodeCreated, new, slot, list(new, new.slab[slot].parent));
+        push(out, EventType::NodeCreated, new, slot, list(new, new.slab[slot].parent()));
     }
 }
 
@@ -209,5 +210,5 @@ fn push(out: &mut Applied, kind: EventType, tree: &Tree, slot: Slot, parent_acl:
 }
 
 fn list(tree: &Tree, slot: Slot) -> AclRef {
-    tree.acls.get(tree.slab[slot].acl).clone()
+    tree.acls.get(tree.slab[slot].acl()).clone()
 }

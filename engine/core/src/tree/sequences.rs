@@ -15,7 +15,7 @@ pub(super) fn is_tracked(create_count: i32) -> bool {
 impl Tree {
     /// Returns the paths and counters of up to `most` parents, the highest first. Low counters are left out.
     pub fn highest_sequences(&self, most: usize) -> Vec<(String, u32)> {
-        let counter = |slot: &u32| (Reverse(self.slab[*slot].create_count.cast_unsigned()), *slot);
+        let counter = |slot: &u32| (Reverse(self.slab[*slot].create_count().cast_unsigned()), *slot);
         let mut counters: Vec<_> = self.busy_parents.iter().map(counter).collect();
         counters.sort_unstable();
         counters.into_iter().take(most).map(|(Reverse(count), slot)| (self.path_of(slot), count)).collect()

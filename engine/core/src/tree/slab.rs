@@ -8,13 +8,18 @@ use std::collections::BTreeSet;
 use std::ops::{Index, IndexMut};
 
 const CHUNK_BITS: u32 = 11;
-/// Records of one chunk: 240 KiB.
-pub(super) const CHUNK: usize = 1 << CHUNK_BITS;
+/// Records of one chunk: 128 KiB.
+const CHUNK: usize = 1 << CHUNK_BITS;
+
+/// A record in a cache line of its own.
+#[derive(Clone)]
+#[repr(align(64))]
+pub(super) struct Aligned(pub NodeRecord);
 
 #[derive(Clone)]
 struct Chunk {
     /// Slots that have been used since the chunk was last empty.
-    records: Vec<NodeRecord>,
+    records: Vec<Aligned>,
     /// Start of the list of vacant slots among them, the last one freed first.
     first_vacant: Slot,
     occupied: u32,
@@ -35,12 +40,6 @@ pub(super) struct Slab {
     vacant: NodeRecord,
 }
 
-/// Consecutive chunks, which one thread can change while others change other parts.
-pub(super) struct Part<'a> {
-    pub first: Slot,
-    chunks: &'a mut [Chunk],
-}
-
 /// Returns the number of a slot's chunk, and its index there.
 fn split(slot: Slot) -> (usize, usize) {
     ((slot >> CHUNK_BITS) as usize, slot as usize & (CHUNK - 1))
@@ -59,7 +58,7 @@ impl Slab {
     /// Returns `None` for a slot without a record, not even a vacant one.
     pub fn get(&self, slot: Slot) -> Option<&NodeRecord> {
         let (chunk, at) = split(slot);
-        self.chunks.get(chunk)?.records.get(at)
+        self.chunks.get(chunk)?.records.get(at).map(|aligned| &aligned.0)
     }
 
     /// Returns a slot above all those in use.
@@ -75,7 +74,9 @@ impl Slab {
     /// Returns all records with their slots, vacant ones included.
     pub fn records_mut(&mut self) -> impl Iterator<Item = (Slot, &mut NodeRecord)> {
         let chunks = self.chunks.iter_mut().enumerate();
-        chunks.flat_map(|(number, chunk)| ((number * CHUNK) as Slot..).zip(&mut chunk.records))
+        chunks.flat_map(|(number, chunk)| {
+            ((number * CHUNK) as Slot..).zip(chunk.records.iter_mut().map(|aligned| &mut aligned.0))
+        })
     }
 
     pub fn insert(&mut self, record: NodeRecord) -> Slot {
@@ -85,9 +86,9 @@ impl Slab {
         if slot == NONE {
             slot = (number * CHUNK + chunk.records.len()) as Slot;
             assert!(slot != NONE, "the slab is full: 2^32 nodes");
-            chunk.records.push(record);
+            chunk.records.push(Aligned(record));
         } else {
-            chunk.first_vacant = std::mem::replace(&mut chunk.records[split(slot).1], record).next;
+            chunk.first_vacant = std::mem::replace(&mut chunk.records[split(slot).1].0, record).next();
         }
         self.occupy(number, 1);
         slot
@@ -116,7 +117,7 @@ impl Slab {
     pub fn remove(&mut self, slot: Slot) -> NodeRecord {
         let (number, at) = split(slot);
         let chunk = &mut self.chunks[number];
-        let record = std::mem::replace(&mut chunk.records[at], NodeRecord::vacant(chunk.first_vacant));
+        let record = std::mem::replace(&mut chunk.records[at].0, NodeRecord::vacant(chunk.first_vacant));
         assert!(!record.is_vacant(), "slot {slot} is freed once");
         if chunk.occupied as usize == CHUNK {
             self.with_room.insert(number);
@@ -145,26 +146,13 @@ impl Slab {
     }
 
     /// Returns, in order, the chunks to which records must be pushed after [`Slab::reserve`], and how many.
-    pub fn unfilled(&mut self) -> impl Iterator<Item = (&mut Vec<NodeRecord>, usize)> {
+    pub fn unfilled(&mut self) -> impl Iterator<Item = (&mut Vec<Aligned>, usize)> {
         let missing = |chunk: &Chunk| chunk.occupied as usize - chunk.records.len();
         let first = self.chunks.partition_point(|chunk| missing(chunk) == 0);
         self.chunks[first..].iter_mut().map(move |chunk| {
             let count = missing(chunk);
             (&mut chunk.records, count)
         })
-    }
-
-    /// Divides the slab into parts of `slots`, which must be a multiple of [`CHUNK`].
-    pub fn parts(&mut self, slots: usize) -> impl Iterator<Item = Part<'_>> {
-        let parts = self.chunks.chunks_mut(slots / CHUNK).enumerate();
-        parts.map(move |(number, chunks)| Part { first: (number * slots) as Slot, chunks })
-    }
-}
-
-impl Part<'_> {
-    pub fn record(&mut self, slot: Slot) -> &mut NodeRecord {
-        let (chunk, at) = split(slot - self.first);
-        &mut self.chunks[chunk].records[at]
     }
 }
 
@@ -179,17 +167,17 @@ impl Index<Slot> for Slab {
 impl IndexMut<Slot> for Slab {
     fn index_mut(&mut self, slot: Slot) -> &mut NodeRecord {
         let (chunk, at) = split(slot);
-        &mut self.chunks[chunk].records[at]
+        &mut self.chunks[chunk].records[at].0
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::node::Kind;
+    use super::super::NodeState;
     use super::*;
 
     fn record(name: &str) -> NodeRecord {
-        NodeRecord::new(name, None, Kind::Persistent, 0)
+        NodeRecord::new(&NodeState { name, ..NodeState::default() })
     }
 
     fn filled(count: Slot) -> Slab {

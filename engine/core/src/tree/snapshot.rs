@@ -8,15 +8,15 @@
 //! A tree that is replaced as a whole stays until its snapshot has been taken.
 
 use super::acl_table::{AclTable, OPEN};
-use super::node::{Kind, NodeRecord, Slot};
+use super::node::{NodeRecord, Slot};
 use super::{Admissions, NodeState, SessionEntry, Tree, path};
 use crate::acl::Acl;
 use crate::ids::{ServerId, SessionId, SnapshotVersion, StateHead, Tag, Zxid};
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 
-/// Bytes after which a slice ends, so that large nodes do not make it long.
-const SLICE_BYTES: usize = 1 << 20;
+/// Bytes after which a slice ends, so that large nodes do not make it long. Four slices can be in memory at once.
+const SLICE_BYTES: usize = 512 << 10;
 /// Bytes after which a chunk of waiting records ends. During a mass delete, small chunks reuse the memory of the deleted
 /// nodes, whereas one large buffer would need as much again.
 const CHUNK_BYTES: usize = 8 << 10;
@@ -84,18 +84,18 @@ impl Walk {
     }
 
     /// Writes a node, and its ACL before it if the snapshot does not have it yet.
-    fn write(&mut self, slot: Slot, node: &NodeRecord, kind: Kind, acls: &mut AclTable, out: &mut Vec<u8>) {
-        let mut number = 0;
-        if node.acl != OPEN {
-            let (given, new) = acls.number_in(node.acl, self.serial, self.lists + 1);
+    fn write(&mut self, slot: Slot, node: &NodeRecord, acls: &mut AclTable, out: &mut Vec<u8>) {
+        let (mut number, acl) = (0, node.acl());
+        if acl != OPEN {
+            let (given, new) = acls.number_in(acl, self.serial, self.lists + 1);
             number = given;
             if new {
                 self.lists += 1;
-                write_list(out, number, acls.get(node.acl).as_deref().unwrap_or_default());
+                write_list(out, number, acls.get(acl).as_deref().unwrap_or_default());
                 self.records += 1;
             }
         }
-        write_node(out, slot, node, kind, number);
+        write_node(out, slot, node, number);
         self.records += 1;
     }
 }
@@ -207,9 +207,8 @@ impl Tree {
             self.slab[slot].set_skipped(false);
             return;
         }
-        self.write_early(walk, self.slab[slot].parent, out);
-        let kind = self.kind_of(slot);
-        walk.write(slot, &self.slab[slot], kind, &mut self.acls, out);
+        self.write_early(walk, self.slab[slot].parent(), out);
+        walk.write(slot, &self.slab[slot], &mut self.acls, out);
     }
 
     /// Writes sessions from at most `left` places. Returns the number of places left; 0 if there may be more sessions.
@@ -244,11 +243,11 @@ impl Tree {
         while walk.has_ahead(slot) && !self.slab[slot].is_skipped() {
             walk.marked.push(slot);
             self.slab[slot].set_skipped(true);
-            slot = self.slab[slot].parent;
+            slot = self.slab[slot].parent();
         }
         for at in (before..walk.marked.len()).rev() {
-            let (slot, kind) = (walk.marked[at], self.kind_of(walk.marked[at]));
-            walk.write(slot, &self.slab[slot], kind, &mut self.acls, out);
+            let slot = walk.marked[at];
+            walk.write(slot, &self.slab[slot], &mut self.acls, out);
         }
     }
 
@@ -381,24 +380,17 @@ pub(super) enum Record<'a> {
     End { records: u64, crc: u32 },
 }
 
-/// The fields of a node's record that give it a place in the tree.
+/// The fields of a node's record that give it a place in the tree, and the lengths of its name and data.
 pub(super) struct NodeOutline {
     pub id: Slot,
     pub parent: Slot,
-    pub acl: u32,
-    pub owner: i64,
     pub name_len: usize,
-    data_len: usize,
+    pub data_len: usize,
 }
 
 impl NodeOutline {
     pub fn of(id: Slot, parent: Slot, node: &NodeState<'_>) -> NodeOutline {
-        let (name_len, data_len) = (node.name.len(), node.data.map_or(0, <[u8]>::len));
-        NodeOutline { id, parent, acl: node.acl, owner: node.owner, name_len, data_len }
-    }
-
-    pub fn content_len(&self) -> usize {
-        NodeRecord::content_len(self.name_len, self.data_len)
+        NodeOutline { id, parent, name_len: node.name.len(), data_len: node.data.map_or(0, <[u8]>::len) }
     }
 }
 
@@ -425,26 +417,26 @@ pub(super) fn write_list(out: &mut Vec<u8>, number: u32, acl: &[Acl]) {
     });
 }
 
-pub(super) fn write_node(out: &mut Vec<u8>, id: Slot, node: &NodeRecord, kind: Kind, acl: u32) {
+pub(super) fn write_node(out: &mut Vec<u8>, id: Slot, node: &NodeRecord, acl: u32) {
+    let (modified, directory, name, data) = (node.modified(), node.directory(), node.name(), node.data());
     write(out, NODE, |out| {
-        for field in [id, node.parent, acl] {
+        for field in [id, node.parent(), acl] {
             out.extend_from_slice(&field.to_le_bytes());
         }
-        for field in [node.czxid, node.mzxid, node.pzxid] {
+        for field in [node.czxid(), modified.mzxid, directory.pzxid] {
             out.extend_from_slice(&field.to_le_bytes());
         }
-        for field in [node.ctime, node.mtime, kind.owner()] {
+        for field in [node.ctime(), modified.mtime, node.owner()] {
             out.extend_from_slice(&field.to_le_bytes());
         }
-        for field in [node.version, node.create_count, node.aversion] {
+        for field in [modified.version, directory.create_count, node.aversion()] {
             out.extend_from_slice(&field.to_le_bytes());
         }
-        let data_len = node.data().map_or(NULL_DATA, |data| data.len() as u32);
-        for field in [node.name().len() as u32, data_len] {
+        for field in [name.len() as u32, data.map_or(NULL_DATA, |data| data.len() as u32)] {
             out.extend_from_slice(&field.to_le_bytes());
         }
-        out.extend_from_slice(node.name());
-        out.extend_from_slice(node.data().unwrap_or_default());
+        out.extend_from_slice(name);
+        out.extend_from_slice(data.unwrap_or_default());
     });
 }
 
@@ -521,33 +513,30 @@ pub(super) fn read(bytes: &[u8]) -> Option<Record<'_>> {
     from.rest.is_empty().then_some(record)
 }
 
-/// Reads no more than the outline of a record without its length field; `None` unless it is a node of the right length.
-#[inline]
-pub(super) fn outline(bytes: &[u8]) -> Option<NodeOutline> {
+/// Reads a record without its length field, apart from its name; `None` unless it is a node of the right length.
+#[inline(always)]
+pub(super) fn outline(bytes: &[u8]) -> Option<(NodeOutline, NodeState<'_>)> {
     let (fixed, content) = bytes.strip_prefix(&[NODE])?.split_first_chunk::<NODE_FIXED_BYTES>()?;
     let mut from = Fields { rest: fixed };
-    let (id, parent, acl, _zxids_and_times) = (from.u32()?, from.u32()?, from.u32()?, from.take(40)?);
-    let (owner, _versions) = (from.i64()?, from.take(12)?);
-    let (name_len, data_len) = (from.u32()? as usize, from.u32()?);
-    let data_len = if data_len == NULL_DATA { 0 } else { data_len as usize };
-    (content.len() == name_len + data_len).then_some(NodeOutline { id, parent, acl, owner, name_len, data_len })
+    let (id, parent, acl) = (from.u32()?, from.u32()?, from.u32()?);
+    let (czxid, mzxid, pzxid) = (from.u64()?, from.u64()?, from.u64()?);
+    let (ctime, mtime, owner) = (from.i64()?, from.i64()?, from.i64()?);
+    let (version, create_count, aversion) = (from.i32()?, from.i32()?, from.i32()?);
+    let (name_len, stated_len) = (from.u32()? as usize, from.u32()?);
+    let data_len = if stated_len == NULL_DATA { 0 } else { stated_len as usize };
+    let data = content.get(name_len..).filter(|data| data.len() == data_len)?;
+    let (name, data) = ("", (stated_len != NULL_DATA).then_some(data));
+    let state =
+        NodeState { name, data, acl, czxid, mzxid, pzxid, ctime, mtime, version, create_count, aversion, owner };
+    Some((NodeOutline { id, parent, name_len, data_len }, state))
 }
 
 /// As [`read`], for a node.
 #[inline(always)]
 pub(super) fn node(bytes: &[u8]) -> Option<(NodeOutline, NodeState<'_>)> {
-    let outline = outline(bytes)?;
-    let (fixed, content) = bytes[1..].split_first_chunk::<NODE_FIXED_BYTES>()?;
-    let mut from = Fields { rest: fixed };
-    let (_ids_and_acl, czxid, mzxid, pzxid) = (from.take(12)?, from.u64()?, from.u64()?, from.u64()?);
-    let (ctime, mtime, owner) = (from.i64()?, from.i64()?, from.i64()?);
-    let (version, create_count, aversion) = (from.i32()?, from.i32()?, from.i32()?);
-    let (_name_len, is_null) = (from.u32()?, from.u32()? == NULL_DATA);
-    let (name, data) = content.split_at(outline.name_len);
-    let (name, data, acl) = (path::as_name(name)?, (!is_null).then_some(data), outline.acl);
-    let state =
-        NodeState { name, data, acl, czxid, mzxid, pzxid, ctime, mtime, version, create_count, aversion, owner };
-    Some((outline, state))
+    let (outline, state) = outline(bytes)?;
+    let name = path::as_name(&bytes[1 + NODE_FIXED_BYTES..][..outline.name_len])?;
+    Some((outline, NodeState { name, ..state }))
 }
 
 struct Fields<'a> {

@@ -3,11 +3,9 @@
 //! A transaction is applied to one copy, which notes in a [`Journal`] where each value went. The other copy repeats the
 //! transaction later: it neither looks the znode up, nor copies or checksums a long value. Both copies have the same slots.
 
-use super::node::{Kind, NodeRecord};
-use super::value::{SharedContent, Source};
+use super::value::{SharedContent, Source, Value};
 use super::{Applied, ApplyError, GROUP, NodeLocation, Tree};
 use crate::frame::Frame;
-use ringkeeper_protocol::checksum::MIN_DERIVE_LEN;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -24,7 +22,7 @@ struct Written {
     place: NodeLocation,
     checksum: u32,
     /// `None` if the value is short, and so stored in both copies.
-    content: Option<Arc<SharedContent>>,
+    shared: Option<Arc<SharedContent>>,
 }
 
 /// A tree's part in a pair of copies.
@@ -55,52 +53,28 @@ impl Twin {
         journal.0.front().map(|written| written.place)
     }
 
-    pub(super) fn new_record(
-        &mut self,
-        source: Source<'_>,
-        (name, data): (&str, Option<&[u8]>),
-        kind: Kind,
-        acl: u32,
-    ) -> NodeRecord {
-        // A short value and a long name take one allocation.
-        let is_complete = !self.is_repeating() && data.is_none_or(|data| data.len() < MIN_DERIVE_LEN);
-        let mut record = NodeRecord::new(name, data.filter(|_| is_complete), kind, acl);
-        match self {
-            _ if !is_complete => self.set_data(Some(source), &mut record, NodeLocation::of(0), data),
-            Twin::Recording(journal) => journal.record(&mut record, NodeLocation::of(0)),
-            Twin::None | Twin::Repeating(_) => {}
-        }
-        record
-    }
-
-    /// `source` is `None` if the data is in no frame.
-    pub(super) fn set_data(
+    /// Returns the value to write to the znode at `place`. `source` is `None` if the data is in no frame.
+    #[inline(always)]
+    pub(super) fn value<'a>(
         &mut self,
         source: Option<Source<'_>>,
-        node: &mut NodeRecord,
         place: NodeLocation,
-        data: Option<&[u8]>,
-    ) {
-        match (&mut *self, source) {
-            (Twin::Repeating(journal), _) => journal.repeat(node, data),
-            (_, Some(source)) => source.set_data(node, data),
-            (_, None) => node.set_data(data),
+        data: Option<&'a [u8]>,
+    ) -> Value<'a> {
+        if let Twin::Repeating(journal) = self {
+            let Written { checksum, shared, .. } =
+                journal.0.pop_front().expect("the other copy has written this value");
+            return Value { data, checksum, shared };
         }
+        let mut value = match source {
+            Some(source) => source.value(data),
+            None => Value::of(data),
+        };
         if let Twin::Recording(journal) = self {
-            journal.record(node, place);
+            value.share(Vec::new());
+            journal.0.push_back(Written { place, checksum: value.checksum, shared: value.shared.clone() });
         }
-    }
-}
-
-impl Journal {
-    fn record(&mut self, node: &mut NodeRecord, place: NodeLocation) {
-        node.share_content();
-        self.0.push_back(Written { place, checksum: node.data_checksum, content: node.shared_content() });
-    }
-
-    fn repeat(&mut self, node: &mut NodeRecord, data: Option<&[u8]>) {
-        let Written { checksum, content, .. } = self.0.pop_front().expect("the other copy has written this value");
-        node.set_known_data(data, checksum, content);
+        value
     }
 }
 
@@ -112,7 +86,7 @@ impl Tree {
     }
 
     pub(super) fn share_contents(&mut self) {
-        self.slab.records_mut().for_each(|(_, record)| record.share_content());
+        self.slab.records_mut().for_each(|(_, record)| record.share_data());
     }
 
     /// Returns the second copy of a tree that keeps a journal.
@@ -153,7 +127,7 @@ impl Tree {
         }
         if self.restored_at != restored_at {
             // Each copy has loaded the snapshot by itself.
-            self.slab.records_mut().for_each(|(slot, record)| record.adopt_content(&other.slab[slot]));
+            self.slab.records_mut().for_each(|(slot, record)| record.adopt_data(&other.slab[slot]));
         }
         Ok(())
     }

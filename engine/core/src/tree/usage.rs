@@ -9,13 +9,16 @@ use crate::listing::Slice;
 use crate::work::{self, Budget};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
+use std::ops::{AddAssign, Sub};
 
 /// Number of namespaces that monitoring shows, which bounds the cardinality of their metrics.
 const LISTED: usize = 100;
 /// Namespaces with longer names are not listed.
 const MAX_LISTED_NAME: usize = 1 << 10;
+/// What [`Usage::memory`] counts for each znode. It decides how often snapshots are taken, and what an allowance buys.
+const ZNODE_BYTES: i64 = 120;
 
-/// Znodes, and the bytes of their paths and data; or a change of both.
+/// Znodes, and the bytes of their paths and data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Usage {
     pub znodes: i64,
@@ -23,14 +26,56 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Returns the memory in bytes, counted as by [`Tree::approximate_memory`].
+    /// Returns an upper estimate of the memory in bytes; see [`Tree::approximate_memory`].
     pub fn memory(self) -> i64 {
-        self.bytes + self.znodes * size_of::<NodeRecord>() as i64
+        self.bytes + self.znodes * ZNODE_BYTES
+    }
+}
+
+/// What is counted of some znodes, or a change of it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Footprint {
+    pub znodes: i64,
+    /// Bytes of the paths.
+    paths: i64,
+    /// Bytes of the data.
+    pub data: i64,
+    /// See [`Tree::memory`].
+    memory: i64,
+}
+
+impl Footprint {
+    #[inline(always)]
+    pub fn of(path_len: usize, node: &NodeRecord) -> Footprint {
+        Footprint { znodes: 1, paths: path_len as i64, data: node.data_len() as i64, memory: node.memory() as i64 }
     }
 
-    pub(super) fn add(&mut self, other: Usage) {
+    fn usage(self) -> Usage {
+        Usage { znodes: self.znodes, bytes: self.paths + self.data }
+    }
+}
+
+impl AddAssign for Footprint {
+    #[inline]
+    fn add_assign(&mut self, other: Footprint) {
         self.znodes += other.znodes;
-        self.bytes += other.bytes;
+        self.paths += other.paths;
+        self.data += other.data;
+        self.memory += other.memory;
+    }
+}
+
+impl Sub for Footprint {
+    type Output = Footprint;
+
+    #[inline]
+    fn sub(self, other: Footprint) -> Footprint {
+        Footprint {
+            znodes: self.znodes - other.znodes,
+            paths: self.paths - other.paths,
+            data: self.data - other.data,
+            memory: self.memory - other.memory,
+        }
     }
 }
 
@@ -55,7 +100,7 @@ pub(crate) struct Account<'a> {
 
 #[derive(Clone, Copy, Default)]
 struct Entry {
-    usage: Usage,
+    total: Footprint,
     /// See [`Account::growth`]. Subtrees with a quota have accounts of their own.
     growth: i64,
 }
@@ -78,39 +123,52 @@ pub struct NamespaceCursor {
 
 impl Tree {
     pub(super) fn account_id(&self, slot: Slot) -> AccountId {
-        if slot == ROOT { AccountId::ROOT } else { AccountId { czxid: self.slab[slot].czxid, slot } }
+        if slot == ROOT { AccountId::ROOT } else { AccountId { czxid: self.slab[slot].czxid(), slot } }
     }
 
     /// Counts a change of a child of `parent`.
-    pub(super) fn count_change(&mut self, parent: Slot, change: Usage) {
+    pub(super) fn count_change(&mut self, parent: Slot, change: Footprint) {
         let mut top = AccountId::ROOT;
         let mut slot = parent;
         while slot != ROOT {
             let node = &self.slab[slot];
-            (top, slot) = (AccountId { czxid: node.czxid, slot }, node.parent);
+            (top, slot) = (AccountId { czxid: node.czxid(), slot }, node.parent());
         }
         let entry = match self.usage.entries.get_mut(&top) {
             Some(entry) => entry,
             None => self.usage.entries.entry(top).or_default(),
         };
-        entry.usage.add(change);
-        entry.growth += change.memory();
-        self.usage.churn = self.usage.churn.wrapping_add(change.memory().unsigned_abs());
-        self.size = self.size.wrapping_add_signed(change.bytes);
+        entry.total += change;
+        entry.growth += change.usage().memory();
+        self.usage.churn = self.usage.churn.wrapping_add(change.usage().memory().unsigned_abs());
+        self.count_total(change);
     }
 
-    /// Counts that the data of a znode has grown by so many bytes.
     #[inline]
-    pub(super) fn count_resize(&mut self, slot: Slot, bytes: i64) {
-        if bytes != 0 {
-            self.count_change(if slot == ROOT { ROOT } else { self.slab[slot].parent }, Usage { znodes: 0, bytes });
+    fn count_total(&mut self, change: Footprint) {
+        self.size = self.size.wrapping_add_signed(change.usage().bytes);
+        self.memory = self.memory.wrapping_add_signed(change.memory);
+    }
+
+    /// Counts what a znode has grown by, and returns that for its data. `before` was taken without its path.
+    pub(super) fn count_resize(&mut self, slot: Slot, before: Footprint) -> i64 {
+        let node = &self.slab[slot];
+        let change = Footprint::of(0, node) - before;
+        if change != Footprint::default() {
+            self.count_change(if slot == ROOT { ROOT } else { node.parent() }, change);
         }
+        change.data
     }
 
     /// Counts loaded znodes below `top`, which is the root or one of its children.
-    pub(super) fn count_loaded(&mut self, top: Slot, usage: Usage) {
-        self.usage.entries.entry(self.account_id(top)).or_default().usage.add(usage);
-        self.size += usage.bytes as u64;
+    pub(super) fn count_loaded(&mut self, top: Slot, loaded: Footprint) {
+        self.usage.entries.entry(self.account_id(top)).or_default().total += loaded;
+        self.count_total(loaded);
+    }
+
+    /// Returns the znodes below a top-level znode, without a walk.
+    pub(super) fn below_namespace(&self, top: Slot) -> Footprint {
+        self.usage.entries.get(&self.account_id(top)).map_or_else(Footprint::default, |entry| entry.total)
     }
 
     /// Forgets a top-level znode that is about to be removed.
@@ -178,7 +236,7 @@ impl Tree {
                 return Slice { entries: Vec::new(), next: Some(NamespaceCursor { next: *id, largest }) };
             }
             budget.charge(work::NODE);
-            let memory = entry.usage.memory();
+            let memory = entry.total.usage().memory();
             let is_large = largest.len() < LISTED || largest.peek().is_some_and(|Reverse((least, _))| memory > *least);
             if is_large && self.slab[id.slot].name_len() <= MAX_LISTED_NAME {
                 largest.push(Reverse((memory, *id)));
@@ -188,25 +246,24 @@ impl Tree {
             }
         }
         let listed = |Reverse((_, id)): Reverse<(i64, AccountId)>| {
-            self.usage.entries.get(&id).map(|entry| (self.path_of(id.slot), entry.usage))
+            self.usage.entries.get(&id).map(|entry| (self.path_of(id.slot), entry.total.usage()))
         };
         Slice { entries: largest.into_sorted_vec().into_iter().filter_map(listed).collect(), next: None }
     }
 
     /// Compares the table with a recount. It visits all znodes, so only tests and the simulator call it.
     pub fn check_usage(&self) -> Result<(), Violation> {
-        let mut expected = BTreeMap::<AccountId, Usage>::new();
+        let mut expected = BTreeMap::<AccountId, Footprint>::new();
         for slot in self.subtree(ROOT) {
             let path = self.path_of(slot);
             let id = self.namespace_above(&path).map_or(AccountId::ROOT, |(_, id)| id);
-            let bytes = (path.len() + self.slab[slot].data_len()) as i64;
-            expected.entry(id).or_default().add(Usage { znodes: 1, bytes });
+            *expected.entry(id).or_default() += Footprint::of(path.len(), &self.slab[slot]);
         }
         let emptied = self.children(ROOT).map(|top| self.account_id(top));
         for id in emptied.filter(|id| self.usage.entries.contains_key(id)) {
             expected.entry(id).or_default();
         }
-        let counted = self.usage.entries.iter().map(|(id, entry)| (*id, entry.usage));
+        let counted = self.usage.entries.iter().map(|(id, entry)| (*id, entry.total));
         require(counted.eq(expected), "the usage of each namespace equals a recount")
     }
 }

@@ -1,16 +1,19 @@
 //! Values on their way from a frame into a znode. A long one is not scanned again, and a large one is not copied.
 
-use super::node::NodeRecord;
 use crate::frame::{Frame, FrameBatch, range_within};
 use core::ops::{Deref, Range};
+use ringkeeper_protocol::checksum::crc32c;
 use std::sync::Arc;
 
 /// Length from which a value may stay in its batch. For a shorter one, a message of its own costs more than a copy.
 pub(crate) const SHARED_VALUE_BYTES: usize = 32 << 10;
 /// Other bytes that a value may keep allocated, as a fraction of its length.
 const WASTE_FRACTION: usize = 16;
+/// Shortest value that the two copies of a tree share. Shorter ones take hardly more memory twice, and are overwritten in
+/// place.
+pub(super) const SHARED_MIN: usize = 128;
 
-/// Content of a znode that has several owners.
+/// Data of a znode that has several owners.
 #[derive(Debug)]
 pub(super) enum SharedContent {
     /// Both copies of a tree refer to it.
@@ -30,6 +33,40 @@ impl Deref for SharedContent {
     }
 }
 
+/// The data for a znode.
+pub(super) struct Value<'a> {
+    /// `None` is null.
+    pub data: Option<&'a [u8]>,
+    /// CRC-32C of the data.
+    pub checksum: u32,
+    /// The same bytes, if the znode can refer to them instead of copying them.
+    pub shared: Option<Arc<SharedContent>>,
+}
+
+impl<'a> Value<'a> {
+    #[inline]
+    pub fn of(data: Option<&'a [u8]>) -> Value<'a> {
+        Value { data, checksum: crc32c(data.unwrap_or_default()), shared: None }
+    }
+
+    /// Returns the bytes that the znode must copy.
+    #[inline]
+    pub fn unshared_bytes(&self) -> &'a [u8] {
+        self.data.filter(|_| self.shared.is_none()).unwrap_or_default()
+    }
+
+    /// Makes long data shared. `buffer` is empty, and may have the memory already.
+    #[inline]
+    pub fn share(&mut self, mut buffer: Vec<u8>) {
+        let bytes = self.unshared_bytes();
+        if bytes.len() >= SHARED_MIN {
+            buffer.reserve_exact(bytes.len());
+            buffer.extend_from_slice(bytes);
+            self.shared = Some(Arc::new(SharedContent::Boxed(buffer.into())));
+        }
+    }
+}
+
 /// The transaction that is being applied.
 #[derive(Clone, Copy)]
 pub(super) struct Source<'a> {
@@ -39,19 +76,18 @@ pub(super) struct Source<'a> {
 }
 
 impl Source<'_> {
-    /// Sets the data of a node to a value in the frame.
-    #[inline]
-    pub fn set_data(&self, node: &mut NodeRecord, data: Option<&[u8]>) {
-        let value = data.unwrap_or_default();
-        let shared = if value.len() >= SHARED_VALUE_BYTES { self.share(node.long_name(), value) } else { None };
-        node.set_known_data(data, self.frame.checksum_of(value), shared);
+    /// Returns the value for data in the frame.
+    #[inline(always)]
+    pub fn value<'a>(&self, data: Option<&'a [u8]>) -> Value<'a> {
+        let bytes = data.unwrap_or_default();
+        let shared = if bytes.len() >= SHARED_VALUE_BYTES { self.share(bytes) } else { None };
+        Value { data, checksum: self.frame.checksum_of(bytes), shared }
     }
 
-    /// Returns a node's content within the batch, if that holds little else. In a frame, the value follows the path.
-    fn share(&self, long_name: &[u8], value: &[u8]) -> Option<Arc<SharedContent>> {
-        let batch = self.batch.filter(|batch| batch.allocated() <= value.len() + value.len() / WASTE_FRACTION)?;
-        let Range { start, end } = range_within(batch.as_bytes(), value)?;
-        let start = batch.as_bytes()[..start].strip_suffix(long_name)?.len();
+    /// Returns the data within the batch, if that holds little else.
+    fn share(&self, data: &[u8]) -> Option<Arc<SharedContent>> {
+        let batch = self.batch.filter(|batch| batch.allocated() <= data.len() + data.len() / WASTE_FRACTION)?;
+        let Range { start, end } = range_within(batch.as_bytes(), data)?;
         Some(Arc::new(SharedContent::InBatch(Arc::clone(batch), start.try_into().ok()?..end.try_into().ok()?)))
     }
 }

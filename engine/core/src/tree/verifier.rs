@@ -1,18 +1,20 @@
 //! Recomputes a snapshot's digest from its records, without building a tree. That finds what no checksum of the file can:
 //! a tree that was already wrong in memory.
 //!
-//! It takes eight bytes for each znode, because [`Tree::snapshot_slice`](super::Tree::snapshot_slice) writes parents before
-//! their children. In a snapshot of an earlier release, a znode may have to wait for its parent, without its data.
+//! The digest of a znode depends on the hash of its parent's path. [`Tree::snapshot_slice`](super::Tree::snapshot_slice)
+//! writes parents first, and their counters show which znodes can have children, so only those hashes are kept. If a
+//! snapshot defies that, as those of earlier releases can, it is read again: then all hashes are kept, and a znode may
+//! have to wait for its parent, without its data.
 
 use super::acl_table::content_hash;
 use super::digest::HashedFields;
 use super::loader::{LoadError, check};
 use super::node::{ROOT, Slot};
 use super::path::{PathHash, ROOT_HASH, child_hash};
-use super::slab::CHUNK;
 use super::snapshot::{self, LEN_SIZE, NodeOutline, Record};
 use super::{FORMAT_LEVEL, NodeState, digest};
 use crate::ids::StateHead;
+use hashbrown::HashMap;
 use std::collections::BTreeMap;
 
 /// Verifies one snapshot, which is fed in chunks of any size.
@@ -26,16 +28,79 @@ pub struct Verifier {
     partial: Vec<u8>,
     /// Hashes of the ACLs from number 1 on.
     acls: Vec<u64>,
-    /// Hashes of the paths by ID, in chunks like the slab's: a tree that has shrunk uses few of them.
-    paths: Vec<Vec<PathHash>>,
+    paths: ParentPaths,
+    is_second_pass: bool,
+    needs_second_pass: bool,
     /// Znodes whose path is not known yet, with their IDs and names, by the ID of the parent.
     orphans: BTreeMap<Slot, Vec<(Slot, Box<str>, HashedFields)>>,
 }
 
-/// Stands in for the hash of a path that has not come.
-const UNKNOWN: PathHash = 0;
+/// Hashes of paths by ID, in little more than eight bytes each.
+#[derive(Default)]
+struct ParentPaths(HashMap<u32, Block>);
+
+/// The hashes of 128 consecutive IDs.
+#[derive(Default)]
+struct Block {
+    /// A bit for each ID that has a hash.
+    present: u128,
+    /// A bit for each hash that is needed only once.
+    single: u128,
+    hashes: Vec<PathHash>,
+}
+
+impl Block {
+    fn index_of(&self, bit: u128) -> usize {
+        (self.present & (bit - 1)).count_ones() as usize
+    }
+}
+
+impl ParentPaths {
+    /// Ignores a duplicate ID, which the loader rejects.
+    fn insert(&mut self, id: Slot, path: PathHash, has_one_child: bool) {
+        let (block, bit) = (self.0.entry(id / u128::BITS).or_default(), 1 << (id % u128::BITS));
+        if block.present & bit == 0 {
+            if block.hashes.len() == block.hashes.capacity() {
+                block.hashes.reserve_exact(16);
+            }
+            block.hashes.insert(block.index_of(bit), path);
+            block.present |= bit;
+            block.single = if has_one_child { block.single | bit } else { block.single & !bit };
+        }
+    }
+
+    /// Returns the hash of a znode for one of its children.
+    fn for_child(&mut self, id: Slot) -> Option<PathHash> {
+        let bit = 1 << (id % u128::BITS);
+        let block = self.0.get_mut(&(id / u128::BITS)).filter(|block| block.present & bit != 0)?;
+        let index = block.index_of(bit);
+        if block.single & bit == 0 {
+            return Some(block.hashes[index]);
+        }
+        let path = block.hashes.remove(index);
+        block.present &= !bit;
+        if block.present == 0 {
+            self.0.remove(&(id / u128::BITS));
+        }
+        Some(path)
+    }
+}
 
 impl Verifier {
+    /// Verifies the snapshot that `read` [feeds](Verifier::feed) to its argument. It may be called twice.
+    ///
+    /// # Errors
+    /// That of `read`. The inner result is the verdict on a snapshot that was read to its end.
+    pub fn run<E>(read: impl Fn(&mut Verifier) -> Result<(), E>) -> Result<Result<(), LoadError>, E> {
+        let mut verifier = Verifier::default();
+        let mut outcome = read(&mut verifier);
+        if verifier.needs_second_pass {
+            verifier = Verifier { is_second_pass: true, ..Verifier::default() };
+            outcome = read(&mut verifier);
+        }
+        outcome.map(|()| verifier.finish())
+    }
+
     pub fn feed(&mut self, chunk: &[u8]) -> Result<(), LoadError> {
         let mut bytes = std::mem::take(&mut self.partial);
         bytes.extend_from_slice(chunk);
@@ -51,7 +116,7 @@ impl Verifier {
         Ok(())
     }
 
-    pub fn finish(self) -> Result<(), LoadError> {
+    fn finish(self) -> Result<(), LoadError> {
         if !self.has_ended || !self.partial.is_empty() {
             return Err(LoadError::Short { records: self.records });
         }
@@ -80,20 +145,29 @@ impl Verifier {
     }
 
     fn add_node(&mut self, outline: &NodeOutline, state: &NodeState<'_>) -> Option<()> {
-        let acl = match outline.acl.checked_sub(1) {
+        let acl = match state.acl.checked_sub(1) {
             Some(index) => *self.acls.get(index as usize)?,
             None => 0,
         };
-        let (fields, parent) = (HashedFields::of(state, acl), outline.parent as usize);
-        let path = match self.paths.get(parent / CHUNK).and_then(|chunk| chunk.get(parent % CHUNK)) {
+        let fields = HashedFields::of(state, acl);
+        let path = match self.paths.for_child(outline.parent) {
             _ if outline.id == ROOT => ROOT_HASH,
-            None | Some(&UNKNOWN) => {
+            Some(parent) => child_hash(parent, state.name.as_bytes()),
+            None if self.is_second_pass => {
                 self.orphans.entry(outline.parent).or_default().push((outline.id, state.name.into(), fields));
                 return Some(());
             }
-            Some(parent) => child_hash(*parent, state.name.as_bytes()),
+            None => {
+                self.needs_second_pass = true;
+                return None;
+            }
         };
-        self.count_node(outline.id, path, &fields);
+        // The initial znodes do not count their initial children.
+        let most_children = if self.is_second_pass || state.czxid == 0 { i32::MAX } else { state.create_count };
+        if most_children != 0 {
+            self.paths.insert(outline.id, path, most_children == 1);
+        }
+        self.count_node(path, &fields);
         if !self.orphans.is_empty() {
             self.count_descendants(outline.id, path);
         }
@@ -101,12 +175,7 @@ impl Verifier {
     }
 
     #[inline]
-    fn count_node(&mut self, id: Slot, path: PathHash, fields: &HashedFields) {
-        let id = id as usize;
-        self.paths.resize_with(self.paths.len().max(id / CHUNK + 1), Vec::new);
-        let chunk = &mut self.paths[id / CHUNK];
-        chunk.resize(CHUNK, UNKNOWN);
-        chunk[id % CHUNK] = path;
+    fn count_node(&mut self, path: PathHash, fields: &HashedFields) {
         self.found.nodes += 1;
         self.found.digest = self.found.digest.wrapping_add(fields.digest(path));
     }
@@ -117,7 +186,8 @@ impl Verifier {
         while let Some((parent, above)) = parents.pop() {
             for (id, name, fields) in self.orphans.remove(&parent).unwrap_or_default() {
                 let path = child_hash(above, name.as_bytes());
-                self.count_node(id, path, &fields);
+                self.paths.insert(id, path, false);
+                self.count_node(path, &fields);
                 parents.push((id, path));
             }
         }

@@ -112,7 +112,7 @@ impl<'a> View<'a> {
         while next.is_none() && node.id != top {
             next = node.next_sibling();
             if next.is_none() {
-                node = self.node(NodeId(node.record.parent));
+                node = self.node(NodeId(node.record.parent()));
             }
         }
         next
@@ -137,7 +137,7 @@ impl<'a> View<'a> {
 
     /// Returns the znode and its ancestors, without the root.
     fn lineage(&self, node: ViewNode<'a>) -> impl Iterator<Item = ViewNode<'a>> {
-        let parent = |node: &ViewNode<'a>| NodeId::link(node.record.parent).map(|id| self.node(id));
+        let parent = |node: &ViewNode<'a>| NodeId::link(node.record.parent()).map(|id| self.node(id));
         core::iter::successors(Some(node), parent).filter(|node| !node.is_root())
     }
 
@@ -148,7 +148,7 @@ impl<'a> View<'a> {
     #[inline]
     fn present(&self, slot: Slot) -> ViewNode<'a> {
         let record = &self.tree.slab[slot];
-        ViewNode { id: NodeId(slot), record, content: record, data_len: None, acl: self.tree.acls.get(record.acl) }
+        ViewNode { id: NodeId(slot), record, content: record, data_len: None, acl: self.tree.acls.get(record.acl()) }
     }
 
     #[inline]
@@ -209,7 +209,7 @@ impl<'a> ViewNode<'a> {
 
     /// Returns true if the data is the ensemble's membership.
     pub fn is_membership(&self) -> bool {
-        self.record.version == MEMBERSHIP && self.stat().data_length > 0
+        self.record.modified().version == MEMBERSHIP && self.stat().data_length > 0
     }
 
     pub fn is_ephemeral(&self) -> bool {
@@ -221,6 +221,6 @@ impl<'a> ViewNode<'a> {
     }
 
     pub fn next_sibling(&self) -> Option<NodeId> {
-        NodeId::link(self.record.next)
+        NodeId::link(self.record.next())
     }
 }

@@ -4,10 +4,11 @@ use super::TICK;
 use parking_lot::Mutex;
 use ringkeeper_core::ids::{Instant, ServerId};
 use ringkeeper_core::peer;
+use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zab::Message;
 use ringkeeper_host::clock::Clock;
 use ringkeeper_net::links::Heartbeats;
-use ringkeeper_node::{BusyPeriod, Clock as _, HUNG_AFTER, Watchdog, WatchdogAction};
+use ringkeeper_node::{BusyPeriod, Clock as _, HUNG_AFTER, Watchdog, WatchdogAction, restore_time};
 use rustix::time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
 use std::io;
 use std::os::fd::OwnedFd;
@@ -48,10 +49,15 @@ impl WatchdogThread {
         schedule_check(&watchdog, &self.timer, self.clock.now());
     }
 
-    /// See [`Watchdog::allow`].
-    pub(super) fn allow(&self, time: Duration) {
-        let now = self.clock.now();
-        self.watchdog.lock().allow(now, time);
+    /// Lets the heartbeats continue during the work on this tree that may block the loop for long: an online restore, and
+    /// counting the subtree of a new quota.
+    pub(super) fn expect_work_on(&self, tree: &Tree) {
+        let (now, restore_time) = (self.clock.now(), restore_time(tree));
+        let mut watchdog = self.watchdog.lock();
+        watchdog.follow(tree.quota_progress());
+        if let Some(time) = restore_time {
+            watchdog.allow(now, time);
+        }
     }
 }
 

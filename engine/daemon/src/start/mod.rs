@@ -100,7 +100,7 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
         replica,
         frontend: FrontendConfig { sasl: security.client_sasl, ..frontend_config(&config, wall()) },
         sockets,
-        storage: StorageSettings::from_config(&config),
+        storage: StorageSettings::from_config(&config, resources::memory_bound(&config).limit),
         links: config.ensemble.as_ref().map(open_links).transpose()?,
         peer_sasl: security.peer_sasl,
         admission: security.admission,

@@ -8,6 +8,10 @@ use ringkeeper_txnlog::config::{DriverKind, LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::recovery_progress::RecoveryProgress;
 use std::sync::Arc;
 
+/// A snapshot is loaded in chunks of at most this fraction of the memory limit. The buffers take three times as much, and
+/// must fit above a tree that has reached the threshold of memory pressure.
+const CHUNK_FRACTION: u64 = 128;
+
 /// Directories, log and snapshot settings of a server.
 #[derive(Clone, Debug)]
 pub(crate) struct StorageSettings {
@@ -22,8 +26,8 @@ pub(crate) struct StorageSettings {
 }
 
 impl StorageSettings {
-    /// Reads the settings from the configuration.
-    pub(crate) fn from_config(config: &Config) -> StorageSettings {
+    /// Reads the settings from the configuration. `memory_limit` is 0 if it is unknown.
+    pub(crate) fn from_config(config: &Config, memory_limit: u64) -> StorageSettings {
         let (log, snapshots) = (&config.log, &config.snapshots);
         StorageSettings {
             storage_dirs: StorageDirs::from_config(config),
@@ -49,6 +53,10 @@ impl StorageSettings {
                 level: snapshots.zstd_level,
                 // 0 means no limit.
                 rate: snapshots.max_rate.unwrap_or(0),
+                max_chunk_bytes: match memory_limit {
+                    0 => usize::MAX,
+                    limit => (limit / CHUNK_FRACTION) as usize,
+                },
                 ..SnapshotConfig::default()
             },
             owner: Owner::from_config(config),

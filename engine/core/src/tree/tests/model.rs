@@ -402,14 +402,14 @@ fn check_inside(tree: &Tree) {
             continue;
         }
         occupied += 1;
-        if node.acl != super::super::acl_table::OPEN {
-            *acl_users.entry(node.acl).or_insert(0) += 1;
+        if node.acl() != super::super::acl_table::OPEN {
+            *acl_users.entry(node.acl()).or_insert(0) += 1;
         }
-        if node.next != NONE {
-            assert_eq!(tree.slab[node.next].prev, slot);
+        if node.next() != NONE {
+            assert_eq!(tree.slab[node.next()].prev(), slot);
         }
         if node.first_child() != NONE {
-            assert_eq!(tree.slab[node.first_child()].prev, NONE);
+            assert_eq!(tree.slab[node.first_child()].prev(), NONE);
         }
     }
     assert_eq!((acl_users, occupied), (tree.acls.users(), tree.node_count()));

@@ -132,7 +132,7 @@ fn create_count_saturates_at_its_maximum() {
     let mut w = Writer::new();
     w.create("/a", b"").unwrap();
     let slot = w.tree.get("/a").unwrap().slot;
-    w.tree.slab[slot].create_count = i32::MAX;
+    super::snapshots::set_create_count(&mut w.tree.slab[slot], i32::MAX);
     let pzxid = w.tree.get("/a").unwrap().stat().pzxid;
     for (path, parent_cversion) in [("/a/b", i32::MIN), ("/a/c", i32::MIN + 1), ("/a/d", i32::MAX)] {
         let txn = v1::Create { parent_cversion, ..w.next_create(path, None) };

@@ -1,5 +1,7 @@
 //! A snapshot holds the state at its beginning, while everything changes.
 
+use super::super::node::Directory;
+use super::super::value::Value;
 use super::super::*;
 use super::rules::{READ_ONLY, TTL_5, Writer};
 use crate::ids::Tag;
@@ -42,18 +44,50 @@ pub fn load(bytes: &[u8], piece: usize) -> Result<Tree, LoadError> {
 }
 
 pub fn verify(bytes: &[u8], chunk: usize) -> Result<(), LoadError> {
-    let mut verifier = Verifier::default();
-    bytes.chunks(chunk).try_for_each(|chunk| verifier.feed(chunk))?;
-    verifier.finish()
+    Verifier::run(|verifier| bytes.chunks(chunk).try_for_each(|chunk| verifier.feed(chunk)))?
+}
+
+#[test]
+fn the_verifier_reads_a_snapshot_twice_only_if_a_counter_hides_a_child() {
+    let passes = |tree: &mut Tree| {
+        let (bytes, passes) = (take(tree, 100), std::cell::Cell::new(0));
+        let verdict = Verifier::run(|verifier| {
+            passes.update(|count| count + 1);
+            verifier.feed(&bytes)
+        });
+        assert_eq!(verdict, Ok(Ok(())));
+        passes.get()
+    };
+    let mut w = some_tree();
+    w.create("/zookeeper/more", b"").unwrap();
+    for depth in ["", "/only", "/only/child"] {
+        (0..300).for_each(|n| w.create(&format!("/a/job{n}{depth}"), b"").unwrap());
+    }
+    assert_eq!(passes(&mut w.tree), 1);
+    for create_count in [0, 1] {
+        let slot = w.tree.get("/a").unwrap().slot;
+        set_create_count(&mut w.tree.slab[slot], create_count);
+        w.tree.digest = w.tree.recomputed_digest();
+        assert_eq!(passes(&mut w.tree), 2);
+    }
+}
+
+pub fn set_create_count(node: &mut NodeRecord, create_count: i32) {
+    node.set_directory(Directory { create_count, ..node.directory() });
+}
+
+fn set_modified(node: &mut NodeRecord, modified: Modified) {
+    let data = node.data().map(<[u8]>::to_vec);
+    node.set_data(Value::of(data.as_deref()), modified);
 }
 
 #[test]
 fn the_verifier_finds_a_tree_that_is_corrupt_in_memory() {
     let corruptions: [fn(&mut NodeRecord); 4] = [
-        |node| node.set_known_data(Some(b"dbta"), node.data_checksum, None),
-        |node| node.version ^= 1,
-        |node| node.create_count ^= 1,
-        |node| node.parent = 1,
+        |node| _ = node.set_data(Value { checksum: node.data_checksum(), ..Value::of(Some(b"dbta")) }, node.modified()),
+        |node| set_modified(node, Modified { version: 1, ..node.modified() }),
+        |node| set_create_count(node, node.create_count() ^ 1),
+        |node| node.set_parent(1),
     ];
     for corrupt in corruptions {
         let mut tree = some_tree().tree;
@@ -73,7 +107,7 @@ fn a_mass_delete_during_a_snapshot_needs_no_large_buffer() {
     assert!(!w.tree.snapshot_slice(1, &mut bytes));
     let buffers = w.tree.walk.as_ref().unwrap().pending.iter().map(Vec::capacity);
     assert!(buffers.clone().all(|capacity| capacity <= 32 << 10));
-    assert!(buffers.sum::<usize>() < 2_400_000, "what a slice has taken is freed");
+    assert!(buffers.sum::<usize>() < 2_900_000, "what a slice has taken is freed");
     while !w.tree.snapshot_slice(100, &mut bytes) {}
     assert_eq!(load(&bytes, 4_096).unwrap().digest, head.digest);
 }
@@ -120,7 +154,7 @@ fn high_sequence_counters_are_known_after_a_load_and_until_their_znode_is_delete
     let mut w = some_tree();
     w.create("/lock", b"").unwrap();
     let lock = w.tree.get("/lock").unwrap().slot;
-    w.tree.slab[lock].create_count = (1 << 24) - 1;
+    set_create_count(&mut w.tree.slab[lock], (1 << 24) - 1);
     w.tree.digest = w.tree.recomputed_digest();
     w.create("/lock/a", b"").unwrap();
     w.delete("/lock/a").unwrap();
@@ -153,15 +187,19 @@ fn several_workers_load_the_same_tree_as_one() {
     (0..97).for_each(|n| w.create_owned(&format!("/p{n}"), b"", if n % 2 == 0 { TTL_5 } else { 0 }).unwrap());
     (0..40_000).for_each(|n| w.delete(&format!("/filler{n}")).unwrap());
     let path = |n: usize| format!("/p{}/{}{n}", n % 96, "long".repeat(n % 9));
-    (0..45_000).for_each(|n| w.create(&path(n), &vec![7; n % 50]).unwrap());
+    (0..45_000).for_each(|n| w.create(&path(n), &vec![7; n % 150]).unwrap());
     let bytes = take(&mut w.tree, 1000);
     assert_eq!(verify(&bytes, 100_000), Ok(()));
 
-    let mut loader = Loader::with_workers(&FiveWorkers);
+    let mut loader = Loader::with_workers(&FiveWorkers).for_two_copies(true);
     bytes.chunks(700_001).for_each(|piece| loader.feed(piece).unwrap());
     let (parallel, serial) = (loader.finish().unwrap(), load(&bytes, 4096).unwrap());
     assert!(dump(&parallel) == dump(&w.tree));
     assert!(parallel.get("/p5").unwrap().children().eq(serial.get("/p5").unwrap().children()));
+    let (copy, long) = (parallel.clone(), (0..45_000).filter(|n| n % 150 >= 128));
+    for path in long.map(path) {
+        assert!(std::ptr::eq(copy.get(&path).unwrap().data().unwrap(), parallel.get(&path).unwrap().data().unwrap()));
+    }
     // Deletes follow the links in both directions.
     w.tree = parallel;
     (0..45_000).for_each(|n| w.delete(&path(n * 7 % 45_000)).unwrap());
@@ -176,7 +214,7 @@ fn a_snapshot_has_the_znodes_of_chunks_that_are_freed_meanwhile() {
     w.tree.snapshot_begin();
     (0..9_999).for_each(|n| w.delete(&format!("/n{n}")).unwrap());
     (0..100).for_each(|n| w.create(&format!("/new{n}"), b"x").unwrap());
-    assert!(w.tree.freed_memory() > 1_000_000);
+    assert!(w.tree.freed_memory() > 750_000);
     w.tree.clone().snapshot_abort();
     let mut bytes = Vec::new();
     while !w.tree.snapshot_slice(100, &mut bytes) {}
@@ -355,11 +393,10 @@ fn loading_randomly_mutated_snapshots_never_panics() {
 #[test]
 fn znodes_that_form_no_tree_fail_with_specific_errors() {
     let node = |id: u32, parent: u32, name: &str, owner: i64| {
-        let kind = Kind::from_owner(owner).unwrap();
-        let mut record = NodeRecord::new(name, None, kind, 0);
-        record.parent = parent;
+        let mut record = NodeRecord::new(&NodeState { name, owner, ..NodeState::default() });
+        record.set_parent(parent);
         let mut bytes = Vec::new();
-        snapshot::write_node(&mut bytes, id, &record, kind, 0);
+        snapshot::write_node(&mut bytes, id, &record, 0);
         bytes
     };
     let load = |nodes: &[Vec<u8>]| {
@@ -386,10 +423,7 @@ fn znodes_that_form_no_tree_fail_with_specific_errors() {
         load(&[root(), node(1 << 30, 0, "a", 0), node(1 << 30, 0, "b", 0)]),
         structure("duplicate znode ID", 1 << 30)
     );
-    assert!(matches!(
-        load(&[root(), node(1, 0, "a", 0), node(2, 0, "a", 0)]),
-        Err(LoadError::Structure { what: "duplicate path", .. })
-    ));
+    assert_eq!(load(&[root(), node(1, 0, "a", 0), node(2, 0, "a", 0)]), Err(LoadError::DuplicatePath("/a".into())));
     assert_eq!(load(&[root(), node(1, 0, "a", 5), node(2, 1, "b", 0)]), structure("ephemeral parent", 2));
     assert_eq!(load(&[root(), node(1, 0, "a", 5)]), structure("the owning session does not exist", 1));
     assert_eq!(load(&[root(), root()]), record(2, "invalid znode"));
@@ -458,7 +492,7 @@ fn slot_reuse_does_not_affect_a_running_snapshot() {
 fn large_nodes_end_a_slice_early() {
     let mut w = Writer::new();
     for n in 0..8 {
-        w.create(&format!("/n{n}"), &vec![7; 600_000]).unwrap();
+        w.create(&format!("/n{n}"), &vec![7; 300_000]).unwrap();
     }
     w.tree.snapshot_begin();
     let (mut bytes, mut slices) = (Vec::new(), 1);
@@ -653,7 +687,7 @@ fn restore_rejects_a_missing_truncated_or_newer_snapshot() {
 #[test]
 fn znode_newer_than_its_snapshot_is_rejected() {
     let mut w = old_tree();
-    w.tree.slab[ROOT].mzxid = 4000;
+    set_modified(&mut w.tree.slab[ROOT], Modified { mzxid: 4000, mtime: 0, version: 0 });
     let refused = w.tree.check_zxids().unwrap_err();
     assert_eq!(refused, RestoreError::NodeNewer { snapshot: w.zxid(), node: Zxid(4000) });
 }

@@ -27,7 +27,7 @@ pub(super) fn check_disk_space(length: u64, server_dirs: &Directories) -> Result
 /// snapshot's bytes.
 pub(super) fn check_memory(tree: &Tree, context: &AdminContext) -> Result<(), Rejection> {
     /// Approximate size of a znode without its path and data.
-    const NODE_OVERHEAD_BYTES: u64 = 200;
+    const NODE_OVERHEAD_BYTES: u64 = 170;
     let size = tree.approximate_data_size() + NODE_OVERHEAD_BYTES * tree.node_count() as u64;
     // With client executors, the server keeps a second copy of the tree.
     let tree_count = if context.executors.client_executor_count() > 0 { 2 } else { 1 };

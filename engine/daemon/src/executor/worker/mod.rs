@@ -27,7 +27,7 @@ use ringkeeper_core::zab::RoleChange;
 use ringkeeper_host::clock::{Clock, thread_time};
 use ringkeeper_net::links::Heartbeats;
 use ringkeeper_net::{Service, Signal, Sockets, SocketsConfig};
-use ringkeeper_node::{ClientLoop, Clock as _, EventLoop, Halted, REPLICA, ReplicaLoop, restore_time};
+use ringkeeper_node::{ClientLoop, Clock as _, EventLoop, Halted, REPLICA, ReplicaLoop};
 use ringkeeper_runtime::{sleep, yield_to_io};
 use ringkeeper_status::Clocks;
 use ringkeeper_txnlog::Log;
@@ -228,10 +228,8 @@ impl Worker {
             takeover.deliver(&mut replica.io.inputs);
         }
         if let Some(EnsembleThreads { watchdog, .. }) = self.role.ensemble() {
-            let is_tick = replica.io.inputs.iter().any(|input| matches!(input, Input::Tick));
-            if is_tick && let Some(time) = restore_time(&replica.tree()) {
-                // A restore may block the loop for this long, and heartbeats must continue meanwhile.
-                watchdog.allow(time);
+            if replica.io.inputs.iter().any(|input| matches!(input, Input::Tick)) {
+                watchdog.expect_work_on(&replica.tree());
             }
             replica.io.set_busy_period(watchdog.begin_iteration());
         }
