@@ -372,6 +372,15 @@ def large_tree() -> str:
     return table([f"{found['nodes']:,} znodes", "Ringkeeper", "ZooKeeper", TIMES_BETTER], rows)
 
 
+def largest_tree() -> str:
+    found = load("largest-tree")
+    sizes = {"Memory after the fill": "filled_bytes", "Peak during the snapshot": "snapshot_peak_bytes",
+             "Memory after the restart": "loaded_bytes", "Peak during the restart": "start_peak_bytes"}
+    times = {"Snapshot, with its verification": "snapshot_s", "Longest write meanwhile": "longest_write_s", "Restart": "start_s"}
+    rows = [[label, f"{digits(found[key] / 1e9)} GB"] for label, key in sizes.items()]
+    return table([f"{found['nodes']:,} znodes", "Ringkeeper"], rows + [[label, shown(key, found[key])] for label, key in times.items()])
+
+
 def regions() -> str:
     runs = load("distance")["result"]["systems"][0]["runs"]
     places = [(place, place["place"] == run["leader"]) for run in runs for place in run["places"]]
@@ -428,5 +437,5 @@ def copies() -> str:
 TABLES: dict[str, Callable[[], str]] = {
     make.__name__: make
     for make in [setup, throughput, cost, latency, failover, applications, fsync, tuning, neighbours, etcd, growth, large_tree,
-                 curator, slow_disk, fsync_delay, regions, counts, times, copies]
+                 largest_tree, curator, slow_disk, fsync_delay, regions, counts, times, copies]
 }
