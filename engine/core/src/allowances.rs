@@ -1,18 +1,30 @@
 //! Contains a leak. Under memory pressure, each namespace and each subtree with a quota may still grow by a small
 //! allowance. Growth is net, so locks, elections and queues never use theirs up, while a leak soon does.
 
+use crate::acl::{Acl, Checker, Id, perms};
 use crate::ids::Zxid;
+use crate::jute::{AclItem, AclList, List, MultiOp};
 use crate::memory::Pressure;
-use crate::tree::{AccountId, Tree};
-use std::collections::BTreeMap;
+use crate::tree::{AccountId, Tree, Usage};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// New namespaces are added up again when the tree has changed by this fraction of an allowance. Their number is
 /// proportional to the allowance, so the cost per write is constant.
 const RECOUNT_FRACTION: u64 = 32;
+/// Under high pressure, each account may grow by this fraction of an allowance.
+const REDUCED_FRACTION: u64 = 16;
 /// Paths that are kept until the driver takes them.
 const MAX_REPORTED: usize = 16;
 /// Memory for the first changes of znodes that have no allowance, at each level of pressure.
 const FIRST_CHANGE_BYTES: u64 = 1 << 20;
+
+/// A namespace, or a subtree with a quota, that has used up its allowance.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ExhaustedPath {
+    pub path: String,
+    /// Its share of the tree's memory, in percent.
+    pub percent: u8,
+}
 
 /// Decides whether a write may add data. Each frontend has one, and so has the leader.
 #[derive(Debug, Default)]
@@ -21,7 +33,7 @@ pub struct Allowances {
     /// `None` until a write would add data under pressure.
     ledger: Option<Ledger>,
     /// Paths whose first write was rejected since the driver last asked.
-    exhausted: Vec<String>,
+    exhausted: Vec<ExhaustedPath>,
     /// [`Tree::memory`] when a first change first lacked an allowance.
     first_change_baseline: Option<u64>,
     was_severe: bool,
@@ -36,6 +48,8 @@ struct Ledger {
     /// Their growth, and [`Tree::churn`] when it was added up.
     new_namespaces: (i64, u64),
     baselines: BTreeMap<AccountId, Baseline>,
+    /// Each account's growth at its first write since the pressure last became high.
+    high_baselines: BTreeMap<AccountId, i64>,
 }
 
 #[derive(Debug)]
@@ -52,6 +66,9 @@ impl Allowances {
         if pressure == Pressure::None {
             (self.ledger, self.was_severe) = (None, false);
         }
+        if let (Pressure::Moderate { .. }, Some(ledger)) = (pressure, &mut self.ledger) {
+            ledger.high_baselines.clear();
+        }
         self.first_change_baseline.take_if(|_| pressure == Pressure::None || is_first_severe);
         self.pressure = pressure;
     }
@@ -66,7 +83,9 @@ impl Allowances {
     pub fn admits(&mut self, tree: &Tree, path: &str) -> bool {
         match self.pressure {
             Pressure::None => true,
-            Pressure::Moderate { allowance } => self.has_allowance(tree, path, allowance),
+            Pressure::Moderate { allowance } | Pressure::High { allowance } => {
+                self.has_allowance(tree, path, allowance)
+            }
             Pressure::Severe => false,
         }
     }
@@ -85,6 +104,7 @@ impl Allowances {
             since: tree.last_zxid(),
             new_namespaces: (0, tree.churn()),
             baselines: BTreeMap::new(),
+            high_baselines: BTreeMap::new(),
         });
         let account = tree.account_of(path, ledger.since);
         let mut growth = account.growth;
@@ -95,16 +115,63 @@ impl Allowances {
             growth += ledger.new_namespaces.0;
         }
         let baseline = ledger.baselines.entry(account.id).or_insert(Baseline { growth, was_exhausted: false });
-        let remains = growth - baseline.growth < allowance.cast_signed();
+        let mut remains = growth - baseline.growth < allowance.cast_signed();
+        if self.pressure.is_high() {
+            let start = *ledger.high_baselines.entry(account.id).or_insert(growth);
+            remains &= growth - start < (allowance / REDUCED_FRACTION).cast_signed();
+        }
         if !remains && !baseline.was_exhausted && self.exhausted.len() < MAX_REPORTED {
             baseline.was_exhausted = true;
-            self.exhausted.push(account.path.to_owned());
+            let percent = (account.memory.unsigned_abs() * 100 / tree.approximate_memory()).min(100) as u8;
+            self.exhausted.push(ExhaustedPath { path: account.path.to_owned(), percent });
         }
         remains
     }
 
     /// Returns the paths that have used up their allowance since the last call.
-    pub fn take_exhausted(&mut self) -> Vec<String> {
+    pub fn take_exhausted(&mut self) -> Vec<ExhaustedPath> {
         core::mem::take(&mut self.exhausted)
     }
+}
+
+/// Returns true if a multi deletes at least as much as it creates and sets, so that it needs no allowance. Data that the
+/// client may not read does not count, because the result would reveal its length.
+pub(crate) fn frees_memory(ops: &List<'_, MultiOp<'_>>, tree: &Tree, identities: &[Id], skip_acl: bool) -> bool {
+    let znode = |path: &str, bytes: usize| Usage { znodes: 1, bytes: (path.len() + bytes) as i64 }.memory();
+    let len = |data: Option<&[u8]>| data.map_or(0, <[u8]>::len);
+    let (mut checker, mut deleted, mut growth) = (Checker::new(identities), BTreeSet::new(), 0);
+    for op in ops.iter() {
+        match op {
+            MultiOp::Create(create) => {
+                let acl = create.acl.as_ref().map_or(0, |acl| acl_bytes(acl, identities));
+                growth += znode(create.path.as_deref().unwrap_or_default(), len(create.data) + acl);
+            }
+            MultiOp::SetData(set) => growth += znode("", len(set.data)),
+            MultiOp::Delete { path, .. } | MultiOp::TryRemove { path, .. } => {
+                let Some(node) = tree.get(&path).filter(|node| node.child_count() == 0) else { continue };
+                let may_read = skip_acl || checker.allows(node.acl(), perms::READ);
+                let freed = znode(&path, if may_read { len(node.data()) } else { 0 });
+                growth -= if deleted.insert(path) { freed } else { 0 };
+            }
+            _ => {}
+        }
+    }
+    !deleted.is_empty() && growth <= 0
+}
+
+/// Returns the approximate memory of an ACL once it is stored. The open ACL takes none.
+pub(crate) fn acl_bytes(acl: &AclList<'_>, identities: &[Id]) -> usize {
+    // The scheme `auth` stands for each identity of the client but its address.
+    let proved = identities.iter().filter(|who| &*who.scheme != "ip");
+    let expanded: usize = proved.map(|who| acl_entry_bytes(&who.scheme, &who.id)).sum();
+    let bytes = |entry: AclItem<'_>| match (entry.scheme.as_deref(), entry.id.as_deref()) {
+        (Some("world"), Some("anyone")) if entry.perms == perms::ALL && acl.len() == 1 => 0,
+        (Some("auth"), _) => expanded,
+        (scheme, id) => acl_entry_bytes(scheme.unwrap_or_default(), id.unwrap_or_default()),
+    };
+    acl.iter().map(bytes).sum()
+}
+
+pub(crate) fn acl_entry_bytes(scheme: &str, id: &str) -> usize {
+    size_of::<Acl>() + scheme.len() + id.len()
 }

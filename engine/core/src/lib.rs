@@ -7,7 +7,7 @@
 //! a panic that names the broken invariant.
 
 pub mod acl;
-mod allowances;
+pub mod allowances;
 pub mod applied_batch;
 #[doc(hidden)]
 pub mod defect;

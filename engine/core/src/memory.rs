@@ -42,16 +42,114 @@ const MAX_RECEIVE_BUFFER: usize = 1 << 20;
 
 /// Under memory pressure, each namespace may still grow by this fraction of the limit.
 const ALLOWANCE_FRACTION: u64 = 512;
+/// The allowance for a voter whose limit is so small that even locks would not fit into its own.
+const MIN_VOTER_ALLOWANCE: u64 = 256 << 10;
+/// What an allowance counts for a session or a connection, with the kernel's share.
+const SESSION_BYTES: u64 = 2 << 10;
+
+// Positions between the bound and the limit, in percent of that distance.
+/// The allowances of all namespaces together end here.
+const ALLOWANCES_END: u64 = 25;
+const EXHAUSTED: u64 = 50;
+/// Responses and other temporary memory can reach nearly this far.
+const FULL: u64 = 90;
 
 /// Level of memory pressure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Pressure {
     #[default]
     None,
-    /// Each namespace may grow by so many bytes, and clients get new sessions.
+    /// Each namespace may grow by so many bytes.
     Moderate { allowance: u64 },
+    /// Each namespace may use only a small part of what remains of its allowance, which is enough for locks.
+    High { allowance: u64 },
     /// Nothing may grow, and only operators get new sessions.
     Severe,
+}
+
+impl Pressure {
+    /// Returns the pressure that a leader applies for a follower with this memory limit. It is never severe, so one
+    /// follower cannot stop an application that does not grow.
+    pub fn of_follower(limit: u64, is_high: bool) -> Pressure {
+        let allowance = (limit / ALLOWANCE_FRACTION).max(MIN_VOTER_ALLOWANCE);
+        if is_high { Pressure::High { allowance } } else { Pressure::Moderate { allowance } }
+    }
+
+    /// Returns the higher level, with the smaller allowance.
+    pub fn combine(self, other: Pressure) -> Pressure {
+        use Pressure::{High, Moderate, None, Severe};
+        match (self, other) {
+            (Severe, _) | (_, Severe) => Severe,
+            (None, only) | (only, None) => only,
+            (Moderate { allowance: a }, Moderate { allowance: b }) => Moderate { allowance: a.min(b) },
+            (Moderate { allowance: a } | High { allowance: a }, Moderate { allowance: b } | High { allowance: b }) => {
+                High { allowance: a.min(b) }
+            }
+        }
+    }
+
+    pub fn is_high(self) -> bool {
+        matches!(self, Pressure::High { .. } | Pressure::Severe)
+    }
+}
+
+/// What a server knows about its memory, apart from the measurement. In bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Contents {
+    /// The znodes and their ACLs.
+    pub tree: u64,
+    /// See [`Tree::freed_memory`](crate::tree::Tree::freed_memory).
+    pub freed: u64,
+    /// What the history of recent transactions will still take. It is empty after a start.
+    pub history_room: u64,
+}
+
+/// Derives the level of pressure from a series of measurements.
+///
+/// Listings, snapshots and transfers take several percent of the limit for a moment. The levels therefore follow the
+/// *lasting* usage: the tree, plus the least that everything else has taken since the pressure began.
+#[derive(Clone, Copy, Debug)]
+pub struct PressureGauge {
+    pressure: Pressure,
+    least_overhead: u64,
+    /// The part of [`Contents::freed`] that was freed before the usage last came near the bound. It may have been
+    /// returned to the system since, so it does not count as reusable.
+    freed_earlier: u64,
+}
+
+impl Default for PressureGauge {
+    fn default() -> PressureGauge {
+        PressureGauge { pressure: Pressure::None, least_overhead: u64::MAX, freed_earlier: 0 }
+    }
+}
+
+impl PressureGauge {
+    /// Records that `used` bytes are in use, and returns the new level.
+    pub fn record(&mut self, bound: MemoryBound, used: u64, contents: Contents) -> Pressure {
+        let Contents { tree, freed, history_room } = contents;
+        // Otherwise a leak would take the history's memory after each restart.
+        let expected = used.saturating_add(history_room.min(bound.limit / HISTORY_FRACTION));
+        self.freed_earlier = if bound.is_near(expected) { self.freed_earlier.min(freed) } else { freed };
+        let (before, overhead) = (self.pressure, expected.saturating_sub(tree));
+        if !bound.is_short_despite(expected, freed - self.freed_earlier, before != Pressure::None) {
+            (self.pressure, self.least_overhead) = (Pressure::None, overhead);
+            return self.pressure;
+        }
+        self.least_overhead = self.least_overhead.min(overhead);
+        let (lasting, allowance) = (tree + self.least_overhead, bound.limit / ALLOWANCE_FRACTION);
+        let reaches = |was: bool, lasting_at, used_at| {
+            let relief = if was { allowance } else { 0 };
+            bound.reaches(lasting + relief, lasting_at) || bound.reaches(used + relief, used_at)
+        };
+        self.pressure = if reaches(before == Pressure::Severe, EXHAUSTED, FULL) {
+            Pressure::Severe
+        } else if reaches(before.is_high(), ALLOWANCES_END, EXHAUSTED) {
+            Pressure::High { allowance }
+        } else {
+            Pressure::Moderate { allowance }
+        };
+        self.pressure
+    }
 }
 
 /// Limit on the use of memory.
@@ -76,31 +174,30 @@ impl MemoryBound {
 
     /// As [`MemoryBound::is_short`], if deletes have `freed` bytes of `used` for reuse. New znodes may not fit into those
     /// gaps, so half of the memory above the bound always remains in reserve.
-    pub fn is_short_despite(&self, used: u64, freed: u64, was: bool) -> bool {
+    fn is_short_despite(&self, used: u64, freed: u64, was: bool) -> bool {
         // That reserve is too small for the usual distance.
         let relief = if was { self.limit / 200 } else { 0 };
         self.is_short(used.saturating_sub(freed), was)
             || self.is_exhausted(used.saturating_add(relief)) && self.is_short(used, was)
     }
 
-    /// Returns the level of pressure; see [`MemoryBound::is_short_despite`]. It is severe from a quarter of the way between
-    /// the bound and the limit, which leaves room before memory [is exhausted](MemoryBound::is_exhausted).
-    pub fn pressure(&self, used: u64, freed: u64, before: Pressure) -> Pressure {
-        let ceiling = u128::from(self.limit) * (100 + 3 * u128::from(self.percent)) / 400;
-        if !self.is_short_despite(used, freed, before != Pressure::None) {
-            Pressure::None
-        } else if u128::from(used.saturating_sub(freed)) >= ceiling || self.is_exhausted(used) {
-            Pressure::Severe
-        } else {
-            Pressure::Moderate { allowance: self.limit / ALLOWANCE_FRACTION }
-        }
+    /// Returns true if `used` is at least `position` percent of the way from the bound to the limit.
+    fn reaches(&self, used: u64, position: u64) -> bool {
+        let percent = u64::from(self.percent);
+        let mark = u128::from(self.limit) * u128::from(100 * percent + position * 100_u64.saturating_sub(percent));
+        percent > 0 && self.limit > 0 && u128::from(used) * 10_000 >= mark
+    }
+
+    /// Returns by how much the number of sessions and connections may still grow; `None` if memory does not limit it.
+    /// The mark is that of the allowances, because the kernel takes more for a connection than is measured.
+    pub fn session_allowance(&self, used: u64) -> Option<usize> {
+        self.reaches(used, ALLOWANCES_END).then_some((self.limit / ALLOWANCE_FRACTION / SESSION_BYTES) as usize)
     }
 
     /// Returns true if half of the memory above the bound is used, too. Then clients that are already connected get no more
     /// watches and identities; until then they keep working as they are.
     pub fn is_exhausted(&self, used: u64) -> bool {
-        let percent = u128::from(self.percent);
-        percent > 0 && self.limit > 0 && u128::from(used) * 200 >= u128::from(self.limit) * (100 + percent)
+        self.reaches(used, EXHAUSTED)
     }
 
     /// Returns true if watches of so many bytes are about to cause memory pressure. They are refused before the writes of
@@ -295,16 +392,56 @@ mod tests {
         assert_eq!([accepts(20, 20), accepts(21, 1), accepts(21, 21)], [true, true, false]);
     }
 
+    const ALLOWANCE: u64 = 1_000;
+    const MODERATE: Pressure = Pressure::Moderate { allowance: ALLOWANCE };
+    const HIGH: Pressure = Pressure::High { allowance: ALLOWANCE };
+
+    /// Returns a function that records the used memory, the tree, the freed memory and the history's room, in permille.
+    fn gauge() -> impl FnMut([u64; 4]) -> Pressure {
+        let (mut gauge, bound) = (PressureGauge::default(), MemoryBound { limit: 512 * ALLOWANCE, percent: 90 });
+        move |permille| {
+            let [used, tree, freed, history_room] = permille.map(|value| value * 512);
+            gauge.record(bound, used, Contents { tree, freed, history_room })
+        }
+    }
+
     #[test]
-    fn pressure_is_severe_from_the_ceiling_without_freed_memory() {
-        let bound = MemoryBound { limit: 512_000, percent: 90 };
-        let at = |used: u64, freed: u64| bound.pressure(used * 512, freed * 512, Pressure::None);
-        let moderate = Pressure::Moderate { allowance: 1_000 };
-        assert_eq!(
-            [at(899, 0), at(900, 0), at(924, 0), at(925, 0)],
-            [Pressure::None, moderate, moderate, Pressure::Severe]
-        );
-        assert_eq!([at(940, 20), at(950, 40)], [moderate, Pressure::Severe]);
+    fn pressure_rises_with_the_tree() {
+        let levels = [899, 900, 924, 925, 924, 949, 950].map(|used| [used, used - 100, 0, 0]).map(gauge());
+        assert_eq!(levels, [Pressure::None, MODERATE, MODERATE, HIGH, HIGH, HIGH, Pressure::Severe]);
+    }
+
+    #[test]
+    fn temporary_memory_stops_all_growth_only_next_to_the_limit() {
+        for before in [700, 903] {
+            let levels = [before, 949, 950, 989, 990, 903].map(|used| [used, 600, 0, 0]).map(gauge());
+            assert_eq!(levels[1..], [MODERATE, HIGH, HIGH, Pressure::Severe, MODERATE]);
+        }
+    }
+
+    #[test]
+    fn an_empty_history_counts_as_full() {
+        assert_eq!([[850, 800, 0, 49], [850, 800, 0, 50]].map(gauge()), [Pressure::None, MODERATE]);
+        assert_eq!(gauge()([830, 800, 0, 500]), Pressure::None, "a configured history may never fill");
+    }
+
+    #[test]
+    fn memory_that_deletes_have_freed_counts_as_free_within_half_of_the_reserve() {
+        let mut gauge = gauge();
+        let mut is_short = |used, freed| gauge([used, 800 - freed, freed, 0]) != Pressure::None;
+        assert!(is_short(905, 0) && is_short(905, 20) && !is_short(905, 300));
+        assert!(!is_short(945, 300) && is_short(950, 300), "large values do not fit into the gaps");
+        assert!(is_short(946, 300) && !is_short(930, 300), "a peak does not keep the pressure on");
+        assert!(!is_short(500, 300) && is_short(900, 300), "the system has that memory back");
+    }
+
+    #[test]
+    fn a_follower_lowers_the_allowance_but_leaves_room_for_locks() {
+        let (own, allowance) = (Pressure::Moderate { allowance: 2 << 20 }, 512 << 10);
+        assert_eq!(own.combine(Pressure::of_follower(256 << 20, false)), Pressure::Moderate { allowance });
+        assert_eq!(own.combine(Pressure::of_follower(256 << 20, true)), Pressure::High { allowance });
+        assert_eq!(Pressure::None.combine(Pressure::of_follower(1, true)), Pressure::High { allowance: 256 << 10 });
+        assert_eq!(Pressure::Severe.combine(own), Pressure::Severe);
     }
 
     #[test]

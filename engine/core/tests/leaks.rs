@@ -35,7 +35,11 @@ fn leak(server: &mut Server, mut write: impl FnMut(&mut Server, usize) -> Result
     assert_eq!((0..1_000).find_map(|round| write(server, round).err()), Some(THROTTLED));
     let grown = (server.tree.approximate_memory() - before) as usize;
     assert!((ALLOWANCE..ALLOWANCE + 1_000).contains(&grown), "{grown}");
-    [server.frontend.take_exhausted_paths(), server.replica.take_exhausted_paths()].concat()
+    [server.frontend.take_exhausted_paths(), server.replica.take_exhausted_paths()]
+        .concat()
+        .into_iter()
+        .map(|found| found.path)
+        .collect()
 }
 
 /// A new session takes more locks than would fit into an allowance.
@@ -57,6 +61,61 @@ fn a_leak_of_znodes_stops_only_its_namespace() {
             take_locks(server, "/other");
         });
     }
+}
+
+#[test]
+fn high_pressure_leaves_each_namespace_enough_for_its_locks() {
+    under_pressure(|server, client| {
+        let grow = |server: &mut Server| {
+            (0..1_000).take_while(|_| server.call(client, &create("/leak/n-", b"", 2)).is_ok()).count()
+        };
+        let set_pressure = |server: &mut Server, pressure| {
+            server.input(Input::MemoryPressure(pressure));
+            server.frontend.set_memory_pressure(pressure);
+        };
+        server.call(client, &create("/other/state", &[0; ALLOWANCE / 2], 0)).unwrap();
+        set_pressure(server, Pressure::High { allowance: ALLOWANCE as u64 });
+        // Each znode counts 138 bytes.
+        assert_eq!(grow(server), 5);
+        take_locks(server, "/other");
+        set_pressure(server, Pressure::Moderate { allowance: ALLOWANCE as u64 });
+        assert_eq!(grow(server), 68);
+        set_pressure(server, Pressure::High { allowance: ALLOWANCE as u64 });
+        assert_eq!(grow(server), 0);
+    });
+}
+
+#[test]
+fn a_multi_that_deletes_more_than_it_creates_needs_no_allowance() {
+    under_pressure(|server, client| {
+        leak(server, |server, round| server.call(client, &create(&format!("/leak/{round}"), &[0; 500], 0)));
+        let mut compact = |deleted: &[&str], bytes| {
+            let data = vec![0; bytes];
+            let Request::Create(summary) = create("/leak/all", &data, 0) else { unreachable!("it makes one") };
+            let deletes = deleted.iter().map(|path| MultiOp::Delete { path: (*path).into(), version: -1 });
+            _ = server.call(client, &Request::Multi(list(&Vec::from_iter(deletes.chain([MultiOp::Create(summary)])))));
+            server.tree.get("/leak/all").is_some()
+        };
+        assert!(!compact(&["/leak/0"], 1_000));
+        assert!(compact(&["/leak/0", "/leak/1"], 1_000));
+    });
+}
+
+#[test]
+fn sessions_that_are_closed_again_do_not_use_up_their_allowance() {
+    let mut server = Server::start();
+    server.frontend.set_session_allowance(Some(4));
+    for _ in 0..10 {
+        let client = server.client_from([10, 0, 0, 7]);
+        server.call(client, &Request::CloseSession).unwrap();
+        server.frontend.gone(server.now, client);
+    }
+    for _ in 0..10 {
+        let client = server.frontend.open(server.now, "10.0.0.7:4711".parse().unwrap());
+        server.connect(client, 0, &[0; 16]);
+        server.sync();
+    }
+    assert_eq!(server.frontend.limit_counts().sessions_refused_for_memory, 8);
 }
 
 #[test]

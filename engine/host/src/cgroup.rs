@@ -7,7 +7,7 @@ use crate::procfs::{Files, Host, field_bytes};
 /// Version 1 reports "no limit" as a number near `i64::MAX` that depends on the page size, and exceeds this one.
 const UNLIMITED: u64 = 1 << 60;
 /// In `/proc/self/cgroup`, the line of version 2 has an empty list of controllers.
-const V2_CONTROLLER: &str = "";
+pub(crate) const V2_CONTROLLER: &str = "";
 /// File of version 2 with the limit above which the kernel kills a process.
 const HARD_MEMORY_LIMIT: &str = "memory.max";
 /// File of version 2 with the limit above which the kernel slows the group down.
@@ -37,31 +37,26 @@ pub fn throttled_periods(files: &dyn Files) -> Option<u64> {
 
 /// Returns the memory use, in bytes, at which a cgroup throttles or kills this process; `None` if there is no limit.
 pub fn memory_threshold(files: &dyn Files) -> Option<u64> {
-    lowest_memory_limit(files, &[HARD_MEMORY_LIMIT, SOFT_MEMORY_LIMIT])
-}
-
-/// Returns the lowest limit in these files of version 2, and in the file of version 1.
-fn lowest_memory_limit(files: &dyn Files, names: &[&str]) -> Option<u64> {
-    let v2 = cgroup_dirs(files, V2_CONTROLLER)
-        .into_iter()
-        .flat_map(|group| names.iter().map(move |name| format!("{group}/{name}")));
+    let names = [HARD_MEMORY_LIMIT, SOFT_MEMORY_LIMIT];
+    let v2 =
+        cgroup_dirs(files, V2_CONTROLLER).into_iter().flat_map(|group| names.map(|name| format!("{group}/{name}")));
     let v1 = cgroup_dirs(files, "memory").into_iter().map(|group| format!("{group}/memory.limit_in_bytes"));
     v2.chain(v1).filter_map(|path| files.number(&path)).filter(|bytes| *bytes < UNLIMITED).min()
 }
 
-/// Returns the bytes that this process may use: the machine's memory, or a cgroup's hard limit if that is lower.
+/// Returns the bytes that this process may use: the machine's memory, or [`memory_threshold`] if that is lower.
 pub fn memory_limit() -> Option<u64> {
     let machine = Host.text("/proc/meminfo").and_then(|text| field_bytes(&text, "MemTotal"));
-    lowest_memory_limit(&Host, &[HARD_MEMORY_LIMIT]).into_iter().chain(machine).min()
+    memory_threshold(&Host).into_iter().chain(machine).min()
 }
 
 /// Returns the number after a name in lines of `name number`.
-fn field(text: &str, name: &str) -> Option<u64> {
+pub(crate) fn field(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok())
 }
 
 /// Returns the directories of this process's group and of those above it; only the root if the group is unknown.
-fn cgroup_dirs(files: &dyn Files, controller: &str) -> Vec<String> {
+pub(crate) fn cgroup_dirs(files: &dyn Files, controller: &str) -> Vec<String> {
     let text = files.text("/proc/self/cgroup").unwrap_or_default();
     let path = text.lines().find_map(|line| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;

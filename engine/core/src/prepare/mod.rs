@@ -12,7 +12,7 @@ pub use overlay::{Overlay, Record};
 pub(crate) use removal::{Progress, Removal, TXN_ZNODES};
 
 use crate::acl::{self, Acl, AclRef, Checker, Id, Schemes, fixup, perms};
-use crate::allowances::Allowances;
+use crate::allowances::{Allowances, frees_memory};
 use crate::error_code::ErrorCode;
 use crate::exchange::Outcome;
 use crate::frame::{FrameBuf, FrameHeader, MAX_LEN, encode};
@@ -128,6 +128,7 @@ impl<'a> Prepare<'a> {
         let hashes = ops.iter().map(|op| (!is_impossible(&op)).then(|| hash_of_path(&op)));
         let hashes: SmallVec<[_; GROUP]> = hashes.collect::<Option<_>>().ok_or(ErrorCode::MarshallingError)?;
         self.overlay.charge(ops.len() as Work * work::CHANGE / 2);
+        self.memory.take_if(|_| frees_memory(ops, self.tree, self.who, self.config.skip_acl));
         self.overlay.begin();
         let (mut steps, mut length) = (Vec::with_capacity(ops.len()), 0);
         for (failed, op) in ops.iter().enumerate() {

@@ -1,12 +1,15 @@
 //! Stores each ACL once, however many znodes have it.
 
 use super::digest;
-use crate::acl::{Acl, AclRef, perms};
+use crate::acl::{self, Acl, AclRef, perms};
 use hashbrown::HashTable;
 use std::sync::Arc;
 
 /// Slot of the open list, which always exists and whose users are not counted.
 pub(super) const OPEN: u32 = 0;
+
+/// What a stored list takes besides [`acl::length`]: its entry, its place in the hash table, and its allocations.
+const LIST_BYTES: usize = 128;
 
 #[derive(Clone)]
 struct Entry {
@@ -23,12 +26,18 @@ pub(super) struct AclTable {
     entries: Vec<Entry>,
     vacant: Vec<u32>,
     by_content: HashTable<u32>,
+    memory: usize,
 }
 
 impl AclTable {
     pub fn new() -> AclTable {
         let open = Entry { acl: None, hash: 0, users: 0, written: (0, 0) };
-        AclTable { entries: vec![open], vacant: Vec::new(), by_content: HashTable::new() }
+        AclTable { entries: vec![open], vacant: Vec::new(), by_content: HashTable::new(), memory: 0 }
+    }
+
+    /// Returns an estimate of the bytes that the lists take.
+    pub fn memory(&self) -> usize {
+        self.memory
     }
 
     pub fn get(&self, slot: u32) -> &AclRef {
@@ -78,7 +87,7 @@ impl AclTable {
         assert!(entry.users > 0, "ACL slot {slot} is released once per user");
         entry.users -= 1;
         if entry.users == 0 {
-            entry.acl = None;
+            self.memory -= LIST_BYTES + acl::length(&entry.acl.take());
             let found = self.by_content.find_entry(entry.hash, |other| *other == slot);
             found.expect("every ACL is found by its content").remove();
             self.vacant.push(slot);
@@ -105,6 +114,7 @@ impl AclTable {
 
     fn store(&mut self, hash: u64, acl: Arc<[Acl]>) -> u32 {
         let entry = Entry { acl: Some(acl), hash, users: 0, written: (0, 0) };
+        self.memory += LIST_BYTES + acl::length(&entry.acl);
         let slot = match self.vacant.pop() {
             Some(slot) => {
                 self.entries[slot as usize] = entry;

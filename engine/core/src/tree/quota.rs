@@ -192,7 +192,9 @@ impl Tree {
     /// Returns the account of the deepest quota at or above `path`.
     pub(super) fn quota_account<'a>(&self, path: &'a str) -> Option<Account<'a>> {
         let root = self.quotas.deepest(path)?;
-        self.quotas.by_root.get(root).map(|quota| Account { id: quota.account, path: root, growth: quota.growth })
+        let quota = self.quotas.by_root.get(root)?;
+        let memory = super::Usage { znodes: quota.count, bytes: quota.bytes }.memory();
+        Some(Account { id: quota.account, path: root, growth: quota.growth, memory })
     }
 
     pub(super) fn quota_created(&mut self, path: &str, slot: Slot, data_len: i64) {

@@ -96,6 +96,8 @@ pub(crate) struct Account<'a> {
     pub path: &'a str,
     /// Net growth of its memory since the tree was loaded.
     pub growth: i64,
+    /// See [`Usage::memory`].
+    pub memory: i64,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -205,7 +207,8 @@ impl Tree {
         self.quota_account(path).unwrap_or_else(|| {
             let old = self.namespace_above(path).filter(|(_, id)| id.czxid <= since.0);
             let (path, id) = old.unwrap_or(("/", AccountId::ROOT));
-            Account { id, path, growth: self.usage.entries.get(&id).map_or(0, |entry| entry.growth) }
+            let entry = self.usage.entries.get(&id).copied().unwrap_or_default();
+            Account { id, path, growth: entry.growth, memory: entry.total.usage().memory() }
         })
     }
 

@@ -48,6 +48,11 @@ impl History {
         self.base
     }
 
+    /// Returns the bytes by which it will still grow.
+    pub fn room(&self) -> u64 {
+        self.limit.saturating_sub(self.bytes)
+    }
+
     pub fn append(&mut self, batch: Arc<FrameBatch>) {
         assert_eq!(batch.prev(), self.last, "a history has no gap");
         if self.last.epoch() != batch.last().epoch() {

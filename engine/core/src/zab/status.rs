@@ -158,6 +158,11 @@ impl LastSentStatus {
 }
 
 impl Zab {
+    /// Returns the bytes by which the history in memory will still grow.
+    pub fn history_room(&self) -> u64 {
+        self.shared.storage.history().room()
+    }
+
     pub(super) fn status(&self) -> Status {
         let shared = &self.shared;
         let leads = matches!(self.role, Role::Leading(_));

@@ -4,7 +4,9 @@
 
 use super::queries::{AdminCommand, Executors};
 use super::{ServerContext, StartProgress};
+use crate::reload::Measurement;
 use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::memory::Pressure;
 use ringkeeper_core::peer::ConsoleMessage;
 use ringkeeper_core::replica::{CopyReport, Input};
 use ringkeeper_core::tree::Tree;
@@ -65,6 +67,12 @@ pub(crate) trait PeerReports: Debug + Send + Sync {
     /// Returns the newest report for all other servers and its number, unless that equals `sent`, the number of the
     /// last report that was sent.
     fn unsent_report(&self, sent: u64) -> Option<(u64, Arc<[u8]>)>;
+
+    /// Sends this server's newest report again, with this memory usage. A fast leak cannot wait for the next report.
+    fn update_memory(&self, memory: &Measurement);
+
+    /// Returns the servers whose current reports show memory pressure, with what their leader applies for them.
+    fn servers_under_pressure(&self) -> Vec<(u8, Pressure)>;
 
     /// Returns the client addresses that have used most of this server's time recently, in descending order.
     fn busiest_clients(&self) -> Vec<ClientLoad>;

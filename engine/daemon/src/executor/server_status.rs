@@ -109,8 +109,8 @@ impl ServerContext {
     /// Adds a warning under memory pressure, and a note before that. Anyone can read both.
     fn add_memory_notice(&self, server: &mut ServerStatus, tree: &Tree) {
         const ADVICE: &str = "delete znodes, or give the server more memory (memory.limit.bytes)";
-        let memory = self.live.memory();
-        if !memory.is_high() {
+        let (memory, followers) = (self.live.memory(), self.live.followers_under_pressure());
+        if !memory.is_high() && followers.is_empty() {
             return;
         }
         let name = |path: &String| match self.monitoring.is_public(self, tree, path) {
@@ -123,6 +123,9 @@ impl ServerContext {
             if paths.is_empty() { String::new() } else { format!("; the growth is below {}", paths.join(", ")) };
         if memory.short {
             server.warnings.push(format!("memory pressure: {ADVICE}{cause}"));
+        } else if !followers.is_empty() {
+            let names: Vec<String> = followers.iter().map(|id| format!("server {id}")).collect();
+            server.warnings.push(format!("memory pressure on {}: {ADVICE}{cause}", names.join(" and ")));
         } else {
             server.notes.push(format!("{} % of the memory limit is in use{cause}", memory.used * 100 / memory.limit));
         }

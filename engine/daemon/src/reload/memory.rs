@@ -2,13 +2,10 @@
 //! add hundreds of megabytes between two checks of the operator's thread.
 
 use parking_lot::Mutex;
-use ringkeeper_core::memory::{MemoryBound, Pressure};
+use ringkeeper_core::memory::{Contents, MemoryBound, Pressure, PressureGauge};
 use ringkeeper_status::MemoryUse;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-
-/// Number of paths that the status names.
-const MAX_NAMED_PATHS: usize = 5;
 
 /// A measurement, with the bound that was effective.
 #[derive(Debug, Clone, Copy)]
@@ -17,11 +14,8 @@ pub(crate) struct Measurement {
     /// Anonymous resident memory in bytes.
     pub(crate) used: u64,
     pub(crate) pressure: Pressure,
-    /// See [`Tree::freed_memory`](ringkeeper_core::tree::Tree::freed_memory).
-    pub(super) freed: u64,
-    /// The part of `freed` that was freed before `used` last came near the bound. It may have been returned to the
-    /// system since, so it does not count as reusable.
-    freed_earlier: u64,
+    pub(super) contents: Contents,
+    gauge: PressureGauge,
 }
 
 #[derive(Debug)]
@@ -29,16 +23,6 @@ pub(super) struct MemoryMeter {
     /// `/proc/self/statm`. It stays open: a read then costs one system call, and works when descriptors have run out.
     statm: Option<File>,
     last: Mutex<Measurement>,
-    growing: Mutex<GrowingPaths>,
-}
-
-/// The paths that are filling the memory.
-#[derive(Debug, Default)]
-struct GrowingPaths {
-    /// The last ones that have used up their allowance during the current memory pressure.
-    exhausted: Vec<String>,
-    /// The namespace that has grown most, while memory usage is high.
-    fastest: Option<String>,
 }
 
 impl MemoryMeter {
@@ -47,42 +31,19 @@ impl MemoryMeter {
             bound: MemoryBound { limit: 0, percent: 0 },
             used: 0,
             pressure: Pressure::None,
-            freed: 0,
-            freed_earlier: 0,
+            contents: Contents::default(),
+            gauge: PressureGauge::default(),
         };
-        MemoryMeter { statm: File::open("/proc/self/statm").ok(), last: Mutex::new(last), growing: Mutex::default() }
+        MemoryMeter { statm: File::open("/proc/self/statm").ok(), last: Mutex::new(last) }
+    }
+
+    pub(super) fn last(&self) -> Measurement {
+        *self.last.lock()
     }
 
     pub(super) fn last_usage(&self) -> MemoryUse {
-        let Measurement { bound, used, pressure, .. } = *self.last.lock();
+        let Measurement { bound, used, pressure, .. } = self.last();
         MemoryUse { used, limit: bound.limit, short: pressure != Pressure::None }
-    }
-
-    pub(super) fn growing_paths(&self) -> Vec<String> {
-        let growing = self.growing.lock();
-        if growing.exhausted.is_empty() { Vec::from_iter(growing.fastest.clone()) } else { growing.exhausted.clone() }
-    }
-
-    /// Logs that a path has used up its allowance, unless another executor has just reported it.
-    pub(super) fn report_exhausted(&self, path: String) {
-        let exhausted = &mut self.growing.lock().exhausted;
-        if self.last_usage().short && !exhausted.contains(&path) {
-            warn!(path, "memory pressure: rejecting writes that add data below this path, because it keeps growing");
-            exhausted.insert(0, path);
-            exhausted.truncate(MAX_NAMED_PATHS);
-        }
-    }
-
-    /// Notes the namespace that has grown most, and logs it if memory usage is high.
-    pub(super) fn report_fastest(&self, path: Option<String>) {
-        let memory = self.last_usage();
-        let path = path.filter(|_| memory.is_high());
-        if std::mem::replace(&mut self.growing.lock().fastest, path.clone()) != path
-            && let Some(path) = path
-        {
-            let (used_mib, limit_mib) = (memory.used >> 20, memory.limit >> 20);
-            warn!(path, used_mib, limit_mib, "memory usage is high, and the znodes below this path have grown most");
-        }
     }
 
     /// Replaces the bound from the next measurement on.
@@ -90,8 +51,8 @@ impl MemoryMeter {
         self.last.lock().bound = bound;
     }
 
-    pub(super) fn set_freed(&self, bytes: u64) {
-        self.last.lock().freed = bytes;
+    pub(super) fn set_contents(&self, contents: Contents) {
+        self.last.lock().contents = contents;
     }
 
     /// Measures the memory in use. If that fails, the last value stays, so that memory pressure does not end. Without
@@ -113,29 +74,27 @@ impl MemoryMeter {
     /// Records that `used` bytes are in use, and logs it if memory pressure begins or ends.
     fn record(&self, used: u64) -> Measurement {
         let mut last = self.last.lock();
-        let Measurement { bound, freed, .. } = *last;
-        let freed_earlier = if bound.is_near(used) { last.freed_earlier.min(freed) } else { freed };
-        let pressure = bound.pressure(used, freed - freed_earlier, last.pressure);
-        let measurement = Measurement { bound, used, pressure, freed, freed_earlier };
+        let Measurement { bound, contents, mut gauge, .. } = *last;
+        let pressure = gauge.record(bound, used, contents);
+        let measurement = Measurement { bound, used, pressure, contents, gauge };
         let before = std::mem::replace(&mut *last, measurement);
         drop(last);
         let (used_mib, limit_mib) = (used >> 20, measurement.bound.limit >> 20);
         match (before.pressure, pressure) {
-            (Pressure::None | Pressure::Severe, Pressure::Moderate { .. }) => error!(
+            (Pressure::None | Pressure::Severe, Pressure::Moderate { .. } | Pressure::High { .. }) => error!(
                 used_mib,
                 limit_mib,
                 "memory pressure: rejecting the writes of applications that keep growing; delete their znodes, give \
                  the server more memory, or adjust memory.refuse.percent and memory.limit.bytes"
             ),
-            (Pressure::None | Pressure::Moderate { .. }, Pressure::Severe) => error!(
+            (Pressure::None | Pressure::Moderate { .. } | Pressure::High { .. }, Pressure::Severe) => error!(
                 used_mib,
                 limit_mib,
                 "memory pressure: rejecting new sessions and writes that add data until memory is freed; delete \
                  znodes, give the server more memory, or adjust memory.refuse.percent and memory.limit.bytes. Clients \
                  on this machine can still open a few sessions to read and delete"
             ),
-            (Pressure::Moderate { .. } | Pressure::Severe, Pressure::None) => {
-                self.growing.lock().exhausted.clear();
+            (Pressure::Moderate { .. } | Pressure::High { .. } | Pressure::Severe, Pressure::None) => {
                 info!(used_mib, limit_mib, "memory usage is back to normal: accepting new sessions and writes again")
             }
             _ => {}
@@ -156,20 +115,6 @@ mod tests {
             meter.record(used);
             assert_eq!(meter.last_usage(), MemoryUse { used, limit: 1000, short });
         }
-    }
-
-    #[test]
-    fn memory_that_deletes_have_freed_counts_as_free_within_half_of_the_reserve() {
-        let meter = MemoryMeter::new();
-        meter.set_bound(MemoryBound { limit: 1000, percent: 90 });
-        let is_short = |used, freed| {
-            meter.set_freed(freed);
-            meter.record(used).pressure != Pressure::None
-        };
-        assert!(is_short(905, 0) && is_short(905, 20) && !is_short(905, 300));
-        assert!(!is_short(945, 300) && is_short(950, 300), "large values do not fit into the gaps");
-        assert!(is_short(946, 300) && !is_short(930, 300), "a peak does not keep the pressure on");
-        assert!(!is_short(500, 300) && is_short(900, 300), "the system has that memory back");
     }
 
     #[test]

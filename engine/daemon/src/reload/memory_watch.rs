@@ -28,12 +28,12 @@ impl MemoryWatch {
         live.memory.set_bound(MemoryBound { limit, percent: configured.percent });
         self.allocator.set_limit(limit);
         let memory = live.memory.measure();
-        self.trims.record_freed(now, memory.freed);
+        self.trims.record_freed(now, memory.contents.freed);
         if live.has_traffic.swap(false, Ordering::Relaxed) {
             self.trims.record_traffic(now, memory.used, limit);
         }
         if self.trims.poll(now, process_time(), memory.used, memory.bound.is_near(memory.used)) {
-            live.trim_memory();
+            self.trims.record_trim(now, memory.used, live.trim_memory().used);
         }
     }
 

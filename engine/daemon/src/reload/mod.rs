@@ -9,6 +9,7 @@ mod memory;
 mod memory_watch;
 mod operator;
 mod outcome;
+mod pressure_causes;
 mod trim_schedule;
 mod view;
 
@@ -21,6 +22,7 @@ pub(crate) use view::LiveView;
 use crate::tls::Expiries;
 use memory::MemoryMeter;
 use parking_lot::Mutex;
+use pressure_causes::PressureCauses;
 use ringkeeper_config::four_letter::Whitelist;
 use ringkeeper_config::{Config, Limits, Settings};
 use ringkeeper_core::ids::WallMs;
@@ -72,6 +74,7 @@ pub(crate) struct Live {
     /// Version that each executor has applied.
     applied_versions: Mutex<Vec<Weak<AtomicU64>>>,
     memory: MemoryMeter,
+    pressure_causes: Mutex<PressureCauses>,
     /// Applications have used this server since the operator's thread last looked.
     has_traffic: AtomicBool,
     /// No other server can serve clients without this one.
@@ -97,6 +100,7 @@ impl Live {
             current: Mutex::new(Arc::new(current)),
             applied_versions: Mutex::default(),
             memory: MemoryMeter::new(),
+            pressure_causes: Mutex::default(),
             has_traffic: AtomicBool::new(false),
             is_only_voter: AtomicBool::new(false),
             leader_lacks_clickhouse: AtomicBool::new(false),
@@ -138,13 +142,23 @@ impl Live {
         self.memory.last_usage()
     }
 
-    /// Returns the paths that are filling the memory, if its usage is high.
+    pub(crate) fn last_measurement(&self) -> Measurement {
+        self.memory.last()
+    }
+
+    /// Returns the paths that are filling the memory, the leak first. They are known before the usage is high.
     pub(crate) fn growing_paths(&self) -> Vec<String> {
-        self.memory.growing_paths()
+        self.pressure_causes.lock().paths()
+    }
+
+    /// Returns the voters under memory pressure that follow this server.
+    pub(crate) fn followers_under_pressure(&self) -> Vec<u8> {
+        self.pressure_causes.lock().followers().to_vec()
     }
 
     pub(crate) fn report_fastest_growing(&self, path: Option<String>) {
-        self.memory.report_fastest(path);
+        let memory = self.memory();
+        self.pressure_causes.lock().report_fastest(path, memory);
     }
 
     /// Returns free memory to the system, which can stall the executors, and measures what is still in use.

@@ -9,6 +9,10 @@ const IDLE_CPU_DIVISOR: u32 = 10;
 /// Growth that is worth a trim: at least this many bytes, and the memory in use divided by `GROWTH_DIVISOR`.
 const MIN_GROWTH_BYTES: u64 = 16 << 20;
 const GROWTH_DIVISOR: u64 = 16;
+/// Near memory pressure, a trim is worth repeating if it has returned the memory in use divided by this.
+const GAIN_DIVISOR: u64 = 200;
+/// Longest pause near memory pressure. Nothing shows when closed connections have freed their memory.
+const MAX_PRESSURE_PAUSE: Duration = Duration::from_secs(120);
 
 /// Decides when unused memory is returned. That locks the allocator, which stalls the executors for a tenth of a second
 /// or more, and busy ones would soon need the pages again. So it waits until the server is idle after a burst, unless
@@ -28,12 +32,25 @@ pub(super) struct TrimSchedule {
     freed_baseline: u64,
     /// Time of the last traffic that must not be stalled.
     traffic_at: Option<Instant>,
+    /// The last value of [`TrimSchedule::record_freed`].
+    freed: u64,
+    /// `None` if the last trim has returned memory.
+    futile: Option<FutileTrim>,
+}
+
+/// A trim that returned nothing.
+struct FutileTrim {
+    at: Instant,
+    /// Time until it is repeated, unless `used` or `freed` grow.
+    pause: Duration,
+    used: u64,
+    freed: u64,
 }
 
 impl TrimSchedule {
     /// Notes how far the tree is below its largest size. Many deletes are worth a trim, as a burst is.
     pub(super) fn record_freed(&mut self, now: Instant, freed: u64) {
-        self.freed_baseline = self.freed_baseline.min(freed);
+        (self.freed, self.freed_baseline) = (freed, self.freed_baseline.min(freed));
         if freed - self.freed_baseline >= MIN_GROWTH_BYTES {
             self.freed_baseline = freed;
             self.next_trim = Some((now, TRIM_INTERVAL));
@@ -45,6 +62,13 @@ impl TrimSchedule {
         self.traffic_at = (limit == 0 || used < limit / 2).then_some(now);
     }
 
+    /// Notes the memory in use before and after a trim.
+    pub(super) fn record_trim(&mut self, now: Instant, before: u64, used: u64) {
+        let pause = (2 * self.futile.take().map_or(TRIM_INTERVAL, |last| last.pause)).min(MAX_PRESSURE_PAUSE);
+        let is_futile = before.saturating_sub(used) < before / GAIN_DIVISOR;
+        self.futile = is_futile.then_some(FutileTrim { at: now, pause, used, freed: self.freed });
+    }
+
     /// Records a measurement, and returns true if the caller should trim now. `cpu` is the CPU time of the process.
     pub(super) fn poll(&mut self, now: Instant, cpu: Duration, used: u64, is_pressure_near: bool) -> bool {
         let baseline = self.used_baseline.insert(self.used_baseline.map_or(used, |baseline| baseline.min(used)));
@@ -52,6 +76,7 @@ impl TrimSchedule {
             *baseline = used;
             self.next_trim = Some((now, TRIM_INTERVAL));
         }
+        self.futile.take_if(|last| used + self.freed >= last.used + last.freed + 2 * used / GAIN_DIVISOR);
         let (since, cpu_before) = *self.last_decision.get_or_insert((now, cpu));
         if now - since < TRIM_INTERVAL {
             return false;
@@ -64,7 +89,7 @@ impl TrimSchedule {
                 self.next_trim = Some((now + pause, 2 * pause));
                 true
             }
-            _ => is_pressure_near,
+            _ => is_pressure_near && self.futile.as_ref().is_none_or(|last| now - last.at >= last.pause),
         }
     }
 }
@@ -89,6 +114,21 @@ mod tests {
         assert_eq!([after(0, false, 10, false), after(5, false, 20, false), after(5, true, 90, false)], [false; 3]);
         assert!(after(5, false, 90, false));
         assert_eq!([after(5, true, 90, true), after(1, true, 90, true), after(4, true, 90, true)], [true, false, true]);
+    }
+
+    #[test]
+    fn a_futile_trim_is_repeated_less_often_until_memory_is_taken_or_freed() {
+        let (mut schedule, start, mib) = (TrimSchedule::default(), Instant::now(), 1 << 20);
+        let trims = (0..=460).step_by(5).filter(|second| {
+            let (now, used) = (start + Duration::from_secs(*second), if *second < 430 { 900 * mib } else { 910 * mib });
+            schedule.record_freed(now, if *second < 450 { 0 } else { 10 * mib });
+            let is_due = schedule.poll(now, Duration::ZERO, used, true);
+            if is_due {
+                schedule.record_trim(now, used, used);
+            }
+            is_due
+        });
+        assert_eq!(Vec::from_iter(trims), [5, 15, 35, 75, 155, 275, 395, 430, 440, 450, 460]);
     }
 
     #[test]

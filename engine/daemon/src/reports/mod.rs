@@ -22,11 +22,13 @@ pub(crate) use sessions::{Connected, SessionOrder, SessionQuery, user_names};
 
 use crate::executor::Executors;
 use crate::executor::hooks::{LinkState, PeerReports, REPORTS_SINCE_VERSION};
+use crate::reload::Measurement;
 use crossbeam::queue::SegQueue;
 use history::History;
 use parking_lot::Mutex;
 use peer_queries::PeerQuery;
 use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::memory::Pressure;
 use ringkeeper_core::peer::ConsoleMessage;
 use ringkeeper_host::clock;
 use ringkeeper_node::REPLICA;
@@ -74,6 +76,8 @@ pub(crate) struct Reports {
 struct ReportCache {
     /// This server's newest report as a message.
     message: Arc<[u8]>,
+    /// This server's ID, once it has a report.
+    local_id: Option<u8>,
     /// Each server's last report, and the time of its arrival.
     reports: BTreeMap<u8, (Instant, Report)>,
     links: BTreeMap<u8, LinkState>,
@@ -83,6 +87,13 @@ struct ReportCache {
 }
 
 impl ReportCache {
+    /// Returns the reports of the other servers that are not stale.
+    fn current_of_peers(&self) -> impl Iterator<Item = &Report> {
+        let is_current =
+            |at: &Instant, report: &Report| Some(report.server) != self.local_id && at.elapsed() < STALE_AFTER;
+        self.reports.values().filter(move |(at, report)| is_current(at, report)).map(|(_, report)| report)
+    }
+
     /// Returns the servers that can be expected to respond to a query. Waiting for a frozen one would delay every page.
     fn responsive(&self) -> Vec<u8> {
         let linked = self
@@ -101,7 +112,7 @@ impl Reports {
     fn publish(&self, report: Report, now: Instant) {
         let message = encode(ConsoleMessage::Report, &report).into();
         let cache = &mut *self.cache.lock();
-        cache.message = message;
+        (cache.message, cache.local_id) = (message, Some(report.server));
         cache.reports.insert(report.server, (now, report));
         self.published.fetch_add(1, Ordering::Release);
     }
@@ -141,10 +152,16 @@ impl Reports {
         self.cache.lock().links.get(&server).copied()
     }
 
-    /// Returns the last report of each server, with its age.
+    /// Returns the last report of each server, with its age. Not every caller may see the growing path, so it is removed.
     pub(crate) fn latest(&self) -> BTreeMap<u8, (Duration, Report)> {
         let cache = self.cache.lock();
-        cache.reports.iter().map(|(server, (at, report))| (*server, (at.elapsed(), report.clone()))).collect()
+        let public = |report: &Report| Report { growing_path: None, ..report.clone() };
+        cache.reports.iter().map(|(server, (at, report))| (*server, (at.elapsed(), public(report)))).collect()
+    }
+
+    /// Returns the paths that the other servers name as the leak.
+    fn growing_paths_of_peers(&self) -> Vec<String> {
+        self.cache.lock().current_of_peers().filter_map(|report| report.growing_path.clone()).collect()
     }
 
     /// Returns the retained history points from sequence number `from` on, with the number of the first of them.
@@ -209,6 +226,23 @@ impl PeerReports for Reports {
         (published != sent).then(|| (published, Arc::clone(&self.cache.lock().message)))
     }
 
+    fn update_memory(&self, memory: &Measurement) {
+        let newest = {
+            let cache = self.cache.lock();
+            cache.local_id.and_then(|id| cache.reports.get(&id).cloned())
+        };
+        if let Some((at, report)) = newest {
+            self.publish(report.with_memory(memory), at);
+        }
+    }
+
+    fn servers_under_pressure(&self) -> Vec<(u8, Pressure)> {
+        let pressure = |report: &Report| Pressure::of_follower(report.memory.limit, report.memory_pressure_high);
+        let cache = self.cache.lock();
+        let short = cache.current_of_peers().filter(|report| report.memory_short);
+        short.map(|report| (report.server, pressure(report))).collect()
+    }
+
     fn busiest_clients(&self) -> Vec<ClientLoad> {
         self.busiest_clients.lock().clone()
     }
@@ -247,6 +281,18 @@ mod tests {
         }
         let (published, _) = one.unsent_report(0).unwrap();
         assert_eq!(one.unsent_report(published), None);
+    }
+
+    #[test]
+    fn only_current_reports_of_other_servers_count_for_memory_pressure() {
+        let (reports, now) = (Reports::default(), Instant::now());
+        let short = |server| Report { memory_short: true, growing_path: Some("/a".to_owned()), ..report(server) };
+        reports.publish(short(1), now);
+        let others = [(2, (now, short(2))), (3, (now - STALE_AFTER, short(3))), (4, (now, report(4)))];
+        reports.cache.lock().reports.extend(others);
+        assert_eq!(reports.servers_under_pressure(), [(2, Pressure::of_follower(0, false))]);
+        assert_eq!(reports.growing_paths_of_peers(), ["/a"]);
+        assert!(reports.latest().values().all(|(_, report)| report.growing_path.is_none()));
     }
 
     #[test]

@@ -1,8 +1,10 @@
 //! A server's report of itself: its state now, and its load in the last ten seconds.
 
 use crate::executor::ServerContext;
+use crate::reload::Measurement;
 use ringkeeper_config::keys;
 use ringkeeper_core::histogram::Histogram;
+use ringkeeper_core::memory::Pressure;
 use ringkeeper_host::clock;
 use ringkeeper_node::Learner;
 use ringkeeper_status::metrics::resident_bytes;
@@ -13,6 +15,8 @@ use std::time::{Duration, Instant};
 
 /// Period that the load is measured over.
 const PERIOD: Duration = Duration::from_secs(10);
+/// A longer path could make a report too long to be read.
+const MAX_PATH_BYTES: usize = 4 << 10;
 const DAY_MS: i64 = 86_400_000;
 
 /// A server's status, as it is sent to the others in JSON, so the field names cannot change.
@@ -57,6 +61,11 @@ pub(crate) struct Report {
     pub(crate) memory: Usage,
     /// The server is under memory pressure.
     pub(crate) memory_short: bool,
+    /// See [`Pressure::is_high`].
+    pub(crate) memory_pressure_high: bool,
+    /// The path that fills the memory most. A server that was restarted has not seen it grow.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) growing_path: Option<String>,
     /// Space on the disk of the log.
     pub(crate) disk: Usage,
     pub(crate) disk_full: bool,
@@ -66,6 +75,15 @@ pub(crate) struct Report {
 }
 
 impl Report {
+    pub(super) fn with_memory(self, memory: &Measurement) -> Report {
+        Report {
+            memory: Usage { used: memory.used, limit: memory.bound.limit },
+            memory_short: memory.pressure != Pressure::None,
+            memory_pressure_high: memory.pressure.is_high(),
+            ..self
+        }
+    }
+
     /// Returns a key that is greatest for the newest leader. A deposed leader may still report that role, and its
     /// successor has no higher zxid before its first transaction.
     pub(crate) fn leader_rank(&self) -> impl Ord + use<> {
@@ -127,7 +145,7 @@ impl Reporter {
         disk: Usage,
         now: Instant,
     ) -> Report {
-        let (memory, metrics) = (context.live.memory(), &server.measures);
+        let metrics = &server.measures;
         let (expiries, wall) = (context.live.expiries(), clock::wall());
         let certificate_days =
             expiries.first_certificate_expiry().map(|expires_at| (expires_at.0 - wall.0).div_euclid(DAY_MS));
@@ -158,8 +176,7 @@ impl Reporter {
             expiry_warning: context.live.rejoin_warning(wall),
             expiry_notes: Some(expiries.notes(wall)),
             resident_bytes: Some(resident_bytes()),
-            memory: Usage { used: memory.used, limit: memory.limit },
-            memory_short: memory.short,
+            growing_path: context.live.growing_paths().into_iter().next().filter(|path| path.len() <= MAX_PATH_BYTES),
             disk,
             disk_full: !server.storage.log_room,
             followers: server.consensus.learners.iter().map(lag).collect(),
@@ -177,6 +194,7 @@ impl Reporter {
                 ]
                 .map(Clone::clone),
             }),
+            ..Report::default().with_memory(&context.live.last_measurement())
         }
     }
 

@@ -54,7 +54,11 @@ pub(crate) fn start(reports: Arc<Reports>, context: Arc<ServerContext>, executor
             let Some(server) = executors.query(needs, None).wait(EXECUTOR_TIMEOUT) else { continue };
             context.quantile_window.lock().observe(&server);
             sequences.warn(Instant::now(), &server.tree.highest_sequences);
-            context.live.report_fastest_growing(find_growth(&mut growth, &server.tree, &context, &executors));
+            // What a server loads or catches up with is no growth.
+            if server.serving {
+                let fastest = find_growth(&mut growth, &server.tree, &reports, &context, &executors);
+                context.live.report_fastest_growing(fastest);
+            }
             let disk = disk_usage(&context.data.log_dir);
             let now = Instant::now();
             reports.publish(reporter.sample(&context, &server, disk, now), now);
@@ -93,16 +97,21 @@ fn rank_clients(reports: &Reports, ranking: &mut Ranking, executors: &Executors)
 fn find_growth(
     growth: &mut Growth,
     tree: &TreeStatus,
+    reports: &Reports,
     context: &ServerContext,
     executors: &Executors,
 ) -> Option<String> {
     let total = tree::Usage { znodes: tree.node_count as i64, bytes: tree.data_size as i64 }.memory();
-    if total.unsigned_abs() < context.live.memory().limit / 10 {
-        growth.sample(&Sizes { total, ..Sizes::default() });
+    let memory = context.live.memory();
+    if total.unsigned_abs() < memory.limit / 10 {
+        *growth = Growth::default();
         return None;
     }
     let largest = executors.reader("namespace listing", EXECUTOR_TIMEOUT).largest_namespaces()?;
-    growth.sample(&Sizes { total, largest: largest.into_iter().map(|(path, usage)| (path, usage.memory())).collect() })
+    let sizes = Sizes { total, largest: largest.into_iter().map(|(path, usage)| (path, usage.memory())).collect() };
+    // Servers would otherwise keep confirming each other after the leak is gone.
+    let named = if memory.is_high() { reports.growing_paths_of_peers() } else { Vec::new() };
+    growth.sample(&sizes, memory.limit.cast_signed(), named)
 }
 
 /// Returns the usage of the file system of `dir`, without the blocks reserved for root. If it is unknown, the

@@ -49,6 +49,30 @@ fn leader_under_memory_pressure_rejects_growing_writes_from_followers() {
     assert_eq!(counted, [0, 1]);
 }
 
+#[test]
+fn a_follower_under_memory_pressure_makes_the_leader_stop_only_a_leak() {
+    let mut ensemble = Ensemble::start();
+    let leader = ensemble.leader();
+    let follower = (leader + 1) % 3;
+    let mut client = Client::connect(ensemble[leader].addr());
+    for path in ["/leaky", "/orders"] {
+        client.create(path, b"", 0).unwrap();
+    }
+    ensemble[follower].reconfigure(&[("memory.limit.bytes", "1000")]);
+    ensemble[leader].wait_for("a follower is under memory pressure");
+    let leak = |client: &mut Client| client.create("/leaky/n-", &[7; 10_000], 2);
+    assert_eq!((0..100).find_map(|_| leak(&mut client).err()), Some(Fault::Code(THROTTLED)));
+    for _ in 0..200 {
+        client.create("/orders/lock", b"", 1).unwrap();
+        client.delete("/orders/lock", -1).unwrap();
+    }
+    let warning = format!("memory pressure on server {}", follower + 1);
+    let names_both = |status: String| status.contains(&warning) && status.contains("below /leaky");
+    wait_until("the status names both", || names_both(ensemble[leader].try_query("srvr")));
+    ensemble[follower].kill();
+    wait_until("the leak continues", || leak(&mut client).is_ok());
+}
+
 // Sessions belong to the ensemble: they outlive servers and move between them.
 
 #[test]

@@ -1,8 +1,8 @@
 //! Estimates whether a write makes the tree larger than memory pressure permits.
 
 use crate::acl::{Acl, Checker, Id, allows, perms};
-use crate::allowances::Allowances;
-use crate::jute::{AclItem, AclList, MultiOp, RESTORE_ZNODES, Request, SetData};
+use crate::allowances::{Allowances, acl_bytes, acl_entry_bytes, frees_memory};
+use crate::jute::{MultiOp, RESTORE_ZNODES, Request, SetData};
 use crate::subtree::{Batch, Znode};
 use crate::tree::Tree;
 
@@ -53,6 +53,7 @@ pub fn exceeds_allowance(
             (!exists || matches!(create.flags, 2 | 3 | 6)) && is_full(allowances, create.path.as_deref())
         }
         Ok(Request::SetData(set)) => rejects_set(allowances, &set),
+        Ok(Request::Multi(ops)) if frees_memory(&ops, tree, auth, skip_acl) => false,
         Ok(Request::Multi(ops)) => ops.iter().any(|op| match op {
             MultiOp::Create(create) => is_full(allowances, create.path.as_deref()),
             MultiOp::SetData(set) => rejects_set(allowances, &set),
@@ -60,21 +61,4 @@ pub fn exceeds_allowance(
         }),
         _ => false,
     }
-}
-
-/// Returns the approximate memory of an ACL once it is stored. The open ACL takes none.
-fn acl_bytes(acl: &AclList<'_>, identities: &[Id]) -> usize {
-    // The scheme `auth` stands for each identity of the client but its address.
-    let proved = identities.iter().filter(|who| &*who.scheme != "ip");
-    let expanded: usize = proved.map(|who| acl_entry_bytes(&who.scheme, &who.id)).sum();
-    let bytes = |entry: AclItem<'_>| match (entry.scheme.as_deref(), entry.id.as_deref()) {
-        (Some("world"), Some("anyone")) if entry.perms == perms::ALL && acl.len() == 1 => 0,
-        (Some("auth"), _) => expanded,
-        (scheme, id) => acl_entry_bytes(scheme.unwrap_or_default(), id.unwrap_or_default()),
-    };
-    acl.iter().map(bytes).sum()
-}
-
-fn acl_entry_bytes(scheme: &str, id: &str) -> usize {
-    size_of::<Acl>() + scheme.len() + id.len()
 }

@@ -1,4 +1,4 @@
-//! Limits the rate of requests for sessions, and keeps a few sessions for operators.
+//! Limits the rate of requests for sessions and, when memory is short, their number. Keeps a few sessions for operators.
 
 use crate::frontend::config::ConnectRate;
 use crate::ids::{ConnId, Instant};
@@ -14,6 +14,9 @@ pub struct SessionAdmission {
     filled_at: Instant,
     /// Connections with one of the reserved sessions; some may be closed.
     reserve: Vec<ConnId>,
+    allowance: Option<usize>,
+    /// Sessions and connections at the first request since the allowance began.
+    baseline: Option<usize>,
 }
 
 impl SessionAdmission {
@@ -32,6 +35,16 @@ impl SessionAdmission {
         let is_left = self.taken < rate.tokens;
         self.taken += u32::from(is_left);
         is_left
+    }
+
+    pub fn set_allowance(&mut self, allowance: Option<usize>) {
+        self.allowance = allowance;
+        self.baseline.take_if(|_| allowance.is_none());
+    }
+
+    /// Returns true unless `count`, the number of sessions and connections, has grown by the allowance.
+    pub fn has_allowance(&mut self, count: usize) -> bool {
+        self.allowance.is_none_or(|allowance| count < *self.baseline.get_or_insert(count) + allowance)
     }
 
     /// Takes one of the reserved sessions; returns false if none is left.

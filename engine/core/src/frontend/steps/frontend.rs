@@ -1,6 +1,6 @@
 //! The parts of a frontend, its settings that change at run time, and the rules that hold between the parts.
 
-use crate::allowances::Allowances;
+use crate::allowances::{Allowances, ExhaustedPath};
 use crate::exchange::Inbox;
 use crate::frontend::admission::{LargeRequests, Memory, SessionAdmission};
 use crate::frontend::config::{FrontendConfig, Limits};
@@ -136,8 +136,13 @@ impl Frontend {
     }
 
     /// Returns the paths that have used up their allowance under memory pressure since the last call.
-    pub fn take_exhausted_paths(&mut self) -> Vec<String> {
+    pub fn take_exhausted_paths(&mut self) -> Vec<ExhaustedPath> {
         self.allowances.take_exhausted()
+    }
+
+    /// See [`MemoryBound::session_allowance`](crate::memory::MemoryBound::session_allowance).
+    pub fn set_session_allowance(&mut self, allowance: Option<usize>) {
+        self.sessions.set_allowance(allowance);
     }
 
     /// Sets whether memory is nearly used up. While it is, connections get no more watches, and only a few identities.

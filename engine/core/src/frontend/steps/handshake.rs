@@ -53,6 +53,7 @@ impl Frontend {
     fn admits_session(&mut self, id: ConnId, tree: &Tree) -> bool {
         let conns = &self.conns;
         let has_memory = self.allowances.pressure() != Pressure::Severe
+            && self.sessions.has_allowance(tree.session_count() + conns.count())
             || conns[id].client.is_operator() && self.sessions.take_reserved(id, |held| conns.contains(held));
         let fits = tree.session_count() < self.config.limits.sessions;
         self.counters.limits.sessions_refused_for_memory += u64::from(!has_memory);

@@ -1,7 +1,7 @@
 //! The parts of a replica, and the order in which an iteration works on them.
 
 use super::startup::start;
-use crate::allowances::Allowances;
+use crate::allowances::{Allowances, ExhaustedPath};
 use crate::defect::inject_bug;
 use crate::exchange::{ClientSink, Inbox};
 use crate::frame::FrameBatch;
@@ -280,7 +280,7 @@ impl Replica {
     }
 
     /// Returns the paths that have used up their allowance under memory pressure since the last call.
-    pub fn take_exhausted_paths(&mut self) -> Vec<String> {
+    pub fn take_exhausted_paths(&mut self) -> Vec<ExhaustedPath> {
         self.allowances.take_exhausted()
     }
 

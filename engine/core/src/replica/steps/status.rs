@@ -162,6 +162,11 @@ impl Replica {
         self.zab.learners()
     }
 
+    /// Returns the bytes by which the history of recent transactions will still grow.
+    pub fn history_room(&self) -> u64 {
+        self.zab.history_room()
+    }
+
     pub fn measures(&self) -> &ReplicaMeasures {
         &self.measures
     }

@@ -5,7 +5,7 @@ use super::role::ClientState;
 use crate::reload::Measurement;
 use ringkeeper_config::keys;
 use ringkeeper_core::frontend::Frontend;
-use ringkeeper_core::memory::{Budgets, Pressure};
+use ringkeeper_core::memory::{Budgets, Contents, Pressure};
 use ringkeeper_core::replica::Input;
 use ringkeeper_net::{MemoryLimits, Sockets};
 use ringkeeper_node::{Clock as _, ReplicaLoop};
@@ -23,7 +23,9 @@ impl Worker {
         self.ticks.on_tick(now);
         event_loop.tick(now);
         if let Some(replica) = event_loop.replica() {
-            self.live.set_freed_memory(replica.tree().freed_memory());
+            let (tree, history_room) = (replica.tree(), replica.io.replica.history_room());
+            let (tree, freed) = (tree.memory() + tree.acl_memory(), tree.freed_memory());
+            self.live.set_memory_contents(Contents { tree, freed, history_room });
             self.live.set_applied_writes(replica.io.replica.measures().applied_writes());
             self.live.set_only_voter(replica.io.replica.is_only_voter());
             self.context.progress.set_loading(replica.io.load_progress());
@@ -53,12 +55,25 @@ impl Worker {
         }
         let oracle_change = self.live.take_oracle_change();
         if let Some(replica) = event_loop.replica() {
-            replica.io.inputs.extend(pressure_change.map(Input::MemoryPressure));
             self.live.report_exhausted(replica.io.replica.take_exhausted_paths());
+            if pressure_change.is_some() {
+                self.context.reports.update_memory(&memory);
+            }
+            let change =
+                self.live.take_replica_pressure_change(memory.pressure, &self.followers_under_pressure(replica));
+            replica.io.inputs.extend(change.map(Input::MemoryPressure));
             replica.io.inputs.extend(oracle_change.map(|permits| Input::Oracle { permits }));
             self.update_membership_files(replica);
         }
         self.due.raise();
+    }
+
+    /// Returns the voters under memory pressure that follow this server. They cannot reject what it has accepted.
+    fn followers_under_pressure(&self, replica: &ReplicaLoop) -> Vec<(u8, Pressure)> {
+        let mut servers = self.context.reports.servers_under_pressure();
+        let follows = |id| replica.io.replica.learners().iter().any(|learner| learner.votes && learner.id.0 == id);
+        servers.retain(|(id, _)| follows(*id));
+        servers
     }
 
     fn update_membership_files(&self, replica: &ReplicaLoop) {
@@ -121,6 +136,9 @@ impl Worker {
             budgets.with_reply_floor(&memory.bound, memory.used, frontend_count);
         frontend.set_limits(self.context.live.current().limits.clients.share(frontend_count));
         frontend.set_memory_budgets(&budgets);
+        let session_allowance =
+            memory.bound.session_allowance(memory.used).filter(|_| memory.pressure != Pressure::None);
+        frontend.set_session_allowance(session_allowance);
         frontend.set_memory_exhausted(memory.bound.is_exhausted(memory.used));
         let watch_bytes = frontend.watch_bytes().saturating_mul(frontend_count.max(1));
         frontend.set_watches_fill_memory(memory.bound.is_filled_by_watches(memory.used, watch_bytes));
