@@ -1,6 +1,7 @@
 """Debian hosts with a real systemd, each in its own namespaces, on a network that has no route to anywhere else."""
 
 import contextlib
+import functools
 import os
 import subprocess
 import tempfile
@@ -38,16 +39,17 @@ def run(*words: object, stdin: bytes = b"", check: bool = True) -> subprocess.Co
     return subprocess.CompletedProcess(command, done.returncode, output)
 
 
-def wait_until(what: str, probe: Callable[[], T | None]) -> T:
-    deadline = time.monotonic() + TIMEOUT / 5
+def wait_until(what: str, probe: Callable[[], T | None], seconds: float = TIMEOUT / 5) -> T:
+    deadline = time.monotonic() + seconds
     while not (result := probe()):
         assert time.monotonic() < deadline, f"gave up waiting for {what}"
         time.sleep(0.2)
     return result
 
 
+@functools.cache
 def own_cgroup() -> Path:
-    """This process's directory in the cgroup v2 hierarchy."""
+    """The directory in the cgroup v2 hierarchy in which this process began."""
     memberships = [line[3:] for line in Path("/proc/self/cgroup").read_text().splitlines() if line.startswith("0::")]
     mounts = [line.split() for line in Path("/proc/self/mountinfo").read_text().splitlines() if " - cgroup2 " in line]
     for path in map(Path, memberships):
