@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 
+pub mod available_memory;
 pub mod cgroup;
 pub mod clock;
 pub mod date;

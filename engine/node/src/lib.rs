@@ -65,7 +65,7 @@ pub use published_tree::HeldTree;
 pub use queued_links::QueuedLinks;
 pub use queues::{Queues, REPLICA};
 pub use recovery::{OnCorruption, recover_for_ensemble, recover_or_discard};
-pub use replay::{Recovered, recover};
+pub use replay::{Recovered, recover, recover_within};
 pub use replica_io::{Halted, ReplicaIo};
 pub use replica_loop::ReplicaLoop;
 pub use restore_time::restore_time;

@@ -53,7 +53,15 @@ impl Recovered {
 
 /// Reads the newest snapshot and the log after it. After that the log can be prepared for new writes.
 pub fn recover(recovery: &mut Recovery) -> Result<Recovered, OpenError> {
-    let mut rebuilder = TreeRebuilder::new(recovery.snapshot_config().workers());
+    recover_within(recovery, |_| Ok(()))
+}
+
+/// As [`recover`]. Before each step, `admit` gets the approximate memory that it takes, and can reject it.
+pub fn recover_within(
+    recovery: &mut Recovery,
+    admit: impl FnMut(u64) -> Result<(), String>,
+) -> Result<Recovered, OpenError> {
+    let mut rebuilder = TreeRebuilder::new(recovery.snapshot_config().workers(), admit);
     let summary = recovery.replay(&mut rebuilder)?;
     let TreeRebuilder { tree, replay, mut fingerprints, .. } = rebuilder;
     if let Some(snapshot) = summary.snapshot {
@@ -66,7 +74,8 @@ pub fn recover(recovery: &mut Recovery) -> Result<Recovered, OpenError> {
 }
 
 /// Tree that is being rebuilt.
-struct TreeRebuilder {
+struct TreeRebuilder<F> {
+    admit: F,
     workers: &'static dyn Workers,
     tree: Tree,
     loader: Loader,
@@ -74,30 +83,32 @@ struct TreeRebuilder {
     fingerprints: Fingerprints,
 }
 
-impl TreeRebuilder {
-    fn new(workers: &'static dyn Workers) -> TreeRebuilder {
-        let tree = Tree::new();
-        let loader = Loader::with_workers(workers);
-        TreeRebuilder { workers, tree, loader, replay: Replay::default(), fingerprints: Fingerprints::default() }
+impl<F> TreeRebuilder<F> {
+    fn new(workers: &'static dyn Workers, admit: F) -> TreeRebuilder<F> {
+        let (tree, loader) = (Tree::new(), Loader::with_workers(workers));
+        TreeRebuilder { admit, workers, tree, loader, replay: Replay::default(), fingerprints: Fingerprints::default() }
     }
 }
 
-impl Rebuild for TreeRebuilder {
+impl<F: FnMut(u64) -> Result<(), String>> Rebuild for TreeRebuilder<F> {
     fn begin(&mut self, _: &SnapshotHead) {
-        *self = TreeRebuilder::new(self.workers);
+        self.empty();
     }
 
     fn chunk(&mut self, bytes: &[u8]) -> Result<(), String> {
+        (self.admit)(bytes.len() as u64)?;
         self.loader.scan(bytes).and_then(|()| self.loader.fill(bytes)).map_err(|error| error.to_string())
     }
 
     fn end(&mut self, crc: u32) -> Result<(), String> {
+        (self.admit)(self.loader.bytes_to_finish())?;
         self.tree = std::mem::take(&mut self.loader).finish_with_crc(crc).map_err(|error| error.to_string())?;
         Ok(())
     }
 
     fn empty(&mut self) {
-        *self = TreeRebuilder::new(self.workers);
+        (self.tree, self.loader) = (Tree::new(), Loader::with_workers(self.workers));
+        (self.replay, self.fingerprints) = Default::default();
     }
 
     fn covered(&mut self, frame: &Frame<'_>) {
@@ -109,7 +120,9 @@ impl Rebuild for TreeRebuilder {
     }
 
     fn frame_with_lookahead(&mut self, frames: &[u8]) -> Result<(), String> {
-        self.fingerprints.recovered(&Frame::trusted(frames));
+        let frame = Frame::trusted(frames);
+        (self.admit)(self.tree.bytes_to_apply(&frame))?;
+        self.fingerprints.recovered(&frame);
         self.replay.apply_first(&mut self.tree, frames).map_err(|error| error.to_string())
     }
 }

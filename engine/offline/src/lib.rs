@@ -10,6 +10,7 @@ pub mod backup;
 pub mod describe;
 pub mod directories;
 pub mod files;
+pub mod memory;
 pub mod ownership;
 pub mod reserve;
 pub mod source;

@@ -114,6 +114,15 @@ impl Subtree {
         Subtree::new(root, znodes)
     }
 
+    /// Returns a lower bound of the memory for [`Subtree::copy`].
+    pub fn bytes_to_copy(tree: &Tree, root: &str) -> u64 {
+        let mut bytes = 0;
+        tree.visit_subtree(root, None, usize::MAX, |node| {
+            bytes += size_of::<Znode>() + root.len() + node.data().map_or(0, <[u8]>::len);
+        });
+        bytes as u64
+    }
+
     pub fn znodes(&self) -> &[Znode] {
         &self.znodes
     }

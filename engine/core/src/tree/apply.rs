@@ -41,11 +41,8 @@ impl Tree {
         out: &mut Applied,
     ) -> Result<(), ApplyError> {
         out.clear();
-        let (zxid, prev, last) = (frame.zxid(), frame.prev_zxid(), self.last_zxid);
-        if prev != last || zxid <= last {
-            return Err(ApplyError::Chain { zxid, prev, last });
-        }
-        let source = Source { frame: *frame, batch };
+        self.check_chain(frame)?;
+        let (zxid, source) = (frame.zxid(), Source { frame: *frame, batch });
         let kind = TxnType::from_wire(frame.txn_type()).ok_or(ApplyError::UnknownType(frame.txn_type()))?;
         self.begin_images(out.images.take());
         let place_for =
@@ -89,6 +86,12 @@ impl Tree {
         Ok(())
     }
 
+    #[inline(always)]
+    pub(super) fn check_chain(&self, frame: &Frame<'_>) -> Result<(), ApplyError> {
+        let (zxid, prev, last) = (frame.zxid(), frame.prev_zxid(), self.last_zxid);
+        if prev != last || zxid <= last { Err(ApplyError::Chain { zxid, prev, last }) } else { Ok(()) }
+    }
+
     fn multi(&mut self, source: Source<'_>, txn: &v1::ArchivedMulti<'_>, out: &mut Applied) -> Result<(), ApplyError> {
         for group in txn.ops.chunks(GROUP) {
             let mut hashes = [None; GROUP];
@@ -109,7 +112,7 @@ impl Tree {
         Ok(())
     }
 
-    fn create(
+    pub(super) fn create(
         &mut self,
         source: Source<'_>,
         txn: &v1::ArchivedCreate<'_>,
@@ -232,7 +235,7 @@ impl Tree {
         })
     }
 
-    fn delete(
+    pub(super) fn delete(
         &mut self,
         source: Source<'_>,
         path: &str,
@@ -294,7 +297,7 @@ impl Tree {
         self.quota_deleted(out.path(&range), slot, -change.data);
     }
 
-    fn set_data(
+    pub(super) fn set_data(
         &mut self,
         source: Source<'_>,
         txn: &v1::ArchivedSetData<'_>,
@@ -431,7 +434,7 @@ impl Tree {
         self.ephemeral_count -= 1;
     }
 
-    fn existing<'a>(&self, path: &'a str) -> Result<(Hashed<'a>, Slot), ApplyError> {
+    pub(super) fn existing<'a>(&self, path: &'a str) -> Result<(Hashed<'a>, Slot), ApplyError> {
         let at = Hashed::new(path).ok_or_else(|| ApplyError::BadPath(path.into()))?;
         let slot = self.find_hashed(at.hash, path).ok_or_else(|| ApplyError::NoNode(path.into()))?;
         Ok((at, slot))
@@ -439,7 +442,7 @@ impl Tree {
 
     /// Runs `change`, which concerns the children of `parent` (its path's hash is `hash`), and updates the digest and
     /// the table of reapable nodes.
-    fn change_children(&mut self, hash: PathHash, parent: Slot, change: impl FnOnce(&mut Tree)) {
+    pub(super) fn change_children(&mut self, hash: PathHash, parent: Slot, change: impl FnOnce(&mut Tree)) {
         self.save_image(parent, Changing::Metadata);
         let above = &self.slab[parent];
         let reapable = above.is_reapable();
@@ -613,6 +616,8 @@ pub enum ApplyError {
     Restore(#[from] super::RestoreError),
     #[error("the restored tree has digest {found:016x}, expected {stated:016x}")]
     RestoredDigest { stated: u64, found: u64 },
+    #[error("a restore cannot be applied to a partial tree")]
+    PartialTree,
     #[error("invalid session password length: {0} bytes")]
     Password(usize),
     #[error("this copy has digest {digest:016x}, and the other one {other:016x}")]

@@ -86,6 +86,10 @@ impl HashedFields {
         HashedFields { stat: NodeState { name: "", data: None, ..*node }, checksum_and_len, acl_hash }
     }
 
+    pub(super) fn owner(&self) -> i64 {
+        self.stat.owner
+    }
+
     /// As [`of_node`].
     #[inline]
     pub(super) fn digest(&self, path: PathHash) -> u64 {

@@ -12,6 +12,7 @@ use super::value::{SHARED_MIN, Value};
 use super::{FORMAT_LEVEL, SessionEntry, Tree, assembly, digest};
 use crate::acl::Acl;
 use crate::ids::{SessionId, StateHead, Zxid};
+use hashbrown::HashSet;
 use ringkeeper_base::workers::{Serial, Workers, spare_addresses};
 use std::ops::Range;
 use thiserror::Error;
@@ -53,6 +54,8 @@ pub struct Loader {
     ids: Vec<u32>,
     parent_ids: Vec<u32>,
     root_seen: bool,
+    /// See [`Loader::selecting`].
+    selected: Option<HashSet<Slot>>,
     /// See [`Loader::for_two_copies`].
     shares_data: bool,
     /// Nodes of the scanned piece that have a slot, and no record yet.
@@ -112,10 +115,22 @@ impl Loader {
             ids: vec![ROOT],
             parent_ids: vec![NONE],
             root_seen: false,
+            selected: None,
             shares_data: false,
             scanned: Vec::new(),
             prefaulted: Vec::new(),
         }
+    }
+
+    /// Returns a loader that checks all records, but keeps only the znodes with these IDs. Those must include
+    /// all ancestors. The caller must verify the counts and the digest.
+    pub(super) fn selecting(ids: HashSet<Slot>) -> Loader {
+        Loader { selected: Some(ids), ..Loader::new() }
+    }
+
+    /// Returns roughly the memory that finishing adds: the index, less the tables that it replaces.
+    pub fn bytes_to_finish(&self) -> u64 {
+        8 * self.ids.len() as u64
     }
 
     /// Makes long values shared at once. If another thread did that later, it would copy them without reusing their memory.
@@ -140,8 +155,8 @@ impl Loader {
         while piece.len() - at >= snapshot::LEN_SIZE {
             let (start, end) = (at + snapshot::LEN_SIZE, at + self.whole_len(&piece[at..])?);
             let Some(record) = piece.get(start..end) else { break };
-            let is_amid_records = self.records > 0 && self.stated_crc.is_none();
-            match snapshot::outline(record).filter(|(node, _)| is_amid_records && node.id != ROOT) {
+            let may_defer = self.records > 0 && self.stated_crc.is_none() && self.selected.is_none();
+            match snapshot::outline(record).filter(|(node, _)| may_defer && node.id != ROOT) {
                 Some((node, state)) => {
                     let acl = self.note_node(&node, &state)?;
                     let own_data = Some(node.data_len).filter(|len| !self.shares_data || *len < SHARED_MIN);
@@ -225,6 +240,9 @@ impl Loader {
             return Err(self.wrong("data after the end record"));
         }
         check("checksum", stated_crc.into(), crc.into())?;
+        if self.selected.is_some() {
+            return self.assemble(head.zxid);
+        }
         let tree = self.assemble(head.zxid)?;
         check("number of znodes", head.nodes, tree.node_count() as u64)?;
         check("number of sessions", head.sessions, tree.sessions.len() as u64)?;
@@ -278,6 +296,9 @@ impl Loader {
                 }
                 self.take_list(acl.into_iter());
             }
+            Record::Node(outline, state) if self.selected.as_ref().is_some_and(|ids| !ids.contains(&outline.id)) => {
+                self.check_node(&outline, &state)?;
+            }
             Record::Node(outline, state) => self.take_node(&outline, &state)?,
             Record::Session { id, entry } => self.take_session(id, entry)?,
             Record::Restored { zxid } if self.records == 1 && zxid != Zxid::ZERO => {
@@ -330,9 +351,9 @@ impl Loader {
         Ok(())
     }
 
-    /// Enters a node in all tables but the slab. Returns the slot of its ACL.
+    /// Returns the kind of a valid node, and the slot of its ACL.
     #[inline(always)]
-    fn note_node(&mut self, node: &NodeOutline, state: &NodeState<'_>) -> Result<u32, LoadError> {
+    fn check_node(&self, node: &NodeOutline, state: &NodeState<'_>) -> Result<(Kind, u32), LoadError> {
         let kind = Kind::from_owner(state.owner).ok_or_else(|| self.wrong("unknown owner marker"))?;
         let is_root = node.id == ROOT;
         if is_root != (node.parent == NONE) || is_root != (node.name_len == 0) || node.id == NONE {
@@ -342,8 +363,15 @@ impl Loader {
             return Err(self.wrong("invalid znode"));
         }
         let acl = *self.lists.get(state.acl as usize).ok_or_else(|| self.wrong("reference to an unknown ACL"))?;
+        Ok((kind, acl))
+    }
+
+    /// Enters a node in all tables but the slab. Returns the slot of its ACL.
+    #[inline(always)]
+    fn note_node(&mut self, node: &NodeOutline, state: &NodeState<'_>) -> Result<u32, LoadError> {
+        let (kind, acl) = self.check_node(node, state)?;
         self.tree.acls.add_user(acl);
-        if is_root {
+        if node.id == ROOT {
             self.root_seen = true;
             return Ok(acl);
         }

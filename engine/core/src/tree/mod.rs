@@ -17,7 +17,8 @@
 //! | `usage` | znodes and bytes below each top-level znode |
 //! | `zookeeper_digest` | the number by which ZooKeeper's servers compare their trees |
 //! | `snapshot`, `loader`, `assembly` | the state of one zxid as bytes, and back; a tree built from nodes of another source |
-//! | `verifier` | the check of a new snapshot against its digest |
+//! | `verifier`, `structure` | checks of a snapshot that build no tree: its digest; all else that the loader checks |
+//! | `partial` | one subtree of a snapshot and a log |
 //! | `sequences` | parents that approach the last sequence number |
 
 mod acl_table;
@@ -31,6 +32,7 @@ mod index;
 mod listing;
 mod loader;
 mod node;
+mod partial;
 pub mod path;
 mod prefetch;
 mod quota;
@@ -40,6 +42,7 @@ mod restore;
 mod sequences;
 mod slab;
 mod snapshot;
+mod structure;
 mod twin;
 mod undo;
 mod usage;
@@ -60,11 +63,13 @@ pub use listing::{ChildCursor, EphemeralCursor, ListedChild, ListedEphemeral, Li
 pub use loader::{Builder, LoadError, Loader, NodeState};
 pub use node::Kind;
 pub(crate) use node::visible_cversion;
+pub use partial::{Feed, load_partial};
 pub(crate) use prefetch::{GROUP, NodeLocation};
 pub use quota::{NamespaceQuota, QuotaUse};
 pub(crate) use quota::{counted_root, namespace, quota_headroom};
 pub(crate) use removal::Bookmark;
 pub use restore::RestoreError;
+pub use structure::check_structure;
 pub use twin::Journal;
 pub use undo::UndoIndex;
 pub(crate) use usage::AccountId;
@@ -277,6 +282,11 @@ impl Tree {
     /// Returns the bytes that the znodes take, without their ACLs.
     pub fn memory(&self) -> u64 {
         self.memory
+    }
+
+    /// Returns an estimate of the bytes that the ACLs take.
+    pub fn acl_memory(&self) -> u64 {
+        self.acls.memory() as u64
     }
 
     /// Returns by how much [`Tree::memory`] is below its highest value. Unless whole pages have become free, the process
@@ -575,6 +585,7 @@ impl core::fmt::Debug for SessionEntry {
 #[cfg(test)]
 mod tests {
     mod model;
+    mod partial;
     mod rules;
     mod snapshots;
 }

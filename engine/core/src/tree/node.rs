@@ -87,7 +87,7 @@ const VACANT: u8 = 128;
 /// Bytes of the groups, for each combination of their flags.
 const GROUPS_LEN: [u8; 16] = [0, 20, 20, 40, 8, 28, 28, 48, 12, 32, 32, 52, 20, 40, 40, 60];
 /// Longest tail that is stored in the record itself.
-const INLINE: usize = 30;
+pub(super) const INLINE: usize = 30;
 /// A node's share of the path index.
 const INDEX_BYTES: usize = 16;
 
@@ -240,7 +240,7 @@ fn groups_len(flags: u8) -> usize {
 }
 
 #[inline(always)]
-fn memory_with_tail(len: usize) -> usize {
+pub(super) fn memory_with_tail(len: usize) -> usize {
     size_of::<NodeRecord>() + INDEX_BYTES + if len > INLINE { (len + 8).next_multiple_of(16) } else { 0 }
 }
 

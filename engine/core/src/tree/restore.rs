@@ -15,8 +15,9 @@ use super::node::{NodeRecord, ROOT, Slot};
 use super::path::{Hashed, PathHash, ROOT_HASH, child_hash};
 use super::{Admissions, CONFIG_PATH, SessionEntry, Tree, digest};
 use crate::acl::AclRef;
+use crate::frame::Frame;
 use crate::ids::{SessionId, Tag, Zxid};
-use crate::txn::v1;
+use crate::txn::{self, TxnType, v1};
 use crate::watch::EventType;
 use thiserror::Error;
 
@@ -52,6 +53,15 @@ impl Tree {
         (tree.restored_at, tree.last_zxid) = (zxid, zxid);
         tree.snapshots_begun = self.snapshots_begun;
         Ok(tree)
+    }
+
+    /// Returns roughly how much memory a transaction may take: its length, or for a restore, that of its snapshot.
+    pub fn bytes_to_apply(&self, frame: &Frame<'_>) -> u64 {
+        let restore = (frame.txn_type() == TxnType::Restore as i32).then(|| txn::read_restore(frame.body()));
+        match restore.and_then(|txn| self.get(&txn.ok()?.path)) {
+            Some(staged) => self.children(staged.slot).map(|piece| self.slab[piece].data_len() as u64).sum(),
+            None => frame.as_bytes().len() as u64,
+        }
     }
 
     /// Loads the snapshot stored in the children of a node, in the order of their names.

@@ -8,7 +8,7 @@
 //! A tree that is replaced as a whole stays until its snapshot has been taken.
 
 use super::acl_table::{AclTable, OPEN};
-use super::node::{NodeRecord, Slot};
+use super::node::{INLINE, NodeRecord, Slot, memory_with_tail};
 use super::{Admissions, NodeState, SessionEntry, Tree, path};
 use crate::acl::Acl;
 use crate::ids::{ServerId, SessionId, SnapshotVersion, StateHead, Tag, Zxid};
@@ -101,17 +101,22 @@ impl Walk {
 }
 
 impl Tree {
-    /// Begins a snapshot of the tree as it is now. Take it with [`Tree::snapshot_slice`].
-    pub fn snapshot_begin(&mut self) -> StateHead {
-        assert!(self.snapshot_running().is_none(), "one snapshot at a time");
-        self.snapshots_begun += 1;
-        let head = StateHead {
+    /// Returns the head that a snapshot of this state has.
+    pub fn head(&self) -> StateHead {
+        StateHead {
             zxid: self.last_zxid,
             digest: self.digest,
             nodes: self.node_count() as u64,
             sessions: self.sessions.len() as u64,
             version: FILE_VERSIONS[self.admissions.level as usize],
-        };
+        }
+    }
+
+    /// Begins a snapshot of the tree as it is now. Take it with [`Tree::snapshot_slice`].
+    pub fn snapshot_begin(&mut self) -> StateHead {
+        assert!(self.snapshot_running().is_none(), "one snapshot at a time");
+        self.snapshots_begun += 1;
+        let head = self.head();
         let (mut pending, mut records) = (Vec::new(), 1);
         let (is_restored, is_finalized) = (self.restored_at != Zxid::ZERO, self.admissions.level > 0);
         let format = match (is_finalized, is_restored) {
@@ -143,6 +148,14 @@ impl Tree {
     pub fn approximate_snapshot_size(&self) -> u64 {
         // A session's record is shorter than a node's.
         self.size + ((LEN_SIZE + 1 + NODE_FIXED_BYTES) * (self.node_count() + self.sessions.len())) as u64
+    }
+
+    /// Returns a lower bound of the memory for a snapshot with this many znodes and uncompressed bytes.
+    pub fn least_memory(nodes: u64, snapshot_bytes: u64) -> u64 {
+        let (fixed, smallest) = ((LEN_SIZE + 1 + NODE_FIXED_BYTES) as u64, memory_with_tail(0) as u64);
+        // A corrupt header may state any number.
+        let nodes = nodes.min(snapshot_bytes / fixed);
+        nodes * smallest + snapshot_bytes.saturating_sub(nodes * (fixed + INLINE as u64))
     }
 
     /// Returns the head of the running snapshot, if there is one.

@@ -19,7 +19,8 @@ use std::collections::BTreeMap;
 
 /// Verifies one snapshot, which is fed in chunks of any size.
 #[derive(Default)]
-pub struct Verifier {
+pub struct Verifier<V = ()> {
+    visitor: V,
     stated: StateHead,
     found: StateHead,
     records: u64,
@@ -33,6 +34,21 @@ pub struct Verifier {
     needs_second_pass: bool,
     /// Znodes whose path is not known yet, with their IDs and names, by the ID of the parent.
     orphans: BTreeMap<Slot, Vec<(Slot, Box<str>, HashedFields)>>,
+}
+
+/// Gets each znode of a snapshot, parents first.
+pub trait Visitor: Clone + Default {
+    fn visit(&mut self, _node: &VisitedNode<'_>) {}
+}
+
+impl Visitor for () {}
+
+pub struct VisitedNode<'a> {
+    pub id: Slot,
+    pub parent: Slot,
+    pub name: &'a str,
+    pub path: PathHash,
+    pub owner: i64,
 }
 
 /// Hashes of paths by ID, in little more than eight bytes each.
@@ -92,13 +108,23 @@ impl Verifier {
     /// # Errors
     /// That of `read`. The inner result is the verdict on a snapshot that was read to its end.
     pub fn run<E>(read: impl Fn(&mut Verifier) -> Result<(), E>) -> Result<Result<(), LoadError>, E> {
-        let mut verifier = Verifier::default();
+        Ok(Verifier::visit((), read)?.map(drop))
+    }
+}
+
+impl<V: Visitor> Verifier<V> {
+    /// As [`Verifier::run`]. Returns the visitor once it has seen every znode, and the snapshot's head.
+    pub(super) fn visit<E>(
+        visitor: V,
+        mut read: impl FnMut(&mut Self) -> Result<(), E>,
+    ) -> Result<Result<(V, StateHead), LoadError>, E> {
+        let mut verifier = Verifier { visitor: visitor.clone(), ..Verifier::default() };
         let mut outcome = read(&mut verifier);
         if verifier.needs_second_pass {
-            verifier = Verifier { is_second_pass: true, ..Verifier::default() };
+            verifier = Verifier { visitor, is_second_pass: true, ..Verifier::default() };
             outcome = read(&mut verifier);
         }
-        outcome.map(|()| verifier.finish())
+        outcome.map(|()| verifier.finish().map(|()| (verifier.visitor, verifier.stated)))
     }
 
     pub fn feed(&mut self, chunk: &[u8]) -> Result<(), LoadError> {
@@ -116,7 +142,7 @@ impl Verifier {
         Ok(())
     }
 
-    fn finish(self) -> Result<(), LoadError> {
+    fn finish(&self) -> Result<(), LoadError> {
         if !self.has_ended || !self.partial.is_empty() {
             return Err(LoadError::Short { records: self.records });
         }
@@ -167,7 +193,7 @@ impl Verifier {
         if most_children != 0 {
             self.paths.insert(outline.id, path, most_children == 1);
         }
-        self.count_node(path, &fields);
+        self.count_node((outline.id, outline.parent), state.name, path, &fields);
         if !self.orphans.is_empty() {
             self.count_descendants(outline.id, path);
         }
@@ -175,7 +201,8 @@ impl Verifier {
     }
 
     #[inline]
-    fn count_node(&mut self, path: PathHash, fields: &HashedFields) {
+    fn count_node(&mut self, (id, parent): (Slot, Slot), name: &str, path: PathHash, fields: &HashedFields) {
+        self.visitor.visit(&VisitedNode { id, parent, name, path, owner: fields.owner() });
         self.found.nodes += 1;
         self.found.digest = self.found.digest.wrapping_add(fields.digest(path));
     }
@@ -187,7 +214,7 @@ impl Verifier {
             for (id, name, fields) in self.orphans.remove(&parent).unwrap_or_default() {
                 let path = child_hash(above, name.as_bytes());
                 self.paths.insert(id, path, false);
-                self.count_node(path, &fields);
+                self.count_node((id, parent), &name, path, &fields);
                 parents.push((id, path));
             }
         }

@@ -14,6 +14,8 @@ pub mod heartbeat;
 mod identity;
 mod inventory;
 mod local;
+#[cfg(test)]
+mod memory_tests;
 mod point_in_time;
 mod reached_marker;
 mod restore;
@@ -29,7 +31,7 @@ pub use frames_file::{FramesHeader, file_name, read_frames, read_head};
 pub use inventory::Chain;
 pub use local::{LocalSource, LogExport, export_log_after};
 pub use point_in_time::zookeeper_zxid;
-pub use restore::{BackupTooShort, Restored, Target, count_after, read_transactions, rebuild};
+pub use restore::{BackupTooShort, Restored, Target, count_after, read_transactions, rebuild, rebuild_subtree};
 pub use run::{BackupResult, StaleBackup, take};
 pub use server_history::rebuild_from_server;
 pub use snapshot_request::is_snapshot_requested;

@@ -18,8 +18,8 @@ pub(super) struct TxnBeforeTime {
     pub(super) contradicting: u64,
 }
 
-/// Finds the last transaction at or before a time, as `split_at_time` selects it; `None` if the time precedes the
-/// history. Keeps every transaction's time in memory. Corrupt and unreadable files are excluded from `contents`.
+/// Finds the last transaction at or before a time, as [`TimeSplit`] selects it; `None` if the time precedes the
+/// history. Corrupt and unreadable files are excluded from `contents`.
 pub(super) fn find_txn_at_time(
     from: &BackupDir,
     contents: &mut Contents,
@@ -27,24 +27,25 @@ pub(super) fn find_txn_at_time(
     progress: &mut dyn FnMut(),
 ) -> anyhow::Result<Option<TxnBeforeTime>> {
     // A snapshot has a time, too. It counts if the backup lacks the snapshot's last transaction.
-    let mut states: Vec<(Zxid, WallMs)> =
-        contents.inventory.snapshots.iter().map(|zxid| (*zxid, contents.snapshot_wall(*zxid))).collect();
+    let snapshots = contents.inventory.snapshots.iter().map(|zxid| (*zxid, contents.snapshot_wall(*zxid)));
+    let (mut snapshots, mut split) = (Vec::from_iter(snapshots).into_iter().peekable(), TimeSplit::new(wanted));
     for span in contents.ranges().into_iter().flat_map(|range| range.spans) {
         let result = frames_file::read(&from.path.join(span.name()), |frame| {
             progress();
-            states.push((frame.zxid(), frame.wall()));
+            while let Some((zxid, wall)) = snapshots.next_if(|(zxid, _)| *zxid <= frame.zxid()) {
+                split.add(zxid, if zxid == frame.zxid() { wall.min(frame.wall()) } else { wall });
+            }
+            split.add(frame.zxid(), frame.wall());
             Ok(true)
         });
         if let Err(error) = result {
             // Excluding a file changes the ranges, so the search starts again.
-            drop(states);
             contents.exclude(DataFile::Frames(span), error)?;
             return find_txn_at_time(from, contents, wanted, progress);
         }
     }
-    states.sort_unstable();
-    states.dedup_by_key(|(zxid, _)| *zxid);
-    Ok(split_at_time(&states, wanted))
+    snapshots.for_each(|(zxid, wall)| split.add(zxid, wall));
+    Ok(split.best())
 }
 
 /// Returns the last transaction of the wanted state in ZooKeeper's files; `None` for the newest.
@@ -76,23 +77,44 @@ pub fn zookeeper_zxid(dirs: &ZooKeeperDirs, target: Target) -> anyhow::Result<Op
 
 /// Finds the transaction that divides the history at a time with the fewest contradicting times. So a leader whose
 /// clock was wrong for a while is outvoted by the other transactions.
-pub(super) fn split_at_time(states: &[(Zxid, WallMs)], wanted: WallMs) -> Option<TxnBeforeTime> {
-    // The split starts before the whole history, where every time up to `wanted` is on the wrong side of it.
-    let mut contradicting = states.iter().filter(|(_, wall)| *wall <= wanted).count() as u64;
-    let mut fewest = contradicting;
-    let mut best = None;
-    for (zxid, wall) in states {
-        if *wall <= wanted {
-            contradicting -= 1;
-        } else {
-            contradicting += 1;
-        }
-        if contradicting <= fewest {
-            fewest = contradicting;
-            best = Some(*zxid);
-        }
+pub(super) struct TimeSplit {
+    wanted: WallMs,
+    /// Numbers of the times that are up to `wanted`, and after it.
+    counts: (u64, u64),
+    /// The best transaction so far, and the counts through it. At first the split is before the whole history.
+    best: (Option<Zxid>, (u64, u64)),
+    pub(super) last: Option<Zxid>,
+}
+
+impl TimeSplit {
+    pub(super) fn new(wanted: WallMs) -> TimeSplit {
+        TimeSplit { wanted, counts: (0, 0), best: (None, (0, 0)), last: None }
     }
-    best.map(|zxid| TxnBeforeTime { zxid, contradicting: fewest })
+
+    /// Adds the next transaction. Files may overlap, so one that is not newer than the last is ignored.
+    pub(super) fn add(&mut self, zxid: Zxid, wall: WallMs) {
+        if Some(zxid) <= self.last {
+            return;
+        }
+        let ((earlier, later), (_, (best_earlier, best_later))) = (&mut self.counts, self.best);
+        *(if wall <= self.wanted { &mut *earlier } else { &mut *later }) += 1;
+        if *earlier - best_earlier >= *later - best_later {
+            self.best = (Some(zxid), self.counts);
+        }
+        self.last = Some(zxid);
+    }
+
+    pub(super) fn best(&self) -> Option<TxnBeforeTime> {
+        let (zxid, (earlier, later)) = self.best;
+        Some(TxnBeforeTime { zxid: zxid?, contradicting: later + self.counts.0 - earlier })
+    }
+}
+
+/// Applies a [`TimeSplit`] to transactions that are sorted.
+fn split_at_time(states: &[(Zxid, WallMs)], wanted: WallMs) -> Option<TxnBeforeTime> {
+    let mut split = TimeSplit::new(wanted);
+    states.iter().for_each(|(zxid, wall)| split.add(*zxid, *wall));
+    split.best()
 }
 
 #[cfg(test)]

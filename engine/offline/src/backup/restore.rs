@@ -5,11 +5,12 @@ use super::inventory::DataFile;
 use super::point_in_time::{TxnBeforeTime, find_txn_at_time};
 use super::{BackupDir, Chain, Checkpoint, Contents};
 use crate::describe;
-use crate::source::read_snapshot;
+use crate::memory::NotEnoughMemory;
+use crate::source::TreeReader;
 use anyhow::Context as _;
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::{WallMs, Zxid};
-use ringkeeper_core::tree::{Applied, Tree};
+use ringkeeper_core::tree::Tree;
 use ringkeeper_txnlog::snapshot::snapshot_name;
 
 /// State to restore.
@@ -54,13 +55,23 @@ pub struct Restored {
 /// The backup does not have that state, or is corrupt, or the file system fails. `BackupTooShort` if the target is a
 /// time after the backup's last transaction.
 pub fn rebuild(from: &BackupDir, target: Target, progress: &mut dyn FnMut()) -> anyhow::Result<Restored> {
+    rebuild_subtree(from, target, None, progress)
+}
+
+/// As [`rebuild`]. With a subtree, the result may be its partial tree.
+pub fn rebuild_subtree(
+    from: &BackupDir,
+    target: Target,
+    subtree: Option<&str>,
+    progress: &mut dyn FnMut(),
+) -> anyhow::Result<Restored> {
     let all = from.contents()?;
     let intact = all.clone().without_known_corruption();
     let has_corrupt_files = intact.inventory != all.inventory;
-    match rebuild_from(from, intact, target, progress) {
+    match rebuild_from(from, intact, target, subtree, progress) {
         // The first part of a corrupt file may be enough. If not, the first error is kept, which names the corrupt
         // files.
-        Err(error) if has_corrupt_files => rebuild_from(from, all, target, progress).map_err(|_| error),
+        Err(error) if has_corrupt_files => rebuild_from(from, all, target, subtree, progress).map_err(|_| error),
         rebuilt => rebuilt,
     }
 }
@@ -69,6 +80,7 @@ fn rebuild_from(
     from: &BackupDir,
     mut contents: Contents,
     target: Target,
+    subtree: Option<&str>,
     progress: &mut dyn FnMut(),
 ) -> anyhow::Result<Restored> {
     let txn_at_time = match target {
@@ -98,11 +110,14 @@ fn rebuild_from(
     );
     // If a snapshot is corrupt, an older one with the same transactions after it leads to the same state.
     let same_end = candidates.filter(|older| older.last() == last);
-    let mut restored = replay(from, &chain, wanted, reported.as_slice(), progress);
+    let mut replay_chain = |chain: &Chain| {
+        TreeReader::run(subtree, |reader| replay(from, chain, wanted, reported.as_slice(), reader, progress))
+    };
+    let mut restored = replay_chain(&chain);
     for older in same_end {
-        let Err(error) = &restored else { break };
+        let Some(error) = restored.as_ref().err().filter(|error| !error.is::<NotEnoughMemory>()) else { break };
         damaged.push(format!("{error:#}"));
-        restored = replay(from, &older, wanted, reported.as_slice(), progress);
+        restored = replay_chain(&older);
     }
     let restored = restored?;
     if let Target::Time(time) = target
@@ -196,8 +211,11 @@ pub(super) fn replay(
     chain: &Chain,
     wanted: Option<Zxid>,
     expected: &[Checkpoint],
+    reader: &mut TreeReader<'_>,
     progress: &mut dyn FnMut(),
 ) -> anyhow::Result<Restored> {
+    // A partial tree does not have the server's digest.
+    let expected = if reader.subtree.is_some() { &[] } else { expected };
     let compare = |tree: &Tree| -> anyhow::Result<()> {
         let zxid = tree.last_zxid();
         let differing = expected.iter().find(|expected| expected.zxid == zxid && expected.digest != tree.digest());
@@ -206,7 +224,7 @@ pub(super) fn replay(
     };
     let (tree, wall) = match chain.base {
         Some(base) => {
-            let tree = read_snapshot(&from.path.join(snapshot_name(base)), progress)?;
+            let tree = reader.load(&from.path.join(snapshot_name(base)), progress)?;
             (tree, Some(from.file_info(DataFile::Snapshot(base))?.wall))
         }
         None => (Tree::new(), None),
@@ -214,7 +232,6 @@ pub(super) fn replay(
     compare(&tree)?;
     let mut restored =
         Restored { damaged: Vec::new(), contradicting: 0, reached: chain.last(), tree, wall, transactions: 0 };
-    let mut applied = Applied::default();
     let mut done = wanted == Some(chain.first());
     for span in &chain.spans {
         if done {
@@ -228,7 +245,7 @@ pub(super) fn replay(
             if wanted.is_none_or(|wanted| frame.zxid() <= wanted) {
                 let (last, prev) = (restored.tree.last_zxid(), frame.prev_zxid());
                 anyhow::ensure!(prev == last, "transaction {} follows {prev}, not {last}", frame.zxid());
-                restored.tree.apply(frame, &mut applied).with_context(|| format!("transaction {}", frame.zxid()))?;
+                reader.apply(&mut restored.tree, frame)?;
                 compare(&restored.tree)?;
                 restored.wall = Some(frame.wall());
                 restored.transactions += 1;

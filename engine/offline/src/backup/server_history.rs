@@ -1,22 +1,34 @@
 //! Rebuilds an earlier state from a server's own snapshots and log, without a backup. The server may be running.
 
 use super::local::{LogRead, read_log, with_log};
-use super::point_in_time::split_at_time;
+use super::point_in_time::TimeSplit;
 use super::{Reach, Restored, Target};
 use crate::Directories;
 use crate::describe::utc_time;
-use crate::source::{Uncommitted, read_snapshot};
+use crate::memory::NotEnoughMemory;
+use crate::source::{TreeReader, Uncommitted};
 use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
-use ringkeeper_core::tree::{Applied, Tree};
+use ringkeeper_core::tree::Tree;
 use ringkeeper_txnlog::disk::ViewDisk;
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::snapshot::{SnapshotReader, snapshot_name};
 
-/// Returns the state, and the end of the log if that was wanted but is not known to be committed.
+/// Returns the state, and the end of the log if that was wanted but is not known to be committed. The state may be
+/// the partial tree of `subtree`.
 pub fn rebuild_from_server(
     from: &Directories,
     target: Target,
+    subtree: &str,
+    progress: &mut dyn FnMut(),
+) -> anyhow::Result<(Restored, Option<Uncommitted>)> {
+    TreeReader::run(Some(subtree), |reader| rebuild(from, target, reader, progress))
+}
+
+fn rebuild(
+    from: &Directories,
+    target: Target,
+    reader: &mut TreeReader<'_>,
     progress: &mut dyn FnMut(),
 ) -> anyhow::Result<(Restored, Option<Uncommitted>)> {
     from.must_exist()?;
@@ -33,16 +45,18 @@ pub fn rebuild_from_server(
         Target::Newest => (None, 0),
         Target::Zxid(zxid) => (Some(zxid), 0),
         Target::Time(time) => {
-            let mut states = Vec::from_iter(snapshot_wall(from, oldest).map(|wall| (oldest, wall)));
+            let (mut split, mut first) = (TimeSplit::new(time), snapshot_wall(from, oldest).map(|wall| (oldest, wall)));
+            first.inspect(|(zxid, wall)| split.add(*zxid, *wall));
             let read = read_log(from, oldest, &mut |frame| {
                 progress();
-                states.push((frame.zxid(), frame.wall()));
+                first.get_or_insert((frame.zxid(), frame.wall()));
+                split.add(frame.zxid(), frame.wall());
                 true
             });
             anyhow::ensure!(read.reach? == Reach::Continues || bases.len() == 1, PURGED);
-            let first = states.first().map_or((oldest, None), |(zxid, wall)| (*zxid, Some(*wall)));
-            let found = split_at_time(&states, time).ok_or_else(|| too_old(first))?;
-            let is_last = states.last().is_some_and(|(last, _)| *last == found.zxid);
+            let first = first.map_or((oldest, None), |(zxid, wall)| (zxid, Some(wall)));
+            let found = split.best().ok_or_else(|| too_old(first))?;
+            let is_last = split.last == Some(found.zxid);
             (Some(found.zxid).filter(|_| !is_last || read.omitted.is_none()), found.contradicting)
         }
     };
@@ -52,7 +66,7 @@ pub fn rebuild_from_server(
         match if *base == Zxid::ZERO {
             Ok(Tree::new())
         } else {
-            read_snapshot(&from.data.join(snapshot_name(*base)), progress)
+            reader.load(&from.data.join(snapshot_name(*base)), progress)
         } {
             Ok(tree) => {
                 let (wall, reached) = (snapshot_wall(from, *base), bases[bases.len() - 1]);
@@ -60,9 +74,11 @@ pub fn rebuild_from_server(
                     from,
                     Restored { damaged, contradicting, reached, tree, wall, transactions: 0 },
                     wanted,
+                    reader,
                     progress,
                 );
             }
+            Err(error) if error.is::<NotEnoughMemory>() => return Err(error),
             Err(error) => damaged.push(format!("{error:#}")),
         }
     }
@@ -94,16 +110,17 @@ fn replay(
     from: &Directories,
     mut state: Restored,
     wanted: Option<Zxid>,
+    reader: &mut TreeReader<'_>,
     progress: &mut dyn FnMut(),
 ) -> anyhow::Result<(Restored, Option<Uncommitted>)> {
-    let (base, mut applied, mut result) = (state.tree.last_zxid(), Applied::default(), Ok(()));
+    let (base, mut result) = (state.tree.last_zxid(), Ok(()));
     if wanted == Some(base) {
         return Ok((state, None));
     }
     let LogRead { reach, omitted, .. } = read_log(from, base, &mut |frame| {
         progress();
         if wanted.is_none_or(|wanted| frame.zxid() <= wanted) {
-            result = state.tree.apply(frame, &mut applied).with_context(|| format!("transaction {}", frame.zxid()));
+            result = reader.apply(&mut state.tree, frame);
             (state.wall, state.transactions) = (Some(frame.wall()), state.transactions + 1);
         }
         result.is_ok() && wanted.is_none_or(|wanted| frame.zxid() < wanted)

@@ -4,6 +4,8 @@ use super::identity::IDENTITY_FILE;
 use super::inventory::{DataFile, Inventory};
 use super::restore::replay;
 use super::{BackupDir, Chain, Checkpoint};
+use crate::memory::NotEnoughMemory;
+use crate::source::TreeReader;
 use anyhow::Context as _;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::tree::Tree;
@@ -36,7 +38,7 @@ pub fn verify(dir: &BackupDir, progress: &mut dyn FnMut()) -> anyhow::Result<Ver
         let verified = check_files(dir, &inventory, progress).and_then(|()| {
             let replayed = replay_all(dir, &inventory, progress);
             // Every file is intact, so a failed replay marks the whole backup, and a successful one clears the mark.
-            if !replayed.as_ref().is_err_and(is_io_error) {
+            if !replayed.as_ref().is_err_and(|error| is_io_error(error) || error.is::<NotEnoughMemory>()) {
                 dir.set_corrupt_marker(IDENTITY_FILE, replayed.is_err());
             }
             replayed
@@ -92,7 +94,8 @@ fn replay_all(dir: &BackupDir, inventory: &Inventory, progress: &mut dyn FnMut()
         };
         let expected: Vec<Checkpoint> =
             next_snapshot.map(snapshot_checkpoint).transpose()?.into_iter().chain(reported).collect();
-        newest_tree = Some(replay(dir, &inventory.chain(base), next_snapshot, &expected, progress)?.tree);
+        let reader = &mut TreeReader::new(None);
+        newest_tree = Some(replay(dir, &inventory.chain(base), next_snapshot, &expected, reader, progress)?.tree);
     }
     let ranges = inventory.ranges();
     let is_replayed = |zxid: &Zxid| ranges.last().is_some_and(|range| (range.first()..=range.last()).contains(zxid));

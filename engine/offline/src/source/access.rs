@@ -3,6 +3,7 @@
 use super::stored::{Stored, read};
 use crate::directories::Directories;
 use crate::files::{names, sync};
+use crate::memory::NotEnoughMemory;
 use crate::unfinished;
 use anyhow::Context as _;
 use ringkeeper_txnlog::disk::{Disk, FsDisk, LOCK, ViewDisk};
@@ -34,12 +35,12 @@ impl Directories {
     }
 
     /// Runs a function that only reads the directories. Files that a running server renames or removes meanwhile can
-    /// look like corruption, so while a server runs, any error of the function is retried, up to `MAX_READ_ATTEMPTS` in
-    /// all.
+    /// look like corruption, so while a server runs, any error but a lack of memory is retried, up to
+    /// `MAX_READ_ATTEMPTS` in all.
     pub fn read_with_retries<T>(&self, mut attempt: impl FnMut(Dirs) -> anyhow::Result<T>) -> anyhow::Result<T> {
         for _ in 1..MAX_READ_ATTEMPTS {
             match attempt(self.open_read_only()?) {
-                Err(_) if self.in_use() => std::thread::sleep(RETRY_DELAY),
+                Err(error) if self.in_use() && !error.is::<NotEnoughMemory>() => std::thread::sleep(RETRY_DELAY),
                 result => return result,
             }
         }
@@ -72,7 +73,7 @@ impl Directories {
 
     /// As [`read`]; the server may be running.
     pub fn read_committed(&self) -> anyhow::Result<Stored> {
-        self.read_with_retries(|dirs| Ok(read(dirs)?)).with_context(|| self.data.display().to_string())
+        self.read_with_retries(read).with_context(|| self.data.display().to_string())
     }
 
     /// Describes what the directories lack, although a state could be read from them.

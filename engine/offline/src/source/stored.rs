@@ -1,15 +1,17 @@
 //! Recovers the state in a server's directories, without changing them.
 
 use crate::directories::Directories;
+use crate::memory::{MemoryGuard, ensure_snapshot_fits};
 use anyhow::Context as _;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::tree::{Applied, Tree};
-use ringkeeper_node::recover;
+use ringkeeper_node::recover_within;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::disk::ViewDisk;
 use ringkeeper_txnlog::epochs::{self, Epochs};
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::recovery::{Dirs, Ignore, Loss, Recovery};
+use ringkeeper_txnlog::snapshot::SnapshotReader;
 use ringkeeper_zookeeper_files::Finding;
 use std::path::Path;
 
@@ -54,7 +56,7 @@ impl Uncommitted {
 
 /// Reads the newest snapshot and the log after it. Changes nothing. All transactions of a standalone server are
 /// committed; the last ones of a server in an ensemble may not be, and are left out of the tree.
-pub fn read(dirs: Dirs) -> Result<Stored, OpenError> {
+pub fn read(dirs: Dirs) -> anyhow::Result<Stored> {
     recover_state(Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default())?, UncommittedTail::Omit)
 }
 
@@ -66,7 +68,7 @@ pub fn read_damaged(from: &Directories) -> anyhow::Result<Stored> {
         .is_ok_and(|epochs| epochs.is_some_and(|epochs| epochs.has_lost_data()));
     let view = |dir: &Path| if has_lost_data { ViewDisk::before_repair(dir) } else { ViewDisk::new(dir) };
     let dirs = Dirs { log: view(&from.log), data: view(&from.data) };
-    Ok(recover_state(Recovery::open_for_salvage(dirs)?, UncommittedTail::Apply)?)
+    recover_state(Recovery::open_for_salvage(dirs)?, UncommittedTail::Apply)
 }
 
 /// Reads the state of a stopped server with its whole log. A server acknowledges a write before its log records the
@@ -78,10 +80,10 @@ pub fn read_whole_log(from: &Directories) -> anyhow::Result<Stored> {
     };
     ensure_stopped()?;
     let recovery = Recovery::open(from.open_read_only()?, LogConfig::default(), SnapshotConfig::default());
-    let stored = recovery.and_then(|recovery| recover_state(recovery, UncommittedTail::Apply));
+    let stored = recovery.map_err(Into::into).and_then(|recovery| recover_state(recovery, UncommittedTail::Apply));
     // A server may have started meanwhile: no lock is held, because the directories may be read-only or full.
     ensure_stopped()?;
-    Ok(stored?)
+    stored
 }
 
 /// Verifies that snapshots and log lead to a state without a gap, and returns its last transaction. Builds no tree.
@@ -100,9 +102,14 @@ enum UncommittedTail {
     Omit,
 }
 
-fn recover_state(mut recovery: Recovery, tail: UncommittedTail) -> Result<Stored, OpenError> {
+fn recover_state(mut recovery: Recovery, tail: UncommittedTail) -> anyhow::Result<Stored> {
+    if let Some(Ok(newest)) =
+        recovery.snapshots().last().map(|(name, _)| SnapshotReader::open(recovery.data_dir(), name))
+    {
+        ensure_snapshot_fits(&newest)?;
+    }
     let epochs = recovery.epochs();
-    let mut recovered = recover(&mut recovery)?;
+    let mut recovered = MemoryGuard::for_whole_tree().run(|admit| recover_within(&mut recovery, admit))?;
     let tail_end = recovered.tail.last().map(|batch| batch.last());
     let after = recovered.tree.last_zxid();
     let uncommitted = if epochs.shared { tail_end.map(|through| Uncommitted { after, through }) } else { None };

@@ -8,6 +8,7 @@ pub use export::{must_be_empty, unresumable_sessions, write};
 
 use crate::describe::utc_time;
 use crate::files::names;
+use crate::memory::ensure_available;
 use anyhow::Context as _;
 use detect::find_version_dir;
 use ringkeeper_core::ids::{Epoch, WallMs};
@@ -83,6 +84,10 @@ impl ZooKeeperDirs {
     /// Reads the state after the last transaction, or after `through`. Calls `progress` at irregular intervals.
     pub fn convert(&self, through: Option<i64>, progress: &mut dyn FnMut()) -> anyhow::Result<Converted> {
         let newest_before_load = self.newest_snapshot();
+        // ZooKeeper's snapshots state no size, but a tree is larger than its file.
+        if let (Some((_, length)), None) = (&newest_before_load, through) {
+            ensure_available(*length)?;
+        }
         let Loaded { tree, mut report } =
             load(self, through, progress).with_context(|| self.describe_with_ignored())?;
         let (tree, repairs) = into_tree(tree).map_err(Unsupported).with_context(|| self.describe())?;

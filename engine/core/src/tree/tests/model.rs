@@ -25,9 +25,9 @@ impl Dice {
 const SESSIONS: [i64; 4] = [1, 0x0100_0000_0000_0007, -3_i64 << 56, i64::MIN + 5];
 const TTL_LONG: i64 = 0xFF00_0000_0001_0000_u64 as i64;
 
-struct Story {
+pub struct Story {
     dice: Dice,
-    writer: Writer,
+    pub writer: Writer,
     reference: RefTree,
     /// Running snapshot: the dump and the digest of its state, and the bytes so far.
     taking: Option<(String, u64, Vec<u8>)>,
@@ -49,7 +49,7 @@ struct Seen {
 }
 
 impl Story {
-    fn new(seed: u64) -> Story {
+    pub fn new(seed: u64) -> Story {
         Story {
             dice: Dice(Rng(seed)),
             writer: Writer::new(),
@@ -60,7 +60,7 @@ impl Story {
         }
     }
 
-    fn some_path(&mut self) -> String {
+    pub fn some_path(&mut self) -> String {
         let paths: Vec<&String> = self.reference.nodes.keys().collect();
         (*self.dice.pick(&paths)).clone()
     }
@@ -136,7 +136,7 @@ impl Story {
     }
 
     /// Applies one transaction, and checks all its results.
-    fn frame(&mut self) {
+    pub fn frame(&mut self) {
         self.writer.wall += self.dice.roll(3) as i64;
         match self.dice.roll(12) {
             0 => self.session_frame(),

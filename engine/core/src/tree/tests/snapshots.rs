@@ -236,7 +236,7 @@ fn snapshot_round_trips_with_any_chunk_size() {
     }
 }
 
-fn some_tree() -> Writer {
+pub fn some_tree() -> Writer {
     let mut w = Writer::new();
     w.open_session(9).unwrap();
     w.open_session(-9).unwrap();
@@ -253,7 +253,7 @@ pub fn take(tree: &mut Tree, max_nodes: usize) -> Vec<u8> {
 }
 
 /// Returns the offsets of records, and of the end.
-fn borders(bytes: &[u8]) -> Vec<usize> {
+pub fn borders(bytes: &[u8]) -> Vec<usize> {
     let mut borders = vec![0];
     while let Some(len) = bytes.get(*borders.last().unwrap()..).and_then(|rest| rest.first_chunk()) {
         borders.push(borders.last().unwrap() + 4 + u32::from_le_bytes(*len) as usize);
@@ -282,7 +282,7 @@ fn every_flipped_bit_is_detected() {
 }
 
 /// Returns a snapshot of these records, with an end that fits.
-fn sealed(records: &[&[u8]]) -> Vec<u8> {
+pub fn sealed(records: &[&[u8]]) -> Vec<u8> {
     let mut bytes = records.concat();
     let crc = crc32c::crc32c(&bytes);
     snapshot::write_end(&mut bytes, records.len() as u64, crc);

@@ -6,8 +6,9 @@ use crate::backup::identity::IDENTITY_FILE;
 use crate::backup::restore::replay;
 use crate::backup::verify::is_io_error;
 use crate::backup::{Chain, NoNewerSnapshot, Restored};
+use crate::memory::NotEnoughMemory;
 use crate::reserve::is_disk_full;
-use crate::source::write_snapshot;
+use crate::source::{TreeReader, write_snapshot};
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_host::scratch::private_dir;
 use std::fs::File;
@@ -28,8 +29,10 @@ impl Run<'_> {
             return Ok(());
         }
         let mut replayed = None;
-        if snapshot_bytes <= MAX_REPLAY_SNAPSHOT_BYTES && log_bytes <= MAX_REPLAY_LOG_BYTES {
-            let restored = self.replay_or_mark_corrupt(&chain)?;
+        if snapshot_bytes <= MAX_REPLAY_SNAPSHOT_BYTES
+            && log_bytes <= MAX_REPLAY_LOG_BYTES
+            && let Some(restored) = self.replay_or_mark_corrupt(&chain)?
+        {
             if !is_long {
                 return Ok(());
             }
@@ -52,9 +55,13 @@ impl Run<'_> {
     }
 
     /// Replays a chain. If that fails although its files are intact, the backup mixes two histories, and is marked as
-    /// corrupt.
-    fn replay_or_mark_corrupt(&self, chain: &Chain) -> anyhow::Result<Restored> {
-        replay(&self.dir, chain, None, self.inventory.reported.as_slice(), &mut || ()).or_else(|error| {
+    /// corrupt. Returns `None` if the tree does not fit into memory.
+    fn replay_or_mark_corrupt(&self, chain: &Chain) -> anyhow::Result<Option<Restored>> {
+        let (expected, reader) = (self.inventory.reported.as_slice(), &mut TreeReader::new(None));
+        replay(&self.dir, chain, None, expected, reader, &mut || ()).map(Some).or_else(|error| {
+            if error.is::<NotEnoughMemory>() {
+                return Ok(None);
+            }
             self.verify_and_mark_files(chain.files())?;
             if is_io_error(&error) {
                 return Err(error);

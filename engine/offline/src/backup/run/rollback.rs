@@ -4,6 +4,7 @@
 use super::{Anchor, DataFile, MAX_REPLAY_LOG_BYTES, MAX_REPLAY_SNAPSHOT_BYTES, Run, Span};
 use crate::backup::restore::replay;
 use crate::backup::{Reach, frames_file};
+use crate::source::TreeReader;
 use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_node::WRITE_BACK;
@@ -60,7 +61,7 @@ impl Run<'_> {
             self.excluded.is_empty() && chain.last() == self.inventory.reached && self.inventory.ranges().len() == 1;
         is_small
             && is_complete
-            && replay(&self.dir, &chain, None, &[], &mut || ())
+            && replay(&self.dir, &chain, None, &[], &mut TreeReader::new(None), &mut || ())
                 .is_ok_and(|restored| restored.tree.is_unwritten() && !restored.tree.was_restored())
     }
 

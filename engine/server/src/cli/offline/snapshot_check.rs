@@ -2,9 +2,10 @@
 
 use super::output::{fail_on_defects, ignore_broken_pipe};
 use crate::cli::progress::with_progress;
-use ringkeeper_core::tree::Tree;
+use ringkeeper_core::tree::{StateHead, Tree};
 use ringkeeper_offline::files::names;
-use ringkeeper_offline::source::{Source, read_snapshot};
+use ringkeeper_offline::memory::NotEnoughMemory;
+use ringkeeper_offline::source::{Source, check_snapshot_loads};
 use ringkeeper_offline::zookeeper::ZooKeeperDirs;
 use ringkeeper_txnlog::snapshot::snapshot_zxid;
 use ringkeeper_zookeeper_files as files;
@@ -24,21 +25,25 @@ pub(super) fn check(source: &Source, path: &Path, json: bool) -> anyhow::Result<
         snapshots.retain(|name| snapshot_zxid(name).is_some());
         snapshots.sort();
         for file in snapshots.into_iter().map(|name| directories.data.join(name)) {
-            is_intact &=
-                print_check_result(&file, with_progress("checking blocks:", |step| read_snapshot(&file, step)), json)?;
+            let checked = with_progress("checking blocks:", |step| check_snapshot_loads(&file, step));
+            is_intact &= print_check_result(&file, checked, json)?;
         }
     }
-    let read = with_progress("checking:", |step| match source {
-        Source::ZooKeeper(dirs) => read_with_older_snapshots(dirs, step),
-        // A running server normally has uncommitted transactions, so a scheduled check must not warn about them.
-        Source::Directories(dirs) if dirs.in_use() => {
-            dirs.read_committed().map(|stored| (stored.tree, dirs.describe_losses(stored.loss.as_ref(), stored.epochs)))
-        }
-        _ => source.read(step),
-    });
-    is_intact &=
-        print_check_result(path, read.and_then(|(tree, findings)| fail_on_defects(findings).map(|()| tree)), json)?;
+    is_intact &= print_check_result(path, with_progress("checking:", |step| check_state(source, step)), json)?;
     Ok(if is_intact { ExitCode::SUCCESS } else { ringkeeper_config::exit::Status::Failed.into() })
+}
+
+fn check_state(source: &Source, progress: &mut dyn FnMut()) -> anyhow::Result<StateHead> {
+    let (tree, findings) = match source {
+        Source::Snapshot(file) => return check_snapshot_loads(file, progress),
+        Source::ZooKeeper(dirs) => read_with_older_snapshots(dirs, progress)?,
+        // A running server normally has uncommitted transactions, so a scheduled check must not warn about them.
+        Source::Directories(dirs) if dirs.in_use() => dirs
+            .read_committed()
+            .map(|stored| (stored.tree, dirs.describe_losses(stored.loss.as_ref(), stored.epochs)))?,
+        _ => source.read(progress)?,
+    };
+    fail_on_defects(findings).map(|()| tree.head())
 }
 
 /// Reads ZooKeeper's directories as `import` does, and also verifies the snapshots older than the one that it loads.
@@ -56,19 +61,22 @@ fn read_with_older_snapshots(dirs: &ZooKeeperDirs, progress: &mut dyn FnMut()) -
 }
 
 /// Prints the result of a check. Returns true if the state is intact, also if the output has no reader any more.
-fn print_check_result(path: &Path, read: anyhow::Result<Tree>, json: bool) -> io::Result<bool> {
+fn print_check_result(path: &Path, read: anyhow::Result<StateHead>, json: bool) -> anyhow::Result<bool> {
+    if read.as_ref().is_err_and(anyhow::Error::is::<NotEnoughMemory>) {
+        return read.map(|_| false);
+    }
     ignore_broken_pipe(writeln!(io::stdout(), "{}", format_check_result(path, &read, json)))?;
     Ok(read.is_ok())
 }
 
-fn format_check_result(path: &Path, read: &anyhow::Result<Tree>, json: bool) -> String {
+fn format_check_result(path: &Path, read: &anyhow::Result<StateHead>, json: bool) -> String {
     let path = path.display().to_string();
-    let tree = match read {
-        Ok(tree) => tree,
+    let head = match read {
+        Ok(head) => head,
         Err(error) if json => return json!({"file": path, "intact": false, "error": format!("{error:#}")}).to_string(),
         Err(error) => return format!("{path}: NOT INTACT: {error:#}"),
     };
-    let (zxid, nodes, digest) = (tree.last_zxid().to_string(), tree.node_count(), format!("{:016x}", tree.digest()));
+    let (zxid, nodes, digest) = (head.zxid.to_string(), head.nodes, format!("{:016x}", head.digest));
     if json {
         json!({"file": path, "intact": true, "zxid": zxid, "nodes": nodes, "digest": digest}).to_string()
     } else {

@@ -14,6 +14,7 @@ use ringkeeper_core::tree::path::validate;
 use ringkeeper_offline::backup::{Target, sync_directory};
 use ringkeeper_offline::describe::utc_time;
 use ringkeeper_offline::files::write_atomically;
+use ringkeeper_offline::memory::ensure_available;
 use ringkeeper_offline::subtree_file::{self, SubtreeWriter};
 use serde_json::json;
 use std::fmt::Write as _;
@@ -124,6 +125,9 @@ fn fetch(server: &Address, path: &str) -> anyhow::Result<Current> {
             server.authority
         );
     };
+    // The response and its znodes are in memory together.
+    let length: u64 = response.header("content-length").and_then(|text| text.parse().ok()).unwrap_or(0);
+    ensure_available(length.saturating_mul(2))?;
     let (zxid, subtree) = subtree_file::decode(&response.bytes()?, path)?;
     Ok(Current { subtree, zxid, enforces_quota, allows_ttl })
 }

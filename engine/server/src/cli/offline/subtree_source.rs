@@ -9,7 +9,8 @@ use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_core::subtree::Subtree;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::backup::{self, BackupDir, Target};
-use ringkeeper_offline::source::Source;
+use ringkeeper_offline::memory::ensure_available;
+use ringkeeper_offline::source::{Source, TreeReader};
 use ringkeeper_offline::subtree_file;
 use ringkeeper_offline::zookeeper::{ZooKeeperDirs, is_zookeeper_dir};
 use std::path::Path;
@@ -38,7 +39,9 @@ pub(super) fn read(from: &Path, target: Target, path: &str) -> anyhow::Result<So
         let (zxid, subtree) = subtree_file::decode(&std::fs::read(from)?, path).with_context(|| name.to_string())?;
         SourceState { subtree, zxid, written_at: None, is_server_data }
     } else {
-        let (tree, written_at) = if is_single_state { (read_file(from)?, None) } else { read_history(from, target)? };
+        let (tree, written_at) =
+            if is_single_state { (read_file(from, path)?, None) } else { read_history(from, target, path)? };
+        ensure_available(Subtree::bytes_to_copy(&tree, path))?;
         SourceState { subtree: Subtree::copy(&tree, path), zxid: tree.last_zxid(), written_at, is_server_data }
     };
     let hint = if is_single_state { "" } else { ", or choose an earlier state with --to-time or --to-zxid" };
@@ -50,15 +53,18 @@ pub(super) fn read(from: &Path, target: Target, path: &str) -> anyhow::Result<So
     Ok(state)
 }
 
-fn read_file(from: &Path) -> anyhow::Result<Tree> {
-    let (tree, findings) = with_progress("reading:", |step| Source::find(from, None)?.read(step))?;
+fn read_file(from: &Path, path: &str) -> anyhow::Result<Tree> {
+    let (tree, findings) = with_progress("reading:", |step| match Source::find(from, None)? {
+        Source::Snapshot(file) => TreeReader::run(Some(path), |reader| Ok((reader.load(&file, step)?, Vec::new()))),
+        other => other.read(step),
+    })?;
     print_findings(&findings);
     Ok(tree)
 }
 
-fn read_history(from: &Path, target: Target) -> anyhow::Result<(Tree, Option<WallMs>)> {
+fn read_history(from: &Path, target: Target, path: &str) -> anyhow::Result<(Tree, Option<WallMs>)> {
     let restored = if from.is_dir() && BackupDir::is_backup(from) {
-        with_progress("reading:", |step| backup::rebuild(&BackupDir::open(from)?, target, step))?
+        with_progress("reading:", |step| backup::rebuild_subtree(&BackupDir::open(from)?, target, Some(path), step))?
     } else if let Some(dirs) = locate::zookeeper_dirs(from, None).ok().filter(|dirs| is_zookeeper_dir(&dirs.data)) {
         let dirs = ZooKeeperDirs::find(&dirs.data, (dirs.log != dirs.data).then_some(&*dirs.log))?;
         let converted = with_progress("reading:", |step| dirs.convert(backup::zookeeper_zxid(&dirs, target)?, step))?;
@@ -73,7 +79,8 @@ fn read_history(from: &Path, target: Target) -> anyhow::Result<(Tree, Option<Wal
         return Ok((converted.tree, None));
     } else {
         let dirs = locate::ringkeeper_dirs(from, None)?;
-        let (restored, omitted) = with_progress("reading:", |step| backup::rebuild_from_server(&dirs, target, step))?;
+        let (restored, omitted) =
+            with_progress("reading:", |step| backup::rebuild_from_server(&dirs, target, path, step))?;
         omitted.inspect(|omitted| eprintln!("warning: {}", omitted.describe_omitted()));
         restored
     };
