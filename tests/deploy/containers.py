@@ -99,3 +99,8 @@ class Container:
         confined = f"""mount -o remount,bind,ro / && echo 0 >{group}/cgroup.procs &&
             exec {become} bash -e -o pipefail -c {shlex.quote(script)}"""
         return self.host.attempt(f"exec unshare --mount sh -c {shlex.quote(confined)}")
+
+    def attempt_without_limit(self, script: str) -> subprocess.CompletedProcess[str]:
+        """Runs a script as in another container with the same volumes. It must not take the server's cgroup for its own."""
+        hide_group = f"umount {V1_MOUNT} && " if self.v1_group else ""
+        return self.host.attempt(f"exec unshare --mount sh -c {shlex.quote(hide_group + script)}")

@@ -103,12 +103,13 @@ def back_up_on_a_server(drill: Drill) -> None:
     succeeded(drill.inside("zk1", back_up))
     if is_refused(drill.inside("zk1", verify), "memory"):
         succeeded(drill.outside("ssh zk1 sudo tar -c -C /backup ringkeeper | tar -x -C /backup --transform s/ringkeeper/copy/"))
-        succeeded(drill.outside(verify.replace("/backup/ringkeeper", "/backup/copy")))
+        succeeded(drill.outside(verify.removeprefix("sudo ").replace("/backup/ringkeeper", "/backup/copy")))
 
 
 def check_the_snapshots(drill: Drill) -> None:
-    if is_refused(drill.inside("zk1", "sudo ringkeeper snapshot check /var/lib/ringkeeper"), "memory"):
-        drill.servers["zk1"].host.run("ringkeeper snapshot check /var/lib/ringkeeper")
+    check = "sudo ringkeeper snapshot check /var/lib/ringkeeper"
+    if is_refused(drill.inside("zk1", check), "memory"):
+        succeeded(drill.servers["zk1"].attempt_without_limit(check))
 
 
 def back_up_from_outside(drill: Drill) -> None:
@@ -162,9 +163,13 @@ def undo_a_mistake(drill: Drill) -> None:
 
 
 def clean_up(drill: Drill) -> None:
-    succeeded(drill.inside("zk1", DELETE))
-    wait_until("the end of the memory pressure", lambda: not drill.under_pressure())
-    succeeded(drill.outside("ringkeeper status"))
+    """Below its quota the leak resumes. As the guide says, that may keep the parent from being deleted, but not the memory."""
+    outcome = drill.inside("zk1", DELETE)
+    assert outcome.returncode == 0 or "Node not empty" in outcome.stdout, outcome.stdout
+    wait_until("a healthy ensemble", lambda: drill.outside("ringkeeper status").returncode == 0)
+    drill.admin.run("systemctl stop leak")
+    if outcome.returncode != 0:
+        succeeded(drill.inside("zk1", DELETE))
     assert "jobs" not in succeeded(drill.outside("ringkeeper cli -s zk1 ls /leaky"))
 
 
