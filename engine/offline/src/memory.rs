@@ -19,10 +19,10 @@ const WHOLE_TREE_RESERVE: u64 = 12 << 20;
 /// Says nothing about the files, so it must never be reported or recorded as corruption.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error(
-    "not enough memory: at least {} MiB more are needed, but only {} MiB are available: run the command on a machine \
-     or in a container that has free memory for the data, with the same files or a copy of them",
-    .needed.div_ceil(1 << 20),
-    .available >> 20
+    "not enough memory: {} MiB are left, but the next step alone needs {} MiB: run the command on a machine or in a \
+     container that has free memory for the data, with the same files or a copy of them",
+    .available >> 20,
+    .needed.div_ceil(1 << 20)
 )]
 pub struct NotEnoughMemory {
     needed: u64,

@@ -60,7 +60,7 @@ impl Story {
         }
     }
 
-    pub fn some_path(&mut self) -> String {
+    fn some_path(&mut self) -> String {
         let paths: Vec<&String> = self.reference.nodes.keys().collect();
         (*self.dice.pick(&paths)).clone()
     }

@@ -2,9 +2,9 @@
 
 use super::super::*;
 use super::model::Story;
-use super::snapshots::{borders, load, sealed, some_tree, take};
+use super::snapshots::{borders, load, sealed, some_tree, take, verify};
 use crate::frame::{Frame, FrameBuf};
-use crate::subtree::{SYSTEM_PATH, Subtree, is_within};
+use crate::subtree::Subtree;
 use crate::testing::Rng;
 
 fn partial(bytes: &[u8], root: &str) -> Result<Tree, LoadError> {
@@ -33,7 +33,6 @@ fn a_streamed_subtree_equals_the_one_from_a_whole_tree() {
     for seed in 0..12 {
         let mut story = Story::new(seed);
         (0..300).for_each(|_| story.frame());
-        let mut roots = BTreeSet::from_iter((0..12).map(|_| story.some_path()));
         let (mut bytes, mut frames, mut states) = (Vec::new(), Vec::new(), vec![story.writer.tree.clone()]);
         story.writer.tree.snapshot_begin();
         while frames.len() < 300 {
@@ -50,8 +49,9 @@ fn a_streamed_subtree_equals_the_one_from_a_whole_tree() {
                 states.extend((frames.len() % 50 == 0).then(|| writer.tree.clone()));
             }
         }
-        roots.extend((0..6).map(|_| story.some_path()));
-        roots.retain(|root| !root.is_empty() && !is_within(root, SYSTEM_PATH));
+        let paths =
+            |tree| Vec::from_iter(Subtree::copy(tree, "/").znodes()[1..].iter().map(|znode| znode.path.clone()));
+        let roots = BTreeSet::from_iter(states.iter().flat_map(|tree| paths(tree).into_iter().step_by(7)));
         if seed % 2 == 1 {
             bytes = shuffled(&bytes, &mut Rng(seed));
         }
@@ -95,19 +95,26 @@ fn corruption_is_found_without_the_whole_tree() {
 
 #[test]
 fn a_wrong_structure_is_found_although_the_digest_matches() {
-    let loads_with = |name: &str, parent: &str, owner: i64| {
-        let mut tree = some_tree().tree;
-        let slot = tree.slab.insert(NodeRecord::new(&NodeState { name, owner, ..NodeState::default() }));
-        tree.link(slot, tree.get(parent).unwrap().slot);
-        tree.digest = tree.recomputed_digest();
-        let bytes = take(&mut tree, 100);
-        assert_eq!(super::snapshots::verify(&bytes, 100), Ok(()));
-        loads(&bytes)
+    let mut tree = some_tree().tree;
+    let bytes = take(&mut tree, 100);
+    let loads_with = |id: Slot, parent: &str, name: &str, owner: i64| {
+        let (mut node, mut added) = (NodeRecord::new(&NodeState { name, owner, ..NodeState::default() }), Vec::new());
+        node.set_parent(tree.get(parent).unwrap().slot);
+        snapshot::write_node(&mut added, id, &node, 0);
+        let with_digest = |digest| {
+            let (stated, mut head) = (StateHead { digest, nodes: tree.head().nodes + 1, ..tree.head() }, Vec::new());
+            snapshot::write_head(&mut head, snapshot::FORMAT, &stated);
+            sealed(&[&[&head[..]], &records(&bytes)[1..], &[&added[..]]].concat())
+        };
+        let Err(LoadError::Mismatch { what: "digest", found, .. }) = verify(&with_digest(0), 100) else { panic!() };
+        assert_eq!(load(&with_digest(found), 100).is_ok(), loads(&with_digest(found)), "{id} {parent} {name} {owner}");
+        loads(&with_digest(found))
     };
-    assert!(loads_with("new", "/a", 9));
-    assert!(!loads_with("b", "/a", 0), "duplicate path");
-    assert!(!loads_with("new", "/a/e", 0), "ephemeral parent");
-    assert!(!loads_with("new", "/a", 10), "no such session");
+    assert!(loads_with(50, "/a", "new", 9));
+    assert!(!loads_with(3, "/a", "new", 0), "duplicate ID");
+    assert!(!loads_with(50, "/a", "b", 0), "duplicate path");
+    assert!(!loads_with(50, "/a/e", "new", 0), "ephemeral parent");
+    assert!(!loads_with(50, "/a", "new", 10), "no such session");
 }
 
 #[test]
