@@ -25,7 +25,7 @@ pub struct Child {
 
 impl Client {
     /// Queries the connected server for its extensions; ZooKeeper has none. Errors name `path`, the caller's znode.
-    fn fetch_features(&self, path: &str) -> Result<Features, Error> {
+    pub(crate) fn fetch_features(&self, path: &str) -> Result<Features, Error> {
         // Without the watch flag the server would take this client for ClickHouse, and send it Keeper's error codes.
         match self.call(&Request::GetData { path: FEATURE_FLAGS.into(), watch: true }, Some(path), None) {
             Ok(reply) => Ok(Features::read(&operations::decode_data(&reply)?.0.unwrap_or_default())),

@@ -55,11 +55,13 @@ pub fn run(client: &Client, command: &Command, emit: Sink<'_>) -> Result<(), Fai
             walk(client, path, *watch, &mut |path| emit(Output::Node { path: path.to_owned() }))
         }
         Command::Ls { path, watch, stat, recursive: false } => {
-            let (names, node_stat) = client.children(path, *watch)?;
+            let (names, node_stat) =
+                client.children(path, *watch).map_err(|error| failure::for_listing(path, error))?;
             emit(Output::Children { path: path.clone(), names, stat: stat.then_some(node_stat) })
         }
         Command::LsLong { path } => {
-            emit(Output::Listing { path: path.clone(), children: client.children_with_data(path)? })
+            let children = client.children_with_data(path).map_err(|error| failure::for_listing(path, error))?;
+            emit(Output::Listing { path: path.clone(), children })
         }
         Command::Reconfig { change, version, stat } => reconfigure(client, change, *version, *stat, emit),
         Command::RemoveWatches { path, removal, local } => {

@@ -123,6 +123,18 @@ pub fn for_command(command: &Command, error: Error) -> Failure {
     failure
 }
 
+/// Creates the failure of a listing of the children of `path`.
+pub fn for_listing(path: &str, error: Error) -> Failure {
+    let (mut failure, path) = (Failure::from(error), quote(path));
+    if failure.code == Some(code::SYSTEM_ERROR) {
+        failure.hint = Some(format!(
+            "the list of children is too large for the server's memory; `stat {path}` shows their number, and \
+             `deleteall {path}` can still delete the znode with all of them"
+        ));
+    }
+    failure
+}
+
 /// Returns the hint for a missing znode if the session's chroot is missing too.
 pub fn missing_chroot_hint(chroot: &str) -> String {
     let advice = if chroot.contains(',') {

@@ -1,5 +1,6 @@
 //! Tests `ringkeeper cli` and `ringkeeper top` as processes: from scripts, at a terminal, and compared with zkCli.sh.
 
+mod deleteall;
 mod members;
 mod pages;
 mod recorded;

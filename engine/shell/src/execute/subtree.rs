@@ -1,15 +1,14 @@
 //! Commands that apply to every znode of a subtree.
 
 use super::{Sink, require_stat};
-use crate::failure::Failure;
+use crate::failure::{self, Failure};
 use crate::output::Output;
 use ringkeeper_client::{Acl, Client, Error, code, path};
 
 /// Receives the path of each node of a subtree.
 type Visitor<'t> = &'t mut dyn FnMut(&str) -> Result<(), Failure>;
 
-/// Deletes a subtree in transactions of at most `batch` znodes, so a failure can leave it partly deleted. If the server
-/// has too little memory to list the subtree, one recursive delete is tried instead.
+/// Deletes a subtree in transactions of at most `batch` znodes, so a failure can leave it partly deleted.
 pub(super) fn delete_all(client: &Client, path: &str, batch: usize, emit: Sink<'_>) -> Result<(), Failure> {
     path::validate(path).map_err(Error::from)?;
     let deletion = client.delete_subtree(path, batch)?;
@@ -38,7 +37,7 @@ pub(super) fn walk(client: &Client, root: &str, watch: bool, visit: Visitor<'_>)
         let names = match client.children(&path, watch) {
             // The node was deleted after it was listed.
             Err(Error::Refused { code: code::NO_NODE, .. }) => continue,
-            other => other?.0,
+            other => other.map_err(|error| failure::for_listing(&path, error))?.0,
         };
         let children: Vec<String> = names.iter().map(|name| path::child(&path, name)).collect();
         children.iter().try_for_each(|child| visit(child))?;
