@@ -87,14 +87,14 @@ fn with_reader<T>(path: &Path, read: impl FnOnce(&SnapshotReader) -> anyhow::Res
 fn load(reader: &SnapshotReader, progress: &mut dyn FnMut()) -> anyhow::Result<Tree> {
     ensure_snapshot_fits(reader)?;
     MemoryGuard::for_whole_tree().run(|admit| {
-        load_within(reader, &mut |bytes| {
+        load_within(reader, &SnapshotConfig::default(), &mut |bytes| {
             progress();
             admit(bytes)
         })
     })
 }
 
-/// Loads an open snapshot, and calls `proceed` before each step.
+/// Loads an open snapshot with small buffers, and calls `proceed` before each step.
 ///
 /// # Errors
 /// The file is corrupt or unreadable, or an error of `proceed` as [`OpenError::Rejected`].
@@ -102,14 +102,19 @@ pub fn load_snapshot(
     reader: &SnapshotReader,
     proceed: &mut dyn FnMut() -> Result<(), String>,
 ) -> Result<Tree, OpenError> {
-    load_within(reader, &mut |_| proceed())
+    // The default buffers grow with the number of cores, to more than a small server keeps in reserve.
+    let config = SnapshotConfig { max_chunk_bytes: 1 << 20, ..SnapshotConfig::default() };
+    load_within(reader, &config, &mut |_| proceed())
 }
 
 /// As [`load_snapshot`]. `admit` gets the approximate memory that the step takes.
-fn load_within(reader: &SnapshotReader, admit: &mut dyn FnMut(u64) -> Result<(), String>) -> Result<Tree, OpenError> {
-    let config = SnapshotConfig::default();
+fn load_within(
+    reader: &SnapshotReader,
+    config: &SnapshotConfig,
+    admit: &mut dyn FnMut(u64) -> Result<(), String>,
+) -> Result<Tree, OpenError> {
     let mut loader = Loader::with_workers(config.workers());
-    let crc = reader.read_in_parallel(&config, |chunk, _| {
+    let crc = reader.read_in_parallel(config, |chunk, _| {
         admit(chunk.len() as u64)?;
         loader.scan(chunk).and_then(|()| loader.fill(chunk)).map_err(|error| error.to_string())
     })?;

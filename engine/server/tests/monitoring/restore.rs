@@ -483,11 +483,23 @@ fn snapshot_too_large_for_the_memory_limit_is_rejected() {
     for (cores, trees) in [("0", 2), ("1", 4)] {
         // Trees of 40 MiB are more than nine tenths of this limit, even without the server's own use.
         let limit = ((trees * 42) << 20).to_string();
-        let server = start(&[("memory.limit.bytes", &limit), ("client.cores", cores), OFTEN]);
+        let mut server = start(&[("memory.limit.bytes", &limit), ("client.cores", cores), OFTEN]);
         Client::connect(server.addr()).create("/a", b"", 0).unwrap();
+        let peak_before = server.peak_memory();
         let assert_fails = restore(server.admin(), &snapshot);
         assert_rejected(&assert_fails, 413, "memory.limit.bytes");
         let needed = assert_fails.error().split(' ').find_map(|word| word.parse::<u64>().ok());
         assert!(needed >= Some((trees * 40) << 20), "{}", assert_fails.error());
+        assert!(server.peak_memory() < peak_before + (20 << 20), "the snapshot was loaded");
+
+        // The advised limit is too low for one more tree, so the loaded one must not count twice.
+        let advised = assert_fails.error().split(" MiB").next().and_then(|text| text.rsplit(' ').next()?.parse().ok());
+        let advised: u64 = advised.expect("a limit");
+        server.reconfigure(&[("memory.limit.bytes", &format!("{advised}MiB"))]);
+        server.wait_for("memory.limit.bytes changed");
+        wait_until("the limit is effective", || server.metric("memory_limit").cast_unsigned() == advised << 20);
+        let response = restore(server.admin(), &snapshot);
+        assert_eq!(response.status, 200, "{}", response.text());
+        assert!(server.peak_memory() <= advised << 20, "{} of {advised} MiB", server.peak_memory() >> 20);
     }
 }

@@ -3,10 +3,22 @@
 use crate::admin::context::AdminContext;
 use crate::admin::http::Status;
 use crate::admin::rejection::Rejection;
-use ringkeeper_core::tree::Tree;
+use crate::reports::STALE_AFTER;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::reserve::Reserve;
 use ringkeeper_status::MemoryUse;
+
+/// Bytes of a znode in a snapshot, without its name and data.
+const STORED_ZNODE_BYTES: u64 = 85;
+/// Bytes of a znode in a tree, and how many bytes of name and data fit into those.
+const ZNODE_BYTES: u64 = 80;
+const INLINE_BYTES: u64 = 30;
+/// Approximate bytes of the watch event, with its path, that a restore builds for each znode it creates or deletes.
+const EVENT_BYTES: u64 = 128;
+/// Bytes by which a znode with a common ACL may exceed the lower bound, which knows no stat fields or allocations.
+const ZNODE_MARGIN_BYTES: u64 = 128;
+/// Memory that is advised for each copy of the tree, for buffers and for what changes until the next attempt.
+const SPARE_MIB: u64 = 32;
 
 /// Checks that the disk of the data directory has space for twice the upload, which is stored as received and again in
 /// the transaction log. A separate log disk and the other servers need no check: they get the snapshot as ordinary
@@ -23,49 +35,128 @@ pub(super) fn check_disk_space(length: u64, server_dirs: &Directories) -> Result
     Err(Rejection::new(Status::PAYLOAD_TOO_LARGE, reason))
 }
 
-/// Checks the free memory of this server only. During a restore there are two trees, and the old one also contains the
-/// snapshot's bytes.
-pub(super) fn check_memory(tree: &Tree, context: &AdminContext) -> Result<(), Rejection> {
-    /// Approximate size of a znode without its path and data.
-    const NODE_OVERHEAD_BYTES: u64 = 170;
-    let size = tree.approximate_data_size() + NODE_OVERHEAD_BYTES * tree.node_count() as u64;
-    // With client executors, the server keeps a second copy of the tree.
-    let tree_count = if context.executors.client_executor_count() > 0 { 2 } else { 1 };
-    let percent = context.server.live.current().limits.memory.percent;
-    let check = |memory| check_headroom(2 * size * tree_count, memory, percent);
-    // A server with traffic keeps the memory that it has freed.
-    check(context.server.live.memory()).or_else(|_| check(context.server.live.trim_memory()))
+/// The numbers that decide how much memory a restore takes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RestoreSize {
+    /// Znodes and uncompressed bytes of the snapshot.
+    pub(super) nodes: u64,
+    pub(super) state_bytes: u64,
+    /// Znodes of the tree that is replaced.
+    pub(super) current_nodes: u64,
 }
 
-/// Checks that this many more bytes may be used. With a percentage of 0, or an unknown memory limit, there is no bound.
-fn check_headroom(needed: u64, memory: MemoryUse, percent: u8) -> Result<(), Rejection> {
-    let free = (memory.limit / 100 * u64::from(percent)).saturating_sub(memory.used);
-    if percent == 0 || memory.limit == 0 || needed <= free {
-        return Ok(());
+impl RestoreSize {
+    /// Returns a lower bound of the bytes that a server with so many `copies` of the tree needs at the peak: for the
+    /// new tree, the staged snapshot and the watch events. `loaded`: bytes that loading the tree has taken so far.
+    fn needed(self, loaded: u64, copies: u64) -> u64 {
+        let contents = self.state_bytes.saturating_sub(self.nodes.saturating_mul(STORED_ZNODE_BYTES + INLINE_BYTES));
+        let tree = self.nodes.saturating_mul(ZNODE_BYTES).saturating_add(contents).max(loaded);
+        let events = self.nodes.abs_diff(self.current_nodes).saturating_mul(EVENT_BYTES);
+        tree.saturating_add(self.state_bytes).saturating_mul(copies).saturating_add(events)
     }
-    let reason = format!(
-        "about {needed} bytes of memory are needed for the restore, but only {free} are free: give the server more \
-         memory (memory.limit.bytes, memory.refuse.percent), or restore into a new ensemble with `ringkeeper restore`"
-    );
-    Err(Rejection::new(Status::PAYLOAD_TOO_LARGE, reason))
+
+    /// Checks that the restore causes no memory pressure. A percentage of 0, or an unknown limit, disables the check.
+    fn check(self, loaded: u64, server: &ServerMemory, percent: u8) -> Result<(), Rejection> {
+        let ServerMemory { name, used, limit, copies } = server;
+        let (needed, free) = (self.needed(loaded, *copies), (limit / 100 * u64::from(percent)).saturating_sub(*used));
+        if percent == 0 || *limit == 0 || needed <= free {
+            return Ok(());
+        }
+        // The advice exceeds the lower bound, so that the next attempt is not rejected halfway through its load.
+        let enough =
+            needed.saturating_add(self.nodes.saturating_mul(ZNODE_MARGIN_BYTES * copies)).saturating_add(*used);
+        let advised_mib = ((enough >> 20) + SPARE_MIB * copies) * 100 / u64::from(percent);
+        let reason = format!(
+            "about {needed} bytes of memory are needed for the restore, but only {free} are free on {name}: give every \
+             server {advised_mib} MiB (its container's limit, and memory.limit.bytes if that is set), restore only a \
+             subtree with `ringkeeper restore --path`, or stop the servers and restore into new data directories with \
+             `ringkeeper restore SOURCE DIRECTORY`"
+        );
+        Err(Rejection::new(Status::PAYLOAD_TOO_LARGE, reason))
+    }
+}
+
+/// The memory of a server before the restore.
+struct ServerMemory {
+    name: String,
+    used: u64,
+    limit: u64,
+    /// Number of copies of the tree.
+    copies: u64,
+}
+
+/// Checks that a restore fits into the memory of all servers, before and while this one loads the snapshot.
+pub(super) struct MemoryCheck {
+    size: RestoreSize,
+    percent: u8,
+    /// This server is the first.
+    servers: Vec<ServerMemory>,
+}
+
+impl MemoryCheck {
+    pub(super) fn new(size: RestoreSize, context: &AdminContext) -> MemoryCheck {
+        // A server with traffic keeps the memory that it has freed.
+        let MemoryUse { used, limit, .. } = context.server.live.trim_memory();
+        let copies = if context.executors.client_executor_count() > 0 { 2 } else { 1 };
+        let mut servers = vec![ServerMemory { name: "this server".to_owned(), used, limit, copies }];
+        let local_id = context.server.ensemble.as_ref().map_or(0, |ensemble| ensemble.id);
+        for (id, (age, report)) in context.reports.latest() {
+            if id != local_id && age < STALE_AFTER {
+                // It has the same data, so what it uses beyond this server may be free for reuse. Its report does not
+                // say whether it has client executors.
+                let (used, limit) = (report.memory.used.min(used), report.memory.limit);
+                servers.push(ServerMemory { name: format!("server {id}"), used, limit, copies: 1 });
+            }
+        }
+        MemoryCheck { size, percent: context.server.live.current().limits.memory.percent, servers }
+    }
+
+    /// `used`: bytes that this server uses now. Their growth is the loaded tree, which is freed before the real one is
+    /// built, and therefore counts once.
+    pub(super) fn check(&self, used: u64) -> Result<(), Rejection> {
+        let loaded = used.saturating_sub(self.servers[0].used);
+        self.servers.iter().try_for_each(|server| self.size.check(loaded, server, self.percent))
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// Needs 1,650 bytes for the tree, and 2,000 for the staged snapshot.
+    const SIZE: RestoreSize = RestoreSize { nodes: 10, state_bytes: 2_000, current_nodes: 10 };
+
+    fn check(percent: u8, servers: &[(u64, u64)], used_now: u64) -> Result<(), Rejection> {
+        let server = |(id, &(used, limit))| ServerMemory { name: format!("server {id}"), used, limit, copies: 1 };
+        MemoryCheck { size: SIZE, percent, servers: (1..).zip(servers).map(server).collect() }.check(used_now)
+    }
+
+    #[test]
+    fn the_estimate_has_the_tree_the_staged_snapshot_and_the_events() {
+        assert_eq!([SIZE.needed(0, 1), SIZE.needed(0, 2), SIZE.needed(3_000, 1)], [3_650, 7_300, 5_000]);
+        assert_eq!(RestoreSize { current_nodes: 0, ..SIZE }.needed(0, 1), 3_650 + 10 * EVENT_BYTES);
+        assert_eq!(RestoreSize { nodes: u64::MAX, ..SIZE }.needed(0, 2), u64::MAX);
+    }
+
     #[test]
     fn restore_is_rejected_without_enough_free_memory() {
-        let memory = |used, limit| MemoryUse { used, limit, short: false };
-        assert!(check_headroom(400, memory(500, 1000), 90).is_ok());
-        let rejection = check_headroom(401, memory(500, 1000), 90).unwrap_err();
-        assert!(
-            rejection.reason.starts_with("about 401 bytes") && rejection.reason.contains("400 are free"),
-            "{rejection:?}"
-        );
-        assert_eq!(rejection.status, Status::PAYLOAD_TOO_LARGE);
-        assert!(check_headroom(1, memory(950, 1000), 90).is_err(), "usage is already above the threshold");
-        assert!(check_headroom(u64::MAX, memory(500, 1000), 0).is_ok(), "0% disables the check");
-        assert!(check_headroom(u64::MAX, memory(500, 0), 90).is_ok(), "an unknown limit disables the check");
+        assert!(check(90, &[(5_350, 10_000)], 5_350).is_ok());
+        let Rejection { status, reason, .. } = check(90, &[(5_351, 10_000)], 5_351).unwrap_err();
+        assert!(reason.starts_with("about 3650 bytes") && reason.contains("3649 are free"), "{reason}");
+        assert_eq!(status, Status::PAYLOAD_TOO_LARGE);
+        assert!(check(0, &[(9_999, 10_000)], 0).is_ok(), "0% disables the check");
+        assert!(check(90, &[(9_999, 0)], 0).is_ok(), "an unknown limit disables the check");
+    }
+
+    #[test]
+    fn the_loaded_tree_counts_once() {
+        assert!(check(90, &[(5_350, 10_000)], 5_350 + 1_650).is_ok());
+        assert!(check(90, &[(5_350, 10_000)], 5_350 + 1_651).is_err(), "it is larger than its lower bound");
+    }
+
+    #[test]
+    fn a_smaller_server_is_named() {
+        let rejection = check(90, &[(1_000, 10_000), (1_000, 5_000)], 1_000).unwrap_err();
+        assert!(rejection.reason.contains("3500 are free on server 2"), "{rejection:?}");
     }
 }

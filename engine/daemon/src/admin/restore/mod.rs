@@ -12,7 +12,7 @@ use crate::admin::context::AdminContext;
 use crate::admin::http::{Method, Response, Status, Upload};
 use crate::admin::rejection::{Rejection, lock_or_reject};
 use crate::internal_session::{InternalSession, InternalSessionError};
-use capacity::{check_disk_space, check_memory};
+use capacity::check_disk_space;
 use receive::receive_snapshot;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::tree::Tree;
@@ -57,6 +57,10 @@ fn restore(call: Call<'_>, upload: &mut Upload<'_>) -> Result<Value, Rejection> 
         return Err(context.restore_limit.rejection("two restores"));
     }
     let restored = receive_and_replace(upload, context);
+    if restored.is_err() {
+        // The freed tree would count as used, and other threads cannot reuse its memory.
+        context.server.live.trim_memory();
+    }
     context.server.live.update_admin_metrics(|metrics| match restored {
         Ok(_) => metrics.restores.record_time(started.elapsed()),
         Err(_) => metrics.restore_errors += 1,
@@ -65,7 +69,7 @@ fn restore(call: Call<'_>, upload: &mut Upload<'_>) -> Result<Value, Rejection> 
 }
 
 fn receive_and_replace(upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Rejection> {
-    let mut tree = receive_snapshot(upload, &context.server.data.dir)?;
+    let mut tree = receive_snapshot(upload, context)?;
     let snapshot_zxid = tree.last_zxid();
     let current_zxid = context.query(Needs::default(), None)?.tree.zxid;
     if snapshot_zxid > current_zxid {
@@ -76,7 +80,6 @@ fn receive_and_replace(upload: &mut Upload<'_>, context: &AdminContext) -> Resul
         );
         return Err(Rejection::new(Status::CONFLICT, reason));
     }
-    check_memory(&tree, context)?;
     let had_stop_marker =
         stop_marker::remove(&mut tree).map_err(|error| Rejection::new(Status::BAD_REQUEST, format!("{error:#}")))?;
     let fields = replace_state(tree, context)?;
@@ -99,6 +102,8 @@ fn replace_state(tree: Tree, context: &AdminContext) -> Result<Value, Rejection>
     if let Err(error) = staging.upload(tree, CHUNK_BYTES) {
         return Err(abort(staging, error));
     }
+    // The executor builds the tree again, and its allocator cannot reuse what this thread has freed.
+    context.server.live.trim_memory();
     let committed = match staging.commit() {
         Ok(committed) => committed,
         Err(lost @ InternalSessionError::Lost(_)) => {

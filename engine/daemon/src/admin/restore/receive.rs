@@ -1,12 +1,16 @@
 //! Saves an uploaded snapshot to a temporary file, and fully validates it before any state changes.
 
+use super::capacity::{MemoryCheck, RestoreSize};
+use crate::admin::context::AdminContext;
 use crate::admin::http::{SaveError, Status, Upload};
 use crate::admin::rejection::Rejection;
 use crate::admin::temp_directory::TempDirectory;
 use ringkeeper_core::tree::Tree;
-use ringkeeper_offline::source::read_snapshot;
+use ringkeeper_offline::source::load_snapshot;
+use ringkeeper_status::Needs;
+use ringkeeper_txnlog::disk::ViewDisk;
 use ringkeeper_txnlog::error::OpenError;
-use ringkeeper_txnlog::snapshot::{snapshot_name, zxid_of_file};
+use ringkeeper_txnlog::snapshot::{SnapshotReader, snapshot_name, zxid_of_file};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::Path;
@@ -19,7 +23,8 @@ const HEADER_BYTES: usize = 4096;
 const ZOOKEEPER_MAGIC: &[u8] = b"ZKSN";
 
 /// Receives a snapshot and reads it.
-pub(super) fn receive_snapshot(upload: &mut Upload<'_>, data_dir: &Path) -> Result<Tree, Rejection> {
+pub(super) fn receive_snapshot(upload: &mut Upload<'_>, context: &AdminContext) -> Result<Tree, Rejection> {
+    let data_dir = &context.server.data.dir;
     let temp_path = data_dir.join(TEMP_DIR);
     let temp_dir = TempDirectory::create(data_dir, TEMP_DIR).map_err(file_error("create", &temp_path))?;
     let path = temp_dir.path().join("received");
@@ -43,11 +48,32 @@ pub(super) fn receive_snapshot(upload: &mut Upload<'_>, data_dir: &Path) -> Resu
         bad_request(if header.starts_with(ZOOKEEPER_MAGIC) { from_zookeeper } else { unknown_format }.to_owned())
     })?;
     // A snapshot file is read under the name that its zxid gives it.
-    let snapshot_path = temp_dir.path().join(snapshot_name(zxid));
-    fs::rename(&path, &snapshot_path).map_err(file_error("rename", &path))?;
-    let tree = read_snapshot(&snapshot_path, &mut || {}).map_err(|error| read_error(&error))?;
+    let name = snapshot_name(zxid);
+    fs::rename(&path, temp_dir.path().join(&name)).map_err(file_error("rename", &path))?;
+    let tree = load_if_it_fits(temp_dir.path(), &name, context)?;
     tree.check_zxids().map_err(|error| bad_request(format!("the snapshot is corrupt: {error}")))?;
     Ok(tree)
+}
+
+/// Loads a snapshot, and stops as soon as it is clear that the restore would cause memory pressure. The header shows
+/// that in most cases, but not how much memory ACLs take.
+fn load_if_it_fits(dir: &Path, name: &str, context: &AdminContext) -> Result<Tree, Rejection> {
+    let unreadable = |error: OpenError| read_error(&error.into());
+    let reader = SnapshotReader::open(&*ViewDisk::new(dir), name).map_err(unreadable)?;
+    // A truncated file has no length; the load reports that.
+    let state_bytes = reader.state_len().map_err(unreadable)?.unwrap_or(0);
+    let current_nodes = context.query(Needs::default(), None)?.tree.node_count;
+    let memory = MemoryCheck::new(RestoreSize { nodes: reader.head().nodes, state_bytes, current_nodes }, context);
+    let check = || memory.check(context.server.live.memory().used);
+    check()?;
+    let mut fits = Ok(());
+    let loaded = load_snapshot(&reader, &mut || {
+        fits = check();
+        fits.as_ref().map_err(|rejection| rejection.reason.clone()).copied()
+    });
+    fits?;
+    let tree = loaded.map_err(unreadable)?;
+    memory.check(context.server.live.trim_memory().used).map(|()| tree)
 }
 
 fn file_error(operation: &str, path: &Path) -> impl FnOnce(io::Error) -> Rejection {
