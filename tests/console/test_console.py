@@ -3,7 +3,7 @@
 import re
 
 from kazoo.protocol.states import KazooState
-from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
+from kazoo.security import OPEN_ACL_UNSAFE, make_acl, make_digest_acl
 from playwright.sync_api import expect
 from steps import log_in, wait_for
 
@@ -142,6 +142,17 @@ def test_clients_are_ranked_by_server_time(ensemble, zk, visit):
     page.get_by_role("link", name="Sessions").click()
     first = page.get_by_role("region", name="Sessions").get_by_role("row").nth(1)
     expect(first).to_contain_text(re.compile(rf"0x{zk.client_id[0]:x}.*\d ms"))
+
+
+def test_namespaces_show_their_memory_and_a_remainder(ensemble, zk, visit):
+    zk.create("/unlisted/data", b"x" * 900_000, makepath=True)
+    zk.set_acls("/unlisted", [make_acl("world", "anyone", delete=True)])
+    table = visit(f"{ensemble.console}#/requests").get_by_role("region", name="Largest top-level znodes")
+    memory = table.get_by_role("row", name="Others, hidden or smaller").locator("[data-label='Memory']")
+    expect(memory).to_contain_text(re.compile("[KM]iB"))
+    expect(table).not_to_contain_text("/unlisted")
+    zk.delete("/unlisted/data")
+    zk.delete("/unlisted")
 
 
 def test_console_is_read_only_by_default(start_ensemble, visit):

@@ -2,6 +2,7 @@
 
 mod leaks;
 mod memory;
+mod operators;
 
 use crate::support::client::{Client, Conn, Fault, create_body, get_body};
 use crate::support::server::{Server, Settings, Target};

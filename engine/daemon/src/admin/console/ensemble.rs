@@ -3,6 +3,7 @@
 use super::server_state::{Server, State};
 use super::{ConsoleRequest, JsonResult, problems, quorum};
 use crate::executor::hooks::{LinkState, REPORTS_SINCE_VERSION};
+use crate::monitoring::visibility::Viewer;
 use crate::reports::{Report, STALE_AFTER};
 use ringkeeper_config::Member;
 use ringkeeper_core::ids::ServerId;
@@ -32,7 +33,9 @@ pub(super) fn overview(call: &ConsoleRequest<'_>) -> JsonResult {
         Ok(status) => Some(status.why_not_serving().unwrap_or_else(|| "it has no leader yet".to_owned())),
         Err(error) => Some(error.to_string()),
     };
-    let problems = problems::list(local_id, not_serving.as_deref(), servers.iter());
+    let has_pressure = servers.iter().flat_map(|server| &server.report).any(|report| report.memory_short);
+    let leak = if has_pressure && status.is_ok() { describe_leak(call) } else { None };
+    let problems = problems::list(local_id, not_serving.as_deref(), leak.as_deref(), servers.iter());
     let mode = status.as_ref().ok().filter(|status| status.serving).map(|status| status.mode);
     let up = servers_up(local_id, mode, &servers);
     let has_oracle = configured.is_some_and(|ensemble| ensemble.oracle.is_some()) && voters.len() == 2;
@@ -69,6 +72,15 @@ pub(super) fn overview(call: &ConsoleRequest<'_>) -> JsonResult {
         "problems": problems,
         "servers": servers.collect::<Vec<_>>(),
     }))
+}
+
+/// Returns the path that fills the memory, or a substitute if the user may not see it. The later paths of the list may
+/// be victims, so none of them takes its place. All servers have the same znodes, so this holds for any of them.
+fn describe_leak(call: &ConsoleRequest<'_>) -> Option<String> {
+    let leak = call.context.server.live.growing_paths().into_iter().next()?;
+    let sees = |viewer: &Viewer, tree: &_, path: &String, budget: &mut _| viewer.sees_znode(tree, path, budget);
+    let mut visible = call.query_viewer().ok()?.filter(call.reader("console: leak"), vec![leak], sees)?;
+    Some(visible.pop().unwrap_or_else(|| "a path that you may not read; the server log names it".to_owned()))
 }
 
 /// Describes each member, or only this server if it is standalone. `last_report` returns a report with its age.

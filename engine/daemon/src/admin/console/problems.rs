@@ -15,8 +15,6 @@ mod help {
     pub(super) const UNRESPONSIVE: &str = "The network or the server's machine has stalled.";
     pub(super) const DISK: &str =
         "Free at least needed_bytes (one log file); the server resumes within about a second.";
-    pub(super) const MEMORY: &str =
-        "ringkeeper top shows the largest top-level znodes, and the numbers of watches and sessions.";
     pub(super) const CLOCK: &str =
         "Until you correct the clock, a leader uses the other servers' time for TTLs and znode timestamps";
     pub(super) const CERTIFICATE: &str = "Renew the certificate";
@@ -31,8 +29,10 @@ mod help {
     }
 
     #[cfg(test)]
-    pub(super) const ALL: [&str; 7] = [NO_LEADER, UNREACHABLE, UNRESPONSIVE, DISK, MEMORY, CLOCK, CERTIFICATE];
+    pub(super) const ALL: [&str; 6] = [NO_LEADER, UNREACHABLE, UNRESPONSIVE, DISK, CLOCK, CERTIFICATE];
 }
+
+const MEMORY_HELP: &str = "The table “Largest top-level znodes” under Requests shows what takes the memory.";
 
 /// Severity of a problem, in the order of display.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,15 +46,16 @@ enum Severity {
 struct Problem {
     severity: Severity,
     message: String,
-    /// A sentence from the manual, if there is one for this problem.
+    /// A hint, if there is one for this problem.
     help: Option<&'static str>,
 }
 
 /// Returns the problems, the most severe first. `local_id` is the ID of this server, or 0 if it is standalone.
-/// `not_serving` is the reason why it does not serve clients.
+/// `not_serving` is the reason why it does not serve clients. `leak` describes the path that fills the memory.
 pub(super) fn list<'s>(
     local_id: u8,
     not_serving: Option<&str>,
+    leak: Option<&str>,
     servers: impl Iterator<Item = &'s Server>,
 ) -> Vec<Value> {
     let mut problems = Vec::new();
@@ -62,7 +63,7 @@ pub(super) fn list<'s>(
         let message = format!("This server is not serving: {reason}");
         problems.push(Problem { severity: Severity::Severe, message, help: help::for_reason(reason) });
     }
-    problems.extend(servers.flat_map(|server| server_problems(server, local_id)));
+    problems.extend(servers.flat_map(|server| server_problems(server, local_id, leak)));
     problems.sort_by_key(|problem| problem.severity);
     problems.iter().map(to_json).collect()
 }
@@ -71,7 +72,7 @@ fn to_json(Problem { severity, message, help }: &Problem) -> Value {
     json!({ "what": message, "help": help.unwrap_or_default(), "isNote": *severity == Severity::Note })
 }
 
-fn server_problems(server: &Server, local_id: u8) -> Vec<Problem> {
+fn server_problems(server: &Server, local_id: u8, leak: Option<&str>) -> Vec<Problem> {
     use Severity::{Minor, Note, Severe};
     let mut problems = Vec::new();
     let mut add = |severity, message, help| problems.push(Problem { severity, message, help });
@@ -90,7 +91,8 @@ fn server_problems(server: &Server, local_id: u8) -> Vec<Problem> {
         add(Severe, format!("{name} is not serving: {}", report.why), help::for_reason(&report.why));
     }
     if report.memory_short {
-        add(Severe, format!("{name} is under memory pressure"), Some(help::MEMORY));
+        let cause = leak.map(|leak| format!(": the growth is below {leak}")).unwrap_or_default();
+        add(Severe, format!("{name} is under memory pressure{cause}"), Some(MEMORY_HELP));
     }
     if report.clock_ms.abs() > TOLERATED_SKEW_MS {
         let side = if report.clock_ms > 0 { "ahead of" } else { "behind" };
@@ -145,7 +147,7 @@ mod tests {
             server(4, State::Unresponsive, report()),
             server(3, State::Reporting, Report { disk_full: true, why: "disk full: no space".to_owned(), ..report() }),
         ];
-        let problems = list(1, None, servers.iter());
+        let problems = list(1, None, None, servers.iter());
         let problems: Vec<&str> = problems.iter().map(|problem| problem["what"].as_str().unwrap()).collect();
         assert_eq!(
             problems,
@@ -157,8 +159,8 @@ mod tests {
                 "Server 1: a certificate expires in 1 day",
             ]
         );
-        assert!(list(1, None, [server(1, State::Reporting, report())].iter()).is_empty());
-        let help = |reason| list(1, Some(reason), std::iter::empty())[0]["help"].as_str().unwrap().to_owned();
+        assert!(list(1, None, None, [server(1, State::Reporting, report())].iter()).is_empty());
+        let help = |reason| list(1, Some(reason), None, std::iter::empty())[0]["help"].as_str().unwrap().to_owned();
         assert_eq!(help("disk full: no space for the transaction log"), help::DISK);
         assert_eq!(
             (help("no leader: no quorum"), help("the server is starting")),

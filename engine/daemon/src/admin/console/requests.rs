@@ -7,7 +7,8 @@ use crate::admin::context::StatusError;
 use crate::monitoring::visibility::Viewer;
 use crate::reports::{PeerResponse, QueryKind};
 use ringkeeper_config::keys;
-use ringkeeper_status::ClientLoad;
+use ringkeeper_core::tree::Usage;
+use ringkeeper_status::{ClientLoad, Needs};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -33,6 +34,8 @@ pub(super) fn handle(call: &ConsoleRequest<'_>) -> JsonResult {
     let AllResponses { mut responses, is_complete } = call.query_all_servers(QueryKind::Requests { sees_all: true })?;
     redact_paths(call, &viewer, &mut responses)?;
     let namespaces = merge_namespaces(call, &viewer, &mut responses)?;
+    let tree = call.context.query(Needs::default(), None)?.tree;
+    let total = Usage { znodes: tree.node_count.cast_signed(), bytes: tree.data_size.cast_signed() };
 
     let mut paths: BTreeMap<String, Rates> = BTreeMap::new();
     let (mut slow, mut rejections, mut changes) = (Vec::new(), Vec::new(), Vec::new());
@@ -63,6 +66,7 @@ pub(super) fn handle(call: &ConsoleRequest<'_>) -> JsonResult {
         "clients": clients.collect::<Vec<_>>(),
         "hot": hot.collect::<Vec<_>>(),
         "namespaces": namespaces,
+        "total": { "znodes": total.znodes, "bytes": total.bytes, "memory": total.memory() },
         "slowMs": call.context.server.live.current().settings.int(&keys::SLOW_REQUEST),
         "slow": newest(slow, "answered"),
         "refusals": rejections,
@@ -72,7 +76,8 @@ pub(super) fn handle(call: &ConsoleRequest<'_>) -> JsonResult {
     }))
 }
 
-/// Adds up the request rates of the namespaces that the user may read. All servers have the same znodes.
+/// Adds up the request rates of the namespaces that the user may read, and sorts them by their memory. All
+/// servers have the same znodes.
 fn merge_namespaces(
     call: &ConsoleRequest<'_>,
     viewer: &Viewer,
@@ -88,6 +93,11 @@ fn merge_namespaces(
             known[rate] = (known[rate].as_f64().unwrap_or(0.0) + entry[rate].as_f64().unwrap_or(0.0)).into();
         }
     }
+    for entry in &mut merged {
+        let [znodes, bytes] = ["znodes", "bytes"].map(|field| entry[field].as_i64().unwrap_or(0));
+        entry["memory"] = Usage { znodes, bytes }.memory().into();
+    }
+    merged.sort_by_key(|entry| std::cmp::Reverse(entry["memory"].as_i64()));
     let visible = viewer.filter(call.reader("console: namespaces"), merged, |viewer, tree, entry, budget| {
         entry["path"].as_str().is_some_and(|path| viewer.sees_znode(tree, path, budget))
     });

@@ -9,7 +9,8 @@ import { badge, callout, card, linkToNode, note, pageHead, table } from "./widge
 
 /** @typedef {{address: string, server: number, connections: number, load: number}} ClientLoad */
 /** @typedef {{path: string, reads: number, writes: number}} HotPath */
-/** @typedef {HotPath & {znodes: number, bytes: number}} Namespace */
+/** @typedef {{znodes: number, bytes: number, memory: number}} Usage */
+/** @typedef {Usage & Partial<HotPath>} Namespace */
 /** @typedef {{server: number, line: string}} Refusal */
 /**
  * @typedef {object} SlowRequest
@@ -73,18 +74,28 @@ function describePaths(paths) {
   return card("Hot paths", h("small", {}, "One request in 32 is sampled"), content);
 }
 
-/** @param {Namespace[]} namespaces */
-function describeNamespaces(namespaces) {
+/**
+ * @param {Namespace[]} namespaces
+ * @param {Usage} total
+ */
+function describeNamespaces(namespaces, total) {
   /** @type {import("./widgets.js").Column<Namespace>[]} */
   const columns = [
-    { name: "Path", class: "wide", cell: ({ path }) => linkToNode(path) },
+    { name: "Path", class: "wide", cell: ({ path }) => (path ? linkToNode(path) : "Others, hidden or smaller") },
+    { name: "Memory", class: "number", cell: ({ memory }) => size(memory) },
     { name: "Znodes", class: "number", cell: ({ znodes }) => count(znodes) },
     { name: "Size", class: "number", cell: ({ bytes }) => size(bytes) },
-    { name: "Reads/s", class: "number", cell: ({ reads }) => rate(reads) },
-    { name: "Writes/s", class: "number", cell: ({ writes }) => rate(writes) },
+    { name: "Reads/s", class: "number", cell: ({ reads }) => (reads === undefined ? "–" : rate(reads)) },
+    { name: "Writes/s", class: "number", cell: ({ writes }) => (writes === undefined ? "–" : rate(writes)) },
   ];
-  const rows = table(namespaces.slice(0, 20), columns, { key: ({ path }) => path });
-  const content = namespaces.length === 0 ? note("None that you may read.") : rows;
+  const shown = namespaces.slice(0, 20);
+  const rest = (/** @type {keyof Usage} */ field) =>
+    Math.max(0, total[field] - shown.reduce((sum, namespace) => sum + namespace[field], 0));
+  // The total is read a moment after the rows, so a small remainder may only be the writes in between.
+  if (rest("memory") > total.memory / 100) {
+    shown.push({ znodes: rest("znodes"), bytes: rest("bytes"), memory: rest("memory") });
+  }
+  const content = table(shown, columns, { key: ({ path }) => path ?? "others" });
   const hint = h("small", {}, "Everything below each; the row / has the top-level znodes themselves");
   return card("Largest top-level znodes", hint, content);
 }
@@ -141,11 +152,12 @@ export function requestsView() {
   /** @type {import("./dom.js").Child} */
   let content = null;
   const refresh = async () => {
-    const { isComplete, clients, hot, namespaces, slowMs, slow, refusals, hasAudit, changes } = await read("requests");
+    const { isComplete, clients, hot, namespaces, total, slowMs, slow, refusals, hasAudit, changes } =
+      await read("requests");
     const side = h("div", { class: "stack" }, describeClients(clients), describeThrottled(refusals));
     content = [
       !isComplete && callout("warn", "Some servers did not report, so their clients' requests are missing."),
-      describeNamespaces(namespaces),
+      describeNamespaces(namespaces, total),
       h("div", { class: "columns" }, describePaths(hot), side),
       describeSlow(slow, slowMs),
       describeChanges(changes, hasAudit),
