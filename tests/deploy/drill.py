@@ -19,6 +19,8 @@ THROTTLED = -127
 # The leak counts as contained after so many rejections in a row, which come from all servers.
 REJECTIONS = 24
 APP_ZNODES = 1000
+# Seconds. A busy machine takes many minutes to create or delete ten million znodes.
+WHOLE_TREE_TIMEOUT = 1800
 
 Outcome = subprocess.CompletedProcess[str]
 
@@ -48,6 +50,7 @@ class Drill:
         self.exports = tool(self.admin, "declare -p RINGKEEPER_SERVERS RINGKEEPER_AUTH")
         self.servers = {name: Container(cluster[name], v1_parent, limit) for name in SERVERS}
         for host in cluster.values():
+            host.attempt_timeout = WHOLE_TREE_TIMEOUT
             # Anywhere else, a backup would be in memory.
             host.run(f"chown {OPERATOR} /srv; mount --mkdir --bind /srv /backup")
         follow(self.admin, blocks(DEPLOY, "6. Start")[0])
@@ -132,7 +135,7 @@ class Drill:
             leak = self.counters("leak")
             return leak["error"] == error and min(leak["rejections"] - rejections, leak["rejections_in_a_row"]) >= REJECTIONS
 
-        wait_until(f"the leak to get error {error}", is_contained, seconds=600)
+        wait_until(f"the leak to get error {error}", is_contained, seconds=WHOLE_TREE_TIMEOUT)
 
     def oom_kills(self) -> int:
         return sum(server.oom_kills() for server in self.servers.values())
@@ -169,6 +172,7 @@ class Drill:
             after = self.harm()
             if harm := after - before:
                 self.failures.append(f"{step.__name__}: " + ", ".join(f"{count} {what}" for what, count in harm.items()))
+                print(f"=== {self.failures[-1]}")
             before = after
             print(f"=== {step.__name__} took {time.monotonic() - started:.0f} s: {', '.join(map(self.usage, SERVERS))}")
             if not has_recovered:

@@ -30,10 +30,10 @@ class Unavailable(Exception):
     """This machine cannot run hosts."""
 
 
-def run(*words: object, stdin: bytes = b"", check: bool = True) -> subprocess.CompletedProcess[str]:
+def run(*words: object, stdin: bytes = b"", check: bool = True, timeout: float = TIMEOUT) -> subprocess.CompletedProcess[str]:
     """Runs a command, with its standard error merged into its output."""
     command = [str(word) for word in words]
-    done = subprocess.run(command, input=stdin, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=TIMEOUT, check=False)
+    done = subprocess.run(command, input=stdin, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=timeout, check=False)
     output = done.stdout.decode(errors="replace")
     assert not check or done.returncode == 0, f"exit status {done.returncode} of:\n{command[-1][:300]}\n{output[-8000:]}"
     return subprocess.CompletedProcess(command, done.returncode, output)
@@ -91,6 +91,7 @@ class Host:
             stdin=subprocess.DEVNULL,
         )
         self.pid = 0
+        self.attempt_timeout = TIMEOUT
 
     def wait_for_boot(self) -> None:
         def systemd() -> int | None:
@@ -114,7 +115,7 @@ class Host:
         return run(*self.command(script, user), stdin=stdin).stdout
 
     def attempt(self, script: str, user: str = "root") -> subprocess.CompletedProcess[str]:
-        return run(*self.command(script, user), check=False)
+        return run(*self.command(script, user), check=False, timeout=self.attempt_timeout)
 
     def succeeds(self, script: str) -> bool:
         return self.attempt(script).returncode == 0

@@ -13,6 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const RECOUNT_FRACTION: u64 = 32;
 /// Under high pressure, each account may grow by this fraction of an allowance.
 const REDUCED_FRACTION: u64 = 16;
+/// When the tree has grown by this many allowances under high pressure, a write must fit into what its account has left.
+const HIGH_TOTAL: u64 = 4;
 /// Paths that are kept until the driver takes them.
 const MAX_REPORTED: usize = 16;
 /// Memory for the first changes of znodes that have no allowance, at each level of pressure.
@@ -50,6 +52,8 @@ struct Ledger {
     baselines: BTreeMap<AccountId, Baseline>,
     /// Each account's growth at its first write since the pressure last became high.
     high_baselines: BTreeMap<AccountId, i64>,
+    /// The memory of the tree and its ACLs at the first of those writes.
+    high_total_baseline: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -67,7 +71,7 @@ impl Allowances {
             (self.ledger, self.was_severe) = (None, false);
         }
         if let (Pressure::Moderate { .. }, Some(ledger)) = (pressure, &mut self.ledger) {
-            ledger.high_baselines.clear();
+            (ledger.high_baselines, ledger.high_total_baseline) = Default::default();
         }
         self.first_change_baseline.take_if(|_| pressure == Pressure::None || is_first_severe);
         self.pressure = pressure;
@@ -77,14 +81,14 @@ impl Allowances {
         self.pressure
     }
 
-    /// Returns true if a write of any size may create or enlarge the znode. Like quotas, this looks only at the applied
-    /// tree, so the writes in flight can exceed an allowance.
+    /// Returns true if a write that adds `bytes` may create or enlarge the znode. Its size rarely matters. Like quotas,
+    /// this looks only at the applied tree, so the writes in flight can exceed an allowance.
     #[inline]
-    pub fn admits(&mut self, tree: &Tree, path: &str) -> bool {
+    pub fn admits(&mut self, tree: &Tree, path: &str, bytes: usize) -> bool {
         match self.pressure {
             Pressure::None => true,
             Pressure::Moderate { allowance } | Pressure::High { allowance } => {
-                self.has_allowance(tree, path, allowance)
+                self.has_allowance(tree, path, bytes, allowance)
             }
             Pressure::Severe => false,
         }
@@ -93,11 +97,11 @@ impl Allowances {
     /// Returns true if a znode's data or ACL may be changed for the first time, which enlarges its record although it
     /// adds no data. That uses no allowance. But for each znode of a leak, it could take half as much again as the leak.
     pub fn admits_first_change(&mut self, tree: &Tree, path: &str) -> bool {
-        self.admits(tree, path)
+        self.admits(tree, path, 0)
             || tree.memory() < *self.first_change_baseline.get_or_insert(tree.memory()) + FIRST_CHANGE_BYTES
     }
 
-    fn has_allowance(&mut self, tree: &Tree, path: &str, allowance: u64) -> bool {
+    fn has_allowance(&mut self, tree: &Tree, path: &str, bytes: usize, allowance: u64) -> bool {
         self.ledger.take_if(|ledger| ledger.generation != tree.generation());
         let ledger = self.ledger.get_or_insert_with(|| Ledger {
             generation: tree.generation(),
@@ -105,6 +109,7 @@ impl Allowances {
             new_namespaces: (0, tree.churn()),
             baselines: BTreeMap::new(),
             high_baselines: BTreeMap::new(),
+            high_total_baseline: None,
         });
         let account = tree.account_of(path, ledger.since);
         let mut growth = account.growth;
@@ -118,7 +123,11 @@ impl Allowances {
         let mut remains = growth - baseline.growth < allowance.cast_signed();
         if self.pressure.is_high() {
             let start = *ledger.high_baselines.entry(account.id).or_insert(growth);
-            remains &= growth - start < (allowance / REDUCED_FRACTION).cast_signed();
+            let total = tree.memory() + tree.acl_memory();
+            // One large write for each of many accounts could fill a follower, which cannot reject it.
+            let must_fit = total >= *ledger.high_total_baseline.get_or_insert(total) + HIGH_TOTAL * allowance;
+            let wanted = if must_fit { bytes as i64 } else { 0 };
+            remains &= growth - start + wanted < (allowance / REDUCED_FRACTION).cast_signed();
         }
         if !remains && !baseline.was_exhausted && self.exhausted.len() < MAX_REPORTED {
             baseline.was_exhausted = true;
@@ -134,29 +143,33 @@ impl Allowances {
     }
 }
 
-/// Returns true if a multi deletes at least as much as it creates and sets, so that it needs no allowance. Data that the
-/// client may not read does not count, because the result would reveal its length.
+/// Returns true if a multi deletes, in each account, at least as much as it creates and sets there, so that it needs no
+/// allowance. Data that the client may not read does not count, because the result would reveal its length.
 pub(crate) fn frees_memory(ops: &List<'_, MultiOp<'_>>, tree: &Tree, identities: &[Id], skip_acl: bool) -> bool {
-    let znode = |path: &str, bytes: usize| Usage { znodes: 1, bytes: (path.len() + bytes) as i64 }.memory();
     let len = |data: Option<&[u8]>| data.map_or(0, <[u8]>::len);
-    let (mut checker, mut deleted, mut growth) = (Checker::new(identities), BTreeSet::new(), 0);
+    let (mut checker, mut deleted, mut growths) = (Checker::new(identities), BTreeSet::new(), BTreeMap::new());
+    let mut count = |path: &str, sign: i64, bytes: usize| {
+        let memory = Usage { znodes: 1, bytes: (path.len() + bytes) as i64 }.memory();
+        *growths.entry(tree.account_of(path, tree.last_zxid()).id).or_insert(0) += sign * memory;
+    };
     for op in ops.iter() {
         match op {
             MultiOp::Create(create) => {
                 let acl = create.acl.as_ref().map_or(0, |acl| acl_bytes(acl, identities));
-                growth += znode(create.path.as_deref().unwrap_or_default(), len(create.data) + acl);
+                count(create.path.as_deref().unwrap_or_default(), 1, len(create.data) + acl);
             }
-            MultiOp::SetData(set) => growth += znode("", len(set.data)),
+            MultiOp::SetData(set) => count(&set.path, 1, len(set.data)),
             MultiOp::Delete { path, .. } | MultiOp::TryRemove { path, .. } => {
                 let Some(node) = tree.get(&path).filter(|node| node.child_count() == 0) else { continue };
                 let may_read = skip_acl || checker.allows(node.acl(), perms::READ);
-                let freed = znode(&path, if may_read { len(node.data()) } else { 0 });
-                growth -= if deleted.insert(path) { freed } else { 0 };
+                if deleted.insert(path.clone()) {
+                    count(&path, -1, if may_read { len(node.data()) } else { 0 });
+                }
             }
             _ => {}
         }
     }
-    !deleted.is_empty() && growth <= 0
+    !deleted.is_empty() && growths.values().all(|growth| *growth <= 0)
 }
 
 /// Returns the approximate memory of an ACL once it is stored. The open ACL takes none.

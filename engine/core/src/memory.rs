@@ -54,6 +54,9 @@ const EXHAUSTED: u64 = 50;
 /// Responses and other temporary memory can reach nearly this far.
 const FULL: u64 = 90;
 
+/// For each byte by which the tree grows, so many more may be lasting. Its estimate misses a second copy, for example.
+const UNCOUNTED_GROWTH: u64 = 2;
+
 /// Level of memory pressure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Pressure {
@@ -112,6 +115,8 @@ pub struct Contents {
 pub struct PressureGauge {
     pressure: Pressure,
     least_overhead: u64,
+    /// The highest [`Contents::tree`] since the pressure began.
+    largest_tree: u64,
     /// The part of [`Contents::freed`] that was freed before the usage last came near the bound. It may have been
     /// returned to the system since, so it does not count as reusable.
     freed_earlier: u64,
@@ -119,7 +124,7 @@ pub struct PressureGauge {
 
 impl Default for PressureGauge {
     fn default() -> PressureGauge {
-        PressureGauge { pressure: Pressure::None, least_overhead: u64::MAX, freed_earlier: 0 }
+        PressureGauge { pressure: Pressure::None, least_overhead: u64::MAX, largest_tree: 0, freed_earlier: 0 }
     }
 }
 
@@ -132,10 +137,12 @@ impl PressureGauge {
         self.freed_earlier = if bound.is_near(expected) { self.freed_earlier.min(freed) } else { freed };
         let (before, overhead) = (self.pressure, expected.saturating_sub(tree));
         if !bound.is_short_despite(expected, freed - self.freed_earlier, before != Pressure::None) {
-            (self.pressure, self.least_overhead) = (Pressure::None, overhead);
+            (self.pressure, self.least_overhead, self.largest_tree) = (Pressure::None, overhead, tree);
             return self.pressure;
         }
-        self.least_overhead = self.least_overhead.min(overhead);
+        let growth = tree.saturating_sub(self.largest_tree);
+        self.largest_tree += growth;
+        self.least_overhead = self.least_overhead.saturating_add(UNCOUNTED_GROWTH * growth).min(overhead);
         let (lasting, allowance) = (tree + self.least_overhead, bound.limit / ALLOWANCE_FRACTION);
         let reaches = |was: bool, lasting_at, used_at| {
             let relief = if was { allowance } else { 0 };
@@ -417,6 +424,12 @@ mod tests {
             let levels = [before, 949, 950, 989, 990, 903].map(|used| [used, 600, 0, 0]).map(gauge());
             assert_eq!(levels[1..], [MODERATE, HIGH, HIGH, Pressure::Severe, MODERATE]);
         }
+    }
+
+    #[test]
+    fn a_second_copy_of_a_growing_tree_is_lasting() {
+        let levels = [890, 900, 926, 950].map(|used| [used, used / 2 - 50, 0, 0]).map(gauge());
+        assert_eq!(levels, [Pressure::None, MODERATE, HIGH, Pressure::Severe]);
     }
 
     #[test]

@@ -86,9 +86,21 @@ fn high_pressure_leaves_each_namespace_enough_for_its_locks() {
 }
 
 #[test]
+fn high_pressure_bounds_the_sum_of_large_writes() {
+    let mut server = Server::start();
+    let client = server.client();
+    server.create_all(client, (0..20).map(|number| format!("/{number}")), 0);
+    server.input(Input::MemoryPressure(Pressure::High { allowance: ALLOWANCE as u64 }));
+    let write = |number: &i32| server.call(client, &create(&format!("/{number}/n"), &[0; ALLOWANCE], 0)).is_ok();
+    assert_eq!((0..20).filter(write).count(), 4);
+    take_locks(&mut server, "/19");
+}
+
+#[test]
 fn a_multi_that_deletes_more_than_it_creates_needs_no_allowance() {
     under_pressure(|server, client| {
         leak(server, |server, round| server.call(client, &create(&format!("/leak/{round}"), &[0; 500], 0)));
+        server.call(client, &create("/other/job", &[0; 2_000], 0)).unwrap();
         let mut compact = |deleted: &[&str], bytes| {
             let data = vec![0; bytes];
             let Request::Create(summary) = create("/leak/all", &data, 0) else { unreachable!("it makes one") };
@@ -97,6 +109,7 @@ fn a_multi_that_deletes_more_than_it_creates_needs_no_allowance() {
             server.tree.get("/leak/all").is_some()
         };
         assert!(!compact(&["/leak/0"], 1_000));
+        assert!(!compact(&["/other/job"], 1_000), "moving a znode into the leak enlarges that");
         assert!(compact(&["/leak/0", "/leak/1"], 1_000));
     });
 }

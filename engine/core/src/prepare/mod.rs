@@ -73,6 +73,8 @@ pub struct Prepare<'a> {
     allowance: DeleteBudget,
     /// `None` unless there is memory pressure.
     memory: Option<&'a mut Allowances>,
+    /// What the operations so far add to the tree; counted only under memory pressure.
+    added_bytes: usize,
 }
 
 impl<'a> Prepare<'a> {
@@ -95,6 +97,7 @@ impl<'a> Prepare<'a> {
             path_hash: None,
             allowance: DeleteBudget::new(TXN_ZNODES),
             memory: None,
+            added_bytes: 0,
         }
     }
 
@@ -243,8 +246,11 @@ impl<'a> Prepare<'a> {
     }
 
     /// Checks that memory pressure permits the creation or growth of a znode.
-    fn check_memory(&mut self, path: &str) -> Result<(), ErrorCode> {
-        let is_admitted = self.memory.as_mut().is_none_or(|memory| memory.admits(self.tree, path));
+    fn check_memory(&mut self, path: &str, bytes: impl FnOnce() -> usize) -> Result<(), ErrorCode> {
+        let is_admitted = self.memory.as_mut().is_none_or(|memory| {
+            self.added_bytes += bytes();
+            memory.admits(self.tree, path, self.added_bytes)
+        });
         if is_admitted { Ok(()) } else { Err(ErrorCode::ThrottledOp) }
     }
 
@@ -446,7 +452,7 @@ impl Prepare<'_> {
         }
         let data_len = request.data.map_or(0, <[u8]>::len);
         self.check_quota(&node_path, data_len as i64, 1)?;
-        self.check_memory(&node_path)?;
+        self.check_memory(&node_path, || node_path.len() + data_len + acl::length(&acl))?;
         parent.add_child(self.header.zxid);
         let parent_cversion = parent.creates;
         let owner = kind.owner();
@@ -526,7 +532,7 @@ impl Prepare<'_> {
         self.check_quota(node_path, bytes_more, 0)?;
         let version = next_version(node.version, *expected)?;
         if bytes_more > 0 {
-            self.check_memory(node_path)?;
+            self.check_memory(node_path, || bytes_more as usize)?;
         } else if self.memory.is_some() {
             self.check_first_change(node_path, |node| node.grows_by_set(data_len))?;
         }

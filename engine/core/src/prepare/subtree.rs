@@ -82,7 +82,7 @@ impl Prepare<'_> {
         }
         let mut parent = self.restorable(path::parent(path))?.ok_or(ErrorCode::NoNode)?;
         self.check_quota(path, znode.data_len() as i64, 1)?;
-        self.check_memory(path)?;
+        self.check_memory(path, || path.len() + znode.data_len())?;
         parent.add_child(self.header.zxid);
         let (owner, parent_cversion, version, data) = (kind.owner(), parent.creates, *version, data.as_deref());
         let node = Record { version, ..Record::created(&self.header, owner, znode.data_len(), acl.clone()) };
@@ -112,7 +112,7 @@ impl Prepare<'_> {
         let bytes_more = znode.data_len() as i64 - node.data_len as i64;
         if bytes_more > 0 {
             self.check_quota(path, bytes_more, 0)?;
-            self.check_memory(path)?;
+            self.check_memory(path, || bytes_more as usize)?;
         }
         let version = if znode.version > node.version { znode.version } else { next_version(node.version, -1)? };
         (node.version, node.data_len) = (version, znode.data_len());

@@ -10,6 +10,8 @@ pub(super) const OPEN: u32 = 0;
 
 /// What a stored list takes besides [`acl::length`]: its entry, its place in the hash table, and its allocations.
 const LIST_BYTES: usize = 128;
+/// The same for each of its entries, which has two allocations.
+const ENTRY_BYTES: usize = 48;
 
 #[derive(Clone)]
 struct Entry {
@@ -87,7 +89,7 @@ impl AclTable {
         assert!(entry.users > 0, "ACL slot {slot} is released once per user");
         entry.users -= 1;
         if entry.users == 0 {
-            self.memory -= LIST_BYTES + acl::length(&entry.acl.take());
+            self.memory -= memory_of(&entry.acl.take());
             let found = self.by_content.find_entry(entry.hash, |other| *other == slot);
             found.expect("every ACL is found by its content").remove();
             self.vacant.push(slot);
@@ -114,7 +116,7 @@ impl AclTable {
 
     fn store(&mut self, hash: u64, acl: Arc<[Acl]>) -> u32 {
         let entry = Entry { acl: Some(acl), hash, users: 0, written: (0, 0) };
-        self.memory += LIST_BYTES + acl::length(&entry.acl);
+        self.memory += memory_of(&entry.acl);
         let slot = match self.vacant.pop() {
             Some(slot) => {
                 self.entries[slot as usize] = entry;
@@ -129,6 +131,10 @@ impl AclTable {
         self.by_content.insert_unique(hash, slot, |slot| entries[*slot as usize].hash);
         slot
     }
+}
+
+fn memory_of(list: &AclRef) -> usize {
+    LIST_BYTES + acl::length(list) + list.as_ref().map_or(0, |entries| entries.len() * ENTRY_BYTES)
 }
 
 fn equal<'a>(acl: &[Acl], entries: impl ExactSizeIterator<Item = (i32, &'a str, &'a str)>) -> bool {

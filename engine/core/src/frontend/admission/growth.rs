@@ -15,7 +15,8 @@ pub fn exceeds_allowance(
     tree: &Tree,
     allowances: &mut Allowances,
 ) -> bool {
-    let is_full = |allowances: &mut Allowances, path: Option<&str>| !allowances.admits(tree, path.unwrap_or_default());
+    let is_full =
+        |allowances: &mut Allowances, path: Option<&str>| !allowances.admits(tree, path.unwrap_or_default(), 0);
     if op == RESTORE_ZNODES {
         let grows = |znode: &Znode| {
             tree.get(&znode.path).is_none_or(|node| node.data().map_or(0, <[u8]>::len) < znode.data_len())

@@ -1,4 +1,4 @@
-//! Limits the rate of requests for sessions and, when memory is short, their number. Keeps a few sessions for operators.
+//! Limits the rate of requests for sessions and, under memory pressure, their number. Keeps a few sessions for operators.
 
 use crate::frontend::config::ConnectRate;
 use crate::ids::{ConnId, Instant};
