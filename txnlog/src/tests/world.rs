@@ -110,6 +110,7 @@ impl World {
             bug,
         };
         let snapshot = SnapshotConfig {
+            max_chunk_bytes: usize::MAX,
             purge_interval: std::time::Duration::ZERO,
             keep: r.pick(&[1, 2, 3]),
             level: 1,
