@@ -5,8 +5,8 @@ use ringkeeper_core::acl::Id;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::ids::SessionId;
 use ringkeeper_core::jute::{
-    self, ConnectRequest, ConnectResponse, OpCode, ReplyHeader, append_act_for_request, append_connect_request,
-    append_end_request, append_request, append_restore_request, append_restore_znodes_request,
+    self, ConnectRequest, ConnectResponse, OpCode, ReplyHeader, append_act_for_request, append_audit_as_request,
+    append_connect_request, append_end_request, append_request, append_restore_request, append_restore_znodes_request,
 };
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
@@ -67,6 +67,18 @@ impl InternalSession {
     /// Opens a session with the permissions of the server itself.
     pub(crate) fn open(progress: &StartProgress) -> Result<InternalSession, InternalSessionError> {
         InternalSession::open_with_timeout(progress, REPLY_TIMEOUT)
+    }
+
+    /// As [`InternalSession::open`], but the audit log names the operator with this address and these identities.
+    pub(crate) fn open_audited_as(
+        progress: &StartProgress,
+        operator: SocketAddr,
+        identities: &[Id],
+    ) -> Result<InternalSession, InternalSessionError> {
+        let mut session = InternalSession::open(progress)?;
+        session.send_with(|bytes, xid| append_audit_as_request(bytes, xid, operator, identities))?;
+        session.reply(|| "naming the operator".to_owned())?;
+        Ok(session)
     }
 
     fn open_with_timeout(progress: &StartProgress, timeout: Duration) -> Result<InternalSession, InternalSessionError> {

@@ -4,6 +4,7 @@ use super::authorization::{Caller, Denied, check_full_access};
 use super::context::{AdminContext, StatusError};
 use super::http::{Request, Status};
 use super::rejection::Rejection;
+use crate::internal_session::{InternalSession, InternalSessionError};
 use crate::monitoring::visibility::{Viewer, has_full_access};
 use ringkeeper_config::secret::Secret;
 use ringkeeper_core::acl::{Id, host_address};
@@ -50,6 +51,17 @@ impl Call<'_> {
             "digest" | "sasl" => credential.trim().split_once(':').map(|(user, _)| user),
             _ => self.caller.identities.iter().find(|id| &*id.scheme == "x509").map(|id| &*id.id),
         }
+    }
+
+    /// Returns the address and the name of an authorized caller, for the audit log. They grant nothing.
+    pub(super) fn audited_identities(&self) -> Vec<Id> {
+        let name = self.user_name().map(|name| Id::new("user", name));
+        [Id::new("ip", &host_address(self.caller.addr))].into_iter().chain(name).collect()
+    }
+
+    /// Opens a session with the server's permissions, whose changes the audit log attributes to the caller.
+    pub(super) fn open_session(&self) -> Result<InternalSession, InternalSessionError> {
+        InternalSession::open_audited_as(&self.context.server.progress, self.caller.addr, &self.audited_identities())
     }
 
     /// Returns the identities that `Authorization: sasl user:password` proves; `None` without a header of that form, or

@@ -15,6 +15,10 @@ pub const END_SERVICE: i32 = -14;
 /// identities, each a scheme and an ID.
 pub const ACT_FOR: i32 = -15;
 
+/// Names the operator for whom the connection works, in the audit log only: it keeps the server's rights. The body is
+/// that of [`ACT_FOR`].
+pub const AUDIT_AS: i32 = -17;
+
 /// Recreates or reverts znodes, as a part of a subtree restore. The body begins with the path of the subtree.
 pub const RESTORE_ZNODES: i32 = -16;
 
@@ -33,8 +37,17 @@ pub fn append_end_request(out: &mut Vec<u8>, xid: i32) {
 
 /// Appends the request to act for the client at this address with these identities, see [`ACT_FOR`].
 pub fn append_act_for_request(out: &mut Vec<u8>, xid: i32, peer: SocketAddr, identities: &[Id]) {
+    append_user(out, RequestHeader { xid, op: ACT_FOR }, peer, identities);
+}
+
+/// Appends the request to name this operator in the audit log, see [`AUDIT_AS`].
+pub fn append_audit_as_request(out: &mut Vec<u8>, xid: i32, peer: SocketAddr, identities: &[Id]) {
+    append_user(out, RequestHeader { xid, op: AUDIT_AS }, peer, identities);
+}
+
+fn append_user(out: &mut Vec<u8>, header: RequestHeader, peer: SocketAddr, identities: &[Id]) {
     append_payload(out, |w| {
-        RequestHeader { xid, op: ACT_FOR }.encode(w);
+        header.encode(w);
         w.string(&peer.to_string());
         w.len(identities.len());
         for id in identities {

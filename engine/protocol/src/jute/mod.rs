@@ -33,8 +33,8 @@ pub use connect::{ConnectRequest, ConnectResponse};
 pub use framing::{PREFIX_LEN, append_connect_request, append_payload, append_request, first_payload};
 pub use header::{ReplyHeader, RequestHeader};
 pub use internal::{
-    ACT_FOR, END_SERVICE, RESTORE, RESTORE_ZNODES, append_act_for_request, append_end_request, append_restore_request,
-    append_restore_znodes_request,
+    ACT_FOR, AUDIT_AS, END_SERVICE, RESTORE, RESTORE_ZNODES, append_act_for_request, append_audit_as_request,
+    append_end_request, append_restore_request, append_restore_znodes_request,
 };
 pub use list::{AclItem, AclList, ClientInfo, Item, List, OPEN_ACL, StrList};
 pub use multi::{MultiOp, MultiRead, MultiResult};

@@ -36,6 +36,8 @@ pub struct Client {
     address: IpAddr,
     transport: Transport,
     identities: Arc<[Id]>,
+    /// Identities and address of the operator for whom an internal connection works.
+    operator: Option<Box<(Arc<[Id]>, SocketAddr)>>,
     /// The client lacks a required scheme, and that was reported.
     is_reported: bool,
 }
@@ -43,7 +45,7 @@ pub struct Client {
 impl Client {
     pub fn remote(peer: SocketAddr) -> Client {
         let (address, identities) = (peer.ip().to_canonical(), [Id::new("ip", &host_address(peer))].into());
-        Client { peer, address, transport: Transport::Plain, identities, is_reported: false }
+        Client { peer, address, transport: Transport::Plain, identities, operator: None, is_reported: false }
     }
 
     /// Returns the server itself, with the super user's rights.
@@ -55,6 +57,19 @@ impl Client {
     /// Makes an internal connection act for a user: with the user's address and identities, and a client's rights.
     pub fn act_for(&mut self, peer: SocketAddr, identities: Vec<Id>) {
         (self.peer, self.identities, self.transport) = (peer, identities.into(), Transport::Plain);
+    }
+
+    /// Makes the audit log name an operator for an internal connection, whose rights do not change.
+    pub fn audit_as(&mut self, peer: SocketAddr, identities: Vec<Id>) {
+        self.operator = Some(Box::new((identities.into(), peer)));
+    }
+
+    /// Returns the identities and the address for the audit log; `None` for the server itself.
+    pub fn audited(&self) -> Option<(Arc<[Id]>, SocketAddr)> {
+        match self.is_internal() {
+            true => self.operator.as_deref().cloned(),
+            false => Some((Arc::clone(&self.identities), self.peer)),
+        }
     }
 
     /// Notes that the connection uses TLS, and adds the identities of the client's certificate.

@@ -170,10 +170,13 @@ impl Frontend {
         });
     }
 
-    /// Lets an internal connection act for a user of the console from now on.
-    pub(super) fn act_for(&mut self, id: ConnId, xid: i32, body: &[u8]) {
+    /// Lets an internal connection act for a user from now on: with that user's rights, or only in the audit log.
+    pub(super) fn act_for(&mut self, id: ConnId, jute::RequestHeader { xid, op }: jute::RequestHeader, body: &[u8]) {
         let Ok((peer, identities)) = read_user(body) else { return self.close(id) };
-        self.conns[id].client.act_for(peer, identities);
+        match op {
+            jute::AUDIT_AS => self.conns[id].client.audit_as(peer, identities),
+            _ => self.conns[id].client.act_for(peer, identities),
+        }
         self.reply_in_order(id, false, |out, _| ReplyFrame::bare(out, xid, 0, ErrorCode::Ok));
     }
 }

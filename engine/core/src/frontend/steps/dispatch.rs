@@ -11,7 +11,7 @@ use crate::frontend::protocol::{
 };
 use crate::frontend::reads::Read;
 use crate::ids::{ConnId, Instant};
-use crate::jute::{self, OpCode, ReplyFrame, RequestHeader};
+use crate::jute::{self, AUDIT_AS, OpCode, ReplyFrame, RequestHeader};
 use crate::memory::Pressure;
 use crate::shared_bytes::Shareable;
 use crate::tree::{Tree, View};
@@ -42,7 +42,7 @@ impl Frontend {
         conn.handshake.note_request(op);
         let is_read_only = conn.session.kind() == SessionKind::ReadOnly;
         match (op, header.op) {
-            (_, ACT_FOR) if conn.client.is_internal() => self.act_for(id, header.xid, body),
+            (_, ACT_FOR | AUDIT_AS) if conn.client.is_internal() => self.act_for(id, header, body),
             (Some(op), _) => self.dispatch_known(id, op, &request, tree),
             (None, RESTORE | RESTORE_ZNODES | END_SERVICE) if conn.client.is_internal() && is_read_only => {
                 self.reject(id, header.xid, tree.last_zxid().wire(), ErrorCode::NotReadOnly);
@@ -147,8 +147,7 @@ impl Frontend {
         conn.requests.push(Pending::Submitted(submission), &mut self.pending);
         let auth = Arc::clone(conn.client.identities());
         if self.config.audit {
-            let client = (!conn.client.is_internal()).then(|| (Arc::clone(&auth), conn.client.peer()));
-            self.audit.submitted(self.now, (id, session), client, header, body);
+            self.audit.submitted(self.now, (id, session), conn.client.audited(), header, body);
         }
         // Only the leader needs the hash, but a client executor has time to spare.
         let path_hash = if self.config.with_replica { None } else { hash_of_path(op, body) };

@@ -11,7 +11,7 @@ use crate::admin::command_io;
 use crate::admin::context::AdminContext;
 use crate::admin::http::{Method, Response, Status, Upload};
 use crate::admin::rejection::{Rejection, lock_or_reject};
-use crate::internal_session::{InternalSession, InternalSessionError};
+use crate::internal_session::InternalSessionError;
 use capacity::check_disk_space;
 use receive::receive_snapshot;
 use ringkeeper_core::error_code::ErrorCode;
@@ -56,7 +56,7 @@ fn restore(call: Call<'_>, upload: &mut Upload<'_>) -> Result<Value, Rejection> 
         context.server.live.update_admin_metrics(|metrics| metrics.restores_too_soon += 1);
         return Err(context.restore_limit.rejection("two restores"));
     }
-    let restored = receive_and_replace(upload, context);
+    let restored = receive_and_replace(upload, call);
     if restored.is_err() {
         // The freed tree would count as used, and other threads cannot reuse its memory.
         context.server.live.trim_memory();
@@ -68,10 +68,10 @@ fn restore(call: Call<'_>, upload: &mut Upload<'_>) -> Result<Value, Rejection> 
     restored
 }
 
-fn receive_and_replace(upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Rejection> {
-    let mut tree = receive_snapshot(upload, context)?;
+fn receive_and_replace(upload: &mut Upload<'_>, call: Call<'_>) -> Result<Value, Rejection> {
+    let mut tree = receive_snapshot(upload, call.context)?;
     let snapshot_zxid = tree.last_zxid();
-    let current_zxid = context.query(Needs::default(), None)?.tree.zxid;
+    let current_zxid = call.context.query(Needs::default(), None)?.tree.zxid;
     if snapshot_zxid > current_zxid {
         let reason = format!(
             "the snapshot is at zxid {snapshot_zxid}, but this ensemble is only at {current_zxid}: new transactions \
@@ -82,7 +82,7 @@ fn receive_and_replace(upload: &mut Upload<'_>, context: &AdminContext) -> Resul
     }
     let had_stop_marker =
         stop_marker::remove(&mut tree).map_err(|error| Rejection::new(Status::BAD_REQUEST, format!("{error:#}")))?;
-    let fields = replace_state(tree, context)?;
+    let fields = replace_state(tree, call)?;
     if had_stop_marker {
         warn!("{}", stop_marker::WARNING);
     }
@@ -91,19 +91,19 @@ fn receive_and_replace(upload: &mut Upload<'_>, context: &AdminContext) -> Resul
 
 /// Replaces the ensemble's state with `tree`, and returns the fields of the response. If the session is lost during the
 /// commit, the outcome is unknown; after any other error, nothing was replaced.
-fn replace_state(tree: Tree, context: &AdminContext) -> Result<Value, Rejection> {
+fn replace_state(tree: Tree, call: Call<'_>) -> Result<Value, Rejection> {
     let nodes = tree.node_count();
     let sessions = tree.session_count();
     let ephemerals = tree.ephemeral_count();
     let snapshot_zxid = tree.last_zxid();
     let nodes_digest = format!("{:016x}", tree.nodes_digest());
-    let mut session = InternalSession::open(&context.server.progress).map_err(nothing_replaced)?;
+    let mut session = call.open_session().map_err(nothing_replaced)?;
     let mut staging = Staging::clear_and_begin(&mut session).map_err(nothing_replaced)?;
     if let Err(error) = staging.upload(tree, CHUNK_BYTES) {
         return Err(abort(staging, error));
     }
     // The executor builds the tree again, and its allocator cannot reuse what this thread has freed.
-    context.server.live.trim_memory();
+    call.context.server.live.trim_memory();
     let committed = match staging.commit() {
         Ok(committed) => committed,
         Err(lost @ InternalSessionError::Lost(_)) => {

@@ -14,12 +14,14 @@ use crate::internal_session::{InternalSession, InternalSessionError};
 use ringkeeper_config::keys;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frame::{LEVEL_SUBTREE_RESTORE, MAX_LEN};
-use ringkeeper_core::ids::Zxid;
+use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
+use ringkeeper_core::ids::{SessionId, Zxid};
 use ringkeeper_core::jute;
 use ringkeeper_core::listing::{ENTRY, Slice, path_work};
 use ringkeeper_core::subtree::{Znode, child_path, is_within};
 use ringkeeper_core::tree::{ChildCursor, Tree, path};
 use ringkeeper_core::work::{self, Budget};
+use ringkeeper_host::clock;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::reserve::Reserve;
 use ringkeeper_offline::subtree_file::SubtreeWriter;
@@ -48,23 +50,39 @@ pub(in crate::admin) fn handle(name: &str, call: Call<'_>, upload: &mut Upload<'
         upload.save(&mut body).map_err(|error| Rejection::new(Status::BAD_REQUEST, error))?;
     }
     // A follower must show the latest writes, and the latest format level.
-    let mut session = InternalSession::open(&context.server.progress).map_err(explain)?;
+    let mut session = call.open_session().map_err(explain)?;
     session.send(&jute::Request::Sync { path: Some("/".into()) }).map_err(explain)?;
     let zxid = Zxid(session.reply(|| "sync".to_owned()).map_err(explain)?.zxid.cast_unsigned());
     let reader = context.executors.reader("subtree restore", READ_TIMEOUT);
     if reader.read(|_, tree, _| tree.admissions().level()).ok_or(StatusError::Unresponsive)? < LEVEL_SUBTREE_RESTORE {
-        let reason = "restoring a subtree needs the formats of release 0.4.0: upgrade all servers, and run `ringkeeper \
-                      members finalize` as the super user, which rules out a downgrade";
+        let reason = "restoring a subtree needs format level 2: run `ringkeeper members finalize` as the super \
+                      user, when all servers have release 0.4.0 or later. That rules out a downgrade to an earlier \
+                      release. After a takeover, `takeover back` then needs --expire-sessions: ZooKeeper would expire \
+                      the sessions that are opened after `finalize`";
         return Err(Rejection::new(Status::CONFLICT, reason));
     }
     if call.request.method != Method::POST {
         drop(session);
-        return download(call, reader, root, zxid);
+        info!(peer = %call.caller.addr, user = call.user_name(), path = root, "downloading a subtree");
+        let response = download(call, reader, root, zxid);
+        audit_download(call, root, if response.is_ok() { AuditOutcome::Success } else { AuditOutcome::Failure });
+        return response;
     }
     let batches = split(&body, root).ok_or_else(|| Rejection::new(Status::BAD_REQUEST, "invalid batch of znodes"))?;
     info!(peer = %call.caller.addr, user = call.user_name(), path = root, batches = batches.len(), "restoring a subtree");
     let last_zxid = apply(&mut session, &batches).map_err(explain)?;
     Ok(command_io::response(name, Status::OK, None, json!({"last_zxid": last_zxid})))
+}
+
+/// Records a download, although it changes nothing: it bypasses all ACLs, also with `admin.snapshot.enabled=false`.
+fn audit_download(call: Call<'_>, root: &str, outcome: AuditOutcome) {
+    let Some(log) = &call.context.server.audit else { return };
+    let (client, path) = (Some((call.audited_identities().into(), call.caller.addr)), Some(root.into()));
+    let (session, operation) = (SessionId::NONE, "downloadPath");
+    log.write(
+        clock::wall(),
+        vec![AuditRecord { session, client, operation, path, node_type: None, acl: None, outcome }],
+    );
 }
 
 /// Returns the batches of a body; `None` if it is truncated, or one is for another path.
@@ -114,6 +132,9 @@ fn explain(error: InternalSessionError) -> Rejection {
 /// Responds with the subtree, and with the settings that the plan depends on.
 fn download(call: Call<'_>, reader: Reader<'_>, root: &str, zxid: Zxid) -> Result<Response, Rejection> {
     let server = &call.context.server;
+    let created_after = call.request.argument("created_after").map(str::parse::<i64>).transpose();
+    let created_after =
+        created_after.map_err(|_| Rejection::new(Status::BAD_REQUEST, "created_after must be a decimal zxid"))?;
     let directories = Directories::new(&server.data.dir, Some(&server.data.log_dir));
     // The subtree goes through a file, because it may be larger than the free memory. The file loses its name at once.
     let created = {
@@ -125,7 +146,7 @@ fn download(call: Call<'_>, reader: Reader<'_>, root: &str, zxid: Zxid) -> Resul
         let reserve = Reserve::minimum(&directories, &directories.data);
         let mut out = SubtreeWriter::begin(reserve.guard(&mut file), root, zxid)?;
         let pending = path::ancestors(root).chain([root]).map(|path| (path.to_owned(), None)).collect();
-        let mut next = Some(Walk { root: root.to_owned(), pending });
+        let mut next = Some(Walk { root: root.to_owned(), created_after, pending });
         while let Some(walk) = next {
             let slice = reader.read(|_, tree, budget| walk.step(tree, budget));
             let slice = slice.ok_or_else(|| io::Error::other("an executor does not respond"))?;
@@ -144,12 +165,16 @@ fn download(call: Call<'_>, reader: Reader<'_>, root: &str, zxid: Zxid) -> Resul
     })?;
     let settings = &server.live.current().settings;
     let headers = [("enforce_quota", &keys::ENFORCE_QUOTA), ("extended_types", &keys::EXTENDED_TYPES)];
-    Ok(Response::download(headers.map(|(name, key)| (name, settings.is_on(key).to_string())).into(), body))
+    let mut headers = Vec::from(headers.map(|(name, key)| (name, settings.is_on(key).to_string())));
+    headers.push(("created_after", created_after.map_or("none".to_owned(), |zxid| zxid.to_string())));
+    Ok(Response::download(headers, body))
 }
 
 /// A copy of a subtree and its ancestors that takes several slices.
 struct Walk {
     root: String,
+    /// Only znodes with a higher czxid are copied.
+    created_after: Option<i64>,
     /// Znodes to visit, each with the position among its children once it is copied.
     pending: Vec<(String, Option<ChildCursor>)>,
 }
@@ -168,7 +193,7 @@ impl Walk {
                 self.pending.extend(children.next.map(|next| (path.clone(), Some(next))));
                 self.pending.extend(children.entries.iter().map(|child| (child_path(&path, &child.name), None)));
             }
-            if is_new {
+            if is_new && self.created_after.is_none_or(|zxid| node.stat().czxid > zxid) {
                 let znode = Znode::of(path, node);
                 budget.charge(work::bytes(znode.bytes()));
                 entries.push(znode);
