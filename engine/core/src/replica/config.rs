@@ -48,6 +48,8 @@ settings! {
         pub reconfig_enabled: bool = false,
         /// `reconfig` also accepts ClickHouse Keeper's form of a request (`keeper.compatibility`).
         pub clickhouse_compatibility: bool = false,
+        /// The configuration names no ensemble, not even one of a single voter.
+        pub is_standalone: bool = false,
         /// `None` for a standalone server.
         pub reconfig: Option<ReconfigConfig> = None,
         /// Granularity of session expiry.

@@ -87,6 +87,17 @@ impl Zab {
         is_first && leading.has_bootstrapped()
     }
 
+    /// Returns true if this server leads the first epoch of a disk that was empty.
+    pub fn began_empty(&self) -> bool {
+        self.leading().is_some_and(|leading| leading.began_empty())
+    }
+
+    /// Returns a warning if this server leads, and a linked one cannot read the format level.
+    pub fn level_warning(&self) -> Option<String> {
+        self.leading()?;
+        self.shared.peers.ids().find_map(|peer| self.shared.check_level(peer).err()).map(|notice| notice.to_string())
+    }
+
     /// Returns true if the history, committed or not, has any finalization.
     pub fn was_finalized(&self) -> bool {
         self.shared.identity.admissions.was_finalized()
@@ -255,6 +266,15 @@ impl Shared {
             record_membership(epochs, false, VoterSets::default());
         });
         self.voters.reset();
+    }
+
+    /// Fails if the peer's release cannot read this server's history.
+    pub(super) fn check_level(&self, peer: ServerId) -> Result<(), Notice> {
+        let level = self.identity.admissions.level();
+        match self.peers.traits(peer).map(|traits| traits.format_level) {
+            Some(theirs) if theirs < level => Err(Notice::ReleaseTooOld { peer, theirs, level }),
+            _ => Ok(()),
+        }
     }
 
     /// Checks the identity in a peer's new status.

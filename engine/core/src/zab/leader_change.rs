@@ -168,6 +168,11 @@ pub enum Notice {
          own, restart this server once with --leave {ensemble:016x}", .peer.0
     )]
     JoinsCopy { peer: ServerId, ensemble: u64 },
+    #[error(
+        "a server cannot join because its release is too old: server {} reads format level {theirs}, but the ensemble \
+         is finalized at level {level}. Upgrade that server", .peer.0
+    )]
+    ReleaseTooOld { peer: ServerId, theirs: u32, level: u32 },
     #[error("another server has different data than this one: server {}; {DIVERGENCE_ADVICE}", .peer.0)]
     DataDiffers { peer: ServerId },
     #[error("digest mismatch: at zxid {zxid}, the tree of server {} differs from this server's", .peer.0)]

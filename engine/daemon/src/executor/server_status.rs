@@ -181,6 +181,7 @@ impl ServerContext {
 /// Returns the warnings of the replica, its disk and its links.
 fn replica_warnings(io: &ReplicaIo, is_serving: bool) -> Vec<String> {
     let mut warnings = Vec::from_iter(io.replica.copy_warning());
+    warnings.extend(io.replica.level_warning());
     warnings.extend(io.learner_warning());
     warnings.extend(io.slowness_warnings());
     if is_serving {

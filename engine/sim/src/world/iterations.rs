@@ -331,6 +331,7 @@ impl World {
                 0,
                 "server {at} reports a difference: {alarm:?}"
             );
+            self.upgrade_if_outdated(level);
         }
         let before = self.check.order.last();
         let last = self.servers[at].process.as_ref().map(|process| process.tree().last_zxid());

@@ -4,6 +4,7 @@ use super::server::{Server, id, number};
 use super::{DIAL, Event, World};
 use crate::server::LinkRequest;
 use crate::trace::{MS, Time, US};
+use ringkeeper_core::frame::FORMAT_LEVEL;
 use ringkeeper_core::frame::{Frame, FrameBuf};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::peer;
@@ -284,6 +285,17 @@ impl World {
         lists(a, b) && lists(b, a) && !(observe && self.plan.uses_observer_master)
     }
 
+    /// Upgrades the first server if the others have finalized without it. No leader would accept it again otherwise.
+    pub(super) fn upgrade_if_outdated(&mut self, level: u32) {
+        if level > self.plan.level_of(0) && !std::mem::replace(&mut self.is_upgraded, true) {
+            for peer in 1..self.servers.len() {
+                if self.net.is_linked(0, peer) {
+                    self.relink(0, peer);
+                }
+            }
+        }
+    }
+
     /// Makes a new link. An end that still has an old one learns first that it is gone.
     fn relink(&mut self, a: usize, b: usize) {
         for (at, peer) in [(a, b), (b, a)] {
@@ -298,12 +310,13 @@ impl World {
         self.bring(a, Input::LinkUp(id(b)));
         self.bring(b, Input::LinkUp(id(a)));
         if self.plan.finalizes {
+            let [of_a, of_b] = [a, b].map(|at| if self.is_upgraded { FORMAT_LEVEL } else { self.plan.level_of(at) });
             let traits = LinkTraits {
                 // Both ends see the lower version.
-                format_level: self.plan.level_of(a).min(self.plan.level_of(b)),
+                format_level: of_a.min(of_b),
                 takes_files: true,
                 compares_data: true,
-                reports_silence: self.plan.level_of(a) == self.plan.level_of(b),
+                reports_silence: of_a == of_b,
                 is_at_listed_address: true,
                 is_inbound: false,
             };

@@ -22,6 +22,11 @@ impl Replica {
         self.zab.would_leave().then(|| self.zab.epochs().ensemble)
     }
 
+    /// Returns a warning if this server leads, and a linked one cannot follow because its release is too old.
+    pub fn level_warning(&self) -> Option<String> {
+        self.zab.level_warning()
+    }
+
     /// Reports to consensus what the history says about the servers. It needs that in elections, and as the leader.
     pub(super) fn summarize_history(&mut self, tree: &Tree) {
         let summary = HistorySummary::of(tree, self.backlog.frames());
@@ -29,13 +34,14 @@ impl Replica {
         self.zab.set_history_summary(summary.admissions, summary.has_members);
     }
 
-    /// Finalizes a new ensemble, which has no release to return to, as soon as the releases of all its members are
-    /// known. Data that an ensemble begins with may come from the last release, and must stay readable for it.
+    /// Finalizes a new ensemble or standalone server, which has no release to return to, as soon as the releases of all
+    /// its members are known. Data that it begins with may come from the last release, and must stay readable for that.
     pub(super) fn finalize_new_ensemble(&mut self, iteration: &Iteration<'_>) {
         let is_due = self.role.leader().is_some_and(|leader| !leader.has_ended) && !self.zab.was_finalized();
         // A standalone server that has taken over may seed an ensemble. Only the operator ends its way back to
         // ZooKeeper.
-        let is_new = is_due && self.zab.has_bootstrapped() && !self.derives_passwords(&iteration.tree);
+        let has_begun = || if self.config.is_standalone { self.zab.began_empty() } else { self.zab.has_bootstrapped() };
+        let is_new = is_due && has_begun() && !self.derives_passwords(&iteration.tree);
         if is_new && self.can_propose() {
             let highest = if self.zab.leads_without_earlier_history() { FORMAT_LEVEL } else { LEVEL_ADMISSIONS };
             self.raise_level(iteration, highest.min(self.common_level()));

@@ -108,6 +108,15 @@ impl Leading {
         let electorate = if self.is_established() { Electorate::Members(self.ensemble) } else { self.electorate };
         let may_vote = rights.is_some_and(|rights| electorate.admits(rights));
         self.check_accepted_epoch(shared, from, accepted, may_vote)?;
+        // It would exit at the first new transaction type, or reject every snapshot and ask for another one.
+        if let Err(notice) = shared.check_level(from) {
+            if !self.too_old.contains(from) {
+                self.too_old.insert(from);
+                shared.emit(Effect::Notice(notice));
+            }
+            return Ok(());
+        }
+        self.too_old = self.too_old.without(from);
 
         let kind = if has_new_disk(shared, rights, may_vote) {
             Kind::NewDisk { after: None }

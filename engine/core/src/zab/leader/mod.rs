@@ -32,6 +32,7 @@ use super::{Message, Output, Quorum, Shared, StepDown};
 use crate::defect::inject_bug;
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::invariant::{Violation, require};
+use crate::voters::ServerSet;
 use confirmation::Rounds;
 use health::Health;
 use learner::Learner;
@@ -62,6 +63,8 @@ pub(super) struct Leading {
     learners: BTreeMap<ServerId, Learner>,
     /// Transactions that admit new disks, as long as no learner has used them; `None` until one is proposed.
     admissions: BTreeMap<ServerId, Option<Zxid>>,
+    /// Servers that were rejected for their format level. They keep asking, so only the first time is reported.
+    too_old: ServerSet,
     /// The log cannot be read after this transaction: a learner that lacks more gets a snapshot.
     unreadable: Option<Zxid>,
     rounds: Rounds,
@@ -87,6 +90,7 @@ impl Leading {
             quorum: quorum_to_establish(shared, electorate),
             learners: BTreeMap::new(),
             admissions: BTreeMap::new(),
+            too_old: ServerSet::default(),
             unreadable: None,
             rounds: Rounds::default(),
             health: Health::new(shared.now),

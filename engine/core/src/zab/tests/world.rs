@@ -451,6 +451,7 @@ impl World {
             match output {
                 Output::Confirmed(round) => _ = self.confirmed.insert(at, round),
                 Output::Effect(Effect::Notice(Notice::MissedHeartbeats { .. })) => self.note("missed heartbeats"),
+                Output::Effect(Effect::Notice(Notice::ReleaseTooOld { .. })) => self.note("release too old"),
                 // Concerns only those who accept requests; there are none here.
                 Output::LearnerJoined | Output::LearnerLost(_) | Output::Effect(Effect::Notice(_)) => {}
                 output => self.act(at, output),
