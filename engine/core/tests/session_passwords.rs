@@ -222,6 +222,20 @@ fn an_upgrade_that_waits_for_an_election_is_not_sent_to_an_old_leader() {
 }
 
 #[test]
+fn a_standalone_server_finalizes_itself_only_in_a_new_directory_and_without_a_takeover() {
+    let level = |epochs, copies| {
+        let config = ReplicaConfig { is_standalone: true, copies, ..config(1) };
+        let mut server = Server::recover(config, FrontendConfig::default(), epochs, Tree::new());
+        server.sync();
+        server.tree.admissions().level()
+    };
+    let (accepted, current, standing) = (Epoch(1), Epoch(1), Standing::Member);
+    let existing = Epochs { accepted, current, ensemble: 7, standing, ..Epochs::default() };
+    assert_eq!(level(Epochs::default(), false), ringkeeper_core::tree::FORMAT_LEVEL);
+    assert_eq!([level(Epochs::default(), true), level(existing, false), level(existing, true)], [0; 3]);
+}
+
+#[test]
 fn an_ensemble_that_grows_from_a_standalone_takeover_does_not_finalize_itself() {
     for (ensemble, finalizes) in [(7, true), (successor_id(7), false)] {
         let seed =

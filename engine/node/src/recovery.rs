@@ -196,6 +196,7 @@ mod tests {
     use super::*;
     use ringkeeper_core::frame::{FrameBatch, FrameBuf, FrameHeader, encode};
     use ringkeeper_core::ids::{Epoch, Epochs, Instant, SessionId, Standing, Tag, WallMs, Zxid};
+    use ringkeeper_core::txn::{self, TxnType, v1};
     use ringkeeper_txnlog::Log;
     use ringkeeper_txnlog::bug::InjectedBug;
     use ringkeeper_txnlog::epochs;
@@ -224,13 +225,18 @@ mod tests {
         let mut recovery = Recovery::open(dirs(&disk), config(), SnapshotConfig::default()).unwrap();
         recovery.replay(&mut Ignore).unwrap();
         let (mut log, device) = Log::simulated(recovery, 1, Instant(1)).unwrap();
-        // The transactions end sessions that do not exist.
+        // The finalization of a new server, and the ends of sessions that do not exist.
         let mut frames = FrameBuf::new();
         for zxid in 1..=TRANSACTIONS {
             let (zxid, prev_zxid, session) = (Zxid(zxid), Zxid(zxid - 1), SessionId(1));
             let header =
                 FrameHeader { zxid, prev_zxid, session, wall: WallMs(0), cxid: 0, txn_type: -11, tag: Tag::NONE };
-            encode(&mut frames, &header, |_| {});
+            match zxid {
+                Zxid(1) => encode(&mut frames, &FrameHeader { txn_type: TxnType::Finalize as i32, ..header }, |buf| {
+                    txn::write_finalize(buf, &v1::Finalize { level: 2 })
+                }),
+                _ => encode(&mut frames, &header, |_| {}),
+            };
         }
         log.append(Arc::new(FrameBatch::new(frames)));
         log.poll(Instant(1), &mut Vec::new());

@@ -40,14 +40,15 @@ impl Recovered {
     /// Returns true for the data of a standalone server to which no client has written. Its first start may have been
     /// interrupted.
     pub(crate) fn is_unused_standalone(&self) -> bool {
-        let session_txn_types =
-            [TxnType::CreateSession, TxnType::MoveSession, TxnType::CloseSession].map(|kind| kind as i32);
+        // A standalone server finalizes itself at its first start.
+        let without_data = [TxnType::Finalize, TxnType::CreateSession, TxnType::MoveSession, TxnType::CloseSession]
+            .map(|kind| kind as i32);
         let mut tail = self.tail.iter().flat_map(|batch| batch.frames());
         let Epochs { standing, shared, voter_sets, .. } = self.epochs;
         let is_interrupted = standing == Standing::Joining && !shared && voter_sets.voters().len() == 1;
         (self.epochs.has_no_voters() || is_interrupted)
             && self.tree.is_unwritten()
-            && tail.all(|frame| session_txn_types.contains(&frame.txn_type()))
+            && tail.all(|frame| without_data.contains(&frame.txn_type()))
     }
 }
 

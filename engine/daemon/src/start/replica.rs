@@ -88,6 +88,7 @@ pub(super) fn replica_config(config: &Config, inputs: ReplicaInputs) -> ReplicaC
         reap_per_minute: tree.container_max_per_minute,
         reap_never_used_ms: tree.container_max_never_used.map_or(0, |age| i64::from(saturating_millis(age))),
         leave: config.settings.text(&keys::LEAVE).and_then(parse_ensemble_id),
+        is_standalone: config.ensemble.is_none(),
         copies: !config.takeover.is_empty(),
         took_over,
         defects,

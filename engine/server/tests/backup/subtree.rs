@@ -10,7 +10,7 @@ use crate::support::wire::Acl;
 use serde_json::Value;
 use std::path::Path;
 
-fn try_restore(server: &Server, from: &Path, more: Args<'_>) -> ProgramOutput {
+pub fn try_restore(server: &Server, from: &Path, more: Args<'_>) -> ProgramOutput {
     let mut command = command(&[&"restore", &"--server", &server.admin().to_string(), &"--from", &from]);
     run(command.args(["--path", "/app", "--auth", "digest:super:admin", "--json"]).args(more).current_dir(server.dir()))
 }
@@ -33,10 +33,9 @@ fn shell(server: &Server, line: &str) {
     assert_eq!(output.status, Some(0), "{output:?}");
 }
 
+/// Starts a standalone server in a new directory, where it finalizes itself.
 fn finalized(settings: Settings<'_>) -> Server {
-    let server = Server::start(Target::Ringkeeper, &[&[ADMIN, SUPER], settings].concat());
-    json_object(&[&"members", &"-s", &server.addr().to_string(), &"finalize"]);
-    server
+    Server::start(Target::Ringkeeper, &[&[ADMIN, SUPER], settings].concat())
 }
 
 /// Fills `/app` with four persistent znodes and a lock. Returns the last zxid.
@@ -102,7 +101,6 @@ fn a_subtree_moves_from_a_backup_a_snapshot_and_zookeeper_files() {
     });
     assert!(json_objects(&[&"log", &"dump", &backup]).iter().any(|txn| txn["zxid"] == *zxid));
     json_object(&[&"backup", &"--server", &origin.admin().to_string(), &"--to", &snapshot]);
-    assert_rejected(&origin, &backup, &[], "ringkeeper members finalize");
     origin.stop();
     json_object(&[&"export", &origin.data_dir(), &exported]);
     assert_rejected(&server, &exported, &[&"--to-zxid", &"0x7000000000"], "have no transaction 0x7000000000");
@@ -119,6 +117,45 @@ fn a_subtree_moves_from_a_backup_a_snapshot_and_zookeeper_files() {
     client.create("/app/queue", b"", 1).unwrap();
     assert_rejected(&server, &backup, &[], "ephemeral znodes occupy");
     assert_eq!(client.children("/app", false).unwrap().len(), 2);
+}
+
+#[test]
+fn a_restored_directory_names_the_finalize_step_and_keeps_its_level_until_then() {
+    let mut origin = finalized(&[]);
+    fill(&mut Client::connect(origin.addr()));
+    origin.stop();
+    let (from, mut server) = (origin.data_dir(), Server::prepare(Target::Ringkeeper, &[ADMIN, SUPER]));
+    let restored = run(&mut command(&[&"restore", &from, &server.data_dir()]));
+    assert!(restored.err.contains("`ringkeeper members finalize`") && !restored.out.contains("final"), "{restored:?}");
+    server.restart();
+    shell(&server, "deleteall /app");
+    for cost in ["ringkeeper members finalize", "rules out a downgrade", "`takeover back` then needs"] {
+        assert_rejected(&server, &from, &[], cost);
+    }
+    let address = server.addr().to_string();
+    let finalized = run(&mut command(&[&"members", &"-s", &address, &"--auth", &"digest:super:admin", &"finalize"]));
+    assert!(finalized.err.contains("finalized: the format level is 2"), "{finalized:?}");
+    restore(&server, &from, &[]);
+    assert_restored(&server);
+}
+
+#[test]
+fn the_logs_name_the_caller_of_a_download_and_of_each_kind_of_restore() {
+    let mut server = finalized(&[("audit.enable", "true")]);
+    let zxid = fill(&mut Client::connect(server.addr()));
+    let (admin, snapshot) = (server.admin().to_string(), server.dir().join("today.snap"));
+    json_object(&[&"backup", &"--server", &admin, &"--to", &snapshot]);
+    shell(&server, "deleteall /app");
+    restore(&server, &server.config_file(), &[&"--to-zxid", &zxid]);
+    json_object(&[&"restore", &"--server", &admin, &"--from", &snapshot, &"--no-safety-copy"]);
+    server.stop();
+    let output = server.output();
+    for operation in ["downloadPath\tznode=/app", "restorePath\tznode=/app", "restore"] {
+        let record = format!("user=127.0.0.1,super\tip=127.0.0.1\toperation={operation}\tresult=success");
+        assert!(output.contains(&record), "{record}: {output}");
+    }
+    let entry = ["downloading a subtree", "peer=127.0.0.1:", "super", "/app"];
+    assert!(output.lines().any(|line| entry.iter().all(|part| line.contains(part))), "{output}");
 }
 
 #[test]

@@ -287,9 +287,10 @@ fn backup_with_only_sessions_continues_with_another_ensemble() {
     let ([unused, used], dir) = ([start(&[]), start(&[])], scratch());
     let backup = dir.path().join("backup");
     nodes(&unused, 0).close();
-    assert_eq!(back_up(&unused, &backup, "1h")["new_transactions"], 2);
+    // The finalization of a new server, and the session's start and end.
+    assert_eq!(back_up(&unused, &backup, "1h")["new_transactions"], 3);
     nodes(&used, 3).close();
-    assert_eq!(back_up(&used, &backup, "1h")["new_transactions"], 5);
+    assert_eq!(back_up(&used, &backup, "1h")["new_transactions"], 6);
     json_object(&[&"restore", &backup, &"--verify"]);
     assert_fails(&[&"backup", &unused.config_file(), &backup], "is a backup of another ensemble");
 }

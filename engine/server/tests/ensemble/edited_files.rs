@@ -70,6 +70,22 @@ fn servers_that_ran_standalone_form_an_ensemble_with_the_data_of_the_one_that_ha
 }
 
 #[test]
+fn killed_standalone_servers_without_data_form_an_ensemble() {
+    let mut servers = prepare(3, "false");
+    for (at, server) in servers.iter_mut().enumerate() {
+        let entries = take(&mut server.members);
+        server.restart();
+        wait_until("it has finalized itself", || server.query("srvr").contains("Zxid: 0x100000001"));
+        // A later transaction records that the finalization is committed.
+        let _session = (at == 0).then(|| Client::connect(server.addr()));
+        server.kill();
+        server.members = entries;
+    }
+    servers.launch_all();
+    Client::connect(servers[2].addr()).create("/kept", b"", 0).unwrap();
+}
+
+#[test]
 fn status_advises_to_choose_if_several_standalone_servers_have_data() {
     let mut servers = prepare(3, "false");
     for server in &mut servers[..2] {

@@ -139,7 +139,7 @@ fn finalize_succeeds_on_a_standalone_server_without_permission() {
     let server = Server::start(Target::Ringkeeper, &[]);
     let output = ringkeeper(&[&"members", &"-s", &server.addr().to_string(), &"finalize"]);
     assert!(output.status == Some(0) && output.out.contains("standalone server"), "{output:?}");
-    assert!(output.err.contains("warning: the new formats stay disabled"), "{output:?}");
+    assert!(output.err.contains("warning: the format level is unchanged"), "{output:?}");
 }
 
 #[test]

@@ -394,6 +394,8 @@ fn standalone_server_opens_data_of_a_former_release() {
     server.stop();
     server.restart();
     stored.check(server.addr());
+    let log = json_objects(&[&"log", &"dump", &server.data_dir()]);
+    assert!(log.iter().all(|txn| txn["type"] != "finalize"), "it keeps its format level");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::{EPHEMERAL, Takeover, config, fence, is_available, json_objects};
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, Plan};
-use crate::support::program::{command, json_object, run, stdout_of};
+use crate::support::program::{ProgramOutput, command, json_object, run, stdout_of};
 use crate::support::server::{ADMIN, SUPER, Server, Target};
 use crate::support::wait_until;
 use crate::support::wire::ConnectRequest;
@@ -106,7 +106,8 @@ fn a_standalone_server_finalizes_its_takeover() {
     });
     old.kill_all();
     let to = new.admin().to_string();
-    wait_until("Ringkeeper serves", || old.iter().any(|server| fence(&config(server), &to).out.contains("serving")));
+    let names_the_last_step = |fenced: ProgramOutput| fenced.out.contains("serving") && fenced.err.contains("finalize");
+    wait_until("Ringkeeper serves", || old.iter().any(|server| names_the_last_step(fence(&config(server), &to))));
     assert!(owner(&new, "/since").has_derived_password());
     println!("{}", finalize(&new.addr().to_string()));
     new.stop();

@@ -137,6 +137,7 @@ impl Machine {
             } else {
                 plan.defects
             },
+            is_standalone: self.files.entries.is_none(),
             leave: self.files.leave,
             reconfig_enabled: self.files.reconfig,
             max_session_timeout_ms: SESSION_TIMEOUT_MS,

@@ -47,7 +47,8 @@ impl Run<'_> {
             let path = self.dir.path.display();
             anyhow::ensure!(
                 name != IDENTITY_FILE,
-                "{path} has failed `ringkeeper restore --verify`: if it fails that again, {NEW_DIRECTORY_ADVICE}"
+                "{path} has failed `ringkeeper restore --verify`, which an older release also reports for formats \
+                 that it cannot read: run that command of this release. If it fails again, {NEW_DIRECTORY_ADVICE}"
             );
             match DataFile::parse(&name) {
                 Some(file) if self.dir.path.join(&name).exists() => {

@@ -6,6 +6,7 @@ use super::report::format_table;
 use super::survey::Survey;
 use super::{Report, errors, fetch_config};
 use ringkeeper_client::{Client, Error, code};
+use ringkeeper_core::frame::FORMAT_LEVEL;
 use ringkeeper_top::sample::Sample;
 
 pub(super) fn finalize(connector: &Connector) -> Result<Report, String> {
@@ -16,9 +17,9 @@ pub(super) fn finalize(connector: &Connector) -> Result<Report, String> {
         // Earlier releases had nothing to do here, so scripts run the command without permission and expect success.
         Err(_) if poll_any_server(connector, |sample| sample.role.as_deref() == Some("standalone")) => {
             match client.finalize_upgrade() {
-                Ok(()) => note_older_leader(connector),
+                Ok(()) => note_result(connector),
                 Err(error @ Error::Refused { .. }) => {
-                    eprintln!("warning: the new formats stay disabled: {}", errors::describe_admin_error(&error))
+                    eprintln!("warning: the format level is unchanged: {}", errors::describe_admin_error(&error))
                 }
                 Err(error) => return Err(errors::describe(&error)),
             }
@@ -29,7 +30,7 @@ pub(super) fn finalize(connector: &Connector) -> Result<Report, String> {
     let survey = || committed.as_ref().map_or_else(Survey::default, |committed| Survey::collect(connector, committed));
     match client.finalize_upgrade() {
         Ok(()) => {
-            note_older_leader(connector);
+            note_result(connector);
             Ok(Report { survey: survey(), ..Report::default() })
         }
         Err(Error::Refused { code: code::NO_NODE, .. }) => Err(format!(
@@ -41,13 +42,19 @@ pub(super) fn finalize(connector: &Connector) -> Result<Report, String> {
     }
 }
 
-/// The request succeeds with an older leader, too, but leaves the level where that release has it.
-fn note_older_leader(connector: &Connector) {
+/// Prints the level that was reached, to standard error because scripts parse the report. The request succeeds with an
+/// older leader, too, but leaves the level where that release has it.
+fn note_result(connector: &Connector) {
     let is_this_release = |version: &String| version.contains(env!("CARGO_PKG_VERSION"));
     let is_done = |sample: &Sample| !sample.is_upgrade_pending && sample.version.as_ref().is_some_and(is_this_release);
-    if !poll_any_server(connector, is_done) && poll_any_server(connector, |_| true) {
-        eprintln!("note: the leader runs another release than this command, so only the formats of both are enabled");
-    }
+    let result = if poll_any_server(connector, is_done) {
+        format!("the format level is {FORMAT_LEVEL}, which `restore --path` can use, and releases before 0.4.0 reject")
+    } else if poll_any_server(connector, |_| true) {
+        "the leader runs another release than this command, so only the formats of both are enabled".to_owned()
+    } else {
+        "the formats that both the leader and this command know are enabled".to_owned()
+    };
+    eprintln!("note: finalized: {result}");
 }
 
 /// Polls the servers of the command line. Returns true if one is serving and satisfies `predicate`.

@@ -8,10 +8,16 @@ use ringkeeper_offline::{Directories, ownership, source, stop_marker};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-/// Writes the directories of a Ringkeeper server, without a stop marker: see [`source::bootstrap`].
+/// Writes the directories of a Ringkeeper server, without a stop marker: see [`source::bootstrap`]. They have the
+/// lowest format level, which the operator should not first notice during an incident.
 pub(super) fn bootstrap(to: &Directories, tree: &mut Tree, epoch: Epoch) -> anyhow::Result<()> {
     remove_stop_marker(tree)?;
-    write(to, "ringkeeper", || source::bootstrap(to, tree, epoch))
+    write(to, "ringkeeper", || source::bootstrap(to, tree, epoch))?;
+    eprintln!(
+        "note: when the servers are running, run `ringkeeper members finalize` as the super user. `restore --path` \
+         needs that step, which rules out a downgrade to a release before 0.4.0"
+    );
+    Ok(())
 }
 
 /// As [`stop_marker::remove`], and warns if there was one.

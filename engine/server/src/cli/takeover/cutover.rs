@@ -2,7 +2,7 @@
 //! takeover, and waits until they serve.
 
 use super::new_server::{NewServer, ids_field};
-use super::output::format_ids;
+use super::output::{format_ids, print_taken_over};
 use super::requests::{Request, sleep_with_jitter};
 use super::round::{self, RoundOutcome};
 use super::survey::Survey;
@@ -64,7 +64,7 @@ impl<'a> Cutover<'a> {
             }
             let serving_count = survey.successors().filter(|server| server.is_serving()).count();
             if serving_count > 0 && serving_since.is_none() {
-                println!("serving    Ringkeeper has taken over");
+                print_taken_over(survey);
                 serving_since = Some(Instant::now());
             }
             // Finish when all responding servers are serving, or the rest have had enough time to join.

@@ -5,7 +5,7 @@
 use super::cutover::Cutover;
 use super::flags::{Credentials, TO_HELP};
 use super::new_server::NewServer;
-use super::output::print_directory;
+use super::output::{print_directory, print_taken_over};
 use super::survey::Survey;
 use super::undo::Revocation;
 use super::{preflight, undo};
@@ -62,7 +62,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         && survey.servers.iter().all(NewServer::lacks_takeover_setting)
         && survey.successors().any(NewServer::is_serving)
     {
-        println!("serving    Ringkeeper has taken over");
+        print_taken_over(&survey);
         return Ok(ExitCode::SUCCESS);
     }
     let ensemble_name = preflight::check_new_servers(&survey)?;
