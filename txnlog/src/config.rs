@@ -6,7 +6,8 @@ use crate::recovery_progress::RecoveryProgress;
 use crate::snapshot::MAX_BLOCK;
 use ringkeeper_base::settings;
 use ringkeeper_base::workers::{Serial, Workers};
-use ringkeeper_runtime::AllCores;
+use ringkeeper_protocol::ids::WallMs;
+use ringkeeper_runtime::{AllCores, IoThreads};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,6 +101,10 @@ settings! {
         /// Bytes per second at which a coming segment is filled with zeros in the background, until half of the current
         /// one is used up. Commits share the disk: their p99 latency was 50 ms at 256 MiB/s, and 19 ms at this default.
         pub prepare_rate: u64 = 32 << 20,
+        /// Average batch size from which new segments are not zero-filled. Zeros double the bytes that are written;
+        /// without them, each batch waits for two more requests, for the file system's journal. On a volume with
+        /// 125 MiB/s and 1 ms, zeros are faster below this size, and a third slower with batches of 1 MiB.
+        pub large_write_bytes: u64 = 512 << 10,
         /// A write or sync that takes longer is counted and reported.
         pub slow_write: Duration = Duration::from_secs(1),
         /// Time between two checks for files that were removed from outside. `None`: no checks.
@@ -135,8 +140,13 @@ settings! {
         /// Snapshots to keep, with the log that the oldest of them needs. At least 1. Fewer are kept if disk space is
         /// low.
         pub keep: usize = 3,
-        /// Shortest time between two removals of older snapshots and their log, as long as half of each disk is free.
-        pub purge_interval: Duration = Duration::ZERO,
+        /// Time for which older snapshots and their log stay, as long as half of each disk is free.
+        pub history_age: Duration = Duration::ZERO,
+        /// Those files are also limited to [`HISTORY_MAX_BYTES`](crate::space::HISTORY_MAX_BYTES), and to a fraction of
+        /// each disk.
+        pub is_history_capped: bool = true,
+        /// Time of the start, which gives the stored snapshots their age.
+        pub started_at: WallMs = WallMs(0),
         /// zstd level; 1 is the fastest that compresses well, negative ones are faster still.
         pub level: i32 = 1,
         /// Bytes of state per compressed block.
@@ -160,6 +170,11 @@ impl SnapshotConfig {
     /// Returns the workers that load a snapshot.
     pub fn workers(&self) -> &'static dyn Workers {
         if self.parallel { &AllCores } else { &Serial }
+    }
+
+    /// Returns the workers that read the headers of all files at the start. A history can have hundreds.
+    pub(crate) fn header_readers(&self) -> &'static dyn Workers {
+        if self.parallel { &IoThreads } else { &Serial }
     }
 
     /// Returns the bytes of state that are loaded at once: enough to be worth a thread for each worker, and few enough

@@ -11,6 +11,10 @@ use std::time::Duration;
 pub const RESERVE_SEGMENTS: u64 = 2;
 /// By default a snapshot is taken at the latest when the log has grown by this fraction (1/16) of its disk.
 pub const SNAPSHOTS_PER_DISK: u64 = 16;
+/// Limit on the files that are kept for their age alone, unless the operator has chosen that age.
+pub const HISTORY_MAX_BYTES: u64 = 4 << 30;
+/// They also take at most this fraction (1/8) of each disk.
+pub(crate) const HISTORY_PER_DISK: u64 = 8;
 /// Shortest time for which a [`Quota`] is assumed. Only another failed write can show that it still exists.
 const QUOTA_LIFETIME: Duration = Duration::from_secs(600);
 

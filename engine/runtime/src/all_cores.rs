@@ -17,27 +17,45 @@ fn worker_thread() -> Builder {
     Builder::new().name("worker".to_owned())
 }
 
+fn run_on_threads(threads: usize, tasks: Vec<Task<'_>>) {
+    if threads < 2 {
+        return Serial.run(tasks);
+    }
+    let queue = Mutex::new(tasks.into_iter());
+    let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let work = || std::iter::from_fn(next).for_each(|task| task());
+    thread::scope(|scope| {
+        for _ in 0..threads {
+            // A limit on threads must not keep a server from starting.
+            if worker_thread().spawn_scoped(scope, work).is_err() {
+                return work();
+            }
+        }
+    });
+}
+
+/// Like [`AllCores`], for tasks that each wait for one read. A network volume serves many of those at once.
+#[derive(Clone, Copy, Debug)]
+pub struct IoThreads;
+
+impl Workers for IoThreads {
+    fn count(&self) -> usize {
+        16
+    }
+
+    fn run(&self, tasks: Vec<Task<'_>>) {
+        const MIN_TASKS_PER_THREAD: usize = 4;
+        run_on_threads(self.count().min(tasks.len() / MIN_TASKS_PER_THREAD), tasks);
+    }
+}
+
 impl Workers for AllCores {
     fn count(&self) -> usize {
         *CORES
     }
 
     fn run(&self, tasks: Vec<Task<'_>>) {
-        let threads = self.count().min(tasks.len());
-        if threads < 2 {
-            return Serial.run(tasks);
-        }
-        let queue = Mutex::new(tasks.into_iter());
-        let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
-        let work = || std::iter::from_fn(next).for_each(|task| task());
-        thread::scope(|scope| {
-            for _ in 0..threads {
-                // A limit on threads must not keep a server from starting.
-                if worker_thread().spawn_scoped(scope, work).is_err() {
-                    return work();
-                }
-            }
-        });
+        run_on_threads(self.count().min(tasks.len()), tasks);
     }
 
     fn run_both(&self, local: &mut dyn FnMut(), other: &mut (dyn FnMut() + Send)) {

@@ -17,7 +17,7 @@ mod signal;
 mod task;
 mod timers;
 
-pub use all_cores::AllCores;
+pub use all_cores::{AllCores, IoThreads};
 pub use async_fd::AsyncFd;
 pub use executor::{Executor, ExecutorError, set_busy_poll};
 pub use placement::{allowed_cpus, pin, spawn_thread};

@@ -38,12 +38,6 @@ pub struct Space {
     pub device: u64,
 }
 
-impl Space {
-    pub fn is_half_free(self) -> bool {
-        self.free >= self.total / 2
-    }
-}
-
 /// One directory.
 ///
 /// Creations, renames and removals are durable only after [`Disk::sync_dir`]. Writes are durable only after

@@ -38,6 +38,7 @@ mod truncation;
 
 pub use jobs::{Pending, SnapshotFile};
 pub use reserve::{Measurement, ReleaseError};
+pub(crate) use retention::Retention;
 
 use crate::background::{Background, Threads};
 use crate::config::{DriverKind, LogConfig, SnapshotConfig};
@@ -106,7 +107,7 @@ pub struct Log {
     /// The snapshot that is being written.
     snapshot: Option<Snapshot>,
     state_check: Option<StateCheck>,
-    retention: retention::Retention,
+    retention: Retention,
     reserve: reserve::Reserve,
     /// The newest snapshot, while the files that it makes obsolete are being removed.
     purging: Option<Zxid>,
@@ -184,6 +185,8 @@ impl Log {
         }
         writer.release_through(repaired.log_through);
         let reported_durable = (writer.durable(), 0);
+        let mut retention = repaired.retention;
+        retention.started_at = now;
         let log = Log {
             writer,
             device,
@@ -198,7 +201,7 @@ impl Log {
             file_check: FileCheck::new(now),
             snapshots: repaired.snapshots,
             snapshot: None,
-            retention: retention::Retention::new(now),
+            retention,
             reserve: reserve::Reserve::new(repaired.loaded),
             state_check: None,
             purging: None,

@@ -13,8 +13,8 @@ const LOG_TARGET: &str = "ringkeeper_txnlog::log::history";
 impl Log {
     /// Starts the job that deletes the snapshots that are obsolete now that there is one of `zxid`.
     pub(super) fn start_purge(&mut self, now: Instant, zxid: Zxid) {
-        self.retention.on_snapshot_taken(now, &self.snapshot_config, self.reserve.is_half_free());
-        let plan = purge::plan(&self.snapshots, self.retention.retain_count(&self.snapshot_config));
+        self.retention.on_snapshot_taken(now, &self.snapshots, &self.snapshot_config);
+        let plan = self.retention.plan(&self.snapshots, &self.snapshot_config);
         self.snapshots.retain(|snapshot| !plan.snapshots.contains(snapshot));
         self.purging = Some(zxid);
         let (disk, bug) = (Arc::clone(&self.dirs.data), self.log_config.bug);
@@ -45,7 +45,7 @@ impl Log {
 
     /// Releases the part of the log that no kept snapshot needs.
     pub(super) fn release_unneeded(&mut self) {
-        let plan = purge::plan(&self.snapshots, self.retention.retain_count(&self.snapshot_config));
+        let plan = self.retention.plan(&self.snapshots, &self.snapshot_config);
         self.retention.unneeded_through = plan.log_through;
         self.writer.release_through(self.retention.releasable());
     }

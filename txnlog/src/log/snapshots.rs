@@ -250,7 +250,7 @@ impl Log {
     fn adopt_snapshot(&mut self, now: Instant, zxid: Zxid, installed: bool) {
         if installed {
             self.snapshots.clear();
-            self.retention.unneeded_through = Zxid::ZERO;
+            self.retention.on_snapshot_installed();
             self.generation += 1;
             self.writer.restart_at(zxid);
             self.reserve.on_caught_up();

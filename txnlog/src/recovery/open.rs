@@ -62,8 +62,9 @@ impl Recovery {
         };
         let recorded_segments = inventory::load(&*dirs.data);
         let mut skipped = Vec::new();
-        let segments = open_segments(&dirs.log, (purpose == Purpose::Salvage).then_some(&mut skipped))?;
-        let snapshots = snapshots::list(&*dirs.data)?;
+        let segments =
+            open_segments(&dirs.log, snapshot.header_readers(), (purpose == Purpose::Salvage).then_some(&mut skipped))?;
+        let snapshots = snapshots::list(&*dirs.data, snapshot.header_readers())?;
         let mut recovery = Recovery {
             purpose,
             skipped,

@@ -8,11 +8,12 @@ use crate::error::{IoContext, OpenError};
 use crate::format::{BLOCK, BatchKind, SegmentHeader};
 use crate::fsync::{sync_dir, sync_file};
 use crate::inventory;
+use crate::log::Retention;
 use crate::segment::{self, write_zeros};
 use crate::snapshot::purge;
 use crate::space::RESERVE_SEGMENTS;
 use crate::writer::{Chain, CurrentSegment, FirstBatch, SegmentStart, Tail};
-use ringkeeper_protocol::ids::Zxid;
+use ringkeeper_protocol::ids::{WallMs, Zxid};
 use std::collections::VecDeque;
 
 /// Prefixes of the `*.tmp` files that a server writes. Other files in its directories are not deleted.
@@ -33,6 +34,7 @@ pub struct Repaired {
     /// Segments that hold only transactions up to this one may be released, because the oldest kept snapshot contains
     /// them. Zero while the whole log must be kept.
     pub log_through: Zxid,
+    pub(crate) retention: Retention,
 }
 
 impl From<&Segment> for SegmentStart {
@@ -67,8 +69,9 @@ impl Recovery {
             Some(_) => self.tail(&outcome, blank_len),
             None => self.create_log(salt)?,
         };
-        let (snapshots, log_through) = self.purge_snapshots(&outcome)?;
-        Ok(Repaired { tail, restart_at: outcome.restart_at, snapshots, loaded: outcome.summary.snapshot, log_through })
+        let (snapshots, log_through, retention) = self.purge_snapshots(&outcome)?;
+        let (restart_at, loaded) = (outcome.restart_at, outcome.summary.snapshot);
+        Ok(Repaired { tail, restart_at, snapshots, loaded, log_through, retention })
     }
 
     /// Makes the log end where an incomplete segment does. This erases the evidence of the loss, so the epoch record
@@ -80,25 +83,29 @@ impl Recovery {
         self.repair_headers()
     }
 
-    /// Applies the retention setting. Returns the snapshots to keep, and the value of `Repaired::log_through`.
+    /// Applies the retention settings. Returns the snapshots to keep, `Repaired::log_through` and `Repaired::retention`.
     ///
     /// Surplus snapshots are deleted before their part of the log, so that a later recovery does not report them as
     /// unusable. Any that could not be read are deleted with them.
-    fn purge_snapshots(&self, outcome: &Outcome) -> Result<(Vec<Zxid>, Zxid), OpenError> {
+    fn purge_snapshots(&self, outcome: &Outcome) -> Result<(Vec<Zxid>, Zxid, Retention), OpenError> {
         let usable = |candidate: &&super::Candidate| {
             !candidate.is_invalidated
                 && !outcome.corrupt_snapshots.contains(&candidate.name)
                 && outcome.unreadable_snapshots.iter().all(|error| error.file != candidate.name)
         };
-        let mut snapshots: Vec<Zxid> = self.snapshots.iter().filter(usable).map(|candidate| candidate.zxid).collect();
-        let purge = purge::plan(&snapshots, self.snapshot_config.keep);
+        // A snapshot whose header cannot be read counts as old.
+        let time = |candidate: &super::Candidate| candidate.head.as_ref().map_or(WallMs(0), |file| file.head.wall);
+        let (mut snapshots, times): (Vec<Zxid>, Vec<WallMs>) =
+            self.snapshots.iter().filter(usable).map(|candidate| (candidate.zxid, time(candidate))).unzip();
+        let retention = Retention::at_start(&snapshots, &times, &self.snapshot_config);
+        let purge = retention.plan(&snapshots, &self.snapshot_config);
         snapshots.retain(|zxid| !purge.snapshots.contains(zxid));
         // Only loading has proved a snapshot intact. Unless that was the newest one, the files stay for a later purge.
         let is_newest_verified = outcome.summary.snapshot == snapshots.last().copied();
         if !purge.snapshots.is_empty() && is_newest_verified {
             purge::remove_all_except(&*self.dirs.data, &snapshots, self.log_config.bug)?;
         }
-        Ok((snapshots, purge.log_through))
+        Ok((snapshots, purge.log_through, retention))
     }
 
     /// Deletes the inventory file if it names segments after the end of the log. This must be durable before those are

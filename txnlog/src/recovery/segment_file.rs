@@ -3,6 +3,7 @@
 use crate::disk::{Disk, DiskFile, Window};
 use crate::error::{Corruption, IoContext, OpenError};
 use crate::format::{BLOCK, BatchHeader, NoBatch, SegmentHeader, segment_name, segment_sequence, zeros};
+use ringkeeper_base::workers::Workers;
 use std::io;
 use std::sync::Arc;
 
@@ -125,26 +126,29 @@ impl Segment {
 /// Reads the beginning of each segment. With `skipped`, corrupt ones are named there and left out.
 pub(super) fn open_segments(
     shared_disk: &Arc<dyn Disk>,
+    readers: &dyn Workers,
     mut skipped: Option<&mut Vec<String>>,
 ) -> Result<Vec<Segment>, OpenError> {
     let disk = &**shared_disk;
     let entries = disk.list().context(|| format!("listing {}", disk.describe("")))?;
     let mut segments: Vec<Segment> = Vec::new();
-    for entry in entries {
-        let Some(sequence) = segment_sequence(&entry.name) else { continue };
+    let close = |segment| Segment { handle: Handle::Closed(Arc::clone(shared_disk)), ..segment };
+    let files = entries.iter().filter_map(|entry| Some((segment_sequence(&entry.name)?, entry.len)));
+    let open = |(sequence, len)| (sequence, len, Segment::open(disk, sequence, len).map(close));
+    for (sequence, len, opened) in readers.map(files, open) {
         let is_newer = |segment: &Segment, previous: &Segment| match (&segment.first_batch, &previous.first_batch) {
             (Some(first), Some(previous)) => first.sequence > previous.sequence,
             _ => true,
         };
         let last_used = segments.iter().rfind(|segment| segment.first_batch.is_some());
-        let segment = match (Segment::open(disk, sequence, entry.len), last_used) {
+        let segment = match (opened, last_used) {
             // If the header was rebuilt from a stale batch of a recycled file, that batch must not become valid.
             (Ok(segment), Some(previous)) if !is_newer(&segment, previous) => match &segment.header_fault {
-                Some(fault) => Segment::open_unused(disk, sequence, entry.len, previous, fault),
+                Some(fault) => Segment::open_unused(disk, sequence, len, previous, fault),
                 None => Ok(segment),
             },
             (Err(OpenError::Corrupt(corruption)), Some(previous)) => {
-                Segment::open_unused(disk, sequence, entry.len, previous, &corruption)
+                Segment::open_unused(disk, sequence, len, previous, &corruption)
             }
             (opened, _) => opened,
         };
@@ -163,7 +167,7 @@ pub(super) fn open_segments(
                 "the header of this transaction log file is corrupt, unreadable or does not match the file"
             );
         }
-        segments.push(Segment { handle: Handle::Closed(Arc::clone(shared_disk)), ..segment });
+        segments.push(close(segment));
     }
     Ok(segments)
 }
@@ -173,6 +177,7 @@ mod tests {
     use super::*;
     use crate::disk::sim::SimDisk;
     use crate::format::BatchKind;
+    use ringkeeper_base::workers::Serial;
     use ringkeeper_protocol::ids::Zxid;
 
     const LEN: u64 = 2 * BLOCK as u64;
@@ -221,8 +226,8 @@ mod tests {
         file.write_at(LEN, &zeros(BLOCK)).unwrap();
         file.sync_data().unwrap();
         let shared_disk = Arc::clone(&disk) as Arc<dyn Disk>;
-        assert!(open_segments(&shared_disk, None).unwrap()[1].first_batch.is_none());
+        assert!(open_segments(&shared_disk, &Serial, None).unwrap()[1].first_batch.is_none());
         disk.make_unreadable(&segment_name(2), LEN);
-        assert!(open_segments(&shared_disk, None).is_err_and(|error| error.is_read_error()));
+        assert!(open_segments(&shared_disk, &Serial, None).is_err_and(|error| error.is_read_error()));
     }
 }

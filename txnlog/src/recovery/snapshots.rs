@@ -6,6 +6,7 @@ use crate::error::{Corruption, IoContext, OpenError};
 use crate::format::BatchKind;
 use crate::snapshot::{FileHead, Origin, SnapshotReader, snapshot_zxid};
 use ringkeeper_base::progress::Stage;
+use ringkeeper_base::workers::Workers;
 use ringkeeper_protocol::ids::Zxid;
 
 /// Operators name this target in `logging.level`, so it does not follow the name of the module.
@@ -22,14 +23,13 @@ pub(crate) struct Candidate {
 }
 
 /// The snapshots of a directory, oldest first.
-pub(crate) fn list(disk: &dyn Disk) -> Result<Vec<Candidate>, OpenError> {
+pub(crate) fn list(disk: &dyn Disk, readers: &dyn Workers) -> Result<Vec<Candidate>, OpenError> {
     let entries = disk.list().context(|| format!("listing {}", disk.describe("")))?;
-    let candidate = |name: String| {
-        let zxid = snapshot_zxid(&name)?;
+    let files = entries.into_iter().filter_map(|entry| Some((snapshot_zxid(&entry.name)?, entry.name)));
+    Ok(readers.map(files, |(zxid, name)| {
         let head = SnapshotReader::open(disk, &name).map(|reader| *reader.file_head());
-        Some(Candidate { name, zxid, head, is_invalidated: false })
-    };
-    Ok(entries.into_iter().filter_map(|e| candidate(e.name)).collect())
+        Candidate { name, zxid, head, is_invalidated: false }
+    }))
 }
 
 impl Recovery {

@@ -1,20 +1,33 @@
 //! Decides which snapshots and which part of the log are obsolete, and removes those snapshots.
 
-use super::snapshot_zxid;
+use super::{snapshot_name, snapshot_zxid};
 use crate::bug::InjectedBug;
 use crate::disk::Disk;
 use crate::error::{IoContext, OpenError};
 use crate::fsync::sync_dir;
 use ringkeeper_protocol::ids::Zxid;
+use std::io::ErrorKind;
 
 /// Removes all snapshots except `kept`, oldest first. The kept ones must be durable and verified.
 ///
 /// Snapshots of a truncated history are removed too: the marker that invalidates them is in a part of the log that may
 /// be deleted next.
 pub(crate) fn remove_all_except(disk: &dyn Disk, kept: &[Zxid], bug: InjectedBug) -> Result<(), OpenError> {
-    for entry in disk.list().context(|| format!("listing {}", disk.describe("")))? {
-        if snapshot_zxid(&entry.name).is_some_and(|zxid| !kept.contains(&zxid)) {
-            disk.remove(&entry.name).context(|| format!("removing {}", disk.describe(&entry.name)))?;
+    let entries = disk.list().context(|| format!("listing {}", disk.describe("")))?;
+    let stored = entries.iter().filter_map(|entry| snapshot_zxid(&entry.name));
+    remove(disk, stored.filter(|zxid| !kept.contains(zxid)), bug)
+}
+
+/// Removes these snapshots, unless another job already has.
+pub(crate) fn remove(
+    disk: &dyn Disk,
+    snapshots: impl IntoIterator<Item = Zxid>,
+    bug: InjectedBug,
+) -> Result<(), OpenError> {
+    for name in snapshots.into_iter().map(snapshot_name) {
+        match disk.remove(&name) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            removed => removed.context(|| format!("removing {}", disk.describe(&name)))?,
         }
     }
     sync_dir(disk, bug).context(|| format!("syncing {}", disk.describe("")))

@@ -105,13 +105,16 @@ impl World {
             reserve_bytes: 8 << 10,
             retry_after: Duration::from_millis(5),
             prepare_rate: 0,
+            large_write_bytes: [5, 6, 256][(seed % 3) as usize] << 10,
             slow_write: Duration::from_millis(1),
             file_check_interval: None,
             bug,
         };
         let snapshot = SnapshotConfig {
             max_chunk_bytes: usize::MAX,
-            purge_interval: std::time::Duration::ZERO,
+            history_age: Duration::from_millis([0, 0, 20, 100_000][(seed % 4) as usize]),
+            is_history_capped: !seed.is_multiple_of(3),
+            started_at: Default::default(),
             keep: r.pick(&[1, 2, 3]),
             level: 1,
             block_bytes: r.pick(&[256, 1024, 4096]),

@@ -31,7 +31,18 @@ impl LogWriter {
         if self.batch_delay_ends_at().is_some_and(|at| self.now < at) && self.queue.bytes() < self.config.batch_bytes {
             return None;
         }
+        // In the other modes, no commit waits for the journal.
+        if self.config.durability == Durability::Always && self.segments.should_skip_rest(&self.config) {
+            let skipped = self.segments.free_bytes();
+            if self.try_rotate(BatchKind::Frames, self.written) {
+                self.growth += skipped;
+                if !self.next_frame_fits() {
+                    return Some(self.start_batch(BatchKind::Seal, self.written, None));
+                }
+            }
+        }
         if !self.next_frame_fits() {
+            self.segments.on_exhausted();
             self.segments.require_space_for(padded(BATCH_HEADER + self.queue.first_len()) as u64);
             if !self.try_rotate(BatchKind::Frames, self.written) {
                 return None;

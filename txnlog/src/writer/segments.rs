@@ -8,12 +8,11 @@ use crate::format::{BLOCK, SegmentHeader};
 use crate::inventory::RecordedSegment;
 use ringkeeper_base::rng::SplitMix64;
 use ringkeeper_protocol::ids::{Instant, Zxid};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// Average batch size from which zero-filling a segment no longer pays. Three logs on one disk wrote 160 MB/s either
-/// way at this size; with batches of 256 KiB, they wrote 250 MB/s without it and 190 MB/s with it.
-const LARGE_WRITE_BYTES: u64 = 64 << 10;
+/// Each batch counts for 1/N of the average batch size.
+const AVERAGE_WEIGHT: u64 = 16;
 
 /// A segment that holds, or held, a part of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -117,6 +116,10 @@ pub(crate) struct Segments {
     unwanted_through: u64,
     /// Number of segments that the log filled between the last two snapshots.
     segments_per_snapshot: usize,
+    /// Moving average of the size of the batches.
+    average_batch_bytes: u64,
+    /// Segments with blocks that were never written. Each first write to such a block waits for the journal.
+    unfilled: BTreeSet<u64>,
     /// Removals in flight.
     deleting: usize,
     /// What the last [`Segments::retire`] depended on.
@@ -206,6 +209,18 @@ impl Segments {
         let current = self.chain.current.as_mut().expect("a batch was just placed in the current segment");
         current.offset += bytes;
         assert!(current.offset <= current.header.len, "batches stay inside their segment");
+        self.average_batch_bytes = (self.average_batch_bytes * (AVERAGE_WEIGHT - 1) + bytes) / AVERAGE_WEIGHT;
+    }
+
+    /// Returns true if the current segment was made for large writes, and these have ended.
+    pub(crate) fn should_skip_rest(&self, config: &LogConfig) -> bool {
+        self.average_batch_bytes < config.large_write_bytes / 4 * 3
+            && self.chain.current.is_some_and(|current| self.unfilled.contains(&current.header.sequence))
+    }
+
+    /// Notes that the log has written the current segment to its end, or as far as its batches fit.
+    pub(crate) fn on_exhausted(&mut self) {
+        self.chain.current.inspect(|current| _ = self.unfilled.remove(&current.header.sequence));
     }
 
     /// Returns the request for the next segment, if one is due.
@@ -230,14 +245,13 @@ impl Segments {
         let generation = generation(self.salt, self.prepare_count);
         self.next =
             Next::Preparing { header: SegmentHeader { generation, sequence, len }, was_disk_full: self.is_disk_full() };
-        Some(LogOp::Prepare(PrepareOp {
-            segment: sequence,
-            generation,
-            len,
-            reuse,
-            filled: !self.writes_are_large(),
-            urgent,
-        }))
+        let filled = self.average_batch_bytes < config.large_write_bytes;
+        if filled || reuse.is_some() {
+            self.unfilled.remove(&sequence);
+        } else {
+            self.unfilled.insert(sequence);
+        }
+        Some(LogOp::Prepare(PrepareOp { segment: sequence, generation, len, reuse, filled, urgent }))
     }
 
     /// Returns true once for each segment that begins to wait for [`Segments::allow_next`].
@@ -269,16 +283,6 @@ impl Segments {
     pub(crate) fn bytes_wanted(&self, config: &LogConfig) -> u64 {
         let len = config.segment_bytes.max(self.min_len);
         if self.is_held() && self.chain.blank_len != Some(len) { len } else { 0 }
-    }
-
-    /// Returns true if the last segment was filled by large writes. Zero-filling the next segment would then cost more
-    /// than it saves, because the disk would write every block twice.
-    fn writes_are_large(&self) -> bool {
-        let mut newest_first = self.chain.segments.iter().rev();
-        let (Some(current), Some(before)) = (newest_first.next(), newest_first.next()) else { return false };
-        let (Some(end), Some(begin)) = (current.first, before.first) else { return false };
-        let batches = end.batch.saturating_sub(begin.batch);
-        before.len >= batches.max(1) * LARGE_WRITE_BYTES
     }
 
     /// Takes the oldest retired segment, if it has this length.
@@ -413,7 +417,7 @@ impl Segments {
             segment == self.unwanted_through && self.permit == Permit::Given && self.chain.blank_len.is_none();
         let is_unwanted = segment <= self.unwanted_through && !(is_reused && len >= self.min_len);
         let is_surplus = self.retired.len() > config.recycle.max(self.segments_per_snapshot);
-        (is_unwanted || is_surplus || len != config.segment_bytes).then(|| {
+        (self.unfilled.remove(&segment) || is_unwanted || is_surplus || len != config.segment_bytes).then(|| {
             self.retired.pop_front();
             self.deleting += 1;
             LogOp::Delete { segment }
@@ -510,38 +514,5 @@ impl LogWriter {
     /// Returns how many of [`Segments::lengths`] a recovery from a snapshot of `zxid` would not read.
     pub(crate) fn segments_before(&self, zxid: Zxid) -> usize {
         self.segments.spare_count() + self.segments.first_needed(zxid, self.synced_before, self.config.bug)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn segments_are_zero_filled_only_for_small_writes() {
-        let config = LogConfig::default();
-        let len = config.segment_bytes;
-        let filled = |batches: u64| {
-            let segment = |sequence, batch| {
-                let first = Some(FirstBatch { batch, ..FirstBatch::default() });
-                SegmentStart { sequence, len, first }
-            };
-            let header = SegmentHeader { generation: 1, sequence: 2, len };
-            let chain = Chain {
-                segments: [segment(1, 5), segment(2, 5 + batches)].into(),
-                current: Some(CurrentSegment { header, offset: BLOCK as u64 }),
-                next_sequence: 3,
-                blank_len: None,
-            };
-            let mut segments = Segments { permit: Permit::Given, ..Segments::new(chain, 1) };
-            match segments.poll_prepare(&config, Instant(1), false) {
-                Some(LogOp::Prepare(op)) => op.filled,
-                other => panic!("{other:?} does not ask for the next segment"),
-            }
-        };
-        assert_eq!(
-            [1, len / LARGE_WRITE_BYTES, len / LARGE_WRITE_BYTES + 1, 16_000].map(filled),
-            [false, false, true, true]
-        );
     }
 }

@@ -115,7 +115,7 @@ pub fn check_purge_interval(text: &str) -> Result<(), String> {
     parse_purge_interval(text).map(drop).ok_or_else(|| "is neither a number of hours nor a duration".to_owned())
 }
 
-/// Parses ZooKeeper's purge interval. 0 or less disables periodic purging, and yields `Duration::MAX`.
+/// Parses ZooKeeper's purge interval. 0 or less disables purging by age, and yields `Duration::MAX`.
 pub fn parse_purge_interval(text: &str) -> Option<Duration> {
     let text = parse_int(text).map_or_else(|| text.to_owned(), |hours| hours.min(i32::MAX.into()).to_string());
     let interval = units::duration(text.strip_prefix('-').unwrap_or(&text), "h").ok()?;

@@ -7,10 +7,13 @@ use ringkeeper_node::OnCorruption;
 use ringkeeper_txnlog::config::{DriverKind, LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::recovery_progress::RecoveryProgress;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A snapshot is loaded in chunks of at most this fraction of the memory limit. The buffers take three times as much, and
 /// must fit above a tree that has reached the threshold of memory pressure.
 const CHUNK_FRACTION: u64 = 128;
+/// A mistake of the evening can still be undone on the next morning.
+const DEFAULT_HISTORY_AGE: Duration = Duration::from_secs(24 * 3600);
 
 /// Directories, log and snapshot settings of a server.
 #[derive(Clone, Debug)]
@@ -29,6 +32,8 @@ impl StorageSettings {
     /// Reads the settings from the configuration. `memory_limit` is 0 if it is unknown.
     pub(crate) fn from_config(config: &Config, memory_limit: u64) -> StorageSettings {
         let (log, snapshots) = (&config.log, &config.snapshots);
+        // The configuration has validated the text.
+        let purge_interval = config.settings.text(&keys::PURGE_INTERVAL).and_then(parse_purge_interval);
         StorageSettings {
             storage_dirs: StorageDirs::from_config(config),
             driver: log.driver,
@@ -44,12 +49,9 @@ impl StorageSettings {
             },
             snapshot: SnapshotConfig {
                 keep: snapshots.retain as usize,
-                // The configuration has validated the text. Without the setting, purging is not delayed.
-                purge_interval: config
-                    .settings
-                    .text(&keys::PURGE_INTERVAL)
-                    .and_then(parse_purge_interval)
-                    .unwrap_or_default(),
+                history_age: purge_interval.unwrap_or(DEFAULT_HISTORY_AGE),
+                is_history_capped: purge_interval.is_none(),
+                started_at: ringkeeper_host::clock::wall(),
                 level: snapshots.zstd_level,
                 // 0 means no limit.
                 rate: snapshots.max_rate.unwrap_or(0),

@@ -434,7 +434,9 @@ impl Limits {
     }
 
     pub fn snapshots(&self) -> SnapshotConfig {
-        SnapshotConfig { keep: self.keep, block_bytes: 1 << 10, ..snapshot_config() }
+        // Derived from other limits, so that it does not change the random draws of a seed.
+        let history_age = Duration::from_millis([0, 500, 60_000][(self.keep + self.writes_in_flight) % 3]);
+        SnapshotConfig { keep: self.keep, history_age, block_bytes: 1 << 10, ..snapshot_config() }
     }
 }
 

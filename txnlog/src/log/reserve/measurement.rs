@@ -16,11 +16,13 @@ pub struct Measurement {
     snapshot_lens: BTreeMap<Zxid, u64>,
     /// Bytes of the snapshot that is being written.
     pub(super) unfinished_bytes: u64,
+    /// True if the job has first removed the oldest part of the history.
+    pub(super) has_trimmed: bool,
 }
 
 impl Measurement {
     /// Lists the data directory and queries both file systems, which may block.
-    pub(super) fn take(dirs: &Dirs) -> Measurement {
+    pub(super) fn take(dirs: &Dirs, has_trimmed: bool) -> Measurement {
         let mut snapshot_lens = BTreeMap::new();
         let mut unfinished_bytes = 0;
         // The periodic check of the directories reports one that cannot be listed.
@@ -31,7 +33,7 @@ impl Measurement {
                 unfinished_bytes += entry.len;
             }
         }
-        Measurement { log: dirs.log.space(), data: dirs.data.space(), snapshot_lens, unfinished_bytes }
+        Measurement { log: dirs.log.space(), data: dirs.data.space(), snapshot_lens, unfinished_bytes, has_trimmed }
     }
 
     pub(super) fn is_one_disk(&self) -> bool {

@@ -2,6 +2,7 @@
 //! after each snapshot, and after a write that found no space. If space is short, the next segment waits while
 //! `release` frees some.
 
+mod history;
 mod measurement;
 mod release;
 
@@ -13,6 +14,7 @@ use crate::background::Job;
 use crate::disk::Space;
 use crate::driver::Completion;
 use crate::format::BLOCK;
+use crate::snapshot::purge;
 use crate::space::{DiskUse, Quota, RESERVE_SEGMENTS, Shortage};
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::sync::Arc;
@@ -52,6 +54,11 @@ pub(super) struct Reserve {
     phase: Phase,
     /// The snapshots that are being removed.
     dropped_snapshots: Vec<Zxid>,
+    /// Snapshots that the history no longer includes, which may be none if it began with the empty state. The next
+    /// measurement removes them, so that a stalled data disk does not stop the log.
+    trimmed: Option<Vec<Zxid>>,
+    /// True if the history has fitted its limits since the last snapshot.
+    has_history_fitted: bool,
     /// Time at which the next segment was requested.
     held_since: Instant,
     /// True if the last measurement is outdated.
@@ -102,10 +109,6 @@ impl Reserve {
         matches!(self.phase, Phase::Releasing { .. })
     }
 
-    pub(super) fn is_half_free(&self) -> bool {
-        self.disks.iter().all(|disk| disk.is_some_and(|disk| disk.space.is_half_free()))
-    }
-
     pub(super) fn on_caught_up(&mut self) {
         self.incoming_bytes = None;
         self.install_hit_full_disk = false;
@@ -126,6 +129,7 @@ impl Reserve {
 
     pub(super) fn on_snapshot_stored(&mut self, now: Instant, zxid: Zxid) {
         self.verified = Some(zxid);
+        self.has_history_fitted = false;
         self.snapshot_lacked_space = false;
         self.on_allocated(Allocation::Snapshot);
         // A quota may have been raised. It is safe to run into it again now, because older files can be deleted.
@@ -241,9 +245,12 @@ impl Log {
     fn start_measurement(&mut self, now: Instant) {
         self.reserve.is_measurement_due = false;
         self.reserve.phase = Phase::Measuring { overdue_at: now.plus(self.log_config.retry_after) };
-        let dirs = self.dirs.clone();
-        let job =
-            Job::once("space", Arc::clone(&self.completions), move || Completion::Space(Measurement::take(&dirs)));
+        let (dirs, trimmed, bug) = (self.dirs.clone(), self.reserve.trimmed.take(), self.log_config.bug);
+        let job = Job::once("space", Arc::clone(&self.completions), move || {
+            // After an error, the files stay until the purge that follows the next snapshot.
+            let has_trimmed = trimmed.is_some_and(|trimmed| purge::remove(&*dirs.data, trimmed, bug).is_ok());
+            Completion::Space(Measurement::take(&dirs, has_trimmed))
+        });
         // An empty measurement yields no shortage, so the log does not wait for a job that cannot start.
         if self.background.start(job).is_err() {
             self.completions.push(Completion::Space(Measurement::default()));
@@ -252,6 +259,11 @@ impl Log {
 
     pub(super) fn on_measured(&mut self, now: Instant, measurement: &Measurement, events: &mut Vec<LogEvent>) {
         self.reserve.phase = Phase::Idle;
+        // The segments that are released now have counted as used. A running purge releases them when it is done.
+        if measurement.has_trimmed && self.purging.is_none() {
+            self.release_unneeded();
+            self.reserve.is_measurement_due = true;
+        }
         // A measurement from before a failed write cannot explain it.
         if self.reserve.is_measurement_due && self.reserve.has_failed_write.contains(&true) {
             return;
@@ -261,6 +273,9 @@ impl Log {
             .is_some_and(|disk| disk.space.free.saturating_sub(disk.reserve) < self.log_config.segment_bytes);
         if std::mem::replace(&mut self.reserve.is_low, is_low) != is_low {
             events.push(LogEvent::SpaceLow(is_low));
+        }
+        if !self.reserve.is_measurement_due && self.purging.is_none() && !self.writer.is_finishing() {
+            self.trim_history(measurement);
         }
         if shortage.total() == 0 {
             // The next attempt only shows whether there is a quota. If so, one more follows without a pause.

@@ -3,6 +3,7 @@
 mod committed;
 mod deferred_fsync;
 mod full_disk;
+mod history;
 mod incomplete;
 mod reserve;
 
@@ -53,6 +54,10 @@ fn config(segment_bytes: u64) -> LogConfig {
     LogConfig { segment_bytes, batch_bytes: 8 << 10, reserve_bytes: 8 << 10, recycle: 1, ..LogConfig::default() }
 }
 
+fn snapshot_config(keep: usize) -> SnapshotConfig {
+    SnapshotConfig { keep, parallel: false, block_bytes: 256, ..SnapshotConfig::default() }
+}
+
 impl Bench {
     fn new(config: &LogConfig, keep: usize) -> Bench {
         Bench::open(SimDisk::new(1), config, keep, 1).0
@@ -66,7 +71,10 @@ impl Bench {
     }
 
     fn open(disk: SimDisk, config: &LogConfig, keep: usize, salt: u64) -> (Bench, Count) {
-        let snapshots = SnapshotConfig { keep, parallel: false, block_bytes: 256, ..SnapshotConfig::default() };
+        Bench::open_with(disk, config, snapshot_config(keep), salt)
+    }
+
+    fn open_with(disk: SimDisk, config: &LogConfig, snapshots: SnapshotConfig, salt: u64) -> (Bench, Count) {
         let mut recovery = Recovery::open(Dirs::one(Arc::new(disk.clone())), config.clone(), snapshots).unwrap();
         let mut count = Count::default();
         count.summary = recovery.replay(&mut count).unwrap();
@@ -708,4 +716,18 @@ fn a_stall_of_the_executor_is_not_blamed_on_the_disk() {
         let metrics = bench.log.metrics();
         assert_eq!((metrics.slow, metrics.synced.sum()), (slow, u128::from(5 - stall) * 1_000_000_000));
     }
+}
+
+#[test]
+fn small_writes_leave_a_segment_that_large_ones_have_left_without_zeros() {
+    let config = LogConfig { large_write_bytes: 7 << 10, ..config(1 << 20) };
+    let mut bench = Bench::new(&config, 3);
+    let current = |bench: &Bench| bench.log.writer().segments.current().unwrap().header.sequence;
+    bench.append(1, 300, 5_000);
+    assert_eq!(current(&bench), 3, "the second segment was made before the large writes, and this one during them");
+    bench.append(301, 340, 100);
+    assert_eq!(current(&bench), 5, "the fourth had no zeros either");
+    bench.append(341, 400, 100);
+    assert_eq!(current(&bench), 5);
+    assert_eq!(bench.restart(&config, 3).1.frames, 400);
 }

@@ -32,6 +32,10 @@ impl Bench {
         self.log.push_snapshot_chunk(crate::snapshot::Chunk::State(vec![7; 1000]), true);
     }
 
+    fn is_half_free(&self) -> bool {
+        self.log.disks().iter().all(|disk| disk.is_some_and(|disk| disk.space.free >= disk.space.total / 2))
+    }
+
     fn oldest_segment(&self) -> u64 {
         self.disk.names().iter().find_map(|name| segment_sequence(name)).unwrap()
     }
@@ -105,7 +109,7 @@ fn a_failed_overwrite_or_snapshot_frees_space_at_once_or_under_a_quota_after_a_r
         bench.disk.set_capacity(1 << 30);
         bench.log.schedule_measurement();
         bench.settle_at(now);
-        assert_eq!(bench.log.reserve.is_half_free(), !is_quota);
+        assert_eq!(bench.is_half_free(), !is_quota);
     }
 }
 
@@ -129,7 +133,7 @@ fn allocations_that_succeed_when_retried_delete_nothing() {
     }
     assert!(attempts >= 8, "each of four segments has failed once: {attempts}");
     assert_eq!((bench.oldest_segment(), bench.log.durable()), (1, Zxid(100)));
-    assert!(bench.log.reserve.is_half_free());
+    assert!(bench.is_half_free());
 }
 
 #[test]
