@@ -5,7 +5,7 @@ use super::{LENGTH_MAX, Prepare, Record, Step, next_version, valid, write_multi}
 use crate::acl::Acl;
 use crate::error_code::ErrorCode;
 use crate::frame::FrameBuf;
-use crate::subtree::{Batch, SYSTEM_PATH, Znode, child_path, is_within};
+use crate::subtree::{Batch, IfExists, SYSTEM_PATH, Znode, child_path, is_within};
 use crate::tree::{Kind, path};
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ impl Prepare<'_> {
         self.overlay.begin();
         let steps = match &batch.znodes[..] {
             _ if !batch.is_acl_only => self.restore_znodes(batch),
-            [znode] => self.restore_acl(znode).map(Vec::from_iter),
+            [znode] => self.restore_acl(znode, batch.if_exists(0)).map(Vec::from_iter),
             _ => Err(ErrorCode::BadArguments),
         };
         match &steps.inspect_err(|_| self.overlay.roll_back())?[..] {
@@ -43,8 +43,12 @@ impl Prepare<'_> {
         }
     }
 
-    fn restore_acl<'r>(&mut self, znode: &'r Znode) -> Result<Option<Step<'r>>, ErrorCode> {
+    fn restore_acl<'r>(&mut self, znode: &'r Znode, if_exists: IfExists) -> Result<Option<Step<'r>>, ErrorCode> {
         let node = self.restorable(&znode.path)?.filter(|node| node.acl != znode.acl);
+        // A client has written it since the plan. That data must not show under the old ACL.
+        if if_exists != IfExists::Revert && node.as_ref().is_some_and(|node| node.version != znode.version) {
+            return Err(ErrorCode::BadVersion);
+        }
         node.map(|node| self.put_acl((&znode.path).into(), node, znode.acl.clone(), -1)).transpose()
     }
 
@@ -52,15 +56,20 @@ impl Prepare<'_> {
         let (mut steps, mut parents) = (Vec::new(), Vec::new());
         // The step that creates the last child of each parent.
         let mut last_creates = BTreeMap::new();
-        for znode in &batch.znodes {
+        for (index, znode) in batch.znodes.iter().enumerate() {
+            let if_exists = batch.if_exists(index);
             match self.restorable(&znode.path)? {
                 None => {
                     last_creates.insert(path::parent(&znode.path), steps.len());
                     self.recreate(znode, &mut steps)?;
                 }
                 Some(_) if !is_within(&znode.path, &batch.root) => continue,
+                Some(_) if if_exists == IfExists::Keep => {}
                 // A client has changed it since the plan. The old data must not show under that ACL.
                 Some(node) if node.acl != znode.acl => return Err(ErrorCode::BadVersion),
+                Some(node) if if_exists == IfExists::RejectIfDifferent && !self.has_data(znode, &node) => {
+                    return Err(ErrorCode::NodeExists);
+                }
                 Some(node) => steps.extend(self.revert(znode, node)?),
             }
             parents.extend((znode.counter > 0).then_some(znode));
@@ -102,11 +111,15 @@ impl Prepare<'_> {
         Ok(())
     }
 
+    /// The overlay has no data, so a value that is only proposed counts as different.
+    fn has_data(&self, znode: &Znode, node: &Record) -> bool {
+        let applied = self.tree.get(&znode.path).filter(|applied| applied.stat().mzxid == node.stamps.mzxid);
+        applied.is_some_and(|applied| applied.data() == znode.data.as_deref())
+    }
+
     fn revert<'r>(&mut self, znode: &'r Znode, mut node: Record) -> Result<Option<Step<'r>>, ErrorCode> {
         let (path, data) = (&znode.path, znode.data.as_deref());
-        // The overlay has no data, so a value that is only proposed counts as different.
-        let applied = self.tree.get(path).filter(|applied| applied.stat().mzxid == node.stamps.mzxid);
-        if node.version >= znode.version && applied.is_some_and(|applied| applied.data() == data) {
+        if node.version >= znode.version && self.has_data(znode, &node) {
             return Ok(None);
         }
         let bytes_more = znode.data_len() as i64 - node.data_len as i64;

@@ -1,8 +1,10 @@
 //! The restore of one subtree. A tool compares the znodes of a source with the current ones ([`Plan`]), and sends the
 //! differences in [`Batch`]es. The leader compares each batch again, and makes one ordinary transaction of it.
 
+mod history;
 mod plan;
 
+pub use history::{DeleteRun, History, Write};
 pub use plan::{Counts, Plan};
 
 use crate::acl::{self, Acl, AclRef};
@@ -128,8 +130,21 @@ impl Subtree {
     }
 
     pub fn get(&self, path: &str) -> Option<&Znode> {
-        self.znodes.binary_search_by(|znode| (*znode.path).cmp(path)).ok().map(|at| &self.znodes[at])
+        self.position(path).map(|at| &self.znodes[at])
     }
+
+    fn position(&self, path: &str) -> Option<usize> {
+        self.znodes.binary_search_by(|znode| (*znode.path).cmp(path)).ok()
+    }
+}
+
+/// What the leader does with a znode of a batch if it exists. The values are part of the request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum IfExists {
+    Revert = 0,
+    /// Reject the batch if the znode has other data; in a batch that sets an ACL, another version.
+    RejectIfDifferent = 1,
+    Keep = 2,
 }
 
 /// The body of a [`RESTORE_ZNODES`](crate::jute::RESTORE_ZNODES) request.
@@ -141,18 +156,39 @@ pub struct Batch {
     pub is_acl_only: bool,
     /// Parents first.
     pub znodes: Vec<Znode>,
+    /// One for each znode; empty if all are reverted, which is the only form that a leader of 0.4.0 accepts.
+    pub if_exists: Vec<IfExists>,
 }
 
 impl Batch {
+    /// A null path ends the znodes.
+    const END_OF_ZNODES: [u8; 4] = (-1i32).to_be_bytes();
+
+    pub fn if_exists(&self, index: usize) -> IfExists {
+        self.if_exists.get(index).copied().unwrap_or(IfExists::Revert)
+    }
+
     pub fn write(&self, writer: &mut Writer<'_>) {
         writer.string(&self.root);
         writer.bool(self.is_acl_only);
         self.znodes.iter().for_each(|znode| znode.write(writer));
+        if !self.if_exists.is_empty() {
+            writer.raw(&Batch::END_OF_ZNODES);
+            self.if_exists.iter().for_each(|rule| writer.raw(&[*rule as u8]));
+        }
     }
 
     pub fn decode(body: &[u8]) -> Result<Batch, ReadError> {
         let reader = &mut Reader::new(body);
         let (root, is_acl_only) = (reader.required_string()?.into_owned(), reader.bool()?);
-        Ok(Batch { root, is_acl_only, znodes: Znode::read_all(reader)? })
+        let mut znodes = Vec::new();
+        while !reader.rest().is_empty() && !reader.rest().starts_with(&Batch::END_OF_ZNODES) {
+            znodes.push(Znode::read(reader)?);
+        }
+        let rules = reader.rest().get(Batch::END_OF_ZNODES.len()..).unwrap_or_default();
+        let known = [IfExists::Revert, IfExists::RejectIfDifferent, IfExists::Keep];
+        let if_exists: Option<Vec<_>> = rules.iter().map(|rule| known.get(usize::from(*rule)).copied()).collect();
+        let if_exists = if_exists.filter(|rules| rules.is_empty() || rules.len() == znodes.len());
+        Ok(Batch { root, is_acl_only, znodes, if_exists: if_exists.ok_or(ReadError::Null)? })
     }
 }

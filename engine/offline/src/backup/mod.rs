@@ -23,6 +23,7 @@ mod run;
 mod server_history;
 mod snapshot_request;
 mod source;
+mod subtree_history;
 mod verify;
 
 pub use contents::Contents;
@@ -33,7 +34,8 @@ pub use local::{LocalSource, LogExport, export_log_after};
 pub use point_in_time::zookeeper_zxid;
 pub use restore::{BackupTooShort, Restored, Target, count_after, read_transactions, rebuild, rebuild_subtree};
 pub use run::{BackupResult, StaleBackup, take};
-pub use server_history::rebuild_from_server;
+pub use server_history::{ServerRange, rebuild_from_server, server_range};
 pub use snapshot_request::is_snapshot_requested;
 pub use source::{Checkpoint, Fetched, NoNewerSnapshot, Reach, ServerState, Source};
+pub use subtree_history::LogSource;
 pub use verify::{Verified, verify};

@@ -7,12 +7,28 @@ use crate::Directories;
 use crate::describe::utc_time;
 use crate::memory::NotEnoughMemory;
 use crate::source::{TreeReader, Uncommitted};
-use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_txnlog::disk::ViewDisk;
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::snapshot::{SnapshotReader, snapshot_name};
+
+/// The oldest and the newest state in a server's files, with their times if known.
+pub struct ServerRange {
+    pub oldest: (Zxid, Option<WallMs>),
+    pub newest: (Zxid, Option<WallMs>),
+}
+
+/// Reads only the log after the newest snapshot, because the disk may be that of a busy server.
+pub fn server_range(from: &Directories) -> anyhow::Result<ServerRange> {
+    let bases = find_bases(from)?;
+    let [oldest, mut newest] = [bases[0], bases[bases.len() - 1]].map(|base| (base, snapshot_wall(from, base)));
+    let read = read_log(from, newest.0, &mut |frame| {
+        newest = (frame.zxid(), Some(frame.wall()));
+        true
+    });
+    read.reach.map(|_| ServerRange { oldest, newest })
+}
 
 /// Returns the state, and the end of the log if that was wanted but is not known to be committed. The state may be
 /// the partial tree of `subtree`.
@@ -31,10 +47,8 @@ fn rebuild(
     reader: &mut TreeReader<'_>,
     progress: &mut dyn FnMut(),
 ) -> anyhow::Result<(Restored, Option<Uncommitted>)> {
-    from.must_exist()?;
-    anyhow::ensure!(from.has_log(), "{} has no transaction log: pass the server's zoo.cfg", from.log.display());
     let bases = find_bases(from)?;
-    let oldest = *bases.first().context("the server has no transactions yet")?;
+    let oldest = bases[0];
     let too_old = |(zxid, wall): (Zxid, Option<WallMs>)| {
         let time = wall.map(|wall| format!(" of {}", utc_time(wall))).unwrap_or_default();
         anyhow::anyhow!(
@@ -86,22 +100,30 @@ fn rebuild(
     Err(too_old((oldest, snapshot_wall(from, oldest))))
 }
 
-const PURGED: &str = "the server has removed a part of its log meanwhile: try again";
+pub(super) const PURGED: &str = "the server has removed a part of its log meanwhile: try again";
 
 /// Returns the states from which the log continues, the oldest first; zero stands for the empty tree. A new snapshot
-/// from a leader or an import has no log yet.
-fn find_bases(from: &Directories) -> anyhow::Result<Vec<Zxid>> {
-    with_log(from, |recovery| {
+/// from a leader or an import has no log yet. Fails if there is none.
+pub(super) fn find_bases(from: &Directories) -> anyhow::Result<Vec<Zxid>> {
+    from.must_exist()?;
+    anyhow::ensure!(
+        from.has_log(),
+        "{} has no transaction log: pass the server's zoo.cfg, or its dataLogDir with --from-log-dir",
+        from.log.display()
+    );
+    let bases: Vec<Zxid> = with_log(from, |recovery| {
         let snapshots: Vec<Zxid> = recovery.snapshots().map(|(_, zxid)| zxid).collect();
         let is_usable = |base: &Zxid| {
             let probe = || recovery.frames(Some(*base), |_, _| Err(String::new()));
             snapshots.last() == Some(base) || matches!(probe(), Ok(Some(_)) | Err(OpenError::Rejected(_)))
         };
         Ok([Zxid::ZERO].into_iter().chain(snapshots.iter().copied()).skip_while(|base| !is_usable(base)).collect())
-    })
+    })?;
+    anyhow::ensure!(!bases.is_empty(), "the server has no transactions yet");
+    Ok(bases)
 }
 
-fn snapshot_wall(from: &Directories, zxid: Zxid) -> Option<WallMs> {
+pub(super) fn snapshot_wall(from: &Directories, zxid: Zxid) -> Option<WallMs> {
     SnapshotReader::open(&*ViewDisk::new(&from.data), &snapshot_name(zxid)).ok().map(|reader| reader.head().wall)
 }
 

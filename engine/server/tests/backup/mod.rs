@@ -4,6 +4,7 @@
 mod random;
 mod stopped_member;
 pub mod subtree;
+mod undo;
 mod upkeep;
 
 use crate::support::client::{Client, create_body};

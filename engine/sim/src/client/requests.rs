@@ -12,7 +12,7 @@ use ringkeeper_core::jute::{
     AuthPacket, List, MultiOp, MultiRead, OpCode, Reconfig, ReplyHeader, Request, SetData, SetWatches,
     append_restore_request, append_restore_znodes_request,
 };
-use ringkeeper_core::subtree::Batch;
+use ringkeeper_core::subtree::{Batch, IfExists};
 use ringkeeper_core::voters::VoterSet;
 use ringkeeper_txnlog::sim::Rng;
 use std::borrow::Cow;
@@ -408,7 +408,9 @@ impl Client {
                 subtree.znodes().iter().filter(|znode| !znode.is_ephemeral()).take(4).cloned().collect();
             // Another ensemble may be far ahead.
             znodes.iter_mut().for_each(|znode| znode.counter += self.rng.pick(&[0, 0, 1, 1_000]));
-            self.subtree = Some(Batch { root, is_acl_only: false, znodes });
+            let rules = [IfExists::Revert, IfExists::Revert, IfExists::RejectIfDifferent];
+            let if_exists = znodes.iter().map(|znode| rules[znode.version as usize % rules.len()]).collect();
+            self.subtree = Some(Batch { root, is_acl_only: false, znodes, if_exists });
         }
         self.subtree.clone().filter(|_| self.rng.percent(10)).map(What::RestoreSubtree)
     }

@@ -3,7 +3,8 @@
 use super::output::print_result;
 use super::tree::tree_summary;
 use crate::cli::progress::with_progress;
-use ringkeeper_offline::backup::{self, BackupDir, Verified};
+use ringkeeper_offline::Directories;
+use ringkeeper_offline::backup::{self, BackupDir, ServerRange, Verified};
 use ringkeeper_offline::describe::utc_time;
 use serde_json::json;
 use std::process::ExitCode;
@@ -26,6 +27,18 @@ pub(super) fn list(from: &BackupDir, json: bool) -> anyhow::Result<ExitCode> {
         print_result([summary], json)?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Prints the range of states that `--path` can restore from a server's files.
+pub(super) fn list_server(from: &Directories, json: bool) -> anyhow::Result<ExitCode> {
+    let ServerRange { oldest, newest } = backup::server_range(from)?;
+    let summary = json!({
+        "from_zxid": oldest.0.to_string(),
+        "through_zxid": newest.0.to_string(),
+        "snapshot_at": oldest.1.map(utc_time),
+        "last_transaction_at": newest.1.map(utc_time),
+    });
+    print_result([summary], json)
 }
 
 /// Replays the whole backup, and prints a summary of its newest state.

@@ -26,6 +26,7 @@ mod snapshot_check;
 mod snapshot_file;
 mod stats;
 mod subtree;
+mod subtree_plan;
 mod subtree_source;
 pub(super) mod target;
 mod time;
@@ -40,6 +41,8 @@ use std::process::ExitCode;
 
 const LOG_DIR_HINT: &str =
     "hint: if the server has a dataLogDir, pass its zoo.cfg instead of the directory, or also pass --log-dir";
+const FROM_LOG_DIR_HINT: &str =
+    "hint: if the server has a dataLogDir, pass its zoo.cfg, or its dataDir with the dataLogDir in --from-log-dir";
 const CORRUPT_IMPORT_HINT: &str = "hint: import from another server of the ensemble; if there is none, use \
     --through ZXID to stop before the corruption";
 
@@ -79,7 +82,8 @@ pub(super) fn run(tool: &Tool) -> Result<ExitCode, Failure> {
     let is_corrupt = matches!(tool, Tool::Import(_)) && matches!(error.downcast_ref(), Some(FileError::Damaged { .. }));
     let needs_salvage = matches!(tool, Tool::Export(_)) && matches!(error.downcast_ref(), Some(OpenError::Corrupt(_)));
     let mut failure = Failure::from(error);
-    failure.lines.extend(lacks_log.then(|| LOG_DIR_HINT.to_owned()));
+    let log_dir_hint = if matches!(tool, Tool::Restore(_)) { FROM_LOG_DIR_HINT } else { LOG_DIR_HINT };
+    failure.lines.extend(lacks_log.then(|| log_dir_hint.to_owned()));
     failure.lines.extend(is_corrupt.then(|| CORRUPT_IMPORT_HINT.to_owned()));
     failure.lines.extend(needs_salvage.then(|| format!("hint: {}", export::SALVAGE_HINT)));
     Err(failure)

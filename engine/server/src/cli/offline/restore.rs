@@ -1,7 +1,7 @@
 //! `ringkeeper restore`: chooses the kind of restore from the command line, and restores into a new directory.
 
 use super::flags::{JSON_HELP, TARGET_HELP, TARGET_LOG_HELP, parse_zxid};
-use super::inspect_backup::{list, verify, warn_of_corrupt_files};
+use super::inspect_backup::{list, list_server, verify, warn_of_corrupt_files};
 use super::locate;
 use super::output::{print_result, written_directories};
 use super::plan::{Difference, Plan, print_and_confirm};
@@ -13,7 +13,7 @@ use super::target::bootstrap;
 use super::time::{self, ParsedTime};
 use super::tree::tree_summary;
 use crate::cli::progress::with_progress;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{self, BackupDir, Restored, Target};
@@ -26,8 +26,9 @@ use std::process::ExitCode;
 
 const EXAMPLES: &str = "\
 Examples:
-  List the states that can be restored:
+  List the states that can be restored from a backup, or with --path from a server's own files:
     ringkeeper restore /backup/ringkeeper --list
+    ringkeeper restore /etc/ringkeeper/zoo.cfg --list
   Prove that the backup can be restored:
     ringkeeper restore /backup/ringkeeper --verify
   Restore the newest state into the empty directories of a server's configuration, or a snapshot into a directory:
@@ -66,7 +67,7 @@ Exit status: 0 restored or verified, 1 failed, 2 invalid command line.";
 
 /// Restore a backup to a point in time, into a new data directory or a running ensemble
 #[derive(Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, group = ArgGroup::new("files").args(["backup", "path"]))]
 pub(in crate::cli) struct Arguments {
     /// Backup directory, snapshot file, or zoo.cfg or dataDir of a server that does not start
     #[arg(value_name = "BACKUP_DIR|SNAPSHOT|DATA_DIR", required_unless_present = "server", conflicts_with = "server")]
@@ -76,9 +77,9 @@ pub(in crate::cli) struct Arguments {
     data_dir: Option<PathBuf>,
     #[arg(long, value_name = "DIR", conflicts_with = "server", help = TARGET_LOG_HELP)]
     log_dir: Option<PathBuf>,
-    /// dataLogDir of the server that does not start [default: its dataDir]
-    #[arg(long, value_name = "DIR", conflicts_with = "server")]
-    from_log_dir: Option<PathBuf>,
+    /// dataLogDir of the server whose dataDir is the source [default: that dataDir]
+    #[arg(long, value_name = "DIR", requires = "files")]
+    pub(super) from_log_dir: Option<PathBuf>,
     #[command(flatten)]
     remote: Remote,
     /// Snapshot or backup directory to restore into the running ensemble; with `--path`, also a server's zoo.cfg or
@@ -95,8 +96,8 @@ pub(in crate::cli) struct Arguments {
     /// Restore the state after this transaction [default: the newest]
     #[arg(long, value_name = "ZXID", value_parser = parse_zxid, conflicts_with = "to_time")]
     to_zxid: Option<u64>,
-    /// Restore the state at this time: 2026-11-26T12:00:00Z, or 2026-11-26T12:00:00+01:00 with a UTC offset [default
-    /// zone: local time]
+    /// Restore the state at this time: 2026-11-26T12:00:00Z, or 2026-11-26T12:00:00+01:00 with a UTC offset, or as
+    /// `cli stat` prints it [default zone: local time]
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
     to_time: Option<ParsedTime>,
     /// Only list the states that can be restored
@@ -125,10 +126,15 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     if let Some(file) = source.filter(|file| arguments.path.is_none() && is_subtree_file(file)) {
         anyhow::bail!("{} has only one subtree: restore it with --server, --from and --path", file.display());
     }
-    if arguments.list
-        && let Some(from) = &arguments.from
-    {
-        return list(&BackupDir::open(from)?, arguments.json);
+    let from_log = arguments.from_log_dir.as_deref();
+    if let Some(from) = source.filter(|_| arguments.list) {
+        let is_data_dir = || !BackupDir::is_backup(from) && Directories::new(from, None).must_exist().is_ok();
+        if locate::is_configuration(from) || is_data_dir() {
+            return list_server(&locate::ringkeeper_dirs(from, from_log)?, arguments.json);
+        }
+        if arguments.from.is_some() {
+            return list(&BackupDir::open(from)?, arguments.json);
+        }
     }
     if let Some(server) = arguments.remote.address()? {
         return match &arguments.path {
@@ -142,7 +148,6 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let json = arguments.json;
     // A source that is not a backup may be a corrupt data directory, of which only the newest state can be restored.
     let may_salvage = !needs_history && !arguments.verify && !BackupDir::is_backup(from);
-    let from_log = arguments.from_log_dir.as_deref();
     if may_salvage && locate::is_configuration(from) {
         return salvage(&locate::ringkeeper_dirs(from, from_log)?, &find_empty_destination(arguments)?, json);
     }

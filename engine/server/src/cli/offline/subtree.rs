@@ -3,21 +3,20 @@
 use super::output::{display_absolute, print_result};
 use super::plan::{needs_confirmation, print_and_confirm};
 use super::restore::Arguments;
+use super::subtree_plan::{describe, name_paths};
 use super::subtree_source::{self, SourceState};
 use crate::cli::admin_client::{self, Address, Body};
 use crate::cli::progress::StatusLine;
 use anyhow::Context as _;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::jute::append_payload;
-use ringkeeper_core::subtree::{Counts, Plan, SYSTEM_PATH, Subtree, is_within};
+use ringkeeper_core::subtree::{Batch, Counts, Plan, SYSTEM_PATH, Subtree, Znode, is_within};
 use ringkeeper_core::tree::path::validate;
 use ringkeeper_offline::backup::{Target, sync_directory};
-use ringkeeper_offline::describe::utc_time;
 use ringkeeper_offline::files::write_atomically;
 use ringkeeper_offline::memory::ensure_available;
 use ringkeeper_offline::subtree_file::{self, SubtreeWriter};
 use serde_json::json;
-use std::fmt::Write as _;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -25,8 +24,8 @@ use std::process::ExitCode;
 const REQUEST_BYTES: usize = 2 << 20;
 /// Changes from which a restore may cause a snapshot, after which servers purge their oldest files.
 const LARGE_RESTORE_CHANGES: usize = 10_000;
-/// Paths that a warning names.
-const NAMED_PATHS: usize = 5;
+const BAD_REQUEST: u16 = 400;
+const QUOTAS: &str = "/zookeeper/quota";
 const UNCHANGED: &str = "nothing was changed";
 
 /// Parses the value of `--path`, which may end with a slash.
@@ -42,37 +41,17 @@ struct Current {
     zxid: Zxid,
     enforces_quota: bool,
     allows_ttl: bool,
+    /// False for a server of 0.4.0, which ignores the parameter `created_after`.
+    filters_by_creation: bool,
 }
 
 pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target, path: &str) -> anyhow::Result<ExitCode> {
     let from = arguments.from.as_deref().expect("clap requires it");
     // This small request also checks the permission and the format level, before a large source is read.
-    let quotas = fetch(server, "/zookeeper/quota").context(UNCHANGED)?.subtree;
-    let source = subtree_source::read(from, target, path).context(UNCHANGED)?;
-    let mut current = fetch(server, path).context(UNCHANGED)?;
-    let mut plan = Plan::new(&source.subtree, &current.subtree);
-    if current.enforces_quota
-        && let Some(root) = plan.exceeded_quota(&quotas)
-    {
-        anyhow::bail!(
-            "{UNCHANGED}: the restore would exceed the hard quota of {root}: raise it with `ringkeeper cli setquota`"
-        );
-    }
-    anyhow::ensure!(
-        current.allows_ttl || !plan.creates_ttl_znodes(),
-        "{UNCHANGED}: the subtree has TTL znodes: set extendedTypesEnabled=true on every server"
-    );
-    if source.zxid > current.zxid && plan.change_count() > 0 {
-        eprintln!("warning: this ensemble has lower zxids than the source: reset any fencing tokens that are zxids");
-    }
-    let skips_prompt = arguments.yes || plan.change_count() == 0;
-    print_and_confirm(&describe(&plan, &source, path), skips_prompt)?;
-    if needs_confirmation(skips_prompt) {
-        // Clients have kept writing for as long as the prompt was open.
-        drop(plan);
-        current = fetch(server, path).context(UNCHANGED)?;
-        plan = Plan::new(&source.subtree, &current.subtree);
-    }
+    let quotas = fetch(server, &command(QUOTAS), QUOTAS).context(UNCHANGED)?.subtree;
+    let mut source = subtree_source::read(from, arguments.from_log_dir.as_deref(), target, path).context(UNCHANGED)?;
+    let current = confirm(server, &mut source, &quotas, path, arguments.yes)?;
+    let plan = Plan::new(&source.subtree, &current.subtree);
     let saves = !arguments.no_safety_copy && plan.change_count() > 0 && current.subtree.get(path).is_some();
     let safety_copy = saves.then(|| save(&current.subtree, current.zxid, path, "before-restore")).transpose().context(
         "nothing was changed: cannot save the current subtree first (run the command in a directory that you may \
@@ -94,7 +73,7 @@ pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target, p
         // A leftover copy does no harm.
         let _ = std::fs::remove_file(file);
     }
-    let Counts { recreated, reverted, unchanged, kept, ephemeral } = plan.counts;
+    let Counts { recreated, reverted, unchanged, kept, ephemeral, .. } = plan.counts;
     let summary = json!({
         "restored": from.display().to_string(), "path": path, "source_zxid": source.zxid.to_string(),
         "last_zxid": last_zxid.map(|zxid| zxid.to_string()), "safety_copy": safety_copy,
@@ -109,12 +88,75 @@ pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target, p
     Ok(status)
 }
 
+/// Prints the plan, and has it confirmed if necessary. Returns the current state to which it applies.
+fn confirm(
+    server: &Address,
+    source: &mut SourceState,
+    quotas: &Subtree,
+    path: &str,
+    skips_prompt: bool,
+) -> anyhow::Result<Current> {
+    let mut confirmed: Option<Subtree> = None;
+    loop {
+        let current = fetch(server, &command(path), path).context(UNCHANGED)?;
+        source.history.renumber(&mut source.subtree, &current.subtree);
+        let plan = Plan::new(&source.subtree, &current.subtree);
+        check_limits(&plan, &current, quotas)?;
+        // Clients have kept writing for as long as the prompt was open.
+        if let Some(shown) = confirmed {
+            let created: Vec<&str> = plan.overwritten().filter(|path| shown.get(path).is_none()).collect();
+            anyhow::ensure!(
+                created.is_empty(),
+                "{UNCHANGED}: a client has created {} since the plan: stop the application, and run the command again",
+                name_paths(&created)
+            );
+            let was_shown = |wanted: &&Znode| {
+                let (Some(then), Some(now)) = (shown.get(&wanted.path), current.subtree.get(&wanted.path)) else {
+                    return false;
+                };
+                (now.data == wanted.data || then.data != wanted.data)
+                    && (now.acl == wanted.acl || then.acl != wanted.acl)
+            };
+            if plan.reverted.iter().all(was_shown) {
+                return Ok(current);
+            }
+            eprintln!("note: clients have changed more znodes meanwhile, so this is a new plan");
+        } else if source.zxid > current.zxid && plan.change_count() > 0 {
+            eprintln!(
+                "warning: this ensemble has lower zxids than the source: reset any fencing tokens that are zxids"
+            );
+        }
+        let skips_prompt = skips_prompt || plan.change_count() == 0;
+        let newer = find_newer(server, &plan, source, &current, path).context(UNCHANGED)?;
+        print_and_confirm(&describe(&plan, source, &newer, path), skips_prompt)?;
+        if !needs_confirmation(skips_prompt) {
+            return Ok(current);
+        }
+        confirmed = Some(current.subtree);
+    }
+}
+
+fn check_limits(plan: &Plan<'_>, current: &Current, quotas: &Subtree) -> anyhow::Result<()> {
+    if current.enforces_quota
+        && let Some(root) = plan.exceeded_quota(quotas)
+    {
+        anyhow::bail!(
+            "{UNCHANGED}: the restore would exceed the hard quota of {root}: raise it with `ringkeeper cli setquota`"
+        );
+    }
+    anyhow::ensure!(
+        current.allows_ttl || !plan.creates_ttl_znodes(),
+        "{UNCHANGED}: the subtree has TTL znodes: set extendedTypesEnabled=true on every server"
+    );
+    Ok(())
+}
+
 fn command(path: &str) -> String {
     format!("restore_path?path={}", form_urlencoded::byte_serialize(path.as_bytes()).collect::<String>())
 }
 
-fn fetch(server: &Address, path: &str) -> anyhow::Result<Current> {
-    let response = server.get(&command(path))?.error_for_status()?;
+fn fetch(server: &Address, query: &str, path: &str) -> anyhow::Result<Current> {
+    let response = server.get(query)?.error_for_status()?;
     // An older server reports an unknown command with status 200.
     let [Some(enforces_quota), Some(allows_ttl)] =
         ["enforce_quota", "extended_types"].map(|name| response.header(name).map(|value| value == "true"))
@@ -128,36 +170,31 @@ fn fetch(server: &Address, path: &str) -> anyhow::Result<Current> {
     // The response and its znodes are in memory together.
     let length: u64 = response.header("content-length").and_then(|text| text.parse().ok()).unwrap_or(0);
     ensure_available(length.saturating_mul(2))?;
+    let filters_by_creation = response.header("created_after").is_some();
     let (zxid, subtree) = subtree_file::decode(&response.bytes()?, path)?;
-    Ok(Current { subtree, zxid, enforces_quota, allows_ttl })
+    Ok(Current { subtree, zxid, enforces_quota, allows_ttl, filters_by_creation })
 }
 
-fn describe(plan: &Plan<'_>, source: &SourceState, path: &str) -> String {
-    let Counts { recreated, reverted, unchanged, kept, ephemeral } = plan.counts;
-    let time = source.written_at.map(|at| format!(" of {}", utc_time(at))).unwrap_or_default();
-    let mut text = format!(
-        "plan: restore {path} to its state after transaction {}{time}\n\
-         plan: znodes: {recreated} recreated, {reverted} reverted, {unchanged} unchanged, {kept} newer ones kept, \
-         {ephemeral} ephemeral ones not restored\n\
-         plan: no session and no other path is changed",
-        source.zxid
-    );
-    let warnings = [
-        (
-            "ephemeral znodes occupy these paths, so they are skipped with all below them",
-            &Vec::from_iter(plan.skipped.iter().copied()),
-        ),
-        (
-            "these existing znodes keep their kind (persistent, container or TTL), which differs from the source",
-            &plan.other_kind,
-        ),
-    ];
-    for (warning, paths) in warnings.into_iter().filter(|(_, paths)| !paths.is_empty()) {
-        let (named, others) = paths.split_at(paths.len().min(NAMED_PATHS));
-        let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-        let _ = write!(text, "\nwarning: {warning}: {}{more}", named.join(", "));
+/// Returns those of the reverted znodes that were created after the restore point.
+fn find_newer<'a>(
+    server: &Address,
+    plan: &Plan<'a>,
+    source: &SourceState,
+    current: &Current,
+    path: &str,
+) -> anyhow::Result<Vec<&'a str>> {
+    if plan.reverted.is_empty() {
+        return Ok(Vec::new());
     }
-    text
+    // The zxids of another ensemble say nothing about this one.
+    let is_comparable = current.filters_by_creation && !source.is_newest && source.zxid <= current.zxid;
+    let query = format!("{}&created_after={}", command(path), source.zxid.0);
+    let newer = is_comparable.then(|| fetch(server, &query, path)).transpose()?;
+    let is_newer = |path: &&str| match &newer {
+        Some(newer) => newer.subtree.get(path).is_some(),
+        None => source.history.is_deleted(&source.subtree, path),
+    };
+    Ok(plan.reverted.iter().map(|&znode| &*znode.path).filter(is_newer).collect())
 }
 
 /// Saves a subtree in the working directory, and returns the file's path.
@@ -187,16 +224,39 @@ fn save_source(source: &SourceState, path: &str) -> Option<String> {
 fn apply(server: &Address, plan: &Plan<'_>, path: &str) -> anyhow::Result<Option<Zxid>> {
     let (mut batches, mut progress) = (plan.batches().peekable(), StatusLine::new());
     let (total, mut done, mut last_zxid) = (plan.change_count(), 0, None);
-    while batches.peek().is_some() {
+    let mut is_leader_old = false;
+    while let Some(&Batch { is_acl_only, .. }) = batches.peek() {
         progress.show(&format!("restoring: {} of {total} changes", total.min(done)));
-        let mut body = Vec::new();
-        while let Some(batch) = batches.next_if(|_| body.len() < REQUEST_BYTES) {
-            append_payload(&mut body, |writer| batch.write(writer));
+        // The batches of a request are pipelined. An ACL must not be set unless the data before it was accepted.
+        let (mut request, mut bytes) = (Vec::new(), 0);
+        while let Some(batch) = batches.next_if(|next| bytes < REQUEST_BYTES && next.is_acl_only == is_acl_only) {
+            bytes += encode(std::slice::from_ref(&batch)).len();
             done += batch.znodes.len();
+            request.push(batch);
         }
-        let response = admin_client::request(server, "POST", &command(path), Some(Body::bytes(body)), &mut |_| {})?;
+        let post = |batches: &[Batch]| {
+            admin_client::request(server, "POST", &command(path), Some(Body::bytes(encode(batches))), &mut |_| {})
+        };
+        let response = match (!is_leader_old).then(|| post(&request)).transpose()? {
+            Some(response) if response.status != BAD_REQUEST => response,
+            // A leader of 0.4.0 cannot decode the rules for existing znodes.
+            _ => {
+                request.iter_mut().for_each(|batch| batch.if_exists.clear());
+                let response = post(&request)?.error_for_status()?;
+                if !std::mem::replace(&mut is_leader_old, true) {
+                    eprintln!("note: the leader runs 0.4.0, which overwrites znodes that clients create meanwhile");
+                }
+                response
+            }
+        };
         let zxid = response.error_for_status()?.json()?["last_zxid"].as_u64();
         last_zxid = Some(Zxid(zxid.context("the response has no zxid")?));
     }
     Ok(last_zxid)
+}
+
+fn encode(batches: &[Batch]) -> Vec<u8> {
+    let mut body = Vec::new();
+    batches.iter().for_each(|batch| append_payload(&mut body, |writer| batch.write(writer)));
+    body
 }

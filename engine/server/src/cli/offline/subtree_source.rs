@@ -6,9 +6,9 @@ use super::restore::print_restore_warnings;
 use crate::cli::progress::with_progress;
 use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
-use ringkeeper_core::subtree::Subtree;
+use ringkeeper_core::subtree::{History, Subtree};
 use ringkeeper_core::tree::Tree;
-use ringkeeper_offline::backup::{self, BackupDir, Target};
+use ringkeeper_offline::backup::{self, BackupDir, LogSource, Target};
 use ringkeeper_offline::memory::ensure_available;
 use ringkeeper_offline::source::{Source, TreeReader};
 use ringkeeper_offline::subtree_file;
@@ -22,9 +22,14 @@ pub(super) struct SourceState {
     pub(super) written_at: Option<WallMs>,
     /// True for a server's own files, which it purges as it writes more.
     pub(super) is_server_data: bool,
+    pub(super) history: History,
+    /// The reason why the log after that transaction could not be read to its end.
+    pub(super) history_error: Option<String>,
+    /// True for the newest state of ZooKeeper or of a running server, which no write can have followed.
+    pub(super) is_newest: bool,
 }
 
-pub(super) fn read(from: &Path, target: Target, path: &str) -> anyhow::Result<SourceState> {
+pub(super) fn read(from: &Path, from_log: Option<&Path>, target: Target, path: &str) -> anyhow::Result<SourceState> {
     let name = from.display();
     let is_single_state =
         from.metadata().with_context(|| name.to_string())?.is_file() && !locate::is_configuration(from);
@@ -34,23 +39,35 @@ pub(super) fn read(from: &Path, target: Target, path: &str) -> anyhow::Result<So
     );
     let is_future = matches!(target, Target::Time(time) if time > ringkeeper_host::clock::wall());
     anyhow::ensure!(!is_future, "--to-time is in the future; check its date and its time zone");
-    let is_server_data = !(is_single_state || from.is_dir() && BackupDir::is_backup(from));
-    let state = if subtree_file::is_subtree_file(from) {
+    let log = (!is_single_state).then(|| open_log(from, from_log)).transpose()?;
+    let (subtree, zxid, written_at) = if subtree_file::is_subtree_file(from) {
         let (zxid, subtree) = subtree_file::decode(&std::fs::read(from)?, path).with_context(|| name.to_string())?;
-        SourceState { subtree, zxid, written_at: None, is_server_data }
+        (subtree, zxid, None)
     } else {
-        let (tree, written_at) =
-            if is_single_state { (read_file(from, path)?, None) } else { read_history(from, target, path)? };
+        let (tree, written_at) = match &log {
+            Some(log) => rebuild(log, target, path)?,
+            None => (read_file(from, path)?, None),
+        };
         ensure_available(Subtree::bytes_to_copy(&tree, path))?;
-        SourceState { subtree: Subtree::copy(&tree, path), zxid: tree.last_zxid(), written_at, is_server_data }
+        (Subtree::copy(&tree, path), tree.last_zxid(), written_at)
     };
     let hint = if is_single_state { "" } else { ", or choose an earlier state with --to-time or --to-zxid" };
     anyhow::ensure!(
-        state.subtree.get(path).is_some(),
-        "{path} does not exist in {name} after transaction {}: check the path{hint}",
-        state.zxid
+        subtree.get(path).is_some(),
+        "{path} does not exist in {name} after transaction {zxid}: check the path{hint}"
     );
-    Ok(state)
+    let (is_server_data, is_live) = match &log {
+        Some(LogSource::Server(dirs)) => (true, dirs.in_use()),
+        Some(LogSource::ZooKeeper(_)) => (true, true),
+        Some(LogSource::Backup(_)) | None => (false, false),
+    };
+    let mut history = History::new(&subtree, zxid);
+    let history_error = log.filter(|_| target != Target::Newest).and_then(|log| {
+        let read = with_progress("reading:", |step| log.read_history(&subtree, (zxid, written_at), &mut history, step));
+        read.err().map(|error| format!("{error:#}"))
+    });
+    let is_newest = is_live && target == Target::Newest;
+    Ok(SourceState { subtree, zxid, written_at, is_server_data, history, history_error, is_newest })
 }
 
 fn read_file(from: &Path, path: &str) -> anyhow::Result<Tree> {
@@ -62,27 +79,40 @@ fn read_file(from: &Path, path: &str) -> anyhow::Result<Tree> {
     Ok(tree)
 }
 
-fn read_history(from: &Path, target: Target, path: &str) -> anyhow::Result<(Tree, Option<WallMs>)> {
-    let restored = if from.is_dir() && BackupDir::is_backup(from) {
-        with_progress("reading:", |step| backup::rebuild_subtree(&BackupDir::open(from)?, target, Some(path), step))?
-    } else if let Some(dirs) = locate::zookeeper_dirs(from, None).ok().filter(|dirs| is_zookeeper_dir(&dirs.data)) {
-        let dirs = ZooKeeperDirs::find(&dirs.data, (dirs.log != dirs.data).then_some(&*dirs.log))?;
-        let converted = with_progress("reading:", |step| dirs.convert(backup::zookeeper_zxid(&dirs, target)?, step))?;
-        print_findings(&converted.findings);
-        let found = converted.tree.last_zxid();
-        if let Target::Zxid(wanted) = target {
-            anyhow::ensure!(
-                wanted == found,
-                "ZooKeeper's files have no transaction {wanted}; the one before it is {found}"
-            );
-        }
-        return Ok((converted.tree, None));
+fn open_log(from: &Path, log: Option<&Path>) -> anyhow::Result<LogSource> {
+    Ok(if from.is_dir() && BackupDir::is_backup(from) {
+        LogSource::Backup(BackupDir::open(from)?)
+    } else if let Some(dirs) = locate::zookeeper_dirs(from, log).ok().filter(|dirs| is_zookeeper_dir(&dirs.data)) {
+        LogSource::ZooKeeper(ZooKeeperDirs::find(&dirs.data, dirs.separate_log())?)
     } else {
-        let dirs = locate::ringkeeper_dirs(from, None)?;
-        let (restored, omitted) =
-            with_progress("reading:", |step| backup::rebuild_from_server(&dirs, target, path, step))?;
-        omitted.inspect(|omitted| eprintln!("warning: {}", omitted.describe_omitted()));
-        restored
+        LogSource::Server(locate::ringkeeper_dirs(from, log)?)
+    })
+}
+
+fn rebuild(log: &LogSource, target: Target, path: &str) -> anyhow::Result<(Tree, Option<WallMs>)> {
+    let restored = match log {
+        LogSource::Backup(from) => {
+            with_progress("reading:", |step| backup::rebuild_subtree(from, target, Some(path), step))?
+        }
+        LogSource::ZooKeeper(dirs) => {
+            let converted =
+                with_progress("reading:", |step| dirs.convert(backup::zookeeper_zxid(dirs, target)?, step))?;
+            print_findings(&converted.findings);
+            let found = converted.tree.last_zxid();
+            if let Target::Zxid(wanted) = target {
+                anyhow::ensure!(
+                    wanted == found,
+                    "ZooKeeper's files have no transaction {wanted}; the one before it is {found}"
+                );
+            }
+            return Ok((converted.tree, None));
+        }
+        LogSource::Server(dirs) => {
+            let (restored, omitted) =
+                with_progress("reading:", |step| backup::rebuild_from_server(dirs, target, path, step))?;
+            omitted.inspect(|omitted| eprintln!("warning: {}", omitted.describe_omitted()));
+            restored
+        }
     };
     print_restore_warnings(&restored);
     Ok((restored.tree, restored.wall))
