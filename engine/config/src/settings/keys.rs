@@ -369,7 +369,7 @@ keys! {
     ADMIN_SNAPSHOT = Key::bool("admin.snapshot.enabled", Group::Operations, "true")
         .help("Enables the admin command `snapshot`, which takes a snapshot and streams it to the caller. The caller must be the super user, or be named in the ACL of / with all permissions.");
     ADMIN_RESTORE = Key::bool("admin.restore.enabled", Group::Operations, "true")
-        .help("Enables the admin command `restore`, which replaces the state of the entire ensemble with a snapshot. The caller must be the super user, or be named in the ACL of / with all permissions.");
+        .help("Enables the admin commands `restore`, which replaces the state of the entire ensemble, and `restore_path`, which changes or downloads any subtree. The caller must be the super user, or be named in the ACL of / with all permissions.");
     ADMIN_RATE = Key::int("admin.rateLimiterIntervalInMS", Group::Operations, 0, I32_MAX, "300000").unit("ms")
         .help("Rate limit interval for the admin commands `snapshot` and `restore`. Each interval allows one snapshot and two restores, so that a mistaken restore can be corrected.");
     METRICS_PROVIDER = Key::text("metricsProvider.className", Group::Operations)

@@ -3,7 +3,7 @@
 use super::subtree::{restore, try_restore};
 use crate::support::client::Client;
 use crate::support::program::{command, json_object, run};
-use crate::support::server::{ADMIN, SUPER, Server, Target};
+use crate::support::server::{ADMIN, SUPER, Server, Target, scratch};
 use crate::support::wire::Acl;
 use serde_json::Value;
 use std::path::Path;
@@ -126,11 +126,10 @@ fn the_plan_names_the_new_znodes_that_it_overwrites_and_counts_acl_changes() {
 
 #[test]
 fn separate_directories_are_a_source_without_a_configuration() {
-    let mut server = Server::prepare(Target::Ringkeeper, &[ADMIN, SUPER]);
-    let (data, log) = (server.data_dir(), server.dir().join("log-volume"));
-    let configuration = std::fs::read_to_string(server.config_file()).unwrap();
-    std::fs::write(server.config_file(), format!("{configuration}\ndataLogDir={}\n", log.display())).unwrap();
-    server.restart();
+    let volume = scratch();
+    let log = volume.path().join("log");
+    let server = Server::start(Target::Ringkeeper, &[ADMIN, SUPER, ("dataLogDir", log.to_str().unwrap())]);
+    let data = server.data_dir();
     let mut client = Client::connect(server.addr());
     client.create("/app", b"", 0).unwrap();
     let before = format!("{:#x}", client.exists("/app", false).unwrap().czxid);

@@ -13,7 +13,7 @@ use super::target::bootstrap;
 use super::time::{self, ParsedTime};
 use super::tree::tree_summary;
 use crate::cli::progress::with_progress;
-use clap::{ArgGroup, Args};
+use clap::Args;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{self, BackupDir, Restored, Target};
@@ -67,10 +67,11 @@ Exit status: 0 restored or verified, 1 failed, 2 invalid command line.";
 
 /// Restore a backup to a point in time, into a new data directory or a running ensemble
 #[derive(Args)]
-#[command(after_help = EXAMPLES, group = ArgGroup::new("files").args(["backup", "path"]))]
+#[command(after_help = EXAMPLES)]
 pub(in crate::cli) struct Arguments {
     /// Backup directory, snapshot file, or zoo.cfg or dataDir of a server that does not start
     #[arg(value_name = "BACKUP_DIR|SNAPSHOT|DATA_DIR", required_unless_present = "server", conflicts_with = "server")]
+    #[arg(group = "files")]
     backup: Option<PathBuf>,
     #[arg(id = "data-dir", value_name = "DATA_DIR", conflicts_with = "server", help = TARGET_HELP)]
     #[arg(required_unless_present_any = ["list", "verify", "server"])]
@@ -88,7 +89,7 @@ pub(in crate::cli) struct Arguments {
     pub(super) from: Option<PathBuf>,
     /// With `--server`: restore only this znode and those below it
     #[arg(long, value_name = "ZNODE", value_parser = subtree::parse_path, requires = "from", requires = "server")]
-    #[arg(conflicts_with_all = ["backup", "data-dir", "list", "verify"])]
+    #[arg(conflicts_with_all = ["backup", "data-dir", "list", "verify"], group = "files")]
     path: Option<String>,
     /// With `--server`: do not save the current state first
     #[arg(long, requires = "server")]
