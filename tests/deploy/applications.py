@@ -1,8 +1,14 @@
-"""The applications of the memory pressure drill. They run on the host `admin`.
+"""The applications of the drills. They run on the host `admin`.
 
     applications.py leak flat|nested   creates znodes below /leaky/jobs, and never stops trying
     applications.py locks              takes locks through each server, and keeps opening new sessions
     applications.py rewrite MIB        overwrites a value with so many MiB, which adds no data
+    applications.py ballast MIB        creates so many MiB below /ballast
+    applications.py flood COUNT        overwrites a small value so many times, in pipelined requests
+    applications.py fill PATH COUNT    creates a subtree with so many values, and a queue that is in use
+    applications.py list SERVER PATH   prints each znode of a subtree with its data
+    applications.py delete-at-once PATH       deletes a subtree in one multi
+    applications.py delete-one-by-one PATH    does so among other writes, and prints the last job that its queue got
 
 The first two keep their counters in /run/leak.json and /run/locks.json. They speak the protocol themselves, because
 Debian's kazoo does not survive error -127.
@@ -18,16 +24,19 @@ import struct
 import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 SERVERS = ["zk1", "zk2", "zk3"]
-CREATE, DELETE, SET_DATA, GET_CHILDREN, MULTI, CLOSE = 1, 2, 5, 8, 14, -11
-PERSISTENT, EPHEMERAL_SEQUENTIAL = 0, 3
+CREATE, DELETE, GET_DATA, SET_DATA, GET_CHILDREN, SYNC, MULTI, CLOSE = 1, 2, 4, 5, 8, 9, 14, -11
+PERSISTENT, SEQUENTIAL, EPHEMERAL_SEQUENTIAL = 0, 2, 3
 SYSTEM_ERROR, NOT_ATTEMPTED, THROTTLED = -1, -2, -127
 ANY_VERSION = struct.pack(">i", -1)
 MAX_JOBS_PER_MULTI = 400
 LOCKS_PER_SESSION = 5
+PIPELINE_DEPTH = 500
+VALUES_PER_PARENT = 100
+WAITING_JOBS = 5
 
 
 class Rejected(Exception):
@@ -38,6 +47,18 @@ class Rejected(Exception):
 
 def sized(value: bytes) -> bytes:
     return len(value).to_bytes(4, "big") + value
+
+
+def split_sized(fields: bytes) -> tuple[bytes, bytes]:
+    """Returns the first field, and the rest."""
+    end = 4 + max(0, int.from_bytes(fields[:4], "big", signed=True))
+    return fields[4:end], fields[end:]
+
+
+def body(response: bytes) -> bytes:
+    if code := struct.unpack_from(">iqi", response)[2]:
+        raise Rejected(code)
+    return response[16:]
 
 
 OPEN_ACL = struct.pack(">ii", 1, 31) + sized(b"world") + sized(b"anyone")
@@ -55,6 +76,9 @@ class Session:
 
     def exchange(self, request: bytes) -> bytes:
         self.stream.write(sized(request))
+        return self.receive()
+
+    def receive(self) -> bytes:
         self.stream.flush()
         length = int.from_bytes(self.stream.read(4), "big")
         response = self.stream.read(length)
@@ -63,10 +87,30 @@ class Session:
         return response
 
     def call(self, operation: int, request: bytes = b"") -> bytes:
-        response = self.exchange(struct.pack(">ii", 1, operation) + request)
-        if code := struct.unpack_from(">iqi", response)[2]:
-            raise Rejected(code)
-        return response[16:]
+        return body(self.exchange(struct.pack(">ii", 1, operation) + request))
+
+    def pipeline(self, operation: int, requests: Iterable[bytes]) -> Iterator[bytes]:
+        header, remaining = struct.pack(">ii", 1, operation), iter(requests)
+        while batch := [sized(header + request) for request in itertools.islice(remaining, PIPELINE_DEPTH)]:
+            self.stream.writelines(batch)
+            yield from [body(self.receive()) for _ in batch]
+
+    def children(self, parent: bytes) -> list[bytes]:
+        """Returns their paths, in order."""
+        names, paths = self.call(GET_CHILDREN, sized(parent) + b"\0")[4:], []
+        while names:
+            name, names = split_sized(names)
+            paths.append(parent + b"/" + name)
+        return sorted(paths)
+
+    def walk(self, paths: list[bytes]) -> Iterator[tuple[bytes, bytes]]:
+        """Yields the path and data of these znodes and of all below them, parents first."""
+        for path, response in zip(paths, self.pipeline(GET_DATA, (sized(path) + b"\0" for path in paths))):
+            data, stat = split_sized(response)
+            yield path, data
+            child_count, _ = struct.unpack(">iq", stat[-12:])
+            if child_count:
+                yield from self.walk(self.children(path))
 
     def multi(self, operation: int, requests: list[bytes]) -> None:
         header = struct.pack(">i?i", operation, False, -1)
@@ -173,6 +217,77 @@ def rewrite(mebibytes: int) -> None:
     session.call(CLOSE)
 
 
+def ballast(mebibytes: int) -> None:
+    session = Session(SERVERS[0])
+    session.call(CREATE, create_request(b"/ballast"))
+    for _ in range(mebibytes * 2):
+        session.call(CREATE, create_request(b"/ballast/part-", os.urandom(1 << 19), SEQUENTIAL))
+
+
+def flood(count: int) -> None:
+    requests = (sized(b"/orders/state") + sized(b"%100d" % number) + ANY_VERSION for number in range(count))
+    assert sum(1 for _ in Session(SERVERS[0]).pipeline(SET_DATA, requests)) == count
+
+
+class Queue:
+    """A producer and a consumer. The consumer's deletes are ordinary traffic, which the search must not take for the mistake."""
+
+    def __init__(self, root: bytes) -> None:
+        self.path = root + b"/queue"
+        self.producer, self.consumer = Session(SERVERS[0]), Session(SERVERS[0])
+
+    def produce(self) -> bytes:
+        return split_sized(self.producer.call(CREATE, create_request(self.path + b"/job-", os.urandom(8), SEQUENTIAL)))[0]
+
+    def consume(self) -> None:
+        self.consumer.call(DELETE, sized(self.consumer.children(self.path)[0]) + ANY_VERSION)
+
+
+def fill(root: bytes, count: int) -> None:
+    session = Session(SERVERS[0])
+    session.multi(CREATE, [create_request(root), create_request(root + b"/queue")])
+    for first in range(0, count, VALUES_PER_PARENT):
+        parent = b"%s/group-%d" % (root, first // VALUES_PER_PARENT)
+        numbers = range(first, min(first + VALUES_PER_PARENT, count))
+        session.multi(CREATE, [create_request(parent), *(create_request(b"%s/key-%d" % (parent, n), os.urandom(16)) for n in numbers)])
+    # Its sessions send no pings, so they would expire while a large subtree is created.
+    queue = Queue(root)
+    for _ in range(WAITING_JOBS):
+        queue.produce()
+    for _ in range(30):
+        queue.produce()
+        queue.consume()
+
+
+def list_subtree(server: str, root: bytes) -> None:
+    session = Session(server)
+    session.call(SYNC, sized(root))
+    sys.stdout.writelines(f"{path.decode()} {data.hex()}\n" for path, data in session.walk([root]))
+
+
+def delete_requests(session: Session, paths: list[bytes]) -> list[bytes]:
+    """For whole subtrees, children first."""
+    return [sized(path) + ANY_VERSION for path, _ in session.walk(paths)][::-1]
+
+
+def delete_at_once(root: bytes) -> None:
+    session = Session(SERVERS[0])
+    session.multi(DELETE, delete_requests(session, [root]))
+
+
+def delete_one_by_one(root: bytes) -> None:
+    """As Curator and kazoo do. The queue stays in use until it is the last branch."""
+    session, other_application, queue = Session(SERVERS[0]), Session(SERVERS[0]), Queue(root)
+    for request in delete_requests(session, [path for path in session.children(root) if path != queue.path]):
+        session.call(DELETE, request)
+        other_application.call(SET_DATA, sized(b"/orders/state") + sized(b"busy") + ANY_VERSION)
+        last_job = queue.produce()
+        queue.consume()
+    for request in delete_requests(session, [root]):
+        session.call(DELETE, request)
+    print(last_job.decode())
+
+
 match sys.argv[1:]:
     case ["leak", shape]:
         leak({"flat": flat_job, "nested": nested_job}[shape])
@@ -180,5 +295,17 @@ match sys.argv[1:]:
         locks()
     case ["rewrite", amount]:
         rewrite(int(amount))
+    case ["ballast", amount]:
+        ballast(int(amount))
+    case ["flood", amount]:
+        flood(int(amount))
+    case ["fill", subtree, amount]:
+        fill(subtree.encode(), int(amount))
+    case ["list", host, subtree]:
+        list_subtree(host, subtree.encode())
+    case ["delete-at-once", subtree]:
+        delete_at_once(subtree.encode())
+    case ["delete-one-by-one", subtree]:
+        delete_one_by_one(subtree.encode())
     case _:
         sys.exit(__doc__)

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from containers import memory_controller
 from hosts import HERE, OPERATOR, SERVERS, Host, Unavailable, booted, make_root, run
 
 ROOT = HERE.parents[1]
@@ -94,9 +95,27 @@ def spare_hosts() -> list[str]:
 
 
 @pytest.fixture
-def cluster(root: Path, dist: Path, spare_hosts: list[str]) -> Iterator[dict[str, Host]]:
+def disk_size() -> str:
+    """The size of each server's volume in `cluster`, such as `10G`. Unless a test sets it, they share this machine's disk."""
+    return ""
+
+
+@pytest.fixture
+def v1_parent(root: Path) -> Iterator[Path | None]:
+    """For a `Drill`. A test must name this before `cluster`."""
+    try:
+        controller = memory_controller()
+    except Unavailable as reason:
+        skip("the memory pressure drill", reason)
+        raise
+    with controller as parent:
+        yield parent
+
+
+@pytest.fixture
+def cluster(root: Path, dist: Path, spare_hosts: list[str], disk_size: str) -> Iterator[dict[str, Host]]:
     """Three empty servers, and the operator's machine with the release files in `dist`."""
-    with booted([*SERVERS, *spare_hosts, "admin"], root) as hosts:
+    with booted([*SERVERS, *spare_hosts, "admin"], root, disk_size) as hosts:
         for file in dist.iterdir():
             hosts["admin"].write(f"dist/{file.name}", file.read_bytes(), OPERATOR)
         yield hosts

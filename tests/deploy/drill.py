@@ -1,4 +1,4 @@
-"""The harness of the memory pressure drill: a used ensemble in containers, its applications, and what no step may do to them."""
+"""The harness of the drills: a used ensemble in containers, its applications, and what no step may do to them."""
 
 import json
 import re
@@ -22,6 +22,8 @@ APP_ZNODES = 1000
 # Seconds. A busy machine takes many minutes to create or delete ten million znodes.
 WHOLE_TREE_TIMEOUT = 1800
 
+SECURE_HISTORY, FIND_MISTAKE, RESTORE_SUBTREE = blocks("backup-and-recovery", "Restore one application")
+
 Outcome = subprocess.CompletedProcess[str]
 
 
@@ -38,15 +40,23 @@ def is_refused(outcome: Outcome, reason: str) -> bool:
     return False
 
 
+def last_zxid(search: Outcome) -> str:
+    """The zxid to restore, according to the last line that FIND_MISTAKE has printed."""
+    zxids = re.findall(r" zxid=(0x\w+)$", succeeded(search), re.MULTILINE)
+    assert zxids, f"the search found no mistake:\n{search.stdout}"
+    return zxids[-1]
+
+
 class Drill:
-    def __init__(self, cluster: dict[str, Host], v1_parent: Path | None, limit: int) -> None:
-        """Deploys the ensemble as the guide does, and starts the application that takes locks."""
+    def __init__(self, cluster: dict[str, Host], v1_parent: Path | None, limit: int, *settings: str) -> None:
+        """Deploys the ensemble as the guide does, with additional `settings`, and starts the application that takes locks."""
         self.admin = cluster["admin"]
         self.failures: list[str] = []
         # What a rejected command has printed, for the step that follows its advice.
         self.remedies: dict[str, str] = {}
         follow(self.admin, *blocks(DEPLOY, "1. Prepare the hosts", "2. Install"), *blocks(DEPLOY, "4. Configure", "The super user"))
-        follow(self.admin, "sed -i '/^4lw/s/$/,csnp/' zoo.cfg", *blocks(DEPLOY, "Copy it to the hosts"))
+        additions = [f"echo {setting} >>zoo.cfg" for setting in settings]
+        follow(self.admin, "sed -i '/^4lw/s/$/,csnp/' zoo.cfg", *additions, *blocks(DEPLOY, "Copy it to the hosts"))
         self.exports = tool(self.admin, "declare -p RINGKEEPER_SERVERS RINGKEEPER_AUTH")
         self.servers = {name: Container(cluster[name], v1_parent, limit) for name in SERVERS}
         for host in cluster.values():
@@ -74,7 +84,11 @@ class Drill:
 
     def rewrite(self, mebibytes: int) -> None:
         """Ordinary traffic: it adds no data, but fills the log and each server's history of recent transactions."""
-        self.admin.run(f"python3 /opt/applications.py rewrite {mebibytes}")
+        self.application(f"rewrite {mebibytes}")
+
+    def application(self, arguments: str) -> str:
+        """Runs an application to its end, and returns its output."""
+        return succeeded(self.admin.attempt(f"python3 /opt/applications.py {arguments}"))
 
     def outside(self, script: str) -> Outcome:
         """Runs commands on the operator's machine, up to the first that fails."""

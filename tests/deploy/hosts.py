@@ -80,14 +80,14 @@ def make_root(*extra_packages: str) -> Path:
 
 
 class Host:
-    def __init__(self, name: str, root: Path, directory: Path) -> None:
+    def __init__(self, name: str, root: Path, directory: Path, disk_size: str) -> None:
         self.name = name
         self.cgroup = own_cgroup() / f"ringkeeper-test-{os.getpid()}-{name}"
         self.cgroup.mkdir()
         join = ["sh", "-c", 'echo $$ >"$0/cgroup.procs" && exec "$@"', self.cgroup]
         self.process = subprocess.Popen(
             [*DIE_WITH_PARENT, *join, "unshare", *NAMESPACES, "--fork", "--kill-child", HERE / "boot", name, root, directory / name],
-            env=ENVIRONMENT | {"DROPPED_CAPABILITIES": DROPPED_CAPABILITIES},
+            env=ENVIRONMENT | {"DROPPED_CAPABILITIES": DROPPED_CAPABILITIES, "DISK_SIZE": disk_size},
             stdin=subprocess.DEVNULL,
         )
         self.pid = 0
@@ -146,7 +146,7 @@ def set_up_operator(hosts: dict[str, Host]) -> None:
 
 
 @contextlib.contextmanager
-def booted(names: list[str], root: Path) -> Iterator[dict[str, Host]]:
+def booted(names: list[str], root: Path, disk_size: str = "") -> Iterator[dict[str, Host]]:
     with contextlib.ExitStack() as cleanup:
         # Not /tmp, which may be in memory.
         directory = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="run.", dir=root.parent)))
@@ -158,7 +158,7 @@ def booted(names: list[str], root: Path) -> Iterator[dict[str, Host]]:
 
         hosts = {}
         for name in names:
-            hosts[name] = Host(name, root, directory)
+            hosts[name] = Host(name, root, directory, "" if name == "admin" else disk_size)
             cleanup.callback(hosts[name].stop)
         for name, host in hosts.items():
             host.wait_for_boot()

@@ -4,14 +4,11 @@ Each must work, or refuse beforehand with a remedy that works. `Drill.run` check
 """
 
 import re
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from conftest import skip
-from containers import memory_controller
-from drill import APP_ZNODES, MIB, Drill, Outcome, is_refused, succeeded
-from hosts import OPERATOR, SERVERS, Host, Unavailable, wait_until
+from drill import APP_ZNODES, FIND_MISTAKE, MIB, RESTORE_SUBTREE, SECURE_HISTORY, Drill, Outcome, is_refused, last_zxid, succeeded
+from hosts import OPERATOR, SERVERS, Host, wait_until
 from page import blocks
 
 BACKUP = "backup-and-recovery"
@@ -117,14 +114,15 @@ def back_up_from_outside(drill: Drill) -> None:
 
 
 def restore_one_application(drill: Drill) -> None:
-    find_mistake, restore = blocks(BACKUP, "Restore one application")
-    (zxid,) = re.findall(r"Zxid: (\w+)", drill.four_letter_word("zk1", "srvr"))
-    variables = f"from=/etc/ringkeeper/zoo.cfg zxid={zxid}\n"
+    (before,) = re.findall(r"Zxid: (\w+)", drill.four_letter_word("zk1", "srvr"))
+    variables = "from=/backup/incident path=/app znode=/app/config\n"
     succeeded(drill.outside("ringkeeper cli -s zk1 deleteall /app/config"))
+    succeeded(drill.inside("zk1", variables + SECURE_HISTORY))
     # To print the leak's transactions, too, would take minutes.
-    assert "/app/config" in succeeded(drill.inside("zk1", variables + find_mistake.replace("log dump", f"log dump --from {zxid}")))
-    if is_refused(drill.inside("zk1", variables + restore), "a directory that you may write"):
-        succeeded(drill.inside("zk1", f"cd /backup\n{variables}{restore}"))
+    search = drill.inside("zk1", variables + FIND_MISTAKE.replace("log dump", f"log dump --from {before}"))
+    restore = f"{variables}zxid={last_zxid(search)}\n{RESTORE_SUBTREE}"
+    if is_refused(drill.inside("zk1", restore), "a directory that you may write"):
+        succeeded(drill.inside("zk1", f"cd /backup\n{restore}"))
     check_app_is_complete(drill)
 
 
@@ -183,22 +181,11 @@ def undo_it_with_more_memory(drill: Drill) -> None:
     check_app_is_complete(drill)
 
 
-@pytest.fixture
-def v1_parent(root: Path) -> Iterator[Path | None]:
-    """A test must name this before `cluster`."""
-    try:
-        controller = memory_controller()
-    except Unavailable as reason:
-        skip("the memory pressure drill", reason)
-        raise
-    with controller as parent:
-        yield parent
-
-
 @pytest.mark.parametrize("shape", ["flat", "nested"])
 @pytest.mark.parametrize("limit", [256 * MIB, 1024 * MIB], ids=["256MiB", "1GiB"])
 def test_the_guides_do_no_harm_to_a_full_ensemble(v1_parent: Path | None, cluster: dict[str, Host], limit: int, shape: str) -> None:
-    drill = Drill(cluster, v1_parent, limit)
+    # By default, a server would keep its first log for a day.
+    drill = Drill(cluster, v1_parent, limit, "autopurge.purgeInterval=1ms")
     drill.run(age)
     drill.start_application("leak", shape)
     # A server sends one snapshot in five minutes, or after a restart: the order of the steps allows for that.
