@@ -52,6 +52,8 @@ spec:
           containers:
             - name: backup
               {{- include "ringkeeper.container" . | nindent 14 }}
+              # `restore --path` saves its safety copy in the working directory, and the root is read-only.
+              workingDir: /backup
               command: [bash, -c]
               args:
                 - |
