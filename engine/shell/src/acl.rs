@@ -1,5 +1,6 @@
 //! Parses and formats ACLs: `scheme:id:perms` entries, separated by commas.
 
+use crate::secrets::is_secret_scheme;
 use ringkeeper_client::Acl;
 use thiserror::Error;
 
@@ -25,8 +26,11 @@ fn parse_entry(text: &str) -> Result<Acl, AclError> {
     let invalid = || AclError::Syntax(text.to_owned());
     let (scheme, rest) = text.split_once(':').ok_or_else(invalid)?;
     let (id, perms) = rest.rsplit_once(':').ok_or_else(invalid)?;
+    // In `auth:USER:PASSWORD` the permissions are missing, and the letter belongs to the password.
+    let may_be_password = is_secret_scheme(scheme) && !id.is_empty() && !id.contains(':');
+    let unknown = |letter| if may_be_password { invalid() } else { AclError::Perm(letter) };
     let parse_letter =
-        |letter| PERMS.iter().find(|(known, _)| *known == letter).map(|(_, bit)| *bit).ok_or(AclError::Perm(letter));
+        |letter| PERMS.iter().find(|(known, _)| *known == letter).map(|(_, bit)| *bit).ok_or_else(|| unknown(letter));
     let perms = perms.chars().try_fold(0, |bits, letter| parse_letter(letter).map(|bit| bits | bit))?;
     Ok(Acl { perms, scheme: scheme.to_owned(), id: id.to_owned() })
 }
@@ -51,7 +55,7 @@ mod tests {
 
     #[test]
     fn invalid_acls_are_rejected() {
-        for invalid in ["bogus", "world:anyone", "", "world:anyone:r,"] {
+        for invalid in ["bogus", "world:anyone", "", "world:anyone:r,", "auth:u:plum"] {
             assert!(matches!(parse(invalid), Err(AclError::Syntax(_))), "{invalid}");
         }
         assert_eq!(parse("world:anyone:rz"), Err(AclError::Perm('z')));

@@ -1,7 +1,7 @@
 //! The numbered list of executed lines that `history` prints and `redo` refers to.
 
 use crate::failure::Failure;
-use crate::{status, tokenize};
+use crate::{secrets, status, tokenize};
 
 /// Number of earlier lines that `history` prints.
 const MAX_LISTED_LINES: usize = 10;
@@ -36,7 +36,7 @@ impl History {
     pub(crate) fn format(&self, current: &str) -> String {
         let first = self.lines.len().saturating_sub(MAX_LISTED_LINES);
         let latest = self.lines.iter().map(String::as_str).chain([current]).enumerate().skip(first);
-        latest.map(|(number, line)| format!("{number} - {line}")).collect::<Vec<_>>().join("\n")
+        latest.map(|(number, line)| format!("{number} - {}", secrets::mask(line))).collect::<Vec<_>>().join("\n")
     }
 }
 

@@ -1,8 +1,9 @@
 //! The loop that reads commands at a terminal, through a line editor with a persistent history.
 
 use crate::completion::Completion;
+use crate::secrets;
 use crate::shell::{Next, Shell};
-use crate::tokenize::{command_name, is_blank_or_comment};
+use crate::tokenize::is_blank_or_comment;
 use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 use rustyline::{CompletionType, Config, Editor, ExternalPrinter};
@@ -96,11 +97,10 @@ fn load_history(editor: &mut LineEditor, file: &Path, shell: &Shell) {
     }
 }
 
-/// Adds a line to the editor's history, unless it is a repeat or begins with whitespace or `addauth`. The latter has a
-/// password, and the next append would write it to the file. The list of the `history` command still has it.
-/// Returns true if the line was added.
+/// Adds a line to the editor's history, unless it is a repeat, begins with whitespace or contains a secret, which the
+/// next append would write to the file. `redo` can still repeat it. Returns true if the line was added.
 fn add_to_history(editor: &mut LineEditor, line: &str) -> bool {
-    let has_password = command_name(line) == Some("addauth");
+    let has_password = secrets::mask(line) != line;
     // The command runs even if the history cannot take it.
     !has_password && editor.add_history_entry(line).unwrap_or(false)
 }

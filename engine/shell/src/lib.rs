@@ -26,6 +26,7 @@ mod quota_format;
 mod quotas;
 mod run;
 mod screen;
+mod secrets;
 mod settings;
 mod shell;
 pub mod status;

@@ -7,15 +7,17 @@ mod tests;
 
 pub use error::ParseError;
 
-use crate::acl;
+use crate::acl::{self, AclError};
 use crate::command::{ANY_VERSION, Command, DataFormat, Limit, MembershipChange};
 use crate::flags::{self, Parsed};
 use crate::table::{self, Spec};
+use crate::{secrets, tokenize};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use extra_arguments::{extra_arguments_error, max_operands};
 use ringkeeper_client::CreateMode;
 use ringkeeper_client::watches::Removal;
+use std::borrow::Cow;
 use std::time::Duration;
 
 /// Longest time to live that ZooKeeper's format can express: 40 bits of milliseconds.
@@ -38,8 +40,26 @@ pub enum ExtraArguments {
     Ignore,
 }
 
-/// Parses a command with its flags and operands. The first word is the command.
+/// Parses a command with its flags and operands. The first word is the command. No error quotes a secret.
 pub fn parse(words: &[String], extra: ExtraArguments) -> Result<ParsedCommand, ParseError> {
+    parse_words(words, extra).map_err(|error| without_secrets(error, words, extra))
+}
+
+/// If the words contain a secret, replaces their error with that of the masked words.
+fn without_secrets(error: ParseError, words: &[String], extra: ExtraArguments) -> ParseError {
+    let line = words.iter().map(|word| tokenize::quote(word)).collect::<Vec<_>>().join(" ");
+    match (error, secrets::mask(&line)) {
+        (ParseError::Unknown(word), _) => ParseError::Unknown(secrets::mask(&word).into_owned()),
+        (error @ (ParseError::Usage("addauth", _) | ParseError::Acl(AclError::Perm(_))), _)
+        | (error, Cow::Borrowed(_)) => error,
+        (_, Cow::Owned(masked)) => tokenize::split(&masked)
+            .ok()
+            .and_then(|words| parse_words(&words, extra).err())
+            .unwrap_or(ParseError::Secret),
+    }
+}
+
+fn parse_words(words: &[String], extra: ExtraArguments) -> Result<ParsedCommand, ParseError> {
     let (name, rest) = words.split_first().ok_or_else(|| ParseError::Unknown(String::new()))?;
     let spec = table::find(name).ok_or_else(|| ParseError::Unknown(name.clone()))?;
     let mut parsed = flags::parse(spec.flags, rest).map_err(|error| ParseError::Flag(spec.name, error))?;

@@ -5,7 +5,7 @@ use crate::screen::Format;
 use crate::settings::Settings;
 use crate::shell::{Next, Shell};
 use crate::tokenize::is_blank_or_comment;
-use crate::{interactive, status};
+use crate::{interactive, secrets, status};
 use std::io::BufRead;
 
 /// Source of the commands.
@@ -57,15 +57,17 @@ fn run_noninteractive(settings: &Settings, welcome: &str, commands: impl FnOnce(
 /// before `quit` or the end. If standard output has a broken pipe, the remaining commands are skipped without an error.
 fn run_script(shell: &mut Shell, script: Box<dyn BufRead>) -> u8 {
     let zkcli = shell.settings.format == Format::ZkCli;
+    let echoes = zkcli && shell.settings.echo;
     // Write errors of prompts and banners are ignored: printing a result reports them.
     let echo = |shell: &Shell, line: &str| {
-        if zkcli {
+        if echoes {
             let _ = shell.screen.print(format!("{}{line}", shell.prompt()).as_bytes());
         }
     };
     if zkcli {
         shell.await_first_connection_attempt();
-        let _ = shell.screen.print(b"JLine support is enabled\n");
+        let state = if echoes { "enabled" } else { "disabled" };
+        let _ = shell.screen.print(format!("JLine support is {state}\n").as_bytes());
     }
     let mut status = 0;
     for (index, line) in script.lines().enumerate() {
@@ -83,7 +85,7 @@ fn run_script(shell: &mut Shell, script: Box<dyn BufRead>) -> u8 {
                 return if status == 0 { status::FAILED } else { status };
             }
         };
-        echo(shell, &format!("{line}\n"));
+        echo(shell, &format!("{}\n", secrets::mask(&line)));
         if is_blank_or_comment(&line) {
             continue;
         }

@@ -17,6 +17,8 @@ pub struct Settings {
     pub wait_for_connection: bool,
     /// Format of results and failures.
     pub format: Format,
+    /// True if [`Format::ZkCli`] prints a prompt and each line of a script. Kafka's wrapper of that shell prints neither.
+    pub echo: bool,
     /// True if commands from a file or a pipe end at the first failure.
     pub stop_on_failure: bool,
     pub tls: Option<Tls>,

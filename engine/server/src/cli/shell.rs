@@ -19,6 +19,8 @@ use std::time::Duration;
 const SINGLE_DASH_FLAGS: [&str; 4] = ["-server", "-timeout", "-waitforconnection", "-client-configuration"];
 /// Flags that take a value, in addition to the connection flags in `FLAGS`.
 const FLAGS_WITH_VALUE: [&str; 6] = ["servers", "s", "timeout", "client-configuration", "file", "f"];
+/// Set by the image's `zookeeper-shell`. It is not a setting.
+const IMAGE_KAFKA_SHELL: &str = "IMAGE_KAFKA_SHELL";
 
 const EXAMPLES: &str = "\
 Examples:
@@ -128,6 +130,7 @@ fn try_run(arguments: &Arguments) -> Result<u8, String> {
         read_only: arguments.read_only,
         wait_for_connection: arguments.wait,
         format,
+        echo: std::env::var_os(IMAGE_KAFKA_SHELL).is_none(),
         tls: connection.load_tls()?.map(Tls::new),
         login: connection.load_login_or_java_flags()?.map(Login::from),
         auth: connection.shell_auth()?.map(|(scheme, credential)| (scheme, credential.expose().into())),

@@ -92,6 +92,18 @@ fn normalize(line: &str, address: &str) -> String {
 }
 
 #[test]
+fn kafkas_shell_prints_neither_prompts_nor_its_input() {
+    let server = Server::start(Target::Ringkeeper, &[]);
+    let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy");
+    let mut command = Command::new(deploy.join("container/confluent/zookeeper-shell"));
+    let path = format!("{}:{}", deploy.join("bin").display(), std::env::var("PATH").unwrap());
+    command.env("RINGKEEPER", ringkeeper_binary()).env("PATH", path).arg(server.addr().to_string());
+    let (out, _) = without_events(&run_with(&mut command, "addauth digest u:p\nls /\n").out);
+    let banner = format!("Connecting to {}\nWelcome to ZooKeeper!\nJLine support is disabled\n", server.addr());
+    assert_eq!(out, banner + "[zookeeper]\n");
+}
+
+#[test]
 fn zkcli_script_output_matches_the_recording() {
     let (before, runs) = recorded(&std::fs::read_to_string(RECORDING).unwrap());
     let server = Server::start(Target::Ringkeeper, &[]);
@@ -106,7 +118,8 @@ fn zkcli_script_output_matches_the_recording() {
     let wrong: String = runs
         .iter()
         .zip(now.by_ref())
-        .filter(|(run, now)| run.text != *now)
+        // zkCli.sh echoes the password.
+        .filter(|(run, now)| run.text.replace("] addauth digest user:password", "] addauth digest ***") != *now)
         .map(|(run, now)| format!("zkCli.sh:\n{}ours:\n{now}\n", run.text))
         .collect();
     assert!(wrong.is_empty(), "{wrong}");

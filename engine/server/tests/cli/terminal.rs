@@ -136,27 +136,29 @@ pub fn a_person_at_a_terminal(server: SocketAddr) {
     // A typing error gets a hint.
     shell.press("gt /application\r");
     shell.wait_for("did you mean `get`?");
-    shell.press("addauth digest user:secret\r");
+    shell.press("setAcl /missing auth:user:secret:cdrwa\r");
     shell.wait_for("(CONNECTED) 5] ");
+    shell.press("addauth digest user:secret\r");
+    shell.wait_for("(CONNECTED) 6] ");
     shell.press("redo 0\r");
     shell.wait_for("Node already exists: /application");
     shell.press("history\r");
     shell.wait_for("0 - create /application x");
-    shell.wait_for("5 - create /application x");
-    shell.wait_for("6 - history");
-    shell.wait_for("(CONNECTED) 7] ");
+    shell.wait_for("6 - create /application x");
+    shell.wait_for("7 - history");
+    shell.wait_for("(CONNECTED) 8] ");
     // Ctrl-C drops the line that is being written, and the shell continues.
     shell.press("nonsense\u{3}");
-    shell.wait_for("(CONNECTED) 7] ");
+    shell.wait_for("(CONNECTED) 8] ");
     shell.press("close\r");
-    shell.wait_for("(CLOSED) 8] ");
+    shell.wait_for("(CLOSED) 9] ");
     shell.press("ls /\r");
     shell.wait_for("Not connected");
     shell.press("connect\r");
-    shell.wait_for(") 10] ");
+    shell.wait_for(") 11] ");
     shell.press("ls /\r");
     shell.wait_for("[application, zookeeper]");
-    shell.wait_for("(CONNECTED) 11] ");
+    shell.wait_for("(CONNECTED) 12] ");
     shell.press("\u{4}");
     assert_eq!(shell.end(), Some(0));
     check_history(server, state.path());

@@ -37,6 +37,9 @@ pub enum ParseError {
     Value(&'static str, String),
     #[error(transparent)]
     Acl(#[from] AclError),
+    /// The cause is within credentials, or within an ACL entry that contains a password.
+    #[error("invalid argument (not shown: it may be a secret)")]
+    Secret,
 }
 
 impl ParseError {
@@ -76,6 +79,11 @@ impl ParseError {
             }
             ParseError::Flag(name, _) | ParseError::Usage(name, _) => usage(name),
             ParseError::Value(name, _) => format!("`help {name}` explains the flags"),
+            ParseError::Secret => {
+                "quote an argument that contains spaces, and put -- before one that begins with a dash; an ACL entry \
+                 is scheme:id:perms without commas, and auth::perms needs no password"
+                    .to_owned()
+            }
             ParseError::Acl(_) => {
                 "an ACL is scheme:id:perms,..., where perms is a subset of cdrwa (create delete read write admin): \
                  world:anyone:r or auth::cdrwa; quote data that contains spaces, and if it contains quotes, \
