@@ -3,7 +3,7 @@
 use super::{MODULE, expect};
 use crate::support::http::get;
 use crate::support::pki::TlsFiles;
-use crate::support::program::{command, run};
+use crate::support::program::{command, run, run_with};
 use crate::support::server::{ADMIN, SUPER, Server, Target};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -37,6 +37,7 @@ impl Fixture {
             &[
                 ADMIN,
                 SUPER,
+                ("audit.enable", "true"),
                 ("secureClientPort", &free_port().to_string()),
                 ("secureClientPortAddress", "127.0.0.1"),
                 ("ssl.keyStore.location", &files.path("server.pem")),
@@ -100,6 +101,49 @@ fn no_output_of_a_running_server_has_a_secret() {
         canary.search(page, get(server.admin(), page).text());
     }
     canary.assert_no_leak();
+}
+
+#[test]
+fn no_output_has_a_password_from_a_request_or_from_shell_input() {
+    let mut fixture = Fixture::start();
+    let lines = [
+        "create /a",
+        "setAcl /a auth:u:{}:cdrwa",
+        "addauth digest u:{}",
+        "setAcl /a world:anyone:r,auth:u:{}:cdrwa",
+        "setAcl -R /a auth:{}:cdrwa,digest:u:{}:r",
+        "setAcl /a digest:{}:r",
+        "setAcl /a Auth:u:{}:r",
+        "create /b data digest:u:{}:cdrwa",
+        "setAcl /a auth:u:{}",
+        "setAcl /a auth:{}",
+        "setAcl /a auth:u:{}:cdrwx",
+        "setAcl /a auth:u:a,{}:cdrwa",
+        "setAcl /a auth:u:two {}:cdrwa",
+        "setAcl /a world:anyone:r auth:u:{}:r",
+        "setAcl -v auth:u:{}:r /a world:anyone:r",
+        "create /c two words auth:u:{}:r",
+        "addauth digest -u:{}",
+        "addauth digest u:two {}",
+        "addAuth digest u:{}",
+        "# addauth digest u:{}",
+        "addauth u:{}",
+    ]
+    .map(|line| line.replace("{}", SECRET));
+    let address = fixture.server.addr().to_string();
+    for format in ["--zkcli", "--json", "--read-only"] {
+        let shell = || command(&[&"cli", &"-s", &address, &format]);
+        let mut outputs = vec![run_with(&mut shell(), &lines.join("\nhistory\n"))];
+        assert!(outputs[0].out.contains("2 - setAcl /a auth:***:cdrwa"), "{}", outputs[0].out);
+        outputs.extend(lines.iter().map(|line| run(shell().args(line.split(' ')))));
+        outputs.push(run(shell().arg(&lines[2])));
+        outputs.into_iter().for_each(|output| fixture.canary.search(format, &(output.out + &output.err)));
+    }
+    fixture.server.stop();
+    let log = fixture.server.output();
+    assert!(log.contains("acl=world:anyone:r,auth::cdrwa\tresult=success"), "{log}");
+    fixture.canary.search("the log", &log);
+    fixture.canary.assert_no_leak();
 }
 
 #[test]

@@ -171,12 +171,18 @@ fn node_type(create: &Create<'_>) -> Option<&'static str> {
     })
 }
 
-/// Returns an entry of an ACL as ZooKeeper's shell shows it, but without the hash of a password: readers of the
-/// audit log need not have the right to read the node.
+/// Returns an entry of an ACL as ZooKeeper's shell shows it, but without a password or its hash: readers of the audit
+/// log need not have the right to read the node.
 fn shown(entry: &AclItem<'_>) -> String {
     let (scheme, id) = (entry.scheme.as_deref().unwrap_or_default(), entry.id.as_deref().unwrap_or_default());
-    let user = id.split(':').next().unwrap_or_default();
-    let id = if scheme == "digest" { format!("{user}:x") } else { id.to_owned() };
+    let id = match (scheme, id.split_once(':')) {
+        ("world" | "ip" | "sasl" | "x509", _) => id.to_owned(),
+        ("digest", Some((user, _))) => format!("{user}:x"),
+        // The server ignores this ID, but ZooKeeper's manual puts a password there.
+        ("auth", _) => String::new(),
+        // An invalid entry, perhaps one of those two with a typo.
+        _ => "x".to_owned(),
+    };
     let letters =
         [(perms::CREATE, 'c'), (perms::DELETE, 'd'), (perms::READ, 'r'), (perms::WRITE, 'w'), (perms::ADMIN, 'a')];
     let granted: String = letters.iter().filter(|(bit, _)| entry.perms & bit != 0).map(|(_, letter)| letter).collect();
@@ -310,10 +316,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn acls_are_shown_without_password_hashes() {
+    fn acls_are_shown_without_passwords_or_their_hashes() {
         for (entry, expected) in [
             (AclItem::new(perms::ALL, "world", "anyone"), "world:anyone:cdrwa"),
             (AclItem::new(perms::READ | perms::WRITE, "digest", "app:Zm9vYmFy="), "digest:app:x:rw"),
+            (AclItem::new(perms::READ, "digest", "plum"), "digest:x:r"),
+            (AclItem::new(perms::READ, "auth", "app:plum"), "auth::r"),
+            (AclItem::new(perms::READ, "Auth", "app:plum"), "Auth:x:r"),
             (AclItem::new(0, "ip", "10.0.0.0/8"), "ip:10.0.0.0/8:"),
         ] {
             assert_eq!(shown(&entry), expected);

@@ -39,12 +39,20 @@ impl Collected {
     }
 }
 
-/// Masks passwords, which ZooKeeper shows among its settings, and the values of ignored settings, which are in the logs
-/// of earlier releases. It works by pattern, so a secret in another form is not masked.
+/// Masks passwords, which ZooKeeper shows among its settings. Also masks what the logs of earlier releases have: the
+/// values of ignored settings, and `auth` entries in audit records. It works by pattern, so a secret in another form is
+/// not masked.
 fn mask_secrets(text: &str) -> String {
-    static IGNORED: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r"=.*( has no effect( yet)?: )").expect("the pattern is valid"));
-    redact(&IGNORED.replace_all(text, "=***$1")).into_owned()
+    static RULES: LazyLock<[(Regex, &str); 2]> = LazyLock::new(|| {
+        [
+            (r"=.*( has no effect( yet)?: )", "=***$1"),
+            (r#"(?m-u:((?:\bacl=|"acl":")(?u:.*?)(?i:auth):))(?m:.*?((?:[ \t]|#011)result=[a-z]+)?\r?$)"#, "$1***$2"),
+        ]
+        .map(|(pattern, mask)| (Regex::new(pattern).expect("the pattern is valid"), mask))
+    });
+    let text =
+        RULES.iter().fold(text.to_owned(), |text, (pattern, mask)| pattern.replace_all(&text, *mask).into_owned());
+    redact(&text).into_owned()
 }
 
 fn mask_json(json: &mut Value) {
@@ -63,6 +71,18 @@ fn mask_json(json: &mut Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn passwords_in_audit_records_of_earlier_releases_are_masked() {
+        for (record, expected) in [
+            ("znode=/a\tacl=auth:u:p lüm:r\tresult=success\nok", "znode=/a\tacl=auth:***\tresult=success\nok"),
+            ("acl=ip:::1:r,auth:u:plum:r#011result=failure", "acl=ip:::1:r,auth:***#011result=failure"),
+            (r#"{"acl":"auth:u:plum:r","result":"success"}"#, r#"{"acl":"auth:***"#),
+            ("znode=/auth:a\tacl=world:anyone:r\tresult=success", "znode=/auth:a\tacl=world:anyone:r\tresult=success"),
+        ] {
+            assert_eq!(mask_secrets(record), expected);
+        }
+    }
 
     #[test]
     fn secrets_are_masked() {
