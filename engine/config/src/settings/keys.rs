@@ -232,7 +232,7 @@ keys! {
     MEMORY_LIMIT = Key::int("memory.limit.bytes", Group::Limits, 0, i64::MAX, "0").unit("bytes").live()
         .help("Memory limit of the server. With 0, the cgroup limit is used, or else the machine's total memory. See docs/reference/overload.md#memory.");
 
-    TICK_TIME = Key::int("tickTime", Group::Sessions, 1, 600_000, "3000").unit("ms")
+    TICK_TIME = Key::int("tickTime", Group::Sessions, 1, 86_400_000, "3000").unit("ms")
         .help("Base time unit, from which the default bounds of the session timeout are derived. A session expires at most one tick after its timeout, and never more than one second after it.");
     MIN_SESSION_TIMEOUT = Key::int("minSessionTimeout", Group::Sessions, -1, I32_MAX, "-1").unit("ms")
         .help("Minimum session timeout that a client can negotiate. -1 means 2 × tickTime.");

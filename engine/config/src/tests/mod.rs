@@ -100,7 +100,7 @@ fn invalid_values_are_rejected_with_location_reason_and_hint() {
     assert_eq!(
         errors,
         [
-            "zoo.cfg:3: tickTime=2.5 is not an integer; expected an integer from 1 to 600000 (ms), for example \
+            "zoo.cfg:3: tickTime=2.5 is not an integer; expected an integer from 1 to 86400000 (ms), for example \
              tickTime=3000",
             "zoo.cfg:4: clientPort=99999 is greater than 65535; expected an integer from 0 to 65535, for example \
              clientPort=2181",
@@ -117,6 +117,12 @@ fn invalid_values_are_rejected_with_location_reason_and_hint() {
             "dataDir is not set; pass --data-dir DIR, or set dataDir=DIR in the configuration file",
         ]
     );
+}
+
+#[test]
+fn longest_tick_gives_session_timeouts_that_fit_the_protocol() {
+    let (config, _) = valid("dataDir=/d\ntickTime=1d\n");
+    assert_eq!(i32::try_from(config.sessions.max_timeout.as_millis()), Ok(20 * 86_400_000));
 }
 
 #[test]
