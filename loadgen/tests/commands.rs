@@ -178,7 +178,7 @@ fn run_says_which_znodes_it_leaves_behind() {
     let server = NullServer::start(Behaviour::default());
     let said =
         |options: &str| loadgen(&format!("run -s {} --keys 9 -w 0s -n 9 {options}", server.address)).expect(0).stderr;
-    assert!(said("--prefix /mine").contains("the znodes under /mine (9 keys) stay on the servers"));
+    assert!(said("--prefix /mine/").contains("the znodes under /mine (9 keys) stay on the servers"));
     assert!(!said("--cleanup").contains("stay on the servers"));
 }
 

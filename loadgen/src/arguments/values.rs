@@ -37,9 +37,10 @@ pub fn ratio(text: &str) -> Result<f64, String> {
     if (0.0..=1.0).contains(&ratio) { Ok(ratio) } else { Err("it must be between 0 and 1".into()) }
 }
 
-/// Parses the path under which loadgen creates its znodes.
+/// Parses the path under which loadgen creates its znodes. It may end with a slash.
 pub fn prefix(text: &str) -> Result<String, String> {
-    check_prefix(text).map(|()| text.to_owned())
+    let path = text.trim_end_matches('/');
+    check_prefix(path).map(|()| path.to_owned())
 }
 
 /// Parses a positive rate: a count such as `10k`, or a decimal number.
