@@ -275,6 +275,8 @@ fn common_mistakes_in_addresses_and_credentials_are_named() {
     check(backup("digest:super:admin\n"), 1, "RINGKEEPER_AUTH contains a line break");
     check(backup("digest:super:admin"), 0, "cannot write to standard output");
     assert!(server.dir().join("-").is_file());
+    let mut wrong_port = command(&[&"backup", &"--server", &address.to_string(), &"--to", &"backup"]);
+    check(run(wrong_port.current_dir(server.dir())), 1, "the admin server's port");
 }
 
 #[test]

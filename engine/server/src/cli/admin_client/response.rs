@@ -31,8 +31,16 @@ struct Header {
 pub(super) fn read_head(mut stream: Box<dyn Stream>) -> anyhow::Result<HttpResponse> {
     let (mut bytes, mut chunk) = (Vec::new(), [0; HEAD_CHUNK_BYTES]);
     loop {
-        let read = stream.read(&mut chunk)?;
-        anyhow::ensure!(read > 0, "the connection was closed without a response");
+        let read = match stream.read(&mut chunk) {
+            // A peer that closes with unread input resets the connection.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => 0,
+            read => read?,
+        };
+        anyhow::ensure!(
+            read > 0,
+            "the connection was closed without a response; check that this is the admin server's port \
+             (admin.serverPort, 8080 by default), not the client port"
+        );
         bytes.extend_from_slice(&chunk[..read]);
         let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
         let mut head = httparse::Response::new(&mut headers);
