@@ -10,6 +10,7 @@ pub mod fair_queue;
 pub mod histogram;
 pub mod progress;
 pub mod rng;
+pub mod sharded_map;
 pub mod units;
 pub mod work;
 pub mod workers;

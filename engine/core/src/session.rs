@@ -8,9 +8,9 @@ mod silence;
 use crate::histogram::nanos;
 use crate::ids::{Instant, ServerId, SessionId, Tag, WallMs};
 use core::time::Duration;
-use hashbrown::HashMap;
 pub(crate) use passwords::Password;
 pub use passwords::PasswordKey;
+use ringkeeper_base::sharded_map::ShardedMap;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Time for which a member that cannot serve keeps clients waiting for a session, although other servers can. A client
@@ -52,7 +52,7 @@ pub enum Rejection {
 /// its timeout.
 #[derive(Debug)]
 pub struct SessionTable {
-    live: HashMap<SessionId, Live>,
+    live: ShardedMap<SessionId, Live>,
     tick_ns: u64,
     /// Sessions by their deadline.
     buckets: BTreeMap<u64, BTreeSet<SessionId>>,
@@ -65,7 +65,7 @@ impl SessionTable {
     pub fn new(tick: Duration) -> SessionTable {
         let tick_ns = nanos(tick);
         assert!(tick_ns > 0, "tickTime is positive");
-        SessionTable { live: HashMap::new(), tick_ns, buckets: BTreeMap::new(), absent: Duration::ZERO }
+        SessionTable { live: ShardedMap::default(), tick_ns, buckets: BTreeMap::new(), absent: Duration::ZERO }
     }
 
     /// Number of sessions, the closing ones included.
@@ -79,7 +79,7 @@ impl SessionTable {
 
     /// Returns true if the session exists, closing or not.
     pub fn knows(&self, id: SessionId) -> bool {
-        self.live.contains_key(&id)
+        self.live.get(&id).is_some()
     }
 
     /// Returns true if the session exists, and its end has begun.
@@ -109,7 +109,8 @@ impl SessionTable {
         self.forget(id);
         let expires = self.enter(now, id, timeout);
         let heard = self.counted(now);
-        self.live.insert(id, Live { timeout, owner, expires: Some(expires), password, heard, earlier_silence: None });
+        self.live
+            .insert_unique(id, Live { timeout, owner, expires: Some(expires), password, heard, earlier_silence: None });
     }
 
     pub(crate) fn password(&self, id: SessionId) -> Option<Password> {

@@ -6,13 +6,16 @@
 mod fanout;
 mod filter;
 mod listing;
+mod positions;
 
 pub use fanout::{Cursor, Delivery, Event, FiredWatches, Notifications};
 pub use filter::WatchFilter;
 pub use listing::WatchCursor;
 
+use crate::tree::index::PathIndex;
 use core::hash::BuildHasher;
-use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
+use hashbrown::{DefaultHashBuilder, HashMap};
+use positions::Positions;
 use ringkeeper_base::numbered;
 use std::sync::Arc;
 
@@ -111,11 +114,10 @@ pub struct WatchSummary {
 #[derive(Debug, Default)]
 pub struct WatchTable {
     hasher: DefaultHashBuilder,
-    index: HashTable<u32>,
+    index: PathIndex,
     entries: Vec<PathWatches>,
     free: Vec<u32>,
-    /// For each connection, the entries that it watches, with its position among their watchers.
-    by_conn: HashMap<u32, HashMap<u32, u32>>,
+    by_conn: HashMap<u32, Positions>,
     recursive: usize,
     watches: usize,
     /// Total length of the watched paths.
@@ -135,7 +137,7 @@ impl WatchTable {
     pub fn add(&mut self, conn: u32, path: &str, kind: WatchKind) {
         let slot = self.slot_of(path).unwrap_or_else(|| self.insert_path(path));
         let watchers = &mut self.entries[slot as usize].watchers;
-        let at = *self.by_conn.entry(conn).or_default().entry(slot).or_insert_with(|| {
+        let at = *self.by_conn.entry(conn).or_default().page_of(slot).entry(slot).or_insert_with(|| {
             // Clients that watch the same paths fill all their lists at once. Doubling those would be a jump in memory.
             if watchers.len() == watchers.capacity() {
                 watchers.reserve_exact(3 + watchers.len() / 16);
@@ -158,8 +160,8 @@ impl WatchTable {
     /// Returns true if the connection holds a watch of that type on the path.
     pub fn contains(&self, conn: u32, path: &str, which: WatcherType) -> bool {
         self.slot_of(path).is_some_and(|slot| {
-            let at = self.by_conn.get(&conn).and_then(|paths| paths.get(&slot));
-            at.is_some_and(|at| self.entries[slot as usize].watchers[*at as usize].kinds & which.bits() != 0)
+            let at = self.by_conn.get(&conn).and_then(|paths| paths.get(slot));
+            at.is_some_and(|at| self.entries[slot as usize].watchers[at as usize].kinds & which.bits() != 0)
         })
     }
 
@@ -170,7 +172,7 @@ impl WatchTable {
     }
 
     pub fn paths_of(&self, conn: u32) -> usize {
-        self.by_conn.get(&conn).map_or(0, HashMap::len)
+        self.by_conn.get(&conn).map_or(0, Positions::len)
     }
 
     /// Removes the connection's watches of that type from the path. Returns false if there was none.
@@ -187,8 +189,7 @@ impl WatchTable {
     /// there are more. Events still hit the connection until all are removed.
     pub fn remove_conn(&mut self, conn: u32) -> bool {
         let Some(paths) = self.by_conn.get(&conn) else { return true };
-        #[allow(clippy::disallowed_methods, reason = "whichever are the first, nobody else can tell")]
-        let slots: Vec<u32> = paths.keys().copied().take(REMOVED_AT_ONCE).collect();
+        let slots: Vec<u32> = paths.slots().take(REMOVED_AT_ONCE).collect();
         for slot in slots {
             self.strip(slot, conn, 0xF);
         }
@@ -239,7 +240,7 @@ impl WatchTable {
 
     fn strip(&mut self, slot: u32, conn: u32, kinds: u8) {
         let watchers = &mut self.entries[slot as usize].watchers;
-        let at = self.by_conn[&conn][&slot] as usize;
+        let at = self.by_conn[&conn].get(slot).expect("the connection watches the path") as usize;
         let gone = watchers[at].kinds & kinds;
         watchers[at].kinds &= !kinds;
         self.watches -= gone.count_ones() as usize;
@@ -259,16 +260,14 @@ impl WatchTable {
         }
         let entry = core::mem::take(&mut self.entries[slot as usize]);
         self.filter.iter().for_each(|filter| filter.remove(&entry.path));
-        let hash = self.hasher.hash_one(&*entry.path);
-        let found = self.index.find_entry(hash, |s| *s == slot).map(hashbrown::hash_table::OccupiedEntry::remove);
-        assert!(found.is_ok(), "a watched path is in the index");
+        self.index.remove(self.hasher.hash_one(&*entry.path), slot);
         self.free.push(slot);
         self.path_bytes -= entry.path.len();
     }
 
     fn slot_of(&self, path: &str) -> Option<u32> {
         let hash = self.hasher.hash_one(path);
-        self.index.find(hash, |slot| &*self.entries[*slot as usize].path == path).copied()
+        self.index.find(hash, |slot| &*self.entries[slot as usize].path == path)
     }
 
     fn insert_path(&mut self, path: &str) -> u32 {
@@ -285,9 +284,7 @@ impl WatchTable {
                 u32::try_from(self.entries.len() - 1).expect("fewer than 2^32 watched paths")
             }
         };
-        let WatchTable { hasher, index, entries, .. } = self;
-        let rehash = |s: &u32| hasher.hash_one(&*entries[*s as usize].path);
-        index.insert_unique(hasher.hash_one(path), slot, rehash);
+        self.index.insert(self.hasher.hash_one(path), slot);
         slot
     }
 
@@ -302,13 +299,13 @@ impl WatchTable {
 }
 
 /// Removes the watcher at position `at` of the entry `slot`. The last watcher takes its position.
-fn remove_watcher(watchers: &mut Vec<Watcher>, by_conn: &mut HashMap<u32, HashMap<u32, u32>>, slot: u32, at: usize) {
+fn remove_watcher(watchers: &mut Vec<Watcher>, by_conn: &mut HashMap<u32, Positions>, slot: u32, at: usize) {
     let conn = watchers.swap_remove(at).conn;
     if let Some(moved) = watchers.get(at) {
-        by_conn.get_mut(&moved.conn).expect("a watcher has paths").insert(slot, at as u32);
+        by_conn.get_mut(&moved.conn).expect("a watcher has paths").page_of(slot).insert(slot, at as u32);
     }
     if let Some(paths) = by_conn.get_mut(&conn) {
-        paths.remove(&slot);
+        paths.page_of(slot).remove(&slot);
         if paths.is_empty() {
             by_conn.remove(&conn);
         }
@@ -331,6 +328,17 @@ mod tests {
         hit.sort_unstable();
         hit.dedup();
         hit
+    }
+
+    #[test]
+    fn watches_work_beyond_the_first_page_of_a_connection() {
+        let mut table = WatchTable::default();
+        (0..70_000).for_each(|n| table.add(1, &format!("/{n}"), Data));
+        table.add(2, "/69999", Data);
+        assert!(table.remove(1, "/69999", WatcherType::Any) && table.contains(2, "/69999", WatcherType::Any));
+        assert_eq!((hits(&mut table, NodeDeleted, "/69998"), table.paths_of(1)), (vec![1], 69_998));
+        while !table.remove_conn(1) {}
+        assert_eq!(table.summary(), WatchSummary { connections: 1, paths: 1, watches: 1 });
     }
 
     /// Rows of the trigger matrix: the connections that are notified of an event on `/a/b`.

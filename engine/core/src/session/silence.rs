@@ -21,7 +21,9 @@ impl SessionTable {
     /// Notes that a session which was just tracked comes from earlier leaders, which had not heard from its client for
     /// `silence`.
     pub(crate) fn inherit(&mut self, id: SessionId, silence: Duration) {
-        self.live.entry(id).and_modify(|live| live.earlier_silence = Some(silence));
+        if let Some(live) = self.live.get_mut(&id) {
+            live.earlier_silence = Some(silence);
+        }
     }
 
     /// Moves the deadline of an inherited session forward. Unless its silence `is_certain`, given its server and timeout,
@@ -44,7 +46,7 @@ impl SessionTable {
     /// Looks at the `most` that expire first.
     pub(crate) fn silent(&self, now: Instant, most: usize) -> impl Iterator<Item = (SessionId, Duration)> {
         self.buckets.values().flatten().take(most).filter_map(move |id| {
-            let live = &self.live[id];
+            let live = self.live.get(id).expect("a session in a bucket is live");
             let silence = live.silence(self.counted(now));
             (live.earlier_silence.is_some() || silence > live.timeout * 2 / 5).then_some((*id, silence))
         })

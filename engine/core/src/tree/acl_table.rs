@@ -1,8 +1,8 @@
 //! Stores each ACL once, however many znodes have it.
 
 use super::digest;
+use super::index::PathIndex;
 use crate::acl::{self, Acl, AclRef, perms};
-use hashbrown::HashTable;
 use std::sync::Arc;
 
 /// Slot of the open list, which always exists and whose users are not counted.
@@ -27,14 +27,14 @@ struct Entry {
 pub(super) struct AclTable {
     entries: Vec<Entry>,
     vacant: Vec<u32>,
-    by_content: HashTable<u32>,
+    by_content: PathIndex,
     memory: usize,
 }
 
 impl AclTable {
     pub fn new() -> AclTable {
         let open = Entry { acl: None, hash: 0, users: 0, written: (0, 0) };
-        AclTable { entries: vec![open], vacant: Vec::new(), by_content: HashTable::new(), memory: 0 }
+        AclTable { entries: vec![open], vacant: Vec::new(), by_content: PathIndex::new(), memory: 0 }
     }
 
     /// Returns an estimate of the bytes that the lists take.
@@ -59,12 +59,12 @@ impl AclTable {
             return OPEN;
         }
         let hash = content_hash(entries.clone());
-        let same = |slot: &u32| {
-            let entry = &self.entries[*slot as usize];
+        let same = |slot: u32| {
+            let entry = &self.entries[slot as usize];
             entry.hash == hash && entry.acl.as_ref().is_some_and(|acl| equal(acl, entries.clone()))
         };
         let slot = match self.by_content.find(hash, same) {
-            Some(slot) => *slot,
+            Some(slot) => slot,
             None => self.store(hash, entries.map(|(perms, scheme, id)| Acl::new(perms, scheme, id)).collect()),
         };
         self.entries[slot as usize].users += 1;
@@ -90,8 +90,7 @@ impl AclTable {
         entry.users -= 1;
         if entry.users == 0 {
             self.memory -= memory_of(&entry.acl.take());
-            let found = self.by_content.find_entry(entry.hash, |other| *other == slot);
-            found.expect("every ACL is found by its content").remove();
+            self.by_content.remove(entry.hash, slot);
             self.vacant.push(slot);
         }
     }
@@ -127,8 +126,7 @@ impl AclTable {
                 (self.entries.len() - 1) as u32
             }
         };
-        let entries = &self.entries;
-        self.by_content.insert_unique(hash, slot, |slot| entries[*slot as usize].hash);
+        self.by_content.insert(hash, slot);
         slot
     }
 }

@@ -1,4 +1,4 @@
-//! Finds nodes by the hash of their path: linear hashing, one cache line a bucket.
+//! Finds nodes, watched paths and ACLs by a hash: linear hashing, one cache line a bucket.
 //!
 //! The table grows by one bucket at a time, splitting the buckets in turn, so no insertion ever waits for more than one
 //! split and growing needs no second copy of the table. Entries hold their hash: a split does not look at the nodes. A
@@ -13,6 +13,7 @@ use super::node::{NONE, ROOT, Slot};
 use super::path::PathHash;
 use ringkeeper_base::workers::{Workers, spare_addresses};
 use smallvec::SmallVec;
+use std::fmt;
 use std::ops::Range;
 
 const WIDTH: usize = 7;
@@ -121,12 +122,24 @@ enum BucketLocation {
 
 /// Maps path hashes to slots. Hashes can collide, so the caller checks each candidate.
 #[derive(Clone)]
-pub(super) struct PathIndex {
+pub(crate) struct PathIndex {
     homes: Buckets,
     spares: Buckets,
     /// The first spare bucket that no chain uses.
     free: u32,
     len: usize,
+}
+
+impl Default for PathIndex {
+    fn default() -> PathIndex {
+        PathIndex::new()
+    }
+}
+
+impl fmt::Debug for PathIndex {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PathIndex").field("len", &self.len).finish_non_exhaustive()
+    }
 }
 
 impl PathIndex {
@@ -138,7 +151,6 @@ impl PathIndex {
         index
     }
 
-    #[cfg(test)]
     pub fn len(&self) -> usize {
         self.len
     }

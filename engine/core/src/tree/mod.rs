@@ -28,7 +28,7 @@ mod assembly;
 mod corruption;
 mod digest;
 mod history;
-mod index;
+pub(crate) mod index;
 mod listing;
 mod loader;
 mod node;

@@ -1,6 +1,6 @@
 //! Lists the watch table in slices.
 
-use super::WatchTable;
+use super::{Positions, WatchTable};
 use crate::listing::{ENTRY, Slice};
 use crate::work::{self, Budget};
 
@@ -52,9 +52,8 @@ impl WatchTable {
     }
 
     /// Returns the paths that a connection watches, in no particular order.
-    #[allow(clippy::disallowed_methods, reason = "only shown to operators: no decision depends on the order")]
     pub(crate) fn watched_by(&self, conn: u32) -> impl Iterator<Item = &str> {
-        let slots = self.by_conn.get(&conn).into_iter().flat_map(|paths| paths.keys());
-        slots.map(|slot| &*self.entries[*slot as usize].path)
+        let slots = self.by_conn.get(&conn).into_iter().flat_map(Positions::slots);
+        slots.map(|slot| &*self.entries[slot as usize].path)
     }
 }
