@@ -357,7 +357,7 @@ fn snapshots_are_requested_when_due_and_never_overlap() {
 
 #[test]
 fn each_operation_of_a_multi_counts_towards_a_snapshot() {
-    let config = ReplicaConfig { snap_count: 250, ..ReplicaConfig::default() };
+    let config = ReplicaConfig { snap_count: 250, is_standalone: true, ..ReplicaConfig::default() };
     let mut server = Server::start_with(config, FrontendConfig::default());
     let client = server.client();
     server.call(client, &create("/a", b"", 0)).unwrap();
@@ -370,7 +370,7 @@ fn each_operation_of_a_multi_counts_towards_a_snapshot() {
 
 #[test]
 fn large_tree_is_not_snapshotted_after_few_writes() {
-    let config = ReplicaConfig { snap_count: 10, snap_log_ratio: 2, ..ReplicaConfig::default() };
+    let config = ReplicaConfig { snap_count: 10, snap_log_ratio: 2, is_standalone: true, ..ReplicaConfig::default() };
     let mut server = Server::start_with(config, FrontendConfig::default());
     let client = server.client();
     server.call(client, &create("/large", &[7; 100_000], 0)).unwrap();
