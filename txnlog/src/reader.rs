@@ -11,6 +11,7 @@ use crate::driver::Completion;
 use crate::error::{Corruption, OpenError};
 use crate::format::{BLOCK, BatchHeader};
 use crate::recovery::scan::{Expected, Found, Scanner};
+use crate::recovery::seek::seek;
 use crate::recovery::segment_file::Segment;
 use crate::recovery::{BatchFrames, Slot};
 use crate::writer::ValidSegment;
@@ -205,13 +206,11 @@ impl ReadJob {
         }
     }
 
-    /// Returns the position of a segment's first batch, after checking that it continues the log.
+    /// Returns the position at which the read begins in a segment, after checking that it continues the log.
     fn first_position(&self, index: usize, segment: &Segment) -> Result<Expected, ReadOutcome> {
         let prev = self.segments[index].prev;
         match &segment.first_batch {
-            Some(first) if first.prev == prev => {
-                Ok(Expected { offset: BLOCK as u64, sequence: first.sequence, last: prev })
-            }
+            Some(first) if first.prev == prev => Ok(seek(segment, first, self.after)),
             _ => {
                 let corruption = Corruption::new(&segment.name, BLOCK as u64, "the first batch is missing");
                 Err(self.gone_or_corrupt(index, Some(segment), corruption.between(Some(prev), Some(self.through))))

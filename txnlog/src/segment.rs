@@ -2,7 +2,7 @@
 //! `docs/internals/formats.md` lists the states.
 
 use crate::bug::InjectedBug;
-use crate::disk::{Disk, DiskFile, is_full};
+use crate::disk::{Disk, DiskFile, REQUEST_BYTES, is_full};
 use crate::error::OpenError;
 use crate::format::{BLOCK, SegmentHeader, segment_name, segment_tmp_name, zeros};
 use crate::fsync::{sync_before_rename, sync_dir};
@@ -10,9 +10,6 @@ use crate::space::RESERVE_SEGMENTS;
 use crate::writer::{PrepareOp, WriteError, WriteOp};
 use std::io;
 use std::sync::Arc;
-
-/// Bytes of zeros written at once. Commits wait for each such write.
-const ZERO_WRITE_BYTES: usize = 256 << 10;
 
 /// Creates a segment from zeros, or recycles an old one with a new header. It gets its final name when it is complete
 /// and durable. `pace` gets the size of each write, and may sleep.
@@ -123,7 +120,7 @@ pub(crate) fn delete(disk: &dyn Disk, segment: u64, bug: InjectedBug) -> io::Res
 }
 
 pub(crate) fn write_zeros(file: &dyn DiskFile, from: u64, to: u64, pace: &mut dyn FnMut(u64)) -> io::Result<()> {
-    let zeros = zeros(ZERO_WRITE_BYTES.min((to - from) as usize));
+    let zeros = zeros(REQUEST_BYTES.min((to - from) as usize));
     let mut at = from;
     while at < to {
         let len = zeros.len().min((to - at) as usize);

@@ -183,7 +183,7 @@ impl ReplicaIo {
                 self.senders.waiting_learners.insert(to, at_least);
                 continue;
             };
-            let source = Source::Unopened(self.log().snapshot_file(zxid));
+            let source = Source::Unopened(self.log().snapshot_file_to_send(zxid));
             let transfer = Transfer {
                 to,
                 zxid,

@@ -4,10 +4,11 @@
 
 use crate::Directories;
 use ringkeeper_txnlog::config::LogConfig;
-use ringkeeper_txnlog::disk::{Disk as _, Entry, ViewDisk, space_of};
+use ringkeeper_txnlog::disk::{BackgroundWriter, Disk as _, Entry, ViewDisk, space_of};
 use ringkeeper_txnlog::format::segment_sequence;
 use ringkeeper_txnlog::snapshot::snapshot_zxid;
 use ringkeeper_txnlog::space::{RESERVE_SEGMENTS, SNAPSHOTS_PER_DISK};
+use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
@@ -181,27 +182,36 @@ impl Reserve {
     }
 
     /// Returns a writer that checks before each write, because the server writes meanwhile.
-    pub fn guard<W: Write>(&self, file: W) -> Guarded<W> {
-        Guarded { file, reserve: self.clone() }
+    pub fn guard(&self, file: File) -> Guarded {
+        Guarded { writer: BackgroundWriter::new(file), reserve: self.clone() }
     }
 }
 
-/// A writer that fails like a full disk rather than use the reserve.
-pub struct Guarded<W> {
-    pub file: W,
+/// A writer that fails like a full disk rather than use the reserve, and that does not delay the server's commits.
+pub struct Guarded {
+    writer: BackgroundWriter,
     reserve: Reserve,
 }
 
-impl<W: Write> Write for Guarded<W> {
+impl Guarded {
+    pub fn file(&self) -> &File {
+        &self.writer.file
+    }
+}
+
+impl Write for Guarded {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.reserve.check(bytes.len() as u64)?;
-        let written = self.file.write(bytes)?;
+        // Only the server's own file system gets frequent syncs. On one that is backed by object storage, each would
+        // upload the whole file, or complete it.
+        let is_shared = self.reserve.max_bytes > 0;
+        let written = if is_shared { self.writer.write(bytes) } else { self.writer.file.write(bytes) }?;
         self.reserve.grow([written as u64]);
         Ok(written)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.file.flush()
+        self.writer.flush()
     }
 }
 
@@ -216,7 +226,7 @@ mod tests {
     use ringkeeper_core::ids::Zxid;
     use ringkeeper_txnlog::format::segment_name;
     use ringkeeper_txnlog::snapshot::snapshot_name;
-    use std::fs::{self, File};
+    use std::fs;
 
     #[test]
     fn a_snapshot_that_completes_during_a_backup_does_not_shrink_the_reserve() {

@@ -3,6 +3,7 @@
 //! Everything that recovery, snapshots, the epoch record and segment preparation do to a disk passes through [`Disk`]
 //! and [`DiskFile`]. [`FsDisk`] is a real directory, `sim::SimDisk` an in-memory one that simulates power loss.
 
+mod background;
 mod fs;
 mod fs_file;
 mod lock;
@@ -10,6 +11,8 @@ pub(crate) mod sim;
 mod view;
 mod window;
 
+pub(crate) use background::BackgroundDisk;
+pub use background::{BackgroundWriter, REQUEST_BYTES, open_without_read_ahead};
 pub use fs::{FsDisk, PROBE, space_of};
 pub(crate) use fs_file::drop_cache;
 pub use lock::LOCK;

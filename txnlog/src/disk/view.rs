@@ -1,5 +1,6 @@
 //! Read-only view of a real directory, also of one that a running server uses.
 
+use super::background::BackgroundFile;
 use super::fs_file::{FsFile, drop_cache};
 use super::{Disk, DiskFile, Entry, fs};
 use std::cmp::Reverse;
@@ -94,7 +95,7 @@ impl Disk for ViewDisk {
         let is_direct = direct.is_ok();
         // An error that has nothing to do with direct I/O recurs here, and is returned.
         let file = direct.or_else(|_| File::open(&path).inspect(drop_cache))?;
-        Ok(Arc::new(FsFile::new(file, is_direct)))
+        Ok(BackgroundFile::wrap(Arc::new(FsFile::new(file, is_direct)), Arc::default()))
     }
 
     fn rename(&self, _: &str, _: &str) -> io::Result<()> {

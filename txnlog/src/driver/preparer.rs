@@ -4,7 +4,7 @@ use super::files::Files;
 use super::worker::Worker;
 use super::{Completion, Completions};
 use crate::config::LogConfig;
-use crate::disk::Disk;
+use crate::disk::{BackgroundDisk, Disk};
 use crate::pacer::Pacer;
 use crate::writer::{Done, LogOp};
 use std::io;
@@ -18,7 +18,7 @@ const MAX_PACING_SLEEP: Duration = Duration::from_millis(100);
 /// Zero-fills segments at a limited rate, so that this does not slow down commits.
 pub(super) struct Preparer {
     thread: Worker<LogOp>,
-    /// Lifts the rate limit. It guards no other data, so `Relaxed` is enough.
+    /// Lifts the rate limit, and the rule for background I/O. It guards no other data, so `Relaxed` is enough.
     is_urgent: Arc<AtomicBool>,
 }
 
@@ -31,8 +31,8 @@ impl Preparer {
         map_result: impl Fn(Done) -> Done + Send + 'static,
     ) -> io::Result<Preparer> {
         let rate = config.prepare_rate;
-        let mut files = Files::new(disk, config.bug);
         let is_urgent = Arc::new(AtomicBool::new(false));
+        let mut files = Files::new(BackgroundDisk::wrap(disk, Arc::clone(&is_urgent)), config.bug);
         let skips_pacing = Arc::clone(&is_urgent);
         let thread = Worker::start("log-prepare", move |op| {
             let started_at = Instant::now();

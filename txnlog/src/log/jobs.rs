@@ -2,14 +2,15 @@
 //! simulation controls them, too.
 
 use super::Log;
-use crate::background::{Job, Step};
-use crate::disk::Disk;
+use crate::background::{Job, Step, UNLIMITED_RATE};
+use crate::disk::{BackgroundDisk, Disk};
 use crate::driver::Completion;
 use crate::error::OpenError;
 use crate::snapshot::{SnapshotReader, snapshot_name};
 use ringkeeper_protocol::ids::Zxid;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 /// The result of a job that may still run. Dropping it discards the result.
@@ -42,6 +43,12 @@ impl SnapshotFile {
 impl Log {
     pub fn snapshot_file(&self, zxid: Zxid) -> SnapshotFile {
         SnapshotFile { disk: Arc::clone(&self.dirs.data), zxid }
+    }
+
+    /// As [`snapshot_file`](Self::snapshot_file), for reads that must not delay commits.
+    pub fn snapshot_file_to_send(&self, zxid: Zxid) -> SnapshotFile {
+        let is_unlimited = Arc::new(AtomicBool::new(self.snapshot_config.rate == UNLIMITED_RATE));
+        SnapshotFile { disk: BackgroundDisk::wrap(Arc::clone(&self.dirs.data), is_unlimited), zxid }
     }
 
     /// Runs `work`, which must not change the log's files: closing the log does not wait for it.

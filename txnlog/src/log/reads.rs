@@ -2,6 +2,7 @@
 
 use super::{Log, LogEvent};
 use crate::background::{Job, UNLIMITED_RATE};
+use crate::disk::BackgroundDisk;
 use crate::driver::Completion;
 use crate::reader::{LogReader, ReadJob, ReadOutcome, ReadTicket};
 use ringkeeper_protocol::ids::Zxid;
@@ -40,7 +41,7 @@ impl Log {
 
     fn start_reading(&self, ticket: ReadTicket, reader: &LogReader, after: Zxid, max_bytes: usize) -> ReadTicket {
         let mut reading = ReadJob {
-            disk: Arc::clone(&self.dirs.log),
+            disk: BackgroundDisk::wrap(Arc::clone(&self.dirs.log), Arc::default()),
             bug: self.log_config.bug,
             ticket,
             reader: reader.clone(),

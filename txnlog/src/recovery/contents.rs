@@ -10,6 +10,13 @@ use ringkeeper_protocol::ids::Zxid;
 use ringkeeper_protocol::text::ErrorPhrase;
 
 impl Recovery {
+    /// Notes that a running server has applied `zxid`, so that [`frames`](Self::frames) reads little more than it
+    /// passes on. It then skips the batches before those transactions, and once it has `zxid`, searches only the next
+    /// blocks for proof of corruption. A later call, with a later `zxid`, finds what that search has missed.
+    pub fn set_applied(&mut self, zxid: Option<Zxid>) {
+        self.applied = zxid;
+    }
+
     /// Passes the transactions after `after`, or all of them, to `sink` in order. `after` must be committed. The second
     /// argument of `sink` is true if the transaction is known to be committed. No snapshot is loaded. Without `after`,
     /// it begins after the last restart marker or missing segment.

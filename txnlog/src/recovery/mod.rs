@@ -26,6 +26,7 @@ mod replay;
 mod reset;
 mod run;
 pub(crate) mod scan;
+pub(crate) mod seek;
 pub(crate) mod segment_file;
 mod snapshots;
 
@@ -121,6 +122,8 @@ pub struct Recovery {
     /// Transactions that are not known to be committed.
     tail: Vec<Arc<FrameBatch>>,
     corrupt_range: Option<CorruptRange>,
+    /// See [`Recovery::set_applied`].
+    applied: Option<Zxid>,
 }
 
 /// The parts of a [`Recovery`] that the running log takes over.

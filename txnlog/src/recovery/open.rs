@@ -79,6 +79,7 @@ impl Recovery {
             outcome: None,
             tail: Vec::new(),
             corrupt_range: None,
+            applied: None,
         };
         recovery.mark_invalidated_snapshots();
         recovery.handle_missing_record()?;
@@ -131,7 +132,7 @@ impl Recovery {
                            that the log was started";
         // Batches are numbered from 1, so all of them count as later ones. They bound the range of lost zxids.
         let before_first_batch = Expected { offset: BLOCK as u64, sequence: 0, last: Zxid::ZERO };
-        let (_, until) = Scanner::new(oldest, self.log_config.bug).search(before_first_batch, BLOCK as u64);
+        let (_, until) = Scanner::new(oldest, self.log_config.bug).search(before_first_batch, BLOCK as u64..u64::MAX);
         Err(Corruption::new(&oldest.name, BLOCK as u64, description).between(None, until).into())
     }
 

@@ -3,6 +3,7 @@
 use super::decision::{LaterEvidence, RecoveryDecision, Slot, decide};
 use super::pending::Pending;
 use super::scan::{self, Expected, Found, Scanner};
+use super::seek::seek;
 use super::segment_file::Segment;
 use super::{BatchFrames, Purpose, Rebuild, Recovery};
 use crate::bug::inject_bug;
@@ -11,6 +12,10 @@ use crate::format::{BLOCK, BatchHeader, BatchKind};
 use ringkeeper_protocol::frame::Frame;
 use ringkeeper_protocol::ids::Zxid;
 use ringkeeper_protocol::text::ErrorPhrase;
+
+/// Reach of the search for later batches, once the log has all that its running server has applied. It passes one
+/// transaction of the largest default size.
+const NEAR_SEARCH_BYTES: u64 = 5 << 18;
 
 /// What follows the last batch of a segment.
 pub(super) enum SegmentEnd {
@@ -57,11 +62,15 @@ impl<'a, S: Rebuild> Run<'a, S> {
     /// Starts a pass at the segment with this index, which must have a first batch.
     pub(super) fn new(recovery: &'a Recovery, start: usize, base: Zxid, state: &'a mut S) -> Run<'a, S> {
         let first = recovery.segments[start].first_batch.as_ref().expect("a segment to start in has a first batch");
+        let expected = match recovery.applied {
+            Some(_) => seek(&recovery.segments[start], first, base),
+            None => Expected { offset: BLOCK as u64, sequence: first.sequence, last: first.prev },
+        };
         Run {
             recovery,
             base,
             contains_base: base == Zxid::ZERO || first.prev == base,
-            expected: Expected { offset: BLOCK as u64, sequence: first.sequence, last: first.prev },
+            expected,
             kind: BatchKind::Seal,
             // Snapshots hold only committed transactions.
             committed: base,
@@ -162,6 +171,8 @@ impl<'a, S: Rebuild> Run<'a, S> {
             .enumerate()
             .skip(index + 1)
             .find_map(|(i, segment)| segment.first_batch.as_ref().map(|batch| (i, batch)));
+        let is_complete = self.recovery.applied.is_some_and(|applied| applied <= self.expected.last);
+        let end = if is_complete { self.expected.offset + NEAR_SEARCH_BYTES } else { u64::MAX };
         let mut evidence = match later {
             Some((i, first)) => match scan::classify_later_segment(first, self.expected) {
                 LaterEvidence::Continues => evidence_at(i, LaterEvidence::Continues, None),
@@ -169,15 +180,15 @@ impl<'a, S: Rebuild> Run<'a, S> {
                 kind => evidence_at(i - 1, kind, Some(first.prev)),
             },
             None => {
-                let (kind, until) = scanner.search(self.expected, self.expected.offset + BLOCK as u64);
+                let (kind, until) = scanner.search(self.expected, self.expected.offset + BLOCK as u64..end);
                 evidence_at(index, kind, until)
             }
         };
-        if later.is_none() {
+        if later.is_none() && !is_complete {
             // The first batch of a segment may be corrupt and others after it intact.
             for (i, segment) in segments.iter().enumerate().skip(index + 1) {
                 let mut scanner = Scanner::new(segment, self.recovery.log_config.bug);
-                let (kind, until) = scanner.search(self.expected, BLOCK as u64);
+                let (kind, until) = scanner.search(self.expected, BLOCK as u64..u64::MAX);
                 if kind != LaterEvidence::Nothing
                     && matches!(evidence.kind, LaterEvidence::Nothing | LaterEvidence::Unproven)
                 {

@@ -7,6 +7,7 @@ use crate::disk::{DiskFile, Window};
 use crate::format::{self, BATCH_HEADER, BLOCK, BatchHeader, BatchKind, NoBatch, SegmentHeader};
 use ringkeeper_protocol::ids::Zxid;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The position of the next batch, and what it must be.
@@ -136,11 +137,11 @@ impl<'a> Scanner<'a> {
         None
     }
 
-    /// Looks for evidence about the expected batch in this segment, from `offset` on. Also returns the last transaction
+    /// Looks for evidence about the expected batch in a range of this segment. Also returns the last transaction
     /// that the evidence proves to have existed.
-    pub(crate) fn search(&mut self, expected: Expected, mut offset: u64) -> (LaterEvidence, Option<Zxid>) {
-        let mut result = (LaterEvidence::Nothing, None);
-        while offset + BLOCK as u64 <= self.segment.header.len {
+    pub(crate) fn search(&mut self, expected: Expected, range: Range<u64>) -> (LaterEvidence, Option<Zxid>) {
+        let (mut result, mut offset) = ((LaterEvidence::Nothing, None), range.start);
+        while offset + BLOCK as u64 <= self.segment.header.len.min(range.end) {
             match self.header_at(offset) {
                 Err(_) => return (LaterEvidence::Unreadable, None),
                 Ok(Err(_)) => {}

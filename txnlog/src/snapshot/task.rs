@@ -2,9 +2,9 @@
 
 use super::writer::SnapshotWriter;
 use super::{Origin, SnapshotHead, reader};
-use crate::background::{Background, Job, Step};
+use crate::background::{Background, Job, Step, UNLIMITED_RATE};
 use crate::config::SnapshotConfig;
-use crate::disk::{Disk, is_full};
+use crate::disk::{BackgroundDisk, Disk, is_full};
 use crate::driver::{Completion, Completions};
 use crate::error::OpenError;
 use ringkeeper_protocol::ids::Zxid;
@@ -75,7 +75,7 @@ pub struct SnapshotTask {
     /// Message for which the channel had no space yet.
     unsent: Option<Message>,
     waker: Waker,
-    /// Lifts the job's rate limit. It guards no other data, so `Relaxed` is enough.
+    /// Lifts the job's rate limit, and the rule for background I/O. It guards no other data, so `Relaxed` is enough.
     is_urgent: Arc<AtomicBool>,
 }
 
@@ -93,17 +93,21 @@ pub(crate) struct SnapshotJob {
 impl SnapshotTask {
     /// Starts the job. Its end comes as a [`Completion::Snapshot`].
     pub(crate) fn start(
-        params: SnapshotJob,
+        mut params: SnapshotJob,
         background: &dyn Background,
         completions: &Arc<Completions>,
     ) -> std::io::Result<SnapshotTask> {
         let (to_job, messages) = sync_channel(MAX_QUEUED_CHUNKS);
         let (recycled, spare_buffers) = sync_channel(MAX_QUEUED_CHUNKS + 1);
-        let rate = params.config.rate;
+        let (rate, is_urgent) = (params.config.rate, Arc::<AtomicBool>::default());
+        // The log is frozen during an installation, so no commit can wait.
+        if rate != UNLIMITED_RATE && params.origin == Origin::Local {
+            params.disk = BackgroundDisk::wrap(params.disk, Arc::clone(&is_urgent));
+        }
         let mut work =
             Writing { params, messages, recycled, completions: Arc::clone(completions), stage: Stage::Begin };
-        let job = Job::new("snapshot", rate, Box::new(move || work.step()), Arc::clone(completions));
-        let is_urgent = Arc::clone(&job.is_urgent);
+        let mut job = Job::new("snapshot", rate, Box::new(move || work.step()), Arc::clone(completions));
+        job.is_urgent = Arc::clone(&is_urgent);
         let waker = background.start(job)?;
         Ok(SnapshotTask { to_job: Some(to_job), spare_buffers, unsent: None, waker, is_urgent })
     }

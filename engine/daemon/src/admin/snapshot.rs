@@ -9,6 +9,7 @@ use super::rejection::Rejection;
 use crate::executor::AdminCommand;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_status::{Needs, ServerStatus};
+use ringkeeper_txnlog::disk::open_without_read_ahead;
 use ringkeeper_txnlog::snapshot::snapshot_name;
 use serde_json::Value;
 use std::fs::File;
@@ -57,7 +58,7 @@ pub(super) fn take_snapshot(context: &AdminContext) -> Result<SnapshotFile, Reje
         Rejection::new(Status::INTERNAL_SERVER_ERROR, format!("cannot read the snapshot: {}: {error}", path.display()))
     };
     // An open file can be read to its end, even if it is removed because of a newer snapshot.
-    let file = File::open(&path).map_err(read_error)?;
+    let file = open_without_read_ahead(&path).map_err(read_error)?;
     let size = file.metadata().map_err(read_error)?.len();
     Ok(SnapshotFile { zxid, file, size })
 }

@@ -239,9 +239,10 @@ impl BackupDir {
     ) -> anyhow::Result<()> {
         let (tmp, name) = (snapshot_tmp_name(zxid), snapshot_name(zxid));
         let path = self.path.join(&tmp);
-        let written = create(&path).map_err(anyhow::Error::from).and_then(|mut file| {
-            fill(&mut self.reserve.guard(&mut file))?;
-            file.sync_all()?;
+        let written = create(&path).map_err(anyhow::Error::from).and_then(|file| {
+            let mut file = self.reserve.guard(file);
+            fill(&mut file)?;
+            file.file().sync_all()?;
             drop(file);
             verify_snapshot(&*ViewDisk::new(&self.path), &tmp)?;
             fs::rename(&path, self.path.join(&name))?;

@@ -40,7 +40,7 @@ pub fn read_head(file: &mut impl Read) -> anyhow::Result<FramesHeader> {
 pub(super) struct FramesWriter {
     dir: PathBuf,
     /// Created for the first transaction.
-    file: Option<BufWriter<Guarded<File>>>,
+    file: Option<BufWriter<Guarded>>,
     reserve: Reserve,
     header: FramesHeader,
     /// The first error, after which nothing more is written.
@@ -89,8 +89,8 @@ impl FramesWriter {
         let written = self.error.take().map_or(Ok(()), Err).and_then(|()| {
             let Some(file) = &mut self.file else { return Ok(()) };
             file.flush()?;
-            file.get_ref().file.write_all_at(&header.encode(), 0)?;
-            file.get_ref().file.sync_all()?;
+            file.get_ref().file().write_all_at(&header.encode(), 0)?;
+            file.get_ref().file().sync_all()?;
             // SMB cannot rename an open file, and some FUSE file systems store a file only when it is closed.
             self.file = None;
             fs::rename(&tmp, self.dir.join(file_name(header)))?;

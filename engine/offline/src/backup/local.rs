@@ -12,10 +12,10 @@ use anyhow::Context as _;
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
+use ringkeeper_txnlog::disk::{REQUEST_BYTES, open_without_read_ahead};
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::recovery::{Dirs, Ignore, Recovery};
-use std::fs::File;
-use std::io;
+use std::io::{self, BufReader};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -125,7 +125,7 @@ impl Source for LocalSource<'_> {
 
     fn transactions(&mut self, after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched> {
         // A first backup begins with the newest snapshot, even if the log is still complete.
-        let gone_if_snapshot_exists = |recovery: &Recovery| {
+        let gone_if_snapshot_exists = |recovery: &mut Recovery| {
             let fetched = Fetched { ensemble: Some(recovery.epochs().ensemble), reach: Reach::Gone };
             Ok(recovery.snapshots().next().map(|_| fetched))
         };
@@ -152,13 +152,17 @@ impl Source for LocalSource<'_> {
     }
 
     fn snapshot(&mut self, after: Zxid, to: &BackupDir) -> anyhow::Result<Zxid> {
-        let list = |recovery: &Recovery| Ok(recovery.snapshots().map(|(name, zxid)| (name.to_owned(), zxid)).collect());
+        let list =
+            |recovery: &mut Recovery| Ok(recovery.snapshots().map(|(name, zxid)| (name.to_owned(), zxid)).collect());
         let snapshots: Vec<(String, Zxid)> = with_log(self.from, list)?;
         let mut error = NoNewerSnapshot(format!("{} has no snapshot after {after}", self.from.data.display())).into();
         // If the newest one is corrupt, the log also continues from an older one.
         for (name, zxid) in snapshots.into_iter().rev().take_while(|(_, zxid)| *zxid > after) {
             let path = self.from.data.join(name);
-            let copy = |target: &mut dyn io::Write| Ok(io::copy(&mut File::open(&path)?, target).map(drop)?);
+            let copy = |target: &mut dyn io::Write| {
+                let mut file = BufReader::with_capacity(REQUEST_BYTES, open_without_read_ahead(&path)?);
+                Ok(io::copy(&mut file, target).map(drop)?)
+            };
             match to.add_snapshot(zxid, copy).with_context(|| format!("copying {}", path.display())) {
                 Ok(()) => return Ok(zxid),
                 Err(failed) if is_disk_full(&failed) => return Err(failed),
@@ -225,9 +229,9 @@ fn newest_snapshot(recovery: &Recovery) -> Option<Zxid> {
 
 pub(super) fn with_log<T>(
     from: &Directories,
-    mut read: impl FnMut(&Recovery) -> anyhow::Result<T>,
+    mut read: impl FnMut(&mut Recovery) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    from.read_with_retries(|dirs| read(&open_log(dirs)?)).with_context(|| from.data.display().to_string())
+    from.read_with_retries(|dirs| read(&mut open_log(dirs)?)).with_context(|| from.data.display().to_string())
 }
 
 /// Result of [`read_log`].
@@ -249,6 +253,7 @@ pub(super) fn read_log(from: &Directories, mut after: Zxid, each: &mut dyn FnMut
     let applied = heartbeat.filter(|beat| beat.serving).map(|beat| beat.applied.zxid);
     // A repeated attempt continues after the transactions that `each` already has.
     let result = with_log(from, |recovery| {
+        recovery.set_applied(applied);
         ensemble = Some(recovery.epochs().ensemble);
         let is_all_committed = from.is_committed(recovery.epochs());
         if is_all_committed {

@@ -6,6 +6,7 @@ mod full_disk;
 mod history;
 mod incomplete;
 mod reserve;
+mod running;
 
 use super::*;
 use crate::disk::Disk;
@@ -360,7 +361,7 @@ fn next_read_resumes_at_the_cached_position() {
     let with_place = bench.disk.operations() - before;
     range(&bench.read(&LogReader::default(), 691, 10_000));
     let without = bench.disk.operations() - before - with_place;
-    assert!(with_place <= 4 && without > with_place, "{with_place} and {without} operations");
+    assert!(with_place <= 6 && without > with_place, "{with_place} and {without} operations");
 }
 
 #[test]

@@ -116,7 +116,7 @@ impl hyper::body::Body for Outgoing {
     type Error = io::Error;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        const CHUNK_BYTES: u64 = 256 << 10;
+        const CHUNK_BYTES: u64 = ringkeeper_txnlog::disk::REQUEST_BYTES as u64;
         if self.is_end_stream() {
             return Poll::Ready(None);
         }

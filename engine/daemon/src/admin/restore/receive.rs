@@ -8,7 +8,7 @@ use crate::admin::temp_directory::TempDirectory;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::source::load_snapshot;
 use ringkeeper_status::Needs;
-use ringkeeper_txnlog::disk::ViewDisk;
+use ringkeeper_txnlog::disk::{BackgroundWriter, ViewDisk};
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::snapshot::{SnapshotReader, snapshot_name, zxid_of_file};
 use std::fs::{self, File};
@@ -28,7 +28,7 @@ pub(super) fn receive_snapshot(upload: &mut Upload<'_>, context: &AdminContext) 
     let temp_path = data_dir.join(TEMP_DIR);
     let temp_dir = TempDirectory::create(data_dir, TEMP_DIR).map_err(file_error("create", &temp_path))?;
     let path = temp_dir.path().join("received");
-    let mut file = File::create(&path).map_err(file_error("create", &path))?;
+    let mut file = BackgroundWriter::new(File::create(&path).map_err(file_error("create", &path))?);
     upload.save(&mut file).map_err(|error| match error {
         SaveError::Store(cause) => file_error("write", &path)(cause),
         SaveError::UnknownLength | SaveError::Receive(_) => {

@@ -144,7 +144,7 @@ fn download(call: Call<'_>, reader: Reader<'_>, root: &str, zxid: Zxid) -> Resul
     };
     let save = |mut file: File| {
         let reserve = Reserve::minimum(&directories, &directories.data);
-        let mut out = SubtreeWriter::begin(reserve.guard(&mut file), root, zxid)?;
+        let mut out = SubtreeWriter::begin(reserve.guard(file.try_clone()?), root, zxid)?;
         let pending = path::ancestors(root).chain([root]).map(|path| (path.to_owned(), None)).collect();
         let mut next = Some(Walk { root: root.to_owned(), created_after, pending });
         while let Some(walk) = next {

@@ -20,8 +20,8 @@ pub(super) fn save_snapshot<T>(
 ) -> anyhow::Result<T> {
     let partial = to.with_added_extension("part");
     let reserve = server.map(|server| Reserve::for_backups(server, directory_of(to))).unwrap_or_default();
-    let mut file = create(&partial).with_context(|| partial.display().to_string())?;
-    let result = fill(&mut reserve.guard(&mut file)).and_then(|output| Ok(file.sync_all().map(|()| output)?));
+    let mut file = reserve.guard(create(&partial).with_context(|| partial.display().to_string())?);
+    let result = fill(&mut file).and_then(|output| Ok(file.file().sync_all().map(|()| output)?));
     // A partial file must not keep the disk full. If it cannot be removed, the error below names it.
     if result.as_ref().is_err_and(is_disk_full) && fs::remove_file(&partial).is_ok() {
         return result.with_context(|| format!("writing {}", to.display()));
