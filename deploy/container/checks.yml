@@ -1,9 +1,10 @@
 # What public Compose files and test suites expect of ZooKeeper's images. try-image runs these against ours, in a
 # container named zk. docs/reference/container-image.md lists those that do not work.
 #
-#   command: starts the server
-#   log:     patterns that test suites wait for
-#   checks:  shell commands that must pass while the server runs, and fail without it
+#   command:   starts the server
+#   read_only: makes the root file system read-only
+#   log:       patterns that test suites wait for
+#   checks:    shell commands that must pass while the server runs, and fail without it
 
 official:
   environment: {}
@@ -29,6 +30,35 @@ bitnami:
     - test "$(echo ruok | nc localhost 2181)" = imok
     - echo srvr | nc zk 2181
     - /opt/bitnami/zookeeper/bin/zkCli.sh -server zk:2181 ls /
+    - ZOO_HC_TIMEOUT=$TIMEOUT /opt/bitnami/scripts/zookeeper/healthcheck.sh
+
+bitnami, with authentication:
+  read_only: true
+  environment:
+    ZOO_ENABLE_AUTH: "yes"
+    ZOO_SERVER_USERS: app,other
+    ZOO_SERVER_PASSWORDS: a"b\n'${user.home}${x}&é,second
+    ZOO_CLIENT_USER: app
+    ZOO_CLIENT_PASSWORD: a"b\n'${user.home}${x}&é
+  checks:
+    - /opt/bitnami/scripts/zookeeper/healthcheck.sh
+    - echo mntr | nc zk 2181 | grep zk_version
+    - curl -sf localhost:8080/commands/stat
+    - zkCli.sh whoami | grep 'sasl. app'
+    - ZOO_CLIENT_USER= zkCli.sh ls / 2>&1 | grep 'failed to authenticate'
+    - printf 'second\r\n' | ZOO_CLIENT_USER=other ZOO_CLIENT_PASSWORD_FILE=/dev/stdin zkCli.sh whoami | grep 'sasl. other'
+    - >-
+      echo 'Client { org.apache.zookeeper.server.auth.DigestLoginModule required username=other password=second; };' |
+      CLIENT_JVMFLAGS=-Djava.security.auth.login.config=/dev/stdin zkCli.sh whoami | grep 'sasl. other'
+
+bitnami, with authentication and its own four-letter words:
+  environment:
+    ZOO_ENABLE_AUTH: "yes"
+    ZOO_SERVER_USERS: app
+    ZOO_SERVER_PASSWORDS: secret
+    JVMFLAGS: -Dzookeeper.4lw.commands.whitelist=conf
+  checks:
+    - echo conf | nc zk 2181 | grep clientPort
 
 confluent:
   environment: {ZOOKEEPER_CLIENT_PORT: "2181", KAFKA_OPTS: -Dzookeeper.4lw.commands.whitelist=ruok}

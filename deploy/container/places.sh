@@ -67,9 +67,10 @@ is_in_file() {
 # Sets RINGKEEPER_DATA_DIR, and RINGKEEPER_DATA_LOG_DIR if the transaction log has its own directory. The optional
 # argument is the configuration file. The first candidate that is on a volume wins, even over the configuration, because
 # files outside volumes are deleted with the container. If $OWN already holds data, it is never abandoned for an empty
-# directory. A variable stays unset if the file already has its value.
+# directory. A variable stays unset if the file already has its value. If the log's directory is not used because it is on
+# no volume, `unmounted_log` names it.
 places() {
-    local dir log=${ZOO_DATA_LOG_DIR:-} named=${ZOO_DATA_DIR:-}
+    local dir log=${ZOO_DATA_LOG_DIR:-} named=${ZOO_DATA_DIR:-} confluent_log=''
     # Respect a RINGKEEPER_DATA_DIR that differs from the image's default.
     if [ "${RINGKEEPER_DATA_DIR:-$OWN}" != "$OWN" ]; then return; fi
     if [ -n "${1:-}" ]; then
@@ -78,7 +79,9 @@ places() {
     fi
     export RINGKEEPER_DATA_DIR=$OWN
     if ! holds_data "$OWN" && ! own_is_given; then
-        for dir in "$named" /bitnami/zookeeper/data /var/lib/zookeeper/data /data /datalog; do
+        # ZooKeeper's log must not go unnoticed if it is on the only volume.
+        if [ -d /var/lib/zookeeper/log/version-2 ] || holds_data /var/lib/zookeeper/log; then confluent_log=/var/lib/zookeeper/log; fi
+        for dir in "$named" /bitnami/zookeeper/data /var/lib/zookeeper/data /data /datalog "$confluent_log"; do
             if [ -n "$dir" ] && on_volume "$dir"; then
                 # Other files in $OWN, such as a myid or a backup, count unless the volume has the server's data.
                 if holds_files "$OWN" && ! holds_data "$dir"; then break; fi
@@ -92,7 +95,8 @@ places() {
         done
     fi
     if [ -n "$log" ] && [ -z "${RINGKEEPER_DATA_LOG_DIR:-}" ]; then
-        if ! on_volume "$log" && ! holds_files "$log"; then log=$RINGKEEPER_DATA_DIR; fi
+        # shellcheck disable=SC2034 # read by the entry point
+        if ! on_volume "$log" && ! holds_files "$log"; then unmounted_log=$log log=$RINGKEEPER_DATA_DIR; fi
         export RINGKEEPER_DATA_LOG_DIR=$log
         if is_in_file "${1:-}" dataLogDir "$log" "${ZOO_DATA_LOG_DIR:-}"; then unset RINGKEEPER_DATA_LOG_DIR; fi
     fi
