@@ -118,10 +118,10 @@ class Cluster:
         self.run("kubectl", "wait", "--for=condition=Ready", "pod/trivial", "--timeout=120s")
         self.run("kubectl", "delete", "pod/trivial", "--wait=false")
 
-    def load_image(self, binary: Path, names: list[str]) -> None:
+    def load_image(self, binary: Path, names: list[str], stage: str = "") -> None:
         # A copy, because the node has its own /run and /var/lib.
         copy = shutil.copy(binary, self.state / "tmp" / f"binary-{os.getpid()}")
-        self.image_program("server", images.download_base(), copy, *names)
+        self.image_program("server", images.download_base(), copy, stage, *names)
         os.unlink(copy)
 
     def image_program(self, *arguments: object) -> None:

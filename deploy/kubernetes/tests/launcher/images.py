@@ -19,9 +19,9 @@ WORK = Path("/run/image")
 RECIPE = dockerfile.stages((ROOT / "deploy/container/Dockerfile").read_text())
 
 
-def default_target() -> tuple[str, list[tuple[str, str]]]:
-    """The base image of the Dockerfile's last stage, and all instructions on top of it."""
-    name, steps = "", []
+def target(name: str = "") -> tuple[str, list[tuple[str, str]]]:
+    """The base image of a stage of the Dockerfile, by default the last, and all instructions on top of it."""
+    steps: list[tuple[str, str]] = []
     while name in RECIPE:
         name, own = RECIPE[name]
         steps = own + steps
@@ -30,8 +30,8 @@ def default_target() -> tuple[str, list[tuple[str, str]]]:
 
 def download_base() -> Path:
     """A substitute for the base image, such as debian:bookworm-slim, which already has the Dockerfile's packages."""
-    release = default_target()[0].removeprefix("debian:").removesuffix("-slim")
-    return downloads.base_image(release, dockerfile.packages({"": default_target()}))
+    release = target()[0].removeprefix("debian:").removesuffix("-slim")
+    return downloads.base_image(release, dockerfile.packages({"": target()}))
 
 
 def load(names: list[str], settings: dict[str, Any], layers: list[Path]) -> None:
@@ -59,15 +59,15 @@ def load_pause(runtime: Path) -> None:
     load([PAUSE_IMAGE], {"User": "65535", "Entrypoint": ["/busybox", "sleep", "2147483647"]}, [WORK / "layer.tar"])
 
 
-def load_server(base: Path, binary: Path, names: list[str]) -> None:
-    """Executes the Dockerfile, with `binary` as the result of its build stage."""
+def load_server(base: Path, binary: Path, stage: str, names: list[str]) -> None:
+    """Executes the Dockerfile up to `stage`, with `binary` as the result of its build stage."""
     root, upper, scratch = WORK / "root", WORK / "upper", WORK / "scratch"
     for directory in (root, upper, scratch):
         directory.mkdir()
     run("strip", "-o", WORK / "ringkeeper", binary)
     run("mount", "-t", "overlay", "overlay", "-o", f"lowerdir={base}/root,upperdir={upper},workdir={scratch}", root)
     image = dockerfile.Image()
-    for instruction, value in default_target()[1]:
+    for instruction, value in target(stage)[1]:
         # The node has neither a network nor cargo. try-image covers these two steps.
         if "apt-get install" not in value and "THIRD-PARTY-NOTICES" not in value:
             dockerfile.carry_out(image, root, instruction, value, WORK / "ringkeeper")
@@ -88,7 +88,7 @@ if __name__ == "__main__":
     match sys.argv[1:]:
         case ["pause", runtime]:
             load_pause(Path(runtime))
-        case ["server", base, binary, *names]:
-            load_server(Path(base), Path(binary), names)
+        case ["server", base, binary, stage, *names]:
+            load_server(Path(base), Path(binary), stage, names)
         case _:
             sys.exit("only the launcher can load images")
