@@ -59,7 +59,7 @@ fn without_secrets(error: ParseError, words: &[String], extra: ExtraArguments) -
     }
 }
 
-fn parse_words(words: &[String], extra: ExtraArguments) -> Result<ParsedCommand, ParseError> {
+pub(crate) fn parse_words(words: &[String], extra: ExtraArguments) -> Result<ParsedCommand, ParseError> {
     let (name, rest) = words.split_first().ok_or_else(|| ParseError::Unknown(String::new()))?;
     let spec = table::find(name).ok_or_else(|| ParseError::Unknown(name.clone()))?;
     let mut parsed = flags::parse(spec.flags, rest).map_err(|error| ParseError::Flag(spec.name, error))?;

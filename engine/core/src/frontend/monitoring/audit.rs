@@ -176,11 +176,14 @@ fn node_type(create: &Create<'_>) -> Option<&'static str> {
 fn shown(entry: &AclItem<'_>) -> String {
     let (scheme, id) = (entry.scheme.as_deref().unwrap_or_default(), entry.id.as_deref().unwrap_or_default());
     let id = match (scheme, id.split_once(':')) {
-        ("world" | "ip" | "sasl" | "x509", _) => id.to_owned(),
-        ("digest", Some((user, _))) => format!("{user}:x"),
         // The server ignores this ID, but ZooKeeper's manual puts a password there.
         ("auth", _) => String::new(),
-        // An invalid entry, perhaps one of those two with a typo.
+        ("digest", Some((user, _))) => format!("{user}:x"),
+        // Only the host of a Kerberos principal can be followed by a port.
+        ("sasl", Some((user, _))) if !user.contains('/') => format!("{user}:x"),
+        // With a wrong separator, the next entry becomes a part of the ID.
+        ("world" | "ip" | "sasl" | "x509", _) if !id.contains("auth:") && !id.contains("digest:") => id.to_owned(),
+        // An invalid entry, perhaps a secret one with a typo.
         _ => "x".to_owned(),
     };
     let letters =
@@ -323,6 +326,8 @@ mod tests {
             (AclItem::new(perms::READ, "digest", "plum"), "digest:x:r"),
             (AclItem::new(perms::READ, "auth", "app:plum"), "auth::r"),
             (AclItem::new(perms::READ, "Auth", "app:plum"), "Auth:x:r"),
+            (AclItem::new(perms::READ, "world", "anyone:r;auth:app:plum"), "world:x:r"),
+            (AclItem::new(perms::READ, "sasl", "app:plum"), "sasl:app:x:r"),
             (AclItem::new(0, "ip", "10.0.0.0/8"), "ip:10.0.0.0/8:"),
         ] {
             assert_eq!(shown(&entry), expected);
