@@ -18,14 +18,14 @@ pub const REQUEST_BYTES: usize = 256 << 10;
 const UNSYNCED_BYTES: usize = 512 << 10;
 
 /// A directory whose files follow the rule. The atomics here guard no other data, so `Relaxed` is enough.
-pub(crate) struct BackgroundDisk {
+pub struct BackgroundDisk {
     disk: Arc<dyn Disk>,
     /// Suspends the rule, because commits are about to wait for the job itself.
     is_urgent: Arc<AtomicBool>,
 }
 
 impl BackgroundDisk {
-    pub(crate) fn wrap(disk: Arc<dyn Disk>, is_urgent: Arc<AtomicBool>) -> Arc<dyn Disk> {
+    pub fn wrap(disk: Arc<dyn Disk>, is_urgent: Arc<AtomicBool>) -> Arc<dyn Disk> {
         Arc::new(BackgroundDisk { disk, is_urgent })
     }
 }

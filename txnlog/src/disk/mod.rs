@@ -11,8 +11,7 @@ pub(crate) mod sim;
 mod view;
 mod window;
 
-pub(crate) use background::BackgroundDisk;
-pub use background::{BackgroundWriter, REQUEST_BYTES, open_without_read_ahead};
+pub use background::{BackgroundDisk, BackgroundWriter, REQUEST_BYTES, open_without_read_ahead};
 pub use fs::{FsDisk, PROBE, space_of};
 pub(crate) use fs_file::drop_cache;
 pub use lock::LOCK;

@@ -8,7 +8,7 @@ use super::temp_directory::TempDirectory;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{self, FramesHeader, LogExport};
-use std::fs::File;
+use ringkeeper_txnlog::disk::open_without_read_ahead;
 use std::io;
 use std::path::Path;
 
@@ -48,7 +48,7 @@ pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Re
     } else {
         let path = temp_dir.path().join(backup::file_name(file_header));
         // An open file can be read to its end, even after it is removed.
-        let file = File::open(&path).map_err(|error| file_error("cannot open", &path, error))?;
+        let file = open_without_read_ahead(&path).map_err(|error| file_error("cannot open", &path, error))?;
         Body::File(file, file_header.file_length())
     };
     tracing::info!(

@@ -8,9 +8,10 @@ use crate::reserve::{Guarded, Reserve};
 use anyhow::Context as _;
 use ringkeeper_core::frame::{Frame, FrameBuf, MAX_LEN};
 use ringkeeper_core::ids::{WallMs, Zxid};
+use ringkeeper_txnlog::disk::open_without_read_ahead;
 pub use ringkeeper_txnlog::frames_header::FramesHeader;
 use ringkeeper_txnlog::frames_header::HEADER_LEN;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
@@ -111,7 +112,7 @@ impl Drop for FramesWriter {
 
 /// Passes the transactions of a file to `each` in order, every one verified, until it returns false.
 pub(super) fn read(path: &Path, mut each: impl FnMut(&Frame<'_>) -> anyhow::Result<bool>) -> anyhow::Result<()> {
-    let read = File::open(path).map_err(anyhow::Error::from).and_then(|file| read_frames(file, &mut each));
+    let read = open_without_read_ahead(path).map_err(anyhow::Error::from).and_then(|file| read_frames(file, &mut each));
     read.with_context(|| path.display().to_string())
 }
 
@@ -167,7 +168,7 @@ mod tests {
         let written = frames_file(tmp.path(), 7, 4, &[(5, 5000), (6, 6000), (7, 7000), (8, 8000)]);
         assert_eq!((written.frames, written.wall, written.last), (4, WallMs(8000), Zxid(8)));
         let path = tmp.path().join(file_name(written));
-        assert_eq!(read_head(&mut File::open(&path).unwrap()).unwrap(), written);
+        assert_eq!(read_head(&mut fs::File::open(&path).unwrap()).unwrap(), written);
         let zxids = |path: &Path| {
             let mut zxids = Vec::new();
             read(path, |frame| {

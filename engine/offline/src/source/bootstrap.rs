@@ -12,11 +12,13 @@ use ringkeeper_core::tree::Tree;
 use ringkeeper_host::clock::Clock;
 use ringkeeper_node::Clock as _;
 use ringkeeper_txnlog::config::{DriverKind, LogConfig, SnapshotConfig};
+use ringkeeper_txnlog::disk::BackgroundDisk;
 use ringkeeper_txnlog::epochs::Epochs;
 use ringkeeper_txnlog::recovery::{Ignore, Recovery};
 use ringkeeper_txnlog::snapshot::{Chunk, Origin, SnapshotHead, snapshot_name};
 use ringkeeper_txnlog::{Log, LogEvent};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// Nodes that are written between two polls of the log.
 const NODES_PER_POLL: usize = 4096;
@@ -28,7 +30,7 @@ const SEGMENT_BYTES: u64 = 64 << 10;
 pub fn bootstrap(directories: &Directories, tree: &mut Tree, epoch: Epoch) -> anyhow::Result<()> {
     tree.forget_ensemble();
     let unfinished = Unfinished::begin(directories)?;
-    let written = write(&unfinished.staging, tree, epoch, Clock::start().wall());
+    let written = write(&unfinished.staging, tree, epoch, Clock::start().wall(), true);
     let result = written.and_then(|()| unfinished.complete());
     result.with_context(|| {
         format!("{} is incomplete, and no server will start on it: run this command again", directories.data.display())
@@ -37,7 +39,7 @@ pub fn bootstrap(directories: &Directories, tree: &mut Tree, epoch: Epoch) -> an
 
 /// Writes a snapshot of the tree into empty temporary directories, and returns its path.
 pub fn write_snapshot(scratch: &Directories, tree: &mut Tree, wall: WallMs) -> anyhow::Result<PathBuf> {
-    write(scratch, tree, tree.last_zxid().epoch(), wall).with_context(|| scratch.data.display().to_string())?;
+    write(scratch, tree, tree.last_zxid().epoch(), wall, false).with_context(|| scratch.data.display().to_string())?;
     Ok(scratch.data.join(snapshot_name(tree.last_zxid())))
 }
 
@@ -51,10 +53,18 @@ pub fn epoch_after_restore(known: Epoch) -> Epoch {
     Epoch(known.0.saturating_add(UNKNOWN_ELECTIONS).min(MAX_EPOCH)).max(known)
 }
 
-/// Writes an epoch record with a new ensemble ID, a snapshot of the tree, and an empty log.
-fn write(directories: &Directories, tree: &mut Tree, epoch: Epoch, wall: WallMs) -> anyhow::Result<()> {
+/// Writes an epoch record with a new ensemble ID, a snapshot of the tree, and an empty log. Unless that `is_urgent`, it
+/// does not delay the commits of a server on the same volume.
+fn write(
+    directories: &Directories,
+    tree: &mut Tree,
+    epoch: Epoch,
+    wall: WallMs,
+    is_urgent: bool,
+) -> anyhow::Result<()> {
     let clock = Clock::start();
-    let (dirs, log_disk) = directories.open_locked()?;
+    let (mut dirs, log_disk) = directories.open_locked()?;
+    dirs.data = BackgroundDisk::wrap(dirs.data, Arc::new(is_urgent.into()));
     let log_config = LogConfig { segment_bytes: SEGMENT_BYTES, ..LogConfig::default() };
     let unthrottled = SnapshotConfig { rate: 0, ..SnapshotConfig::default() };
     let mut recovery = Recovery::open(dirs, log_config, unthrottled)?;

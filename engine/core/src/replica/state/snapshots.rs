@@ -48,8 +48,8 @@ impl Snapshots {
     pub fn new(replayed: LogSinceSnapshot, config: &ReplicaConfig) -> Snapshots {
         let is_overdue = replayed.operations >= config.snap_count;
         let mut rng = (!config.is_standalone).then(|| SplitMix64::new(config.seed));
-        // Steps of 31/50, about the golden ratio, keep consecutive IDs far apart.
-        let first_percent = if config.is_standalone { 100 } else { 100 - u64::from(config.id.0) * 31 % 50 };
+        // Steps of 29/47, about the golden ratio, keep consecutive IDs far apart, and 1, 101 and 201 too.
+        let first_percent = if config.is_standalone { 100 } else { 100 - u64::from(config.id.0) * 29 % 47 };
         let percent = if replayed.operations == 0 { first_percent } else { random_percent(&mut rng) };
         Snapshots { log: replayed, percent, first_percent, rng, is_being_taken: false, is_overdue, is_loading: false }
     }
