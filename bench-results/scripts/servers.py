@@ -16,7 +16,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BIN = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "release"
@@ -28,8 +28,9 @@ CLASS_PATH = os.environ.get(
 class Servers:
     """A standalone server or an ensemble, in directories on the disk (not in /tmp, which may be memory)."""
 
-    def __init__(self, kind, out, count=1, settings=None, class_path: str = CLASS_PATH, program: Sequence[str | pathlib.Path] = ()):
-        """`program` replaces the start of the command: the `ringkeeper` binary, or `java`."""
+    def __init__(self, kind, out, count=1, settings=None, class_path: str = CLASS_PATH, program: Sequence[str | pathlib.Path] = (),
+                 prepare: Callable[[pathlib.Path], None] = lambda _: None):
+        """`program` replaces the start of the command: the `ringkeeper` binary, or `java`. `prepare` gets each new data directory."""
         self.program = [*map(str, program or [BIN / "ringkeeper" if kind == "ringkeeper" else "java"])]
         self.kind, self.out, self.count, self.class_path = kind, out, count, class_path
         base = ROOT / "target/bench"
@@ -41,6 +42,7 @@ class Servers:
                   "admin.enableServer": "false"} | (settings or {})
         for n, port in enumerate(self.ports):
             (self.dir / f"data{n}").mkdir()
+            prepare(self.dir / f"data{n}")
             (self.dir / f"data{n}/myid").write_text(f"{n + 1}\n")
             own = {"dataDir": f"{self.dir}/data{n}", "clientPort": port, "clientPortAddress": "127.0.0.1"}
             (self.dir / f"{n}.cfg").write_text("".join(f"{k}={v}\n" for k, v in (own | common).items()) + "\n".join(lines) + "\n")
