@@ -41,7 +41,7 @@ pub fn from_failover(result: &Value) -> Result<Measurement, serde_json::Error> {
     Ok(Measurement {
         metrics: series(of_command("failover"), result),
         gaps: vec![
-            ("any client", gaps("write_gap_ms")),
+            ("all clients at once", gaps("write_gap_ms")),
             ("a client of a surviving server", gaps("survivor_gap_ms/*")),
             ("a client of the failed server", gaps("displaced_gap_ms/*")),
         ],
