@@ -57,10 +57,12 @@ impl<K: Hash + Eq, V> ShardedMap<K, V> {
     }
 
     /// Returns the shard and the hash of a key. A table uses the lowest and the highest bits of a hash, so the shard
-    /// comes from the middle.
+    /// comes from the middle. The first shard gets twice the keys of the last: equal ones would all grow in one burst.
     fn locate(&self, key: &K) -> (usize, u64) {
         let hash = self.hasher.hash_one(key);
-        ((hash >> 32) as usize % SHARDS, hash)
+        let middle = (hash >> 32) & 0xffff;
+        let skewed = middle * (middle + (2 << 16)) / 3;
+        (((skewed * SHARDS as u64) >> 32) as usize, hash)
     }
 }
 
@@ -76,5 +78,17 @@ mod tests {
         assert!((0..10_000).step_by(2).all(|key| map.remove(&key) == Some(key + 1)));
         assert!((0..10_000).all(|key| map.get(&key).copied() == (key % 2 == 1).then_some(key + 1)));
         assert_eq!((map.remove(&0), map.len()), (None, 5000));
+    }
+
+    #[test]
+    fn shards_grow_at_different_times() {
+        let mut map = ShardedMap::default();
+        (0..100_000_u64).for_each(|key| map.insert_unique(key, ()));
+        for step in 100..200_u64 {
+            let before = map.shards.each_ref().map(HashTable::capacity);
+            (step * 1000..(step + 1) * 1000).for_each(|key| map.insert_unique(key, ()));
+            let grown = map.shards.iter().zip(before).filter(|(shard, before)| shard.capacity() > *before).count();
+            assert!(grown <= SHARDS / 4, "{grown} shards grew in step {step}");
+        }
     }
 }
