@@ -6,18 +6,16 @@ from collections.abc import Callable, Iterator
 import task_tables
 from tables import (
     CURATOR_SYSTEMS,
-    CURATOR_WAITS,
-    DOWNTIMES,
     FAULTS,
     LARGE_TREE,
     LATENCIES,
     OURS,
     PIPELINED,
     SINGLE,
-    SLOW_DISK_VARIANTS,
+    TAIL_LATENCIES,
+    TAIL_SCENARIOS,
     THEIRS,
     TIMES_BETTER,
-    UNPIPELINED,
     Comparison,
     Pair,
     application_metrics,
@@ -27,6 +25,7 @@ from tables import (
     load,
     ratio_text,
     table,
+    tail_median,
 )
 
 
@@ -42,39 +41,38 @@ def basic_pairs() -> Iterator[Pair]:
         (cost_loads(found), {"cpu_us_per_op": "CPU per operation"}),
         ([PIPELINED], {"rss_bytes": "resident memory"}),
         ([name for name in latency_loads(found) if not found.fell_behind(name, THEIRS)], LATENCIES),
-        (FAULTS, DOWNTIMES),
+        (FAULTS, {"write_gap_p50_ms": "write downtime"}),
     ]:
-        yield from (found.pair(f"{name} ({label})", name, key) for name in workloads for key, label in metrics.items())
+        yield from (found.pair(f"{label} of {name}", name, key) for name in workloads for key, label in metrics.items())
 
 
 def application_pairs() -> Iterator[Pair]:
-    default, serial = SLOW_DISK_VARIANTS
-    for result, ours, disk in [
-        ("applications", OURS, ""),
-        ("tls", OURS, ""),
-        ("slow-disk", default, ", 2 ms disk"),
-        ("slow-disk", serial, ", 2 ms disk, without overlap"),
-    ]:
+    for result, disk in [("applications", ""), ("tls", ""), ("slow-disk", ", 2 ms disk")]:
         found = Comparison(result)
         for name in found.workloads:
-            yield from (found.pair(f"{name}{disk} ({label})", name, key, ours) for key, label in application_metrics(name).items())
+            yield from (found.pair(f"{label} of {name}{disk}", name, key) for key, label in application_metrics(name).items())
 
 
 def neighbour_pairs() -> Iterator[Pair]:
     found = Comparison("neighbours")
     for name in found.workloads:
         ours, theirs = (light_client(found, name, variant) for variant in (OURS, "ZooKeeper"))
-        yield from (Pair(f"a light client's {label} ({name})", "latency_us", ours[label], theirs[label]) for label in ours)
+        for label in ("read p99", "write p50"):
+            yield Pair(f"{label} of a lightly loaded client ({name})", "latency_us", ours[label], theirs[label])
 
 
 def curator_pairs() -> Iterator[Pair]:
     rows = {(row["fault"], row["settings"], row["label"]): row for row in load("curator")["rows"]}
     for (fault, settings, system), theirs in rows.items():
-        if system != "ringkeeper":
-            ours = rows[fault, settings, "ringkeeper"]
-            for key, client in CURATOR_WAITS.items():
-                label = f"the {client} Curator client's wait in a {fault} ({settings} settings; {CURATOR_SYSTEMS[system]})"
-                yield Pair(label, key, ours[key], theirs[key])
+        if system != "ringkeeper" and theirs["rounds"] > 1:
+            label = f"a typical Curator client's wait in a {fault} ({settings} settings; {CURATOR_SYSTEMS[system]})"
+            yield Pair(label, "wait_p50_us", rows[fault, settings, "ringkeeper"]["wait_p50_us"], theirs["wait_p50_us"])
+
+
+def tail_pair(scenario: str, key: str) -> Pair:
+    metric = "IOPS used" if key == "iops" else f"{TAIL_LATENCIES[key]} latency"
+    label = f"{metric} on a cloud volume at {TAIL_SCENARIOS[scenario]}"
+    return Pair(label, key, *(tail_median(scenario, system, key) for system in ("ringkeeper", "zookeeper")))
 
 
 def task_pairs(disk: str) -> list[Pair]:
@@ -83,12 +81,13 @@ def task_pairs(disk: str) -> list[Pair]:
 
 
 def published_pairs() -> list[Pair]:
-    """Every rate, time and size that a table shows for both systems, whether or not it prints their ratio."""
+    """Every median of repeated runs that a table shows for both systems, whether or not it prints their ratio."""
     return [
         *basic_pairs(),
         *application_pairs(),
         *neighbour_pairs(),
         *curator_pairs(),
+        *(tail_pair(scenario, key) for scenario in TAIL_SCENARIOS for key in [*TAIL_LATENCIES, "iops"]),
         *(dataclasses.replace(pair, label=f"{pair.label}, {disk}") for disk in task_tables.DISKS for pair in task_pairs(disk)),
         *(large_tree_pair(label, key) for key, label in LARGE_TREE.items()),
     ]
@@ -98,7 +97,7 @@ def weakest_pairs() -> tuple[Pair, Pair]:
     """The weakest throughput, and the weakest result of any kind."""
     pairs = sorted(published_pairs(), key=Pair.times_better)
     rate = next(pair for pair in pairs if pair.key == "rate")
-    return dataclasses.replace(rate, label=rate.label.removesuffix(" (throughput)")), pairs[0]
+    return dataclasses.replace(rate, label=rate.label.removeprefix("throughput of ")), pairs[0]
 
 
 def headline_applications() -> list[Pair]:
@@ -115,11 +114,11 @@ def headline() -> str:
     pairs = [
         found.pair("Write throughput at saturation, 4,096 in flight", PIPELINED, "rate"),
         found.pair("Commit latency, 1 client, p50", SINGLE, "p50_us"),
-        found.pair("Commit latency, 64 clients, p99", UNPIPELINED, "p99_us"),
+        dataclasses.replace(tail_pair("snapshots", "p99_9_us"), label="Commit latency on a cloud volume, through snapshots, p99.9"),
         *headline_applications(),
         found.pair("Failover: write downtime after a leader crash", "leader killed", "write_gap_p50_ms"),
         large_tree_pair("Memory per znode", "bytes_each"),
-        dataclasses.replace(weakest, label=f"Weakest of all results: {weakest.label}"),
+        dataclasses.replace(weakest, label=f"Weakest result: {weakest.label}"),
     ]
     return table(["", OURS, f"ZooKeeper {found.zookeeper_version()}", TIMES_BETTER], [pair.row() for pair in pairs])
 
@@ -150,7 +149,7 @@ def summary() -> str:
             found.pair("writes to resume after a leader crash", "leader killed", "write_gap_p50_ms"),
             dataclasses.replace(large_tree_pair("Memory", "bytes_each"), label="a znode"),
         ),
-        "Weakest result": versus(weakest),
+        "Weakest result": versus(dataclasses.replace(weakest, label=f"the {weakest.label}")),
     }
     return "\n".join(f"- **{title}:** {text}." for title, text in lines.items())
 

@@ -15,11 +15,10 @@ OURS, THEIRS = "Ringkeeper", "ZooKeeper tuned"
 PIPELINED, UNPIPELINED, SINGLE = "writes, 64 clients x 64 in flight", "writes, 64 clients", "writes, 1 client"
 WATCH = "one change, 300 watchers"
 FAULTS = ["leader killed", "leader paused"]
-SLOW_DISK_VARIANTS = [OURS, "Ringkeeper without overlap"]
 TIMES_BETTER = "Times better"
 
 # The metrics that the tables show, and their labels.
-LATENCIES = {"p50_us": "latency, p50", "p99_us": "latency, p99"}
+LATENCIES = {"p50_us": "median latency", "p99_us": "p99 latency"}
 DOWNTIMES = {"write_gap_p50_ms": "write downtime, median", "write_gap_max_ms": "write downtime, longest"}
 CURATOR_WAITS = {"wait_p50_us": "median", "wait_max_us": "worst"}
 LARGE_TREE = {
@@ -29,6 +28,15 @@ LARGE_TREE = {
     "catch_up_s": "An empty follower serves, under 5,000 writes/s",
     "catch_up_cpu_s": "An empty follower's CPU time until it serves",
 }
+
+TAIL_LATENCIES = {"p50_us": "p50", "p99_us": "p99", "p99_9_us": "p99.9"}
+TAIL_SCENARIOS = {
+    "steady": "200 writes/s",
+    "snapshots": "2,000 writes/s, through segment ends and snapshots",
+    "backup": "200 writes/s, during a first backup",
+    "restart": "200 writes/s, while a follower restarts",
+}
+TAIL_SYSTEMS = {"ringkeeper": OURS, "zookeeper": "ZooKeeper", "periodic": "Ringkeeper, periodic fsync"}
 
 CURATOR_SYSTEMS = {"ringkeeper": OURS, "zookeeper": "ZooKeeper", "zookeeper-short-tick": "ZooKeeper, `tickTime=200`"}
 
@@ -110,11 +118,10 @@ class Ratio:
     estimate: float
     low: float
     high: float
-    is_different: bool
 
     def __str__(self) -> str:
         estimate, low, high = map(ratio_text, (self.estimate, self.low, self.high))
-        return f"{estimate} ({low} to {high})" + ("" if self.is_different else " †")
+        return f"{estimate} ({low} to {high})" + (" †" if self.low <= 1 <= self.high else "")
 
 
 class Comparison:
@@ -141,7 +148,7 @@ class Comparison:
         estimate, low, high = (comparison["paired_ratio"][name] for name in ("estimate", "low", "high"))
         if comparison["variants"] != variants:
             estimate, low, high = 1 / estimate, 1 / high, 1 / low
-        return Ratio(estimate, low, high, comparison["conclusion"] == "different")
+        return Ratio(estimate, low, high)
 
     def ratio(self, workload: str, variants: list[str], key: str) -> str:
         return str(self.paired(workload, variants, key))
@@ -152,13 +159,13 @@ class Comparison:
         behind = [run["kept_up"] is False or 2 * run["held_back"] > run["operations"] for run in runs]
         return 2 * sum(behind) >= len(behind)
 
-    def pair(self, label: str, workload: str, key: str, ours: str = OURS) -> Pair:
-        return Pair(label, key, self.value(workload, ours, key), self.value(workload, THEIRS, key))
+    def pair(self, label: str, workload: str, key: str) -> Pair:
+        return Pair(label, key, self.value(workload, OURS, key), self.value(workload, THEIRS, key))
 
-    def row(self, label: str, workload: str, key: str, ours: str = OURS) -> list[str]:
+    def row(self, label: str, workload: str, key: str) -> list[str]:
         """The label, both systems' values, and how many times better ours is, with the interval of the paired runs."""
-        pair = self.pair(label, workload, key, ours)
-        paired = self.paired(workload, [ours, THEIRS] if is_rate(key) else [THEIRS, ours], key)
+        pair = self.pair(label, workload, key)
+        paired = self.paired(workload, [OURS, THEIRS] if is_rate(key) else [THEIRS, OURS], key)
         return [*pair.row()[:-1], str(dataclasses.replace(paired, estimate=pair.times_better()))]
 
     def closed_loops(self) -> list[str]:
@@ -209,14 +216,14 @@ def application_metrics(workload: str) -> dict[str, str]:
     return {"rate": "throughput", "p99_us": "latency, p99", "cpu_us_per_op": "CPU per operation"}
 
 
-def application_table(results: list[str], ours: str = OURS) -> str:
+def application_table(results: list[str]) -> str:
     rows = [
-        ["" if at else name, *found.row(label, name, key, ours)]
+        ["" if at else name, *found.row(label, name, key)]
         for found in map(Comparison, results)
         for name in found.workloads
         for at, (key, label) in enumerate(application_metrics(name).items())
     ]
-    return table(["Workload", "", ours, THEIRS, TIMES_BETTER], rows, labels=2)
+    return table(["Workload", "", OURS, THEIRS, TIMES_BETTER], rows, labels=2)
 
 
 def applications() -> str:
@@ -224,7 +231,30 @@ def applications() -> str:
 
 
 def slow_disk() -> str:
-    return "\n\n".join(application_table(["slow-disk"], variant) for variant in SLOW_DISK_VARIANTS)
+    return application_table(["slow-disk"])
+
+
+def tail_runs(scenario: str, system: str) -> list[dict[str, Any]]:
+    return [row for row in load("tail-latency")["rows"] if (row["scenario"], row["label"]) == (scenario, system)]
+
+
+def tail_median(scenario: str, system: str, key: str) -> float:
+    return statistics.median(run[key] for run in tail_runs(scenario, system))
+
+
+def tail_latency() -> str:
+    found, rows = load("tail-latency"), []
+    for scenario, title in TAIL_SCENARIOS.items():
+        for system, name in TAIL_SYSTEMS.items():
+            if runs := tail_runs(scenario, system):
+                latencies = [*(tail_median(scenario, system, key) for key in TAIL_LATENCIES), max(run["max_us"] for run in runs)]
+                iops = digits(tail_median(scenario, system, "iops"))
+                rows.append([title if name == OURS else "", name, *map(duration, latencies), iops])
+    head = ["Load", "Servers", *TAIL_LATENCIES.values(), "Longest", "IOPS"]
+    return (
+        f"{table(head, rows, labels=2)}\n\nZooKeeper {found['zookeeper_version']}, and Ringkeeper's {found['build']} build of commit "
+        f"`{found['commit'][:8]}`; {found['nodes']:,} znodes; recorded on {found['day']}, on {found['cpu']}."
+    )
 
 
 def fsync_delay() -> str:
@@ -437,5 +467,5 @@ def copies() -> str:
 TABLES: dict[str, Callable[[], str]] = {
     make.__name__: make
     for make in [setup, throughput, cost, latency, failover, applications, fsync, tuning, neighbours, etcd, growth, large_tree,
-                 largest_tree, curator, slow_disk, fsync_delay, regions, counts, times, copies]
+                 largest_tree, curator, tail_latency, slow_disk, fsync_delay, regions, counts, times, copies]
 }
