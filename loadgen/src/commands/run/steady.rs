@@ -48,8 +48,10 @@ pub fn warm_up(run: &mut Run<'_>, rate: Option<f64>, minimum: Duration) -> Resul
             let is_new = |name: &str| KeySpace::is_created_by(name, run.id.wrapping_add(step));
             run.setup.prepare(run.stop, |tree| tree.remove_children(is_new))?;
         }
-        if warm_up.cost_us.is_empty() && cost_us(Basis::Cpu, &measured).is_some() {
+        // A remote server's metrics can be late for the first samples.
+        if matches!(warm_up.basis, Basis::Latency) && cost_us(Basis::Cpu, &measured).is_some() {
             warm_up.basis = Basis::Cpu;
+            warm_up.cost_us.clear();
         }
         warm_up.cost_us.extend(cost_us(warm_up.basis, &measured).map(|us| (us * 1e3).round() / 1e3));
         elapsed += sample_time;
