@@ -177,7 +177,10 @@ def undo_it_with_more_memory(drill: Drill) -> None:
     assert advice, "the rejected restore did not say how much memory it needs"
     for name in SERVERS:
         drill.set_memory(name, int(advice[1]) * MIB)
-    succeeded(drill.outside(*blocks(BACKUP, "Undo a mistake")))
+    (undo,) = blocks(BACKUP, "Undo a mistake")
+    # The clean-up can purge the log since the backup, and zk3 may have sent a snapshot less than five minutes ago.
+    if is_refused(drill.outside(undo), "try another server"):
+        succeeded(drill.outside(undo.replace("zk3", "zk2")))
     check_app_is_complete(drill)
 
 
