@@ -178,9 +178,9 @@ def undo_it_with_more_memory(drill: Drill) -> None:
     for name in SERVERS:
         drill.set_memory(name, int(advice[1]) * MIB)
     (undo,) = blocks(BACKUP, "Undo a mistake")
-    # The clean-up can purge the log since the backup, and zk3 may have sent a snapshot less than five minutes ago.
-    if is_refused(drill.outside(undo), "try another server"):
-        succeeded(drill.outside(undo.replace("zk3", "zk2")))
+    # The clean-up can purge the log since the backup. On a fast machine, all servers have sent a snapshot within five minutes.
+    if is_refused(drill.outside(undo), "at most one snapshot every"):
+        succeeded(drill.outside(undo.replace("--to-time", "--no-safety-copy --to-time")))
     check_app_is_complete(drill)
 
 
