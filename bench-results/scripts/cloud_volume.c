@@ -1,10 +1,11 @@
 // A disk in memory with the limits of a cloud volume, for cloud_volume.py. It serves a FUSE mount of a single file on
 // standard input, until that is unmounted.
 //
-//     cloud_volume BYTES IOPS BYTES_PER_SECOND LATENCY_SECONDS BURST_SECONDS
+//     cloud_volume BYTES IOPS BYTES_PER_SECOND LATENCY_SECONDS BURST_SECONDS FLUSH_SECONDS
 //
 // All requests pass one queue in order. A request starts when both token buckets can pay for it, and completes one
-// latency later, so requests overlap as long as the buckets allow.
+// latency later, so requests overlap as long as the buckets allow. If FLUSH_SECONDS is not 0, the disk has a write
+// cache: a write completes at once, and the next flush pays for its bytes, and takes that much longer.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <linux/fuse.h>
@@ -89,10 +90,11 @@ static void answer_at_once(const struct fuse_in_header *header, uint64_t size) {
 
 int main(int count, char **arguments) {
     static uint64_t input[(MAX_REQUEST + 2 * BLOCK) / sizeof(uint64_t)];
-    if (count != 6) return 2;
+    if (count != 7) return 2;
     uint64_t size = strtoull(arguments[1], NULL, 10);
     struct bucket operations = {.rate = atof(arguments[2])}, bytes = {.rate = atof(arguments[3])};
-    double latency = atof(arguments[4]), burst = atof(arguments[5]);
+    double latency = atof(arguments[4]), burst = atof(arguments[5]), flush = atof(arguments[6]);
+    uint64_t cached = 0;
     disk = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
     if (disk == MAP_FAILED) return 1;
     madvise(disk, size, MADV_NOHUGEPAGE);
@@ -120,7 +122,15 @@ int main(int count, char **arguments) {
         case FUSE_FSYNC: break;
         default: answer_at_once(header, size); continue;
         }
-        request.due = fmax(now(), fmax(pay(&operations, 1, burst), pay(&bytes, request.length, burst))) + latency;
+        if (flush > 0 && request.opcode == FUSE_WRITE) {
+            cached += request.length;
+            reply(request.id, 0, &(struct fuse_write_out){.size = request.length}, sizeof(struct fuse_write_out));
+            continue;
+        }
+        uint64_t length = request.length;
+        if (request.opcode == FUSE_FSYNC) length = cached, cached = 0;
+        request.due = fmax(now(), fmax(pay(&operations, 1, burst), pay(&bytes, length, burst))) + latency;
+        if (request.opcode == FUSE_FSYNC) request.due += flush;
         queue[tail++ % QUEUE_SLOTS] = request;
     }
 }

@@ -7,14 +7,27 @@ import os
 import pathlib
 import subprocess
 import tempfile
+from typing import NamedTuple
 
 from servers import ROOT
 
-# The baseline of AWS's gp3. The depth of its token buckets is not documented.
-GIB, IOPS, MIB_PER_SECOND, LATENCY_MS, BURST_MS = 8, 3000, 125, 1, 10
-QUEUE_SETTINGS = {"scheduler": "none", "rotational": 0, "max_sectors_kb": 256, "nr_requests": 64, "write_cache": "write through"}
+# The depth of the token buckets of cloud volumes is not documented.
+GIB, BURST_MS = 8, 10
+SECTOR_BYTES = 512
+QUEUE_SETTINGS = {"scheduler": "none", "rotational": 0, "max_sectors_kb": 256, "nr_requests": 64}
 LOOP_CTL_ADD, LOOP_CTL_REMOVE, MNT_DETACH = 0x4C80, 0x4C81, 2
 LIBC = ctypes.CDLL(None, use_errno=True)
+
+
+class Limits(NamedTuple):
+    iops: int = 3000
+    mib_per_second: int = 125
+    latency_ms: float = 1
+    flush_ms: float = 0  # 0 for a volume without a write cache
+
+
+# The baseline of AWS's gp3.
+GP3 = Limits()
 
 
 @functools.cache
@@ -28,10 +41,10 @@ def device_program() -> pathlib.Path:
 class Volume:
     """A new volume, which is mounted until `close`."""
 
-    def __init__(self, directory: pathlib.Path) -> None:
+    def __init__(self, directory: pathlib.Path, limits: Limits = GP3) -> None:
         self.directory = directory
-        limits = map(str, [GIB << 30, IOPS, MIB_PER_SECOND << 20, LATENCY_MS / 1e3, BURST_MS / 1e3])
-        command = ["nice", "-n", "-15", device_program(), *limits]
+        seconds = [ms / 1e3 for ms in (limits.latency_ms, BURST_MS, limits.flush_ms)]
+        command = ["nice", "-n", "-15", device_program(), *map(str, [GIB << 30, limits.iops, limits.mib_per_second << 20, *seconds])]
         with tempfile.NamedTemporaryFile() as file, open("/dev/fuse", "r+b", 0) as fuse, open("/dev/loop-control") as control:
             if LIBC.mount(b"volume", file.name.encode(), b"fuse", 0, b"fd=%d,rootmode=100000,user_id=0,group_id=0" % fuse.fileno()):
                 raise OSError(ctypes.get_errno(), "cannot mount a FUSE file")
@@ -46,7 +59,7 @@ class Volume:
                 LIBC.umount2(file.name.encode(), MNT_DETACH)
         self.sysfs = pathlib.Path(f"/sys/block/loop{self.number}")
         try:
-            for name, value in QUEUE_SETTINGS.items():
+            for name, value in (QUEUE_SETTINGS | {"write_cache": "write back" if limits.flush_ms else "write through"}).items():
                 (self.sysfs / "queue" / name).write_text(str(value))
             subprocess.run(["mkfs.ext4", "-q", "-E", "lazy_itable_init=0,lazy_journal_init=1", device], check=True)
             subprocess.run(["mount", device, directory], check=True)
@@ -58,6 +71,11 @@ class Volume:
         """Returns the number of reads and writes that the volume has completed."""
         fields = (self.sysfs / "stat").read_text().split()
         return int(fields[0]) + int(fields[4])
+
+    def bytes(self) -> int:
+        """Returns the bytes of those requests."""
+        fields = (self.sysfs / "stat").read_text().split()
+        return (int(fields[2]) + int(fields[6])) * SECTOR_BYTES
 
     def trim(self) -> None:
         """Writes back what is cached, and frees the memory of deleted files."""
