@@ -11,7 +11,7 @@ from harness.release import CHART, Release
 from launcher.system import ROOT
 
 COMMIT = "dc3f096"
-LATEST_COMMIT = "3bff2f8b"
+LATEST_COMMIT = "fd10e7ea"
 
 
 def files_of(release: Release, commit: str) -> str:

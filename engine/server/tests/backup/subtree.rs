@@ -185,7 +185,7 @@ fn a_large_restore_keeps_a_copy_of_its_source_until_it_is_complete() {
 
 #[test]
 fn stored_subtree_files_are_restored() {
-    for commit in ["f2c97965", "3bff2f8b"] {
+    for commit in ["f2c97965", "3bff2f8b", "fd10e7ea"] {
         let server = finalized(&[("extendedTypesEnabled", "true")]);
         restore(&server, &fixture_path(commit, "app.subtree"), &[]);
         let (data, stat) = Client::connect(server.addr()).get("/app/kept", false).unwrap();
@@ -202,8 +202,11 @@ fn a_server_of_the_last_release_restores_only_at_format_level_two() {
     let mut client = Client::connect(server.addr());
     let zxid = fill(&mut client);
     client.create("/other", b"", 0).unwrap();
-    assert_rejected(&server, &server.config_file(), &[&"--to-zxid", &zxid], "upgrade all servers");
-    client.exists("/other", false).unwrap();
+    // Since 0.5.0, a new standalone server finalizes itself.
+    if json_objects(&[&"log", &"dump", &server.data_dir()]).iter().all(|txn| txn["level"] != 2) {
+        assert_rejected(&server, &server.config_file(), &[&"--to-zxid", &zxid], "upgrade all servers");
+        client.exists("/other", false).unwrap();
+    }
     if format_level(&server.program) >= 2 {
         json_object(&[&"members", &"-s", &server.addr().to_string(), &"finalize"]);
         shell(&server, "deleteall /app");
