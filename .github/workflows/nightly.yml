@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        check: [simulator, soak, ageing, migration, caches, locks, pressure, fuzz, advisories, slow, upgrade, release, debian-stable, debian-sid, arm64]
+        check: [simulator, soak, ageing, migration, caches, locks, pressure, fuzz, advisories, slow, upgrade, volumes, release, debian-stable, debian-sid, arm64]
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     container:
@@ -37,4 +37,5 @@ jobs:
             target/systems/locks-*
             target/tmp/migration
             target/tmp/soak
+            target/volumes
           if-no-files-found: ignore
