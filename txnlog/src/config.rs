@@ -33,9 +33,9 @@ pub enum Durability {
     /// completed. Writes wait if it has not completed 1 s later. **Power loss or a crash of the kernel can take
     /// acknowledged transactions of the last interval and up to 1 s more**; a crash of the process takes none.
     Interval(Duration),
-    /// When it is in the page cache; a sync starts after 5 s, and writes wait for one only at the end of a segment.
-    /// **Power loss or a crash of the kernel can take any number of acknowledged transactions of the current
-    /// segment**; a crash of the process takes none.
+    /// When it is in the page cache; a sync starts after 5 s. Writes wait for one only at the end of a segment, or if
+    /// 4 MiB are unsynced. **Power loss or a crash of the kernel can take that many acknowledged transactions**; a
+    /// crash of the process takes none.
     Os,
 }
 
@@ -140,11 +140,15 @@ settings! {
         /// Snapshots to keep, with the log that the oldest of them needs. At least 1. Fewer are kept if disk space is
         /// low.
         pub keep: usize = 3,
-        /// Time for which older snapshots and their log stay, as long as half of each disk is free.
+        /// Time for which older snapshots and their log stay, as far as disk space allows.
         pub history_age: Duration = Duration::ZERO,
-        /// Those files are also limited to [`HISTORY_MAX_BYTES`](crate::space::HISTORY_MAX_BYTES), and to a fraction of
-        /// each disk.
+        /// Those files are limited to [`HISTORY_MAX_BYTES`](crate::space::HISTORY_MAX_BYTES), and to a budget on each
+        /// disk. If false, they stay while half of each disk is free.
         pub is_history_capped: bool = true,
+        /// Memory limit, against which the files on a tmpfs count.
+        pub memory_limit: u64 = u64::MAX,
+        /// Measures the memory of this process, without files. It may block.
+        pub process_bytes: fn() -> u64 = || 0,
         /// Time of the start, which gives the stored snapshots their age.
         pub started_at: WallMs = WallMs(0),
         /// zstd level; 1 is the fastest that compresses well, negative ones are faster still.

@@ -6,7 +6,7 @@
 
 use crate::background::Step;
 use crate::bug::InjectedBug;
-use crate::disk::Disk;
+use crate::disk::{Disk, ReadAhead};
 use crate::driver::Completion;
 use crate::error::{Corruption, OpenError};
 use crate::format::{BLOCK, BatchHeader};
@@ -22,10 +22,13 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Reader that follows the log to its end in several reads. It remembers the position in the files where the last read
-/// ended, so that the next one need not search for its beginning.
-#[derive(Clone, Default, Debug)]
+/// ended, and the bytes that it has read ahead, so that the next one neither searches for its beginning nor reads them
+/// again.
+#[derive(Clone, Default)]
 pub struct LogReader {
     position: Arc<Mutex<Option<ReadPosition>>>,
+    /// Belongs to the segment of `position`.
+    ahead: Arc<Mutex<ReadAhead>>,
     wants_fingerprint: bool,
 }
 
@@ -39,6 +42,15 @@ impl LogReader {
     /// Returns the fingerprint of the transaction before the last [`ReadOutcome::Frames`], if the read has seen it.
     pub fn fingerprint(&self) -> Option<Fingerprint> {
         self.position.lock().unwrap_or_else(PoisonError::into_inner).and_then(|position| position.prev_fingerprint)
+    }
+
+    /// Frees the bytes that were read ahead.
+    pub fn release_buffer(&self) {
+        self.replace_ahead(ReadAhead::default());
+    }
+
+    fn replace_ahead(&self, ahead: ReadAhead) -> ReadAhead {
+        std::mem::replace(&mut self.ahead.lock().unwrap_or_else(PoisonError::into_inner), ahead)
     }
 }
 
@@ -97,6 +109,7 @@ pub(crate) struct Progress {
     index: usize,
     segment: Segment,
     expected: Expected,
+    ahead: ReadAhead,
     collected: Collected,
 }
 
@@ -134,10 +147,11 @@ impl ReadJob {
             // Returns the frames before the error first; the next read meets the error again.
             next = Ok(None);
         }
-        let Progress { index, segment, expected, collected } = progress;
+        let Progress { index, segment, expected, ahead, collected } = progress;
         if let Some(segment) = next? {
             let expected = Expected { offset: BLOCK as u64, ..expected };
-            self.progress = Some(Progress { index: index + 1, segment, expected, collected });
+            self.progress =
+                Some(Progress { index: index + 1, segment, expected, ahead: ReadAhead::default(), collected });
             return Ok(ControlFlow::Continue(()));
         }
         let position = ReadPosition {
@@ -148,6 +162,7 @@ impl ReadJob {
             prev_fingerprint: collected.prev_fingerprint,
         };
         *self.reader.position.lock().unwrap_or_else(PoisonError::into_inner) = Some(position);
+        self.reader.replace_ahead(ahead);
         Ok(ControlFlow::Break(FrameBatch::new(collected.bytes)))
     }
 
@@ -159,12 +174,12 @@ impl ReadJob {
     fn begin(&self) -> Result<Progress, ReadOutcome> {
         let (index, position) = self.find_start().ok_or(ReadOutcome::Gone)?;
         let segment = self.open(index, position.map(|position| position.segment_generation))?;
-        let expected = match position {
-            Some(position) => position.expected,
-            None => self.first_position(index, &segment)?,
+        let (expected, ahead) = match position {
+            Some(position) => (position.expected, self.reader.replace_ahead(ReadAhead::default())),
+            None => (self.first_position(index, &segment)?, ReadAhead::default()),
         };
         let collected = Collected { last: self.after, ..Collected::default() };
-        Ok(Progress { index, segment, expected, collected })
+        Ok(Progress { index, segment, expected, ahead, collected })
     }
 
     /// Returns the index of the first segment to read, and the position in it if the last read has left one.
@@ -220,9 +235,9 @@ impl ReadJob {
 
     /// Reads a segment until enough is collected, or to its end.
     fn read_segment(&self, progress: &mut Progress) -> Result<(), ReadOutcome> {
-        let Progress { index, segment, expected, collected } = progress;
+        let Progress { index, segment, expected, ahead, collected } = progress;
         let valid_through = self.valid_through(*index);
-        let mut scanner = Scanner::new(segment, self.bug);
+        let mut scanner = Scanner::resume(segment, self.segments[*index].final_len, std::mem::take(ahead), self.bug);
         loop {
             let (header, payload) = match scanner.read(*expected) {
                 Found::Batch(header, payload) => (header, payload),
@@ -237,7 +252,10 @@ impl ReadJob {
             };
             match self.collect_frames(&header, payload, valid_through, collected) {
                 // The position stays at this batch, because it may have more frames for the next read.
-                Ok(()) if collected.is_full => return Ok(()),
+                Ok(()) if collected.is_full => {
+                    *ahead = scanner.suspend();
+                    return Ok(());
+                }
                 Ok(()) => {}
                 Err(FrameMismatch::Diverged(prev)) => return Err(ReadOutcome::Diverged(prev)),
                 Err(FrameMismatch::Bad(reason)) => {

@@ -93,6 +93,10 @@ fn create(
         None
     };
     let file = if let Some(file) = reused {
+        // An earlier start may have only reserved it.
+        if let Some(hole) = file.first_hole(BLOCK as u64).filter(|_| op.filled) {
+            write_zeros(&*file, hole, op.len, pace)?;
+        }
         file
     } else {
         let file = disk.create(&tmp)?;

@@ -13,8 +13,10 @@ pub const RESERVE_SEGMENTS: u64 = 2;
 pub const SNAPSHOTS_PER_DISK: u64 = 16;
 /// Limit on the files that are kept for their age alone, unless the operator has chosen that age.
 pub const HISTORY_MAX_BYTES: u64 = 4 << 30;
-/// They also take at most this fraction (1/8) of each disk.
-pub(crate) const HISTORY_PER_DISK: u64 = 8;
+/// They also take at most this fraction (1/5) of each disk's spare space.
+const HISTORY_PER_SPARE: u64 = 5;
+/// This fraction (1/4) of a disk is not spare, so that the history stays clear of the usual alerts at 80 %.
+const HEADROOM_PER_DISK: u64 = 4;
 /// Shortest time for which a [`Quota`] is assumed. Only another failed write can show that it still exists.
 const QUOTA_LIFETIME: Duration = Duration::from_secs(600);
 
@@ -25,17 +27,27 @@ pub struct DiskUse {
     pub reserve: u64,
 }
 
+/// Returns the bytes that the default history may take on a disk. `free` is what would be free without it.
+pub(crate) fn history_budget(total: u64, free: u64, reserve: u64) -> u64 {
+    // Below twice the reserve, the alert for low disk space fires.
+    let headroom = (total / HEADROOM_PER_DISK).max(reserve.saturating_mul(2));
+    free.saturating_sub(headroom) / HISTORY_PER_SPARE
+}
+
 /// A limit that the file system does not report: a write has failed twice although there seemed to be space.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Quota {
     /// Size of the server's snapshots and segments on that disk after the failure.
     pub bytes: u64,
     pub hit_at: Instant,
+    /// The files that recovery needs may exceed it again. It still limits the default history, which is not worth
+    /// another failed write.
+    pub is_expired: bool,
 }
 
 impl Quota {
-    pub fn is_outdated(self, now: Instant) -> bool {
-        now.since(self.hit_at) >= QUOTA_LIFETIME
+    pub fn expire_if_outdated(&mut self, now: Instant) {
+        self.is_expired |= now.since(self.hit_at) >= QUOTA_LIFETIME;
     }
 }
 
@@ -119,5 +131,12 @@ mod tests {
         assert_eq!(released(0, Some(15)), (0, 2, 0));
         assert_eq!(released(101, Some(0)), (2, 1, 0));
         assert_eq!(released(400, Some(0)), (3, 1, 100));
+    }
+
+    #[test]
+    fn the_history_budget_leaves_a_quarter_of_the_disk_or_twice_the_reserve() {
+        assert_eq!(history_budget(252, 78, 1), 3);
+        assert_eq!(history_budget(100, 100, 30), 8);
+        assert_eq!(history_budget(100, 20, 1), 0);
     }
 }

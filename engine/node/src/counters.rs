@@ -33,7 +33,7 @@ pub struct ReplicaIoStats {
     pub learner_syncs: SyncCounts,
     /// Gaps in the heartbeats of each server that has had one.
     pub heartbeat_gaps: BTreeMap<ServerId, u64>,
-    /// Time that writes currently wait for the log's disk. A reset does not affect it.
+    /// Time that writes or an overdue fsync currently wait for the log's disk. A reset does not affect it.
     pub log_lag: Duration,
 }
 
@@ -49,7 +49,7 @@ impl ReplicaIo {
             snapshot_failures: self.snapshot_failures,
             learner_syncs: self.learner_syncs,
             heartbeat_gaps: self.slowness.heartbeat_gaps.counts.clone(),
-            log_lag: self.replica.log_lag(),
+            log_lag: self.log_lag(),
         }
     }
 

@@ -61,6 +61,13 @@ impl ReplicaIo {
         self.reads.0.entry(read.learner).or_default().in_flight = Some((ticket, request));
     }
 
+    /// Frees the read-ahead buffers, unless a learner is catching up from the log.
+    pub(crate) fn release_read_buffers(&self) {
+        if !self.reads.0.is_empty() && self.replica.log_needed_after().next().is_none() {
+            self.reads.0.values().for_each(|reads| reads.reader.release_buffer());
+        }
+    }
+
     /// Returns true if the log after a transaction is so long that a new snapshot is cheaper. It is measured in whole
     /// segments, without the one in which the read would begin. Always false shortly after a failed snapshot.
     pub(crate) fn is_log_too_long(&mut self, after: Zxid, tree: &Tree) -> bool {

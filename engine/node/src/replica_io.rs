@@ -228,7 +228,8 @@ impl ReplicaIo {
         let has_tick = self.inputs.iter().any(|input| matches!(input, Input::Tick));
         self.replica.step(now, wall, tree.reborrow(), &mut self.inbox, &mut self.inputs, clients, &mut self.effects);
         if has_tick {
-            self.slowness.observe_log_lag(self.replica.log_lag());
+            self.slowness.observe_log_lag(self.log_lag());
+            self.release_read_buffers();
             self.update_snapshot_peers();
         }
         if let Some(peers) = &self.peers {

@@ -3,6 +3,7 @@
 
 use crate::ReplicaIo;
 use crate::heartbeat_gaps::HeartbeatGaps;
+use ringkeeper_txnlog::Log;
 use std::time::Duration;
 
 /// A log that keeps writes waiting for this long is reported.
@@ -33,9 +34,14 @@ fn slow_log_warning(lag: Duration) -> String {
 }
 
 impl ReplicaIo {
+    /// Returns the time for which writes have waited for the log's disk, or an acknowledged one for its overdue fsync.
+    pub(crate) fn log_lag(&self) -> Duration {
+        self.replica.log_lag().max(self.log.as_ref().map_or(Duration::ZERO, Log::sync_lag))
+    }
+
     /// Returns warnings about this server's disk and its links.
     pub fn slowness_warnings(&self) -> impl Iterator<Item = String> {
-        let disk = self.slowness.is_log_slow.then(|| slow_log_warning(self.replica.log_lag()));
+        let disk = self.slowness.is_log_slow.then(|| slow_log_warning(self.log_lag()));
         disk.into_iter().chain(self.slowness.heartbeat_gaps.warnings(self.now))
     }
 }

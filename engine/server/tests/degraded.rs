@@ -5,6 +5,7 @@ use crate::support::disk_and_clock::{self, DiskAndClock};
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::network::Network;
 use crate::support::program::ringkeeper;
+use crate::support::server::{Server, Target};
 use crate::support::{Rng, skipped, wait_until};
 use std::time::Duration;
 
@@ -25,6 +26,20 @@ fn status_names_the_leaders_stalled_disk_while_its_clients_keep_writing() {
         "{status}"
     );
     client.create("/b", b"", 0).unwrap();
+}
+
+#[test]
+fn an_overdue_fsync_is_reported_although_no_write_waits_for_it() {
+    let mut server = Server::prepare(Target::Ringkeeper, &[("log.driver", "thread"), ("forceSync", "no")]);
+    let library = disk_and_clock::compile(server.dir());
+    let disk = DiskAndClock::prepare(&mut server, &library);
+    server.restart();
+    let mut client = Client::connect(server.addr());
+    disk.delay_syncs(Duration::from_secs(600));
+    client.create("/a", b"", 0).unwrap();
+    server.wait_for("the transaction log's disk is slow or stalled");
+    let status = ringkeeper(&[&"status", &"-s", &server.addr().to_string()]);
+    assert!(status.status == Some(4) && status.out.contains("disk is slow or stalled"), "{status:?}");
 }
 
 #[test]

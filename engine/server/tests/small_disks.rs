@@ -58,6 +58,7 @@ fn a_learner_makes_space_for_the_snapshot_or_reports_its_disk() {
     let settings = &[
         SMALL_SEGMENTS,
         ("snapSizeLimitInKb", "1024"),
+        ("autopurge.purgeInterval", "1ms"),
         ("ensemble.history.bytes", "65536"),
         ("ensemble.silence.min.ms", "8000"),
         ("ensemble.silence.max.ms", "8000"),
@@ -103,6 +104,17 @@ fn a_short_audit_log_is_written_on_a_disk_with_one_segment() {
     server.restart();
     Client::connect(server.addr()).create("/audited", b"", 0).unwrap();
     wait_until("the record", || fs::read_to_string(&file).unwrap().contains("/audited"));
+}
+
+#[test]
+fn the_log_and_doctor_report_a_history_that_disk_space_limits() {
+    let mut server = Server::prepare(Target::Ringkeeper, &[SMALL_SEGMENTS, ("snapSizeLimitInKb", "1024")]);
+    let Some(_volume) = mount(&server, 64) else { return };
+    server.restart();
+    write(&server, 30 * MIB);
+    server.wait_for("disk space limits the history");
+    let report = ringkeeper(&[&"doctor", &server.config_file(), &"--writes", &"0"]).out;
+    assert!(report.lines().any(|line| line.contains("history") && line.contains("reaches back to")), "{report}");
 }
 
 #[test]
@@ -219,9 +231,12 @@ fn small_and_remote_backups_and_the_audit_log_work_on_a_disk_that_retention_has_
     let (data, url, remote) = (server.data_dir(), format!("http://{}", server.admin()), server.dir().join("remote"));
     server.configure(&[("audit.file", data.join("audit.log").to_str().unwrap())]);
     server.restart();
+    let back_up = || json_object(&[&"backup", &"--server", &url, &"--into", &remote]);
+    write(&server, MIB / 2);
+    back_up();
     for _ in 0..5 {
         write(&server, 4 * MIB);
-        let run = json_object(&[&"backup", &"--server", &url, &"--into", &remote]);
+        let run = back_up();
         assert!(run["new_transactions"].as_u64() >= Some(64), "{run}");
     }
     server.assert_logged(&["disk space is low"]);

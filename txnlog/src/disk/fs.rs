@@ -1,8 +1,8 @@
 //! The [`Disk`] implementation for a real directory.
 
-use super::fs_file::{FsFile, drop_cache};
+use super::fs_file::FsFile;
 use super::lock::DirectoryLock;
-use super::{Disk, DiskFile, Entry, Space};
+use super::{Disk, DiskFile, Entry, Space, live_segment};
 use crate::error::{IoContext, OpenError};
 use crate::format::{BLOCK, zeros};
 use rustix::fs::{fstatfs, statfs, statvfs};
@@ -18,8 +18,7 @@ pub const PROBE: &str = "probe";
 
 /// A directory of a mounted file system. Files are opened with `O_DIRECT` where that is supported: recovery then
 /// reads what the device holds, not what the page cache remembers of a write that failed, and background writing
-/// pushes nothing out of the cache. The exception is a segment whose writes are acknowledged before their sync. Direct
-/// reads see those writes too, because the kernel first writes back the pages that they cover.
+/// pushes nothing out of the cache. The exception is a segment whose writes are acknowledged before their sync.
 pub struct FsDisk {
     dir: PathBuf,
     /// Files are opened with `O_DIRECT`.
@@ -68,11 +67,12 @@ impl FsDisk {
 
     /// Opens a file for a driver that does its own I/O.
     pub(crate) fn open_file(&self, name: &str, is_buffered: bool) -> io::Result<File> {
-        let mut options = self.options();
+        let path = self.dir.join(name);
         if is_buffered {
-            options.custom_flags(0);
+            self.options().custom_flags(0).open(path).inspect(live_segment::mark)
+        } else {
+            self.options().open(path)
         }
-        options.open(self.dir.join(name))
     }
 
     fn options(&self) -> OpenOptions {
@@ -141,14 +141,21 @@ fn probe_direct_io(path: &Path) -> io::Result<bool> {
 pub fn space_of(path: &Path) -> Option<Space> {
     let stats = statvfs(path).ok().filter(|stats| stats.f_blocks > 0)?;
     let [free, total] = [stats.f_bavail, stats.f_blocks].map(|blocks| blocks.saturating_mul(stats.f_frsize));
-    let device = if statfs(path).ok()?.f_type == libc::BTRFS_SUPER_MAGIC {
+    let kind = statfs(path).ok()?.f_type;
+    let device = if kind == libc::BTRFS_SUPER_MAGIC {
         // Each subvolume has a device number of its own. `f_fsid` derives from the file system's UUID, and only its
         // upper half varies with the subvolume. No device number has those bits set.
         stats.f_fsid | u64::MAX << u32::BITS
     } else {
         path.metadata().ok()?.dev()
     };
-    Some(Space { free, total, free_inodes: (stats.f_files > 0).then_some(stats.f_favail), device })
+    Some(Space {
+        free,
+        total,
+        free_inodes: (stats.f_files > 0).then_some(stats.f_favail),
+        device,
+        is_in_memory: kind == libc::TMPFS_MAGIC,
+    })
 }
 
 impl Disk for FsDisk {
@@ -171,11 +178,7 @@ impl Disk for FsDisk {
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         let file = self.options().open(self.dir.join(name))?;
-        if !self.direct {
-            // The pages of a failed write are marked clean although they are not on the disk, so they must not be read.
-            drop_cache(&file);
-        }
-        Ok(Arc::new(FsFile::new(file, self.direct)))
+        Ok(Arc::new(FsFile::existing(file, self.direct)))
     }
 
     fn open_buffered(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {

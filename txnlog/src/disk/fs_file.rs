@@ -1,13 +1,13 @@
 //! The [`DiskFile`] implementation for a real file.
 
-use super::{DiskFile, is_full};
+use super::{DiskFile, is_full, live_segment};
 use crate::format::{BLOCK, zeros};
-use rustix::fs::{Advice, fadvise};
+use rustix::fs::{Advice, SeekFrom, fadvise, seek};
 use std::fs::File;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 use std::{io, thread};
 
 /// Operators name this target in `logging.level`, so it does not follow the name of the module.
@@ -23,11 +23,15 @@ pub(super) struct FsFile {
     file: File,
     /// The file was opened with `O_DIRECT`.
     direct: bool,
+    /// See [`live_segment`].
+    is_live: bool,
     /// Turned on by the first failed write or sync: every later write or sync through this handle reports an error, so
     /// that no later success can hide it.
     has_failed: AtomicBool,
     /// Number of times that failed reads of this file may still be retried.
     retries_left: AtomicUsize,
+    /// In microseconds; `u64::MAX` before the first read.
+    shortest_read: AtomicU64,
 }
 
 impl FsFile {
@@ -35,13 +39,31 @@ impl FsFile {
         FsFile {
             file,
             direct,
+            is_live: false,
             has_failed: AtomicBool::new(false),
             retries_left: AtomicUsize::new(READ_RETRY_DELAYS.len()),
+            shortest_read: AtomicU64::new(u64::MAX),
         }
     }
 
+    /// Like [`FsFile::new`], for a file whose contents are to be read.
+    pub(super) fn existing(file: File, direct: bool) -> FsFile {
+        if live_segment::use_cache_if_marked(&file) {
+            return FsFile { is_live: true, ..FsFile::new(file, false) };
+        }
+        if !direct {
+            // The pages of a failed write are marked clean although they are not on the disk, so they must not be read.
+            drop_cache(&file);
+        }
+        FsFile::new(file, direct)
+    }
+
     fn read_with_retries(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
-        read_fully(offset, buf, |offset, buf| self.file.read_at(buf, offset), || self.wait_for_retry())
+        let read = if self.is_live { live_segment::read_at } else { File::read_at };
+        let started_at = Instant::now();
+        let result = read_fully(offset, buf, |offset, buf| read(&self.file, buf, offset), || self.wait_for_retry());
+        self.shortest_read.fetch_min(started_at.elapsed().as_micros() as u64, Ordering::Relaxed);
+        result
     }
 
     /// Sleeps before the next attempt at a failed read. Returns false if no retries are left.
@@ -96,6 +118,22 @@ impl DiskFile for FsFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.latch_failure(self.file.sync_data())
+    }
+
+    fn timed_sync(&self) -> io::Result<Duration> {
+        let started_at = Instant::now();
+        self.sync_data().map(|()| started_at.elapsed())
+    }
+
+    fn shortest_read(&self) -> Option<Duration> {
+        Some(self.shortest_read.load(Ordering::Relaxed)).filter(|us| *us != u64::MAX).map(Duration::from_micros)
+    }
+
+    fn first_hole(&self, from: u64) -> Option<u64> {
+        // A reserved block counts as a hole only while it is not cached.
+        drop_cache(&self.file);
+        let hole = seek(&self.file, SeekFrom::Hole(from)).ok()?;
+        (hole < self.len().ok()?).then_some(hole / BLOCK as u64 * BLOCK as u64)
     }
 
     fn reserve(&self, len: u64) -> io::Result<bool> {

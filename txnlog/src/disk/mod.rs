@@ -6,20 +6,22 @@
 mod background;
 mod fs;
 mod fs_file;
+mod live_segment;
 mod lock;
 pub(crate) mod sim;
 mod view;
 mod window;
 
-pub use background::{BackgroundDisk, BackgroundWriter, REQUEST_BYTES, open_without_read_ahead};
+pub use background::{BackgroundDisk, BackgroundWriter, READ_BYTES, REQUEST_BYTES, open_without_read_ahead};
 pub use fs::{FsDisk, PROBE, space_of};
 pub(crate) use fs_file::drop_cache;
 pub use lock::LOCK;
 pub use view::ViewDisk;
-pub(crate) use window::Window;
+pub(crate) use window::{ReadAhead, Window};
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A regular file in a directory listing.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -38,6 +40,15 @@ pub struct Space {
     pub free_inodes: Option<u64>,
     /// Equal for directories of one file system, also in different subvolumes.
     pub device: u64,
+    /// True for a tmpfs, whose files count against the memory limit.
+    pub is_in_memory: bool,
+}
+
+impl Space {
+    /// Returns the space under a further limit, of which `used` bytes are taken.
+    pub(crate) fn within(self, limit: u64, used: u64) -> Space {
+        Space { free: self.free.min(limit.saturating_sub(used)), total: self.total.min(limit), ..self }
+    }
 }
 
 /// One directory.
@@ -80,6 +91,18 @@ pub trait DiskFile: Send + Sync {
     fn write_at(&self, offset: u64, buf: &[u8]) -> io::Result<()>;
     /// Makes everything written so far durable. After an error the contents are unknown, and a retry cannot help.
     fn sync_data(&self) -> io::Result<()>;
+    /// Like [`DiskFile::sync_data`], and returns the time that it took. A simulated disk takes none.
+    fn timed_sync(&self) -> io::Result<Duration> {
+        self.sync_data().map(|()| Duration::ZERO)
+    }
+    /// Returns the time of the shortest read so far; `None` before the first. A simulated disk takes none.
+    fn shortest_read(&self) -> Option<Duration> {
+        Some(Duration::ZERO)
+    }
+    /// Returns the offset of the first block from `from` on that was never written, if the file system reports one.
+    fn first_hole(&self, _from: u64) -> Option<u64> {
+        None
+    }
     /// Reserves space for `len` bytes, so that a full disk is detected before the writing starts. Returns true if the
     /// file now has this length, and reads as zeros where nothing was written; if false, nothing has changed.
     fn reserve(&self, len: u64) -> io::Result<bool>;

@@ -117,6 +117,7 @@ struct State {
     reported_size: Option<u64>,
     /// Overwriting takes free space, too.
     is_copy_on_write: bool,
+    is_in_memory: bool,
     /// Other programs take all free space at once, also space that is given back.
     is_permanently_full: bool,
 }
@@ -221,6 +222,11 @@ impl SimDisk {
     /// as in a file system that never writes in place.
     pub fn copy_on_write(&self, is_copy_on_write: bool) {
         self.state().is_copy_on_write = is_copy_on_write;
+    }
+
+    /// Makes the disk report that it is a tmpfs.
+    pub fn report_tmpfs(&self) {
+        self.state().is_in_memory = true;
     }
 
     /// From now on nothing can be written, and removing files does not help: others take the space at once.
@@ -454,7 +460,13 @@ impl Disk for SimDisk {
         let state = self.state();
         let total = state.reported_size.or(Some(state.capacity)).filter(|capacity| *capacity != u64::MAX)?;
         let device = Arc::as_ptr(&self.state) as u64;
-        Some(Space { free: total.saturating_sub(state.used()), total, free_inodes: None, device })
+        Some(Space {
+            free: total.saturating_sub(state.used()),
+            total,
+            free_inodes: None,
+            device,
+            is_in_memory: state.is_in_memory,
+        })
     }
 
     fn describe(&self, name: &str) -> String {

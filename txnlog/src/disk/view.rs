@@ -1,7 +1,7 @@
 //! Read-only view of a real directory, also of one that a running server uses.
 
 use super::background::BackgroundFile;
-use super::fs_file::{FsFile, drop_cache};
+use super::fs_file::FsFile;
 use super::{Disk, DiskFile, Entry, fs};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -94,8 +94,8 @@ impl Disk for ViewDisk {
         let direct = OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(&path);
         let is_direct = direct.is_ok();
         // An error that has nothing to do with direct I/O recurs here, and is returned.
-        let file = direct.or_else(|_| File::open(&path).inspect(drop_cache))?;
-        Ok(BackgroundFile::wrap(Arc::new(FsFile::new(file, is_direct)), Arc::default()))
+        let file = direct.or_else(|_| File::open(&path))?;
+        Ok(BackgroundFile::wrap(Arc::new(FsFile::existing(file, is_direct)), Arc::default(), Arc::default()))
     }
 
     fn rename(&self, _: &str, _: &str) -> io::Result<()> {

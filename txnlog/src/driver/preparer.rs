@@ -6,7 +6,7 @@ use super::{Completion, Completions};
 use crate::config::LogConfig;
 use crate::disk::{BackgroundDisk, Disk};
 use crate::pacer::Pacer;
-use crate::writer::{Done, LogOp};
+use crate::writer::{Done, LogOp, WriteOp};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,12 +14,16 @@ use std::time::{Duration, Instant};
 
 /// Longest sleep between two writes, so that [`Preparer::hurry`] takes effect soon.
 const MAX_PACING_SLEEP: Duration = Duration::from_millis(100);
+/// Lost time that the job makes up for. A longer burst after a slow sync would need the next sync at once.
+const MAX_CATCH_UP: Duration = Duration::from_millis(40);
 
 /// Zero-fills segments at a limited rate, so that this does not slow down commits.
 pub(super) struct Preparer {
     thread: Worker<LogOp>,
     /// Lifts the rate limit, and the rule for background I/O. It guards no other data, so `Relaxed` is enough.
     is_urgent: Arc<AtomicBool>,
+    /// See [`Preparer::on_write`].
+    has_commit: Arc<AtomicBool>,
 }
 
 impl Preparer {
@@ -32,26 +36,35 @@ impl Preparer {
     ) -> io::Result<Preparer> {
         let rate = config.prepare_rate;
         let is_urgent = Arc::new(AtomicBool::new(false));
-        let mut files = Files::new(BackgroundDisk::wrap(disk, Arc::clone(&is_urgent)), config.bug);
+        let has_commit = Arc::new(AtomicBool::new(false));
+        let disk = BackgroundDisk::for_log(disk, Arc::clone(&is_urgent), Arc::clone(&has_commit));
+        let mut files = Files::new(disk, config.bug);
         let skips_pacing = Arc::clone(&is_urgent);
         let thread = Worker::start("log-prepare", move |op| {
-            let started_at = Instant::now();
-            let mut pacer = Pacer::new(rate);
+            let mut due_at = Instant::now();
             let mut pace = |bytes| {
-                let pause = pacer.pause(bytes, started_at.elapsed());
+                let now = Instant::now();
+                due_at = due_at.max(now - MAX_CATCH_UP) + Pacer::new(rate).pause(bytes, Duration::ZERO);
                 if !skips_pacing.load(Ordering::Relaxed) {
-                    std::thread::sleep(pause.min(MAX_PACING_SLEEP));
+                    std::thread::sleep(due_at.saturating_duration_since(now).min(MAX_PACING_SLEEP));
                 }
             };
             completions.push(Completion::Log(map_result(files.execute(op, &mut pace))));
         })?;
-        Ok(Preparer { thread, is_urgent })
+        Ok(Preparer { thread, is_urgent, has_commit })
     }
 
     /// Takes a [`LogOp::Prepare`] or [`LogOp::Delete`].
     pub(super) fn submit(&self, op: LogOp) {
         self.is_urgent.store(matches!(&op, LogOp::Prepare(p) if p.urgent), Ordering::Relaxed);
         self.thread.submit(op);
+    }
+
+    /// Notes a write of the log. A durable one also flushes the zeros that are in the volume's write cache.
+    pub(super) fn on_write(&self, op: &WriteOp) {
+        if op.sync {
+            self.has_commit.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Lifts the limit on the rate until the next request.

@@ -68,6 +68,9 @@ fn start_sync_thread(config: &LogConfig, completions: Arc<Completions>) -> io::R
 
 impl LogDevice for ThreadDevice {
     fn submit(&mut self, op: LogOp) {
+        if let LogOp::Write(write) = &op {
+            self.preparer.on_write(write);
+        }
         match op {
             LogOp::Write(_) | LogOp::Sync { .. } => self.log_thread.submit(op),
             LogOp::Prepare(_) | LogOp::Delete { .. } => self.preparer.submit(op),

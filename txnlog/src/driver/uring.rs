@@ -94,6 +94,7 @@ impl UringDevice {
     }
 
     fn write(&mut self, op: &WriteOp) {
+        self.preparer.on_write(op);
         let (file, now) = (self.segments.get(op.segment), clock_gettime(ClockId::RealtimeCoarse));
         let submission = self.last_write.record(op.segment, now, self.ring.borrow().is_idle());
         self.ring.borrow_mut().write(op, file, self.uses_dsync, submission);

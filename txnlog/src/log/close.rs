@@ -10,8 +10,11 @@ use std::time::Duration;
 /// Operators name this target in `logging.level`, so it does not follow the name of the module.
 const LOG_TARGET: &str = "ringkeeper_txnlog::log";
 
-/// Closing the log fails after this long without another batch reaching stable storage.
+/// Closing the log fails after this long without another batch reaching stable storage, plus the time that a slow disk
+/// needs for the unsynced bytes.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(4);
+/// Bandwidth of that slow disk. The longest timeout then fits into the 30 s that systemd and Kubernetes allow.
+const SLOW_DISK_BYTES_PER_SECOND: f64 = (256 << 10) as f64;
 
 /// Interval at which that timeout is checked.
 const PROGRESS_CHECK_INTERVAL: Duration = Duration::from_millis(400);
@@ -48,7 +51,7 @@ impl Log {
     /// preparation is done.
     ///
     /// # Errors
-    /// If the log fails meanwhile, or is still unfinished after `CLOSE_TIMEOUT` without a newly synced batch. After a
+    /// If the log fails meanwhile, or is still unfinished after a timeout without a newly synced batch. After that
     /// timeout the log is leaked, and its directories stay locked.
     pub async fn close(mut self, mut now: impl FnMut() -> Instant) -> Result<(), LogFailed> {
         self.finish();
@@ -78,7 +81,8 @@ impl Log {
                 durable_before = self.writer.durable_before();
                 progress_at = time;
             }
-            if time.since(progress_at) >= CLOSE_TIMEOUT {
+            let transfer = Duration::from_secs_f64(self.writer.bytes_to_sync() as f64 / SLOW_DISK_BYTES_PER_SECOND);
+            if time.since(progress_at) >= CLOSE_TIMEOUT + transfer {
                 let failure = LogFailed {
                     operation: "closing the transaction log".into(),
                     error: "the disk has stopped responding".into(),

@@ -412,6 +412,11 @@ impl Log {
         self.writer.metrics()
     }
 
+    /// See [`LogWriter::sync_lag`].
+    pub fn sync_lag(&self) -> Duration {
+        self.writer.sync_lag()
+    }
+
     /// Reports that the executor could not look for completed writes for this long since the last [`poll`](Self::poll).
     /// The time does not count as the disk's: io_uring does not report when an operation completed.
     pub fn discount_stall(&mut self, stall: Duration) {

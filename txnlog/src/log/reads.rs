@@ -46,7 +46,7 @@ impl Log {
             ticket,
             reader: reader.clone(),
             log_generation: self.generation,
-            segments: self.writer.segments.valid_segments(),
+            segments: self.writer.valid_segments(),
             through: self.writer.durable(),
             after,
             max_bytes,

@@ -37,7 +37,8 @@ impl Recovery {
         }
         let sequence = FIRST_SEGMENT;
         let generation = SplitMix64::new(salt ^ sequence).next_u64();
-        let op = PrepareOp { segment: sequence, generation, len, reuse: None, filled: true, urgent: true };
+        let filled = !self.log_config.durability.defers_fsync();
+        let op = PrepareOp { segment: sequence, generation, len, reuse: None, filled, urgent: true };
         let file = segment::prepare_now(disk, &op, bug)?;
         let empty_batch = BatchHeader {
             kind: BatchKind::Seal,
@@ -59,7 +60,7 @@ impl Recovery {
         let header = SegmentHeader { generation, sequence, len };
         // The segment header and the empty batch take one block each.
         let current = Some(CurrentSegment { header, offset: 2 * BLOCK as u64 });
-        let chain = Chain { segments, current, next_sequence: FIRST_SEGMENT + 1, blank_len: None };
+        let chain = Chain { segments, current, next_sequence: FIRST_SEGMENT + 1, ..Chain::default() };
         Ok(Tail { chain, next_batch: FIRST_BATCH + 1, ..Tail::default() })
     }
 }

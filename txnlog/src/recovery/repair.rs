@@ -203,7 +203,9 @@ impl Recovery {
         let stored = self.segments[*index].header;
         let header = SegmentHeader { len: stored.usable_len(), ..stored };
         let current = Some(CurrentSegment { header, offset: expected.offset });
-        let chain = Chain { segments, current, next_sequence: header.sequence + 1, blank_len };
+        let hole = self.segments[*index].file().ok().and_then(|file| file.first_hole(expected.offset));
+        let is_current_unfilled = hole.is_some();
+        let chain = Chain { segments, current, next_sequence: header.sequence + 1, blank_len, is_current_unfilled };
         Tail {
             chain,
             last: expected.last,

@@ -3,7 +3,7 @@
 use super::decision::{LaterEvidence, Slot};
 use super::segment_file::Segment;
 use crate::bug::{InjectedBug, inject_bug};
-use crate::disk::{DiskFile, Window};
+use crate::disk::{DiskFile, ReadAhead, Window};
 use crate::format::{self, BATCH_HEADER, BLOCK, BatchHeader, BatchKind, NoBatch, SegmentHeader};
 use ringkeeper_protocol::ids::Zxid;
 use std::io;
@@ -37,8 +37,17 @@ pub(crate) struct Scanner<'a> {
 
 impl<'a> Scanner<'a> {
     pub(crate) fn new(segment: &'a Segment, bug: InjectedBug) -> Scanner<'a> {
-        let window = segment.file().map(|file| Window::new(file, segment.header.len));
+        Scanner::resume(segment, segment.header.len, ReadAhead::default(), bug)
+    }
+
+    /// See [`Window::resume`].
+    pub(crate) fn resume(segment: &'a Segment, limit: u64, ahead: ReadAhead, bug: InjectedBug) -> Scanner<'a> {
+        let window = segment.file().map(|file| Window::resume(file, limit.min(segment.header.len), ahead));
         Scanner { segment, window, bug }
+    }
+
+    pub(crate) fn suspend(self) -> ReadAhead {
+        self.window.map(Window::suspend).unwrap_or_default()
     }
 
     /// A file that cannot be opened is unreadable everywhere.

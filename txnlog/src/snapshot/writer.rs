@@ -12,8 +12,8 @@ use ringkeeper_protocol::ids::Zxid;
 use std::io;
 use std::sync::Arc;
 
-/// Bytes that are collected before they are written.
-const WRITE_BYTES: usize = 1 << 20;
+/// Bytes that are collected before they are written: the largest request of a background job.
+const WRITE_BYTES: usize = 2 << 20;
 
 /// Writes one snapshot: [`write`](Self::write) all of its bytes, [`complete`](Self::complete), then
 /// [`publish`](Self::publish). A writer that is dropped before leaves at most a `.tmp` file, which recovery never
@@ -110,7 +110,7 @@ impl SnapshotWriter {
         self.totals.add(&header);
         self.raw = raw;
         self.raw.clear();
-        if self.out.len() >= WRITE_BYTES { self.write_out(self.out.len() / BLOCK * BLOCK) } else { Ok(()) }
+        if self.out.len() >= WRITE_BYTES { self.write_out(self.out.len() / WRITE_BYTES * WRITE_BYTES) } else { Ok(()) }
     }
 
     /// Writes the first `len` bytes that are collected.

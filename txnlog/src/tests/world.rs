@@ -114,6 +114,8 @@ impl World {
             max_chunk_bytes: usize::MAX,
             history_age: Duration::from_millis([0, 0, 20, 100_000][(seed % 4) as usize]),
             is_history_capped: !seed.is_multiple_of(3),
+            memory_limit: u64::MAX,
+            process_bytes: || 0,
             started_at: Default::default(),
             keep: r.pick(&[1, 2, 3]),
             level: 1,

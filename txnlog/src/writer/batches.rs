@@ -31,8 +31,7 @@ impl LogWriter {
         if self.batch_delay_ends_at().is_some_and(|at| self.now < at) && self.queue.bytes() < self.config.batch_bytes {
             return None;
         }
-        // In the other modes, no commit waits for the journal.
-        if self.config.durability == Durability::Always && self.segments.should_skip_rest(&self.config) {
+        if self.segments.should_skip_rest(&self.config) {
             let skipped = self.segments.free_bytes();
             if self.try_rotate(BatchKind::Frames, self.written) {
                 self.growth += skipped;
@@ -43,7 +42,7 @@ impl LogWriter {
         }
         if !self.next_frame_fits() {
             self.segments.on_exhausted();
-            self.segments.require_space_for(padded(BATCH_HEADER + self.queue.first_len()) as u64);
+            self.segments.require_space_for(self.next_frame_bytes() as u64);
             if !self.try_rotate(BatchKind::Frames, self.written) {
                 return None;
             }
@@ -53,8 +52,11 @@ impl LogWriter {
                 return Some(self.start_batch(BatchKind::Seal, self.written, None));
             }
         }
-        let max_bytes = (self.config.batch_bytes as u64).min(self.segments.free_bytes()) as usize - BATCH_HEADER;
-        let taken = self.queue.take(max_bytes);
+        if self.exceeds_unsynced_limit() {
+            return None;
+        }
+        let max_bytes = self.config.batch_bytes.min(self.unsynced_allowance()).min(self.segments.free_bytes() as usize);
+        let taken = self.queue.take(max_bytes - BATCH_HEADER);
         Some(self.start_batch(BatchKind::Frames, self.written, Some(taken)))
     }
 
@@ -109,7 +111,12 @@ impl LogWriter {
 
     /// Returns true if the next frame fits into the current segment.
     fn next_frame_fits(&self) -> bool {
-        padded(BATCH_HEADER + self.queue.first_len()) as u64 <= self.segments.free_bytes()
+        self.next_frame_bytes() as u64 <= self.segments.free_bytes()
+    }
+
+    /// Returns the size of a batch with only the next frame.
+    pub(super) fn next_frame_bytes(&self) -> usize {
+        padded(BATCH_HEADER + self.queue.first_len())
     }
 
     fn write_mark(&mut self) -> Option<LogOp> {

@@ -79,6 +79,8 @@ struct Syncing {
     id: u64,
     /// The sync makes every batch before this number durable.
     covers: u64,
+    /// Size of those that were not durable before.
+    bytes: usize,
     /// The sync makes every transaction through this one durable.
     through: Zxid,
     started_at: Instant,

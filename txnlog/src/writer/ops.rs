@@ -50,8 +50,8 @@ pub struct PrepareOp {
     pub len: u64,
     /// A segment of that length that is no longer needed and may be overwritten.
     pub reuse: Option<u64>,
-    /// Fill the segment with zeros first, because small writes are to come: each write to a block that was never
-    /// written would also change the file system's metadata.
+    /// Fill the segment with zeros first, because commits will wait for small writes: each write to a block that was
+    /// never written would also change the file system's metadata.
     pub filled: bool,
     /// The log waits for the segment: no limit on the rate.
     pub urgent: bool,

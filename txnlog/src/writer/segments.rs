@@ -41,6 +41,8 @@ pub struct ValidSegment {
     pub len: u64,
     /// Last transaction before its first batch. Of the segments before it, only transactions through this one count.
     pub prev: Zxid,
+    /// The bytes before this offset no longer change.
+    pub final_len: u64,
 }
 
 /// The segment that is being written.
@@ -94,6 +96,8 @@ pub struct Chain {
     pub next_sequence: u64,
     /// Length of a segment found at start right after the current one, never written.
     pub blank_len: Option<u64>,
+    /// The rest of the current segment was only reserved.
+    pub is_current_unfilled: bool,
 }
 
 /// Everything that the result of [`Segments::retire`] depends on.
@@ -141,7 +145,8 @@ pub(crate) struct Segments {
 
 impl Segments {
     pub(crate) fn new(chain: Chain, salt: u64) -> Segments {
-        let segments = Segments { chain, salt, ..Segments::default() };
+        let unfilled = chain.current.filter(|_| chain.is_current_unfilled).map(|current| current.header.sequence);
+        let segments = Segments { chain, salt, unfilled: unfilled.into_iter().collect(), ..Segments::default() };
         segments.invariants();
         segments
     }
@@ -212,10 +217,24 @@ impl Segments {
         self.average_batch_bytes = (self.average_batch_bytes * (AVERAGE_WEIGHT - 1) + bytes) / AVERAGE_WEIGHT;
     }
 
-    /// Returns true if the current segment was made for large writes, and these have ended.
+    /// Returns true if the current segment is not filled, although commits now wait for small writes.
     pub(crate) fn should_skip_rest(&self, config: &LogConfig) -> bool {
-        self.average_batch_bytes < config.large_write_bytes / 4 * 3
+        !config.durability.defers_fsync()
+            && self.average_batch_bytes < config.large_write_bytes / 4 * 3
             && self.chain.current.is_some_and(|current| self.unfilled.contains(&current.header.sequence))
+    }
+
+    /// Returns true if the next segment is ready, and less than `1 / fraction` of the current one is left.
+    pub(crate) fn is_near_end(&self, fraction: u64) -> bool {
+        self.next_is_ready()
+            && self.chain.current.is_some_and(|current| self.free_bytes() < current.header.len / fraction)
+    }
+
+    /// Leaves the rest of the current segment unused, and returns its size.
+    pub(crate) fn skip_rest(&mut self) -> u64 {
+        let rest = self.free_bytes();
+        self.chain.current.iter_mut().for_each(|current| current.offset += rest);
+        rest
     }
 
     /// Notes that the log has written the current segment to its end, or as far as its batches fit.
@@ -245,7 +264,7 @@ impl Segments {
         let generation = generation(self.salt, self.prepare_count);
         self.next =
             Next::Preparing { header: SegmentHeader { generation, sequence, len }, was_disk_full: self.is_disk_full() };
-        let filled = self.average_batch_bytes < config.large_write_bytes;
+        let filled = !config.durability.defers_fsync() && self.average_batch_bytes < config.large_write_bytes;
         if filled || reuse.is_some() {
             self.unfilled.remove(&sequence);
         } else {
@@ -473,14 +492,15 @@ impl Segments {
         later.filter_map(|segment| Some(segment.first?.prev)).min()
     }
 
-    /// Returns the segments of the valid log, oldest first. While a reset [is in progress](LogWriter::is_resetting)
-    /// they are still the former ones.
-    pub(crate) fn valid_segments(&self) -> Vec<ValidSegment> {
+    /// See [`LogWriter::valid_segments`]. `oldest_write` is the offset of the oldest write in flight.
+    fn valid_segments(&self, oldest_write: Option<u64>) -> Vec<ValidSegment> {
         let restarts = |segment: &SegmentStart| segment.first.is_some_and(|first| first.restart);
         let from = self.chain.segments.iter().rposition(restarts).unwrap_or(0);
         let valid = |segment: &SegmentStart| {
-            let prev = segment.first?.prev;
-            Some(ValidSegment { sequence: segment.sequence, len: segment.len, prev })
+            let SegmentStart { sequence, len, first } = *segment;
+            let current = self.chain.current.filter(|current| current.header.sequence == sequence);
+            let final_len = current.map_or(len, |current| oldest_write.unwrap_or(current.offset));
+            Some(ValidSegment { sequence, len, prev: first?.prev, final_len })
         };
         self.chain.segments.iter().skip(from).filter_map(valid).collect()
     }
@@ -511,6 +531,12 @@ fn generation(salt: u64, count: u64) -> u64 {
 }
 
 impl LogWriter {
+    /// Returns the segments of the valid log, oldest first. While a reset [is in progress](LogWriter::is_resetting)
+    /// they are still the former ones.
+    pub(crate) fn valid_segments(&self) -> Vec<ValidSegment> {
+        self.segments.valid_segments(self.in_flight.front().map(|write| write.op.offset))
+    }
+
     /// Returns how many of [`Segments::lengths`] a recovery from a snapshot of `zxid` would not read.
     pub(crate) fn segments_before(&self, zxid: Zxid) -> usize {
         self.segments.spare_count() + self.segments.first_needed(zxid, self.synced_before, self.config.bug)

@@ -68,7 +68,7 @@ fn writer(writes_in_flight: usize) -> LogWriter {
         segments: [SegmentStart { sequence: 1, len: header.len, first: None }].into(),
         current: Some(CurrentSegment { header, offset: BLOCK as u64 }),
         next_sequence: 2,
-        blank_len: None,
+        ..Chain::default()
     };
     let tail = Tail { chain, next_batch: 1, kind: BatchKind::Seal, ..Tail::default() };
     LogWriter::new(LogConfig { writes_in_flight, seal_after: None, ..LogConfig::default() }, tail, 1, Instant(0))

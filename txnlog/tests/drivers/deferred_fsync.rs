@@ -1,6 +1,7 @@
 //! The drivers under a durability that acknowledges a write before its fsync.
 
 use super::*;
+use ringkeeper_txnlog::disk::{Disk as _, ViewDisk};
 use ringkeeper_txnlog::reader::{LogReader, ReadOutcome};
 use rustix::fs::OFlags;
 
@@ -55,12 +56,50 @@ fn writes_go_to_the_page_cache_where_readers_and_recovery_find_them() {
             log.append(frames(51, 60));
             durable(&mut log, 60).await;
             assert_eq!(log.metrics().synced.count(), 0);
-            let view = ringkeeper_txnlog::disk::ViewDisk::new(&dir);
-            let mut recovery = Recovery::open(Dirs::one(view), config(), SnapshotConfig::default()).unwrap();
+            let view = ViewDisk::new(&dir);
+            let reader = view.open(FIRST_SEGMENT).unwrap();
+            assert_eq!(direct_flags(&dir.join(FIRST_SEGMENT)), [false; 2], "a direct read would hold up the writes");
+            drop(reader);
+            let mut recovery = Recovery::open(Dirs::one(view.clone()), config(), SnapshotConfig::default()).unwrap();
             assert_eq!(recovery.replay(&mut Record::default()).unwrap().last, zxid(60), "{kind:?}");
             log.close(now).await.unwrap();
+            let _reader = view.open(FIRST_SEGMENT).unwrap();
+            assert!(direct_flags(&dir.join(FIRST_SEGMENT)).contains(&true), "the segment is no longer written");
         });
     }
+}
+
+#[test]
+fn segments_are_only_reserved_until_the_durability_is_always() {
+    const SECOND_SEGMENT: &str = "segment.0000000000000002";
+    let tmp = tempfile::tempdir().unwrap();
+    let dir = tmp.path().to_path_buf();
+    let probe = FsDisk::open(&dir).unwrap().create("reserved").unwrap();
+    if !probe.reserve(1 << 20).unwrap() || probe.first_hole(0).is_none() {
+        return skip::skipped("reserved segments", "this file system does not report reserved blocks");
+    }
+    on_executor(Runtime::Epoll, move || async move {
+        let has_hole = |name| ViewDisk::new(&dir).open(name).unwrap().first_hole(0).is_some();
+        let mut last = 0;
+        for durability in [Durability::Os, Durability::Always] {
+            let (recovery, disk, record, _) = recover(&dir, LogConfig { durability, ..config() });
+            assert_eq!(record.frames.len(), last as usize);
+            let mut log = Log::repair_and_start(recovery, &disk, DriverKind::Thread, now()).await.unwrap();
+            let epochs = Epochs { accepted: Epoch(2 + last), current: EPOCH, ..Epochs::default() };
+            log.save_epochs(epochs);
+            wait(&mut log, |event| *event == LogEvent::EpochsSaved(epochs)).await;
+            // A segment appears when the log is in the one before it. The first one has space for 62 writes.
+            let awaited = if durability == Durability::Os { SECOND_SEGMENT } else { "segment.0000000000000003" };
+            while last == 0 || !dir.join(awaited).exists() {
+                std::thread::sleep(Duration::from_millis(10 << (last / 4).min(7)));
+                last += 1;
+                log.append(frames(last, last));
+                durable(&mut log, last).await;
+            }
+            log.close(now).await.unwrap();
+            assert_eq!([FIRST_SEGMENT, SECOND_SEGMENT].map(has_hole), [true, durability == Durability::Os]);
+        }
+    });
 }
 
 #[test]

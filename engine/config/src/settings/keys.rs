@@ -324,7 +324,7 @@ keys! {
     SNAP_RETAIN_COUNT = Key::int("autopurge.snapRetainCount", Group::Snapshots, 0, 1_000_000, "3").unit("snapshots")
         .help("Number of snapshots to keep, together with the transaction log that they need. Values below 3 are treated as 3. Fewer are kept when the disk is nearly full. See docs/reference/disks.md#low-disk-space.");
     PURGE_INTERVAL = Key::shaped("autopurge.purgeInterval", Group::Snapshots, "hours, or a number with ms, s, m, h or d", "1", values::check_purge_interval)
-        .help("Age up to which old snapshots and transaction logs are kept, while half of each disk is free. 0 means no limit. If this is not set, they are kept for 24 hours, within 4 GiB and 1/8 of the disk. See docs/reference/sizing.md#history.");
+        .help("Age up to which old snapshots and transaction logs are kept, while half of each disk is free. 0 means no limit. If this is not set, they are kept for 24 hours, within 4 GiB and a fifth of each disk's spare space. See docs/reference/sizing.md#history.");
     SNAPSHOT_RATE = Key::int("snapshot.rate.bytes", Group::Snapshots, 0, i64::MAX, "134217728").unit("bytes/s")
         .help("Rate limit for writing snapshots, and separately for sending them to all learners together. Lower values leave more disk bandwidth for the transaction log, but snapshots take longer. 0 means no limit.");
     SNAPSHOT_ZSTD_LEVEL = Key::int("snapshot.zstd.level", Group::Snapshots, -7, 19, "1")

@@ -24,6 +24,11 @@ impl RateLimit {
         RateLimit { max_operations: 2, ..self }
     }
 
+    /// Returns true if an operation would be allowed now.
+    pub(super) fn allows(&self, now: Instant) -> bool {
+        self.recent.lock().iter().filter(|at| now.duration_since(**at) < self.interval).count() < self.max_operations
+    }
+
     /// Counts an operation and returns true, or returns false if the limit is reached.
     pub(super) fn try_acquire(&self, now: Instant) -> bool {
         let mut recent = self.recent.lock();

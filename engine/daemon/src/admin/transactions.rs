@@ -11,6 +11,7 @@ use ringkeeper_offline::backup::{self, FramesHeader, LogExport};
 use ringkeeper_txnlog::disk::open_without_read_ahead;
 use std::io;
 use std::path::Path;
+use std::time::Instant;
 
 /// Log filters name this target, so it does not follow the path of the module.
 const LOG_TARGET: &str = "ringkeeper::admin::snapshot";
@@ -40,9 +41,18 @@ pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Re
     let _guard =
         lock_or_reject(&context.sending_transactions, "another transaction download is in progress: try again")?;
     let data = &context.server.data;
+    let server_dirs = Directories::new(&data.dir, Some(&data.log_dir));
+    // The export reports unreadable files. If the snapshot would be rejected, the whole log is better than no backup.
+    if call.request.argument("prefer_snapshot") == Some("true")
+        && context.snapshot_limit.allows(Instant::now())
+        && let Ok(Some(ensemble)) = backup::begins_with_snapshot(&server_dirs, after)
+    {
+        let rejection = Rejection::new(Status::GONE, "the server has a snapshot: download one first");
+        return Err(Rejection { header: Some(ensemble_header(ensemble)), ..rejection });
+    }
     let temp_dir = TempDirectory::create(&data.dir, TEMP_DIR)
         .map_err(|error| file_error("cannot create", &data.dir.join(TEMP_DIR), error))?;
-    let file_header = export_transactions(&Directories::new(&data.dir, Some(&data.log_dir)), temp_dir.path(), after)?;
+    let file_header = export_transactions(&server_dirs, temp_dir.path(), after)?;
     let body = if file_header.frames == 0 {
         Body::Bytes(Vec::new())
     } else {

@@ -3,6 +3,8 @@
 use crate::directory::{Owner, StorageDirs};
 use ringkeeper_config::values::parse_purge_interval;
 use ringkeeper_config::{Config, keys};
+use ringkeeper_host::cgroup;
+use ringkeeper_host::procfs::{Files as _, Host, field_bytes};
 use ringkeeper_node::OnCorruption;
 use ringkeeper_txnlog::config::{DriverKind, LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::recovery_progress::RecoveryProgress;
@@ -51,6 +53,15 @@ impl StorageSettings {
                 keep: snapshots.retain as usize,
                 history_age: purge_interval.unwrap_or(DEFAULT_HISTORY_AGE),
                 is_history_capped: purge_interval.is_none(),
+                // A configured limit may exceed that of the cgroup.
+                memory_limit: cgroup::memory_limit()
+                    .into_iter()
+                    .chain(config.limits.memory.bytes.filter(|bytes| *bytes > 0))
+                    .min()
+                    .unwrap_or(u64::MAX),
+                process_bytes: || {
+                    Host.text("/proc/self/status").and_then(|text| field_bytes(&text, "RssAnon")).unwrap_or(0)
+                },
                 started_at: ringkeeper_host::clock::wall(),
                 level: snapshots.zstd_level,
                 // 0 means no limit.

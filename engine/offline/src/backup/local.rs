@@ -12,10 +12,10 @@ use anyhow::Context as _;
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
-use ringkeeper_txnlog::disk::{REQUEST_BYTES, open_without_read_ahead};
+use ringkeeper_txnlog::disk::{Disk as _, READ_BYTES, ViewDisk};
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::recovery::{Dirs, Ignore, Recovery};
-use std::io::{self, BufReader};
+use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -124,15 +124,8 @@ impl Source for LocalSource<'_> {
     }
 
     fn transactions(&mut self, after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched> {
-        // A first backup begins with the newest snapshot, even if the log is still complete.
-        let gone_if_snapshot_exists = |recovery: &mut Recovery| {
-            let fetched = Fetched { ensemble: Some(recovery.epochs().ensemble), reach: Reach::Gone };
-            Ok(recovery.snapshots().next().map(|_| fetched))
-        };
-        if after == Zxid::ZERO
-            && let Some(fetched) = with_log(self.from, gone_if_snapshot_exists)?
-        {
-            return Ok(fetched);
+        if let Some(ensemble) = begins_with_snapshot(self.from, after)? {
+            return Ok(Fetched { ensemble: Some(ensemble), reach: Reach::Gone });
         }
         let mut counted = |frame: &Frame<'_>| {
             (self.progress)();
@@ -158,10 +151,14 @@ impl Source for LocalSource<'_> {
         let mut error = NoNewerSnapshot(format!("{} has no snapshot after {after}", self.from.data.display())).into();
         // If the newest one is corrupt, the log also continues from an older one.
         for (name, zxid) in snapshots.into_iter().rev().take_while(|(_, zxid)| *zxid > after) {
-            let path = self.from.data.join(name);
+            let path = self.from.data.join(&name);
             let copy = |target: &mut dyn io::Write| {
-                let mut file = BufReader::with_capacity(REQUEST_BYTES, open_without_read_ahead(&path)?);
-                Ok(io::copy(&mut file, target).map(drop)?)
+                let (file, mut buf) = (ViewDisk::new(&self.from.data).open(&name)?, vec![0; READ_BYTES]);
+                for offset in (0..file.len()?).step_by(READ_BYTES) {
+                    let len = file.read_at(offset, &mut buf)?;
+                    target.write_all(&buf[..len])?;
+                }
+                Ok(())
             };
             match to.add_snapshot(zxid, copy).with_context(|| format!("copying {}", path.display())) {
                 Ok(()) => return Ok(zxid),
@@ -171,6 +168,15 @@ impl Source for LocalSource<'_> {
         }
         Err(error)
     }
+}
+
+/// A first backup begins with a snapshot if the server has one, even if the log is still complete. Returns the server's
+/// ensemble ID in that case.
+pub fn begins_with_snapshot(from: &Directories, after: Zxid) -> anyhow::Result<Option<u64>> {
+    if after != Zxid::ZERO {
+        return Ok(None);
+    }
+    with_log(from, |recovery| Ok(recovery.snapshots().next().map(|_| recovery.epochs().ensemble)))
 }
 
 /// Explains why a running server has no current heartbeat. The text follows the words "the server".

@@ -7,12 +7,14 @@ use clap::builder::PossibleValue;
 use clap::{Arg, ArgAction, Args};
 use ringkeeper_config::clickhouse::{self, ClickHouseConfigError, Loss};
 use ringkeeper_config::exit::{self, Status};
+use ringkeeper_config::values::parse_purge_interval;
 use ringkeeper_config::{Config, Setting, SettingFlag, keys, page};
 use ringkeeper_core::text::escape_controls_in_lines;
 use ringkeeper_daemon::start;
 use std::fs;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 /// Limit on the padding of a column, so that one long value does not widen every line.
 const MAX_COLUMN_WIDTH: usize = 60;
@@ -92,12 +94,14 @@ fn check(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCode, Failu
     let inputs = read_inputs(&arguments.file, flags)?;
     // The local checks fork and set environment variables, so they must run before `other_machine::check` starts
     // threads, even if their result is discarded.
+    let mut advice = None;
     let local = match Config::load(&inputs, available_cores()) {
         Ok((config, problems)) => {
             // This is not part of `machine::check`, because `doctor` has a separate rule for the runtime.
             let runtime_error = start::check_runtime(&config).err().map(|error| (error.status(), error.to_string()));
             let mut findings = machine::check(&config);
             findings.errors.extend(runtime_error);
+            advice = unlimited_history(&config);
             (problems, findings)
         }
         Err(problems) => (problems, Findings::default()),
@@ -107,6 +111,7 @@ fn check(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCode, Failu
         return Err(problems.into());
     }
     eprint!("{problems}");
+    advice.inspect(|advice| eprintln!("warning: {}", escape_controls_in_lines(advice)));
     findings.warnings.extend(findings.certificates.rejected.into_iter().chain(findings.certificates.expiring));
     findings.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
     if let Some(&(status, _)) = findings.errors.first() {
@@ -119,6 +124,16 @@ fn check(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCode, Failu
         return Err(Failure::new(Status::Configuration, "there are warnings, and --strict treats them as errors"));
     }
     Ok(print("the configuration is valid\n"))
+}
+
+/// Warns of a purge interval of 0. `--strict` ignores this: many templates have that value, and pass the checks of
+/// earlier releases.
+fn unlimited_history(config: &Config) -> Option<String> {
+    let interval = config.settings.text(&keys::PURGE_INTERVAL).and_then(parse_purge_interval);
+    let reason = "keeps old snapshots and transaction logs until they fill half of the disk";
+    let hint = "remove it to keep at most 24 hours and 4 GiB";
+    let problem = config.settings.problem(&keys::PURGE_INTERVAL, reason, hint)?;
+    (interval == Some(Duration::MAX)).then(|| problem.to_string())
 }
 
 fn convert_keeper_config(files: &[PathBuf], accepted: &[Loss]) -> Result<ExitCode, Failure> {

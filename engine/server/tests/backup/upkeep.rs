@@ -91,6 +91,20 @@ fn a_large_backup_gets_its_new_snapshot_from_the_server() {
 }
 
 #[test]
+fn a_first_remote_backup_begins_with_a_snapshot_unless_that_is_rate_limited() {
+    let (server, dir) =
+        (start(&[("admin.rateLimiterIntervalInMS", "600000"), ("4lw.commands.whitelist", "*,csnp")]), scratch());
+    nodes(&server, 50);
+    server.query("csnp");
+    wait_until("a snapshot exists", || {
+        files(&server.data_dir(), "snap.").iter().any(|file| file.extension().unwrap() != "tmp")
+    });
+    let [first, second] = ["first", "second"].map(|name| back_up(&server, &dir.path().join(name), "1h"));
+    assert!(first["snapshot_received"].is_string() && first["new_transactions"].as_u64() < Some(10), "{first}");
+    assert!(second["new_transactions"].as_u64() >= Some(50), "{second}");
+}
+
+#[test]
 fn verify_finds_corruption_in_old_files_and_the_next_run_repairs_it() {
     let (server, dir) = (start(&[]), scratch());
     let (backup, mut client) = (dir.path().join("backup"), nodes(&server, 20));

@@ -114,6 +114,18 @@ fn warnings_fail_a_strict_config_check() {
 }
 
 #[test]
+fn an_unlimited_history_is_a_warning_that_passes_a_strict_config_check() {
+    for (interval, warns) in [("0", true), ("-1", true), ("24", false)] {
+        let fixture = Fixture::new();
+        fixture.configure_bytes(
+            format!("dataDir={}\nautopurge.purgeInterval={interval}", fixture.dir().display()).as_bytes(),
+        );
+        let output = run(&mut command(&[&"config", &"--check", &"--strict", &fixture.config()]));
+        assert_eq!((output.status, output.err.contains("fill half of the disk")), (Some(0), warns), "{output:?}");
+    }
+}
+
+#[test]
 fn the_credentials_of_the_commands_are_no_unknown_setting() {
     let output = run(command(&[&"config", &"--data-dir", &"/data"]).env("RINGKEEPER_AUTH", "digest:super:secret"));
     assert!(output.status == Some(0) && !output.err.contains("RINGKEEPER_AUTH"), "{output:?}");

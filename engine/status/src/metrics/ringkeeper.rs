@@ -72,8 +72,8 @@ fn state(server: &ServerStatus) -> Vec<Family> {
         ),
         Family::gauge(
             "ringkeeper_log_lag_seconds",
-            "Time that writes wait for this server's transaction log disk, in steps of 20 ms. It keeps rising while \
-             the disk is stalled.",
+            "Time that writes wait for this server's transaction log disk, in steps of 20 ms, or by which an fsync \
+             is overdue. It keeps rising while the disk is stalled.",
             server.measures.io.log_lag.as_secs_f64(),
         ),
         Family::gauge(
@@ -126,7 +126,7 @@ fn disks(server: &ServerStatus) -> [Family; 3] {
     [
         per_disk(
             "ringkeeper_disk_size_bytes",
-            "Size of the file system of dataLogDir (log) and of dataDir (data).",
+            "Size of the file system of dataLogDir (log) and of dataDir (data), or of a quota that the server has hit.",
             |disk| disk.space.total,
         ),
         per_disk(

@@ -298,7 +298,7 @@ fn leader_with_all_metrics() -> ServerStatus {
     measures.io.heartbeat_gaps.insert(ServerId(2), 1);
     let phase = Duration::from_millis(1);
     let change = LeaderChangeTimes { noticed_us: 1, elect: phase, synchronise: phase, first_commit: Some(phase) };
-    let space = ringkeeper_txnlog::disk::Space { free: 2, total: 3, free_inodes: None, device: 1 };
+    let space = ringkeeper_txnlog::disk::Space { free: 2, total: 3, free_inodes: None, device: 1, is_in_memory: false };
     let disks = [Some(ringkeeper_node::DiskUse { space, reserve: 1 }); 2];
     ServerStatus {
         storage: crate::StorageStatus { disks, ..leader().storage },

@@ -1,10 +1,13 @@
 //! Shortens the history that is kept for its age alone, so that it takes only disk space that nothing else needs.
 
-use super::Measurement;
+use super::{DATA_DISK, LOG_DISK, Measurement};
 use crate::log::Log;
 use crate::snapshot::purge;
-use crate::space::{DiskUse, HISTORY_MAX_BYTES, HISTORY_PER_DISK};
+use crate::space::{DiskUse, HISTORY_MAX_BYTES, history_budget};
 use ringkeeper_protocol::ids::Zxid;
+
+/// Operators name this target in `logging.level`, so it does not follow the name of the module.
+const LOG_TARGET: &str = "ringkeeper_txnlog::log::history";
 
 impl Log {
     /// Drops the oldest snapshots if the history takes too much space. The next measurement deletes them first.
@@ -16,15 +19,16 @@ impl Log {
         let required = purge::plan(&self.snapshots, self.snapshot_config.keep).log_through;
         let oldest = self.retention.plan(&self.snapshots, &self.snapshot_config).log_through;
         let taken = self.history_bytes(oldest, required, measurement);
-        let exceeds = |base: &Zxid| {
-            let kept = self.history_bytes(*base, required, measurement);
-            *base < required && !self.allows_history(kept, taken, measurement)
-        };
+        let exceeded =
+            |base: Zxid| self.exceeded_disk(self.history_bytes(base, required, measurement), taken, measurement);
+        let exceeds = |base: &Zxid| *base < required && exceeded(*base).is_some();
         if !exceeds(&oldest) {
             self.reserve.has_history_fitted = true;
             return;
         }
         let count = self.snapshots.partition_point(exceeds);
+        let kept = self.history_bytes(self.snapshots[count], required, measurement).iter().sum();
+        self.log_shortened_history(exceeded(oldest) == Some(DATA_DISK), kept);
         self.retention.shorten_to(self.snapshots[count]);
         self.reserve.trimmed.get_or_insert_default().extend(self.snapshots.drain(..count));
         self.reserve.is_measurement_due = true;
@@ -40,21 +44,48 @@ impl Log {
         ]
     }
 
-    /// Returns true if the history may have the size `kept`. The disks were measured with the size `taken`.
-    fn allows_history(&self, kept: [u64; 2], taken: [u64; 2], measurement: &Measurement) -> bool {
-        let is_capped = self.snapshot_config.is_history_capped;
+    /// Returns a disk on which the history may not have the size `kept`. The disks were measured with the size `taken`.
+    fn exceeded_disk(&self, kept: [u64; 2], taken: [u64; 2], measurement: &Measurement) -> Option<usize> {
         let is_within_cap = kept.iter().sum::<u64>() <= HISTORY_MAX_BYTES;
-        let per_disk = |bytes: [u64; 2]| if measurement.is_one_disk() { [bytes.iter().sum(); 2] } else { bytes };
-        let mut disks = self.reserve.disks.into_iter().zip(per_disk(kept)).zip(per_disk(taken));
-        disks.all(|((disk, kept), taken)| {
-            let Some(DiskUse { space, reserve }) = disk else { return is_within_cap };
-            let free = space.free + taken.saturating_sub(kept);
-            if !is_capped {
-                return free >= space.total / 2;
+        let (kept, taken) = (measurement.per_disk(kept), measurement.per_disk(taken));
+        [LOG_DISK, DATA_DISK].into_iter().find(|&disk| match self.reserve.disks[disk] {
+            None => !is_within_cap,
+            Some(usage) if self.snapshot_config.is_history_capped => {
+                !is_within_cap || kept[disk] > self.history_budget(disk, usage, taken[disk], measurement)
             }
-            // Below twice the reserve, the alert for low disk space fires. The next segment is created at any time.
-            let needed = reserve.saturating_mul(2).max(space.total / 2).saturating_add(self.log_config.segment_bytes);
-            is_within_cap && kept <= space.total / HISTORY_PER_DISK && free >= needed
+            Some(DiskUse { space, .. }) => space.free + taken[disk].saturating_sub(kept[disk]) < space.total / 2,
         })
+    }
+
+    /// Returns the bytes that the default history may take on a disk, on which it now has `taken`.
+    fn history_budget(&self, disk: usize, usage: DiskUse, taken: u64, measurement: &Measurement) -> u64 {
+        let files = [self.writer.segments.disk_bytes(), measurement.snapshot_bytes() + measurement.unfinished_bytes];
+        let mut space = usage.space;
+        space.free += taken;
+        if let Some(quota) = self.reserve.quotas[disk] {
+            space = space.within(quota.bytes, measurement.per_disk(files)[disk].saturating_sub(taken));
+        }
+        if space.is_in_memory {
+            let is_in_memory = |disk: &usize| self.reserve.disks[*disk].is_some_and(|usage| usage.space.is_in_memory);
+            let in_memory: u64 = [LOG_DISK, DATA_DISK].into_iter().filter(is_in_memory).map(|disk| files[disk]).sum();
+            let used = measurement.process_bytes + in_memory.saturating_sub(taken);
+            space = space.within(self.snapshot_config.memory_limit, used);
+        }
+        history_budget(space.total, space.free, usage.reserve)
+    }
+
+    /// A busy server shortens its history at each snapshot, so this is logged again only if less than half is left.
+    fn log_shortened_history(&mut self, is_data_disk: bool, history_bytes: u64) {
+        if self.reserve.logged_history_bytes.is_some_and(|logged| 2 * history_bytes >= logged) {
+            return;
+        }
+        self.reserve.logged_history_bytes = Some(history_bytes);
+        tracing::info!(
+            target: LOG_TARGET,
+            dir = if is_data_disk { &self.dirs.data } else { &self.dirs.log }.describe(""),
+            history_bytes,
+            "disk space limits the history: old snapshots and transaction logs are deleted before they reach the age \
+             in autopurge.purgeInterval (24 hours if it is not set). `ringkeeper doctor` shows what is kept"
+        );
     }
 }

@@ -18,11 +18,13 @@ pub struct Measurement {
     pub(super) unfinished_bytes: u64,
     /// True if the job has first removed the oldest part of the history.
     pub(super) has_trimmed: bool,
+    /// Memory of this process. It is measured only if a directory is on a tmpfs.
+    pub(super) process_bytes: u64,
 }
 
 impl Measurement {
     /// Lists the data directory and queries both file systems, which may block.
-    pub(super) fn take(dirs: &Dirs, has_trimmed: bool) -> Measurement {
+    pub(super) fn take(dirs: &Dirs, has_trimmed: bool, process_bytes: fn() -> u64) -> Measurement {
         let mut snapshot_lens = BTreeMap::new();
         let mut unfinished_bytes = 0;
         // The periodic check of the directories reports one that cannot be listed.
@@ -33,7 +35,14 @@ impl Measurement {
                 unfinished_bytes += entry.len;
             }
         }
-        Measurement { log: dirs.log.space(), data: dirs.data.space(), snapshot_lens, unfinished_bytes, has_trimmed }
+        let (log, data) = (dirs.log.space(), dirs.data.space());
+        let process_bytes = if log.iter().chain(&data).any(|space| space.is_in_memory) { process_bytes() } else { 0 };
+        Measurement { log, data, snapshot_lens, unfinished_bytes, has_trimmed, process_bytes }
+    }
+
+    /// Takes the bytes of segments and of snapshots, and returns those on the disk of each.
+    pub(super) fn per_disk(&self, bytes: [u64; 2]) -> [u64; 2] {
+        if self.is_one_disk() { [bytes.iter().sum(); 2] } else { bytes }
     }
 
     pub(super) fn is_one_disk(&self) -> bool {

@@ -59,6 +59,8 @@ pub(super) struct Reserve {
     trimmed: Option<Vec<Zxid>>,
     /// True if the history has fitted its limits since the last snapshot.
     has_history_fitted: bool,
+    /// Size of the history when its shortening was last logged.
+    logged_history_bytes: Option<u64>,
     /// Time at which the next segment was requested.
     held_since: Instant,
     /// True if the last measurement is outdated.
@@ -133,7 +135,7 @@ impl Reserve {
         self.snapshot_lacked_space = false;
         self.on_allocated(Allocation::Snapshot);
         // A quota may have been raised. It is safe to run into it again now, because older files can be deleted.
-        self.quotas = self.quotas.map(|quota| quota.filter(|quota| !quota.is_outdated(now)));
+        self.quotas.iter_mut().flatten().for_each(|quota| quota.expire_if_outdated(now));
     }
 
     pub(super) fn pause_snapshots(&mut self, now: Instant, retry_after: Duration) {
@@ -246,10 +248,11 @@ impl Log {
         self.reserve.is_measurement_due = false;
         self.reserve.phase = Phase::Measuring { overdue_at: now.plus(self.log_config.retry_after) };
         let (dirs, trimmed, bug) = (self.dirs.clone(), self.reserve.trimmed.take(), self.log_config.bug);
+        let process_bytes = self.snapshot_config.process_bytes;
         let job = Job::once("space", Arc::clone(&self.completions), move || {
             // After an error, the files stay until the purge that follows the next snapshot.
             let has_trimmed = trimmed.is_some_and(|trimmed| purge::remove(&*dirs.data, trimmed, bug).is_ok());
-            Completion::Space(Measurement::take(&dirs, has_trimmed))
+            Completion::Space(Measurement::take(&dirs, has_trimmed, process_bytes))
         });
         // An empty measurement yields no shortage, so the log does not wait for a job that cannot start.
         if self.background.start(job).is_err() {
@@ -310,12 +313,10 @@ impl Log {
     fn usable_space(&mut self, now: Instant, measurement: &Measurement, reserves: [u64; 2]) -> [Option<Space>; 2] {
         let segment = self.log_config.segment_bytes;
         let mut has_failed = std::mem::take(&mut self.reserve.has_failed_write);
-        let mut stored = [self.writer.segments.disk_bytes(), measurement.snapshot_bytes()];
-        let mut unfinished = [0, measurement.unfinished_bytes];
+        let stored = measurement.per_disk([self.writer.segments.disk_bytes(), measurement.snapshot_bytes()]);
+        let unfinished = measurement.per_disk([0, measurement.unfinished_bytes]);
         if measurement.is_one_disk() {
             has_failed = [has_failed.contains(&true); 2];
-            stored = [stored.iter().sum(); 2];
-            unfinished = [measurement.unfinished_bytes; 2];
         }
         [(LOG_DISK, measurement.log), (DATA_DISK, measurement.data)].map(|(disk, space)| {
             let (space, quota) = (space?, &mut self.reserve.quotas[disk]);
@@ -323,11 +324,12 @@ impl Log {
             let free = space.free_inodes.map_or(space.free, |inodes| space.free.min(inodes.saturating_mul(segment)));
             let used = stored[disk] + unfinished[disk];
             if has_failed[disk] && free >= reserves[disk] {
-                *quota = Some(Quota { bytes: used, hit_at: now });
+                *quota = Some(Quota { bytes: used, hit_at: now, is_expired: false });
             }
             // Files that have outgrown a quota show that it was raised.
             quota.take_if(|quota| stored[disk] > quota.bytes + segment);
-            Some(Space { free: quota.map_or(free, |quota| free.min(quota.bytes.saturating_sub(used))), ..space })
+            let limit = quota.filter(|quota| !quota.is_expired).map_or(u64::MAX, |quota| quota.bytes);
+            Some(Space { free, ..space }.within(limit, used))
         })
     }
 

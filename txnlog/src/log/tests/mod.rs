@@ -365,6 +365,19 @@ fn next_read_resumes_at_the_cached_position() {
 }
 
 #[test]
+fn consecutive_reads_get_each_byte_from_the_disk_once_and_see_later_writes() {
+    let mut bench = Bench::new(&config(8 << 20), 1);
+    bench.append(1, 50, 7_000);
+    let reader = LogReader::default();
+    assert_eq!(range(&bench.read(&reader, 0, 10_000)), (1, 1));
+    bench.disk.make_unreadable(&segment_name(1), 10 * BLOCK as u64);
+    bench.append(51, 60, 7_000);
+    for after in 1..60 {
+        assert_eq!(range(&bench.read(&reader, after, 10_000)), (after + 1, after + 1));
+    }
+}
+
+#[test]
 fn read_after_an_unknown_zxid_reports_the_divergence_point() {
     let config = config(16 << 10);
     let mut bench = Bench::new(&config, 1);

@@ -44,7 +44,7 @@ impl Source for RemoteSource<'_> {
     }
 
     fn transactions(&mut self, after: Zxid, on_frame: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched> {
-        let response = self.0.get(&format!("transactions?after={after}"))?;
+        let response = self.0.get(&format!("transactions?after={after}&prefer_snapshot=true"))?;
         // The header has the ensemble ID, in hexadecimal.
         let ensemble = response.header("ensemble").and_then(|text| u64::from_str_radix(text, 16).ok());
         if response.status == GONE {

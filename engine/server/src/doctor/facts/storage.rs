@@ -1,6 +1,7 @@
 //! Facts about a directory that holds the data or the transaction log.
 
 use super::devices::{Device, find_devices};
+use ringkeeper_core::ids::WallMs;
 use ringkeeper_daemon::directory::Mount;
 use ringkeeper_host::procfs::Files;
 use ringkeeper_host::scratch::private_dir;
@@ -47,6 +48,12 @@ pub(in crate::doctor) struct Storage {
     /// Upper estimate of the memory of the newest snapshot's tree, and the time at which the snapshot began.
     #[serde(skip)]
     pub newest_snapshot: Option<(u64, SystemTime)>,
+    /// Time at which the oldest snapshot began.
+    #[serde(skip)]
+    pub oldest_snapshot: Option<WallMs>,
+    /// Length of each snapshot.
+    #[serde(skip)]
+    pub snapshots: Vec<u64>,
     /// Length and time of the last change of each log segment.
     #[serde(skip)]
     pub segments: Vec<(u64, SystemTime)>,
@@ -81,6 +88,8 @@ impl Storage {
         }
         self.snapshot = files_in(&path, |name| name.starts_with("snap.")).map(|file| file.len()).max();
         self.newest_snapshot = newest_snapshot(&path);
+        self.oldest_snapshot = oldest_snapshot(&path);
+        self.snapshots = files_in(&path, |name| snapshot_zxid(name).is_some()).map(|file| file.len()).collect();
         let segments = files_in(&path, |name| ringkeeper_txnlog::format::segment_sequence(name).is_some());
         self.segments = segments.filter_map(|file| Some((file.len(), file.modified().ok()?))).collect();
         self.damaged_bytes = files_in(&path, |name| name.ends_with(".damaged")).map(|file| file.len()).sum();
@@ -134,6 +143,13 @@ fn newest_snapshot(dir: &Path) -> Option<(u64, SystemTime)> {
     let snapshot = SnapshotReader::open(&*disk, &snapshot_name(zxid)).ok()?;
     let began = SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(snapshot.head().wall.0.try_into().ok()?))?;
     Some((snapshot.state_len().ok()??.saturating_add(snapshot.head().nodes.saturating_mul(ZNODE_EXTRA_BYTES)), began))
+}
+
+/// See [`Storage::oldest_snapshot`]. Files that cannot be read are skipped.
+fn oldest_snapshot(dir: &Path) -> Option<WallMs> {
+    let disk = ViewDisk::new(dir);
+    let mut entries = disk.list().ok()?.into_iter().filter(|entry| snapshot_zxid(&entry.name).is_some());
+    entries.find_map(|entry| Some(SnapshotReader::open(&*disk, &entry.name).ok()?.head().wall))
 }
 
 /// Returns the process that holds a lock on a file. Fields of `/proc/locks`: number, kind, mode, access, process,

@@ -30,7 +30,7 @@ const APPLY_PROFILE: &str = "tuned-adm profile ringkeeper (the profile is in the
 type Rule = (&'static str, &'static str, fn(&Facts) -> Vec<CheckResult>);
 
 /// The areas and names are stable values in `doctor --json`. The text report has its own titles for some of them.
-const RULES: [Rule; 32] = [
+const RULES: [Rule; 33] = [
     ("configuration", "configuration", configuration::settings),
     ("configuration", "certificates", configuration::certificates),
     ("kernel", "version", kernel::version),
@@ -55,6 +55,7 @@ const RULES: [Rule; 32] = [
     ("storage", "write cache", storage::write_cache),
     ("storage", "scheduler", storage::scheduler),
     ("storage", "space", storage::space),
+    ("storage", "history", storage::history),
     ("storage", "log device", storage::log_device),
     ("storage", "log writes", log_latency::log_writes),
     ("limits", "locked memory", limits::locked_memory),

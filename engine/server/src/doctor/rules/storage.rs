@@ -5,6 +5,7 @@ use crate::doctor::facts::{Facts, Storage};
 use crate::doctor::finding::CheckResult;
 use crate::doctor::units::bytes;
 use ringkeeper_daemon::directory::Mount;
+use ringkeeper_host::date;
 use ringkeeper_txnlog::space::RESERVE_SEGMENTS;
 
 /// Alignment of the log's writes, bytes.
@@ -221,6 +222,20 @@ pub(super) fn space(facts: &Facts) -> Vec<CheckResult> {
             CheckResult::ok(found)
         })
     })
+}
+
+/// Reports how far back a mistake can be undone without a backup.
+pub(super) fn history(facts: &Facts) -> Vec<CheckResult> {
+    let (Some(data), Some(log)) = (facts.storage.first(), facts.log_storage()) else { return Vec::new() };
+    let log_bytes = log.log_bytes_since(std::time::UNIX_EPOCH);
+    if !log.exists || log_bytes == 0 {
+        return Vec::new();
+    }
+    let size = bytes(log_bytes + data.snapshots.iter().sum::<u64>());
+    vec![CheckResult::ok(match data.oldest_snapshot {
+        Some(oldest) => format!("reaches back to {} or further; snapshots and log take {size}", date::minute(oldest)),
+        None => format!("no snapshot yet; the log takes {size}"),
+    })]
 }
 
 pub(super) fn log_device(facts: &Facts) -> Vec<CheckResult> {

@@ -394,3 +394,16 @@ fn cpu_quota_and_interrupt_balance_are_checked() {
     assert_eq!(interrupts(&[8 * million, 0, 2 * million, 0], false), Ok);
     assert_eq!(interrupts(&[9 * million, million, 0], false), Ok, "there is hardly another one");
 }
+
+#[test]
+fn the_history_is_reported_with_its_reach_and_size() {
+    let mut facts = machine(VIRTUAL_MACHINE);
+    assert!(findings(&facts).iter().all(|finding| finding.check != "history"));
+    facts.storage[0].exists = true;
+    facts.storage[0].segments = vec![(64 << 20, std::time::UNIX_EPOCH); 3];
+    assert_eq!(says(&facts, "history").1.trim(), "no snapshot yet; the log takes 192 MiB");
+    facts.storage[0].snapshots = vec![4 << 20; 2];
+    facts.storage[0].oldest_snapshot = Some(ringkeeper_core::ids::WallMs(86_400_000));
+    let expected = "reaches back to 1970-01-02 00:00 UTC or further; snapshots and log take 200 MiB";
+    assert_eq!(says(&facts, "history").1.trim(), expected);
+}
