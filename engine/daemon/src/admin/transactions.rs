@@ -44,8 +44,9 @@ pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Re
     let server_dirs = Directories::new(&data.dir, Some(&data.log_dir));
     // The export reports unreadable files. If the snapshot would be rejected, the whole log is better than no backup.
     if call.request.argument("prefer_snapshot") == Some("true")
+        && after == Zxid::ZERO
         && context.snapshot_limit.allows(Instant::now())
-        && let Ok(Some(ensemble)) = backup::begins_with_snapshot(&server_dirs, after)
+        && let Ok(Some(ensemble)) = backup::ensemble_if_snapshot_exists(&server_dirs)
     {
         let rejection = Rejection::new(Status::GONE, "the server has a snapshot: download one first");
         return Err(Rejection { header: Some(ensemble_header(ensemble)), ..rejection });

@@ -123,10 +123,14 @@ impl Source for LocalSource<'_> {
         Heartbeat::read(&self.from.data).ok().flatten().is_some_and(|heartbeat| heartbeat.defers_fsync)
     }
 
-    fn transactions(&mut self, after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched> {
-        if let Some(ensemble) = begins_with_snapshot(self.from, after)? {
-            return Ok(Fetched { ensemble: Some(ensemble), reach: Reach::Gone });
+    fn first_transactions(&mut self, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched> {
+        match ensemble_if_snapshot_exists(self.from)? {
+            Some(ensemble) => Ok(Fetched { ensemble: Some(ensemble), reach: Reach::Gone }),
+            None => self.transactions(Zxid::ZERO, each),
         }
+    }
+
+    fn transactions(&mut self, after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched> {
         let mut counted = |frame: &Frame<'_>| {
             (self.progress)();
             each(frame)
@@ -170,12 +174,8 @@ impl Source for LocalSource<'_> {
     }
 }
 
-/// A first backup begins with a snapshot if the server has one, even if the log is still complete. Returns the server's
-/// ensemble ID in that case.
-pub fn begins_with_snapshot(from: &Directories, after: Zxid) -> anyhow::Result<Option<u64>> {
-    if after != Zxid::ZERO {
-        return Ok(None);
-    }
+/// Returns the server's ensemble ID if it has a snapshot. See [`Source::first_transactions`].
+pub fn ensemble_if_snapshot_exists(from: &Directories) -> anyhow::Result<Option<u64>> {
     with_log(from, |recovery| Ok(recovery.snapshots().next().map(|_| recovery.epochs().ensemble)))
 }
 

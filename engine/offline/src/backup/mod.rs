@@ -30,7 +30,7 @@ pub use contents::Contents;
 pub use directory::{BackupDir, sync_directory};
 pub use frames_file::{FramesHeader, file_name, read_frames, read_head};
 pub use inventory::Chain;
-pub use local::{LocalSource, LogExport, begins_with_snapshot, export_log_after};
+pub use local::{LocalSource, LogExport, ensemble_if_snapshot_exists, export_log_after};
 pub use point_in_time::zookeeper_zxid;
 pub use restore::{BackupTooShort, Restored, Target, count_after, read_transactions, rebuild, rebuild_subtree};
 pub use run::{BackupResult, StaleBackup, take};

@@ -77,6 +77,10 @@ pub trait Source {
     /// Passes the committed transactions after a zxid to `each`, in order and once each, until it returns false.
     fn transactions(&mut self, after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched>;
 
+    /// Like [`Source::transactions`] from the beginning, for an empty backup. If the server has a snapshot, it returns
+    /// [`Reach::Gone`] even if the log is complete, so that the backup does not copy the whole history.
+    fn first_transactions(&mut self, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched>;
+
     /// Adds a snapshot that is newer than `after` to the backup, and returns its zxid.
     ///
     /// # Errors

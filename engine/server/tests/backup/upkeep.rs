@@ -105,6 +105,20 @@ fn a_first_remote_backup_begins_with_a_snapshot_unless_that_is_rate_limited() {
 }
 
 #[test]
+fn a_backup_that_has_only_the_first_transaction_continues_without_a_gap() {
+    let (server, dir) = (start(&[("4lw.commands.whitelist", "*,csnp")]), scratch());
+    let local = || json_object(&[&"backup", &server.data_dir(), &dir.path().join("local")]);
+    let remote = || back_up(&server, &dir.path().join("remote"), "1h");
+    wait_until("both have it", || [local(), remote()].iter().all(|run| run["reaches_zxid"] == "0x100000001"));
+    nodes(&server, 50);
+    server.query("csnp");
+    server.wait_for("snapshot taken");
+    for run in [local(), remote()] {
+        assert!(run["snapshot_received"].is_null() && run["new_transactions"].as_u64() >= Some(50), "{run}");
+    }
+}
+
+#[test]
 fn verify_finds_corruption_in_old_files_and_the_next_run_repairs_it() {
     let (server, dir) = (start(&[]), scratch());
     let (backup, mut client) = (dir.path().join("backup"), nodes(&server, 20));

@@ -6,6 +6,7 @@ use crate::backup::frames_file::FramesWriter;
 use crate::backup::inventory::{DataFile, Span};
 use crate::backup::{Fetched, Reach};
 use anyhow::Context as _;
+use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::Zxid;
 
 impl Run<'_> {
@@ -76,14 +77,19 @@ impl Run<'_> {
         let mut server_anchor = None;
         let mut last_added = None;
         let request_after = anchor.map_or(after, |anchor| anchor.span.prev);
-        let Fetched { ensemble, reach } = self.source.transactions(request_after, &mut |frame| {
+        let mut each = |frame: &Frame<'_>| {
             if anchor.is_some() && server_anchor.is_none() {
                 server_anchor = Some(Anchor::from_frame(frame));
                 return server_anchor == anchor;
             }
             last_added = Some(Anchor::from_frame(frame));
             writer.add(frame)
-        })?;
+        };
+        let Fetched { ensemble, reach } = if request_after == Zxid::ZERO && self.anchor.is_none() {
+            self.source.first_transactions(&mut each)?
+        } else {
+            self.source.transactions(request_after, &mut each)?
+        };
         if let Some(ensemble) = ensemble {
             self.adopt_or_check_ensemble(ensemble)?;
         }

@@ -44,29 +44,11 @@ impl Source for RemoteSource<'_> {
     }
 
     fn transactions(&mut self, after: Zxid, on_frame: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched> {
-        let response = self.0.get(&format!("transactions?after={after}&prefer_snapshot=true"))?;
-        // The header has the ensemble ID, in hexadecimal.
-        let ensemble = response.header("ensemble").and_then(|text| u64::from_str_radix(text, 16).ok());
-        if response.status == GONE {
-            return Ok(Fetched { ensemble, reach: Reach::Gone });
-        }
-        let response = match response.error_for_status() {
-            Ok(response) => response,
-            Err(error) => {
-                return Ok(Fetched { ensemble, reach: Reach::from_error_text(&error.to_string()).ok_or(error)? });
-            }
-        };
-        anyhow::ensure!(ensemble.is_some(), "the response has no valid ensemble header");
-        // There is nothing to read if the server has no newer transaction.
-        if response.last_zxid()? != after {
-            let mut progress = Progress::new("transactions:");
-            let mut visit = |frame: &Frame<'_>| {
-                progress.step();
-                Ok(on_frame(frame))
-            };
-            read_frames(response.into_body(), &mut visit).context("receiving transactions")?;
-        }
-        Ok(Fetched { ensemble, reach: Reach::Continues })
+        receive_transactions(self.0.get(&format!("transactions?after={after}"))?, after, on_frame)
+    }
+
+    fn first_transactions(&mut self, on_frame: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched> {
+        receive_transactions(self.0.get("transactions?after=0&prefer_snapshot=true")?, Zxid::ZERO, on_frame)
     }
 
     fn snapshot(&mut self, after: Zxid, to: &BackupDir) -> anyhow::Result<Zxid> {
@@ -85,6 +67,36 @@ impl Source for RemoteSource<'_> {
         to.add_snapshot(zxid, |file| receive(&mut response, file).map(drop))?;
         Ok(zxid)
     }
+}
+
+/// Passes the transactions in the response to a request for those after `after` to `on_frame`.
+fn receive_transactions(
+    response: HttpResponse,
+    after: Zxid,
+    on_frame: &mut dyn FnMut(&Frame<'_>) -> bool,
+) -> anyhow::Result<Fetched> {
+    // The header has the ensemble ID, in hexadecimal.
+    let ensemble = response.header("ensemble").and_then(|text| u64::from_str_radix(text, 16).ok());
+    if response.status == GONE {
+        return Ok(Fetched { ensemble, reach: Reach::Gone });
+    }
+    let response = match response.error_for_status() {
+        Ok(response) => response,
+        Err(error) => {
+            return Ok(Fetched { ensemble, reach: Reach::from_error_text(&error.to_string()).ok_or(error)? });
+        }
+    };
+    anyhow::ensure!(ensemble.is_some(), "the response has no valid ensemble header");
+    // There is nothing to read if the server has no newer transaction.
+    if response.last_zxid()? != after {
+        let mut progress = Progress::new("transactions:");
+        let mut visit = |frame: &Frame<'_>| {
+            progress.step();
+            Ok(on_frame(frame))
+        };
+        read_frames(response.into_body(), &mut visit).context("receiving transactions")?;
+    }
+    Ok(Fetched { ensemble, reach: Reach::Continues })
 }
 
 /// Writes the body of a response to a file, and shows the progress. Returns its length.
