@@ -3,6 +3,7 @@
 use super::{Log, LogEvent};
 use crate::driver::Completions;
 use crate::error::LogFailed;
+use crate::writer::MAX_UNSYNCED_BYTES;
 use ringkeeper_protocol::ids::Instant;
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,13 +82,16 @@ impl Log {
                 durable_before = self.writer.durable_before();
                 progress_at = time;
             }
-            let transfer = Duration::from_secs_f64(self.writer.bytes_to_sync() as f64 / SLOW_DISK_BYTES_PER_SECOND);
+            let bytes = self.writer.bytes_to_sync().min(MAX_UNSYNCED_BYTES);
+            let transfer = Duration::from_secs_f64(bytes as f64 / SLOW_DISK_BYTES_PER_SECOND);
             if time.since(progress_at) >= CLOSE_TIMEOUT + transfer {
                 let failure = LogFailed {
                     operation: "closing the transaction log".into(),
                     error: "the disk has stopped responding".into(),
                     durable: self.writer.stable(),
                 };
+                // The caller may not get to report it: this thread cannot exit while its io_uring workers are blocked.
+                tracing::error!(target: LOG_TARGET, error = %failure, "the transaction log has failed");
                 // The device's threads wait for the disk, and dropping the device would wait for them.
                 std::mem::forget(self);
                 return Err(failure);

@@ -23,6 +23,7 @@ mod truncation;
 pub use metrics::LogMetrics;
 pub use ops::{BatchWrite, Done, LogOp, PrepareOp, WriteError, WriteOp};
 pub use segments::{Chain, CurrentSegment, FirstBatch, SegmentStart, ValidSegment};
+pub(crate) use syncs::MAX_UNSYNCED_BYTES;
 
 use crate::config::LogConfig;
 use crate::error::LogFailed;

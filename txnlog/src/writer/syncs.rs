@@ -10,7 +10,7 @@ use std::time::Duration;
 const EARLY_SYNC_BYTES: usize = 2 << 20;
 /// A batch waits if more than this would be unsynced, unless it is the only one. That bounds the dirty pages, which a
 /// cgroup may be unable to reclaim, and group commit resumes when the disk falls behind.
-const MAX_UNSYNCED_BYTES: usize = 4 << 20;
+pub(crate) const MAX_UNSYNCED_BYTES: usize = 4 << 20;
 /// The switch to the next segment stops all writes until they are synced. To keep that short, syncs start after
 /// `LATE_SYNC_BYTES` in the last eighth of a segment. One that starts in the last sixteenth ends the segment, which could
 /// otherwise fill up during that sync, and need another.

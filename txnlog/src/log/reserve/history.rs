@@ -19,16 +19,21 @@ impl Log {
         let required = purge::plan(&self.snapshots, self.snapshot_config.keep).log_through;
         let oldest = self.retention.plan(&self.snapshots, &self.snapshot_config).log_through;
         let taken = self.history_bytes(oldest, required, measurement);
-        let exceeded =
-            |base: Zxid| self.exceeded_disk(self.history_bytes(base, required, measurement), taken, measurement);
-        let exceeds = |base: &Zxid| *base < required && exceeded(*base).is_some();
+        let kept = |base: Zxid| self.history_bytes(base, required, measurement);
+        // A disk of unknown size has no other limit.
+        let has_cap = self.snapshot_config.is_history_capped || self.reserve.disks.contains(&None);
+        let exceeds_cap = |base: Zxid| has_cap && kept(base).iter().sum::<u64>() > HISTORY_MAX_BYTES;
+        let exceeded_disk = |base: Zxid| self.exceeded_disk(kept(base), taken, measurement);
+        let exceeds = |base: &Zxid| *base < required && (exceeds_cap(*base) || exceeded_disk(*base).is_some());
         if !exceeds(&oldest) {
             self.reserve.has_history_fitted = true;
             return;
         }
         let count = self.snapshots.partition_point(exceeds);
-        let kept = self.history_bytes(self.snapshots[count], required, measurement).iter().sum();
-        self.log_shortened_history(exceeded(oldest) == Some(DATA_DISK), kept);
+        if let Some(disk) = exceeded_disk(oldest) {
+            let bytes = kept(self.snapshots[count]).iter().sum();
+            self.log_shortened_history(disk, bytes);
+        }
         self.retention.shorten_to(self.snapshots[count]);
         self.reserve.trimmed.get_or_insert_default().extend(self.snapshots.drain(..count));
         self.reserve.is_measurement_due = true;
@@ -46,12 +51,11 @@ impl Log {
 
     /// Returns a disk on which the history may not have the size `kept`. The disks were measured with the size `taken`.
     fn exceeded_disk(&self, kept: [u64; 2], taken: [u64; 2], measurement: &Measurement) -> Option<usize> {
-        let is_within_cap = kept.iter().sum::<u64>() <= HISTORY_MAX_BYTES;
         let (kept, taken) = (measurement.per_disk(kept), measurement.per_disk(taken));
         [LOG_DISK, DATA_DISK].into_iter().find(|&disk| match self.reserve.disks[disk] {
-            None => !is_within_cap,
+            None => false,
             Some(usage) if self.snapshot_config.is_history_capped => {
-                !is_within_cap || kept[disk] > self.history_budget(disk, usage, taken[disk], measurement)
+                kept[disk] > self.history_budget(disk, usage, taken[disk], measurement)
             }
             Some(DiskUse { space, .. }) => space.free + taken[disk].saturating_sub(kept[disk]) < space.total / 2,
         })
@@ -75,14 +79,14 @@ impl Log {
     }
 
     /// A busy server shortens its history at each snapshot, so this is logged again only if less than half is left.
-    fn log_shortened_history(&mut self, is_data_disk: bool, history_bytes: u64) {
+    fn log_shortened_history(&mut self, disk: usize, history_bytes: u64) {
         if self.reserve.logged_history_bytes.is_some_and(|logged| 2 * history_bytes >= logged) {
             return;
         }
         self.reserve.logged_history_bytes = Some(history_bytes);
         tracing::info!(
             target: LOG_TARGET,
-            dir = if is_data_disk { &self.dirs.data } else { &self.dirs.log }.describe(""),
+            dir = if disk == DATA_DISK { &self.dirs.data } else { &self.dirs.log }.describe(""),
             history_bytes,
             "disk space limits the history: old snapshots and transaction logs are deleted before they reach the age \
              in autopurge.purgeInterval (24 hours if it is not set). `ringkeeper doctor` shows what is kept"

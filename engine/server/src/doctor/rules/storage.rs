@@ -233,7 +233,9 @@ pub(super) fn history(facts: &Facts) -> Vec<CheckResult> {
     }
     let size = bytes(log_bytes + data.snapshots.iter().sum::<u64>());
     vec![CheckResult::ok(match data.oldest_snapshot {
-        Some(oldest) => format!("reaches back to {} or further; snapshots and log take {size}", date::minute(oldest)),
+        Some(oldest) => {
+            format!("reaches back to {} UTC or further; snapshots and log take {size}", date::minute(oldest))
+        }
         None => format!("no snapshot yet; the log takes {size}"),
     })]
 }
