@@ -19,6 +19,7 @@
 //! | `reports` | turns documents into pages, tables and charts |
 //! | `commands` | one module for each command, and the list of them |
 //! | `cli` | parses the command line, and prints the help |
+//! | `signals` | turns signals into a request to stop |
 //!
 //! # Adding a command
 //!
@@ -37,6 +38,7 @@ mod measurement;
 mod reports;
 mod results;
 mod servers;
+mod signals;
 mod units;
 
 use cli::Cli;
@@ -45,23 +47,14 @@ use loadgen_driver::engine::{Failure, Stop};
 use results::status::Exit;
 use ringkeeper_config::secret::redact_embedded;
 use ringkeeper_protocol::text::escape_controls_in_lines;
-use signal_hook::consts::{SIGINT, SIGTERM};
-use signal_hook::flag;
 use std::process::ExitCode;
-use std::sync::Arc;
 
 fn main() -> ExitCode {
     let command = Cli::parse_or_exit();
     let stop = Stop::default();
-    for signal in [SIGINT, SIGTERM] {
-        // The first signal makes the command stop and report; the second one exits the process. The shutdown handler is
-        // registered first, so that it reads the flag before the same signal sets it.
-        let registered = flag::register_conditional_shutdown(signal, i32::from(EXIT_INTERRUPTED), Arc::clone(&stop.0))
-            .and_then(|_| flag::register(signal, Arc::clone(&stop.0)));
-        if let Err(error) = registered {
-            eprintln!("loadgen: cannot install signal handlers: {error}");
-            return ExitCode::FAILURE;
-        }
+    if let Err(error) = signals::install(&stop) {
+        eprintln!("loadgen: cannot install signal handlers: {error}");
+        return ExitCode::FAILURE;
     }
     match command.run(&stop) {
         Ok(Exit::Success) => ExitCode::SUCCESS,

@@ -1,7 +1,7 @@
 //! Tests of `loadgen compare` with servers that it starts.
 
 use crate::support::comparison::Comparison;
-use crate::support::{finish, free_port, loadgen, number, ringkeeper, signal, skipped, start, wait_until};
+use crate::support::{finish, free_port, loadgen, number, ringkeeper, signal, skipped, start, start_with, wait_until};
 use ringkeeper_client::four_letter::Fields;
 use ringkeeper_test_harness::four_letter::try_query;
 use std::fs;
@@ -269,6 +269,43 @@ fn an_interrupted_comparison_says_so_and_gives_no_recommendation() {
     signal(&running.0, libc::SIGINT);
     let ran = finish(running).expect(130);
     assert!(ran.stdout.contains("status: interrupted") && ran.stdout.contains("No recommendation"), "{}", ran.stdout);
+}
+
+#[test]
+fn a_hangup_ends_a_comparison_like_an_interrupt() {
+    let Some(_) = ringkeeper() else { return };
+    let comparison = Comparison::new();
+    let running = start(&comparison.arguments(&format!("repetitions = 1000\n{DURABILITY}{QUICK}")));
+    wait_until("the second repetition", || comparison.path("out/runs/r-w-2.txt").exists());
+    [libc::SIGHUP; 2].into_iter().for_each(|hangup| signal(&running.0, hangup));
+    finish(running).expect(130);
+    assert_eq!(comparison.document()["result"]["status"], "interrupted");
+    comparison.assert_clean();
+}
+
+#[test]
+fn the_servers_have_only_the_settings_of_their_variant_and_its_effective_durability_is_reported() {
+    let Some(_) = ringkeeper() else { return };
+    let comparison = Comparison::new();
+    let definition = "servers = 1\nrepetitions = 1\nsteady_warmup = false\n[settings]\nlog.segment.bytes = 1048576\n\
+                      [[variant]]\nname = 'plain'\n[[variant]]\nname = 'tuned'\nsettings = { 'zookeeper.forceSync' = 'no' }\n\
+                      [[workload]]\nname = 'w'\nrun = '--keys 9 -w 0s -n 20'\n";
+    let own_data = comparison.path("own").display().to_string();
+    let variables = [
+        ("RINGKEEPER_LOG_DURABILITY", "interval:10"),
+        ("RINGKEEPER_DATA_DIR", &own_data),
+        ("SERVER_JVMFLAGS", "-Dzookeeper.forceSync=no"),
+    ];
+    finish(start_with(variables.map(|(name, value)| (name.into(), value.into())), &comparison.arguments(definition)))
+        .expect(0);
+    let log = fs::read_to_string(comparison.path("out/logs/plain-1-1.log")).unwrap();
+    assert!(log.contains("durability always") && !comparison.path("own").exists(), "{log}");
+    let page = comparison.page();
+    assert!(
+        page.contains("can lose acknowledged writes: all that no quorum has fsynced with zookeeper.forceSync=no"),
+        "{page}"
+    );
+    assert!(page.contains("| plain | 1 |") && page.contains("not durable") && !page.contains("p99"), "{page}");
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn a_matrix_runs_on_three_hosts_with_the_load_from_two_others() {
         .replace("ssh ", &format!("{} ", ssh.display()))
         .replace("/var/tmp", &comparison.path("").display().to_string())
         .replace("repetitions = 3", "repetitions = 1")
-        .replace("[16384, 262144]", "[16384]")
+        .replace("[4194304, 131072]", "[4194304]")
         .replace("-c 120", "-c 6 --keys 9 -w 0s --arrival fixed")
         .replace("10s", "1s")
         .replace("[10000, 50000, 200000]", "[100]");
@@ -59,8 +59,10 @@ fn a_matrix_runs_on_three_hosts_with_the_load_from_two_others() {
     }
     assert!(number(&cells[0], "overall/fsync_p99_us") > 0.0, "{:#}", cells[0]);
     let log =
-        fs::read_to_string(comparison.path("out/logs/log.batch.max.bytes=16384-log.durability=os-1-2.log")).unwrap();
+        fs::read_to_string(comparison.path("out/logs/log.batch.max.bytes=4194304-log.durability=os-1-2.log")).unwrap();
     assert!(log.contains("durability os"), "the settings arrived: {log}");
+    assert!(document["result"]["advice"].is_object(), "the defaults are the baseline");
+    assert!(comparison.page().contains("can lose acknowledged writes"));
     let calls = fs::read_to_string(calls).unwrap();
     for generator in [3, 4].map(|at| network.addresses(at).0.ip()) {
         assert!(calls.contains(&format!("{generator} loadgen worker")), "{calls}");

@@ -36,7 +36,8 @@ pub use ringkeeper_txnlog::config::{DriverKind, Durability};
 pub use settings::key_type::Key;
 pub use settings::masking::masked_file;
 pub use settings::problem::Problems;
-pub use settings::values::server_names;
+pub use settings::sources::is_setting_variable;
+pub use settings::values::{durability_note, server_names};
 pub use settings::{
     Change, Inputs, Setting, SettingFlag, Settings, Source, changes, common, key_type, keys, units, values,
 };

@@ -45,17 +45,9 @@ impl Credentials {
     /// Gives a child process these credentials and no others. Unlike its arguments, its environment is hidden from
     /// other users.
     pub fn pass_to(&self, child: &mut Command, servers: &[String]) {
-        remove_variables(child);
+        VARIABLES.iter().for_each(|name| _ = child.env_remove(name));
         // Without a second variable, the child would continue after a server has rejected `--auth`.
         child.env("RINGKEEPER_SERVERS", servers.join(","));
         child.envs(self.options().map(|option| (option.variable, option.value)));
-    }
-}
-
-/// Removes the connection variables from a child's environment: they describe the user's ensemble, not the servers that
-/// loadgen starts.
-pub fn remove_variables(child: &mut Command) {
-    for name in VARIABLES {
-        child.env_remove(name);
     }
 }

@@ -19,6 +19,6 @@ pub trait Command {
         Ok(())
     }
 
-    /// Runs the command. SIGINT and SIGTERM set `stop`: the command should then end early, with partial results.
+    /// Runs the command. SIGINT, SIGTERM and SIGHUP set `stop`: it should then end early, with partial results.
     fn run(&self, stop: &Stop) -> Result<Exit>;
 }

@@ -17,7 +17,7 @@ const MIN_POINT_LENGTH: Nanos = SECOND / 20;
 struct PendingSecond {
     from: Nanos,
     to: Nanos,
-    completed: u64,
+    succeeded: u64,
     errors: u64,
     latency: Times,
     /// Counts by kind, if there is a [`Totals::log`].
@@ -31,6 +31,8 @@ pub struct Totals {
     pub kinds: Vec<(OpKind, Counts)>,
     /// Replies that arrived within the measured window.
     pub completed: u64,
+    /// Those of them that have no error code.
+    pub succeeded: u64,
     /// Watch events that arrived within the measured window.
     pub events: u64,
     /// Seconds that all threads have completed.
@@ -56,6 +58,7 @@ impl Totals {
         Totals {
             kinds: kinds.iter().map(|kind| (*kind, Counts::default())).collect(),
             completed: 0,
+            succeeded: 0,
             events: 0,
             timeline: Vec::new(),
             errors: BTreeMap::new(),
@@ -71,8 +74,10 @@ impl Totals {
 
     /// Adds an interval that a thread has reported. Each thread must report its intervals in order.
     pub fn add(&mut self, thread: usize, interval: &Interval) {
+        let succeeded = interval.completed.saturating_sub(interval.failed);
         if interval.phase == Phase::Measure {
             self.completed += interval.completed;
+            self.succeeded += succeeded;
             self.events += interval.events;
             self.measured_to = self.measured_to.max(interval.to);
         }
@@ -82,7 +87,7 @@ impl Totals {
             .entry(key)
             .or_insert_with(|| PendingSecond { from: interval.from, ..PendingSecond::default() });
         second.to = second.to.max(interval.to);
-        second.completed += interval.completed;
+        second.succeeded += succeeded;
         if self.log.is_some() && interval.phase != Phase::Warmup {
             if second.kinds.is_empty() {
                 second.kinds = self.kinds.iter().map(|(kind, _)| (*kind, Counts::default())).collect();
@@ -126,7 +131,7 @@ impl Totals {
             }
             if length > MIN_POINT_LENGTH {
                 let at_s = seconds(second.to.saturating_sub(self.window.start));
-                let rate = second.completed as f64 * SECOND as f64 / length as f64;
+                let rate = second.succeeded as f64 * SECOND as f64 / length as f64;
                 self.timeline.push(Point::new(phase, at_s, rate, &second.latency, second.errors));
             }
         }
@@ -252,6 +257,20 @@ mod tests {
         r.finish(9);
         assert_eq!(intervals(&messages), [(Phase::Measure, 0, 5, 9, 2, 1)]);
         assert_eq!(r.last_reply(), 9);
+    }
+
+    #[test]
+    fn error_replies_are_no_throughput() {
+        let window = Window { start: 0, from: 0, until: SECOND };
+        let ((mut r, messages), mut totals) = (recorder(window), Totals::new(&[OpKind::Set], 1, window));
+        [0, -125, -125].into_iter().for_each(|error| r.record(OpKind::Set, 5, 5, 9, error));
+        r.tick(SECOND);
+        let Ok(Message::Interval { interval, .. }) = messages.try_recv() else { panic!("no interval") };
+        totals.add(0, &interval);
+        assert_eq!(
+            (totals.completed, totals.succeeded, totals.all().succeeded, totals.timeline[0].rate),
+            (3, 1, 1, 1.0)
+        );
     }
 
     #[test]

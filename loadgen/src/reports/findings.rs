@@ -9,11 +9,9 @@ pub fn findings(section: &Section) -> Vec<String> {
     let compare = |system: &System| {
         let findings = section.headlines().into_iter().filter_map(|metric| {
             let values = [system.spread(metric)?.median, base.spread(metric)?.median];
-            Some(Finding {
-                metric,
-                values,
-                ratio: Ratio::unpaired(&system.values(metric), &base.values(metric), metric.summary),
-            })
+            let has_errors = [system, base].map(|side| side.measurements.iter().any(|one| one.has_errors));
+            let ratio = Ratio::unpaired(&system.values(metric), &base.values(metric), metric.summary);
+            Some(Finding { metric, values, ratio: ratio.map(|ratio| ratio.with_errors(has_errors)) })
         });
         describe([&system.label, &base.label], findings)
     };

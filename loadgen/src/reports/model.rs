@@ -25,6 +25,10 @@ pub struct Measurement {
     pub workload: Option<String>,
     /// Caveats for the reader: failures, an interrupt, warnings, and counts of errors and losses.
     pub remarks: Vec<String>,
+    /// A server has rejected operations.
+    pub has_errors: bool,
+    /// The servers acknowledged writes before their fsync.
+    pub is_not_durable: bool,
     pub metrics: Vec<Series>,
     /// Key of the metric that matters most, if it is not the first headline.
     pub primary_metric: Option<String>,
@@ -58,9 +62,10 @@ pub struct Series {
     pub values: Vec<f64>,
 }
 
-/// Returns those of the metrics that a result has.
+/// Returns those of the metrics that a result has, with enough samples.
 pub fn series(metrics: &[Metric], result: &Value) -> Vec<Series> {
-    let all = metrics.iter().map(|metric| Series { metric: metric.clone(), values: metric.samples(result) });
+    let metrics = metrics.iter().filter(|metric| !metric.lacks_samples(result));
+    let all = metrics.map(|metric| Series { metric: metric.clone(), values: metric.samples(result) });
     all.filter(|series| !series.values.is_empty()).collect()
 }
 
@@ -153,6 +158,8 @@ pub struct Conclusions {
     /// Settings that some variants did not get.
     #[serde(skip)]
     pub omissions: Vec<String>,
+    /// Says which variants can lose acknowledged writes.
+    pub durability_warning: Option<String>,
     /// Number of undecided ratios. Older documents, whose verdicts follow another rule, do not have it.
     pub undecided: Option<usize>,
     pub advice: Option<Advice>,

@@ -71,7 +71,15 @@ impl Page<'_> {
     fn first_screen(&self, format: Format) -> String {
         let Conclusions { warnings, omissions, advice, verdicts, .. } = self.conclusions;
         let mut text = format.heading(1, self.title) + &format.paragraph("lead", &subtitle(self.sources));
-        let warnings = warnings.iter().chain(omissions).map(String::as_str).chain(overlap_warning(self.sources));
+        // The advice for each disk has that warning already.
+        let has_advice = advice.as_ref().is_some_and(|advice| !advice.disks.is_empty());
+        let durability_warning = self.conclusions.durability_warning.as_ref().filter(|_| !has_advice);
+        let warnings = warnings
+            .iter()
+            .chain(omissions)
+            .chain(durability_warning)
+            .map(String::as_str)
+            .chain(overlap_warning(self.sources));
         text.extend(warnings.map(|warning| format.paragraph("warning", &format!("Warning: {warning}"))));
         text.extend(advice.iter().map(|advice| format.paragraph("answer", &advice.recommendation)));
         text += format.only_html(&format!(

@@ -6,6 +6,7 @@
 
 pub mod advice;
 pub mod document;
+pub mod durability;
 pub mod emulated_disk;
 pub mod guarantees;
 pub mod measured;

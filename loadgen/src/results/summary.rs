@@ -1,10 +1,12 @@
 //! Formats the text summary of a load.
 
 use super::measured::{Cost, FillResult, KindResult, Measured, ServerCost};
+use super::metric::has_enough_samples;
 use super::status::Status;
 use crate::measurement::error_codes::format_errors;
 use crate::servers::metrics::Fsyncs;
 use crate::units::{bytes, count, duration, exact};
+use loadgen_driver::times::Percentiles;
 use std::fmt::Write as _;
 
 const PERCENTILES: [&str; 6] = ["p50", "p90", "p99", "p99.9", "p99.99", "max"];
@@ -47,10 +49,17 @@ fn push_rows(text: &mut String, name: &str, kind: &KindResult, measured: &Measur
     let rate = if measured.seconds > 0.0 { count(kind.rate) } else { "-".into() };
     let dashes = || [const { "-" }; 6].map(str::to_owned);
     let _ = write!(text, "{name:<17}{:>11}{rate:>11}", count(operations));
-    *text += &format_columns(kind.latency_us.map_or_else(dashes, |times| times.cells(PERCENTILES)));
+    let successes = operations - kind.errors.values().sum::<u64>() as f64;
+    let cells = |times: Percentiles| {
+        let mut cells = times.cells(PERCENTILES);
+        let lacking = cells.iter_mut().zip(PERCENTILES).filter(|(_, name)| !has_enough_samples(name, successes));
+        lacking.for_each(|(cell, _)| *cell = "-".into());
+        cells
+    };
+    *text += &format_columns(kind.latency_us.map_or_else(dashes, cells));
     if measured.offered_rate.is_some() {
         let _ = write!(text, "{:<39}", "  from send time");
-        *text += &format_columns(kind.service_us.map_or_else(dashes, |times| times.cells(PERCENTILES)));
+        *text += &format_columns(kind.service_us.map_or_else(dashes, cells));
     }
 }
 

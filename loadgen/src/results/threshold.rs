@@ -56,8 +56,7 @@ impl Threshold {
     /// Returns the value of the metric; `None` if it was not measured. Results that cannot be serialized count as not
     /// measured, which fails the check.
     fn value(&self, results: &impl Metrics) -> Option<f64> {
-        // This reuses the serializer of the documents. `to_value` would compile a second one for every result type.
-        self.metric.value_in(&serde_json::from_str(&serde_json::to_string_pretty(results).ok()?).ok()?)
+        self.metric.value_in(&to_json(results)?)
     }
 
     /// Returns true if the condition holds; `None` if the results lack the metric.
@@ -77,6 +76,11 @@ impl Threshold {
             (Some(number), _) => format!("{key} is {number:.2}"),
         }
     }
+}
+
+/// This reuses the serializer of the documents. `to_value` would compile a second one for every result type.
+fn to_json(results: &impl Metrics) -> Option<serde_json::Value> {
+    serde_json::from_str(&serde_json::to_string_pretty(results).ok()?).ok()
 }
 
 fn parse_bound(text: &str, unit: Unit) -> Result<f64, String> {
@@ -124,6 +128,11 @@ impl<R: Metrics> Thresholds<R> {
     pub fn check(&self, status: Status, results: &R) -> Exit {
         let mut any_violated = false;
         for threshold in &self.fail_if {
+            if to_json(results).is_some_and(|results| threshold.metric.lacks_samples(&results)) {
+                eprintln!(
+                    "loadgen: warning: too few samples for {threshold}: that percentile is the maximum; run for longer"
+                );
+            }
             if threshold.holds(results).unwrap_or(true) {
                 eprintln!("loadgen: threshold violated: {threshold}: {}", threshold.describe(results));
                 any_violated = true;

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 /// Variables whose flags a ZooKeeper server gets, in ascending precedence. Java itself reads the first two and the
 /// last. `KAFKA_OPTS` is for `zookeeper-server-start.sh` of Kafka and for Confluent's image.
-const SERVER_VARIABLES: [&str; 7] = [
+pub(super) const SERVER_VARIABLES: [&str; 7] = [
     "JAVA_TOOL_OPTIONS",
     "JDK_JAVA_OPTIONS",
     DEBIAN_VARIABLE,

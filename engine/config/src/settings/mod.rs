@@ -17,7 +17,7 @@ mod reload;
 mod resolve;
 mod setting;
 mod shell;
-mod sources;
+pub(crate) mod sources;
 mod spelling;
 pub mod units;
 mod validation;

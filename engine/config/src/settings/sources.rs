@@ -123,3 +123,8 @@ fn from_flags(inputs: &Inputs) -> Vec<Setting> {
     };
     inputs.flags.iter().map(setting).collect()
 }
+
+/// Returns true if a server may take a setting from this environment variable.
+pub fn is_setting_variable(name: &str) -> bool {
+    name.starts_with(ENV_PREFIX) || name.starts_with("ZOO_") || super::jvm_options::SERVER_VARIABLES.contains(&name)
+}

@@ -28,6 +28,16 @@ pub fn describe_durability(durability: Durability) -> String {
     }
 }
 
+/// Returns the note with which `status`, `doctor` and the console show a durability other than `always`.
+pub fn durability_note(durability: Durability) -> Option<String> {
+    let mode = match durability {
+        Durability::Always => return None,
+        Durability::Interval(period) => format!("interval:{}", period.as_millis()),
+        Durability::Os => "os".to_owned(),
+    };
+    Some(format!("log.durability is {mode}, so a power failure can lose acknowledged writes"))
+}
+
 /// Parses the value of `log.durability`.
 pub fn parse_durability(text: &str) -> Result<Durability, String> {
     let millis = match text {

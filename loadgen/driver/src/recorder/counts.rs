@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "WireCounts", into = "WireCounts")]
 pub struct Counts {
-    /// Replies that arrived within the measured window, whenever their operations were due.
-    pub completed: u64,
+    /// Replies without an error that arrived within the measured window, whenever their operations were due.
+    pub succeeded: u64,
     /// Latency from the intended time to the reply, for successes only.
     pub latency: Times,
     /// Latency from sending to the reply, in an open loop; `None` in a closed loop, where the two are the same.
@@ -20,7 +20,7 @@ pub struct Counts {
 
 impl Counts {
     pub fn add(&mut self, other: &Counts) {
-        self.completed += other.completed;
+        self.succeeded += other.succeeded;
         self.latency.add(&other.latency);
         if let Some(service) = &other.service {
             self.service.get_or_insert_default().add(service);
@@ -31,13 +31,13 @@ impl Counts {
     }
 
     pub(super) fn clear(&mut self) {
-        self.completed = 0;
+        self.succeeded = 0;
         self.latency.0.reset();
         self.service.iter_mut().for_each(|service| service.0.reset());
         self.errors.clear();
     }
 
-    /// Returns the number of operations with a reply, including errors. Unlike `completed`, it assigns operations to
+    /// Returns the number of operations with a reply, including errors. Unlike `succeeded`, it assigns operations to
     /// the measured window by the time at which they were due.
     pub fn operations(&self) -> u64 {
         self.latency.0.len() + self.errors.values().sum::<u64>()
@@ -50,13 +50,13 @@ struct WireCounts(u64, WireHistogram, Option<WireHistogram>, BTreeMap<i32, u64>)
 
 impl From<Counts> for WireCounts {
     fn from(counts: Counts) -> WireCounts {
-        WireCounts(counts.completed, WireHistogram(counts.latency), counts.service.map(WireHistogram), counts.errors)
+        WireCounts(counts.succeeded, WireHistogram(counts.latency), counts.service.map(WireHistogram), counts.errors)
     }
 }
 
 impl From<WireCounts> for Counts {
-    fn from(WireCounts(completed, latency, service, errors): WireCounts) -> Counts {
-        Counts { completed, latency: latency.0, service: service.map(|service| service.0), errors }
+    fn from(WireCounts(succeeded, latency, service, errors): WireCounts) -> Counts {
+        Counts { succeeded, latency: latency.0, service: service.map(|service| service.0), errors }
     }
 }
 

@@ -16,6 +16,9 @@ pub struct Interval {
     pub to: Nanos,
     /// Replies that arrived in the interval, including errors. Pings count only where they are recorded.
     pub completed: u64,
+    /// Those of them that have an error code. Load generators of earlier releases do not send this.
+    #[serde(default)]
+    pub failed: u64,
     /// Watch events that arrived in the interval.
     pub events: u64,
     /// Counts by kind, in the order in which the kinds were given to the recorder.
@@ -26,7 +29,7 @@ impl Interval {
     pub fn new(kinds: usize, open_loop: bool) -> Interval {
         let counts = Counts { service: open_loop.then(Times::default), ..Counts::default() };
         let kinds = vec![counts; kinds];
-        Interval { phase: Phase::Warmup, index: 0, from: 0, to: 0, completed: 0, events: 0, kinds }
+        Interval { phase: Phase::Warmup, index: 0, from: 0, to: 0, completed: 0, failed: 0, events: 0, kinds }
     }
 
     /// Converts the times to another clock, on which the instant `old_origin` is `new_origin`.
@@ -38,6 +41,7 @@ impl Interval {
     /// Resets the counts, and keeps the histograms for reuse.
     pub fn clear(&mut self) {
         self.completed = 0;
+        self.failed = 0;
         self.events = 0;
         self.kinds.iter_mut().for_each(Counts::clear);
     }

@@ -101,13 +101,14 @@ impl Recorder {
         // Pings count only if they are among the recorded kinds.
         if kind != OpKind::Ping || slot != NOT_RECORDED {
             self.current.completed += 1;
+            self.current.failed += u64::from(err != 0);
             self.last_reply = now;
         }
         if slot == NOT_RECORDED {
             return;
         }
         let counts = &mut self.current.kinds[usize::from(slot)];
-        counts.completed += u64::from(self.current.phase == Phase::Measure);
+        counts.succeeded += u64::from(self.current.phase == Phase::Measure && err == 0);
         if intended < self.measured_from {
             return;
         }

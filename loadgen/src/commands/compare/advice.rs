@@ -7,25 +7,19 @@ use super::disk::{Disk, disk_name};
 use crate::results::advice::{Advice, DiskAdvice, Item};
 use crate::results::verdict::{Finding, Outcome, Ratio};
 use crate::servers::settings::redact_pair;
-use crate::servers::variant::{Software, Variant};
+use crate::servers::variant::{DURABILITY, FORCE_SYNC, Software, Variant, is_durability_key};
 use itertools::Itertools;
 
-const DURABILITY: &str = "log.durability";
-const FORCE_SYNC: &str = "forceSync";
 /// An undecided difference that cannot be larger than this is still worth stating by its bound.
 const MAX_SMALL_DIFFERENCE: f64 = 0.25;
 
-/// Names the acknowledged writes that a variant can lose in a power failure, and the setting; `None` unless its
-/// settings turn durability off.
-fn data_at_risk(variant: &Variant) -> Option<String> {
-    let (key, value) = [DURABILITY, FORCE_SYNC].into_iter().find_map(|key| variant.settings.0.get_key_value(key))?;
-    let lost = match value.strip_prefix("interval:") {
-        Some(millis) if millis.parse::<u32>().is_ok() => format!("those of about the last {millis} ms"),
-        Some(time) => format!("those of about the last {time}"),
-        None if value == "os" || value == "no" => "all that no quorum has fsynced".into(),
-        None => return None,
-    };
-    Some(format!("{lost} with {key}={value}"))
+/// Says what the variants that are not durable can lose; `None` if there are none.
+pub fn durability_warning(variants: &[Variant]) -> Option<String> {
+    let losses = variants.iter().filter_map(|variant| variant.weak_durability.as_ref()).unique().join("; ");
+    let advice = "Use that only for data that you can rebuild.";
+    (!losses.is_empty()).then(|| {
+        format!("A power failure or disk error of one server can lose acknowledged writes: {losses}. {advice}")
+    })
 }
 
 /// A finding on the primary metric under each load, with the name of the load.
@@ -40,7 +34,9 @@ fn describe_effects(effects: &Effects<'_>) -> String {
                 format!("{load}: {label} is {direction}, {}.", finding.format_values())
             }
             (Outcome::Equivalent, _) => format!("{load}: {label} is equivalent{}.", finding.format_interval()),
-            (_, Some(Ratio { low, high, .. })) if (high - 1.0).max(1.0 - low) < MAX_SMALL_DIFFERENCE => {
+            (_, Some(ratio @ Ratio { low, high, .. }))
+                if !ratio.has_any_errors() && (high - 1.0).max(1.0 - low) < MAX_SMALL_DIFFERENCE =>
+            {
                 let percent = (100.0 * (high - 1.0).max(1.0 - low)).ceil();
                 format!("{load}: {label} differs by at most {percent} %, if at all{}.", finding.format_interval())
             }
@@ -66,18 +62,19 @@ struct Adviser<'c> {
 pub fn advise(cells: &[Cell], definition: &Definition, is_reliable: bool) -> Option<Advice> {
     let variants = &definition.variants;
     let baseline = definition.baseline?;
-    let other_settings =
-        |index: usize| variants[index].settings.0.iter().filter(|(key, _)| *key != DURABILITY && *key != FORCE_SYNC);
+    let other_settings = |index: usize| variants[index].settings.0.iter().filter(|(key, _)| !is_durability_key(key));
     let alternatives =
         (0..variants.len()).filter(|index| *index != baseline && variants[*index].system == variants[baseline].system);
     let (durable, mut not_durable): (Vec<usize>, Vec<usize>) =
-        alternatives.partition(|index| data_at_risk(&variants[*index]).is_none());
+        alternatives.partition(|index| variants[*index].weak_durability.is_none());
     not_durable.retain(|index| other_settings(*index).eq(other_settings(baseline)));
-    if not_durable.is_empty() || data_at_risk(&variants[baseline]).is_some() {
+    if not_durable.is_empty() || variants[baseline].weak_durability.is_some() {
         return None;
     }
     if !is_reliable {
-        let recommendation = "No recommendation: these results are not reliable enough. Measure again.".into();
+        let recommendation =
+            "No recommendation: these results are not reliable enough. Measure again, with a new directory after -o."
+                .into();
         return Some(Advice { recommendation, disks: Vec::new() });
     }
     let adviser = Adviser { cells, definition, baseline, durable, not_durable };
@@ -97,7 +94,7 @@ impl<'c> Adviser<'c> {
             of_variant.filter(move |(_, workload)| workload.sync_delay_us == disk).map(|(cell, _)| cell)
         };
         let compare = |(subject, other): (&'c Cell, &Cell)| {
-            Some((subject.load.as_str(), subject.compare_with(other, subject.primary())?))
+            Some((subject.load.as_str(), subject.finding(other, subject.primary())?))
         };
         cells(first).zip(cells(second)).filter_map(compare).collect()
     }
@@ -175,18 +172,9 @@ impl<'c> Adviser<'c> {
         }
         // Nothing was measured, or nothing differs.
         items.retain(|item| !item.text.is_empty());
-        items.extend([self.risk_item(), self.config_item(disk)]);
+        items.extend(durability_warning(&self.definition.variants).map(|text| Item::new("Without durability", text)));
+        items.push(self.config_item(disk));
         items
-    }
-
-    fn risk_item(&self) -> Item {
-        let losses =
-            self.not_durable.iter().filter_map(|index| data_at_risk(&self.definition.variants[*index])).join("; ");
-        let advice = "Use that only for data that you can rebuild.";
-        Item::new(
-            "Without durability",
-            format!("A power failure or disk error of one server can lose acknowledged writes: {losses}. {advice}"),
-        )
     }
 
     fn config_item(&self, disk: Disk) -> Item {

@@ -4,7 +4,8 @@ use super::definition::Definition;
 use super::disk::disk_name;
 use super::workload::Workload;
 use crate::reports::curve_position::CurvePosition;
-use crate::results::metric::{Metric, Summary, of_command};
+use crate::results::durability;
+use crate::results::metric::{Metric, Summary, has_errors, of_command};
 use crate::results::spread::{Quantiles, Spread};
 use crate::results::verdict::{Finding, Ratio};
 use crate::servers::variant::Variant;
@@ -17,6 +18,8 @@ use std::collections::BTreeMap;
 pub struct Cell {
     /// Name of the variant.
     pub label: String,
+    /// True if the variant acknowledges writes before their fsync.
+    pub not_durable: bool,
     pub workload: String,
     /// Name of the workload without the suffix for its emulated disk.
     pub load: String,
@@ -91,7 +94,25 @@ impl Cell {
     /// Compares a metric with another cell's; `None` if one of them lacks it.
     pub fn compare_with<'m>(&self, other: &Cell, metric: &'m Metric) -> Option<Finding<'m>> {
         let values = [self.overall(metric)?, other.overall(metric)?];
-        Some(Finding { metric, values, ratio: Ratio::paired(self.pairs_with(other, metric), metric.summary) })
+        let ratio = Ratio::paired(self.pairs_with(other, metric), metric.summary);
+        let has_errors = [self, other].map(Cell::has_errors);
+        Some(Finding { metric, values, ratio: ratio.map(|ratio| ratio.with_errors(has_errors)) })
+    }
+
+    /// Like [`Cell::compare_with`], for a report: `None` also if a repetition has too few samples for the metric.
+    pub fn finding<'m>(&self, other: &Cell, metric: &'m Metric) -> Option<Finding<'m>> {
+        let lacks_samples =
+            self.repetitions.iter().chain(&other.repetitions).any(|result| metric.lacks_samples(result));
+        self.compare_with(other, metric).filter(|_| !lacks_samples)
+    }
+
+    pub fn has_errors(&self) -> bool {
+        self.repetitions.iter().any(has_errors)
+    }
+
+    /// Returns the name of the variant for a sentence.
+    pub fn name(&self) -> String {
+        durability::label(&self.label, self.not_durable)
     }
 
     /// Returns the values of this cell and another one, for each repetition in which both have the metric.
@@ -107,6 +128,7 @@ impl Cell {
 pub fn empty_cells(definition: &Definition) -> Vec<Cell> {
     let of_variant = |variant: &Variant| {
         let cell = |workload: &Workload| Cell {
+            not_durable: variant.weak_durability.is_some(),
             load: workload.base_name.clone(),
             disk: workload.sync_delay_us.map(|us| disk_name(Some(us))),
             curve: workload.curve.clone(),

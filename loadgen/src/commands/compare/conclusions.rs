@@ -53,9 +53,9 @@ impl Conclusions {
             self.undecided += usize::from(is_primary && comparison.conclusion == Verdict::Undecided);
             self.comparisons.push(comparison);
         }
+        let reported = findings.iter().filter_map(|finding| first.finding(second, finding.metric));
         self.findings.extend(
-            describe([&first.label, &second.label], findings.into_iter())
-                .map(|text| format!("{}: {text}", first.workload)),
+            describe([&first.name(), &second.name()], reported).map(|text| format!("{}: {text}", first.workload)),
         );
     }
 }
@@ -76,12 +76,16 @@ pub fn conclude(cells: &mut [Cell], definition: &Definition) -> Conclusions {
         let primary_verdict = baseline.or_else(|| best(&cells)).and_then(|reference| short_verdict(&cells, reference));
         let overload =
             (!overloaded.is_empty()).then(|| format!("Below the offered rate: {}.", join_abbreviated(&overloaded)));
-        let verdict = primary_verdict.into_iter().chain(overload).join(" ");
+        let failing = cells.iter().filter(|cell| cell.has_errors()).map(|cell| cell.label.clone()).collect_vec();
+        let errors = (!failing.is_empty())
+            .then(|| format!("Had errors, and so no favourable verdict: {}.", join_abbreviated(&failing)));
+        let verdict = primary_verdict.into_iter().chain(overload).chain(errors).join(" ");
         if !verdict.is_empty() {
             conclusions.verdicts.push(with_workload(verdict));
         }
         if cells.len() > 2
-            && let Some(text) = best(&cells).and_then(|best| short_verdict(&cells, best))
+            && let Some(text) =
+                best(&cells).filter(|best| !best.has_errors()).and_then(|best| short_verdict(&cells, best))
         {
             conclusions.best.push(with_workload(format!("best {text}")));
         }
@@ -127,18 +131,23 @@ fn comparison(first: &Cell, second: &Cell, finding: &Finding<'static>) -> Compar
         medians,
         ratio: (medians[1] != 0.0).then(|| medians[0] / medians[1]),
         paired_ratio: finding.ratio,
-        conclusion: finding.ratio.map_or(Verdict::Undecided, |ratio| ratio.verdict()),
+        conclusion: match finding.outcome() {
+            Outcome::Better | Outcome::Worse => Verdict::Different,
+            Outcome::Equivalent => Verdict::Equivalent,
+            Outcome::CannotTell | Outcome::Unknown => Verdict::Undecided,
+        },
         outcome: finding.outcome(),
         likely: finding.likely(),
     }
 }
 
-/// Returns the cell with the best value of the primary metric.
+/// Returns the cell with the best value of the primary metric. Those without errors come first.
 fn best<'c>(cells: &[&'c Cell]) -> Option<&'c Cell> {
     let cost = |cell: &Cell| {
         cell.overall(cell.primary()).map(|value| if cell.primary().better == Better::More { -value } else { value })
     };
-    cells.iter().filter_map(|cell| Some((*cell, cost(cell)?))).min_by(|a, b| a.1.total_cmp(&b.1)).map(|(cell, _)| cell)
+    let costs = cells.iter().filter_map(|cell| Some((*cell, cost(cell)?)));
+    costs.min_by(|a, b| a.0.has_errors().cmp(&b.0.has_errors()).then(a.1.total_cmp(&b.1))).map(|(cell, _)| cell)
 }
 
 /// Compares the primary metric of all other variants with that of `reference`; `None` unless `reference` and another
@@ -146,12 +155,11 @@ fn best<'c>(cells: &[&'c Cell]) -> Option<&'c Cell> {
 fn short_verdict(cells: &[&Cell], reference: &Cell) -> Option<String> {
     let metric = reference.primary();
     let others = cells.iter().filter(|cell| cell.label != reference.label);
-    let findings = others.filter_map(|cell| Some((cell, cell.compare_with(reference, metric)?)));
-    let outcomes = Outcome::group(
-        findings.map(|(cell, finding)| (finding.outcome(), cell.label.clone() + &finding.format_interval())),
-    );
+    let findings = others.filter_map(|cell| Some((cell, cell.finding(reference, metric)?)));
+    let outcomes =
+        Outcome::group(findings.map(|(cell, finding)| (finding.outcome(), cell.name() + &finding.format_interval())));
     let value = metric.unit.show(reference.overall(metric)?);
-    (!outcomes.is_empty()).then(|| format!("{} is {value} with {}. {outcomes}", metric.label, reference.label))
+    (!outcomes.is_empty()).then(|| format!("{} is {value} with {}. {outcomes}", metric.label, reference.name()))
 }
 
 #[cfg(test)]
@@ -160,14 +168,15 @@ pub mod tests {
     use crate::commands::compare::cells::empty_cells;
     use crate::commands::compare::workload::{Pacing, Workload};
     use crate::servers::settings::Settings;
-    use crate::servers::variant::{System, Variant};
+    use crate::servers::variant::{System, Variant, WeakDurability};
     use serde_json::{Value, json};
 
     pub fn variant(origin: &str, axes: &[(&str, &str)]) -> Variant {
         let axes = Settings(axes.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect());
         let system = System::Ringkeeper { binary: "/bin/sh".into() };
         let name = format!("{origin} {}", axes.to_redacted_line()).trim().to_owned();
-        Variant { name, system, settings: axes.clone(), entry_name: origin.into(), axes }
+        let weak_durability = WeakDurability::as_written(&system, &axes);
+        Variant { name, system, settings: axes.clone(), entry_name: origin.into(), axes, weak_durability }
     }
 
     /// Concludes from three repetitions; `result` gets the indices of the variant and the workload, and the repetition.
@@ -238,6 +247,29 @@ pub mod tests {
         );
         let comparison = serde_json::to_value(&conclusions.comparisons[0]).unwrap();
         assert_eq!((&comparison["verdict"], &comparison["likely"]), (&json!("noise"), &json!("worse")));
+    }
+
+    #[test]
+    fn a_variant_with_errors_gets_no_favourable_verdict_from_either_side() {
+        let result = |variant: usize, _| {
+            let (rate, errors) = [(100, 0), (300, 5), (100, 5), (30, 5)][variant];
+            json!({"rate": rate, "all": {"errors": {"QuotaExceeded": errors}}})
+        };
+        let outcomes =
+            |baseline| concluded(4, Some(baseline), result).comparisons.iter().map(|one| one.outcome).collect_vec();
+        assert_eq!(outcomes(0), [Outcome::CannotTell, Outcome::CannotTell, Outcome::Worse]);
+        assert_eq!(outcomes(1), [Outcome::CannotTell; 3]);
+        let Conclusions { verdicts, best, .. } = concluded(4, None, result);
+        assert!(verdicts[0].ends_with("Had errors, and so no favourable verdict: b; c; d."), "{verdicts:?}");
+        assert!(best[0].starts_with("w: best throughput is 100/s with a."), "{best:?}");
+    }
+
+    #[test]
+    fn a_percentile_without_enough_samples_is_compared_only_in_the_json() {
+        let result = |_, _| json!({"rate": 9, "all": {"operations": 500, "latency_us": {"p99": 5, "p99_9": 7}}});
+        let Conclusions { findings, comparisons, .. } = concluded(2, None, result);
+        assert!(findings[0].contains("p99 latency") && !findings[0].contains("p99.9"), "{findings:?}");
+        assert!(comparisons.iter().any(|comparison| comparison.metric == "p99_9_us"));
     }
 
     #[test]

@@ -10,6 +10,7 @@ use crate::results::spread::Spread;
 use crate::servers::variant::System;
 use itertools::Itertools;
 use std::path::Path;
+use std::time::Duration;
 
 /// Share of the CPU time that the hypervisor may take. Less is usual on a shared host, and only widens the intervals.
 const MAX_STEAL_SHARE: f64 = 0.1;
@@ -21,6 +22,8 @@ const MAX_OTHER_CORES: f64 = 1.5;
 const SATURATED_UTILISATION: f64 = 0.9;
 /// Shortest period that is evaluated: `/proc/stat` counts in ticks of 10 ms.
 const MIN_SAMPLE_US: f64 = 2e6;
+/// The warning at the start decides nothing, so a shorter period will do.
+const INITIAL_SAMPLE: Duration = Duration::from_millis(500);
 
 /// Use of the cores on which loadgen and its servers may run, in microseconds.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
@@ -73,9 +76,10 @@ impl CpuUse {
         }
     }
 
-    fn warnings(&self) -> Vec<String> {
+    /// Evaluates the period, unless it is shorter than `min_us`.
+    fn warnings(&self, min_us: f64) -> Vec<String> {
         let cores = self.cores as f64;
-        if self.total < MIN_SAMPLE_US * cores {
+        if self.total < min_us * cores {
             return Vec::new();
         }
         let steal_share = self.stolen / self.total;
@@ -96,10 +100,20 @@ impl CpuUse {
     }
 }
 
+/// Watches the machine for a moment, so that the user learns that it is busy before the comparison, and not after it.
+pub fn current_warnings() -> Vec<String> {
+    let read =
+        || CpuUse::parse(&std::fs::read_to_string("/proc/stat").unwrap_or_default(), &allowed_cores(), Some(0.0));
+    let (before, mut cpu_use) = (read(), CpuUse::default());
+    std::thread::sleep(INITIAL_SAMPLE);
+    cpu_use.add(before, read());
+    cpu_use.warnings(INITIAL_SAMPLE.as_micros() as f64 / 2.0)
+}
+
 /// Returns the reasons why the results may be unreliable. Probes the file system of each local variant's transaction
 /// log: its `dataLogDir`, or `dir` if it has none or is started by a command.
 pub fn find_warnings(cpu_use: &CpuUse, cells: &[Cell], definition: &Definition, dir: &Path) -> Vec<String> {
-    let mut warnings = cpu_use.warnings();
+    let mut warnings = cpu_use.warnings(MIN_SAMPLE_US);
     warnings.extend(saturated_generator(cells, definition));
     let local = definition.variants.iter().filter(|variant| variant.uses_local_disk());
     let log_dirs = local.map(|variant| match (&variant.system, variant.settings.0.get("dataLogDir")) {
@@ -145,7 +159,7 @@ mod tests {
             CpuUse::parse("cpu0 0 0 0 1", &[0, 1], Some(0.0)),
             CpuUse::parse(&stat, &[0, 1], ours_s.map(|s| s * 1e6)),
         );
-        used.warnings()
+        used.warnings(MIN_SAMPLE_US)
     }
 
     #[test]

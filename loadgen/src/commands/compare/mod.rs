@@ -57,7 +57,7 @@ impl Command for CompareArgs {
 fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let mut definition = Definition::read(args)?;
-    omit_ignored_settings(&mut definition)?;
+    resolve_settings(&mut definition)?;
     if args.plan {
         print!("{}", plan::describe(&definition));
         return Ok(Exit::Success);
@@ -67,6 +67,9 @@ fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
     ensure!(is_unused, "{} already contains results: choose another directory", output.display());
     for dir in [&output.join("runs"), &output.join("logs"), &args.dir] {
         fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    }
+    if !args.quiet {
+        contention::current_warnings().iter().for_each(|warning| eprintln!("loadgen: warning: {warning}"));
     }
     let results = CompareResults { cells: cells::empty_cells(&definition), ..CompareResults::default() };
     let mut comparison = ComparisonRun {
@@ -85,15 +88,16 @@ fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
     publish(args, &definition, started, results)
 }
 
-/// Removes each common setting from the variants that would ignore it, with a warning. Fails on an invalid setting.
-fn omit_ignored_settings(definition: &mut Definition) -> Result<()> {
+/// Finds each variant's effective durability, and removes each common setting from the variants that would ignore it,
+/// with a warning. Fails on an invalid setting.
+fn resolve_settings(definition: &mut Definition) -> Result<()> {
     // The disks differ only in their sync delay, so one of them is enough to check the settings.
     let longest_delay = definition.disks().into_iter().max().flatten();
     let effective_variants: Vec<Variant> =
         (0..definition.variants.len()).map(|index| definition.variant_on_disk(index, longest_delay)).collect();
-    for IgnoredSetting { variant, key, reason } in
-        check_settings(&effective_variants, &definition.common, definition.servers.into())?
-    {
+    let (ignored, durabilities) = check_settings(&effective_variants, &definition.common, definition.servers.into())?;
+    definition.variants.iter_mut().zip(durabilities).for_each(|(variant, weak)| variant.weak_durability = weak);
+    for IgnoredSetting { variant, key, reason } in ignored {
         let variant = &mut definition.variants[variant];
         variant.settings.0.remove(&key);
         let warning = format!(

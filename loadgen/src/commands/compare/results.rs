@@ -16,6 +16,8 @@ pub struct CompareResults {
     pub failures: Vec<String>,
     /// Reasons why all results may be unreliable.
     pub warnings: Vec<String>,
+    /// Says which variants can lose acknowledged writes.
+    pub durability_warning: Option<String>,
     /// Number of repetitions that were started.
     pub repetitions: u32,
     pub advice: Option<Advice>,

@@ -2,6 +2,7 @@
 //! results.
 
 use super::args::CompareArgs;
+use super::cells::Cell;
 use super::child::{self, Outcome};
 use super::contention::{self, CpuUse};
 use super::definition::Definition;
@@ -238,6 +239,7 @@ impl ComparisonRun<'_> {
         let mut results = self.results;
         results.warnings = contention::find_warnings(&self.cpu_use, &results.cells, self.definition, &self.args.dir);
         results.conclusions = conclusions::conclude(&mut results.cells, self.definition);
+        results.durability_warning = advice::durability_warning(&self.definition.variants);
         let has_measurements = results.cells.iter().any(|cell| !cell.repetitions.is_empty());
         match outcome {
             Err(error) if !has_measurements => return Err(error),
@@ -251,7 +253,9 @@ impl ComparisonRun<'_> {
             Err(error) => results.failures.push(format!("cannot measure the machine's baseline latencies: {error:#}")),
         }
         let failed = !results.failures.is_empty() || results.cells.iter().any(|cell| !cell.failures.is_empty());
-        let is_reliable = results.warnings.is_empty() && !failed && !interrupted && results.repetitions > 1;
+        let has_errors = results.cells.iter().any(Cell::has_errors);
+        let is_reliable =
+            results.warnings.is_empty() && !failed && !has_errors && !interrupted && results.repetitions > 1;
         results.advice = advice::advise(&results.cells, self.definition, is_reliable);
         results.status = match (interrupted, failed) {
             (true, _) => Status::Interrupted,

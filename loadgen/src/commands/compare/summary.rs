@@ -15,6 +15,7 @@ pub fn describe(results: &CompareResults) -> String {
     }
     if lines.is_empty() {
         lines.extend(results.conclusions.verdicts.iter().map(|verdict| format!("- {verdict}")));
+        lines.extend(results.durability_warning.iter().map(|warning| format!("- {warning}")));
     }
     let disks = results.cells.iter().filter_map(|cell| cell.disk.as_deref());
     lines.extend(emulated_disk::caveat(disks).map(|caveat| format!("\n{caveat}")));

@@ -68,8 +68,9 @@ Flags override the file. There are examples in loadgen/workloads: service-discov
 locks.toml, configuration.toml and shared-session.toml.
 
 Results: latency covers every operation that is scheduled to start within the measurement window
-(after the warm-up), however late its reply arrives. Throughput counts the replies that arrive
-within the window. Replies with an error code count as errors and are excluded from the latencies.
+(after the warm-up), however late its reply arrives. Throughput counts the successes that arrive
+within the window. Replies with an error code count as errors, and neither as throughput nor for
+the latencies. A percentile is shown only with enough samples: 100 for p99, 1,000 for p99.9.
 If --servers lists several servers, a session that loses its connection reconnects to another one,
 as client libraries do, and the operations that were in flight count as unanswered. The run fails if
 a session cannot reach any server for its session timeout and --connect-timeout. With a single

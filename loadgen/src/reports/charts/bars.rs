@@ -2,6 +2,7 @@
 
 use crate::reports::draw::{Anchor, Axis, Chart, ChartBuilder, NARROW_WIDTH, ellipsize, fill_class, text_width};
 use crate::reports::sections::{Section, System, primary_series};
+use crate::results::durability::NOT_DURABLE;
 use crate::results::metric::{Better, Metric};
 use crate::results::verdict::{Outcome, format_ratio};
 use itertools::Itertools;
@@ -138,8 +139,12 @@ impl<'m> Bars<'m> {
                 && let Some(ratio) = ratio
             {
                 let outcome = Outcome::of(self.metric, ratio);
-                let class = if matches!(outcome, Outcome::Better | Outcome::Worse) { "strong" } else { "soft" };
-                let text = format!("{}×, {}", format_ratio(ratio.estimate), outcome.name());
+                let (class, verdict) = match outcome {
+                    Outcome::Better if system.measurements[0].is_not_durable => ("soft", NOT_DURABLE),
+                    Outcome::Better | Outcome::Worse => ("strong", outcome.name()),
+                    _ => ("soft", outcome.name()),
+                };
+                let text = format!("{}×, {verdict}", format_ratio(ratio.estimate));
                 svg.canvas.text(
                     class,
                     (left + self.length() + 2.0 * TEXT_PADDING, top + TEXT_BASELINE),

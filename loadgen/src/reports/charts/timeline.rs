@@ -30,7 +30,7 @@ pub fn draw_timeline(section: &Section, name: String) -> Option<Chart> {
     let warmup_end = intervals().filter(|interval| interval.is_warmup()).map(Point::end_ns).fold(0.0, f64::max);
     let rates = intervals().map(|interval| interval.rate);
     let throughput =
-        svg.panel(RATE_PANEL_HEIGHT, time.clone(), Axis::from_zero("replies per second", Unit::Rate, rates));
+        svg.panel(RATE_PANEL_HEIGHT, time.clone(), Axis::from_zero("successes per second", Unit::Rate, rates));
     throughput.shade(&mut svg.canvas, 0.0, warmup_end, "warm-up");
     for (system, timeline) in &timelines {
         draw_rate(&mut svg.canvas, &throughput, system, timeline);

@@ -1,7 +1,7 @@
 //! Collects the failures and warnings that qualify the results of a measurement.
 
 use crate::results::guarantees::with_display_names;
-use crate::results::metric::{Metric, Unit};
+use crate::results::metric::{ERROR_PATHS, Metric, Unit};
 use serde_json::Value;
 
 /// Returns what a reader of the metrics must know about the repetitions of a measurement.
@@ -11,7 +11,7 @@ pub fn caveats(results: &[Value]) -> Vec<String> {
         ("/unsent", "scheduled operations were never sent: the latencies are lower bounds"),
         ("/unanswered", "operations were sent but received no response"),
         ("/reconnections", "connections lost"),
-        ("/all/errors/* /rows/*/errors/*", "error replies"),
+        (ERROR_PATHS, "error replies"),
         ("/rows/*/setup_elections", "elections during setup and warm-up"),
         ("/rows/*/setup_connections_lost", "connections lost during setup and warm-up"),
         ("/verification/lost", "ACKNOWLEDGED WRITES LOST"),

@@ -6,8 +6,10 @@ use super::generic::from_any_result;
 use super::load::from_load;
 use crate::reports::curve_position::CurvePosition;
 use crate::reports::model::{Conclusions, Measurement, series};
-use crate::results::metric::of_command;
+use crate::results::durability;
+use crate::results::metric::{has_errors, of_command};
 use crate::results::verdict::Ratio;
+use itertools::Itertools;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -35,6 +37,8 @@ struct Cell {
     load: Option<String>,
     disk: Option<String>,
     baseline_ratio: Option<Ratio>,
+    #[serde(default)]
+    not_durable: bool,
 }
 
 /// Reads a result of `compare`: every repetition is a measurement. Merges its conclusions into `conclusions`.
@@ -43,6 +47,13 @@ pub fn from_comparison(result: &Value, conclusions: &mut Conclusions) -> Result<
     conclusions.warnings.extend(comparison.conclusions.warnings.into_iter().chain(status_remarks(result)));
     // The advice of one comparison does not hold for the charts of several.
     conclusions.advice = if conclusions.verdicts.is_empty() { comparison.conclusions.advice } else { None };
+    conclusions.durability_warning = conclusions
+        .durability_warning
+        .take()
+        .into_iter()
+        .chain(comparison.conclusions.durability_warning)
+        .unique()
+        .reduce(|one, other| one + " " + &other);
     conclusions.undecided = comparison.conclusions.undecided;
     conclusions.verdicts.extend(comparison.conclusions.verdicts);
     conclusions.findings.extend(comparison.conclusions.findings);
@@ -65,8 +76,15 @@ pub fn from_comparison(result: &Value, conclusions: &mut Conclusions) -> Result<
                     Measurement { metrics: series(of_command(other), result), ..from_any_result(result) }
                 }
             };
+            // Without its metric, the ratio would be drawn beside another one.
+            let has_primary = cell
+                .primary_metric
+                .as_ref()
+                .is_none_or(|key| measured.metrics.iter().any(|series| series.metric.key == *key));
             measurements.push(Measurement {
-                label: Some(cell.label.clone()),
+                label: Some(durability::label(&cell.label, cell.not_durable)),
+                is_not_durable: cell.not_durable,
+                has_errors: repetition.is_some_and(has_errors),
                 workload: Some(cell.workload.clone()),
                 // The remarks cover the whole cell, so only its first measurement gets them.
                 remarks: std::mem::take(&mut remarks),
@@ -74,7 +92,7 @@ pub fn from_comparison(result: &Value, conclusions: &mut Conclusions) -> Result<
                 primary_metric: cell.primary_metric.clone().or(measured.primary_metric),
                 load: cell.load.clone(),
                 disk: cell.disk.clone(),
-                baseline_ratio: cell.baseline_ratio,
+                baseline_ratio: cell.baseline_ratio.filter(|_| has_primary),
                 ..measured
             });
         }

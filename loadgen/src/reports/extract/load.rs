@@ -82,7 +82,7 @@ impl KindResult {
     /// Returns the metrics of `run` for only this kind. Without a recorded rate, it gets its share of `total_rate`.
     fn metrics(&self, total_rate: f64, total_operations: u64) -> Vec<Series> {
         let share = if total_operations > 0 { self.operations as f64 / total_operations as f64 } else { 0.0 };
-        let as_run = json!({"rate": self.rate.unwrap_or(total_rate * share), "all": {"latency_us": self.latency_us}});
+        let as_run = json!({"rate": self.rate.unwrap_or(total_rate * share), "all": {"operations": self.operations, "latency_us": self.latency_us}});
         series(of_command("run"), &as_run)
     }
 

@@ -9,6 +9,7 @@ mod load;
 use crate::reports::curve_position::CurvePosition;
 use crate::reports::document::{Document, malformed_message};
 use crate::reports::model::{Conclusions, Measurement};
+use crate::results::metric::has_errors;
 use anyhow::{Context, Result, ensure};
 use caveats::caveats;
 use comparison::from_comparison;
@@ -39,6 +40,7 @@ pub fn measurements(file: &Path, document: &Document, conclusions: &mut Conclusi
     };
     let mut measurement = extracted.with_context(|| malformed_message(file, command))?;
     measurement.remarks = caveats(std::slice::from_ref(&document.result));
+    measurement.has_errors = has_errors(&document.result);
     let has_results = !measurement.metrics.is_empty();
     ensure!(has_results, "{}: the output of `loadgen {command}` has no results to show", file.display());
     Ok(vec![measurement])

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Serialize)]
 pub struct KindResult {
     pub operations: u64,
-    /// Achieved rate: replies per second within the window.
+    /// Achieved rate: successful operations per second within the window.
     pub rate: f64,
     pub errors: BTreeMap<String, u64>,
     /// Latency from the intended time to the reply; `None` if no operation succeeded.
@@ -28,7 +28,7 @@ pub struct KindResult {
 impl KindResult {
     pub(super) fn new(counts: &Counts, seconds: f64) -> KindResult {
         KindResult {
-            rate: if seconds > 0.0 { counts.completed as f64 / seconds } else { 0.0 },
+            rate: if seconds > 0.0 { counts.succeeded as f64 / seconds } else { 0.0 },
             operations: counts.operations(),
             errors: counts.errors.iter().map(|(code, n)| (error_name(*code), *n)).collect(),
             latency_us: counts.latency.percentiles(),

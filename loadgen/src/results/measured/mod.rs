@@ -33,7 +33,7 @@ pub struct Measured {
     pub operations: u64,
     /// Replies that arrived within the window.
     pub completed: u64,
-    /// Achieved rate: `completed` per second.
+    /// Achieved rate: those of them without an error, per second.
     pub rate: f64,
     /// Rate of the schedule of an open loop.
     pub offered_rate: Option<f64>,
@@ -96,7 +96,7 @@ impl Measured {
             seconds: totals.seconds(),
             operations: all.operations(),
             completed: totals.completed,
-            rate: if totals.seconds() > 0.0 { totals.completed as f64 / totals.seconds() } else { 0.0 },
+            rate: if totals.seconds() > 0.0 { totals.succeeded as f64 / totals.seconds() } else { 0.0 },
             offered_rate: load_spec.rate.map(|(rate, _)| rate),
             kept_up: None,
             held_back: outcome.ended.held_back,

@@ -47,8 +47,28 @@ pub enum Summary {
     OfRounds(&'static str),
 }
 
+/// Paths of the numbers of error replies, in the results of all commands.
+pub const ERROR_PATHS: &str = "/all/errors/* /rows/*/errors/*";
+
 /// Percentiles of a histogram, as thresholds name them.
 pub const PERCENTILES: [&str; 7] = ["mean", "p50", "p90", "p99", "p99.9", "p99.99", "max"];
+
+/// Returns true if there are enough samples for a percentile, such as `p99.9`, to differ from the maximum.
+pub fn has_enough_samples(percentile: &str, samples: f64) -> bool {
+    let needed = match percentile {
+        "p90" => 10.0,
+        "p99" => 100.0,
+        "p99.9" => 1_000.0,
+        "p99.99" => 10_000.0,
+        _ => 0.0,
+    };
+    samples >= needed
+}
+
+/// Returns true if a server has rejected operations of this result.
+pub fn has_errors(result: &Value) -> bool {
+    Metric::sum("", ERROR_PATHS).value_in(result) > Some(0.0)
+}
 
 impl Metric {
     /// Makes a metric of which less is better, unless it is a rate.
@@ -115,6 +135,14 @@ impl Metric {
         if self.is_sum { Some(values.fold(0.0, |sum, value| sum + value)) } else { values.reduce(f64::max) }
     }
 
+    /// Returns true if this is a percentile of a load's latencies, and the result has too few successes for it.
+    pub fn lacks_samples(&self, result: &Value) -> bool {
+        let Some((kind, percentile)) = self.paths.split_once("/latency_us/") else { return false };
+        let errors: f64 = select(result, &format!("{kind}/errors/*")).iter().sum();
+        let operations = select(result, &format!("{kind}/operations"));
+        operations.iter().any(|operations| !has_enough_samples(&percentile.replace('_', "."), operations - errors))
+    }
+
     /// Returns the values of all rounds in a result, or else its one value.
     pub fn samples(&self, result: &Value) -> Vec<f64> {
         match self.summary {
@@ -128,6 +156,14 @@ impl Metric {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_percentile_needs_enough_successes_to_differ_from_the_maximum() {
+        let result = json!({"all": {"operations": 1_000, "errors": {"NoNode": 1}}});
+        let lacking =
+            Metric::latencies(&[("", "/all/latency_us")]).into_iter().filter(|metric| metric.lacks_samples(&result));
+        assert_eq!(lacking.map(|metric| metric.key).collect::<Vec<_>>(), ["p99.9", "p99.99"]);
+    }
 
     #[test]
     fn several_values_give_their_maximum_or_their_sum() {

@@ -25,10 +25,12 @@ pub enum Outcome {
 impl Outcome {
     /// Returns the outcome for a variant whose metric has this ratio to another variant's.
     pub fn of(metric: &Metric, ratio: Ratio) -> Outcome {
-        match ratio.verdict() {
-            Verdict::Different => Outcome::direction(metric, ratio),
-            Verdict::Equivalent => Outcome::Equivalent,
-            Verdict::Undecided => Outcome::CannotTell,
+        // No outcome may favour a side that had errors.
+        match (ratio.verdict(), Outcome::direction(metric, ratio), ratio.has_errors) {
+            (Verdict::Different, Outcome::Better, [false, _]) => Outcome::Better,
+            (Verdict::Different, Outcome::Worse, [_, false]) => Outcome::Worse,
+            (Verdict::Equivalent, _, [false, false]) => Outcome::Equivalent,
+            _ => Outcome::CannotTell,
         }
     }
 
@@ -89,7 +91,9 @@ impl Finding<'_> {
 
     /// Returns better or worse, if the ratio is at least likely to be a difference.
     pub fn likely(&self) -> Option<Outcome> {
-        self.ratio.filter(|ratio| ratio.is_likely_different).map(|ratio| Outcome::direction(self.metric, ratio))
+        let ratio = self.ratio.filter(|ratio| ratio.is_likely_different)?;
+        Some(Outcome::direction(self.metric, ratio))
+            .filter(|outcome| *outcome == Outcome::Worse || !ratio.has_errors[0])
     }
 
     /// Formats the ratio and its interval, in parentheses after a space; empty if a value is 0.

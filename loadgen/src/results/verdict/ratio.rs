@@ -48,6 +48,9 @@ pub struct Ratio {
     /// The estimate reaches [`MIN_DIFFERENT_RATIO`] in either direction, and passes a t-test at the 5 % level.
     #[serde(skip)]
     pub(super) is_likely_different: bool,
+    /// Whether the first and the second side had error replies. Rejecting a request is cheaper than serving it.
+    #[serde(default)]
+    pub(super) has_errors: [bool; 2],
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -96,7 +99,7 @@ impl TrimmedMean {
         let margin = if self.degrees_of_freedom == 1 { 2.0 * margin } else { margin };
         let [estimate, low, high] =
             [0.0, -margin, margin].map(|offset| (self.value + offset).clamp(-MAX_EXPONENT, MAX_EXPONENT).exp());
-        Some(Ratio { estimate, low, high, is_likely_different })
+        Some(Ratio { estimate, low, high, is_likely_different, has_errors: [false; 2] })
     }
 }
 
@@ -129,6 +132,14 @@ impl Ratio {
             degrees_of_freedom,
         }
         .ratio()
+    }
+
+    pub fn has_any_errors(&self) -> bool {
+        self.has_errors.contains(&true)
+    }
+
+    pub fn with_errors(self, has_errors: [bool; 2]) -> Ratio {
+        Ratio { has_errors, ..self }
     }
 
     /// Applies the [`RULE`].

@@ -3,10 +3,9 @@
 mod queries;
 
 use crate::arguments::addresses::resolve;
-use crate::arguments::child_credentials::remove_variables;
 use crate::arguments::credentials::Credentials;
 use crate::servers::launch::{Plan, StartCommand};
-use crate::servers::process::{has_exited, logged_command, process_group, signal};
+use crate::servers::process::{has_exited, logged_command, process_group, remove_settings, signal};
 use crate::servers::role::{Role, check_tls_accepted, query_role};
 use crate::servers::variant::{Commands, System, Variant};
 use anyhow::{Context, Result, bail, ensure};
@@ -213,7 +212,7 @@ fn spawn(system: &System, argv: &[String], log: &Path) -> Result<Child> {
     let mut command = logged_command(&argv[0], &argv[1..], log)?;
     // The user's own commands keep the user's environment.
     if !matches!(system, System::Command(_)) {
-        remove_variables(&mut command);
+        remove_settings(&mut command);
     }
     // SAFETY: The closure makes one system call, and neither allocates nor locks, so it may run between fork and exec.
     unsafe {

@@ -1,6 +1,7 @@
 //! Prepares a child process whose output goes to a log file.
 
 use anyhow::{Context, Result};
+use ringkeeper_config::is_setting_variable;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::os::unix::process::CommandExt;
@@ -16,4 +17,11 @@ pub fn logged_command(program: impl AsRef<OsStr>, arguments: &[String], log: &Pa
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).stdout(out).stderr(err).process_group(0);
     Ok(command)
+}
+
+/// Removes every variable from which a server takes a setting, so that it runs with the settings that the report names.
+pub fn remove_settings(server: &mut Command) {
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_setting_variable)) {
+        server.env_remove(name);
+    }
 }

@@ -7,10 +7,10 @@ mod ringkeeper;
 mod zookeeper;
 
 use crate::servers::settings::Settings;
-use crate::servers::variant::{Software, System, Variant};
+use crate::servers::variant::{Software, System, Variant, WeakDurability};
 use anyhow::{Context, Result, ensure};
-use problem::Problem;
-use ringkeeper::ringkeeper_problems;
+use problem::{Checked, Problem};
+use ringkeeper::check_with_ringkeeper;
 use zookeeper::zookeeper_problems;
 
 /// Servers on one machine cannot share these.
@@ -27,12 +27,22 @@ pub struct IgnoredSetting {
 }
 
 /// Checks the settings of all variants. A setting in `common` must affect at least one variant; the result lists the
-/// variants that ignore it.
-pub fn check_settings(variants: &[Variant], common: &Settings, servers: usize) -> Result<Vec<IgnoredSetting>> {
+/// variants that ignore it, and has the effective durability of each variant.
+pub fn check_settings(
+    variants: &[Variant],
+    common: &Settings,
+    servers: usize,
+) -> Result<(Vec<IgnoredSetting>, Vec<Option<WeakDurability>>)> {
     let mut messages = Vec::new();
-    let mut ignored = Vec::new();
+    let (mut ignored, mut durabilities) = (Vec::new(), Vec::new());
     for (index, variant) in variants.iter().enumerate() {
-        for (key, problem) in problems(variant, servers).with_context(|| format!("variant {:?}", variant.name))? {
+        let Checked { problems, durability } =
+            check(variant, servers).with_context(|| format!("variant {:?}", variant.name))?;
+        durabilities.push(match durability {
+            Some(mode) => WeakDurability::effective(&mode, &variant.settings),
+            None => WeakDurability::as_written(&variant.system, &variant.settings),
+        });
+        for (key, problem) in problems {
             let is_common = common.0.contains_key(&key) && common.0.get(&key) == variant.settings.0.get(&key);
             match problem {
                 Problem::NoEffect(reason) if is_common && !variant.axes.0.contains_key(&key) => {
@@ -55,16 +65,15 @@ pub fn check_settings(variants: &[Variant], common: &Settings, servers: usize) -
         }
     }
     ensure!(messages.is_empty(), "nothing was run; correct or remove these settings:\n  {}", messages.join("\n  "));
-    Ok(ignored)
+    Ok((ignored, durabilities))
 }
 
-/// Returns the problems of a variant, each with the key of its setting.
-fn problems(variant: &Variant, servers: usize) -> Result<Vec<(String, Problem)>> {
-    let mut problems = match variant.system.software() {
-        Software::Ringkeeper if variant.settings.0.is_empty() => Vec::new(),
-        Software::Ringkeeper => ringkeeper_problems(variant, servers)?,
-        Software::ZooKeeper => zookeeper_problems(variant),
-        Software::Other => Vec::new(),
+fn check(variant: &Variant, servers: usize) -> Result<Checked> {
+    let Checked { mut problems, durability } = match variant.system.software() {
+        Software::Ringkeeper if variant.settings.0.is_empty() => Checked::default(),
+        Software::Ringkeeper => check_with_ringkeeper(variant, servers)?,
+        Software::ZooKeeper => Checked { problems: zookeeper_problems(variant), durability: None },
+        Software::Other => Checked::default(),
     };
     // The server does not warn of this one, because `--strict` would then reject a configuration that works.
     let setting = |key: &str| variant.settings.0.get(key).map(String::as_str);
@@ -83,5 +92,5 @@ fn problems(variant: &Variant, servers: usize) -> Result<Vec<(String, Problem)>>
         let reason = format!("{key}: {servers} servers on one machine cannot share a port");
         problems.push(((*key).to_owned(), Problem::Invalid(reason)));
     }
-    Ok(problems)
+    Ok(Checked { problems, durability })
 }

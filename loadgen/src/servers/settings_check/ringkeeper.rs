@@ -1,21 +1,21 @@
 //! Finds the settings that Ringkeeper would reject or ignore.
 
-use super::problem::Problem;
-use crate::arguments::child_credentials::remove_variables;
-use crate::servers::variant::{System, Variant, check_program_exists, default_binary};
+use super::problem::{Checked, Problem};
+use crate::servers::process::remove_settings;
+use crate::servers::variant::{DURABILITY, System, Variant, check_program_exists, default_binary};
 use anyhow::{Context, Result, bail};
 use ringkeeper_protocol::text::Risk;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
 /// Validates the settings with `ringkeeper config` of the variant's binary, because builds differ in their settings. A
-/// command variant is checked with the local default binary. Returns each problem with the key of its setting.
-pub(super) fn ringkeeper_problems(variant: &Variant, servers: usize) -> Result<Vec<(String, Problem)>> {
+/// command variant is checked with the local default binary.
+pub(super) fn check_with_ringkeeper(variant: &Variant, servers: usize) -> Result<Checked> {
     const FILE: &str = "/dev/stdin";
     let (binary, servers) = match &variant.system {
         System::Ringkeeper { binary } => (binary.clone(), servers),
         System::Command(commands) => (default_binary(), commands.addresses.len()),
-        System::ZooKeeper { .. } => return Ok(Vec::new()),
+        System::ZooKeeper { .. } => return Ok(Checked::default()),
     };
     check_program_exists(&binary)
         .context("it is needed to check the settings, unless the variant has software = \"other\"")?;
@@ -26,8 +26,8 @@ pub(super) fn ringkeeper_problems(variant: &Variant, servers: usize) -> Result<V
         text += "dataDir=data\n";
     }
     let mut command = Command::new(&binary);
-    remove_variables(&mut command);
-    command.args(["config", FILE]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
+    remove_settings(&mut command);
+    command.args(["config", FILE]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     if let Some(id) = settings.keys().find_map(|key| key.strip_prefix("server.")) {
         command.args(["--id", id]);
     } else if servers > 1 {
@@ -60,5 +60,9 @@ pub(super) fn ringkeeper_problems(variant: &Variant, servers: usize) -> Result<V
     if problems.is_empty() && !output.status.success() && !matches!(variant.system, System::Command(_)) {
         bail!("{} rejects the settings ({}): {}", binary.display(), output.status, messages.trim());
     }
-    Ok(problems)
+    // Each line of the output has a name, its effective value, and the source of that.
+    let effective = String::from_utf8_lossy(&output.stdout);
+    let durability =
+        effective.lines().find_map(|line| line.strip_prefix(DURABILITY)?.strip_prefix(' ')?.split_whitespace().next());
+    Ok(Checked { problems, durability: durability.map(str::to_owned) })
 }

@@ -59,6 +59,7 @@ fn validate_and_expand(entry: VariantEntry, common: &Settings) -> Result<Vec<Var
         settings: common.with(&specific).with(&axes),
         entry_name: name.clone(),
         axes,
+        weak_durability: None,
     };
     Ok(combinations.into_iter().map(variant).collect())
 }

@@ -1,6 +1,7 @@
 //! A variant that is ready to run, with one value for each setting.
 
 use super::commands::DIR_PLACEHOLDER;
+use super::durability::WeakDurability;
 use super::system::System;
 use crate::arguments::placeholder;
 use crate::servers::settings::Settings;
@@ -20,6 +21,9 @@ pub struct Variant {
     /// The settings that come from that entry's matrix.
     #[serde(skip)]
     pub axes: Settings,
+    /// `None` if the variant is durable, and until its settings are checked.
+    #[serde(skip)]
+    pub weak_durability: Option<WeakDurability>,
 }
 
 impl Variant {

@@ -2,6 +2,7 @@
 
 mod commands;
 mod definition;
+mod durability;
 mod expanded;
 mod file_names;
 mod software;
@@ -9,6 +10,7 @@ mod system;
 
 pub use commands::{CONFIG_PLACEHOLDER, Commands, DIR_PLACEHOLDER, SETTINGS_PLACEHOLDER};
 pub use definition::{VariantEntry, expand};
+pub use durability::{DURABILITY, FORCE_SYNC, WeakDurability, is_durability_key};
 pub use expanded::Variant;
 pub use file_names::file_name;
 pub use software::Software;
