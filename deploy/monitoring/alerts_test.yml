@@ -170,6 +170,19 @@ tests:
           - {labels: '{alertname="RingkeeperLinkUnsteady", instance="rejoining", server="2"}', value: 1}
           - {labels: '{alertname="RingkeeperDiskStalled", instance="hung"}', value: 1}
 
+  - name: different durability modes raise an alert only within one ensemble
+    interval: 1m
+    input_series:
+      - {series: 'ringkeeper_log_durability{job="ringkeeper", ensemble="a", instance="a1", mode="always"}', values: 1x40}
+      - {series: 'ringkeeper_log_durability{job="ringkeeper", ensemble="a", instance="a2", mode="os"}', values: 1x40}
+      - {series: 'ringkeeper_log_durability{job="ringkeeper", ensemble="b", instance="b1", mode="always"}', values: 0x40}
+      - {series: 'ringkeeper_log_durability{job="ringkeeper", ensemble="b", instance="b1", mode="os"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, ensemble) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="RingkeeperDurabilityDiffers", ensemble="a"}', value: 1}
+
   - name: a short-lived CRL raises an alert only when it is overdue
     interval: 1m
     input_series:

@@ -127,6 +127,14 @@ groups:
           summary: "{{ $labels.instance }}: writes wait {{ $value | humanizeDuration }} for the transaction log's disk"
           description: "The dataLogDir disk is stalled or throttled. Check the volume's limits, and the kernel log."
 
+      - alert: RingkeeperDurabilityDiffers
+        expr: count by (ensemble) (count by (ensemble, mode) (ringkeeper_log_durability{job="ringkeeper"} == 1)) > 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The servers{{ with $labels.ensemble }} of {{ . }}{{ end }} have different values of log.durability"
+          description: "A power failure can lose acknowledged writes, and then leave the ensemble without a leader. Give all servers the same mode; `ringkeeper status` names those that do not have `always`."
+
       - alert: RingkeeperSlowRequests
         expr: rate(ringkeeper_slow_requests_total{job="ringkeeper"}[5m]) > 1
         for: 10m

@@ -18,6 +18,7 @@ use ringkeeper_core::ids::{Instant, WallMs, Zxid};
 use ringkeeper_core::progress::LOG_INTERVAL;
 use ringkeeper_core::replica::{Effect, Input, LentTree, Replica};
 use ringkeeper_core::zab::{Notice, RoleChange};
+use ringkeeper_txnlog::config::Durability;
 use ringkeeper_txnlog::space::DiskUse;
 use ringkeeper_txnlog::{Log, LogEvent};
 use std::collections::BTreeSet;
@@ -156,6 +157,11 @@ impl ReplicaIo {
         }
         let until = self.replica.idle_until()?;
         Some(self.log_deadline().map_or(until, |at| at.min(until)))
+    }
+
+    /// Returns the log's durability; the default once the log is taken.
+    pub fn durability(&self) -> Durability {
+        self.log.as_ref().map(|log| log.config().durability).unwrap_or_default()
     }
 
     /// Takes the log, to close it after the last iteration.

@@ -43,6 +43,18 @@ fn an_overdue_fsync_is_reported_although_no_write_waits_for_it() {
 }
 
 #[test]
+fn a_weaker_durability_is_a_note_that_leaves_the_server_healthy() {
+    for (mode, has_note) in [("always", false), ("interval:10", true)] {
+        let server = Server::start(Target::Ringkeeper, &[("log.durability", mode)]);
+        let status = ringkeeper(&[&"status", &"-s", &server.addr().to_string()]);
+        let doctor = ringkeeper(&[&"doctor", &server.config_file(), &"--writes", &"0"]);
+        let note = format!("log.durability is {mode}, so a power failure can lose acknowledged writes");
+        assert_eq!(status.status, Some(0));
+        assert_eq!([status, doctor].map(|output| output.out.contains(&note)), [has_note; 2]);
+    }
+}
+
+#[test]
 fn a_snapshot_transfer_outlasts_a_silence_that_ends_other_links() {
     let network = match Network::new(3) {
         Ok(network) => network,

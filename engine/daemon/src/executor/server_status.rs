@@ -75,6 +75,7 @@ impl ServerContext {
                 log_room: status.log_room && (status.serving || !io.lacks_space_to_install()),
                 disks: io.disks(),
                 newest_snapshot: io.newest_snapshot(),
+                durability: io.durability(),
                 logged: io.durable(),
                 log_base: io.log_base(),
                 snapshot_failures: io.snapshot_failures(),
@@ -154,6 +155,7 @@ impl ServerContext {
         let now = clock::wall();
         server.warnings.extend(self.live.rejoin_warning(now));
         server.notes.extend(self.live.notes(now));
+        server.notes.extend(ringkeeper_config::durability_note(server.storage.durability));
         server.clients.busiest_clients = self.reports.busiest_clients();
         if needs.directories {
             server.storage.directories = Directories::measure(self.data.dir.clone(), self.data.log_dir.clone());

@@ -55,6 +55,9 @@ pub(crate) struct Report {
     pub(crate) expiry_warning: Option<String>,
     /// Other certificates and CRLs that have expired or will soon. `None` from earlier releases.
     pub(crate) expiry_notes: Option<Vec<String>>,
+    /// Says that the server acknowledges writes before their fsync.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) durability_note: Option<String>,
     /// `None` from earlier releases.
     pub(crate) resident_bytes: Option<u64>,
     /// Resident anonymous memory, and the memory limit (0 if it is unknown).
@@ -175,6 +178,7 @@ impl Reporter {
             certificate_days,
             expiry_warning: context.live.rejoin_warning(wall),
             expiry_notes: Some(expiries.notes(wall)),
+            durability_note: ringkeeper_config::durability_note(server.storage.durability),
             resident_bytes: Some(resident_bytes()),
             growing_path: context.live.growing_paths().into_iter().next().filter(|path| path.len() <= MAX_PATH_BYTES),
             disk,

@@ -3,6 +3,7 @@
 use super::family::{Family, Series, Unit, labelled};
 use crate::model::{ExecutorLoad, Measurements, Mode, Namespace, ServerStatus};
 use crate::version;
+use ringkeeper_config::Durability;
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::jute::OpCode;
 use ringkeeper_core::watch::EventType;
@@ -69,6 +70,17 @@ fn state(server: &ServerStatus) -> Vec<Family> {
             "ringkeeper_log_room",
             "1 if there is disk space for the transaction log; 0 while the disk is full and writes are rejected.",
             server.storage.log_room,
+        ),
+        Family::gauges(
+            "ringkeeper_log_durability",
+            "1 for the mode in log.durability. With `interval` or `os`, a power failure can lose acknowledged writes.",
+            "mode",
+            [
+                ("always", server.storage.durability == Durability::Always),
+                ("interval", matches!(server.storage.durability, Durability::Interval(_))),
+                ("os", server.storage.durability == Durability::Os),
+            ]
+            .map(|(mode, is_set)| (mode, f64::from(is_set))),
         ),
         Family::gauge(
             "ringkeeper_log_lag_seconds",

@@ -4,6 +4,7 @@ use super::{
     ClientLoad, Connection, Deadlines, Descriptors, Directories, Latency, LeaderChangeTimes, Measurements, Members,
     Mode, SlowEntry, WatchCounts, Watches,
 };
+use ringkeeper_config::Durability;
 use ringkeeper_config::Settings;
 use ringkeeper_core::acl::AclRef;
 use ringkeeper_core::frontend::{HotPaths, NamespaceRequests, ResponseSize};
@@ -119,6 +120,8 @@ pub struct StorageStatus {
     /// True if the log takes writes; false while the disk is full, or has no space for the leader's snapshot that this
     /// server needs.
     pub log_room: bool,
+    /// The value of `log.durability`.
+    pub durability: Durability,
     /// Zxid through which the log is durable.
     pub logged: Zxid,
     /// Zxid after which the log on disk begins.

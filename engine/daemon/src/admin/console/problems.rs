@@ -102,6 +102,9 @@ fn server_problems(server: &Server, local_id: u8, leak: Option<&str>) -> Vec<Pro
     if let Some(warning) = &report.expiry_warning {
         add(Severe, format!("{name}: {warning}"), None);
     }
+    if let Some(note) = &report.durability_note {
+        add(Note, format!("{name}: {note}"), None);
+    }
     match (&report.expiry_notes, report.certificate_days) {
         (Some(notes), _) => notes.iter().for_each(|note| add(Note, format!("{name}: {note}"), None)),
         // Earlier releases send no notes, only the days until their first certificate expires.
@@ -160,6 +163,9 @@ mod tests {
             ]
         );
         assert!(list(1, None, None, [server(1, State::Reporting, report())].iter()).is_empty());
+        let not_durable = Report { durability_note: Some("log.durability is os".to_owned()), ..report() };
+        let notes = list(1, None, None, [server(2, State::Reporting, not_durable)].iter());
+        assert_eq!(notes, [json!({"what": "Server 2: log.durability is os", "help": "", "isNote": true})]);
         let help = |reason| list(1, Some(reason), None, std::iter::empty())[0]["help"].as_str().unwrap().to_owned();
         assert_eq!(help("disk full: no space for the transaction log"), help::DISK);
         assert_eq!(

@@ -1,6 +1,6 @@
 //! What the server's configuration requires of the host.
 
-use ringkeeper_config::{Config, DriverKind, Durability, Problems, driver_name, keys};
+use ringkeeper_config::{Config, DriverKind, Durability, Problems, driver_name, durability_note, keys};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,6 +20,9 @@ pub(in crate::doctor) struct Requirements {
     pub driver: &'static str,
     /// True if the configuration requires writes to be on disk before they are acknowledged.
     pub durable: bool,
+    /// Says what can be lost otherwise.
+    #[serde(skip)]
+    pub durability_note: Option<String>,
     /// Number of client executors; 0 if the executor that orders writes also serves the clients.
     pub client_cores: u16,
     /// True if peer connections have a separate executor.
@@ -55,6 +58,7 @@ impl Default for Requirements {
             log_dir: PathBuf::from("/var/lib/ringkeeper"),
             driver: driver_name(DriverKind::Auto),
             durable: true,
+            durability_note: None,
             client_cores: 0,
             has_link_executor: false,
             segment_bytes: 64 << 20,
@@ -92,6 +96,7 @@ impl Requirements {
             log_dir: config.data.log_dir.clone(),
             driver: driver_name(config.log.driver),
             durable: config.log.durability == Durability::Always,
+            durability_note: durability_note(config.log.durability),
             client_cores: config.executors.client_cores,
             has_link_executor: config.has_link_executor(),
             segment_bytes: config.log.segment_bytes,

@@ -15,6 +15,16 @@ pub(super) fn settings(facts: &Facts) -> Vec<CheckResult> {
     if results.is_empty() { vec![CheckResult::ok("valid")] } else { results }
 }
 
+/// This is only a note, because the operator has chosen it.
+pub(super) fn durability(facts: &Facts) -> Vec<CheckResult> {
+    let note = |found| {
+        CheckResult::note(found)
+            .because("writes are acknowledged before their fsync, and a power failure of one server can lose them")
+            .with_fix("unless you can rebuild the data, set log.durability=always on all servers")
+    };
+    facts.requirements.durability_note.iter().map(note).collect()
+}
+
 /// A rejection is not an error, because the server starts, and its peers may have other trust stores.
 pub(super) fn certificates(facts: &Facts) -> Vec<CheckResult> {
     let Certificates { rejected, expiring, first_expiry } = &facts.certificates;

@@ -19,6 +19,19 @@ pub(in crate::doctor) fn fastest_driver(timings: &[Timing]) -> Option<(&'static 
     timed.min_by(|(_, a), (_, b)| a.p50.total_cmp(&b.p50))
 }
 
+/// Returns the driver that the server will use, and its times.
+fn configured_driver(facts: &Facts) -> Option<(&'static str, Percentiles)> {
+    let timed = |name: &str| {
+        facts.log.iter().find_map(|timing| Some((timing.driver, timing.latency_us.filter(|_| timing.driver == name)?)))
+    };
+    match facts.requirements.driver {
+        name if name == driver_name(DriverKind::Auto) => {
+            [DriverKind::UringDsync, DriverKind::Thread].map(driver_name).into_iter().find_map(timed)
+        }
+        name => timed(name),
+    }
+}
+
 pub(super) fn log_writes(facts: &Facts) -> Vec<CheckResult> {
     let failed = facts.log.iter().filter_map(|timing| Some((timing.driver, timing.unavailable.as_ref()?)));
     let mut results: Vec<CheckResult> = failed.map(|(driver, reason)| describe_failed_driver(driver, reason)).collect();
@@ -27,7 +40,7 @@ pub(super) fn log_writes(facts: &Facts) -> Vec<CheckResult> {
             .because("a test write to a transaction log failed, and the server writes its log the same way")
             .with_fix("check the kernel log: dmesg | tail")
     }));
-    if let Some((driver, times)) = fastest_driver(&facts.log) {
+    if let Some((driver, times)) = configured_driver(facts) {
         results.push(check_latency(facts, driver, times));
         results.extend(check_flush_plausible(facts, times));
     }

@@ -30,8 +30,9 @@ const APPLY_PROFILE: &str = "tuned-adm profile ringkeeper (the profile is in the
 type Rule = (&'static str, &'static str, fn(&Facts) -> Vec<CheckResult>);
 
 /// The areas and names are stable values in `doctor --json`. The text report has its own titles for some of them.
-const RULES: [Rule; 33] = [
+const RULES: [Rule; 34] = [
     ("configuration", "configuration", configuration::settings),
+    ("configuration", "durability", configuration::durability),
     ("configuration", "certificates", configuration::certificates),
     ("kernel", "version", kernel::version),
     ("kernel", "io_uring", kernel::uring),

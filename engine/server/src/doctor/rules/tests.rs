@@ -246,6 +246,18 @@ fn log_write_latency_and_stalls_are_checked() {
 }
 
 #[test]
+fn the_disk_is_checked_with_the_driver_that_the_server_will_use() {
+    let mut facts = machine(VIRTUAL_MACHINE);
+    facts.log = vec![timed("uring-dsync", 900.0, 51_000.0, 60_000.0), timed("thread", 300.0, 19_000.0, 20_000.0)];
+    assert_eq!(says(&facts, "log writes").0, Warning);
+    facts.requirements.driver = "thread";
+    assert_eq!(says(&facts, "log writes").0, Ok);
+    facts.requirements.driver = "auto";
+    facts.log[0].latency_us = None;
+    assert!(says(&facts, "log writes").1.contains("with thread"));
+}
+
+#[test]
 fn unavailable_driver_is_a_note_and_a_hung_disk_an_error() {
     let mut facts = machine(VIRTUAL_MACHINE);
     let unavailable = Some("no direct I/O".to_owned());
