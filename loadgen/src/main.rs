@@ -29,6 +29,15 @@
 //!    the test of the connection options in that file.
 //! 3. Record its flags in `tests/surface.txt`: `WRITE_SURFACE=1 cargo test -p loadgen --test all released_surface`.
 
+/// Replaces the standard macro, which panics if standard error is gone, as after a lost ssh connection. A command must
+/// still write its results and clean up.
+macro_rules! eprintln {
+    ($($argument:tt)*) => {{
+        use std::io::Write as _;
+        let _ = writeln!(std::io::stderr(), $($argument)*);
+    }};
+}
+
 mod arguments;
 mod cli;
 mod commands;

@@ -33,7 +33,7 @@ fn is_hangup_ignored() -> bool {
     }
 }
 
-/// Printing to a lost terminal would panic before the result files are written.
+/// Printing to a lost terminal would fail before the result files are written.
 fn discard_output_after_hangup() -> io::Result<()> {
     let outputs =
         [(libc::STDOUT_FILENO, io::stdout().is_terminal()), (libc::STDERR_FILENO, io::stderr().is_terminal())];

@@ -40,6 +40,20 @@ mod tests {
     }
 
     #[test]
+    fn a_percentile_is_omitted_if_one_repetition_has_too_few_samples() {
+        let measured = |operations: u32| {
+            let result = serde_json::json!({"all": {"operations": operations, "latency_us": {"p50": 1, "p99": 2}}});
+            Measurement { metrics: series(of_command("run"), &result), ..Measurement::default() }
+        };
+        for (operations, p99_values) in [([102, 96], 0), ([102, 100], 2)] {
+            let mut system = System { label: "a".into(), style: 0, measurements: operations.map(measured).into() };
+            system.drop_partial_percentiles();
+            let p99 = of_command("run").iter().find(|metric| metric.key == "p99_us").unwrap();
+            assert_eq!(system.values(p99).len(), p99_values);
+        }
+    }
+
+    #[test]
     fn separate_files_get_the_same_verdicts_as_a_comparison() {
         assert_eq!(
             findings_text(&[1_000.0, 1_010.0, 990.0], &[3_100.0, 3_000.0, 2_900.0]),

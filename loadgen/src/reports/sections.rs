@@ -44,6 +44,21 @@ impl System {
         })
     }
 
+    /// Omits a percentile for which any repetition has too few samples. That one has probably stalled, so the others
+    /// alone would look too good.
+    pub(super) fn drop_partial_percentiles(&mut self) {
+        let has =
+            |measurement: &Measurement, key: &str| measurement.metrics.iter().any(|series| series.metric.key == key);
+        for key in ["p99_us", "p99_9_us"] {
+            if self.measurements.iter().any(|measurement| has(measurement, "p50_us") && !has(measurement, key)) {
+                for measurement in &mut self.measurements {
+                    measurement.metrics.retain(|series| series.metric.key != key);
+                    measurement.baseline_ratio.take_if(|_| measurement.primary_metric.as_deref() == Some(key));
+                }
+            }
+        }
+    }
+
     /// Returns the repetition that represents all: the median by its primary metric.
     pub fn median_repetition(&self) -> Option<&Measurement> {
         let primary_value = |measurement: &Measurement| {
@@ -82,6 +97,7 @@ pub fn sections(sources: &[Source]) -> Vec<Section> {
             systems[index].measurements.push(measurement.clone());
         }
     }
+    sections.iter_mut().flat_map(|section| &mut section.systems).for_each(System::drop_partial_percentiles);
     disambiguate_titles(&mut sections);
     sections
 }

@@ -101,9 +101,11 @@ impl Cell {
 
     /// Like [`Cell::compare_with`], for a report: `None` also if a repetition has too few samples for the metric.
     pub fn finding<'m>(&self, other: &Cell, metric: &'m Metric) -> Option<Finding<'m>> {
-        let lacks_samples =
-            self.repetitions.iter().chain(&other.repetitions).any(|result| metric.lacks_samples(result));
-        self.compare_with(other, metric).filter(|_| !lacks_samples)
+        self.compare_with(other, metric).filter(|_| !self.lacks_samples(metric) && !other.lacks_samples(metric))
+    }
+
+    pub fn lacks_samples(&self, metric: &Metric) -> bool {
+        self.repetitions.iter().any(|result| metric.lacks_samples(result))
     }
 
     pub fn has_errors(&self) -> bool {

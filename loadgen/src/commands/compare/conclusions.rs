@@ -79,7 +79,9 @@ pub fn conclude(cells: &mut [Cell], definition: &Definition) -> Conclusions {
         let failing = cells.iter().filter(|cell| cell.has_errors()).map(|cell| cell.label.clone()).collect_vec();
         let errors = (!failing.is_empty())
             .then(|| format!("Had errors, and so no favourable verdict: {}.", join_abbreviated(&failing)));
-        let verdict = primary_verdict.into_iter().chain(overload).chain(errors).join(" ");
+        let too_short = cells.iter().find(|cell| cell.lacks_samples(cell.primary()));
+        let too_short = too_short.map(|cell| format!("Too few samples for {}: run for longer.", cell.primary().label));
+        let verdict = primary_verdict.into_iter().chain(too_short).chain(overload).chain(errors).join(" ");
         if !verdict.is_empty() {
             conclusions.verdicts.push(with_workload(verdict));
         }
@@ -270,6 +272,16 @@ pub mod tests {
         let Conclusions { findings, comparisons, .. } = concluded(2, None, result);
         assert!(findings[0].contains("p99 latency") && !findings[0].contains("p99.9"), "{findings:?}");
         assert!(comparisons.iter().any(|comparison| comparison.metric == "p99_9_us"));
+    }
+
+    #[test]
+    fn the_verdict_says_if_the_primary_metric_has_too_few_samples() {
+        let workloads = vec![Workload::for_test("w", 1, Pacing::OpenLoop)];
+        let definition =
+            Definition { variants: vec![variant("a", &[]), variant("b", &[])], workloads, ..Definition::default() };
+        let (_, conclusions) =
+            measured(&definition, |_, _, _| json!({"all": {"operations": 30, "latency_us": {"p99": 5}}}));
+        assert_eq!(conclusions.verdicts, ["w: Too few samples for p99 latency: run for longer."]);
     }
 
     #[test]

@@ -2,7 +2,6 @@
 //! results.
 
 use super::args::CompareArgs;
-use super::cells::Cell;
 use super::child::{self, Outcome};
 use super::contention::{self, CpuUse};
 use super::definition::Definition;
@@ -253,9 +252,9 @@ impl ComparisonRun<'_> {
             Err(error) => results.failures.push(format!("cannot measure the machine's baseline latencies: {error:#}")),
         }
         let failed = !results.failures.is_empty() || results.cells.iter().any(|cell| !cell.failures.is_empty());
-        let has_errors = results.cells.iter().any(Cell::has_errors);
+        let has_bad_cell = results.cells.iter().any(|cell| cell.has_errors() || cell.lacks_samples(cell.primary()));
         let is_reliable =
-            results.warnings.is_empty() && !failed && !has_errors && !interrupted && results.repetitions > 1;
+            results.warnings.is_empty() && !failed && !has_bad_cell && !interrupted && results.repetitions > 1;
         results.advice = advice::advise(&results.cells, self.definition, is_reliable);
         results.status = match (interrupted, failed) {
             (true, _) => Status::Interrupted,

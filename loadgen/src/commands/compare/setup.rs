@@ -6,6 +6,7 @@ use super::workload::redact_options;
 use crate::commands::probe;
 use crate::machine::environment::Environment;
 use crate::reports::markup::Format::Markdown;
+use crate::results::durability;
 use crate::servers::variant::{System, Variant};
 use crate::units::bytes;
 use itertools::Itertools;
@@ -48,7 +49,7 @@ pub fn describe(definition: &Definition, results: &CompareResults, environment: 
         let version = results.versions.get(&variant.name).cloned().unwrap_or_default();
         let settings = format!("{} {jvm}", variant.settings.to_redacted_line()).trim().to_owned();
         vec![
-            variant.name.clone(),
+            durability::label(&variant.name, variant.weak_durability.is_some()),
             version,
             settings,
             format!("{} {location}", variant.server_count(definition.servers)),

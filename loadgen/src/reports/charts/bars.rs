@@ -2,7 +2,6 @@
 
 use crate::reports::draw::{Anchor, Axis, Chart, ChartBuilder, NARROW_WIDTH, ellipsize, fill_class, text_width};
 use crate::reports::sections::{Section, System, primary_series};
-use crate::results::durability::NOT_DURABLE;
 use crate::results::metric::{Better, Metric};
 use crate::results::verdict::{Outcome, format_ratio};
 use itertools::Itertools;
@@ -140,7 +139,7 @@ impl<'m> Bars<'m> {
             {
                 let outcome = Outcome::of(self.metric, ratio);
                 let (class, verdict) = match outcome {
-                    Outcome::Better if system.measurements[0].is_not_durable => ("soft", NOT_DURABLE),
+                    Outcome::Better if system.measurements[0].is_not_durable => ("soft", "unsafe"),
                     Outcome::Better | Outcome::Worse => ("strong", outcome.name()),
                     _ => ("soft", outcome.name()),
                 };

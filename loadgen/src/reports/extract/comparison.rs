@@ -76,11 +76,6 @@ pub fn from_comparison(result: &Value, conclusions: &mut Conclusions) -> Result<
                     Measurement { metrics: series(of_command(other), result), ..from_any_result(result) }
                 }
             };
-            // Without its metric, the ratio would be drawn beside another one.
-            let has_primary = cell
-                .primary_metric
-                .as_ref()
-                .is_none_or(|key| measured.metrics.iter().any(|series| series.metric.key == *key));
             measurements.push(Measurement {
                 label: Some(durability::label(&cell.label, cell.not_durable)),
                 is_not_durable: cell.not_durable,
@@ -92,7 +87,7 @@ pub fn from_comparison(result: &Value, conclusions: &mut Conclusions) -> Result<
                 primary_metric: cell.primary_metric.clone().or(measured.primary_metric),
                 load: cell.load.clone(),
                 disk: cell.disk.clone(),
-                baseline_ratio: cell.baseline_ratio.filter(|_| has_primary),
+                baseline_ratio: cell.baseline_ratio,
                 ..measured
             });
         }

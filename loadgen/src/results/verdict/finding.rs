@@ -92,8 +92,9 @@ impl Finding<'_> {
     /// Returns better or worse, if the ratio is at least likely to be a difference.
     pub fn likely(&self) -> Option<Outcome> {
         let ratio = self.ratio.filter(|ratio| ratio.is_likely_different)?;
-        Some(Outcome::direction(self.metric, ratio))
-            .filter(|outcome| *outcome == Outcome::Worse || !ratio.has_errors[0])
+        let outcome = Outcome::direction(self.metric, ratio);
+        let favoured_side = usize::from(outcome == Outcome::Worse);
+        (!ratio.has_errors[favoured_side]).then_some(outcome)
     }
 
     /// Formats the ratio and its interval, in parentheses after a space; empty if a value is 0.
