@@ -46,7 +46,7 @@ fn the_order_of_variants_rotates_and_every_repetition_is_kept() {
         assert!(line.contains(message) && line.ends_with(": sets"), "{message}: {line}");
     }
     let page = comparison.page();
-    assert!(page.starts_with("# Two &lt;drivers>") && page.contains("| r log.durability=os | "), "{page}");
+    assert!(page.starts_with("# Two &lt;drivers>") && page.contains("| r log.durability=os "), "{page}");
     assert!(ran.stdout.contains(&page));
     assert_eq!(fs::read_dir(comparison.path("out/runs")).unwrap().count(), 36, "a JSON, a log and a text of each");
     assert_eq!(fs::read_dir(comparison.path("out/logs")).unwrap().count(), 6);
@@ -275,7 +275,7 @@ fn an_interrupted_comparison_says_so_and_gives_no_recommendation() {
 fn a_hangup_ends_a_comparison_like_an_interrupt() {
     let Some(_) = ringkeeper() else { return };
     let comparison = Comparison::new();
-    let running = start(&comparison.arguments(&format!("repetitions = 1000\n{DURABILITY}{QUICK}")));
+    let running = start(&comparison.arguments(&format!("repetitions = 50\n{DURABILITY}{QUICK}")));
     wait_until("the second repetition", || comparison.path("out/runs/r-w-2.txt").exists());
     [libc::SIGHUP; 2].into_iter().for_each(|hangup| signal(&running.0, hangup));
     finish(running).expect(130);

@@ -16,7 +16,7 @@ PROVIDER = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
 # What is in an expression beside metrics: functions, words of the language, labels.
 LANGUAGE = set(
     """abs sum max min count by on and or for rate increase floor le without label_values histogram_quantile
-    min_over_time max_over_time topk instance job stage op key kind directory
+    min_over_time max_over_time topk instance job stage op key kind directory mode
     reason role server executor ensemble read update limit leader standalone ringkeeper s m h unless time label_replace namespace cronjob""".split()
 )
 

@@ -18,6 +18,7 @@ use ringkeeper_test_harness::{Suite, wait_for};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::Ordering;
@@ -79,6 +80,13 @@ pub fn start_with(
     let measuring = "run fill failover distance self-test probe verify watch sessions neighbours";
     if measuring.split(' ').any(|command| command == name) {
         command.arg("--json").arg(json.path());
+    }
+    // SAFETY: the closure makes one system call. It undoes `nohup`, under which the tests may run.
+    unsafe {
+        command.pre_exec(|| {
+            libc::signal(libc::SIGHUP, libc::SIG_DFL);
+            Ok(())
+        });
     }
     let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     (child, json)

@@ -200,6 +200,8 @@ impl Production {
         self.servers.iter().for_each(Server::pause);
         self.servers.iter().zip(copies.iter()).for_each(|(from, to)| copy_data(from, to));
         self.servers.iter().for_each(Server::resume);
+        // A long pause breaks links by itself.
+        self.ledger.progress_at(&self.servers.addrs());
         self.assert_unaffected(|| {
             copies.launch_all();
             copies

@@ -206,7 +206,7 @@ impl ComparisonRun<'_> {
                     |metric: &Metric| Some(format!("{} {}", metric.label, metric.unit.show(metric.value_in(&result)?)));
                 let headline = metric::of_command(cell.command)
                     .iter()
-                    .filter(|metric| metric.is_headline)
+                    .filter(|metric| metric.is_headline && !metric.lacks_samples(&result))
                     .filter_map(format_metric)
                     .join(", ");
                 cell.add(repetition, result);
