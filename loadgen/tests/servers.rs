@@ -15,7 +15,8 @@ fn zookeeper(max_connections: u32) -> Option<Server> {
 fn every_operation_works_and_is_counted_as_the_server_counts() {
     let Some(server) = zookeeper(0) else { return };
     let (nodes, packets) = (metric(server.addr(), "znode_count"), metric(server.addr(), "packets_received"));
-    let mix = "set=3,get=3,create=2,delete=1,exists=1,children=1,multi:2=1,check-set=1,ephemeral=2,watch=2";
+    let mix = "set=3,get=3,create=2,delete=1,exists=1,children=1,multi:2=1,check-set=1,ephemeral=2,watch=2,\
+               sync-get=1,multi-create:3=1";
     let ran = loadgen(&format!(
         "run -s {} -c 70 -d 8 --mix {mix} --keys 200 --prefix /a/b -w 0s -n 30000 --server-pid {} --cleanup",
         server.addr(),
@@ -24,7 +25,9 @@ fn every_operation_works_and_is_counted_as_the_server_counts() {
     .expect(0);
     assert_eq!(number(ran.result(), "operations"), 30_000.0, "{ran:#?}");
     assert!(number(ran.result(), "server/cpu_us_per_op") > 0.0);
-    let created = number(ran.result(), "kinds/create/operations") as u64;
+    let sent = |kind: &str| number(ran.result(), &format!("kinds/{kind}/operations")) as u64;
+    let created = sent("create") + 3 * sent("multi-create");
+    assert!(sent("sync-get") > 0 && sent("sync") - sent("sync-get") <= 70, "a get follows each sync: {ran:#?}");
     assert!(number(ran.result(), "events") > 0.0, "sets are noticed: {ran:#?}");
     // Other packets: sessions, preparation, `sync`, cleanup.
     let extra = metric(server.addr(), "packets_received") - packets - 30_000;

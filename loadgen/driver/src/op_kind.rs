@@ -22,12 +22,16 @@ pub enum OpKind {
     /// A get that leaves a watch.
     Watch,
     Ping,
-    /// Brings a server up to date before reads are measured on it. Never measured itself.
+    /// Brings a server up to date.
     Sync,
+    /// A get that follows a sync on its connection.
+    SyncGet,
+    /// Several creates in one transaction.
+    MultiCreate,
 }
 
 impl OpKind {
-    pub const COUNT: usize = 13;
+    pub const COUNT: usize = 15;
 
     /// Each kind with its name (in a mix and in reports) and its opcode. The discriminant is the index, so the order
     /// must be that of the enum.
@@ -45,6 +49,8 @@ impl OpKind {
         (OpKind::Watch, "watch", OpCode::GetData),
         (OpKind::Ping, "ping", OpCode::Ping),
         (OpKind::Sync, "sync", OpCode::Sync),
+        (OpKind::SyncGet, "sync-get", OpCode::GetData),
+        (OpKind::MultiCreate, "multi-create", OpCode::Multi),
     ];
 
     pub const fn name(self) -> &'static str {

@@ -7,7 +7,7 @@ use ringkeeper_protocol::jute::{MultiResult, OpCode, Response};
 #[inline]
 pub fn reply_code(kind: OpKind, header_code: i32, body: &[u8]) -> i32 {
     // All results of a failed multi have the type `Error`, so a success is recognized without decoding it.
-    let is_failed_multi = matches!(kind, OpKind::Multi | OpKind::CheckSet)
+    let is_failed_multi = matches!(kind, OpKind::Multi | OpKind::CheckSet | OpKind::MultiCreate)
         && header_code == 0
         && body.starts_with(&OpCode::Error.wire().to_be_bytes());
     if is_failed_multi { first_error(body).unwrap_or(header_code) } else { header_code }

@@ -5,8 +5,8 @@ use serde::Deserialize;
 use std::fmt;
 use std::str::FromStr;
 
-/// Maximum number of sets in a multi.
-const MAX_MULTI_SETS: usize = 1_000;
+/// Maximum number of operations in a multi.
+const MAX_MULTI_LEN: usize = 1_000;
 
 /// Kinds of operations with their weights.
 #[derive(Clone, PartialEq, Debug, Deserialize)]
@@ -16,21 +16,32 @@ pub struct Mix {
     weights: Vec<(OpKind, f64)>,
     /// The `N` of `multi:N`, even if its weight is 0. It is 0 if no multi was named.
     multi_len: usize,
+    /// The same for `multi-create:N`.
+    multi_create_len: usize,
 }
 
 impl Mix {
     /// Makes a mix of gets with the share `ratio` (0 to 1), and sets.
     pub fn reads(ratio: f64) -> Mix {
         let weights = [(OpKind::Get, ratio * 100.0), (OpKind::Set, 100.0 - ratio * 100.0)];
-        Mix { weights: weights.into_iter().filter(|(_, weight)| *weight > 0.0).collect(), multi_len: 0 }
+        Mix {
+            weights: weights.into_iter().filter(|(_, weight)| *weight > 0.0).collect(),
+            multi_len: 0,
+            multi_create_len: 0,
+        }
     }
 
-    pub fn multi_len(&self) -> usize {
-        self.multi_len
+    /// Returns the number of operations in a transaction of this kind; `None` if the kind takes no number.
+    pub fn multi_len(&self, kind: OpKind) -> Option<usize> {
+        match kind {
+            OpKind::Multi => Some(self.multi_len),
+            OpKind::MultiCreate => Some(self.multi_create_len),
+            _ => None,
+        }
     }
 
     /// Returns the kinds of the mix, and those that they imply: a delete becomes a create if there is nothing to
-    /// delete, and each ephemeral node is released.
+    /// delete, each ephemeral node is released, and a sync precedes each `sync-get`.
     pub fn kinds(&self) -> Vec<OpKind> {
         let mut kinds: Vec<OpKind> = self.weights.iter().map(|(kind, _)| *kind).collect();
         if kinds.contains(&OpKind::Delete) && !kinds.contains(&OpKind::Create) {
@@ -39,12 +50,16 @@ impl Mix {
         if kinds.contains(&OpKind::Ephemeral) {
             kinds.push(OpKind::Release);
         }
+        if kinds.contains(&OpKind::SyncGet) {
+            kinds.push(OpKind::Sync);
+        }
         kinds
     }
 
     /// Returns true if any operation uses the key space.
     pub fn uses_keys(&self) -> bool {
-        let uses_created_nodes = |kind| matches!(kind, OpKind::Create | OpKind::Delete | OpKind::Ephemeral);
+        let uses_created_nodes =
+            |kind| matches!(kind, OpKind::Create | OpKind::MultiCreate | OpKind::Delete | OpKind::Ephemeral);
         self.weights.iter().any(|(kind, _)| !uses_created_nodes(*kind))
     }
 
@@ -66,11 +81,13 @@ impl Mix {
     }
 
     fn from_weights<'t>(parts: impl Iterator<Item = (&'t str, f64)>) -> Result<Mix, String> {
-        let mut mix = Mix { weights: Vec::new(), multi_len: 0 };
+        let mut mix = Mix { weights: Vec::new(), multi_len: 0, multi_create_len: 0 };
         for (name, weight) in parts {
             let (kind, multi_len) = Mix::parse_kind(name)?;
-            if let Some(multi_len) = multi_len {
-                mix.multi_len = multi_len;
+            match multi_len {
+                Some(len) if kind == OpKind::Multi => mix.multi_len = len,
+                Some(len) => mix.multi_create_len = len,
+                None => {}
             }
             if !(weight.is_finite() && weight >= 0.0) {
                 return Err(format!("weight {weight} of {name}: it must be finite and not negative"));
@@ -87,7 +104,7 @@ impl Mix {
         Ok(mix)
     }
 
-    /// Parses `KIND` or `multi:N`. Returns the kind, and `N` for a multi.
+    /// Parses `KIND` or `KIND:N`. Returns the kind, and `N` for a multi.
     fn parse_kind(name: &str) -> Result<(OpKind, Option<usize>), String> {
         let (name, length) = name.split_once(':').map_or((name, None), |(name, length)| (name, Some(length)));
         let is_selectable = |kind: &OpKind| !matches!(kind, OpKind::Release | OpKind::Ping | OpKind::Sync);
@@ -96,14 +113,15 @@ impl Mix {
             let known: Vec<_> = selectable.map(OpKind::name).collect();
             format!("unknown operation {name:?}; the operations are {}", known.join(", "))
         })?;
-        if kind == OpKind::Multi {
-            let length = length.and_then(|length| length.parse().ok()).filter(|n| (1..=MAX_MULTI_SETS).contains(n));
-            let length =
-                length.ok_or_else(|| format!("expected multi:N, a transaction of N sets (1 to {MAX_MULTI_SETS})"))?;
+        if matches!(kind, OpKind::Multi | OpKind::MultiCreate) {
+            let parts = if kind == OpKind::Multi { "sets" } else { "creates" };
+            let length = length.and_then(|length| length.parse().ok()).filter(|n| (1..=MAX_MULTI_LEN).contains(n));
+            let length = length
+                .ok_or_else(|| format!("expected {name}:N, a transaction of N {parts} (1 to {MAX_MULTI_LEN})"))?;
             return Ok((kind, Some(length)));
         }
         if length.is_some() {
-            return Err(format!("{name} takes no number; only multi does"));
+            return Err(format!("{name} takes no number; only multi and multi-create do"));
         }
         Ok((kind, None))
     }
@@ -114,8 +132,8 @@ impl fmt::Display for Mix {
         for (i, (kind, weight)) in self.weights.iter().enumerate() {
             let comma = if i == 0 { "" } else { "," };
             write!(f, "{comma}{}", kind.name())?;
-            if *kind == OpKind::Multi {
-                write!(f, ":{}", self.multi_len)?;
+            if let Some(len) = self.multi_len(*kind) {
+                write!(f, ":{len}")?;
             }
             write!(f, "={weight}")?;
         }
@@ -175,7 +193,7 @@ mod tests {
         assert_eq!(Mix::reads(1.0).to_string(), "get=100");
         let mix: Mix = "multi:5=1,check-set=2,ephemeral=1,watch=1".parse().unwrap();
         assert_eq!(mix.to_string(), "multi:5=1,check-set=2,ephemeral=1,watch=1");
-        assert_eq!(mix.multi_len(), 5);
+        assert_eq!(mix.multi_len(OpKind::Multi), Some(5));
         for (bad, why) in [
             ("set", "KIND=WEIGHT"),
             ("sat=1", "unknown operation"),

@@ -35,6 +35,7 @@ pub struct Workload {
     path: String,
     /// Paths of a multi.
     multi_paths: Vec<String>,
+    multi_create_paths: Vec<String>,
 }
 
 /// Nodes that a connection's operations create and delete.
@@ -42,6 +43,8 @@ pub struct Workload {
 pub struct Nodes {
     created: CreatedNodes,
     ephemeral: EphemeralNodes,
+    /// The last operation was the sync of a `sync-get`.
+    has_synced: bool,
 }
 
 impl Nodes {
@@ -50,6 +53,7 @@ impl Nodes {
         Nodes {
             created: CreatedNodes::new(prefix, run, connection),
             ephemeral: EphemeralNodes::new(prefix, run, connection),
+            has_synced: false,
         }
     }
 }
@@ -71,18 +75,30 @@ impl Workload {
             random,
             nodes_by_connection,
             path: String::new(),
-            multi_paths: vec![String::new(); mix.multi_len()],
+            multi_paths: vec![String::new(); mix.multi_len(OpKind::Multi).unwrap_or(0)],
+            multi_create_paths: vec![String::new(); mix.multi_len(OpKind::MultiCreate).unwrap_or(0)],
         }
     }
 
-    /// Draws the next operation of a connection, and writes its path to `self.path`, or `self.multi_paths` for a
+    /// Draws the next operation of a connection, and writes its path to `self.path`, or the paths of a
     /// multi. A delete becomes a create if there is nothing to delete.
     fn draw(&mut self, conn: usize) -> OpKind {
         let drawn = (self.random.bits() >> 32) as u32;
         let found = self.cumulative_weights.iter().find(|(bound, _)| drawn <= *bound);
         let kind = found.expect("the last bound is the highest number").1;
         let nodes = &mut self.nodes_by_connection[conn];
+        let kind = if std::mem::take(&mut nodes.has_synced) {
+            OpKind::SyncGet
+        } else if kind == OpKind::SyncGet {
+            nodes.has_synced = true;
+            OpKind::Sync
+        } else {
+            kind
+        };
         match kind {
+            OpKind::MultiCreate => {
+                self.multi_create_paths.iter_mut().for_each(|path| nodes.created.next_to_create(path))
+            }
             OpKind::Delete if nodes.created.next_to_delete(&mut self.path) => return OpKind::Delete,
             OpKind::Delete | OpKind::Create => {
                 nodes.created.next_to_create(&mut self.path);
@@ -109,27 +125,38 @@ impl Job for Workload {
         let kind = self.draw(conn);
         let path = Cow::Borrowed(self.path.as_str());
         // These are declared here because the request borrows them.
-        let (sets, check_and_set): (Vec<MultiOp<'_>>, [MultiOp<'_>; 2]);
+        let (parts, check_and_set): (Vec<MultiOp<'_>>, [MultiOp<'_>; 2]);
         let request = match kind {
             OpKind::Set => Request::SetData(set(&self.path, self.values.draw(&mut self.random))),
-            OpKind::Get => Request::GetData { path, watch: false },
+            OpKind::Get | OpKind::SyncGet => Request::GetData { path, watch: false },
             OpKind::Watch => Request::GetData { path, watch: true },
             OpKind::Exists => Request::Exists { path, watch: false },
             OpKind::Children => Request::GetChildren { path, watch: false },
             OpKind::Delete | OpKind::Release => Request::Delete { path, version: ANY_VERSION },
             OpKind::Create => create(path, self.values.draw(&mut self.random)),
-            OpKind::Ephemeral => create_with_flags(EPHEMERAL, path, self.values.draw(&mut self.random)),
+            OpKind::Ephemeral => {
+                Request::Create(create_with_flags(EPHEMERAL, path, self.values.draw(&mut self.random)))
+            }
             OpKind::Multi => {
                 let (values, random) = (&self.values, &mut self.random);
-                sets = self.multi_paths.iter().map(|path| MultiOp::SetData(set(path, values.draw(random)))).collect();
-                Request::Multi(List::new(&sets))
+                parts = self.multi_paths.iter().map(|path| MultiOp::SetData(set(path, values.draw(random)))).collect();
+                Request::Multi(List::new(&parts))
+            }
+            OpKind::MultiCreate => {
+                let (values, random) = (&self.values, &mut self.random);
+                let paths = self.multi_create_paths.iter().map(|path| Cow::Borrowed(path.as_str()));
+                parts = paths
+                    .map(|path| MultiOp::Create(create_with_flags(PERSISTENT, path, values.draw(random))))
+                    .collect();
+                Request::Multi(List::new(&parts))
             }
             OpKind::CheckSet => {
                 let set = MultiOp::SetData(set(&self.path, self.values.draw(&mut self.random)));
                 check_and_set = [MultiOp::Check { path, version: ANY_VERSION }, set];
                 Request::Multi(List::new(&check_and_set))
             }
-            OpKind::Ping | OpKind::Sync => unreachable!("a mix has neither"),
+            OpKind::Sync => Request::Sync { path: Some(path) },
+            OpKind::Ping => unreachable!("a mix has no pings"),
         };
         append_request(out, xid, &request);
         Next::Request(kind, 0)
@@ -150,12 +177,12 @@ fn set<'a>(path: &'a str, data: &'a [u8]) -> SetData<'a> {
 
 /// Returns the create request for a persistent node with an open ACL.
 pub fn create<'a>(path: Cow<'a, str>, data: &'a [u8]) -> Request<'a> {
-    create_with_flags(PERSISTENT, path, data)
+    Request::Create(create_with_flags(PERSISTENT, path, data))
 }
 
-fn create_with_flags<'a>(flags: i32, path: Cow<'a, str>, data: &'a [u8]) -> Request<'a> {
+fn create_with_flags<'a>(flags: i32, path: Cow<'a, str>, data: &'a [u8]) -> Create<'a> {
     let acl = Some(OPEN_ACL);
-    Request::Create(Create { op: OpCode::Create, path: Some(path), data: Some(data), acl, flags, ttl: None })
+    Create { op: OpCode::Create, path: Some(path), data: Some(data), acl, flags, ttl: None }
 }
 
 /// Checks that the body of a reply fits the kind of operation. An error reply or a failed multi passes, because it
@@ -227,6 +254,10 @@ mod tests {
         let (header, body) = RequestHeader::decode(&out[4..]).unwrap();
         let Ok(Request::Multi(ops)) = Request::decode(header.op, body) else { panic!() };
         assert_eq!(ops.iter().map(|op| op.op()).collect::<Vec<_>>(), [OpCode::Check, OpCode::SetData]);
+        let out = encode("multi-create:2=1");
+        let (header, body) = RequestHeader::decode(&out[4..]).unwrap();
+        let Ok(Request::Multi(ops)) = Request::decode(header.op, body) else { panic!() };
+        assert_eq!(ops.iter().map(|op| op.op()).collect::<Vec<_>>(), [OpCode::Create; 2]);
         assert_eq!(encode("watch=1").last(), Some(&1), "a watch is left");
         assert_eq!(encode("get=1").last(), Some(&0));
     }

@@ -36,7 +36,7 @@ impl Sizes {
         self.ranges.iter().any(|range| (range.min..=range.max).contains(&size))
     }
 
-    fn largest(&self) -> usize {
+    pub fn largest(&self) -> usize {
         self.ranges.iter().map(|range| range.max).max().unwrap_or(0)
     }
 

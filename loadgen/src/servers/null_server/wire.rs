@@ -59,7 +59,7 @@ impl Replies {
         Replies { stat: [&ok[..], &stat].concat(), data, children, empty: ok.to_vec() }
     }
 
-    /// Returns the results of a transaction of sets and checks; `None` if the request is malformed or has other
+    /// Returns the results of a transaction of sets, creates and checks; `None` if the request is malformed or has other
     /// operations.
     pub fn multi(&self, mut rest: &[u8]) -> Option<Vec<u8>> {
         let mut results = self.empty.clone();
@@ -71,21 +71,30 @@ impl Replies {
                 results.extend_from_slice(&MULTI_END);
                 return Some(results);
             }
-            let (_path, tail) = split_buffer(tail)?;
+            let (path, tail) = split_buffer(tail)?;
             let tail = match op {
                 SET_DATA => split_buffer(tail)?.1,
+                CREATE => skip_acl(split_buffer(tail)?.1)?,
                 CHECK => tail,
                 _ => return None,
             };
-            let (_version, tail) = split_int(tail)?;
+            let (_version_or_flags, tail) = split_int(tail)?;
             rest = tail;
             // The header of a result: its opcode, then zeros for the `done` flag and the error code.
             results.extend_from_slice(&[&op.to_be_bytes()[..], &[0; 5]].concat());
             if op == SET_DATA {
                 results.extend_from_slice(&self.stat[OK_HEADER.len()..]);
+            } else if op == CREATE {
+                results.extend_from_slice(path);
             }
         }
     }
+}
+
+fn skip_acl(bytes: &[u8]) -> Option<&[u8]> {
+    let (entries, rest) = split_int(bytes)?;
+    // An entry has its permissions, its scheme and its ID.
+    (0..entries).try_fold(rest, |rest, _| Some(split_buffer(split_buffer(split_int(rest)?.1)?.1)?.1))
 }
 
 /// Splits off the first integer.
