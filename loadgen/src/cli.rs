@@ -13,8 +13,8 @@ use std::ffi::OsString;
 
 /// Load generator and benchmark tool for ZooKeeper-compatible servers.
 ///
-/// It uses only the ZooKeeper client protocol, so it measures Ringkeeper, ZooKeeper and ClickHouse Keeper in the same
-/// way. Every command prints a summary to standard output, and progress to standard error.
+/// Start with `loadgen check`. loadgen uses only the ZooKeeper client protocol, so it measures Ringkeeper and ZooKeeper
+/// in the same way. Every command prints a summary to standard output, and progress to standard error.
 ///
 /// Exit status: 0 success; 1 failure (no server, a lost connection, a protocol violation); 2 invalid command line;
 /// 3 completed, but some operations returned an error code; 4 a --fail-if threshold was violated; 130 interrupted

@@ -211,7 +211,10 @@ fn settings_that_are_misspelt_or_have_no_effect_are_rejected_before_the_run() {
     let ran =
         loadgen(&format!("{} --plan", comparison.arguments(&format!("[settings]\nflushDelay = 1\n{both}{QUICK}"))))
             .expect(0);
-    assert!(ran.stderr.contains("flushDelay is omitted for r") && ran.stdout.contains("r  forceSync=no\n"), "{ran:#?}");
+    assert!(
+        ran.stderr.contains("flushDelay is omitted for r") && ran.stdout.contains("r [not durable]  forceSync=no\n"),
+        "{ran:#?}"
+    );
     for risky in ["settings = { skipACL = 'yes' }", "settings = { log.sync.delay.us = 100 }"] {
         loadgen(&format!("{} --plan", comparison.arguments(&format!("{}{QUICK}", variant(risky))))).expect(0);
     }
@@ -305,7 +308,7 @@ fn the_servers_have_only_the_settings_of_their_variant_and_its_effective_durabil
         page.contains("can lose acknowledged writes: all that no quorum has fsynced with zookeeper.forceSync=no"),
         "{page}"
     );
-    assert!(page.contains("| plain | 1 |") && page.contains("not durable") && !page.contains("p99"), "{page}");
+    assert!(page.contains("| plain | 1 |") && page.contains("not durable") && !page.contains("p99 latency"), "{page}");
 }
 
 #[test]

@@ -45,6 +45,12 @@ fn a_killed_leader_is_started_again_and_every_acknowledged_write_is_everywhere()
     assert_eq!((number(result, "verification/servers"), number(result, "verification/lost")), (3.0, 0.0));
     assert!(number(result, "latency_us/survivor_writes/max") >= number(result, "latency_us/survivor_writes/p50"));
     assert!(ran.stdout.contains("none is missing"), "{}", ran.stdout);
+    let json = ensemble.dir().join("failover.json");
+    fs::write(&json, ran.json.as_ref().unwrap().to_string()).unwrap();
+    let html = loadgen(&format!("report {} --html -", json.display())).expect(0).stdout;
+    let conclusion = "After a crash (SIGKILL) of the leader, writes stopped for ";
+    let order = [conclusion, "fault: writes stop for", "Phases of the write downtime, in", "<table"];
+    assert!(ran.stdout.starts_with(conclusion) && order.map(|part| html.find(part).expect(part)).is_sorted(), "{html}");
     let after = pids(&ensemble);
     assert_eq!(after.len(), 3, "all run again: {after:?}");
     assert_ne!(before, after, "and not all of them are those that ran before");

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "failing here is what a test is for")]
 
+mod check;
 mod commands;
 mod compare;
 mod distance;

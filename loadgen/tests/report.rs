@@ -89,7 +89,7 @@ fn a_failover_page_names_its_servers_and_has_one_p50_units_and_separate_labels()
     ];
     assert_eq!(needed.iter().filter(|text| !html.contains(**text)).collect::<Vec<_>>(), [&""; 0]);
     let row = |label: &str| html.split_once(&format!(">{label}</text>"))?.0.rsplit_once(" y=")?.1.split(' ').next();
-    assert_ne!(row("fault").unwrap(), row("fault undone").unwrap());
+    assert_ne!(row("fault: writes stop for 60.0 ms").unwrap(), row("fault undone").unwrap());
 }
 
 #[test]

@@ -94,6 +94,8 @@ fn every_command_connects_by_the_variables_and_logs_in_again_after_a_fault() {
     let generator = format!("--generator 'env -i {}'", env!("CARGO_BIN_EXE_loadgen"));
     let ran = loadgen(&format!("run {SCRAPED_LOAD} --cleanup {generator} --server-metrics {servers}"));
     assert!(number(ran.result(), "fsync/per_second") > 0.0 && !ran.stderr.contains("cleanup:"), "{ran:#?}");
+    let ran = loadgen("check -t 1s --fail-if 'commit.p50 > 1h' --fail-if 'load.p50 > 1h' --fail-if 'throughput < 0'");
+    assert!(ran.result()["servers"][0]["role"].is_string() && !ran.stdout.contains("not be deleted"), "{ran:#?}");
     loadgen("fill -n 100");
     loadgen("fill --remove");
     loadgen("watch --watchers 6 --rounds 3");
@@ -111,7 +113,8 @@ fn every_command_connects_by_the_variables_and_logs_in_again_after_a_fault() {
 fn a_missing_or_wrong_credential_is_named() {
     let files = Files::new();
     let Some((_ensemble, servers)) = files.ensemble() else { return };
-    let commands = ["run", "fill", "watch", "failover", "verify", "neighbours", "sessions -n 3 --session-timeout 3s"];
+    let commands =
+        ["check", "run", "fill", "watch", "failover", "verify", "neighbours", "sessions -n 3 --session-timeout 3s"];
     for (flags, message) in [
         (String::new(), "--tls-ca"),
         (TLS.replace("ca.pem", "other.pem"), "issued the server's certificate with --tls-ca"),

@@ -4,6 +4,7 @@ pub mod addresses;
 pub mod child_credentials;
 pub mod credentials;
 pub mod fault_clients;
+pub mod installed;
 pub mod output;
 pub mod parse_error;
 pub mod placeholder;

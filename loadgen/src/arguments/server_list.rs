@@ -5,6 +5,7 @@ use super::credentials::{Credentials, DEFAULT_SERVER, HEADING, Variables};
 use super::placeholder;
 use anyhow::Result;
 use clap::{Arg, Args};
+use itertools::Itertools;
 use loadgen_driver::security::Security;
 use serde::{Serialize, Serializer};
 use std::fmt;
@@ -73,6 +74,12 @@ pub struct Server {
 }
 
 impl Server {
+    /// Returns the host as the user wrote it, with the port.
+    pub fn name(&self) -> String {
+        let (host, port) = (&self.host, self.address.port());
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
+
     /// Replaces the placeholders of a command or a URL by the server's values, verbatim. A placeholder without a value
     /// expands to nothing, as an unset shell variable does.
     pub fn expand_placeholders(&self, template: &str, pid: Option<u32>) -> String {
@@ -120,6 +127,13 @@ pub fn with_default_ids(servers: &[Server]) -> Vec<Server> {
         server.id.get_or_insert_with(|| (index + 1).to_string());
     }
     servers
+}
+
+pub fn check_distinct(servers: &[Server]) -> Result<(), String> {
+    match servers.iter().duplicates_by(|server| server.address).next() {
+        Some(server) => Err(format!("--servers lists {server} twice")),
+        None => Ok(()),
+    }
 }
 
 pub fn addresses(servers: &[Server]) -> Vec<SocketAddr> {

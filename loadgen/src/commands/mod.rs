@@ -1,8 +1,9 @@
-//! The list of commands. They are independent of each other, except that `compare` and `run --generator` run other
-//! commands.
+//! The list of commands. They are independent of each other, except that `check`, `compare` and `run --generator` run
+//! other commands.
 //!
 //! To add one, follow "Adding a command" at the top of `loadgen/src/main.rs`.
 
+mod check;
 pub mod command;
 mod compare;
 mod distance;
@@ -42,6 +43,7 @@ macro_rules! commands {
 
 // The help lists the commands in this order. `SelfTest` becomes `loadgen self-test`.
 commands! {
+    Check(check::args::CheckArgs),
     Run(run::args::RunArgs),
     Fill(fill::FillArgs),
     Failover(failover::args::FailoverArgs),

@@ -1,7 +1,7 @@
 //! `loadgen report`: reads the documents of other commands, and writes a page and charts.
 
 use crate::commands::command::Command;
-use crate::reports::charts::{self, bars, throughput};
+use crate::reports::charts::{self, bars, stacked, throughput};
 use crate::reports::draw::Chart;
 use crate::reports::markup::Format;
 use crate::reports::model::Conclusions;
@@ -37,6 +37,10 @@ pub fn write_report(args: &ReportArgs) -> Result<String> {
         let is_one_curve = overview_charts.len() == 1 && throughput::is_one_family(&sections);
         overview_charts.insert(usize::from(is_one_curve), overview);
     }
+    let checks = conclusions.checks.iter().zip(1..);
+    let commit_charts = checks
+        .filter_map(|((file, screen), n)| stacked::commit_latency(screen, file, format!("00-commit-latency-{n}")));
+    overview_charts.splice(0..0, commit_charts);
     if let Some(directory) = &args.svg_dir {
         write_charts(directory, overview_charts.iter().chain(charts.iter().flatten()))?;
     }
@@ -101,9 +105,10 @@ one row and one colour per label. Several files with the same label are repetiti
 and range are shown. Runs that differ only in their rate or their connections, and the steps
 of --until-saturated, also become a throughput/latency curve.
 
-Each ratio has a confidence interval and a verdict, by the rule in `loadgen compare --help`. The
-files are not paired, so a drift of the machine between them looks like a difference. Each round of
-a failover counts as a repetition.";
+Each ratio has a confidence interval and a verdict, by the rule in `loadgen compare --help`. As there,
+repetitions are paired in their order, so measure the systems alternately: otherwise a drift of the
+machine looks like a difference. With one file for each system, or different numbers, nothing is
+paired, and each round of a failover counts as a repetition.";
 
 /// Creates an HTML report and SVG charts from the JSON files of other commands
 ///

@@ -2,7 +2,7 @@
 
 use super::choice::{Kind, Target};
 use crate::arguments::serialize::{redacted, seconds};
-use crate::arguments::server_list::Server;
+use crate::arguments::server_list::{Server, check_distinct};
 use crate::units::parse_duration;
 use clap::Args;
 use serde::Serialize;
@@ -77,11 +77,7 @@ impl FaultArgs {
                 "--servers lists {count}: an ensemble needs at least three servers to survive a fault; list all of them"
             ));
         }
-        for (index, server) in servers.iter().enumerate() {
-            if servers[..index].iter().any(|other| other.address == server.address) {
-                return Err(format!("--servers lists {server} twice"));
-            }
-        }
+        check_distinct(servers)?;
         if self.fault_command.is_some() && self.start_command.is_none() && !self.restarts_itself {
             return Err("--fault-command needs a --start-command that undoes it, or --restarts-itself".into());
         }

@@ -20,6 +20,16 @@ pub enum Kind {
 }
 
 impl Kind {
+    /// Returns the name of the fault in result files.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Kind::Kill => "kill",
+            Kind::Pause => "pause",
+            Kind::Stop => "stop",
+            Kind::Command => "command",
+        }
+    }
+
     /// Returns the name of the fault for messages.
     pub const fn noun(self) -> &'static str {
         match self {

@@ -2,6 +2,7 @@
 
 use crate::reports::curve_position::CurvePosition;
 use crate::results::advice::Advice;
+use crate::results::check::Screen;
 use crate::results::metric::Metric;
 use crate::results::phases::Phases;
 use crate::results::verdict::Ratio;
@@ -47,6 +48,8 @@ pub struct Measurement {
     pub gaps: Vec<(&'static str, Vec<f64>)>,
     /// Phases of the failovers, round by round.
     pub phases: Vec<Phases<f64>>,
+    /// The fault and the result in a document of `failover`, from which its conclusion follows.
+    pub failover: Option<(String, Value)>,
     /// Timelines of the rounds of a failover.
     pub rounds: Vec<RoundTimeline>,
     /// The throughput/latency curve to which a run belongs, and its load level on that curve.
@@ -163,8 +166,21 @@ pub struct Conclusions {
     /// Number of undecided ratios. Older documents, whose verdicts follow another rule, do not have it.
     pub undecided: Option<usize>,
     pub advice: Option<Advice>,
+    /// The screens of `check`, each with the name of its file.
+    #[serde(skip)]
+    pub checks: Vec<(String, Screen)>,
     /// A sentence for each workload.
     pub verdicts: Vec<String>,
     /// A sentence for each pair of variants under each workload.
     pub findings: Vec<String>,
+}
+
+impl Conclusions {
+    pub fn add_durability_warning(&mut self, warning: Option<&str>) {
+        match (&mut self.durability_warning, warning) {
+            (Some(known), Some(warning)) if !known.contains(warning) => *known += &format!(" {warning}"),
+            (known @ None, _) => *known = warning.map(str::to_owned),
+            _ => {}
+        }
+    }
 }

@@ -12,6 +12,8 @@ use crate::results::emulated_disk;
 use crate::results::verdict::RULE;
 use itertools::Itertools;
 
+const MAX_CONCLUSIONS: usize = 8;
+
 /// Everything that a report shows.
 pub struct Page<'p> {
     pub title: &'p str,
@@ -30,10 +32,10 @@ impl Page<'_> {
         html_head(self.title) + &self.body(Format::Html) + &setup + "</body>\n</html>\n"
     }
 
-    /// Returns true if the report contains the verdicts of a comparison. Most readers need no more, so the other
-    /// sections are then folded.
+    /// Returns true if the report contains the verdicts of a comparison or a check. Most readers need no more, so the
+    /// other sections are then folded.
     fn has_verdicts(&self) -> bool {
-        !self.conclusions.verdicts.is_empty()
+        !self.conclusions.verdicts.is_empty() || !self.conclusions.checks.is_empty()
     }
 
     /// Returns the results without the HTML head and the description of the setup.
@@ -58,11 +60,11 @@ impl Page<'_> {
             let remarks: String = remarks.collect();
             let suffix = if is_folded && !remarks.is_empty() { " (with warnings)" } else { "" };
             let tables = [table::summary, table::kinds, table::phases].map(|table| table(format, section)).concat();
-            text += &format.section(
-                is_folded,
-                &(heading(section) + suffix),
-                &(remarks + &tables + &embed_charts(format, charts.iter())),
-            );
+            let charts = embed_charts(format, charts.iter());
+            // The charts of a failover say more than its tables.
+            let is_failover = section.measurements().any(|measurement| !measurement.gaps.is_empty());
+            let results = if is_failover { charts + &tables } else { tables + &charts };
+            text += &format.section(is_folded, &(heading(section) + suffix), &(remarks + &results));
         }
         text + &format.folded_section("All pairs and metrics", &format.list(findings))
     }
@@ -82,6 +84,11 @@ impl Page<'_> {
             .chain(overlap_warning(self.sources));
         text.extend(warnings.map(|warning| format.paragraph("warning", &format!("Warning: {warning}"))));
         text.extend(advice.iter().map(|advice| format.paragraph("answer", &advice.recommendation)));
+        for (file, screen) in &self.conclusions.checks {
+            text.extend((self.sources.len() > 1).then(|| format.heading(2, file)));
+            text += &table::check(format, screen);
+        }
+        text += &self.section_conclusions(format);
         text += format.only_html(&format!(
             "<div class=\"top\">\n{}<div>\n",
             embed_charts(format, self.overview_charts.iter().take(1))
@@ -90,7 +97,7 @@ impl Page<'_> {
             let items = disk.items.iter().map(|item| (&item.heading[..], &item.text[..], &item.lines[..]));
             text += &(format.heading(3, &disk.disk) + &format.headed_list(items));
         }
-        if advice.is_none() && self.has_verdicts() {
+        if advice.is_none() && !verdicts.is_empty() {
             text += &(format.heading(3, "Verdicts") + &format.list(verdicts));
         }
         let measurements = self.sources.iter().flat_map(|source| &source.measurements);
@@ -101,6 +108,26 @@ impl Page<'_> {
             text += &format.paragraph("rule", RULE);
         }
         text + format.only_html("</div></div>\n")
+    }
+
+    /// Returns the conclusions on single runs and failovers, unless they would push everything else off the screen.
+    fn section_conclusions(&self, format: Format) -> String {
+        let mut conclusions = Vec::new();
+        for section in self.sections {
+            for system in &section.systems {
+                let label = if self.sources.len() > 1 { format!("{}: ", system.label) } else { String::new() };
+                conclusions.extend(findings::conclusion(section, system).map(|text| label + &text));
+            }
+        }
+        let mut text = match &conclusions[..] {
+            [only] => format.paragraph("answer", only),
+            several if several.len() <= MAX_CONCLUSIONS => format.list(several),
+            _ => String::new(),
+        };
+        if matches!(self.sections, [Section { command, systems, .. }] if command == "run" && systems.len() == 1) {
+            text += &format.paragraph("rule", "For PASS or FAIL against limits, run `loadgen check`.");
+        }
+        text
     }
 
     /// Returns the findings of the sections that have no conclusions of their own.
@@ -125,7 +152,7 @@ fn embed_charts<'c>(format: Format, charts: impl Iterator<Item = &'c Chart>) -> 
 }
 
 fn heading(section: &Section) -> String {
-    if ["run", "compare"].contains(&section.command.as_str()) || section.title.starts_with(&section.command) {
+    if ["run", "compare", "check"].contains(&section.command.as_str()) || section.title.starts_with(&section.command) {
         section.title.clone()
     } else {
         format!("{}: {}", section.command, section.title)

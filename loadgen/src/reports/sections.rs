@@ -4,6 +4,7 @@ use super::document::Document;
 use super::labels::derive;
 use super::model::{Measurement, Series};
 use super::settings::{self, format_setting};
+use crate::results::durability;
 use crate::results::metric::{Metric, Summary};
 use crate::results::spread::{Quantiles, Spread};
 use itertools::Itertools;
@@ -33,6 +34,13 @@ impl System {
     pub fn values(&self, metric: &Metric) -> Vec<f64> {
         let all = self.measurements.iter().flat_map(|measurement| &measurement.metrics);
         all.filter(|series| series.metric.key == metric.key).flat_map(|series| series.values.iter().copied()).collect()
+    }
+
+    /// Returns one value for each repetition, as `compare` takes them: of several rounds, their p50.
+    pub fn value_per_repetition(&self, metric: &Metric) -> Vec<f64> {
+        let all = self.measurements.iter().flat_map(|measurement| &measurement.metrics);
+        let of_metric = all.filter(|series| series.metric.key == metric.key);
+        of_metric.map(|series| Quantiles::of(series.values.iter().copied()).p50).collect()
     }
 
     pub fn spread(&self, metric: &Metric) -> Option<Spread> {
@@ -88,7 +96,7 @@ pub fn sections(sources: &[Source]) -> Vec<Section> {
             let label = match (&measurement.label, &source.label) {
                 (Some(recorded), Some(given)) => format!("{given}: {recorded}"),
                 (Some(recorded), None) => recorded.clone(),
-                (None, _) => file_label.clone(),
+                (None, _) => durability::label(&file_label, measurement.is_not_durable),
             };
             let style = find_or_push(&mut known_labels, label.clone(), |label| label);
             let systems = &mut find_or_add_section(&mut sections, source, measurement).systems;

@@ -5,9 +5,11 @@
 //! module.
 
 pub mod advice;
+pub mod check;
 pub mod document;
 pub mod durability;
 pub mod emulated_disk;
+pub mod failover;
 pub mod guarantees;
 pub mod measured;
 pub mod metric;

@@ -31,6 +31,7 @@ pub fn summary(title: &str, measured: &Measured) -> String {
     let _ = writeln!(text, "{}", format_errors(&measured.all.errors));
     text.extend(measured.failures.iter().map(|failure| format!("FAILED: {failure}\n")));
     text += &footer(measured.status, &[]);
+    text.extend(measured.durability_warning.iter().map(|warning| wrap(warning, "NOTE: ", "")));
     text.extend(measured.warnings.iter().map(|warning| format!("WARNING: {warning}\n")));
     text.extend(remarks(measured).map(|line| line + "\n"));
     text
@@ -122,4 +123,18 @@ pub fn footer(status: Status, failures: &[String]) -> String {
     let interrupted = if status == Status::Interrupted { "Interrupted: results are partial.\n" } else { "" };
     let failures = failures.iter().map(|failure| format!("FAILED: {failure}\n"));
     [interrupted.to_owned()].into_iter().chain(failures).collect()
+}
+
+/// Breaks a paragraph into lines that fit a terminal. The first line gets `first` as its prefix, the others `rest`.
+pub fn wrap(paragraph: &str, first: &str, rest: &str) -> String {
+    const COLUMNS: usize = 100;
+    let (mut text, mut line) = (String::new(), first.to_owned());
+    for word in paragraph.split(' ') {
+        if line.len() > rest.len() && line.chars().count() + word.chars().count() > COLUMNS {
+            text += &(line.trim_end().to_owned() + "\n");
+            line = rest.to_owned();
+        }
+        line += &format!("{word} ");
+    }
+    text + line.trim_end() + "\n"
 }

@@ -65,6 +65,22 @@ impl Threshold {
         self.value(results).map(|value| (self.comparison)(&(value * scale), &self.bound))
     }
 
+    /// Returns the name of the metric without its [`Threshold::percentile`].
+    pub fn metric_name(&self) -> &str {
+        self.metric.key.split_once('.').map_or(&self.metric.key, |(name, _)| name)
+    }
+
+    /// Returns the percentile of a metric such as `get.p99`.
+    pub fn percentile(&self) -> Option<&str> {
+        Some(self.metric.key.split_once('.')?.1)
+    }
+
+    pub fn warn_of_few_samples(&self, results: &impl Metrics) {
+        if to_json(results).is_some_and(|results| self.metric.lacks_samples(&results)) {
+            eprintln!("loadgen: warning: too few samples for {self}: that percentile is the maximum; run for longer");
+        }
+    }
+
     /// Returns the name and value of the metric as text. Only times are rounded to three digits; other numbers keep up
     /// to two decimals, so that they can be told from their bound.
     pub fn describe(&self, results: &impl Metrics) -> String {
@@ -79,7 +95,7 @@ impl Threshold {
 }
 
 /// This reuses the serializer of the documents. `to_value` would compile a second one for every result type.
-fn to_json(results: &impl Metrics) -> Option<serde_json::Value> {
+pub fn to_json(results: &impl Metrics) -> Option<serde_json::Value> {
     serde_json::from_str(&serde_json::to_string_pretty(results).ok()?).ok()
 }
 
@@ -128,11 +144,7 @@ impl<R: Metrics> Thresholds<R> {
     pub fn check(&self, status: Status, results: &R) -> Exit {
         let mut any_violated = false;
         for threshold in &self.fail_if {
-            if to_json(results).is_some_and(|results| threshold.metric.lacks_samples(&results)) {
-                eprintln!(
-                    "loadgen: warning: too few samples for {threshold}: that percentile is the maximum; run for longer"
-                );
-            }
+            threshold.warn_of_few_samples(results);
             if threshold.holds(results).unwrap_or(true) {
                 eprintln!("loadgen: threshold violated: {threshold}: {}", threshold.describe(results));
                 any_violated = true;

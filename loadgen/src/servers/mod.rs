@@ -4,6 +4,7 @@
 //! as a [`variant`], writes their configuration with [`launch`], and runs them as an [`ensemble`]. [`null_server`] is a
 //! stub against which loadgen measures and tests itself.
 
+pub mod durability;
 pub mod ensemble;
 pub mod four_letter;
 mod https;

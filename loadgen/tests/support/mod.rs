@@ -77,7 +77,7 @@ pub fn start_with(
     }
     command.envs(variables).args(shlex::split(arguments).unwrap());
     let name = arguments.split_whitespace().next().unwrap_or_default();
-    let measuring = "run fill failover distance self-test probe verify watch sessions neighbours";
+    let measuring = "check run fill failover distance self-test probe verify watch sessions neighbours";
     if measuring.split(' ').any(|command| command == name) {
         command.arg("--json").arg(json.path());
     }

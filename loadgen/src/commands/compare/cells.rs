@@ -57,6 +57,8 @@ impl Cell {
 
     /// Adds the result of a repetition, and recomputes the summaries.
     pub fn add(&mut self, repetition: u32, result: Value) {
+        // A start command or a file on the host may have changed the durability.
+        self.not_durable |= result["durability_warning"].is_string();
         self.repetitions.push(result);
         self.repetition_numbers.push(repetition);
         for metric in of_command(self.command) {

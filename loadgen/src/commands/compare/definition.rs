@@ -5,6 +5,7 @@ use super::disk::{Disk, SYNC_DELAY, parse_sync_delay};
 use super::workload::{Workload, WorkloadEntry};
 use super::workload_command::CommandKind;
 use crate::arguments::credentials::{Credentials, Variables};
+use crate::arguments::installed;
 use crate::arguments::parse_error::parse_toml;
 use crate::servers::settings::Settings;
 use crate::servers::variant::{Software, System, Variant, VariantEntry, expand, file_name};
@@ -64,7 +65,8 @@ struct File {
 impl Definition {
     pub fn read(args: &CompareArgs) -> Result<Definition> {
         let text = match &args.definition {
-            Some(path) => std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?,
+            Some(path) => std::fs::read_to_string(installed::find(path))
+                .with_context(|| format!("cannot read {}", path.display()))?,
             None => String::new(),
         };
         let source = args.definition.as_ref().map_or_else(|| "the flags".into(), |path| path.display().to_string());

@@ -3,6 +3,7 @@
 use super::definition::Definition;
 use super::schedule::{Progress, format_estimate};
 use super::workload::redact_options;
+use crate::results::durability;
 use std::fmt::Write as _;
 
 /// Describes what a comparison would run, and for how long.
@@ -16,7 +17,8 @@ pub fn describe(definition: &Definition) -> String {
         "\nIn each repetition, each variant is started, runs all workloads, and is stopped, in rotating order:\n",
     );
     for variant in &definition.variants {
-        let _ = writeln!(text, "  {}  {}", variant.name, variant.settings.to_redacted_line());
+        let name = durability::label(&variant.name, variant.weak_durability.is_some());
+        let _ = writeln!(text, "  {name}  {}", variant.settings.to_redacted_line());
     }
     text.push_str("\nWorkloads:\n");
     for workload in &definition.workloads {

@@ -2,6 +2,7 @@
 //! results.
 
 use super::args::CompareArgs;
+use super::cells::Cell;
 use super::child::{self, Outcome};
 use super::contention::{self, CpuUse};
 use super::definition::Definition;
@@ -239,6 +240,17 @@ impl ComparisonRun<'_> {
         results.warnings = contention::find_warnings(&self.cpu_use, &results.cells, self.definition, &self.args.dir);
         results.conclusions = conclusions::conclude(&mut results.cells, self.definition);
         results.durability_warning = advice::durability_warning(&self.definition.variants);
+        let is_configured = |cell: &&Cell| {
+            self.definition
+                .variants
+                .iter()
+                .any(|variant| variant.name == cell.label && variant.weak_durability.is_some())
+        };
+        let unexpected = results.cells.iter().filter(|cell| !is_configured(cell)).find_map(|cell| {
+            let warning = cell.repetitions.iter().find_map(|result| result["durability_warning"].as_str())?;
+            Some(format!("The servers of {} have a durability that its settings do not name. {warning}", cell.label))
+        });
+        results.warnings.extend(unexpected);
         let has_measurements = results.cells.iter().any(|cell| !cell.repetitions.is_empty());
         match outcome {
             Err(error) if !has_measurements => return Err(error),

@@ -30,6 +30,7 @@ use crate::results::status::Exit;
 use anyhow::Result;
 use args::FailoverArgs;
 use loadgen_driver::engine::Stop;
+use results::FailoverResults;
 use runner::FailoverRun;
 use std::time::{Duration, SystemTime};
 
@@ -50,15 +51,19 @@ impl Command for FailoverArgs {
 fn failover(args: &FailoverArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let seed = args.seed.unwrap_or_else(|| seed_from(started));
-    // Independent of `--seed`, so that runs with the same seed create different znodes.
-    let run_id = (seed_from(started) >> 8) as u32;
-    let mut run = FailoverRun::set_up(args, run_id, seed, stop)?;
+    let mut run = FailoverRun::set_up(args, seed, stop)?;
     let clock_origin = SystemTime::now() - Duration::from_nanos(run.clock.now());
-    let failures: Vec<String> = run.run_rounds().err().iter().map(|error| format!("{error:#}")).collect();
-    let results = run.finish(failures);
+    let results = run.measure();
+    run.clean_up(&results);
+
     let document =
         Document::new("failover", started, Settings { args, fault: Some(args.faults.kind()), seed }, results);
     let results = &document.result;
     document.publish_log(&args.output.files, &summary::summary(args, results), clock_origin, &results.log)?;
     Ok(args.limits.check(results.status, results))
+}
+
+/// Measures for another command, which deletes the znodes itself.
+pub fn measure_and_keep_znodes(args: &FailoverArgs, stop: &Stop) -> Result<FailoverResults> {
+    Ok(FailoverRun::set_up(args, seed_from(SystemTime::now()), stop)?.measure())
 }

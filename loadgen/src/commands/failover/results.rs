@@ -21,6 +21,9 @@ use std::collections::BTreeMap;
 pub struct FailoverResults {
     pub status: Status,
     pub failures: Vec<String>,
+    /// Names the servers that report that they acknowledge writes before their fsync.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub durability_warning: Option<String>,
     /// Longest time without any acknowledged write, over all clients, around the fault; one value for each round.
     pub write_gap_ms: Quantiles,
     /// Phases of the gap around the leader change, in rounds whose new leader reports them.

@@ -18,6 +18,8 @@ use std::thread::spawn;
 const START_DELAY: Nanos = SECOND / 50;
 /// Time to wait for the last replies after the load.
 const DRAIN_TIMEOUT: Nanos = 5 * SECOND;
+/// Time for which an interrupted run waits for a fault command to finish.
+const INJECTION_TIMEOUT: Nanos = 5 * SECOND;
 /// Time between two checks of the tasks that run alongside the clients.
 const POLL_INTERVAL: Nanos = SECOND / 200;
 
@@ -145,7 +147,8 @@ impl FailoverRun<'_> {
     /// Also waits out `--downtime`. Returns `Ok` early on an interrupt.
     fn await_client_recovery(&mut self, injection: Task<()>, record: &mut Record) -> Result<()> {
         while !injection.is_finished() {
-            if self.stop.is_set() {
+            // A command that is still on its way, as over ssh, would take effect after the fault has been undone.
+            if self.stop.is_set() && self.clock.now() > record.fault_at + INJECTION_TIMEOUT {
                 return Ok(());
             }
             self.fleet.run_once(self.clock.now() + POLL_INTERVAL)?;

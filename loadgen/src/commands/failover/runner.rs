@@ -15,13 +15,15 @@ use crate::faults::injector::check_injectable;
 use crate::faults::restarted::report_restarted_servers;
 use crate::machine::cpu;
 use crate::measurement::prepare::TreeSetup;
+use crate::measurement::seed::seed_from;
+use crate::servers::durability;
 use anyhow::Result;
 use loadgen_driver::engine::pool::{ReconnectingSession, SessionPool};
 use loadgen_driver::engine::{Clock, ConnectOptions, Failure, Nanos, SECOND, Stop};
 use loadgen_driver::keyspace::KeySpace;
 use loadgen_driver::random::Random;
 use std::process::Child;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// Operations in flight while writes are read back.
 const READ_BACK_DEPTH: usize = 64;
@@ -48,13 +50,15 @@ pub struct FailoverRun<'a> {
 
 impl<'a> FailoverRun<'a> {
     /// Checks the ensemble and creates the znodes.
-    pub fn set_up(args: &'a FailoverArgs, run_id: u32, seed: u64, stop: &'a Stop) -> Result<FailoverRun<'a>> {
+    pub fn set_up(args: &'a FailoverArgs, seed: u64, stop: &'a Stop) -> Result<FailoverRun<'a>> {
         let servers = server_list::with_default_ids(&args.servers);
         let keys = KeySpace::new(&args.znodes.prefix, 1, 1)?;
         // A fault that cannot be injected is reported before anything is written.
         let leader = check_injectable(&servers, &args.faults, stop)?;
         let clock = Clock::start();
         let clients = args.clients * servers.len();
+        // Independent of `--seed`, so that runs with the same seed create different znodes.
+        let run_id = (seed_from(SystemTime::now()) >> 8) as u32;
         let history = WriteHistory::new(&args.znodes.prefix, run_id, clients, args.value_size);
         let addresses = server_list::addresses(&servers);
         let credentials = args.servers.credentials().clone();
@@ -103,7 +107,7 @@ impl<'a> FailoverRun<'a> {
         })
     }
 
-    pub fn run_rounds(&mut self) -> Result<()> {
+    fn run_rounds(&mut self) -> Result<()> {
         for number in 1..=self.args.rounds {
             if self.stop.is_set() {
                 break;
@@ -127,8 +131,11 @@ impl<'a> FailoverRun<'a> {
         Ok(())
     }
 
-    /// Verifies all writes, and returns the results. Deletes the znodes unless `--keep` is set, or the run failed.
-    pub fn finish(mut self, mut failures: Vec<String>) -> FailoverResults {
+    /// Runs the rounds, and verifies all writes.
+    pub fn measure(&mut self) -> FailoverResults {
+        let addresses = server_list::addresses(&self.servers);
+        let durability_warning = durability::query_warning(&addresses, self.args.servers.security());
+        let mut failures: Vec<String> = self.run_rounds().err().iter().map(|error| format!("{error:#}")).collect();
         let interrupted = self.stop.is_set();
         let cpu_ns = (cpu::of_self().total_us() - self.cpu_us_at_start) * 1e3;
         let loadgen_cores = cpu_ns / (self.clock.now() - self.started_at).max(1) as f64;
@@ -140,13 +147,17 @@ impl<'a> FailoverRun<'a> {
         report_restarted_servers(&self.servers);
         let results =
             std::mem::take(&mut self.accumulator).conclude(failures, interrupted, verification, loadgen_cores);
-        // After a failure the znodes stay, for inspection.
+        FailoverResults { durability_warning, ..results }
+    }
+
+    /// Deletes the znodes, unless `--keep` is set. After a failure they stay, for inspection.
+    pub fn clean_up(&self, results: &FailoverResults) {
+        let history = &self.fleet.pool.observations.history;
         if self.args.znodes.keep || !results.failures.is_empty() {
             eprintln!("loadgen: the znodes under {} were not deleted", history.root());
         } else if let Err(failure) = self.delete_znodes(history) {
             eprintln!("loadgen: deleting znodes: {failure}");
         }
-        results
     }
 
     /// Reads every write back from every server. Returns the verification (`None` if no server could be read), and a

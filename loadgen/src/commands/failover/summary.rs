@@ -3,11 +3,16 @@
 use super::args::FailoverArgs;
 use super::results::{ClientErrors, FailoverResults, RoundResults};
 use crate::arguments::server_list::format_addresses;
+use crate::results::failover::conclusion;
+use crate::results::metric::has_enough_samples;
 use crate::results::phases::PHASE_NAMES;
 use crate::results::spread::Quantiles;
-use crate::results::summary::footer;
+use crate::results::summary::{footer, wrap};
+use crate::results::threshold::to_json;
 use crate::units::{count, duration, duration_ms};
 use std::fmt::Write as _;
+
+const PERCENTILES: [&str; 4] = ["p50", "p90", "p99", "max"];
 
 pub fn round_line(number: u32, rounds: u32, round: &RoundResults) -> String {
     let role = if round.led { "leader" } else { "follower" };
@@ -42,12 +47,15 @@ fn title(args: &FailoverArgs) -> String {
     let (writes, reads) = (count(args.write_rate), count(args.read_rate));
     let timeout = duration(args.timeouts.session_timeout.as_secs_f64() * 1e9);
     format!(
-        "{fault}: {target} of {servers}; {clients} clients, {writes} writes and {reads} reads per second offered; session timeout {timeout}"
+        "{fault}, aimed at {target} of {servers}; {clients} clients, {writes} writes and {reads} reads per second offered; session timeout {timeout}"
     )
 }
 
 pub fn summary(args: &FailoverArgs, results: &FailoverResults) -> String {
-    let mut text = format!("{}\n\n", title(args));
+    let conclusion = to_json(results).map(|result| conclusion(args.faults.kind().name(), &[&result]));
+    let mut text = wrap(&conclusion.unwrap_or_default(), "", "");
+    text.extend(results.durability_warning.iter().map(|warning| wrap(warning, "NOTE: ", "")));
+    text += &format!("\n{}\n\n", title(args));
     push_gaps(&mut text, results);
     text.push('\n');
     push_latencies(&mut text, results);
@@ -102,12 +110,13 @@ fn push_phases(text: &mut String, results: &FailoverResults) {
 }
 
 fn quantile_cells(gaps: &Quantiles) -> [String; 5] {
+    let cell = |name, ms| if has_enough_samples(name, gaps.count as f64) { duration_ms(ms) } else { "-".into() };
     [
         count(gaps.count as f64),
-        duration_ms(gaps.p50),
-        duration_ms(gaps.p90),
-        duration_ms(gaps.p99),
-        duration_ms(gaps.max),
+        cell("p50", gaps.p50),
+        cell("p90", gaps.p90),
+        cell("p99", gaps.p99),
+        cell("max", gaps.max),
     ]
 }
 
@@ -122,7 +131,9 @@ fn push_latencies(text: &mut String, results: &FailoverResults) {
         ("reads near fault, failed server", "displaced_reads"),
     ] {
         if let Some(times) = results.latency_us[series].percentiles() {
-            let [p50, p90, p99, max] = times.cells(["p50", "p90", "p99", "max"]);
+            let samples = results.latency_us[series].0.len() as f64;
+            let [p50, p90, p99, max] = PERCENTILES
+                .map(|name| if has_enough_samples(name, samples) { times.cells([name]).concat() } else { "-".into() });
             push_row(text, name, [String::new(), p50, p90, p99, max]);
         }
     }

@@ -47,6 +47,9 @@ pub struct Verification {
     pub servers: usize,
     /// Acknowledged writes that a server lacks, summed over the servers.
     pub lost: u64,
+    /// The most that one server lacks.
+    #[serde(skip)]
+    pub most_lost: u64,
     /// Writes with unknown outcome.
     pub unknown: u64,
     /// Writes with unknown outcome that were applied, according to the first server that could be read.
@@ -64,6 +67,7 @@ impl Verification {
         let mut verification = Verification { acknowledged, servers: servers.len(), ..Verification::default() };
         for (server, stored) in servers {
             verification.lost += stored.lost.len() as u64;
+            verification.most_lost = verification.most_lost.max(stored.lost.len() as u64);
             verification.add_violation(history, server, "acknowledged writes are lost", &stored.lost);
             verification.add_violation(history, server, "rejected writes were applied", &stored.rejected_but_applied);
         }

@@ -22,7 +22,7 @@ Examples:
   Maximum write throughput: 64 connections with 64 operations in flight each:
       loadgen run -s 127.0.0.1:2181 -c 64 -d 64 --read-ratio 0 --warmup 10s
 
-  Single-client write latency:
+  Commit latency, which is the write latency of a single client:
       loadgen run -s 127.0.0.1:2181 -c 1 -d 1 --read-ratio 0
 
   Latency at 5,000 operations per second in an open loop. Latency counts from the scheduled start of
@@ -58,14 +58,16 @@ Examples:
 Operations: set, get, exists and children (which lists a key's siblings) operate on the keys. create
 adds znodes that belong to this run, and delete removes them; while there is nothing to delete, a
 create is sent instead. ephemeral alternates between creating an ephemeral znode and deleting it
-(counted as release). multi:N is a transaction of N sets, and check-set a transaction of a check and
-a set. watch is a get that sets a watch; the resulting events are counted.
+(counted as release). multi:N is a transaction of N sets, multi-create:N one of N creates, and
+check-set one of a check and a set. watch is a get that sets a watch; the resulting events are
+counted. sync-get sends a sync (counted as sync), and a get as that connection's next operation.
 
 A workload file is TOML, and its keys are the names of the flags: servers, session-timeout,
 connect-timeout, connections, depth, value-size, read-ratio, mix, keys, key-distribution,
 keys-per-parent, prefix, rate, arrival, duration, ops, warmup, threads, seed. mix may be a table.
-Flags override the file. There are examples in loadgen/workloads: service-discovery.toml,
-locks.toml, configuration.toml and shared-session.toml.
+Flags override the file. These are in loadgen/workloads: kafka.toml, clickhouse.toml,
+service-discovery.toml, locks.toml, configuration.toml and shared-session.toml. An installed loadgen
+finds them by that path from any directory.
 
 Results: latency covers every operation that is scheduled to start within the measurement window
 (after the warm-up), however late its reply arrives. Throughput counts the successes that arrive

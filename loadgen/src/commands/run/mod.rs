@@ -24,6 +24,7 @@ use crate::results::document::Document;
 use crate::results::publish::publish_load;
 use crate::results::status::Exit;
 use crate::results::warm_up::WarmUp;
+use crate::servers::durability;
 use crate::servers::metrics::scrape_all;
 use crate::units::count;
 use anyhow::Result;
@@ -35,6 +36,11 @@ use plan::Plan;
 use runner::{Run, RunOutput};
 use serde::Serialize;
 use std::time::SystemTime;
+
+/// The default of `jute.maxbuffer`.
+const DEFAULT_MAX_REQUEST_BYTES: usize = 0xf_ffff;
+/// About the bytes that a create has in addition to its value.
+const REQUEST_OVERHEAD_BYTES: usize = 80;
 
 /// The settings that the result document records.
 #[derive(Serialize)]
@@ -61,6 +67,32 @@ impl Command for RunArgs {
 fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let plan = args.plan().map_err(anyhow::Error::msg)?;
+    let output = measure(&plan, started, stop)?;
+
+    let seed = plan.seed.unwrap_or_else(|| seed_from(started));
+    let document = Document::new("run", started, Settings { plan: &plan, seed }, output.measured);
+    let mut exit = publish_load(&plan.title(), &plan.output, &plan.run_options.limits, &document, &output.totals)?;
+    let no_rate_held = document.result.saturation.as_ref().is_some_and(|saturation| saturation.rate.is_none());
+    plan.run_options.until_saturated.iter().for_each(|bound| bound.warn_of_few_samples(&document.result));
+    if no_rate_held && matches!(exit, Exit::Success | Exit::ErrorReplies) {
+        exit = Exit::ThresholdViolated;
+    }
+    if plan.run_options.cleanup {
+        clean_up(&plan, exit);
+    } else if !plan.output.quiet {
+        // Quoting fails only for a NUL byte, which a valid prefix does not contain.
+        let prefix = shlex::try_quote(&plan.prefix).unwrap_or_default();
+        let keys = if plan.mix.uses_keys() { format!(" ({} keys)", count(plan.keys as f64)) } else { String::new() };
+        eprintln!(
+            "loadgen: the znodes under {prefix}{keys} stay on the servers; to delete them, add --cleanup or use \
+             `loadgen fill --remove --prefix {prefix}` with the same servers"
+        );
+    }
+    Ok(exit)
+}
+
+/// Creates the keys and measures the load. The znodes stay.
+pub fn measure(plan: &Plan, started: SystemTime, stop: &Stop) -> Result<RunOutput> {
     let quiet = plan.output.quiet;
     let seed = plan.seed.unwrap_or_else(|| seed_from(started));
     let keys = KeySpace::new(&plan.prefix, plan.keys, plan.keys_per_parent)?;
@@ -70,33 +102,26 @@ fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     let security = &plan.target.credentials.security;
     // A wrong `--server-metrics` is reported before any znode is created.
     scrape_all(&plan.run_options.server_metrics, security)?;
+
+    if plan.value_size.largest() + REQUEST_OVERHEAD_BYTES > DEFAULT_MAX_REQUEST_BYTES {
+        eprintln!(
+            "loadgen: warning: servers close the connection for values of this size, unless their jute.maxbuffer is \
+             above its default of 1 MiB"
+        );
+    }
+
     let setup = TreeSetup { target: &plan.target, servers: &servers, keys: &keys, clock: Clock::start(), quiet };
     let create_znodes = |tree: &mut Preparation<'_>| {
         if plan.mix.uses_keys() { tree.create_keys(&plan.value_size, Random::new(seed)) } else { tree.create_prefix() }
     };
     setup.prepare(stop, create_znodes)?;
+    let durability_warning = durability::query_warning(&servers, security);
+
     let live = LiveLine::new(quiet, plan.output.report_every).start_tracking_leader(&servers, security);
     let id = (seed_from(started) >> 8) as u32;
-    let mut run = Run { plan: &plan, setup: &setup, seed, id, stop, live };
-    let output = warm_up_and_measure(&mut run);
-    let document = Document::new("run", started, Settings { plan: &plan, seed }, output.measured);
-    let mut exit = publish_load(&plan.title(), &plan.output, &plan.run_options.limits, &document, &output.totals)?;
-    let no_rate_held = document.result.saturation.as_ref().is_some_and(|saturation| saturation.rate.is_none());
-    if no_rate_held && matches!(exit, Exit::Success | Exit::ErrorReplies) {
-        exit = Exit::ThresholdViolated;
-    }
-    if plan.run_options.cleanup {
-        clean_up(&setup, exit);
-    } else if !quiet {
-        // Quoting fails only for a NUL byte, which a valid prefix does not contain.
-        let prefix = shlex::try_quote(keys.prefix()).unwrap_or_default();
-        let keys = if plan.mix.uses_keys() { format!(" ({} keys)", count(plan.keys as f64)) } else { String::new() };
-        eprintln!(
-            "loadgen: the znodes under {prefix}{keys} stay on the servers; to delete them, add --cleanup or use \
-             `loadgen fill --remove --prefix {prefix}` with the same servers"
-        );
-    }
-    Ok(exit)
+    let mut output = warm_up_and_measure(&mut Run { plan, setup: &setup, seed, id, stop, live });
+    output.measured.durability_warning = durability_warning;
+    Ok(output)
 }
 
 /// Runs `--steady-warmup` if it is given, then the measurement or the search.
@@ -120,13 +145,18 @@ fn warm_up_and_measure(run: &mut Run<'_>) -> RunOutput {
 
 /// Removes the keys and created znodes under the prefix, including those of other runs, unless this run failed. A
 /// failure of the cleanup is reported, but does not change the exit status.
-fn clean_up(setup: &TreeSetup<'_>, exit: Exit) {
+fn clean_up(plan: &Plan, exit: Exit) {
     if exit == Exit::Failed {
-        eprintln!("loadgen: the znodes under {} were not deleted because the run failed", setup.keys.prefix());
+        eprintln!("loadgen: the znodes under {} were not deleted because the run failed", plan.prefix);
         return;
     }
     // An interrupt that ended the run must not stop the cleanup. A second one ends the process.
-    if let Err(failure) = setup.prepare(&Stop::default(), |tree| tree.remove_all()) {
+    let remove_all = || -> Result<u64> {
+        let (servers, keys) = (&resolve(&plan.target.servers)?, &KeySpace::new(&plan.prefix, 1, 1)?);
+        let setup = TreeSetup { target: &plan.target, servers, keys, clock: Clock::start(), quiet: plan.output.quiet };
+        Ok(setup.prepare(&Stop::default(), |tree| tree.remove_all())?)
+    };
+    if let Err(failure) = remove_all() {
         eprintln!("loadgen: cleanup: {failure}");
     }
 }

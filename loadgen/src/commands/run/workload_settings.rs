@@ -1,6 +1,7 @@
 //! Settings of a workload, by flags or in a file. Each one may be missing from both.
 
 use crate::arguments::credentials::HEADING;
+use crate::arguments::installed;
 use crate::arguments::parse_error::parse_toml;
 use crate::arguments::values::{connections, depth, positive_count, prefix, rate, ratio, threads};
 use crate::units::parse_duration;
@@ -49,7 +50,8 @@ pub struct WorkloadSettings {
     #[arg(long, conflicts_with = "mix", value_name = "0..1", value_parser = ratio)]
     #[serde(deserialize_with = "deserialize_ratio")]
     pub read_ratio: Option<f64>,
-    /// Operations by weight: set, get, create, delete, exists, children, multi:N, check-set, ephemeral, watch.
+    /// Operations by weight: set, get, create, delete, exists, children, multi:N, multi-create:N, check-set, ephemeral,
+    /// watch, sync-get.
     #[arg(long, value_name = "KIND=WEIGHT,...")]
     pub mix: Option<Mix>,
     /// Number of keys that operations choose from; 100k is 100,000. [default: 10000]
@@ -103,7 +105,7 @@ pub struct WorkloadSettings {
 impl WorkloadSettings {
     pub fn read(path: &Path) -> Result<WorkloadSettings> {
         let name = format!("workload {}", path.display());
-        let text = std::fs::read_to_string(path).context(name.clone())?;
+        let text = std::fs::read_to_string(installed::find(path)).context(name.clone())?;
         let settings: WorkloadSettings = parse_toml(&text).context(name.clone())?;
         if settings.mix.is_some() && settings.read_ratio.is_some() {
             bail!("{name}: it has both mix and read-ratio: use only one of them");

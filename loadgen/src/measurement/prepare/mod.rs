@@ -201,6 +201,27 @@ impl Preparation<'_> {
         Ok(attempted)
     }
 
+    /// Removes a znode with everything below it.
+    pub fn remove_subtree(&mut self, root: &str) -> Result<()> {
+        let mut levels = vec![vec![root.to_owned()]];
+        while let Some(parents) = levels.last().filter(|parents| !parents.is_empty()) {
+            let children = self.list(parents)?;
+            levels.push(children);
+        }
+        levels.iter().rev().try_for_each(|level| self.remove(level))
+    }
+
+    /// Returns those of the znodes that do not exist, in their order. One that may not be read does exist.
+    pub fn find_missing(&mut self, paths: &[String]) -> Result<Vec<String>> {
+        let mut is_missing = vec![false; paths.len()];
+        let check = |number: u64, err, _: &[u8]| {
+            is_missing[number as usize] = err == NO_NODE;
+            None
+        };
+        self.run_batch(OpKind::Exists, paths.len() as u64, None, paths_from(paths), None, check)?;
+        Ok(paths.iter().zip(is_missing).filter(|(_, is_missing)| *is_missing).map(|(path, _)| path.clone()).collect())
+    }
+
     /// Returns the paths of all children of the given znodes.
     fn list(&mut self, parents: &[String]) -> Result<Vec<String>> {
         let mut children = Vec::new();

@@ -1,24 +1,22 @@
 //! Bar charts: a metric of several systems, with its range over the repetitions.
 
-use crate::reports::draw::{Anchor, Axis, Chart, ChartBuilder, NARROW_WIDTH, ellipsize, fill_class, text_width};
+use crate::reports::draw::{
+    Anchor, Axis, Chart, ChartBuilder, MARGIN, NARROW_WIDTH, ellipsize, fill_class, text_width,
+};
 use crate::reports::sections::{Section, System, primary_series};
 use crate::results::metric::{Better, Metric};
 use crate::results::verdict::{Outcome, format_ratio};
 use itertools::Itertools;
 
-const ROW_HEIGHT: f64 = 19.0;
-const BAR_HEIGHT: f64 = 17.0;
+const ROW_HEIGHT: f64 = 25.0;
+/// From the top of a row to its bar, which is below its text.
+const BAR_OFFSET: f64 = 15.0;
+const BAR_HEIGHT: f64 = 7.0;
 const CAPTION_HEIGHT: f64 = 17.0;
 /// From the top of a row to the baseline of its text.
 const TEXT_BASELINE: f64 = 12.0;
-/// From the top of a row to the line that shows the range.
-const WHISKER_OFFSET: f64 = 16.0;
-const TEXT_PADDING: f64 = 3.0;
-const MARGIN: f64 = 8.0;
 /// A range extends the axis to at most this multiple of its median: one stalled run would otherwise shrink all bars.
 const MAX_RANGE_TO_MEDIAN: f64 = 1.25;
-/// Width of the ratio to the baseline and its verdict.
-const VERDICT_WIDTH: f64 = 118.0;
 /// Maximum number of loads in the overview; the sections below it have bars for all.
 const MAX_OVERVIEW_LOADS: usize = 6;
 
@@ -87,7 +85,7 @@ fn label_with_direction(metric: &Metric) -> String {
     format!("{} ({} is better)", metric.label, if metric.better == Better::More { "higher" } else { "lower" })
 }
 
-/// Bars of one metric on one scale. Names and values are drawn over the bars, so that the chart fits a phone.
+/// Bars of one metric on one scale. Names and values are drawn above the bars, so that the chart fits a phone.
 struct Bars<'m> {
     metric: &'m Metric,
     axis: Axis,
@@ -105,7 +103,7 @@ impl<'m> Bars<'m> {
 
     /// Returns the length of the axis in pixels.
     fn length(&self) -> f64 {
-        NARROW_WIDTH - 2.0 * MARGIN - if self.with_verdicts { VERDICT_WIDTH } else { 0.0 }
+        NARROW_WIDTH - 2.0 * MARGIN
     }
 
     fn draw_caption(&self, svg: &mut ChartBuilder, class: &str, text: &str) {
@@ -123,37 +121,39 @@ impl<'m> Bars<'m> {
             if let Some(spread) = spread {
                 let class = format!("bar {}", fill_class(system.style));
                 let length = (to_x(spread.median) - left).max(1.0);
-                svg.canvas.rect(&class, (left, top), (length, BAR_HEIGHT), &median_and_range(self.metric, system));
-                svg.canvas.line(
-                    "whisker",
-                    (to_x(spread.min), top + WHISKER_OFFSET),
-                    (to_x(spread.max), top + WHISKER_OFFSET),
-                );
+                let bar_top = top + BAR_OFFSET;
+                svg.canvas.rect(&class, (left, bar_top), (length, BAR_HEIGHT), &median_and_range(self.metric, system));
+                if spread.count > 1 {
+                    let (ends, middle) = ([spread.min, spread.max].map(to_x), bar_top + BAR_HEIGHT / 2.0);
+                    svg.canvas.line("whisker", (ends[0], middle), (ends[1], middle));
+                    for x in ends {
+                        svg.canvas.line("whisker", (x, bar_top), (x, bar_top + BAR_HEIGHT));
+                    }
+                }
             }
+            let (class, verdict) = self.verdict(system).unwrap_or_default();
+            let value = value + &verdict;
             let label = ellipsize(&system.label, self.length() - text_width(&value) - MARGIN);
-            svg.canvas.text("", (left + TEXT_PADDING, top + TEXT_BASELINE), Anchor::Start, &label);
-            svg.canvas.text("", (left + self.length() - TEXT_PADDING, top + TEXT_BASELINE), Anchor::End, &value);
-            let ratio = system.measurements.first().and_then(|measurement| measurement.baseline_ratio);
-            if self.with_verdicts
-                && let Some(ratio) = ratio
-            {
-                let outcome = Outcome::of(self.metric, ratio);
-                let (class, verdict) = match outcome {
-                    Outcome::Better if system.measurements[0].is_not_durable => ("soft", "unsafe"),
-                    Outcome::Better | Outcome::Worse => ("strong", outcome.name()),
-                    _ => ("soft", outcome.name()),
-                };
-                let text = format!("{}×, {verdict}", format_ratio(ratio.estimate));
-                svg.canvas.text(
-                    class,
-                    (left + self.length() + 2.0 * TEXT_PADDING, top + TEXT_BASELINE),
-                    Anchor::Start,
-                    &text,
-                );
-            }
+            svg.canvas.text("", (left, top + TEXT_BASELINE), Anchor::Start, &label);
+            svg.canvas.text(class, (left + self.length(), top + TEXT_BASELINE), Anchor::End, &value);
             svg.bottom += ROW_HEIGHT;
         }
         svg.bottom += MARGIN;
+    }
+
+    /// Returns the CSS class of a system's value, and the text after it.
+    fn verdict(&self, system: &System) -> Option<(&'static str, String)> {
+        if system.measurements.iter().any(|measurement| measurement.has_errors) {
+            return Some(("warn", ", with errors".into()));
+        }
+        let first = system.measurements.first().filter(|_| self.with_verdicts)?;
+        let ratio = first.baseline_ratio?;
+        let (class, verdict) = match Outcome::of(self.metric, ratio) {
+            Outcome::Better if first.is_not_durable => ("warn", "unsafe"),
+            outcome @ (Outcome::Better | Outcome::Worse) => ("strong", outcome.name()),
+            outcome => ("", outcome.name()),
+        };
+        Some((class, format!(", {}×, {verdict}", format_ratio(ratio.estimate))))
     }
 }
 

@@ -107,8 +107,11 @@ pub fn draw_rounds(section: &Section, name: String) -> Option<Chart> {
 /// Marks the fault; for a single system, also the end of the fault and the server's return.
 fn mark_events(canvas: &mut Canvas, panel: &Panel, lines: &[(&System, Vec<&RoundTimeline>)]) {
     let mut events = vec![(0.0, "fault")];
+    let label;
     if let [(_, rounds)] = lines {
         let median = *lower_median(rounds);
+        label = format!("fault: writes stop for {}", Unit::NANOS.show(median.downtime_ns));
+        events[0].1 = &label;
         events.push((median.undone_at_ns, "fault undone"));
         events.extend(median.recovered_at_ns.map(|recovered_at_ns| (recovered_at_ns, "recovered")));
     }

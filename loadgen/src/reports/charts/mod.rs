@@ -3,6 +3,7 @@
 pub mod bars;
 mod failover;
 mod latency;
+pub mod stacked;
 pub mod throughput;
 mod timeline;
 
@@ -18,9 +19,10 @@ const MAX_COMMAND_CHARS: usize = 20;
 pub fn of_section(section: &Section, number: usize) -> Vec<Chart> {
     let name_with = |suffix: &str| chart_name(number, section, suffix);
     let mut charts = Vec::new();
+    charts.extend(failover::draw_rounds(section, name_with("around-the-fault")));
+    charts.extend(stacked::failover_phases(section, name_with("phases")));
     charts.extend(bars::headlines(section, name_with("compared")));
     charts.extend(failover::draw_gaps(section, &name_with));
-    charts.extend(failover::draw_rounds(section, name_with("around-the-fault")));
     charts.extend(latency::draw_curves(section, &name_with));
     charts.extend(timeline::draw_timeline(section, name_with("over-time")));
     charts

@@ -10,6 +10,6 @@ mod style;
 pub use axis::Axis;
 pub use canvas::{Anchor, Canvas, Stroke, ellipsize, escape, text_width};
 pub use chart::{Chart, ChartBuilder};
-pub use layout::NARROW_WIDTH;
+pub use layout::{MARGIN, NARROW_WIDTH, WIDTH};
 pub use panel::Panel;
 pub use style::{CHART_CSS, DARK_THEME, LIGHT_THEME, fill_class, series_css};

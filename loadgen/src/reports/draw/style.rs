@@ -20,7 +20,7 @@ text{font:12px system-ui,sans-serif;fill:var(--ink)}\
 .mark-warn{fill:var(--warn)}\
 polyline,circle{fill:none;stroke-linejoin:round}\
 .main{stroke-width:2}.faint{stroke-width:1;stroke-opacity:.35}.light{stroke-width:1.4}\
-.whisker{stroke:var(--soft);stroke-width:1.5}.bar{fill-opacity:.3}.strong{font-weight:600}";
+.whisker{stroke:var(--ink)}.bar{fill-opacity:.55}.strong{font-weight:600}";
 
 /// Number of distinct series; further ones reuse the styles.
 pub const SERIES_STYLES: usize = 8;

@@ -5,11 +5,12 @@ use super::failover::from_failover;
 use super::generic::from_any_result;
 use super::load::from_load;
 use crate::reports::curve_position::CurvePosition;
+use crate::reports::document::Document;
 use crate::reports::model::{Conclusions, Measurement, series};
 use crate::results::durability;
 use crate::results::metric::{has_errors, of_command};
 use crate::results::verdict::Ratio;
-use itertools::Itertools;
+use crate::servers::variant::is_durability_key;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -37,28 +38,27 @@ struct Cell {
     load: Option<String>,
     disk: Option<String>,
     baseline_ratio: Option<Ratio>,
-    #[serde(default)]
-    not_durable: bool,
+    /// Missing in older documents.
+    not_durable: Option<bool>,
 }
 
 /// Reads a result of `compare`: every repetition is a measurement. Merges its conclusions into `conclusions`.
-pub fn from_comparison(result: &Value, conclusions: &mut Conclusions) -> Result<Vec<Measurement>, serde_json::Error> {
+pub fn from_comparison(
+    document: &Document,
+    conclusions: &mut Conclusions,
+) -> Result<Vec<Measurement>, serde_json::Error> {
+    let result = &document.result;
     let comparison = Comparison::deserialize(result)?;
     conclusions.warnings.extend(comparison.conclusions.warnings.into_iter().chain(status_remarks(result)));
     // The advice of one comparison does not hold for the charts of several.
     conclusions.advice = if conclusions.verdicts.is_empty() { comparison.conclusions.advice } else { None };
-    conclusions.durability_warning = conclusions
-        .durability_warning
-        .take()
-        .into_iter()
-        .chain(comparison.conclusions.durability_warning)
-        .unique()
-        .reduce(|one, other| one + " " + &other);
+    conclusions.add_durability_warning(comparison.conclusions.durability_warning.as_deref());
     conclusions.undecided = comparison.conclusions.undecided;
     conclusions.verdicts.extend(comparison.conclusions.verdicts);
     conclusions.findings.extend(comparison.conclusions.findings);
     let mut measurements = Vec::new();
     for cell in comparison.cells {
+        let is_not_durable = cell.not_durable.unwrap_or_else(|| has_weak_durability_setting(document, &cell.label));
         let failures = cell.failures.iter().map(|failure| format!("failed: {failure}"));
         let mut remarks = caveats(&cell.repetitions).into_iter().chain(cell.warnings).chain(failures).collect();
         let mut repetitions: Vec<Option<&Value>> = cell.repetitions.iter().map(Some).collect();
@@ -77,8 +77,8 @@ pub fn from_comparison(result: &Value, conclusions: &mut Conclusions) -> Result<
                 }
             };
             measurements.push(Measurement {
-                label: Some(durability::label(&cell.label, cell.not_durable)),
-                is_not_durable: cell.not_durable,
+                label: Some(durability::label(&cell.label, is_not_durable)),
+                is_not_durable,
                 has_errors: repetition.is_some_and(has_errors),
                 workload: Some(cell.workload.clone()),
                 // The remarks cover the whole cell, so only its first measurement gets them.
@@ -93,4 +93,10 @@ pub fn from_comparison(result: &Value, conclusions: &mut Conclusions) -> Result<
         }
     }
     Ok(measurements)
+}
+
+fn has_weak_durability_setting(document: &Document, variant: &str) -> bool {
+    let mut variants = document.settings.get("variants").and_then(Value::as_array).into_iter().flatten();
+    let settings = variants.find(|other| other["name"] == variant).and_then(|found| found["settings"].as_object());
+    settings.into_iter().flatten().any(|(key, value)| is_durability_key(key) && value != "always" && value != "yes")
 }

@@ -27,6 +27,9 @@ pub struct Measured {
     pub failures: Vec<String>,
     /// Reasons why the results may not mean what they seem to.
     pub warnings: Vec<String>,
+    /// Names the servers that report that they acknowledge writes before their fsync.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub durability_warning: Option<String>,
     /// Length of the window.
     pub seconds: f64,
     /// Operations of the window that got a reply, including errors.
@@ -93,6 +96,7 @@ impl Measured {
             status: Status::of(&failures, outcome.ended.interrupted),
             failures,
             warnings: outcome.scrapes.iter().filter_map(|scrapes| scrapes.as_ref().err().cloned()).collect(),
+            durability_warning: None,
             seconds: totals.seconds(),
             operations: all.operations(),
             completed: totals.completed,

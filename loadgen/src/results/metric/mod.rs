@@ -135,8 +135,13 @@ impl Metric {
         if self.is_sum { Some(values.fold(0.0, |sum, value| sum + value)) } else { values.reduce(f64::max) }
     }
 
-    /// Returns true if this is a percentile of a load's latencies, and the result has too few successes for it.
+    /// Returns true if this is a percentile of a load's latencies or of a failover's rounds, and the result has too few
+    /// samples for it.
     pub fn lacks_samples(&self, result: &Value) -> bool {
+        if let Some((rounds, percentile)) = self.paths.split_once("/count!=0/") {
+            let counts = select(result, &format!("{rounds}/count"));
+            return counts.iter().any(|count| *count > 0.0 && !has_enough_samples(percentile, *count));
+        }
         let Some((kind, percentile)) = self.paths.split_once("/latency_us/") else { return false };
         let errors: f64 = select(result, &format!("{kind}/errors/*")).iter().sum();
         let operations = select(result, &format!("{kind}/operations"));

@@ -115,6 +115,10 @@ impl VariantEntry {
                     ..VariantEntry::from_flag(&format!("ringkeeper {text}"))?
                 });
             }
+            _ if !name.is_empty() && program.is_none() => bail!(
+                "the kind must be ringkeeper or zookeeper, not {kind:?}; if {name} is meant as a setting, check its \
+                 spelling and case"
+            ),
             _ => bail!("the kind must be ringkeeper or zookeeper, not {kind:?}"),
         };
         entry.system.insert("kind".into(), kind.into());
