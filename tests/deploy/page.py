@@ -9,6 +9,8 @@ GUIDES = HERE.parents[1] / "docs/guides"
 DEPLOY = "deploy-a-tuned-cluster"
 # A fenced block is matched as a whole, so that a comment in it is not mistaken for a heading.
 HEADING_OR_BLOCK = re.compile(r"^##+ (?P<heading>[^\n]+)|^ *```(?P<language>\w*)\n(?P<text>.*?)^ *```$", re.MULTILINE | re.DOTALL)
+# Shortens `loadgen check`. Its status 4 says only that this machine is slow: rejected requests and lost writes still fail.
+SHORT_CHECK = 'loadgen() { if [ "$1" = check ]; then command loadgen "$@" --duration 6s || [ $? = 4 ]; else command loadgen "$@"; fi; }'
 
 
 def sections(guide: str) -> dict[str, list[str]]:

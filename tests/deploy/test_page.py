@@ -6,7 +6,7 @@ from typing import Any
 
 from checks import prometheus
 from hosts import HERE, OPERATOR, SERVERS, Host, wait_until
-from page import DEPLOY, blocks, follow, tool
+from page import DEPLOY, SHORT_CHECK, blocks, follow, tool
 
 MONITORING = HERE.parents[1] / "deploy/monitoring"
 
@@ -26,6 +26,14 @@ def check_tools(admin: Host) -> None:
     assert re.search(r"^3 +observer", tool(admin, "ringkeeper members -s zk1 lead 1 && ringkeeper members -s zk1 demote 3"), re.MULTILINE)
     assert "loadgen" not in tool(admin, "ringkeeper cli -s zk1 ls /")
     tool(admin, "ringkeeper restore backup restored")
+
+
+def check_loadgen_of_the_package(host: Host) -> None:
+    screen = host.run("loadgen check -s zk1,zk2,zk3 --duration 1s || [ $? = 4 ]")
+    assert len(re.findall(r"^zk\d:2181 +(leader|follower) +always ", screen, re.MULTILINE)) == 3, screen
+    assert "forceSync=no [not durable]" in host.run("loadgen compare bench-results/fsync.toml -o fsync --plan")
+    for workload in ["kafka", "clickhouse"]:
+        host.run(f"loadgen run --workload loadgen/workloads/{workload}.toml --warmup 0s --ops 500 --cleanup")
 
 
 def check_monitoring(admin: Host) -> None:
@@ -55,7 +63,9 @@ def check_backup_of_stopped_server(host: Host) -> None:
 
 def test_the_page_deploys_a_cluster(cluster: dict[str, Host]) -> None:
     admin = cluster["admin"]
-    follow(admin, *blocks(DEPLOY, "1. Prepare the hosts", "9. Run an acceptance test"))
+    output = follow(admin, SHORT_CHECK, *blocks(DEPLOY, "1. Prepare the hosts", "9. Run an acceptance test"))
+    assert re.search(r"^PASS +servers that serve clients +3 of 3", output, re.MULTILINE)
+    check_loadgen_of_the_package(cluster["zk1"])
     for name in SERVERS:
         assert (cluster[name].unit("UnitFileState"), cluster[name].unit("NRestarts")) == ("enabled", "0")
         assert cluster[name].run("systemctl is-enabled tuned; cat /etc/tuned/active_profile") == "enabled\nringkeeper\n"

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from checks import check_certificates, check_secured, prometheus
 from hosts import OPERATOR, SERVERS, Host, wait_until
-from page import DEPLOY, blocks, follow, tool
+from page import DEPLOY, SHORT_CHECK, blocks, follow, tool
 
 BACKUP = "backup-and-recovery"
 RESTORED = ["new1", "new2", "new3"]
@@ -151,7 +151,7 @@ def test_all_routines(cluster: dict[str, Host], is_secured: bool, package: Path,
 
     operator.scrape()
     operator.step(*blocks(DEPLOY, "8. Turn on backups"))
-    operator.step(*blocks(DEPLOY, "9. Run an acceptance test"))
+    operator.step(SHORT_CHECK, *blocks(DEPLOY, "9. Run an acceptance test"))
     operator.step(*blocks(DEPLOY, "Measure a failover"))
     operator.step(*blocks("operations", "Change a setting"), on="zk1")
     operator.replace_under_the_same_name()
