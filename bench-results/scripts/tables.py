@@ -100,9 +100,12 @@ class Pair:
     key: str
     ours: float
     theirs: float
+    paired: float | None = None
 
     def times_better(self) -> float:
-        """Divides the values as they are printed, so that a reader gets the same ratio."""
+        """The ratio that `loadgen compare` reported. For results of other programs, divides the printed values."""
+        if self.paired is not None:
+            return self.paired
         unit = 2**20 if self.key.endswith("_bytes") else 1
         ours, theirs = rounded(self.ours / unit), rounded(self.theirs / unit)
         return ours / theirs if is_rate(self.key) else theirs / ours
@@ -160,13 +163,15 @@ class Comparison:
         return 2 * sum(behind) >= len(behind)
 
     def pair(self, label: str, workload: str, key: str) -> Pair:
-        return Pair(label, key, self.value(workload, OURS, key), self.value(workload, THEIRS, key))
+        values = (self.value(workload, variant, key) for variant in (OURS, THEIRS))
+        return Pair(label, key, *values, paired=self.times_better(workload, key).estimate)
+
+    def times_better(self, workload: str, key: str) -> Ratio:
+        return self.paired(workload, [OURS, THEIRS] if is_rate(key) else [THEIRS, OURS], key)
 
     def row(self, label: str, workload: str, key: str) -> list[str]:
         """The label, both systems' values, and how many times better ours is, with the interval of the paired runs."""
-        pair = self.pair(label, workload, key)
-        paired = self.paired(workload, [OURS, THEIRS] if is_rate(key) else [THEIRS, OURS], key)
-        return [*pair.row()[:-1], str(dataclasses.replace(paired, estimate=pair.times_better()))]
+        return [*self.pair(label, workload, key).row()[:-1], str(self.times_better(workload, key))]
 
     def closed_loops(self) -> list[str]:
         return [name for name in self.workloads if "rate" in self.cells[name, OURS]["overall"] and "offered" not in name]
