@@ -197,5 +197,37 @@ fn options_that_cannot_work_are_rejected_before_any_load() {
         let ran = loadgen(&format!("check {flags}")).expect(2);
         assert!(ran.stderr.contains(message), "{ran:#?}");
     }
-    assert!(loadgen(&format!("check {three}")).expect(1).stderr.contains("no server serves clients"));
+    assert!(loadgen(&format!("check {three}")).expect(1).stderr.contains("no server is serving"));
+}
+
+#[test]
+fn a_server_that_dies_during_the_check_is_named() {
+    let Some(mut ensemble) = Ensemble::start() else { return };
+    let follower = (ensemble.leader() + 1) % 3;
+    let running = start(&format!("check -s {} {ANY_LOAD} {ANY_COMMIT}", ensemble.hosts()));
+    wait_until("the check writes", || cli(ensemble.leader_addr(), "ls /").contains("loadgen"));
+    ensemble[follower].kill();
+    let ran = finish(running);
+    assert_eq!(lines(&ran, "fail")[0], "servers that serve clients", "{}", ran.stdout);
+    assert!(advice(&ran).starts_with(&format!("{} failed during", ensemble[follower].addr())), "{}", ran.stdout);
+}
+
+#[test]
+fn a_fault_command_that_fails_or_does_nothing_gives_no_downtime() {
+    let Some(ensemble) = Ensemble::start() else { return };
+    for command in ["false", "true"] {
+        let fault = format!("--restarts-itself --fault-command '{command} {{signal}}'");
+        let ran = loadgen(&format!("check -s {} {ANY_LOAD} {ANY_COMMIT} {fault}", ensemble.hosts())).expect(1);
+        assert_eq!(lines(&ran, "skip").len(), 3, "{}", ran.stdout);
+        assert!(!ran.stdout.contains("--downtime"), "check has no such option: {}", ran.stdout);
+    }
+}
+
+#[test]
+fn an_incomplete_list_of_servers_leaves_the_cause_of_slow_commits_open() {
+    let Some(ensemble) = Ensemble::with(&[("log.sync.delay.us", "20000")]) else { return };
+    let two = format!("{},{}", ensemble.leader_addr(), ensemble.addrs_without(ensemble.leader())[0]);
+    let ran = loadgen(&format!("check -s {two} {ANY_LOAD} {ANY_COMMIT}")).expect(0);
+    assert_eq!(ran.result()["servers"][0]["mostly"], "fsync or replication", "{}", ran.stdout);
+    assert!(ran.stdout.contains("not all servers"), "{}", ran.stdout);
 }

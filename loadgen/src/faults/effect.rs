@@ -14,8 +14,9 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Queries of each server in the search for a new leader. A busy server may miss the timeout of one.
 const QUERY_ATTEMPTS: usize = 3;
-const NO_EFFECT_HINT: &str = "check the fault command; if it takes effect late, raise --downtime; if it is not meant \
-                              to interrupt the server, add --allow-no-effect";
+/// End of the messages about a fault without an effect. `check` does not have these options.
+pub const OPTIONS_HINT: &str =
+    "; if it takes effect late, raise --downtime; if it is not meant to interrupt the server, add --allow-no-effect";
 
 /// A server's state, as `srvr` reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -68,7 +69,7 @@ impl StateBeforeFault {
             return Ok(());
         }
         bail!(
-            "no failover happened: {} is still the leader, in the same epoch; {NO_EFFECT_HINT}",
+            "no failover happened: {} is still the leader, in the same epoch; check the fault command{OPTIONS_HINT}",
             self.servers[self.leader]
         )
     }
@@ -144,7 +145,7 @@ impl EffectWatch {
         }
         bail!(
             "the fault had no effect: {} kept serving and stayed in sync with the ensemble throughout; \
-             {NO_EFFECT_HINT}",
+             check the fault command{OPTIONS_HINT}",
             self.target
         )
     }

@@ -176,11 +176,8 @@ pub struct Conclusions {
 }
 
 impl Conclusions {
+    /// Keeps the first warning, since repetitions differ only in their ports. The charts mark each affected result.
     pub fn add_durability_warning(&mut self, warning: Option<&str>) {
-        match (&mut self.durability_warning, warning) {
-            (Some(known), Some(warning)) if !known.contains(warning) => *known += &format!(" {warning}"),
-            (known @ None, _) => *known = warning.map(str::to_owned),
-            _ => {}
-        }
+        self.durability_warning = self.durability_warning.take().or(warning.map(str::to_owned));
     }
 }

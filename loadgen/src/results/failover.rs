@@ -28,9 +28,11 @@ pub fn downtime_advice(phases: Option<&Phases<f64>>) -> &'static str {
         Some("synchronise" | "first_commit") => {
             "Most of it is the catch-up and the first commit: look at the followers' disks and their lag."
         }
-        _ => {
-            "ZooKeeper detects a frozen or unreachable leader only after tickTime x syncLimit: lower those. Otherwise \
-             look at the election in the server logs."
+        Some(_) => "Most of it is outside the election: look at the server logs, and at the clients' network.",
+        // Only Ringkeeper reports the phases.
+        None => {
+            "Look at the election in the server logs. ZooKeeper detects a frozen leader only after tickTime x \
+             syncLimit, by default 10 s: try tickTime=500."
         }
     }
 }

@@ -15,11 +15,13 @@ use itertools::Itertools;
 
 /// Above this many cores, loadgen's one thread may have limited the throughput.
 const BUSY_CORES: f64 = 0.9;
+/// Above this, a disk outside the fastest quorum gets a note.
+const SLOW_FSYNC_US: f64 = 5_000.0;
 
 /// Fills in the lines, notes and conclusion of the screen, and returns the exit status.
 pub fn evaluate(args: &CheckArgs, results: &mut CheckResults) -> Exit {
     let mut lines = vec![servers_line(args, results)];
-    let serving = results.screen.servers.iter().filter(|row| row.problem.is_none());
+    let serving = results.screen.servers.iter().filter(|row| row.problem.is_none() || row.commit_us.is_some());
     lines.extend(serving.map(|row| commit_line(args, results, row)));
     let is_commit_slow = lines[1..].iter().any(|line| line.verdict == Verdict::Fail);
     lines.extend(load_lines(args, results, is_commit_slow));
@@ -30,7 +32,7 @@ pub fn evaluate(args: &CheckArgs, results: &mut CheckResults) -> Exit {
     let (failed, skipped) = (with(Verdict::Fail).count(), with(Verdict::Skip).count());
     let is_slow = with(Verdict::Fail).any(|line| line.metric != "errors" || args.limits.covers_metric("errors"));
     let exit = match Exit::of(results.status, is_slow) {
-        // In a complete check, only rejected requests leave a line without a result.
+        Exit::Success if skipped > 0 && results.errors.is_empty() => Exit::of(Status::Failed, false),
         Exit::Success if failed + skipped > 0 => Exit::ErrorReplies,
         exit => exit,
     };
@@ -42,6 +44,7 @@ pub fn evaluate(args: &CheckArgs, results: &mut CheckResults) -> Exit {
         Exit::Success => format!("PASS: all {total} checks passed{caveat}."),
         _ if failed > 0 => format!("FAIL: {failed} of {total} checks failed."),
         _ if results.status == Status::Failed => "FAIL: the check could not finish.".into(),
+        _ if skipped == 0 => "INCOMPLETE: the check was interrupted.".into(),
         _ => format!("INCOMPLETE: {skipped} of {total} checks have no result."),
     };
     results.screen.lines = lines;
@@ -160,7 +163,8 @@ fn fault_lines(args: &CheckArgs, results: &CheckResults) -> Vec<Line> {
     for (fault, _) in args.failovers() {
         let rounds = results.failovers.get(fault).map_or(&[][..], |failover| &failover.rounds);
         let longest = rounds.iter().max_by(|a, b| a.write_gap_ms.total_cmp(&b.write_gap_ms));
-        let measured = longest.map(|round| {
+        // Writes that are rejected never resume, however short the failover was.
+        let measured = longest.filter(|round| !round.write_gap_open || results.errors.is_empty()).map(|round| {
             let bound = if round.write_gap_open { "over " } else { "" };
             let among = if rounds.len() > 1 { format!(", longest of {}", rounds.len()) } else { String::new() };
             format!("{bound}{}{among}", duration_ms(round.write_gap_ms))
@@ -192,8 +196,24 @@ fn notes(args: &CheckArgs, results: &CheckResults) -> Vec<String> {
     let rows = || results.screen.servers.iter();
     let notes = [
         (
-            rows().any(|row| row.commit_us.is_some() && row.fsync_us.is_none() && !row.is_not_durable()),
+            rows().any(|row| {
+                row.commit_us.is_some()
+                    && row.fsync_us.is_none()
+                    && !row.is_not_durable()
+                    && (row.durability.is_some() || row.is_zookeeper())
+            }),
             "For the fsync times, add mntr to the servers' 4lw.commands.whitelist.",
+        ),
+        (
+            rows().any(|row| row.commit_us.is_some() && row.durability.is_none() && !row.is_zookeeper()),
+            "A server does not report whether its writes are durable: add conf to its 4lw.commands.whitelist.",
+        ),
+        (
+            rows().any(|row| {
+                let slow_us = row.commit_us.map(|commit| SLOW_FSYNC_US.max(2.0 * commit.mean));
+                !row.is_not_durable() && row.fsync_us.zip(slow_us).is_some_and(|(fsync, slow)| fsync > slow)
+            }),
+            "One server's own fsync takes far longer than a commit. Commits wait for it once another server is down.",
         ),
         (
             rows().any(|row| row.is_zookeeper() && row.fsync_us.is_some_and(|us| us < 1e3)),

@@ -4,8 +4,9 @@ use super::args::{CheckArgs, parse_options};
 use super::results::CheckResults;
 use crate::arguments::server_list::{Server, addresses};
 use crate::arguments::target::TargetArgs;
-use crate::commands::failover;
+use crate::commands::failover::{self, NO_RECOVERY};
 use crate::commands::run::{self, args::RunArgs};
+use crate::faults::effect::OPTIONS_HINT;
 use crate::faults::injector::check_injectable;
 use crate::machine::round_trip;
 use crate::measurement::prepare::{Preparation, TreeSetup};
@@ -34,6 +35,9 @@ const SATURATING: &str = "--connections 48 --depth 64";
 const PINGS: u32 = 20;
 /// Share of each load's time that is not measured.
 const WARMUP_SHARE: f64 = 0.2;
+/// After the loads, a server may need a moment to catch up or to rejoin.
+const FINAL_QUERIES: u32 = 3;
+const FINAL_QUERY_INTERVAL: Duration = Duration::from_millis(500);
 const SETUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Runner<'a> {
@@ -43,13 +47,16 @@ struct Runner<'a> {
     serving: Vec<Server>,
     /// Its prefix belongs to this check alone, so the cleanup cannot delete the znodes of another run.
     keys: KeySpace,
+    /// True if the ensemble is known to have voters that are not listed.
+    is_list_incomplete: bool,
     results: CheckResults,
 }
 
 /// Fails only if nothing was written yet. Later failures are part of the results.
 pub fn measure(args: &CheckArgs, started: SystemTime, stop: &Stop) -> Result<CheckResults> {
     let keys = KeySpace::new(&format!("{}/check-{:x}", args.prefix, seed_from(started)), 1, 1)?;
-    let mut runner = Runner { args, stop, serving: Vec::new(), keys, results: CheckResults::default() };
+    let mut runner =
+        Runner { args, stop, serving: Vec::new(), keys, is_list_incomplete: false, results: CheckResults::default() };
     runner.query_servers()?;
     for (_, failover) in args.failovers() {
         check_injectable(&args.servers, &failover.faults, stop)?;
@@ -63,6 +70,7 @@ pub fn measure(args: &CheckArgs, started: SystemTime, stop: &Stop) -> Result<Che
             _ => runner.results.failures.push(format!("{error:#}")),
         }
     }
+    runner.find_failed_servers();
     runner.results.status = Status::of(&runner.results.failures, stop.is_set());
     if let Err(error) = runner.clean_up(&new_ancestors) {
         let prefix = runner.keys.prefix();
@@ -108,13 +116,38 @@ impl Runner<'_> {
             self.results.screen.servers.push(row);
         }
         if self.serving.is_empty() {
-            bail!("no server serves clients: {}", states().join("; "));
+            bail!("no server is serving: {}", states().join("; "));
         }
-        if leaders == 0 && roles.contains(&Role::Follower) || roles == [Role::Leader] {
+        let leader = roles.iter().position(|role| *role == Role::Leader).map(|index| &servers[index]);
+        self.is_list_incomplete = match leader {
+            Some(leader) => servers.len() == 1 || count_followers(leader).is_some_and(|count| count >= servers.len()),
+            None => roles.contains(&Role::Follower),
+        };
+        if self.is_list_incomplete {
             let note = "These are not all servers of the ensemble: list all in --servers for a complete result.";
             self.results.screen.notes.push(note.into());
         }
         Ok(())
+    }
+
+    /// Counts the servers that have stopped serving during the check as down.
+    fn find_failed_servers(&mut self) {
+        // A load that fails sets the flag, too.
+        if self.stop.is_set() && self.results.failures.is_empty() {
+            return;
+        }
+        let rows = self.results.screen.servers.iter_mut().filter(|row| row.problem.is_none());
+        for (row, server) in rows.zip(&self.serving) {
+            let problems = (0..FINAL_QUERIES).map(|attempt| {
+                std::thread::sleep(FINAL_QUERY_INTERVAL * attempt);
+                let role = Some(query_role(server.address, &server.security));
+                role.filter(|role| matches!(role, Role::NotServing | Role::Unresponsive(_)))
+            });
+            if let Some(role) = problems.collect::<Option<Vec<Role>>>().and_then(|mut roles| roles.pop()) {
+                row.problem = Some(format!("failed during the check, and {role}"));
+                self.results.down += 1;
+            }
+        }
     }
 
     fn run_loads(&mut self) -> Result<()> {
@@ -160,7 +193,7 @@ impl Runner<'_> {
     /// quorum of them.
     fn record_commit(&mut self, server: &Server, measured: Measured, ping_us: Option<f64>, before: &[Option<Fsyncs>]) {
         let latency = measured.all.latency_us;
-        let mut voters_fsync_us = Vec::new();
+        let mut voters_fsync_us = if self.is_list_incomplete { vec![None] } else { Vec::new() };
         let rows = self.results.screen.servers.iter_mut().filter(|row| row.problem.is_none());
         let mut own_row = None;
         for ((row, other), before) in rows.zip(&self.serving).zip(before) {
@@ -203,7 +236,12 @@ impl Runner<'_> {
             args.znodes.prefix = self.keys.prefix().to_owned();
             let results = failover::measure_and_keep_znodes(&args, self.stop)?;
             self.add_errors(results.survivors.plus(&results.displaced).errors);
-            self.results.failures.extend(results.failures.iter().map(|failure| format!("{name}: {failure}")));
+            // Clients whose writes are rejected never recover, which is no failure of the round.
+            let is_rejected = !self.results.errors.is_empty();
+            let failures = results.failures.iter().filter(|failure| !(is_rejected && failure.contains(NO_RECOVERY)));
+            self.results
+                .failures
+                .extend(failures.map(|failure| format!("{name}: {}", failure.replace(OPTIONS_HINT, ""))));
             self.results.failovers.insert(name, results);
             check_interrupt(self.stop)?;
         }
@@ -217,8 +255,13 @@ impl Runner<'_> {
         // An interrupt that ended the check must not stop the cleanup. A second one ends the process.
         self.with_tree(&self.serving[serving.unwrap_or(0)..][..1], &Stop::default(), |tree| {
             tree.sync("/")?;
-            tree.remove_subtree(self.keys.prefix())?;
-            new_ancestors.iter().rev().try_for_each(|path| tree.remove(std::slice::from_ref(path)))
+            // An ACL that has prevented their creation would also reject their deletion.
+            let missing = tree.find_missing(&self.keys.ancestry())?;
+            if !missing.iter().any(|path| path == self.keys.prefix()) {
+                tree.remove_subtree(self.keys.prefix())?;
+            }
+            let created = new_ancestors.iter().rev().filter(|path| !missing.contains(path));
+            created.cloned().try_for_each(|path| tree.remove(&[path]))
         })
     }
 
@@ -232,6 +275,11 @@ impl Runner<'_> {
         let target = &TargetArgs::new(servers, self.args.servers.credentials().clone(), SETUP_TIMEOUT, SETUP_TIMEOUT);
         Ok(TreeSetup { target, servers, keys: &self.keys, clock: Clock::start(), quiet: true }.prepare(stop, work)?)
     }
+}
+
+/// Returns the number of voters that follow a leader; `None` if it does not allow `mntr`.
+fn count_followers(leader: &Server) -> Option<usize> {
+    Fields::from_mntr(&send_command(leader.address, &leader.security, "mntr").ok()?).number("zk_synced_followers")
 }
 
 /// A server's fsyncs since its start.

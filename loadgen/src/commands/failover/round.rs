@@ -12,6 +12,7 @@ use anyhow::{Context, Error, Result, bail};
 use loadgen_driver::engine::pool::ReconnectingSession;
 use loadgen_driver::engine::{Nanos, SECOND, nanos};
 use std::process::Child;
+use std::sync::Once;
 use std::thread::spawn;
 
 /// Time from scheduling the load until its first operation is due.
@@ -22,6 +23,9 @@ const DRAIN_TIMEOUT: Nanos = 5 * SECOND;
 const INJECTION_TIMEOUT: Nanos = 5 * SECOND;
 /// Time between two checks of the tasks that run alongside the clients.
 const POLL_INTERVAL: Nanos = SECOND / 200;
+
+/// Part of the failure of a round in which some clients did not write again.
+pub const NO_RECOVERY: &str = "clients had no write acknowledged";
 
 pub struct FinishedRound {
     pub record: Record,
@@ -87,6 +91,9 @@ impl FailoverRun<'_> {
         }
         // A fault without an effect would look like a fast failover, so its round is not recorded.
         effect?;
+        if let Some(failed_injection) = failure.take_if(|_| record.fault_effective_at.is_none()) {
+            return Err(failed_injection);
+        }
         record.leader_change =
             election::leader_change(&metrics_before, &self.query_election_metrics()?, record.fault_unix_us);
         Ok(Some(FinishedRound { record, failure }))
@@ -146,9 +153,12 @@ impl FailoverRun<'_> {
     /// Waits until the fault has taken effect, and every client has had a write acknowledged that it sent after that.
     /// Also waits out `--downtime`. Returns `Ok` early on an interrupt.
     fn await_client_recovery(&mut self, injection: Task<()>, record: &mut Record) -> Result<()> {
+        let (server, stop, warned) = (self.servers[record.target].to_string(), self.stop, Once::new());
+        let warn = || eprintln!("loadgen: undoing the fault on {server}; a second interrupt would leave it in place");
+        let is_interrupted = || stop.is_set().then(|| warned.call_once(warn)).is_some();
         while !injection.is_finished() {
             // A command that is still on its way, as over ssh, would take effect after the fault has been undone.
-            if self.stop.is_set() && self.clock.now() > record.fault_at + INJECTION_TIMEOUT {
+            if is_interrupted() && self.clock.now() > record.fault_at + INJECTION_TIMEOUT {
                 return Ok(());
             }
             self.fleet.run_once(self.clock.now() + POLL_INTERVAL)?;
@@ -159,7 +169,7 @@ impl FailoverRun<'_> {
         let recovered = |client: &ReconnectingSession<FailoverClient>| client.handler.has_written_since(effective_at);
         let earliest_undo_at = record.fault_at + nanos(self.args.faults.downtime);
         while !self.fleet.pool.all(recovered) || self.clock.now() < earliest_undo_at {
-            if self.stop.is_set() {
+            if is_interrupted() {
                 return Ok(());
             }
             if self.clock.now() > record.fault_at + nanos(self.args.faults.timeout) {
@@ -172,7 +182,7 @@ impl FailoverRun<'_> {
                 let total = clients.len();
                 let seconds = self.args.faults.timeout.as_secs();
                 bail!(
-                    "{stalled_count} of {total} clients had no write acknowledged within {seconds} s of the fault; \
+                    "{stalled_count} of {total} {NO_RECOVERY} within {seconds} s of the fault; \
                      first client: {reason}"
                 );
             }

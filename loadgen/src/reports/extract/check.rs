@@ -16,7 +16,7 @@ pub fn from_check(
     conclusions: &mut Conclusions,
 ) -> Result<Vec<Measurement>, serde_json::Error> {
     let screen = Screen::deserialize(result)?;
-    conclusions.warnings.extend(status_remarks(result));
+    conclusions.warnings.extend(status_remarks(result).iter().map(|remark| format!("{}: {remark}", file.display())));
     conclusions.add_durability_warning(screen.durability_warning.as_deref());
     let is_not_durable = screen.durability_warning.is_some();
     conclusions.checks.push((file.display().to_string(), screen));
