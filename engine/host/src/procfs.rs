@@ -52,3 +52,26 @@ pub fn status_field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
 pub fn field_bytes(text: &str, name: &str) -> Option<u64> {
     status_field(text, name)?.strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1024)
 }
+
+/// Parses a list such as `0-3,8`. Malformed parts are skipped, and the result is truncated to `MAX_ENTRIES` numbers.
+pub fn parse_range_list(list: &str) -> Vec<usize> {
+    /// Limit that keeps a malformed file from exhausting the memory. A list of all ports fits.
+    const MAX_ENTRIES: usize = 1 << 16;
+    let ranges = list.trim().split(',').filter_map(|range| {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        Some(first.parse::<usize>().ok()?..=last.parse::<usize>().ok()?)
+    });
+    ranges.flatten().take(MAX_ENTRIES).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cpu_lists_are_parsed() {
+        assert_eq!(parse_range_list("0-2,8\n"), [0, 1, 2, 8]);
+        assert!(parse_range_list("").is_empty() && parse_range_list("x-y,-").is_empty());
+        assert_eq!(parse_range_list("0-99999999999").last(), Some(&65535));
+    }
+}

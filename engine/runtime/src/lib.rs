@@ -20,7 +20,7 @@ mod timers;
 pub use all_cores::{AllCores, IoThreads};
 pub use async_fd::AsyncFd;
 pub use executor::{Executor, ExecutorError, set_busy_poll};
-pub use placement::{allowed_cpus, pin, spawn_thread};
+pub use placement::{allowed_cpus, pin, place_kernel_workers, set_background_cpus, spawn_thread};
 pub use probe::{MEMLOCK_BYTES, Unavailable, prepare_glommio, probe_ring};
 pub use runtime::Runtime;
 pub use task::{Task, sleep, spawn_local, yield_now, yield_to_io};

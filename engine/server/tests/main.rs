@@ -30,6 +30,7 @@ mod linearizability;
 mod membership_files;
 mod migration;
 mod monitoring;
+mod pinning;
 mod protocol;
 mod random;
 mod repair;

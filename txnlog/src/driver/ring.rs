@@ -30,6 +30,8 @@ struct Operation {
     buf: WriteBuffer,
     /// Bytes of `buf` that are written.
     len: usize,
+    /// Entry of a write that is in flight, for its repetition after a transient error.
+    write: Option<squeue::Entry>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -94,13 +96,14 @@ impl Ring {
         op.batch.fill(bytes);
         let (fd, size) = (types::Fd(file.as_raw_fd()), u32::try_from(len).expect("batches are far smaller"));
         let entry = opcode::Write::new(fd, bytes.as_ptr(), size).offset(op.offset).rw_flags(flags).build();
-        self.begin(entry.flags(submission), Operation { id: op.id, step, delay, file, buf, len });
+        let write = Some(entry.clone());
+        self.begin(entry.flags(submission), Operation { id: op.id, step, delay, file, buf, len, write });
     }
 
     /// Submits an fdatasync.
     pub(super) fn sync(&mut self, id: u64, file: Arc<File>) {
         let buf = WriteBuffer::default();
-        self.begin_sync(Operation { id, step: Step::Sync, delay: Delay::Due, file, buf, len: 0 });
+        self.begin_sync(Operation { id, step: Step::Sync, delay: Delay::Due, file, buf, len: 0, write: None });
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -137,7 +140,14 @@ impl Ring {
     }
 
     fn on_completion(&mut self, slot: usize, result: i32) {
-        let operation = self.in_flight[slot].take().expect("an operation completes once");
+        let mut operation = self.in_flight[slot].take().expect("an operation completes once");
+        if let Some(write) = operation.write.take()
+            && matches!(-result, libc::EINTR | libc::EAGAIN)
+        {
+            // A kernel worker may block, so that the repetition does not fail at once for the same reason.
+            return self
+                .begin(write.clone().flags(squeue::Flags::ASYNC), Operation { write: Some(write), ..operation });
+        }
         match (operation.delay, self.sync_delay) {
             (Delay::Running(result), _) => self.finish(operation, result),
             (Delay::Due, Some(delay)) if operation.step != Step::WriteThenSync => {
@@ -199,6 +209,7 @@ fn new_ring() -> io::Result<(IoUring, AsyncFd)> {
     // The first ring of a thread limits its kernel workers to one per entry, and that may have been the probe's.
     // Writes would queue behind a sync. Before Linux 5.12 each ring has its own workers; before 5.15 this call fails.
     let _ = uring.submitter().register_iowq_max_workers(&mut [SUBMISSION_ENTRIES, 0]);
+    ringkeeper_runtime::place_kernel_workers(&uring);
     let eventfd = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
     uring.submitter().register_eventfd(eventfd.as_raw_fd())?;
     let completion_signal = AsyncFd::new(eventfd)?;
@@ -230,5 +241,39 @@ async fn run_reaper(ring: Weak<RefCell<Ring>>, completion_signal: AsyncFd) {
         completion_signal.reset_eventfd();
         let Some(ring) = ring.upgrade() else { return };
         ring.borrow_mut().reap();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringkeeper_runtime::{Executor, Runtime};
+
+    /// Returns the outcome of a write whose first attempt is reported with this errno.
+    async fn write_after_error(errno: i32) -> Done {
+        let completions = Arc::new(Completions::default());
+        let (ring, _reaper) = Ring::start(Duration::ZERO, Arc::clone(&completions)).unwrap();
+        let (file, mut buf) = (Arc::new(tempfile::tempfile().unwrap()), WriteBuffer::default());
+        let write = Some(opcode::Write::new(types::Fd(file.as_raw_fd()), buf.bytes(4096).as_ptr(), 4096).build());
+        let operation = Operation { id: 7, step: Step::Write, delay: Delay::No, file, buf, len: 4096, write };
+        ring.borrow_mut().in_flight.push(Some(operation));
+        ring.borrow_mut().on_completion(0, -errno);
+        loop {
+            match completions.pop() {
+                Some(Completion::Log(done)) => return done,
+                _ => ringkeeper_runtime::sleep(FALLBACK_POLL_INTERVAL).await,
+            }
+        }
+    }
+
+    #[test]
+    fn write_is_repeated_only_after_a_transient_error() {
+        if let Err(reason) = ringkeeper_runtime::probe_ring() {
+            return eprintln!("skipped: {reason}");
+        }
+        for (errno, is_repeated) in [(libc::EINTR, true), (libc::EAGAIN, true), (libc::EIO, false)] {
+            let done = Executor::start(Runtime::Epoll, "ring", move || write_after_error(errno)).unwrap().join();
+            assert_eq!(matches!(done, Ok(Done::Write { id: 7, result: Ok(()) })), is_repeated, "errno {errno}");
+        }
     }
 }

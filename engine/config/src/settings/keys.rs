@@ -337,7 +337,7 @@ keys! {
     RUNTIME = Key::one_of("runtime", Group::Executors, &["auto", "epoll", "glommio", "ring", "io_uring"]).or("auto")
         .help("What the executors' event loops run on: epoll or glommio. It does not affect how the transaction log is written. See docs/reference/threads-and-io.md#runtime.");
     EXECUTOR_PIN = Key::bool("executor.pin", Group::Executors, "false").or_derived("true with profile=dedicated")
-        .help("Pins each executor to its own CPU among those that the process may use. See docs/reference/threads-and-io.md#pinning-and-busy-polling.");
+        .help("Pins each executor to its own CPU among those that the process may use. By default, only if CPUs remain for other work. See docs/reference/threads-and-io.md#pinning-and-busy-polling.");
     EXECUTOR_BUSY_POLL = Key::int("executor.busy.poll.us", Group::Executors, 0, 10_000, "0").unit("µs")
         .help("Time for which an idle executor polls for work before it sleeps. 0 disables polling. See docs/reference/threads-and-io.md#pinning-and-busy-polling.");
 

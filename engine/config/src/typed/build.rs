@@ -15,8 +15,6 @@ use std::path::PathBuf;
 
 /// Minimum number of snapshots that are kept, as in ZooKeeper.
 const MIN_RETAINED_SNAPSHOTS: u32 = 3;
-/// Maximum number of client executors that the server chooses by itself.
-const MAX_DEFAULT_CLIENT_CORES: usize = 8;
 /// ZooKeeper's default bounds of the session timeout, in units of `tickTime`.
 const DEFAULT_MIN_SESSION_TICKS: i64 = 2;
 const DEFAULT_MAX_SESSION_TICKS: i64 = 20;
@@ -89,7 +87,7 @@ fn build_executors(settings: &mut Settings, cores: usize) -> Executors {
     let dedicated = settings.is(&keys::PROFILE, "dedicated");
     let profile = if dedicated { Profile::Dedicated } else { Profile::Shared };
     if settings.given(&keys::CLIENT_CORES).is_none() {
-        let client_cores = if dedicated { (cores / 2).clamp(1, MAX_DEFAULT_CLIENT_CORES) } else { 0 };
+        let client_cores = profile.client_cores(cores);
         let from = format!("profile={}, {cores} cores", profile.name());
         settings.derive(&keys::CLIENT_CORES, client_cores.to_string(), &from);
     }

@@ -178,6 +178,11 @@ pub enum Profile {
 }
 
 impl Profile {
+    /// Returns the default number of client executors for this many CPUs. Beyond 8, the replica is the limit.
+    pub fn client_cores(self, cpus: usize) -> usize {
+        if self == Profile::Dedicated { (cpus / 2).clamp(1, 8) } else { 0 }
+    }
+
     pub const fn name(self) -> &'static str {
         match self {
             Profile::Shared => "shared",

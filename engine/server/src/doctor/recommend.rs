@@ -1,6 +1,6 @@
 //! Recommends a configuration for a host, with reasons.
 
-use super::facts::{Cpus, Facts, Reachability};
+use super::facts::{Facts, Reachability};
 use super::rules::{BASE_BYTES, TIMEOUT_STEP_MS, fastest_driver};
 use super::timing::Percentiles;
 use super::units::{bytes, format_micros};
@@ -8,8 +8,6 @@ use ringkeeper_config::Profile;
 use ringkeeper_daemon::executor::DEDICATED_CORES;
 use serde::Serialize;
 
-/// Largest number of client executors that has been tested.
-const MAX_CLIENT_CORES: usize = 4;
 /// Another driver is recommended only if its writes take less than this share of the time with uring-dsync, the first
 /// choice of `auto`. The margin makes up for the higher CPU use of the other drivers (bench-results/README.md).
 const DRIVER_SWITCH_RATIO: f64 = 0.6;
@@ -48,11 +46,11 @@ pub(super) struct Advice {
 }
 
 pub(super) fn recommend(facts: &Facts) -> Recommendation {
-    let (profile, reason) = choose_profile(&facts.cpus);
+    let (profile, reason) = choose_profile(facts);
     let mut settings = vec![log_driver(facts)];
     settings.extend(batching());
     if profile == Profile::Dedicated {
-        let reason = "pins each executor to a CPU; use it only if no other process needs them";
+        let reason = "pins the executors if there are enough CPUs; use it only if no other process needs them";
         settings.push(advice("profile", profile.name(), reason));
     }
     settings.push(client_cores(facts));
@@ -69,13 +67,21 @@ fn advice(key: &'static str, value: impl ToString, reason: impl Into<String>) ->
 }
 
 /// Returns the recommended profile, and the reason for it.
-fn choose_profile(cpus: &Cpus) -> (Profile, String) {
-    let usable = cpus.usable();
+fn choose_profile(facts: &Facts) -> (Profile, String) {
+    let usable = facts.cpus.usable();
     let cores = if usable == 1 { "1 core".to_owned() } else { format!("{usable} cores") };
     match usable < DEDICATED_CORES {
         true => (Profile::Shared, format!("{cores}, shared by the server, disk I/O completions and all other work")),
+        false if may_share_cpus(facts) => {
+            (Profile::Shared, format!("{cores}, which other containers or services may use too"))
+        }
         false => (Profile::Dedicated, format!("{cores}, enough to dedicate some to client connections")),
     }
+}
+
+/// Returns true in a container or under a CPU quota. Neither shows whether its CPUs are reserved.
+fn may_share_cpus(facts: &Facts) -> bool {
+    facts.kernel.container.is_some() || facts.cpus.quota.is_some()
 }
 
 fn log_driver(facts: &Facts) -> Advice {
@@ -134,6 +140,12 @@ fn client_cores(facts: &Facts) -> Advice {
     if usable < DEDICATED_CORES {
         return cores(0, "with few cores, passing requests between threads costs more than it gains");
     }
+    if may_share_cpus(facts) {
+        return cores(
+            0,
+            "client executors need spare CPUs; if these are reserved for the server, set profile=dedicated",
+        );
+    }
     if !has_enough_memory {
         return cores(0, "client executors keep a second copy of the tree, and this host has too little memory");
     }
@@ -144,11 +156,9 @@ fn client_cores(facts: &Facts) -> Advice {
         );
         return cores(0, &reason);
     }
-    let reason = "this leaves cores to order and log writes, for peer connections and for the kernel. The value is an \
-               estimate, not measured on this kind of machine: verify it with loadgen compare, and use 0 if there are \
-               few clients";
-    // Set two cores aside, and give half of the rest to clients.
-    cores(((usable - 2) / 2).min(MAX_CLIENT_CORES), reason)
+    let reason = "profile=dedicated sets this: reads and watches scale with the client executors, at the cost of a \
+               second copy of the tree and a higher latency under light load";
+    cores(Profile::Dedicated.client_cores(usable), reason)
 }
 
 /// Returns true if two trees fit, each with the quarter that the sizing page adds.
@@ -218,10 +228,15 @@ mod tests {
         let profile_and_cores = |facts: &Facts| (recommend(facts).profile, value(facts, "client.cores").unwrap());
         let small = machine(include_str!("fixtures/virtual-machine.txt"));
         assert_eq!(profile_and_cores(&small), ("shared", "0".to_owned()));
-        assert_eq!(profile_and_cores(&machine(include_str!("fixtures/arm.txt"))), ("dedicated", "3".to_owned()));
+        assert_eq!(profile_and_cores(&machine(include_str!("fixtures/arm.txt"))), ("dedicated", "4".to_owned()));
         let mut pod = machine(include_str!("fixtures/pod.txt"));
         assert_eq!(profile_and_cores(&pod), ("shared", "0".to_owned()), "32 cores, of which half a one may be used");
         pod.cpus.quota = None;
+        (pod.memory.limit, pod.memory.available) = (None, None);
+        assert_eq!(profile_and_cores(&pod), ("shared", "0".to_owned()), "a pod without limits sees all of its node");
+        pod.kernel.container = None;
+        assert_eq!(profile_and_cores(&pod), ("dedicated", "8".to_owned()));
+        pod.memory.limit = Some(1 << 30);
         assert_eq!(profile_and_cores(&pod), ("dedicated", "0".to_owned()), "there is no memory for a second tree");
     }
 
@@ -232,11 +247,11 @@ mod tests {
         (facts.memory.available, facts.memory.limit) = (Some(10 << 30), None);
         facts.storage[0].newest_snapshot = Some((4 << 30, began));
         facts.storage.last_mut().unwrap().segments = vec![(1 << 30, std::time::UNIX_EPOCH)];
-        assert_eq!(cores(&facts), "3");
+        assert_eq!(cores(&facts), "4");
         facts.storage.last_mut().unwrap().segments.push((1 << 30, began));
         assert_eq!(cores(&facts), "0", "the log may have added znodes");
         facts.storage[0].in_use_by = Some(7);
-        assert_eq!(cores(&facts), "3", "the running server has the first tree");
+        assert_eq!(cores(&facts), "4", "the running server has the first tree");
         facts.memory.limit = Some(12 << 30);
         assert_eq!(cores(&facts), "0");
     }

@@ -1,9 +1,13 @@
 //! Where executors run, and whether they sleep when they are idle.
 
+mod topology;
+
 use ringkeeper_config::{Config, Profile, keys};
+use ringkeeper_host::procfs::Host;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
+use topology::{Assignment, Cpu, Pinning};
 
 /// Minimum number of cores for which `profile=dedicated` is recommended.
 pub const DEDICATED_CORES: usize = 4;
@@ -20,7 +24,7 @@ pub(crate) struct Placement {
 
 impl Placement {
     /// Chooses the placement. With `executor.pin`, it reserves the CPUs against other servers until the process exits.
-    /// If it cannot get one for each executor, it warns and pins none. Must be called on a thread that is not pinned.
+    /// If too few are available, it logs that and pins none. Must be called on a thread that is not pinned.
     pub(crate) fn reserve(config: &Config) -> Placement {
         let settings = &config.settings;
         let executors = config.executor_count();
@@ -34,14 +38,11 @@ impl Placement {
         }
         let mut cpus = Vec::new();
         if settings.is_on(&keys::EXECUTOR_PIN) {
-            let allowed = ringkeeper_runtime::allowed_cpus().map_err(|error| error.to_string());
-            match allowed.and_then(|allowed| choose_cpus(allowed, cores, executors, claim)) {
-                Ok(chosen) => {
-                    let claims: Vec<UnixDatagram>;
-                    (cpus, claims) = chosen.into_iter().unzip();
-                    // The claims must last until the process exits.
-                    std::mem::forget(claims);
-                }
+            let pinning =
+                if settings.given(&keys::EXECUTOR_PIN).is_some() { Pinning::Explicit } else { Pinning::Profile };
+            match reserve_cpus(cores, executors, pinning) {
+                Ok(reserved) => cpus = reserved,
+                Err(reason) if pinning == Pinning::Profile => info!("executors are not pinned: {reason}"),
                 Err(reason) => warn!("executors are not pinned (executor.pin): {reason}"),
             }
         }
@@ -53,7 +54,7 @@ impl Placement {
     pub(super) fn apply(&self, executor: usize) {
         ringkeeper_runtime::set_busy_poll(self.busy_poll);
         let Some(&cpu) = self.cpus.get(executor) else { return };
-        match ringkeeper_runtime::pin(cpu) {
+        match ringkeeper_runtime::pin(&[cpu]) {
             Ok(()) => info!(executor, cpu, "executor is pinned"),
             Err(error) => warn!(executor, cpu, %error, "cannot pin an executor"),
         }
@@ -66,49 +67,68 @@ fn claim(cpu: usize) -> Option<UnixDatagram> {
     UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(format!("ringkeeper-cpu-{cpu}")).ok()?).ok()
 }
 
-/// Returns a CPU for each executor, with its claim. `cores` is the number of CPUs that the process can keep busy.
-fn choose_cpus<Claim>(
-    allowed: Vec<usize>,
+/// Returns a CPU for each executor, and keeps background work off the replica's core. `cores` is the number of CPUs
+/// that the process can keep busy.
+fn reserve_cpus(cores: usize, executors: usize, pinning: Pinning) -> Result<Vec<usize>, String> {
+    let mut allowed = ringkeeper_runtime::allowed_cpus().map_err(|error| error.to_string())?;
+    let cpus = allowed.iter().map(|id| Cpu::read(&Host, *id)).collect();
+    let (assignment, claims) = claim_cpus(cpus, cores, executors, pinning, claim)?;
+    // The claims must last until the process exits.
+    std::mem::forget(claims);
+    for cpu in [&assignment.executors[..1], &assignment.idle].concat() {
+        if allowed.len() > 1 {
+            allowed.retain(|other| *other != cpu);
+        }
+    }
+    ringkeeper_runtime::set_background_cpus(allowed);
+    Ok(assignment.executors)
+}
+
+/// Assigns CPUs that no other server has claimed, and returns them with their claims.
+fn claim_cpus<Claim>(
+    mut cpus: Vec<Cpu>,
     cores: usize,
     executors: usize,
+    pinning: Pinning,
     claim: impl Fn(usize) -> Option<Claim>,
-) -> Result<Vec<(usize, Claim)>, String> {
-    let count = allowed.len();
+) -> Result<(Assignment, Vec<Claim>), String> {
+    let count = cpus.len();
     if cores < count {
         // All containers of the host would choose the same CPUs.
         return Err(format!("a CPU quota allows {cores} of {count} CPUs, so they are shared with other processes"));
     }
-    if executors > count {
-        return Err(format!("there are {executors} executors, but the process may use only {count} CPUs"));
+    loop {
+        let assignment = topology::assign(&cpus, executors, pinning).map_err(|reason| match count - cpus.len() {
+            0 => reason,
+            taken => format!("{reason}; other servers use {taken}"),
+        })?;
+        match assignment.executors.iter().chain(&assignment.idle).map(|id| claim(*id).ok_or(*id)).collect() {
+            Ok(claims) => return Ok((assignment, claims)),
+            Err(taken) => cpus.retain(|cpu| cpu.id != taken),
+        }
     }
-    let chosen: Vec<_> = allowed.into_iter().filter_map(|cpu| Some((cpu, claim(cpu)?))).take(executors).collect();
-    if chosen.len() < executors {
-        return Err(format!("there are {executors} executors, but other servers leave only {} CPUs", chosen.len()));
-    }
-    Ok(chosen)
 }
 
 #[cfg(test)]
 mod tests {
+    use super::topology::tests::host;
     use super::*;
 
     #[test]
-    fn executors_are_pinned_only_to_cpus_of_their_own() {
-        let free = |_| Some(());
-        assert_eq!(choose_cpus(vec![4, 6, 5, 7], 4, 3, free), Ok(vec![(4, ()), (6, ()), (5, ())]));
-        assert!(choose_cpus(vec![4, 6], 2, 3, free).is_err_and(|reason| reason.contains("only 2 CPUs")));
-        assert!(
-            choose_cpus((0..64).collect(), 4, 3, free).is_err_and(|reason| reason.contains("quota allows 4 of 64"))
-        );
+    fn nothing_is_pinned_under_a_cpu_quota() {
+        let claimed = claim_cpus(host(64, 1, 1, true), 4, 3, Pinning::Explicit, |_| Some(()));
+        assert!(claimed.is_err_and(|reason| reason.contains("quota allows 4 of 64")));
     }
 
     #[test]
-    fn servers_on_one_host_take_different_cpus() {
+    fn servers_on_one_host_take_different_cores() {
         // No real CPU has these numbers, and no other run of this test.
         let first = (std::process::id() as usize + 1) * 10_000;
-        let server = |executors| choose_cpus((first..first + 3).collect(), 3, executors, claim);
-        let running = server(2).unwrap();
-        assert!(server(2).is_err_and(|reason| reason.contains("leave only 1 CPUs")));
-        assert_eq!([running[0].0, running[1].0], [first, first + 1]);
+        let server =
+            |executors| claim_cpus(host(3, 2, 1, true), 6, executors, Pinning::Explicit, |id| claim(first + id));
+        let (one, other) = (server(2).unwrap(), server(1).unwrap());
+        assert_eq!(one.0, Assignment { executors: vec![2, 4], idle: vec![3] });
+        assert_eq!(other.0, Assignment { executors: vec![0], idle: vec![1] });
+        assert!(server(2).is_err_and(|reason| reason.ends_with("other servers use 5")));
     }
 }

@@ -1,8 +1,7 @@
 //! Facts about the CPUs: how many are usable, how busy they are, and their power management.
 
-use super::files::parse_range_list;
 use ringkeeper_host::cgroup::{cpu_quota, throttled_periods};
-use ringkeeper_host::procfs::{Files, status_field};
+use ringkeeper_host::procfs::{Files, parse_range_list, status_field};
 use serde::Serialize;
 
 // The CPUs count as busy above any of these thresholds.

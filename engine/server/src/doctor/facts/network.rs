@@ -1,9 +1,8 @@
 //! Facts about the host's network, such as whether the server can bind its addresses.
 
-use super::files::parse_range_list;
 use super::peers::{Peer, probe_peers};
 use ringkeeper_config::Config;
-use ringkeeper_host::procfs::Files;
+use ringkeeper_host::procfs::{Files, parse_range_list};
 use ringkeeper_net::listen;
 use serde::Serialize;
 use std::io;

@@ -24,16 +24,7 @@ pub(super) fn cores(facts: &Facts) -> Vec<CheckResult> {
         if usable < cpus.online.len() { format!(" of {} online", cpus.online.len()) } else { String::new() };
     let impact = "the server, disk I/O completions and interrupts compete for one core; at least two cores are \
                recommended";
-    let count_result = CheckResult::note(format!("{usable}{online_suffix}")).because(impact).only_if(usable == 1);
-    if cpus.isolated.is_empty() || cpus.isolated.iter().any(|core| cpus.allowed.contains(core)) {
-        return vec![count_result];
-    }
-    let isolated = cpus.isolated.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-    let found = format!("isolated cores ({isolated}) are outside the CPU affinity of this process");
-    let impact = "isolated cores give the most consistent latency, but a process runs on them only if it is assigned \
-               to them";
-    let fix = format!("set CPUAffinity={isolated} in the systemd unit if these cores are meant for this server");
-    vec![count_result, CheckResult::note(found).because(impact).with_fix(fix)]
+    vec![CheckResult::note(format!("{usable}{online_suffix}")).because(impact).only_if(usable == 1)]
 }
 
 pub(super) fn quota(facts: &Facts) -> Vec<CheckResult> {

@@ -60,8 +60,8 @@ pub(super) fn huge_pages(facts: &Facts) -> Vec<CheckResult> {
     let defrag = facts.memory.huge_pages_defrag.as_deref().unwrap_or("?");
     let found = format!("{mode}, defrag {defrag}");
     let result = if defrag == "always" { CheckResult::warning(found) } else { CheckResult::note(found) };
-    let impact = "the kernel may stall the server to assemble a huge page, and small znodes spread over huge pages use \
-               more memory";
+    let impact = "small znodes spread over huge pages use more memory; with defrag always, the kernel may also stall \
+               the server to assemble a huge page";
     let fix = "or until the next boot: echo madvise > /sys/kernel/mm/transparent_hugepage/enabled";
     vec![result.because(impact).with_fix(super::APPLY_PROFILE).with_fix(fix).only_if(mode == "always")]
 }

@@ -54,7 +54,6 @@ fn recorded_machines_get_the_expected_findings() {
     let metal = [
         "warning clock source",
         "note tuned profile",
-        "note cores",
         "warning other load",
         "note frequency",
         "note idle states",

@@ -1,0 +1,143 @@
+//! Chooses a CPU for each executor from the host's cores and NUMA nodes.
+
+use ringkeeper_host::procfs::{Files, parse_range_list};
+use std::cmp::Reverse;
+
+/// CPUs that `profile=dedicated` leaves for interrupts, background threads and the log's kernel workers.
+const SPARE_CPUS: usize = 2;
+
+/// A logical CPU that the server may use.
+#[derive(Clone, Debug)]
+pub(super) struct Cpu {
+    pub id: usize,
+    /// All CPUs of its physical core in ascending order, including those that the server may not use.
+    core: Vec<usize>,
+    node: usize,
+}
+
+impl Cpu {
+    /// Reads the position of a CPU. If a sandbox hides it, each CPU counts as a core of one node.
+    pub(super) fn read(files: &dyn Files, id: usize) -> Cpu {
+        let dir = format!("/sys/devices/system/cpu/cpu{id}");
+        let siblings = files.text(&format!("{dir}/topology/thread_siblings_list"));
+        let core = siblings.map(|list| parse_range_list(&list)).filter(|core| core.contains(&id));
+        let node = files.names(&dir).iter().find_map(|name| name.strip_prefix("node")?.parse().ok());
+        Cpu { id, core: core.unwrap_or_else(|| vec![id]), node: node.unwrap_or(0) }
+    }
+}
+
+/// Source of the request to pin.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Pinning {
+    /// `profile=dedicated`, which pins only if the replica gets a whole core and spare CPUs remain.
+    Profile,
+    /// `executor.pin=true`, which needs only a CPU for each executor.
+    Explicit,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Assignment {
+    /// The CPU of each executor; the replica's is first.
+    pub executors: Vec<usize>,
+    /// SMT siblings of the replica's CPU that stay idle.
+    pub idle: Vec<usize>,
+}
+
+/// Assigns some of the available CPUs to the executors, or returns the reason for which they are not pinned.
+pub(super) fn assign(cpus: &[Cpu], executors: usize, pinning: Pinning) -> Result<Assignment, String> {
+    let count = cpus.len();
+    let is_available = |id: &usize| cpus.iter().any(|cpu| cpu.id == *id);
+    let has_whole_core = |cpu: &Cpu| cpu.core.iter().all(is_available);
+    let node_size = |cpu: &Cpu| cpus.iter().filter(|other| other.node == cpu.node).count();
+    // By default, Linux handles more interrupts on CPU 0 than on others.
+    let is_first_core = |cpu: &Cpu| cpu.core[0] == 0;
+    let replica = cpus.iter().min_by_key(|cpu| (!has_whole_core(cpu), Reverse(node_size(cpu)), is_first_core(cpu)));
+    let Some(replica) = replica.filter(|_| executors <= count) else {
+        return Err(format!("there are {executors} executors, but only {count} CPUs are available"));
+    };
+    if pinning == Pinning::Profile {
+        let needed = executors - 1 + replica.core.len() + SPARE_CPUS;
+        if !has_whole_core(replica) {
+            return Err("each available CPU shares its physical core with one that the server cannot use".to_owned());
+        } else if count < needed {
+            return Err(format!("the executors and background work need {needed} CPUs, but {count} are available"));
+        }
+    }
+    let mut others: Vec<&Cpu> = cpus.iter().filter(|cpu| cpu.id != replica.id).collect();
+    others.sort_by_cached_key(|cpu| {
+        let earlier_siblings = cpu.core.iter().filter(|id| **id < cpu.id && is_available(id)).count();
+        (cpu.core == replica.core, cpu.node != replica.node, cpu.node, earlier_siblings, is_first_core(cpu))
+    });
+    let (used, unused) = others.split_at(executors - 1);
+    Ok(Assignment {
+        executors: [replica].iter().chain(used).map(|cpu| cpu.id).collect(),
+        idle: unused.iter().filter(|cpu| cpu.core == replica.core).map(|cpu| cpu.id).collect(),
+    })
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    /// Returns the CPUs of a host. Siblings have adjacent numbers, or are numbered after all cores, as on x86.
+    pub(crate) fn host(cores: usize, threads: usize, nodes: usize, are_adjacent: bool) -> Vec<Cpu> {
+        let id = |core, thread| if are_adjacent { core * threads + thread } else { thread * cores + core };
+        let mut cpus = Vec::new();
+        for core in 0..cores {
+            let siblings: Vec<usize> = (0..threads).map(|thread| id(core, thread)).collect();
+            cpus.extend(siblings.iter().map(|id| Cpu { id: *id, core: siblings.clone(), node: core * nodes / cores }));
+        }
+        cpus.sort_by_key(|cpu| cpu.id);
+        cpus
+    }
+
+    fn check(cpus: &[Cpu], executors: usize) {
+        let find = |id: &usize| cpus.iter().find(|cpu| cpu.id == *id);
+        let explicit = assign(cpus, executors, Pinning::Explicit);
+        assert_eq!(explicit.is_ok(), executors <= cpus.len());
+        let Ok(explicit) = explicit else { return };
+        let chosen: Vec<&Cpu> = explicit.executors.iter().map(|id| find(id).unwrap()).collect();
+        assert_eq!(explicit.executors.iter().collect::<BTreeSet<_>>().len(), executors);
+        let replica = chosen[0];
+        let other_cores = || cpus.iter().filter(|cpu| cpu.core != replica.core);
+        let shares_core = chosen[1..].iter().any(|cpu| cpu.core == replica.core);
+        assert_eq!(shares_core, other_cores().count() < executors - 1, "{explicit:?}");
+        let on_node = other_cores().filter(|cpu| cpu.node == replica.node).count();
+        assert!(on_node < executors - 1 || chosen.iter().all(|cpu| cpu.node == replica.node), "{explicit:?}");
+
+        let has_whole_core = replica.core.iter().all(|id| find(id).is_some());
+        let can_pin = has_whole_core && other_cores().count() >= executors - 1 + 2;
+        assert_eq!(assign(cpus, executors, Pinning::Profile).ok(), can_pin.then(|| explicit.clone()));
+        assert!(!can_pin || explicit.idle.len() == replica.core.len() - 1);
+    }
+
+    #[test]
+    fn replica_gets_a_core_and_a_node_on_hosts_and_cpusets_of_all_sizes() {
+        for count in [2, 3, 4, 6, 8, 12, 16, 24, 32, 48, 64, 96, 128, 192] {
+            for (threads, nodes, are_adjacent) in
+                [(1, 1, true), (1, 2, true), (2, 1, false), (2, 1, true), (2, 2, false), (2, 8, false), (4, 2, true)]
+            {
+                let all = host(count / threads, threads, nodes, are_adjacent);
+                let cpusets: [&dyn Fn(usize) -> bool; 4] =
+                    [&|_| true, &|id| id < count / 2, &|id| id % 3 != 1, &|id| id % 8 < 4];
+                for cpuset in cpusets {
+                    let cpus: Vec<Cpu> = all.iter().filter(|cpu| cpuset(cpu.id)).cloned().collect();
+                    [1, 2, 4, 6, 10].into_iter().for_each(|executors| check(&cpus, executors));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn common_hosts_are_pinned_only_if_cpus_remain() {
+        let pinned = |cpus: &[Cpu], executors| assign(cpus, executors, Pinning::Profile).ok().map(|to| to.executors);
+        assert_eq!(pinned(&host(4, 1, 1, false), 4), None);
+        assert_eq!(pinned(&host(4, 2, 1, false), 6), None);
+        assert_eq!(pinned(&host(8, 1, 1, false), 6).unwrap(), [1, 2, 3, 4, 5, 6]);
+        assert_eq!(pinned(&host(8, 2, 1, false), 10).unwrap(), [1, 2, 3, 4, 5, 6, 7, 0, 10, 11]);
+        assert_eq!(pinned(&host(16, 2, 1, false)[..16], 10), None, "all siblings belong to other processes");
+        let mostly_second_node = &host(32, 1, 2, false)[12..];
+        assert_eq!(pinned(mostly_second_node, 10).unwrap(), (16..26).collect::<Vec<_>>());
+    }
+}
