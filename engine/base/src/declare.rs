@@ -45,6 +45,20 @@ macro_rules! numbered {
             /// Returns the variant with this number; `None` if there is none.
             #[inline]
             pub const fn from_wire(number: i32) -> Option<$name> {
+                // The frequent numbers are small. A table is inlined where a long `match` is not.
+                const SMALL: &[Option<$name>; 32] = &{
+                    let (mut table, mut index) = ([None; 32], 0);
+                    while index < table.len() {
+                        table[index] = $name::search(index as i32);
+                        index += 1;
+                    }
+                    table
+                };
+                if (number as usize) < SMALL.len() { SMALL[number as usize] } else { $name::search(number) }
+            }
+
+            #[inline(never)]
+            const fn search(number: i32) -> Option<$name> {
                 match number {
                     $($number => Some($name::$variant),)*
                     _ => None,

@@ -51,6 +51,11 @@ enum Entry {
 }
 
 impl AppliedBatch {
+    /// Returns the number of transactions and answers.
+    pub fn len(&self) -> usize {
+        self.entries.len()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }

@@ -32,6 +32,12 @@ pub enum Defect {
     WatchAfterData,
     /// With client executors, a read between two writes shows the end of their batch.
     ReadShowsLaterWrite,
+    /// A read at the leader skips the wait although a proposal creates a child of its znode.
+    NewChildNotMarked,
+    /// The same, although a proposal changes its ACL.
+    AclNotMarked,
+    /// The same, although the proposed end of a session deletes its znode or a child.
+    SessionEndNotMarked,
     /// The tree is replaced, and writes of others are prepared, while earlier proposals have not been applied.
     RestoreWithoutBarrier,
     /// A server appends to a history that was truncated, before the truncation is durable.

@@ -19,6 +19,7 @@ pub mod listing;
 pub mod membership;
 pub mod memory;
 pub mod peer;
+pub mod pending_paths;
 pub mod prepare;
 pub mod relocation;
 pub mod replica;

@@ -179,6 +179,46 @@ pub(crate) fn path_of<'a>(frame: &Frame<'a>) -> Option<&'a [u8]> {
     body.get(..crate::frame::u32_at(body, body.len().checked_sub(root_len)? + 4) as usize)
 }
 
+/// Size of an archived [`v1::SetData`], which follows its path, its data and padding. Its 32-bit fields are the path's
+/// relative offset and length, whether there is data, the data's relative offset and length, and the version.
+const SET_DATA_ROOT: usize = size_of::<v1::ArchivedSetData<'static>>();
+/// Position of the data's offset in it.
+const SET_DATA_POINTER: usize = 12;
+
+/// Appends the same bytes as [`archive_set_data`]. The most frequent transaction is worth avoiding rkyv's serializer.
+#[inline]
+pub fn write_set_data(out: &mut FrameBuf, txn: &v1::SetData<'_>) {
+    let (Some(data), path, start) = (txn.data, txn.path.as_bytes(), out.len()) else {
+        return archive_set_data(out, txn);
+    };
+    out.extend_from_slice(path);
+    out.extend_from_slice(data);
+    let root = out.len().next_multiple_of(4);
+    out.extend_from_slice(&[0; SET_DATA_ROOT + 3]);
+    out.resize(root + SET_DATA_ROOT, 0);
+    let (to_path, path_len) = (-((root - start) as i32), path.len() as i32);
+    let fields = [to_path, path_len, 1, to_path + path_len - SET_DATA_POINTER as i32, data.len() as i32, txn.version];
+    out[root..].copy_from_slice(fields.map(i32::to_le_bytes).as_flattened());
+}
+
+/// Reads a setData with data and an ASCII path, laid out as by [`write_set_data`]. Returns `None` for any other body,
+/// which needs [`read_set_data`] and its slower validation.
+#[inline]
+pub(crate) fn read_plain_set_data(body: &[u8]) -> Option<v1::SetData<'_>> {
+    let (content, root) = body.split_last_chunk::<SET_DATA_ROOT>()?;
+    let [to_path, path_len, has_data, to_data, data_len, version] =
+        core::array::from_fn(|index| crate::frame::u32_at(root, 4 * index));
+    let (path, rest) = content.split_at_checked(path_len as usize)?;
+    let is_plain = content.len().is_multiple_of(4)
+        && to_path.wrapping_neg() as usize == content.len()
+        && has_data == 1
+        && to_data.wrapping_neg() as usize == rest.len() + SET_DATA_POINTER
+        && path.is_ascii();
+    let data = rest.get(..data_len as usize).filter(|_| is_plain)?;
+    // SAFETY: the path is ASCII, and so UTF-8.
+    Some(v1::SetData { path: unsafe { str::from_utf8_unchecked(path) }, data: Some(data), version: version as i32 })
+}
+
 macro_rules! bodies {
     ($($write:ident, $read:ident, $type:ident $(<$life:lifetime>)?, $archived:ident $(<$static:lifetime>)?;)*) => {$(
         #[doc = concat!("Appends the archived [`v1::", stringify!($type), "`] to a frame under construction.")]
@@ -198,7 +238,7 @@ macro_rules! bodies {
 bodies! {
     write_create, read_create, Create<'_>, ArchivedCreate<'static>;
     write_delete, read_delete, Delete<'_>, ArchivedDelete<'static>;
-    write_set_data, read_set_data, SetData<'_>, ArchivedSetData<'static>;
+    archive_set_data, read_set_data, SetData<'_>, ArchivedSetData<'static>;
     write_set_acl, read_set_acl, SetAcl<'_>, ArchivedSetAcl<'static>;
     write_multi, read_multi, Multi<'_>, ArchivedMulti<'static>;
     write_create_session, read_create_session, CreateSession<'_>, ArchivedCreateSession<'static>;
@@ -228,6 +268,32 @@ mod tests {
         assert_eq!((body.owner.to_native(), body.parent_cversion.to_native()), (-3, 9));
         assert_eq!((body.acl[0].perms.to_native(), &*body.acl[0].scheme, &*body.acl[0].id), (31, "world", "anyone"));
         assert!(read_create(&buf[64..buf.len() - 1]).is_err() || read_create(&buf[66..]).is_err());
+    }
+
+    #[test]
+    fn fast_paths_of_set_data_agree_with_rkyv_also_on_corrupt_bodies() {
+        for (path_len, data_len) in (1..9).flat_map(|path| (0..9).map(move |data| (path, data))) {
+            let txn = v1::SetData { path: &"/abcdefg"[..path_len], data: Some(&[0xfe; 8][..data_len]), version: -7 };
+            let [fast, slow] = [write_set_data, archive_set_data].map(|write| {
+                let mut buf = FrameBuf::new();
+                buf.resize(64, 7);
+                write(&mut buf, &txn);
+                buf
+            });
+            assert_eq!(fast[..], slow[..]);
+            assert!(read_plain_set_data(&fast[64..]).is_some());
+            for bit in 64 * 8..fast.len() * 8 {
+                let mut corrupt = fast.clone();
+                corrupt[bit / 8] ^= 1 << (bit % 8);
+                let Some(plain) = read_plain_set_data(&corrupt[64..]) else { continue };
+                let checked = read_set_data(&corrupt[64..]).unwrap();
+                let data = checked.data.as_ref().map(|data| &**data);
+                assert_eq!(
+                    (plain.path, plain.data, plain.version),
+                    (&*checked.path, data, checked.version.to_native())
+                );
+            }
+        }
     }
 
     #[test]

@@ -61,7 +61,8 @@ impl ClientLoop {
     pub fn new(replica: &ReplicaLoop, index: u8, config: FrontendConfig) -> ClientLoop {
         let (queues, published_tree) = replica.for_client_loops();
         let frontend = Frontend::new(FrontendConfig { index, with_replica: false, ..config });
-        let frontend = frontend.with_watch_filter(queues.watch_filter(index));
+        let frontend =
+            frontend.with_watch_filter(queues.watch_filter(index)).with_pending_paths(queues.pending_paths());
         ClientLoop {
             frontend,
             index,

@@ -61,7 +61,7 @@ pub use link_queues::LinkQueues;
 pub use local_snapshot::verify_state;
 pub use lost_writes::WRITE_BACK;
 pub use peer_links::PeerLinks;
-pub use published_tree::HeldTree;
+pub use published_tree::{CatchUp, HeldTree};
 pub use queued_links::QueuedLinks;
 pub use queues::{Queues, REPLICA};
 pub use recovery::{OnCorruption, recover_for_ensemble, recover_or_discard};

@@ -7,8 +7,13 @@
 //! Neither side ever waits for a lock. Readers take the published copy, which is not written. If readers still hold the
 //! other one, the writer goes without it, and the last of them wakes it.
 
+mod catch_up;
+
+pub use catch_up::CatchUp;
+
 use crate::Halted;
 use crate::queues::{Queues, REPLICA};
+use catch_up::{Delegate, Handoff};
 use ringkeeper_core::applied_batch::AppliedBatch;
 use ringkeeper_core::tree::{Journal, Tree};
 use std::ops::Deref;
@@ -21,11 +26,13 @@ use loom::{hint, sync};
 #[cfg(not(all(test, feature = "loom")))]
 use std::{hint, sync};
 
+type Transactions = (Arc<AppliedBatch>, Journal);
+
 /// Changes that the unpublished copy still lacks. The replacement is applied before the transactions.
 pub(crate) struct Changes {
     /// The second copy of a tree that has replaced the published one.
     pub(crate) replacement: Option<Box<Tree>>,
-    pub(crate) transactions: Option<(Arc<AppliedBatch>, Journal)>,
+    pub(crate) transactions: Option<Transactions>,
 }
 
 struct TreeCopy {
@@ -43,9 +50,35 @@ struct Copies {
     /// Index of the copy that is read.
     published_index: AtomicUsize,
     queues: Arc<Queues>,
+    handoff: Handoff,
 }
 
 impl Copies {
+    /// Applies transactions of the published copy to the other one.
+    fn repeat(&self, tree: &mut Tree, (batch, journal): Transactions) -> Result<(), Halted> {
+        let repeated = tree.repeat(&self.read().tree, batch.transactions(), journal);
+        repeated.map_err(|error| Halted(format!("the two copies of the tree have diverged: {error}")))
+    }
+
+    fn read(&self) -> PublishedGuard<'_> {
+        let Copies { copies, published_index, .. } = self;
+        loop {
+            let index = published_index.load(Ordering::Acquire);
+            // Locking fails only if the copy is not published any more. A reader that was held up for an iteration may
+            // lock it when it is written but not published yet: that state must not be seen.
+            let guard = copies[index]
+                .tree
+                .try_read()
+                .map(|tree| PublishedGuard { tree, wake_on_drop: WakeOnDrop { shared: self, index } });
+            if let Ok(guard) = guard
+                && published_index.load(Ordering::Acquire) == index
+            {
+                return guard;
+            }
+            hint::spin_loop();
+        }
+    }
+
     /// Wakes the writer if it waits for the copy that a reader has just left.
     fn wake_writer(&self, index: usize) {
         // Pairs with the fence in `Publisher::write`: either the writer finds the copy free, or this finds the flag.
@@ -113,22 +146,7 @@ pub(crate) struct PublishedTree(Arc<Copies>);
 
 impl PublishedTree {
     pub(crate) fn read(&self) -> PublishedGuard<'_> {
-        let Copies { copies, published_index, .. } = &*self.0;
-        loop {
-            let index = published_index.load(Ordering::Acquire);
-            // Locking fails only if the copy is not published any more. A reader that was held up for an iteration may
-            // lock it when it is written but not published yet: that state must not be seen.
-            let guard = copies[index]
-                .tree
-                .try_read()
-                .map(|tree| PublishedGuard { tree, wake_on_drop: WakeOnDrop { shared: &self.0, index } });
-            if let Ok(guard) = guard
-                && published_index.load(Ordering::Acquire) == index
-            {
-                return guard;
-            }
-            hint::spin_loop();
-        }
+        self.0.read()
     }
 
     pub(crate) fn hold(&self) -> HeldTree {
@@ -142,6 +160,10 @@ impl PublishedTree {
 pub(crate) struct Publisher {
     published_tree: PublishedTree,
     pending_changes: Option<Changes>,
+    /// `None` without a thread for large batches.
+    delegate: Option<Delegate>,
+    /// True from when that thread gets a batch until [`Publisher::write`] has seen it applied.
+    is_delegated: bool,
     replaced_tree: Option<Box<Tree>>,
     /// Version of the published copy.
     version: u64,
@@ -156,8 +178,35 @@ impl Publisher {
             is_awaited: AtomicBool::new(false),
             holds: AtomicUsize::new(0),
         });
-        let published = PublishedTree(Arc::new(Copies { copies, published_index: AtomicUsize::new(0), queues }));
-        Publisher { published_tree: published, pending_changes: None, replaced_tree: None, version: 0 }
+        let published = PublishedTree(Arc::new(Copies {
+            copies,
+            published_index: AtomicUsize::new(0),
+            queues,
+            handoff: Handoff::default(),
+        }));
+        Publisher {
+            published_tree: published,
+            pending_changes: None,
+            delegate: None,
+            is_delegated: false,
+            replaced_tree: None,
+            version: 0,
+        }
+    }
+
+    /// Leaves the second apply of batches with at least `min_batch` entries to a thread, which `wake` must wake.
+    pub(crate) fn delegate(&mut self, min_batch: usize, wake: Box<dyn Fn() + Send>) {
+        self.delegate = Some(Delegate { min_batch, wake });
+    }
+
+    /// Returns the part of that thread.
+    pub(crate) fn catch_up(&self) -> CatchUp {
+        CatchUp(Arc::clone(&self.published_tree.0))
+    }
+
+    /// Returns true while that thread has work.
+    pub(crate) fn is_catching_up(&self) -> bool {
+        self.is_delegated && matches!(self.published_tree.0.handoff.is_done(), Ok(false))
     }
 
     pub(crate) fn version(&self) -> u64 {
@@ -178,31 +227,35 @@ impl Publisher {
         1 - self.published_tree.0.published_index.load(Ordering::Relaxed)
     }
 
-    /// Returns the copy to write to, caught up with the published one; `None` while it has readers.
+    /// Returns the copy to write to, caught up with the published one; `None` while it has readers, or another thread
+    /// catches it up.
     ///
     /// # Errors
     /// A transaction that the other copy has taken does not fit this one: the copies have diverged.
     pub(crate) fn write(&mut self) -> Result<Option<UnpublishedGuard<'_>>, Halted> {
-        let copy = &self.published_tree.0.copies[self.write_index()];
-        let lock = || match copy.tree.try_write() {
-            Ok(tree) if copy.holds.load(Ordering::Relaxed) == 0 => Some(tree),
-            _ => None,
+        let shared = &*self.published_tree.0;
+        let copy = &shared.copies[self.write_index()];
+        let lock = || -> Result<_, Halted> {
+            let is_free =
+                copy.holds.load(Ordering::Relaxed) == 0 && (!self.is_delegated || shared.handoff.is_done()?);
+            Ok(is_free.then(|| copy.tree.try_write().ok()).flatten())
         };
-        let locked = lock().or_else(|| {
+        let mut locked = lock()?;
+        if locked.is_none() {
             copy.is_awaited.store(true, Ordering::Relaxed);
             // Pairs with the fence in `wake_writer`. The last reader may have left before the flag was set.
             fence(Ordering::SeqCst);
-            lock()
-        });
+            locked = lock()?;
+        }
         let Some(mut tree) = locked else { return Ok(None) };
+        self.is_delegated = false;
         let Some(Changes { replacement, transactions }) = self.pending_changes.take() else { return Ok(Some(tree)) };
         if let Some(mut other) = replacement {
             std::mem::swap(&mut *tree, &mut other);
             self.replaced_tree = Some(other);
         }
-        if let Some((batch, journal)) = transactions {
-            let repeated = tree.repeat(&self.published_tree.read().tree, batch.transactions(), journal);
-            repeated.map_err(|error| Halted(format!("the two copies of the tree have diverged: {error}")))?;
+        if let Some(transactions) = transactions {
+            shared.repeat(&mut tree, transactions)?;
         }
         Ok(Some(tree))
     }
@@ -211,12 +264,20 @@ impl Publisher {
     pub(crate) fn publish(&mut self, changes: Changes) {
         self.version += 1;
         self.swap();
-        self.pending_changes = Some(changes);
+        match (&self.delegate, changes) {
+            (Some(delegate), Changes { replacement: None, transactions: Some(transactions) })
+                if transactions.0.len() >= delegate.min_batch =>
+            {
+                self.is_delegated = true;
+                delegate.submit(&self.published_tree.0, self.write_index(), transactions);
+            }
+            (_, changes) => self.pending_changes = Some(changes),
+        }
     }
 
     /// Makes readers use the other copy from now on.
     pub(crate) fn swap(&mut self) {
-        assert!(self.pending_changes.is_none(), "a copy is caught up before it is published");
+        assert!(self.pending_changes.is_none() && !self.is_delegated, "a copy is caught up before it is published");
         let index = self.write_index();
         self.published_tree.0.copies[index].version.store(self.version, Ordering::Relaxed);
         self.published_tree.0.published_index.store(index, Ordering::Release);
@@ -276,7 +337,7 @@ mod tests {
         (trees, published)
     }
 
-    fn iterate(trees: &mut Trees, frames: &FrameBuf) {
+    pub(super) fn iterate(trees: &mut Trees, frames: &FrameBuf) {
         let (batch, mut outbox, mut applied) =
             (Arc::new(FrameBatch::new(frames.clone())), Outbox::default(), Applied::default());
         let frame = Frame::parse(frames).unwrap();
@@ -293,6 +354,17 @@ mod tests {
         trees
             .publisher()
             .publish(Changes { replacement: None, transactions: Some((Arc::new(outbox.take().unwrap()), journal)) });
+    }
+
+    #[test]
+    fn a_delegated_batch_blocks_the_writer_until_the_other_thread_has_applied_it() {
+        let (mut trees, published) = two_copies();
+        trees.publisher().delegate(1, Box::new(|| {}));
+        iterate(&mut trees, &create(1, "/a"));
+        assert!(published.read().get("/a").is_some());
+        assert!(trees.publisher().is_catching_up() && trees.write().unwrap().is_none());
+        trees.publisher().catch_up().run();
+        assert!(trees.write().unwrap().is_some_and(|(tree, _)| tree.get("/a").is_some()));
     }
 
     #[test]

@@ -10,6 +10,7 @@ use crossbeam::queue::SegQueue;
 use ringkeeper_core::applied_batch::AppliedBatch;
 use ringkeeper_core::exchange::Inbox;
 use ringkeeper_core::frontend::SlowRequest;
+use ringkeeper_core::pending_paths::PendingPaths;
 use ringkeeper_core::watch::WatchFilter;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::sync::{Arc, OnceLock};
@@ -58,6 +59,8 @@ pub struct Queues {
     signals: Box<[ClientSignals]>,
     /// Input that may commit transactions. Reads wait until the replica has processed it.
     pub(crate) arrivals: ArrivalTracker,
+    /// It is allocated only for client loops.
+    pending_paths: OnceLock<Arc<PendingPaths>>,
     /// Wakes the links' executor; unset if the links run on the replica's.
     pub(crate) links_waker: OnceLock<Box<dyn Fn() + Send + Sync>>,
     /// Wakes the executor with the given index.
@@ -78,6 +81,7 @@ impl Queues {
             to_clients,
             signals: (0..client_loops).map(|_| ClientSignals::default()).collect(),
             arrivals: ArrivalTracker::default(),
+            pending_paths: OnceLock::new(),
             links_waker: OnceLock::new(),
             waker: Box::new(wake),
             iterations: AtomicU64::new(0),
@@ -125,6 +129,11 @@ impl Queues {
                 self.wake(executor_of(client_loop));
             }
         }
+    }
+
+    /// Returns the table in which a leader marks the znodes that its proposals change.
+    pub(crate) fn pending_paths(&self) -> Arc<PendingPaths> {
+        Arc::clone(self.pending_paths.get_or_init(Arc::default))
     }
 
     /// Returns the filter in which a client loop registers its watches.

@@ -2,10 +2,10 @@
 
 use crate::arrivals::may_commit;
 use crate::progress::StallDetector;
-use crate::published_tree::{Changes, PublishedTree};
+use crate::published_tree::{CatchUp, Changes, PublishedTree};
 use crate::queues::{Queues, REPLICA, ToReplica, VersionedBatch};
 use crate::trees::{NewTree, TreeRef, Trees};
-use crate::{Clock, Halted, ReplicaIo, Stages};
+use crate::{Clock, HUNG_AFTER, Halted, ReplicaIo, Stages};
 use ringkeeper_core::applied_batch::Outbox;
 use ringkeeper_core::exchange::ClientSink;
 use ringkeeper_core::frontend::{Frontend, SlowRequest};
@@ -34,6 +34,8 @@ pub struct ReplicaLoop {
     stall_detector: StallDetector,
     /// True if the replica was notified that a loop of this server is stalling.
     is_stalling: bool,
+    /// Version of the tree that another thread is catching the second copy up with, and when it was first seen at that.
+    catch_up_since: Option<(u64, Instant)>,
 }
 
 /// What a step has done to the tree.
@@ -46,8 +48,11 @@ struct TreeChanges {
 
 impl ReplicaLoop {
     /// Creates the loop of a replica that has not been started.
-    pub fn new(replica: Replica, tree: Tree, log: Log, queues: Arc<Queues>) -> ReplicaLoop {
+    pub fn new(mut replica: Replica, tree: Tree, log: Log, queues: Arc<Queues>) -> ReplicaLoop {
         let trees = Trees::new(tree, &queues);
+        if queues.client_loop_count() > 0 {
+            replica.share_pending_paths(queues.pending_paths());
+        }
         ReplicaLoop {
             io: ReplicaIo::new(replica, log, trees.copies()),
             trees,
@@ -58,7 +63,24 @@ impl ReplicaLoop {
             is_slice_overdue: false,
             stall_detector: StallDetector::default(),
             is_stalling: false,
+            catch_up_since: None,
         }
+    }
+
+    /// Leaves the second apply of batches with at least `min_batch` entries to another thread. `start` gets that thread's
+    /// work, and returns the function that wakes it. Without client loops, this does nothing.
+    ///
+    /// # Errors
+    /// Those of `start`.
+    pub fn delegate_catch_up<E>(
+        &mut self,
+        min_batch: usize,
+        start: impl FnOnce(CatchUp) -> Result<Box<dyn Fn() + Send>, E>,
+    ) -> Result<(), E> {
+        if let Trees::Two(publisher) = &mut self.trees {
+            publisher.delegate(min_batch, start(publisher.catch_up())?);
+        }
+        Ok(())
     }
 
     /// Returns the tree as clients read it.
@@ -148,18 +170,31 @@ impl ReplicaLoop {
     fn report_stall_changes(&mut self, now: Instant, clock: &dyn Clock) {
         self.stall_detector.begin_iteration(now, clock, &self.queues.deadlines[REPLICA]);
         let stalling_executor = self.queues.deadlines.iter().position(|deadline| deadline.has_passed(now));
-        if stalling_executor.is_some() == self.is_stalling {
+        let is_stalling = self.is_catch_up_overdue(now) || stalling_executor.is_some();
+        if is_stalling == self.is_stalling {
             return;
         }
-        self.is_stalling = stalling_executor.is_some();
+        self.is_stalling = is_stalling;
         // First, because the other inputs may end this server's role.
         self.io.inputs.insert(0, Input::Stalling(self.is_stalling));
-        let Some(index) = stalling_executor else { return tracing::info!("all event loops make progress again") };
-        let executor = index.checked_sub(1).map_or_else(|| "replica".to_owned(), |client| format!("client-{client}"));
+        let executor = match stalling_executor {
+            _ if !is_stalling => return tracing::info!("all event loops make progress again"),
+            None => "tree-copy".to_owned(),
+            Some(REPLICA) => "replica".to_owned(),
+            Some(index) => format!("client-{}", index - 1),
+        };
         tracing::warn!(
             executor,
             "an event loop is stalled most of the time: this server leads only if no other one can"
         );
+    }
+
+    /// Returns true if the thread that catches the second copy up, and so gates all commits, is stuck in one batch.
+    fn is_catch_up_overdue(&mut self, now: Instant) -> bool {
+        let Trees::Two(publisher) = &self.trees else { return false };
+        let earlier = self.catch_up_since.filter(|(version, _)| *version == publisher.version());
+        self.catch_up_since = publisher.is_catching_up().then(|| earlier.unwrap_or((publisher.version(), now)));
+        self.catch_up_since.is_some_and(|(_, since)| now.since(since) >= HUNG_AFTER)
     }
 
     fn take_requests(&mut self) {

@@ -381,6 +381,7 @@ pub const SCENARIOS: &[Scenario] = &[
     force("a lock holder is delayed, reads slowly, and then freezes", &["frozen client expired"], blocked_client),
     force("znodes change during a long setWatches", &["watch events of a long request"], long_set_watches),
     force("znodes change during a long multiRead", &["watch events of a long request"], long_multi_read),
+    force("the leader is read during each kind of write", &["read passed pending proposals"], reads_during_writes),
     force("the leader restarts while a disk hangs", &["leader elected despite a hung disk"], restart_with_hung_disk),
     force("wall clocks jump by an hour", &["acknowledged writes"], |plan| {
         for n in 0..4 {
@@ -418,6 +419,11 @@ fn blocked_client(plan: &mut Plan) {
 fn long_set_watches(plan: &mut Plan) {
     run_script(plan, Script::LongSetWatches);
     plan.budgets.frontend = 100;
+}
+
+fn reads_during_writes(plan: &mut Plan) {
+    run_script(plan, Script::ReadsDuringWrites);
+    plan.client_loops = plan.client_loops.max(1);
 }
 
 fn long_multi_read(plan: &mut Plan) {
@@ -558,6 +564,9 @@ pub const BUGS: &[Bug] = &[
     bug("committed request submitted again", Defect::ResubmittedTooEarly, Mode::Safety),
     bug("watch event after the data", Defect::WatchAfterData, Mode::Safety),
     bug("read shows a later write", Defect::ReadShowsLaterWrite, Mode::Safety),
+    forced("read passes a new child", Defect::NewChildNotMarked, reads_during_writes),
+    forced("read passes a new ACL", Defect::AclNotMarked, reads_during_writes),
+    forced("read passes the end of a session", Defect::SessionEndNotMarked, reads_during_writes),
     bug("tree replaced before all is applied", Defect::RestoreWithoutBarrier, Mode::Safety),
     bug("built on a cut that is not durable", Defect::TruncationNotDurable, Mode::Safety),
     forced("promise lost with the disk", Defect::LostEpochIgnored, new_disk_meets_deposed),

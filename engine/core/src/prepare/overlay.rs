@@ -159,6 +159,8 @@ pub struct Overlay {
     newest: HashTable<usize>,
     /// Number of the first change of the multi in progress.
     undo: Option<usize>,
+    /// Number of the first change that [`Overlay::take_new_changes`] has not returned.
+    first_new: usize,
     indexes: Indexes,
     /// Work of the checks since [`Overlay::take_work`].
     work: Work,
@@ -252,6 +254,12 @@ impl Overlay {
             let slot = change.record.as_ref().map_or(NodeLocation::UNKNOWN, |record| record.slot);
             (change.zxid, Some(NodeLocation { hash: change.hash, slot }))
         })
+    }
+
+    /// Returns the transaction and the path hash of each change since the last call.
+    pub(crate) fn take_new_changes(&mut self) -> impl Iterator<Item = (Zxid, PathHash)> {
+        let first = core::mem::replace(&mut self.first_new, self.changes.end());
+        self.changes.queue.range(first.saturating_sub(self.changes.first)..).map(|change| (change.zxid, change.hash))
     }
 
     /// Returns true if a proposal changes the node.

@@ -56,10 +56,14 @@ impl Tree {
                 let txn = txn::read_delete(frame.body())?;
                 self.delete(source, &txn.path, place_for(&txn.path), out)?;
             }
-            TxnType::SetData => {
-                let txn = txn::read_set_data(frame.body())?;
-                self.set_data(source, txn, place_for(&txn.path), out)?;
-            }
+            TxnType::SetData => match txn::read_plain_set_data(frame.body()) {
+                // Its path is at the start of the body, where `place` has found it.
+                Some(txn) => self.put_data(source, (txn.path, place), txn.data, txn.version, out)?,
+                None => {
+                    let txn = txn::read_set_data(frame.body())?;
+                    self.set_data(source, txn, place_for(&txn.path), out)?;
+                }
+            },
             TxnType::Reconfig => {
                 let text: &str = &txn::read_reconfig(frame.body())?.text;
                 self.put_data(source, (super::CONFIG_PATH, None), Some(text.as_bytes()), MEMBERSHIP, out)?;

@@ -49,3 +49,27 @@ fn a_reader_never_sees_a_copy_before_it_is_published() {
         },
     );
 }
+
+#[test]
+fn writer_gets_a_delegated_copy_only_when_it_is_caught_up_and_is_woken_for_it() {
+    let thread = || loom::thread::Builder::new().stack_size(1 << 20);
+    loom::model(move || {
+        let main = thread().spawn(move || {
+            let wake_ups = Arc::new(AtomicUsize::new(0));
+            let count = Arc::clone(&wake_ups);
+            let queues = Queues::new(1, move |_| _ = count.fetch_add(1, Ordering::Relaxed));
+            let mut trees = crate::trees::Trees::new(Tree::new(), &queues);
+            trees.publisher().delegate(1, Box::new(|| {}));
+            tests::iterate(&mut trees, &tests::create(1, "/a"));
+            let publisher = trees.publisher();
+            let catch_up = publisher.catch_up();
+            let helper = thread().spawn(move || catch_up.run()).unwrap();
+            let written = publisher.write().unwrap().map(|tree| tree.get("/a").is_some());
+            helper.join().unwrap();
+            assert_ne!(written, Some(false), "the copy lacks a transaction");
+            assert!(written.is_some() || wake_ups.load(Ordering::Relaxed) > 0, "the wake-up was lost");
+            assert!(publisher.write().unwrap().is_some());
+        });
+        main.unwrap().join().unwrap();
+    });
+}

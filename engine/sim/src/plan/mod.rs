@@ -46,6 +46,7 @@ pub enum Script {
     BlockedClient,
     LongSetWatches,
     LongMultiRead,
+    ReadsDuringWrites,
     RestartWithHungDisk,
 }
 
@@ -115,6 +116,11 @@ impl Budgets {
 }
 
 impl Plan {
+    /// Returns the size of a batch from which another thread applies it to the second copy of the tree.
+    pub fn delegated_batch(&self) -> usize {
+        [128, 1, 2][(self.seed / 2 % 3) as usize]
+    }
+
     /// Returns the format level that a server announces. In some runs, the first one runs the last release.
     pub fn level_of(&self, server: usize) -> u32 {
         ringkeeper_core::tree::FORMAT_LEVEL - u32::from(server == 0 && self.seed % 7 < 2)

@@ -6,10 +6,11 @@ use ringkeeper_core::frontend::{Frontend, FrontendConfig};
 use ringkeeper_core::ids::{ConnId, Instant};
 use ringkeeper_core::replica::{Replica, ReplicaStatus};
 use ringkeeper_node::{
-    ClientLoop, Clock, EventLoop, Halted, HeldTree, LinkLoop, LinkQueues, QueuedLinks, Queues, REPLICA, ReplicaLoop,
-    TreeRef,
+    CatchUp, ClientLoop, Clock, EventLoop, Halted, HeldTree, LinkLoop, LinkQueues, QueuedLinks, Queues, REPLICA,
+    ReplicaLoop, TreeRef,
 };
 use ringkeeper_txnlog::sim::SimDevice;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -24,6 +25,8 @@ pub struct Process<State> {
     pub cable: Cable,
     /// `None` if the links are on the replica's executor.
     pub link_executor: Option<LinkExecutor>,
+    /// `None` if the replica applies every batch to both copies of the tree.
+    pub tree_copy: Option<TreeCopyThread>,
     /// State of the world that ends with this process.
     pub state: State,
 }
@@ -38,6 +41,13 @@ pub struct Executor {
 pub struct LinkExecutor {
     pub link_loop: LinkLoop,
     pub iteration_scheduled: bool,
+    is_woken: Arc<AtomicBool>,
+}
+
+/// The thread that applies batches to the second copy of the tree.
+pub struct TreeCopyThread {
+    pub catch_up: CatchUp,
+    pub hung_until: Time,
     is_woken: Arc<AtomicBool>,
 }
 
@@ -71,7 +81,23 @@ impl<State> Process<State> {
         };
         let executor = |event_loop| Executor { event_loop, iteration_scheduled: false, held: None, hung_until: 0 };
         let executors = [first].into_iter().chain(clients).map(executor).collect();
-        Process { executors, woken, accepted: 0, device: storage.device, cable, link_executor, state }
+        Process { executors, woken, accepted: 0, device: storage.device, cable, link_executor, tree_copy: None, state }
+    }
+
+    /// Starts that thread for batches of this size, if there are client loops.
+    pub fn start_tree_copy(&mut self, min_batch: usize) {
+        let mut thread = None;
+        let Ok(()) = self.replica_loop_mut().delegate_catch_up::<Infallible>(min_batch, |catch_up| {
+            let is_woken = Arc::new(AtomicBool::new(false));
+            thread = Some(TreeCopyThread { catch_up, hung_until: 0, is_woken: Arc::clone(&is_woken) });
+            Ok(Box::new(move || is_woken.store(true, Ordering::Relaxed)))
+        });
+        self.tree_copy = thread;
+    }
+
+    /// Returns true if the replica has woken that thread since the last call.
+    pub fn take_tree_copy_woken(&self) -> bool {
+        self.tree_copy.as_ref().is_some_and(|thread| thread.is_woken.swap(false, Ordering::Relaxed))
     }
 
     pub fn replica_loop(&self) -> &ReplicaLoop {

@@ -83,12 +83,19 @@ impl World {
             self.queue.at(now + MS, Event::ToServer(number));
             return;
         }
+        let mut unheld = None;
         match wire.to_server.pop_front() {
-            Some((_, Carried::Bytes(frame))) => frontend.receive(clock, conn, &frame, &tree),
+            Some((_, Carried::Bytes(frame))) => {
+                unheld = frontend.unaffected_path(&frame, &tree).map(str::to_owned);
+                frontend.receive(clock, conn, &frame, &tree);
+            }
             Some((_, Carried::Closed)) => frontend.gone(clock, conn),
             None => return,
         }
         drop(tree);
+        if let Some(path) = unheld {
+            self.check_unheld_read(at, &path);
+        }
         self.wake_executor(at, executor);
     }
 

@@ -85,6 +85,11 @@ impl World {
             clients.await_link_input();
         }
         let (woken, wakes_links) = (process.take_woken(), process.take_links_woken());
+        if process.take_tree_copy_woken() {
+            // Now and then it waits for a CPU.
+            let longest = if self.rng.below(32) == 0 { 3 * MS } else { 100 * US };
+            self.queue.at(self.now + US + self.rng.below(longest), Event::TreeCopy(at, life));
+        }
         if wakes_links {
             self.wake_links(at);
         }
@@ -98,6 +103,20 @@ impl World {
             self.update_timers(at, life, has_replied);
         }
         self.schedule_disk(at, life);
+    }
+
+    pub(super) fn run_tree_copy(&mut self, at: usize, life: u32) {
+        let server = &mut self.servers[at];
+        let stopped_until = server.stopped_until;
+        let Some(process) = server.process(life) else { return };
+        let thread = process.tree_copy.as_ref().expect("it was woken");
+        let resumes = thread.hung_until.max(stopped_until);
+        if resumes > self.now {
+            return self.queue.at(resumes, Event::TreeCopy(at, life));
+        }
+        thread.catch_up.run();
+        process.take_woken().into_iter().for_each(|executor| self.wake_executor(at, executor));
+        self.seen.note("second apply on another thread");
     }
 
     /// Schedules the next tick and the log's next deadline, after an iteration of the replica.

@@ -4,6 +4,7 @@ mod clients;
 mod damage;
 mod degraded;
 mod disks;
+mod fresh_reads;
 mod inject;
 mod iterations;
 mod leak;
@@ -118,6 +119,7 @@ impl World {
         match event {
             Event::LinkIteration(at, life) => self.iterate_links(at, life),
             Event::Iteration(at, executor, life) => self.iterate(at, executor, life),
+            Event::TreeCopy(at, life) => self.run_tree_copy(at, life),
             Event::Tick(at, life) => self.tick(at, life),
             Event::Watchdog(at, life) => self.watchdog(at, life),
             Event::ClientLoopResumes(at) => self.note_stalled_leader(at),
@@ -216,6 +218,8 @@ pub enum Event {
     Iteration(usize, usize, u32),
     /// An iteration of the executor of a server's links, in this life.
     LinkIteration(usize, u32),
+    /// The thread for the second copy of the tree runs, in this life.
+    TreeCopy(usize, u32),
     Tick(usize, u32),
     /// Its watchdog checks the event loop.
     Watchdog(usize, u32),

@@ -24,15 +24,16 @@ impl World {
             Script::BlockedClient => self.block_a_lock_holder(),
             Script::LongSetWatches => self.watch_during_changes(true),
             Script::LongMultiRead => self.watch_during_changes(false),
+            Script::ReadsDuringWrites => self.read_during_writes(),
             Script::RestartWithHungDisk => self.restart_leader_with_hung_disk(),
         }
     }
 
-    fn send_request(&mut self, wire: usize, xid: i32, request: &Request<'_>) {
+    pub(super) fn send_request(&mut self, wire: usize, xid: i32, request: &Request<'_>) {
         self.push_to_server(wire, Carried::Bytes(codec::request(xid, request)));
     }
 
-    fn any_server(&mut self) -> usize {
+    pub(super) fn any_server(&mut self) -> usize {
         self.rng.below(self.servers.len() as u64) as usize
     }
 
@@ -72,6 +73,10 @@ impl World {
     /// Returns a connection with a new session, whose output the script reads.
     fn open_session(&mut self) -> usize {
         let at = self.any_server();
+        self.open_session_at(at)
+    }
+
+    pub(super) fn open_session_at(&mut self, at: usize) -> usize {
         let wire = self.connect(0, at).expect("all servers run");
         self.push_to_server(wire, Carried::Bytes(codec::handshake(None, Zxid::ZERO, 60_000, false)));
         // Only in ClickHouse Keeper's dialect does a multiRead set watches.

@@ -188,7 +188,8 @@ impl Server {
             durable: Zxid::ZERO,
             stopping: false,
         };
-        self.process = Some(Process::new(replica, storage, plan.client_loops, frontend, state));
+        let process = self.process.insert(Process::new(replica, storage, plan.client_loops, frontend, state));
+        process.start_tree_copy(plan.delegated_batch());
         Ok(found)
     }
 

@@ -25,8 +25,14 @@ impl World {
     }
 
     pub(super) fn hang_client_loop(&mut self, at: usize, holds_tree: bool, time: Time) {
-        let executor = self.servers[at].process.as_mut().and_then(|process| process.executors.get_mut(1));
-        let Some(executor) = executor else { return };
+        let Some(process) = &mut self.servers[at].process else { return };
+        // If this thread gets every batch, its hang blocks commits as a client loop does that holds the tree.
+        if let Some(thread) = process.tree_copy.as_mut().filter(|_| holds_tree && self.plan.delegated_batch() == 1) {
+            thread.hung_until = self.now + time;
+            self.seen.note("thread for the second tree hung");
+            return self.queue.at(self.now + time, Event::ClientLoopResumes(at));
+        }
+        let Some(executor) = process.executors.get_mut(1) else { return };
         let EventLoop::Clients(clients) = &executor.event_loop else { return };
         (executor.held, executor.hung_until) = (holds_tree.then(|| clients.hold_tree()), self.now + time);
         self.queue.at(self.now + time, Event::ClientLoopResumes(at));

@@ -155,6 +155,12 @@ impl RequestQueue {
         self.trailing_read_cost
     }
 
+    /// Returns true if the oldest started request was submitted to the replica, so that no reply can be sent yet.
+    #[inline]
+    pub fn awaits_replica_first(&self) -> bool {
+        matches!(self.started.front(), Some(Pending::Submitted(_)))
+    }
+
     pub fn request_cost_since_write(&self) -> Work {
         self.request_cost_since_write
     }

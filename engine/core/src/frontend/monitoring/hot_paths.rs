@@ -47,11 +47,13 @@ impl HotPath {
 pub struct HotPaths {
     paths: Vec<HotPath>,
     pub period: Duration,
+    /// The rank and the index of the last replaced path. No path has a lower rank, nor the same one and a lower index.
+    last_replaced: (u64, usize),
 }
 
 impl HotPaths {
     pub fn new(paths: Vec<HotPath>, period: Duration) -> HotPaths {
-        HotPaths { paths, period }
+        HotPaths { paths, period, last_replaced: (0, 0) }
     }
 
     fn offer(&mut self, path: &str, writes: bool) {
@@ -72,8 +74,10 @@ impl HotPaths {
 
     /// Replaces the rarest path. The new one may have been as frequent as it, but not more.
     fn replace_rarest(&mut self, path: &str) -> usize {
-        let rarest = self.paths.iter().enumerate().min_by_key(|(_, entry)| entry.rank());
-        let at = rarest.map_or(0, |(at, _)| at);
+        let (lowest, from) = self.last_replaced;
+        let next = self.paths[from..].iter().position(|entry| entry.rank() == lowest).map(|ahead| from + ahead);
+        let at = next.or_else(|| (0..self.paths.len()).min_by_key(|at| self.paths[*at].rank())).unwrap_or(0);
+        self.last_replaced = (self.paths[at].rank(), at);
         let entry = &mut self.paths[at];
         entry.missed = entry.rank();
         (entry.reads, entry.writes) = (0, 0);

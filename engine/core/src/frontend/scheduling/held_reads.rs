@@ -3,9 +3,16 @@
 //!
 //! On one thread, such a commit is applied before a request that arrived after it is read. So a client that has heard
 //! of a write at another server usually finds it here. No guarantee rests on that, but programs rely on it.
+//!
+//! The leader knows which znodes those commits can change, so reads of other znodes do not wait there.
 
+use crate::frontend::protocol::may_have_large_reply;
 use crate::ids::ConnId;
+use crate::jute::{OpCode, Reader, RequestHeader};
+use crate::pending_paths::PendingPaths;
+use crate::tree::Tree;
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 #[derive(Debug, Default)]
 pub struct HeldReads {
@@ -13,6 +20,7 @@ pub struct HeldReads {
     awaited: Option<u64>,
     /// Connections whose backlog begins with a held read, each with the number that it waits for.
     conns: VecDeque<(u64, ConnId)>,
+    pub pending_paths: Option<Arc<PendingPaths>>,
 }
 
 impl HeldReads {
@@ -23,6 +31,19 @@ impl HeldReads {
     /// Returns true if new reads must wait.
     pub fn is_holding(&self) -> bool {
         self.awaited.is_some()
+    }
+
+    /// Returns the path of a read, given as a whole frame, if no proposal can change its result.
+    pub fn unaffected_path<'a>(&self, frame: &'a [u8], tree: &Tree) -> Option<&'a str> {
+        let (pending, (header, body)) = (self.pending_paths.as_ref()?, RequestHeader::decode(frame).ok()?);
+        let qualifies = match OpCode::from_wire(header.op)? {
+            OpCode::Exists | OpCode::GetData | OpCode::GetAcl => true,
+            // Reads that queue behind a long read are not checked, so that one must wait for them.
+            OpCode::GetChildren | OpCode::GetChildren2 => !may_have_large_reply(frame, tree),
+            _ => false,
+        };
+        let path = str::from_utf8(qualifies.then(|| Reader::new(body).buffer().ok().flatten())??).ok()?;
+        (!pending.may_change(path, tree.last_zxid())).then_some(path)
     }
 
     pub fn hold(&mut self, id: ConnId) {

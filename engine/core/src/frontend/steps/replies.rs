@@ -174,7 +174,7 @@ impl Frontend {
             return;
         }
         // If the replica runs on another executor, one batch can answer writes before and behind a ready reply.
-        while self.send_ready_reply(id) {}
+        while !self.conns[id].requests.awaits_replica_first() && self.send_ready_reply(id) {}
         let is_answered = |front: &Pending| matches!(front, Pending::Submitted(submission) if submission.xid == cxid);
         let oldest = self.conns[id].requests.pop_if(&mut self.pending, is_answered);
         let Some(Pending::Submitted(submission)) = oldest else { return self.close_mismatched(id) };
@@ -261,7 +261,9 @@ impl Frontend {
 
     /// Answers the requests up to the next submitted one, then resumes those that wait.
     fn advance(&mut self, id: ConnId, tree: &Tree) {
-        self.run_overtaken_reads(id, tree);
+        if self.conns.get(id).is_some_and(|conn| !conn.requests.awaits_replica_first()) {
+            self.run_overtaken_reads(id, tree);
+        }
         self.resume(id, tree);
     }
 }

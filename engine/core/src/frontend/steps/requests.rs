@@ -26,10 +26,12 @@ use crate::frontend::connection::{Backlog, Conn, Phase};
 use crate::frontend::protocol::{Dialect, check_as_check_stat, is_ping, is_read, may_be_long, may_have_large_reply};
 use crate::ids::{ConnId, Instant};
 use crate::jute::{OpCode, PREFIX_LEN, ReplyFrame, ReplyHeader, Request, RequestHeader};
+use crate::pending_paths::PendingPaths;
 use crate::shared_bytes::Shareable;
 use crate::tree::Tree;
 use crate::work::{self, Work};
 use core::time::Duration;
+use std::sync::Arc;
 
 /// Bytes of a connection's backlog above which its socket is not read, except to [read ahead](Frontend::reads_ahead).
 const BACKLOG_BYTES: usize = 256 << 10;
@@ -132,7 +134,9 @@ impl Frontend {
             !awaits_client && !self.congestion.is_congested() || conn.output.bytes() <= self.congestion.output_limit();
         // One ping in an iteration goes first; a pipeline of them is work like any other.
         let has_share = self.scheduler.is_uncontended() && has_memory || !conn.output.is_listed() && is_ping(&frame);
-        if is_next && !is_held && has_share && self.try_start(id, frame, self.now, tree) {
+        // A read that cannot start now is held in any case: those that queue behind it are not checked.
+        let may_start = is_next && has_share && (!is_held || self.is_unaffected_read(&frame, tree));
+        if may_start && self.try_start(id, frame, self.now, tree) {
             return;
         }
         if !is_next && is_ping(&frame) && self.overtake_with_ping(id) {
@@ -291,6 +295,24 @@ impl Frontend {
     /// a higher one. Numbers must not fall.
     pub fn hold_reads(&mut self, arrival: Option<u64>) {
         self.held_reads.set_awaited(arrival);
+    }
+
+    /// Returns true if a whole frame is a read whose result no commit can change, of all that other servers may know.
+    pub fn is_unaffected_read(&self, frame: &[u8], tree: &Tree) -> bool {
+        self.unaffected_path(frame, tree).is_some()
+    }
+
+    /// Returns the path of such a read, for the simulator's check.
+    #[doc(hidden)]
+    pub fn unaffected_path<'a>(&self, frame: &'a [u8], tree: &Tree) -> Option<&'a str> {
+        self.held_reads.unaffected_path(frame, tree)
+    }
+
+    /// Lets reads skip [`Frontend::hold_reads`] if their znode is not among these paths.
+    #[must_use]
+    pub fn with_pending_paths(mut self, paths: Arc<PendingPaths>) -> Frontend {
+        self.held_reads.pending_paths = Some(paths);
+        self
     }
 
     pub fn has_held_reads(&self) -> bool {

@@ -143,6 +143,10 @@ impl LeaderState {
         });
     }
 
+    pub fn has_decisions(&self) -> bool {
+        !self.decisions.is_empty()
+    }
+
     /// Takes the message for each server that has decisions or a confirmation to get.
     pub fn take_decisions(&mut self) -> BTreeMap<ServerId, ReplicaMessage> {
         core::mem::take(&mut self.decisions)

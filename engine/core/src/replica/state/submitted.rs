@@ -436,7 +436,11 @@ impl Submitted {
     pub fn take_all(&mut self) -> Vec<Entry> {
         self.decided.clear();
         (self.unanswered, self.unanswered_bytes) = (0, 0);
-        std::iter::from_fn(|| self.pop_if(|_| true)).filter(|entry| !entry.is_done()).collect()
+        let pop = || {
+            self.forget_oldest();
+            self.entries.pop_front()
+        };
+        std::iter::from_fn(pop).filter(|entry| !entry.is_done()).collect()
     }
 
     /// Takes out the requests for a session that meet the condition, and returns their connections, in order.
@@ -453,7 +457,10 @@ impl Submitted {
     }
 
     fn drop_done(&mut self) {
-        while self.pop_if(Entry::is_done).is_some() {}
+        while self.entries.front().is_some_and(Entry::is_done) {
+            self.forget_oldest();
+            self.entries.pop_front();
+        }
         if self.entries.len() > 2 * self.unanswered + SLACK_ENTRIES
             || self.kept_bytes > 2 * self.unanswered_bytes + SLACK_BYTES
         {
@@ -483,14 +490,15 @@ impl Submitted {
         }
     }
 
-    fn pop_if(&mut self, condition: impl FnOnce(&Entry) -> bool) -> Option<Entry> {
-        let entry = self.entries.pop_front_if(|entry| condition(entry))?;
+    /// Removes all traces of the oldest entry, which the caller then takes out.
+    #[inline]
+    fn forget_oldest(&mut self) {
+        let Some(entry) = self.entries.front() else { return };
         if entry.is_newest {
             self.newest.remove(&entry.session);
         }
         self.handed_over = self.handed_over.saturating_sub(1);
         self.kept_bytes -= entry.body_len();
-        Some(entry)
     }
 
     /// Returns the number of requests that are not answered.

@@ -10,20 +10,20 @@ use crate::replica::iteration::Iteration;
 use crate::replica::leader::{Lookahead, is_marked};
 use crate::replica::role::Role;
 use crate::replica::state::RequestKind;
-use crate::tree::{Applied, ENDED_PATH, NodeLocation, OpResult, Restored, SessionEntry, Tree};
+use crate::tree::{Applied, Change, ENDED_PATH, NodeLocation, OpResult, Restored, SessionEntry, Tree};
 use crate::txn::TxnType;
 use crate::work::{self, Cause, Work};
 use crate::zab::RoleChange;
 use std::sync::Arc;
 
-/// Bytes of results above which their buffers are freed after a transaction.
+/// Bytes of results above which their buffers are freed.
 const RESULT_BYTES_KEPT: usize = 4 << 20;
 
 impl Applied {
     /// Frees the buffers if a huge transaction has made them large.
     pub fn shrink(&mut self) {
-        let bytes = size_of_val(&self.results[..]) + size_of_val(&self.changes[..]) + self.text.len();
-        if bytes > RESULT_BYTES_KEPT {
+        let bytes = self.results.capacity() * size_of::<OpResult>() + self.changes.capacity() * size_of::<Change>();
+        if bytes + self.text.capacity() > RESULT_BYTES_KEPT {
             *self = Applied::default();
         }
     }
@@ -43,6 +43,18 @@ impl Replica {
     /// Applies committed transactions: `all` of them, or as many as this step can afford, which is at least one. Takes
     /// on a new role as soon as everything before it is applied.
     pub(super) fn apply_committed(&mut self, iteration: &mut Iteration<'_>, all: bool) -> Result<(), String> {
+        if !self.is_applying() && !matches!(self.role, Role::Pending { .. }) {
+            return Ok(());
+        }
+        let mut applied = core::mem::take(&mut self.applied);
+        let result = self.apply_backlog(iteration, all, &mut applied);
+        applied.shrink();
+        self.applied = applied;
+        result
+    }
+
+    /// `applied` is the buffer for each transaction's results.
+    fn apply_backlog(&mut self, iteration: &mut Iteration<'_>, all: bool, applied: &mut Applied) -> Result<(), String> {
         let mut current: Option<Arc<_>> = None;
         let mut lookahead = Lookahead::default();
         loop {
@@ -71,7 +83,7 @@ impl Replica {
                 lookahead.next(&iteration.tree, self.role.leader(), &batch.as_bytes()[at..], self.backlog.committed());
             self.backlog.advance(frame.as_bytes().len());
             self.send_answers(iteration, Some(frame.zxid()), self.role.has_leader());
-            self.apply(iteration, (batch, &frame), place)?;
+            self.apply(iteration, (batch, &frame), place, applied)?;
         }
     }
 
@@ -80,6 +92,7 @@ impl Replica {
         iteration: &mut Iteration<'_>,
         (batch, frame): (&Arc<FrameBatch>, &Frame<'_>),
         place: Option<NodeLocation>,
+        applied: &mut Applied,
     ) -> Result<(), String> {
         let tag = frame.tag();
         if tag.server() == self.config.id && tag != Tag::NONE && !self.submitted.is_oldest(tag) {
@@ -87,8 +100,8 @@ impl Replica {
             // this one must not see it.
             self.answer_earlier(iteration, tag, frame.zxid().epoch());
         }
-        let (mut applied, visited) = (core::mem::take(&mut self.applied), iteration.tree.visited_for_quotas());
-        let mut apply = |tree: &mut Tree| tree.apply_at(frame, Some(batch), place, &mut applied);
+        let visited = iteration.tree.visited_for_quotas();
+        let mut apply = |tree: &mut Tree| tree.apply_at(frame, Some(batch), place, applied);
         let tree = iteration.tree.writable().expect("nothing is applied to a read-only tree");
         let outcome = match self.zab.copy_status() {
             Some(_) => self.comparison.watch(frame, tree, apply),
@@ -103,7 +116,7 @@ impl Replica {
         self.budgets.apply.charge(work);
         let cause = || Cause { what: "applying a transaction", peer: None, session: frame.session(), work };
         self.budgets.total.blame(work, cause);
-        self.snapshots.applied(frame, &applied);
+        self.snapshots.applied(frame, applied);
         self.measures.applied += 1;
         if let Some(leader) = self.role.leader_mut() {
             leader.applied(frame.zxid());
@@ -118,7 +131,7 @@ impl Replica {
             Some((conn, cxid, false)) if !changes_members => Some(Origin { conn, cxid }),
             _ => None,
         };
-        let committed = Committed { zxid: frame.zxid(), origin, frame: *frame, applied: &applied };
+        let committed = Committed { zxid: frame.zxid(), origin, frame: *frame, applied };
         iteration.clients.committed(&iteration.tree, &committed);
         let conn = requester.map(|(conn, ..)| conn);
         match applied.results.first() {
@@ -163,8 +176,6 @@ impl Replica {
         } else {
             self.submitted.done(tag);
         }
-        applied.shrink();
-        self.applied = applied;
         Ok(())
     }
 

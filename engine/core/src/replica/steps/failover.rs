@@ -57,6 +57,7 @@ impl Replica {
 
     /// Ends the present role, and notes the one that consensus has now.
     pub(super) fn role_changed(&mut self, role: RoleChange) {
+        self.mark_all_paths(None);
         self.forwarded.clear();
         self.reaped_at = self.role.leader().and_then(|leader| leader.reaper.completed_search()).or(self.reaped_at);
         if role == RoleChange::Looking {
@@ -75,6 +76,7 @@ impl Replica {
         if matches!(role, RoleChange::Leading { .. }) {
             assert!(self.backlog.is_empty(), "a new leader has applied everything that it brings");
             self.role = Role::Leading(Box::new(self.new_leader_state(iteration)));
+            self.mark_all_paths(Some(iteration.tree.last_zxid()));
         }
         // A server that was restarted while it received its first snapshot has passed over the members in that.
         if self.members.current().is_none() {

@@ -10,6 +10,7 @@ mod failover;
 mod identity;
 mod leadership;
 mod passwords;
+mod pending_paths;
 mod proposals;
 mod reconfiguration;
 mod replica;

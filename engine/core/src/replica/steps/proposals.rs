@@ -207,6 +207,10 @@ impl Replica {
     ) -> Zxid {
         let header = FrameHeader { txn_type: txn_type as i32, ..self.header(iteration.wall, session, cxid, tag) };
         encode(&mut self.leader().batch, &header, body);
+        // These transactions are not in the overlay, which lists the paths of all others.
+        if !matches!(txn_type, TxnType::CreateSession | TxnType::MoveSession) {
+            self.mark_all_paths(Some(header.zxid));
+        }
         self.zab.proposed_next(header.zxid);
         header.zxid
     }
@@ -258,7 +262,9 @@ impl Replica {
             batch = batch.clone();
         }
         batch.shrink_to_fit();
-        self.zab.propose(Arc::new(FrameBatch::new(batch)));
+        let batch = Arc::new(FrameBatch::new(batch));
+        self.mark_paths(&batch);
+        self.zab.propose(batch);
     }
 
     pub(super) fn leader(&mut self) -> &mut LeaderState {
@@ -291,7 +297,7 @@ impl Replica {
     }
 
     pub(super) fn send_decisions(&mut self) {
-        let Some(leader) = self.role.leader_mut() else { return };
+        let Some(leader) = self.role.leader_mut().filter(|leader| leader.has_decisions()) else { return };
         for (to, message) in leader.take_decisions() {
             self.zab.send_parts(to, message.encode());
         }

@@ -7,6 +7,7 @@ use crate::exchange::{ClientSink, Inbox};
 use crate::frame::FrameBatch;
 use crate::ids::{Instant, ServerId, Tag, WallMs, Zxid};
 use crate::invariant::{Violation, require};
+use crate::pending_paths::PendingPaths;
 use crate::replica::config::ReplicaConfig;
 use crate::replica::iteration::{Input, Iteration, LentTree};
 use crate::replica::role::Role;
@@ -58,6 +59,8 @@ pub struct Replica {
     pub(super) last_iteration_at: Instant,
     pub(super) budgets: Budgets,
     pub(super) measures: ReplicaMeasures,
+    /// `None` without client executors.
+    pub(super) pending_paths: Option<Arc<PendingPaths>>,
     /// Buffers that are kept between uses.
     pub(super) applied: Applied,
     output: Vec<Output>,
@@ -100,6 +103,7 @@ impl Replica {
             last_iteration_at: Instant::default(),
             budgets: Budgets::new(config.work_budget),
             measures: ReplicaMeasures::default(),
+            pending_paths: None,
             applied: Applied::default(),
             output: Vec::new(),
             config,

@@ -67,6 +67,9 @@ impl Replica {
     pub(super) fn prepare_new(&mut self, iteration: &Iteration<'_>) {
         if self.has_requests_to_prepare() && self.can_prepare() {
             self.prepare_unblocked(iteration);
+            if self.forwarded.is_empty() {
+                return self.prepare_own(iteration);
+            }
             self.prepare_forwarded(iteration, self.budgets.ordinary.left().div_ceil(2));
             self.prepare_own(iteration);
             self.prepare_forwarded(iteration, 0);

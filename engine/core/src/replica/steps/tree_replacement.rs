@@ -15,7 +15,15 @@ use crate::txn::{self, TxnType, v1};
 impl Replica {
     /// Proposes the replacement if the tree includes all proposals, or refuses the request if the tree cannot be
     /// replaced.
+    #[inline]
     pub(super) fn replace_tree_if_ready(&mut self, iteration: &Iteration<'_>) {
+        if self.role.leader().is_some_and(|leader| matches!(leader.replacement, TreeReplacement::Wanted(_))) {
+            self.try_wanted_replacement(iteration);
+        }
+    }
+
+    #[cold]
+    fn try_wanted_replacement(&mut self, iteration: &Iteration<'_>) {
         let mut early = false;
         inject_bug!(self.config.defects, RestoreWithoutBarrier => early = true);
         let Some(leader) = self.role.leader_mut() else { return };
@@ -23,7 +31,7 @@ impl Replica {
         let ready = self.zab.next_zxid().is_some()
             && (early
                 || self.zab.broadcast().is_some_and(|broadcast| broadcast.proposed() == iteration.tree.last_zxid()));
-        if !ready || !matches!(leader.replacement, TreeReplacement::Wanted(_)) {
+        if !ready {
             return;
         }
         let TreeReplacement::Wanted(wanted) = core::mem::replace(&mut leader.replacement, TreeReplacement::None) else {

@@ -3,7 +3,6 @@
 
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::Quorum;
-use std::collections::BTreeMap;
 
 /// The leader's pipeline of one epoch. Its own disk is one voter among others.
 #[derive(Clone, Hash, Debug)]
@@ -13,7 +12,8 @@ pub struct Broadcast {
     last_counter: u32,
     proposed: Zxid,
     committed: Zxid,
-    durable: BTreeMap<ServerId, Zxid>,
+    /// Sorted by ID. For so few entries, a search is faster than a map.
+    durable: Vec<(ServerId, Zxid)>,
 }
 
 impl Broadcast {
@@ -21,7 +21,7 @@ impl Broadcast {
     /// `last_counter`: `u32::MAX` except in tests, which cannot wait for four billion transactions.
     pub fn new(quorum: Quorum, epoch: Epoch, last: Zxid, last_counter: u32) -> Broadcast {
         assert!(epoch > last.epoch(), "a new epoch is newer than the history it starts from: {epoch:?} after {last}");
-        Broadcast { quorum, epoch, last_counter, proposed: last, committed: last, durable: BTreeMap::new() }
+        Broadcast { quorum, epoch, last_counter, proposed: last, committed: last, durable: Vec::new() }
     }
 
     pub fn epoch(&self) -> Epoch {
@@ -53,11 +53,11 @@ impl Broadcast {
     /// Returns the new committed watermark if it moved.
     pub fn acknowledge(&mut self, voter: ServerId, through: Zxid) -> Option<Zxid> {
         assert!(through <= self.proposed, "{voter:?} acknowledged {through}, proposed is {}", self.proposed);
-        let durable = self.durable.entry(voter).or_default();
-        if through <= *durable {
-            return None;
+        match self.durable.iter_mut().find(|(id, _)| *id == voter) {
+            Some((_, durable)) if through <= *durable => return None,
+            Some((_, durable)) => *durable = through,
+            None => self.durable.insert(self.durable.partition_point(|(id, _)| *id < voter), (voter, through)),
         }
-        *durable = through;
         if through <= self.committed {
             return None;
         }
@@ -79,12 +79,12 @@ impl Broadcast {
     }
 
     pub(super) fn durable_on(&self, voter: ServerId) -> Zxid {
-        self.durable.get(&voter).copied().unwrap_or_default()
+        self.durable.iter().find(|(id, _)| *id == voter).map_or(Zxid::ZERO, |(_, durable)| *durable)
     }
 
     /// Drops the acknowledgements of `voter`: it is gone, and may come back with another disk.
     pub fn forget(&mut self, voter: ServerId) {
-        self.durable.remove(&voter);
+        self.durable.retain(|(id, _)| *id != voter);
     }
 }
 

@@ -43,6 +43,14 @@ impl Rounds {
         is_requested
     }
 
+    pub(super) fn are_confirmed(&self) -> bool {
+        self.confirmed == self.wanted
+    }
+
+    pub(super) fn was_sent_last(&self, learner: LearnerRounds) -> bool {
+        learner.sent >= self.sent
+    }
+
     pub(super) fn all_sent(&self) -> RangeInclusive<u64> {
         1..=self.sent
     }

@@ -27,7 +27,7 @@ pub use learner::LearnerStatus;
 pub use transfer::NoSuccessor;
 
 use super::election::Electorate;
-use super::learner_sync::LeaderEpoch;
+use super::learner_sync::{LeaderEpoch, LearnerSync};
 use super::{Message, Output, Quorum, Shared, StepDown};
 use crate::defect::inject_bug;
 use crate::ids::{Epoch, ServerId, Zxid};
@@ -188,6 +188,29 @@ impl Leading {
 
     /// Takes every step that messages and the disk have made possible. Each step applies only in its own phases.
     pub(super) fn advance(&mut self, shared: &mut Shared) -> Result<(), StepDown> {
+        if self.is_steady() {
+            self.commit_acknowledged(shared);
+            self.replicate(shared);
+        } else {
+            self.take_all_steps(shared);
+        }
+        self.step_down_if_disk_is_full(shared)?;
+        self.step_down_for_next_voters(shared)
+    }
+
+    /// Returns true if only writes can be due: this leader is established and keeps its role, all learners are up to
+    /// date, and no confirmation round is open.
+    fn is_steady(&self) -> bool {
+        let is_steady = |learner: &Learner| {
+            learner.sync.as_ref().is_some_and(LearnerSync::is_up_to_date) && self.rounds.was_sent_last(learner.rounds)
+        };
+        self.is_established()
+            && self.transfer.is_none()
+            && self.rounds.are_confirmed()
+            && self.learners.values().all(is_steady)
+    }
+
+    fn take_all_steps(&mut self, shared: &mut Shared) {
         self.choose_epoch(shared);
         self.confirm_leadership(shared);
         self.send_epoch(shared);
@@ -198,8 +221,6 @@ impl Leading {
         self.send_up_to_date(shared);
         self.advance_transfer(shared);
         self.replicate(shared);
-        self.step_down_if_disk_is_full(shared)?;
-        self.step_down_for_next_voters(shared)
     }
 
     pub(super) fn invariants(&self, shared: &Shared) -> Result<(), Violation> {
