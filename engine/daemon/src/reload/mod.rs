@@ -87,6 +87,7 @@ pub(crate) struct Live {
     /// The other servers would reject a new link with the reloaded certificate.
     is_rejected_by_peers: AtomicBool,
     has_reload_failed: AtomicBool,
+    saturation_note: Mutex<Option<&'static str>>,
     /// Milliseconds by which this server's clock is ahead of those of most servers.
     clock_difference_ms: AtomicI64,
     admin: Mutex<AdminMetrics>,
@@ -108,6 +109,7 @@ impl Live {
             expiries: Mutex::default(),
             is_rejected_by_peers: AtomicBool::new(false),
             has_reload_failed: AtomicBool::new(false),
+            saturation_note: Mutex::default(),
             clock_difference_ms: AtomicI64::new(0),
             admin: Mutex::default(),
             loaded: OnceLock::new(),
@@ -194,7 +196,16 @@ impl Live {
         const FAILED: &str = "the last reload failed (see its log), so it may not start with its present files";
         let mut notes = self.expiries().notes(now);
         notes.extend(self.has_reload_failed.load(Ordering::Relaxed).then(|| FAILED.to_owned()));
+        notes.extend(self.saturation_note());
         notes
+    }
+
+    pub(crate) fn saturation_note(&self) -> Option<String> {
+        self.saturation_note.lock().map(str::to_owned)
+    }
+
+    pub(crate) fn set_saturation_note(&self, note: Option<&'static str>) {
+        *self.saturation_note.lock() = note;
     }
 
     fn set_expiries(&self, expiries: Expiries) {

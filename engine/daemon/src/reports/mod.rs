@@ -8,6 +8,7 @@ mod peer_queries;
 mod report;
 mod responses;
 mod sampler;
+mod saturation;
 mod sequences;
 mod sessions;
 
