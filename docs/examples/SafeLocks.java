@@ -1,3 +1,4 @@
+import java.util.Iterator;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
@@ -12,7 +13,7 @@ import org.apache.curator.framework.state.ConnectionState;
 import org.apache.curator.framework.state.ConnectionStateListener;
 import org.apache.curator.utils.ZKPaths;
 import org.apache.curator.utils.ZookeeperFactory;
-import org.apache.zookeeper.KeeperException;
+import org.apache.zookeeper.KeeperException.Code;
 import org.apache.zookeeper.Watcher;
 import org.apache.zookeeper.ZooKeeper;
 import org.apache.zookeeper.admin.ZooKeeperAdmin;
@@ -22,30 +23,142 @@ import org.apache.zookeeper.data.Stat;
 /**
  * Curator's lock recipes, with the rule of docs/guides/configure-your-clients.md.
  *
- * <p>Each method acquires the lock at {@code path}, calls {@code step} until it returns false or the lock is no longer
- * safe, and releases the lock. It may call no step at all. A step must take less than a fifth of the session timeout.
- * Do not call these methods from a watcher or a listener. Give each client its own {@link Handles}.
+ * <p>{@link #lock} returns a {@link Lease}, for work of any shape. The other methods acquire the lock at {@code path},
+ * call {@code step} until it returns false or the lease has ended, and release the lock. They may call no step at all,
+ * and may throw if the connection is lost. A step must take less than a fifth of the session timeout.
+ *
+ * <p>Do not call these methods from a watcher or a listener. Give each client its own {@link Handles}.
  */
 public final class SafeLocks {
-    private static final long SYNC_INTERVAL_NANOS = TimeUnit.MILLISECONDS.toNanos(500);
-
     public interface Step {
         /** Gets the lock's znode and its czxid, a fencing token. Returns true if there is more to do. */
         boolean run(String znode, long czxid) throws Exception;
     }
 
-    public static void withMutex(CuratorFramework client, String path, Step step) throws Exception {
-        var mutex = new InterProcessMutex(client, path) {
+    /** The right to work under a lock, which a background thread renews. Once it has ended, it stays ended. */
+    public static final class Lease implements AutoCloseable {
+        private static final long RENEWAL_INTERVAL_NANOS = TimeUnit.MILLISECONDS.toNanos(500);
+        private static final long CHECK_INTERVAL_MILLIS = 20;
+
+        /** It has one session for life. Curator's own requests would be retried in the next one. */
+        private final ZooKeeper session;
+        private final String znode;
+        private final String fullPath;
+        private final AutoCloseable release;
+        private final CountDownLatch decided = new CountDownLatch(1);
+        private final CompletableFuture<Void> lost = new CompletableFuture<>();
+        private volatile long syncSentAt = System.nanoTime();
+        private volatile long czxid;
+        private volatile boolean hasEnded;
+
+        /** Begins a lease on the znode of a lock that the client has just acquired, and waits for its first renewal. */
+        public Lease(CuratorFramework client, String znode) throws Exception {
+            this(client, znode, () -> {});
+        }
+
+        private Lease(CuratorFramework client, String znode, AutoCloseable release) throws Exception {
+            this.session = client.getZookeeperClient().getZooKeeper();
+            this.znode = znode;
+            this.fullPath = ZKPaths.makePath(client.getNamespace(), znode);
+            this.release = release;
+            Thread thread = new Thread(this::keepRenewing, "lease " + znode);
+            thread.setDaemon(true);
+            thread.start();
+            try {
+                decided.await();
+            } catch (InterruptedException error) {
+                hasEnded = true;
+                throw error;
+            }
+        }
+
+        /** Returns true if the holder has at least a fifth of the session timeout left to stop, as far as it can know. */
+        public boolean isValid() {
+            // A reconnect can lower the timeout.
+            long limit = TimeUnit.MILLISECONDS.toNanos(session.getSessionTimeout()) * 4 / 5;
+            if (System.nanoTime() - syncSentAt >= limit || !session.getState().isAlive()) {
+                hasEnded = true;
+            }
+            return !hasEnded;
+        }
+
+        /** Returns the znode's czxid, which is higher for each later holder. */
+        public long fencingToken() {
+            return czxid;
+        }
+
+        /** Completes on the lease's own thread when the lease has ended, also by {@link #close}. */
+        public CompletableFuture<Void> lost() {
+            return lost;
+        }
+
+        /** Ends the lease. One of {@link SafeLocks#lock} also releases its lock: close it on the thread that took it. */
+        @Override
+        public void close() throws Exception {
+            hasEnded = true;
+            release.close();
+        }
+
+        private void keepRenewing() {
+            try {
+                for (long due = System.nanoTime(); isValid(); Thread.sleep(CHECK_INTERVAL_MILLIS)) {
+                    if (System.nanoTime() - due >= 0) {
+                        due = System.nanoTime() + RENEWAL_INTERVAL_NANOS;
+                        renew();
+                    }
+                }
+            } catch (InterruptedException error) {
+                Thread.currentThread().interrupt();
+            } finally {
+                hasEnded = true;
+                decided.countDown();
+                lost.complete(null);
+            }
+        }
+
+        private void renew() {
+            long sentAt = System.nanoTime();
+            session.sync("/", (code, path, context) -> {
+                if (code == Code.OK.intValue()) {
+                    session.exists(fullPath, false, (result, ignored, unused, stat) -> onExists(sentAt, result, stat), null);
+                }
+            }, null);
+        }
+
+        private void onExists(long sentAt, int code, Stat stat) {
+            if (code == Code.OK.intValue() && stat.getEphemeralOwner() == session.getSessionId()) {
+                czxid = stat.getCzxid();
+                syncSentAt = sentAt;
+                decided.countDown();
+            } else if (code == Code.OK.intValue() || code == Code.NONODE.intValue()) {
+                hasEnded = true;
+            }
+        }
+    }
+
+    /** Acquires the mutex at {@code path}. The lease may have ended already. */
+    public static Lease lock(CuratorFramework client, String path) throws Exception {
+        class Mutex extends InterProcessMutex {
+            Mutex() {
+                super(client, path);
+            }
+
             String znode() {
                 return getLockPath();
             }
-        };
+        }
+        Mutex mutex = new Mutex();
         mutex.acquire();
         try {
-            work(client, mutex.znode(), step);
-        } finally {
+            return new Lease(client, mutex.znode(), mutex::release);
+        } catch (Exception error) {
             mutex.release();
+            throw error;
         }
+    }
+
+    public static void withMutex(CuratorFramework client, String path, Step step) throws Exception {
+        work(lock(client, path), step);
     }
 
     public static void withLatch(CuratorFramework client, String path, Step step) throws Exception {
@@ -75,7 +188,8 @@ public final class SafeLocks {
             latch.start();
             if (isElected.get()) {
                 synchronized (working) {
-                    work(client, latch.getLastPathIsLeader(), (znode, czxid) -> latch.hasLeadership() && step.run(znode, czxid));
+                    Lease lease = new Lease(client, latch.getLastPathIsLeader());
+                    work(lease, (znode, czxid) -> latch.hasLeadership() && step.run(znode, czxid));
                 }
             }
         } finally {
@@ -83,46 +197,29 @@ public final class SafeLocks {
         }
     }
 
-    /** Returns a selector that has yet to be started. It interrupts the step when the connection is lost. */
+    /**
+     * Returns a selector that has yet to be started, and joins the election again until it is closed. It interrupts the
+     * step when the connection is lost.
+     */
     public static LeaderSelector selector(CuratorFramework client, String path, Step step) {
-        return new LeaderSelector(client, path, new LeaderSelectorListenerAdapter() {
+        LeaderSelector selector = new LeaderSelector(client, path, new LeaderSelectorListenerAdapter() {
             @Override
             public void takeLeadership(CuratorFramework client) throws Exception {
                 // A selector does not expose its znode, but the leader's is the first.
-                var znodes = new InterProcessMutex(client, path).getParticipantNodes().iterator();
+                Iterator<String> znodes = new InterProcessMutex(client, path).getParticipantNodes().iterator();
                 if (znodes.hasNext()) {
-                    work(client, znodes.next(), step);
+                    work(new Lease(client, znodes.next()), step);
                 }
             }
         });
+        selector.autoRequeue();
+        return selector;
     }
 
-    private static void work(CuratorFramework client, String znode, Step step) throws Exception {
-        // This handle has one session for life. Curator's own requests would be retried in the next one.
-        ZooKeeper session = client.getZookeeperClient().getZooKeeper();
-        Stat stat = session.exists(ZKPaths.makePath(client.getNamespace(), znode), false);
-        if (stat == null || stat.getEphemeralOwner() != session.getSessionId()) {
-            return;
+    private static void work(Lease acquired, Step step) throws Exception {
+        try (Lease lease = acquired) {
+            while (lease.isValid() && step.run(lease.znode, lease.fencingToken())) {}
         }
-        long limit = TimeUnit.MILLISECONDS.toNanos(session.getSessionTimeout()) * 4 / 5;
-        AtomicLong deadline = new AtomicLong();
-        CountDownLatch firstSync = new CountDownLatch(1);
-        long nextSync = System.nanoTime();
-        do {
-            long now = System.nanoTime();
-            if (now - nextSync >= 0) {
-                nextSync = now + SYNC_INTERVAL_NANOS;
-                session.sync("/", (code, path, context) -> {
-                    if (code == KeeperException.Code.OK.intValue()) {
-                        deadline.set(now + limit);
-                        firstSync.countDown();
-                    }
-                }, null);
-            }
-        } while (firstSync.await(limit, TimeUnit.NANOSECONDS)
-                && System.nanoTime() - deadline.get() < 0
-                && session.getState().isAlive()
-                && step.run(znode, stat.getCzxid()));
     }
 
     /**

@@ -1,9 +1,9 @@
 """Tests that the code of the client guide never lets two workers hold a lock at once, and that work resumes after every fault.
 
-A worker program has the arguments `EVENTS WORKER...`, where a worker is `LOCK NAME HOSTS OPTION...`. Each worker takes its lock again
-and again, for a random term of up to 30 s, in steps of up to 0.5 s; with `slow`, they end 0.5 s before their limit. It appends
-`enter LOCK NAME` and `leave LOCK NAME` to the file EVENTS around each step, and `done LOCK NAME` if it completes its term. When the
-input ends, each worker holds its lock once more.
+A worker program has the arguments `EVENTS WORKER...`, where a worker is `LOCK NAME HOSTS OPTION...`. It prints `ready`, and waits for a
+line of input. Each worker then takes its lock again and again, for a random term of up to 30 s or an `endless` one, in steps of up to
+0.5 s; with `slow`, they end 0.5 s before their limit. It appends `enter LOCK NAME TOKEN` and `leave LOCK NAME TOKEN` to the file EVENTS
+around each step, and `done LOCK NAME TOKEN` if it completes its term. When the input ends, each worker holds its lock once more.
 """
 
 import collections
@@ -17,8 +17,9 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+import lock_losses
 from lock_faults import SITES, Cluster
-from lock_workers import start_workers
+from lock_workers import begin_work, start_workers
 from system import Ensemble, Program, wait_until
 
 NAME = "Locks of kazoo, Go and Curator"
@@ -55,6 +56,7 @@ GROUPS = [
     *(Group("curator", f"{recipe} {watcher} {address}")
       for recipe in ("mutex", "latch", "selector") for watcher in ("", "watcher") for address in ("", "one-address")),
     Group("curator", "mutex namespace"),
+    Group("curator", "guide"),
     *(Group("curator", f"{recipe} slow") for recipe in ("mutex", "latch", "selector")),
     Group("curator", "latch grace"),
     Group("curator", "latch grace slow"),
@@ -90,7 +92,7 @@ class History:
             lines, newline, _ = file.read().rpartition("\n")
         self.offset += len(lines + newline)
         entered = set()
-        for event, lock, worker in map(str.split, lines.splitlines()):
+        for event, lock, worker, _ in map(str.split, lines.splitlines()):
             group, (last_event, last_worker) = self.locks[lock], self.last.get(lock, (event, worker))
             self.last[lock] = event, worker
             self.inside[lock].discard(worker)
@@ -135,6 +137,7 @@ def start_programs(directory: Path, version: str, cluster: Cluster, history: His
         name = f"{library}-without-{omitted}" if omitted else library + "-0.4.0" * is_control
         program = start_workers(directory / name, library, omitted, version, [str(history.path), *arguments])
         cleanup.callback(program.kill)
+        begin_work([program])
         programs += [program] * (not is_control)
     return programs
 
@@ -163,6 +166,8 @@ def plan(cluster: Cluster, history: History, rng: random.Random) -> Iterator[tup
 
 
 def run(directory: Path, version: str) -> str:
+    if not Ensemble.quick:
+        lock_losses.run(directory, version)
     seed = int(os.environ.get("FIRST_SEED", "1"))
     rng = random.Random(seed)
     # In CI, other tests load the machine, and would delay slow steps beyond their limit.

@@ -28,6 +28,8 @@ public final class LockWorkers {
         for (String worker : List.of(arguments).subList(1, arguments.length)) {
             threads.add(new Thread(new Worker(worker.split(" "))));
         }
+        System.out.println("ready");
+        System.in.read();
         threads.forEach(Thread::start);
         System.in.readAllBytes();
         isFinishing = true;
@@ -35,6 +37,24 @@ public final class LockWorkers {
             thread.join();
         }
         System.exit(0);
+    }
+
+    /** One term of a worker, for the caller that the guide shows. */
+    static final class Job {
+        private final Worker worker;
+        private boolean isDone;
+
+        Job(Worker worker) {
+            this.worker = worker;
+        }
+
+        boolean isDone() {
+            return isDone;
+        }
+
+        void step(long token) throws Exception {
+            isDone = !worker.step(token);
+        }
     }
 
     private static final class Worker implements Runnable {
@@ -58,6 +78,7 @@ public final class LockWorkers {
                     sessionsLost.incrementAndGet();
                 }
             });
+            client.blockUntilConnected();
             if (options.contains("watcher")) {
                 // It is called for Disconnected too, and its retries then block the event thread.
                 new CuratorWatcher() {
@@ -87,13 +108,14 @@ public final class LockWorkers {
         void holdOnce() throws Exception {
             if (options.contains("0.4.0")) {
                 holdAsRelease040Advised();
+            } else if (options.contains("guide")) {
+                GuideSettings.caller(client, path, new Job(this));
             } else if (options.contains("mutex")) {
-                SafeLocks.withMutex(client, path, (znode, czxid) -> step());
+                SafeLocks.withMutex(client, path, (znode, czxid) -> step(czxid));
             } else if (options.contains("latch")) {
-                SafeLocks.withLatch(client, path, (znode, czxid) -> step());
+                SafeLocks.withLatch(client, path, (znode, czxid) -> step(czxid));
             } else {
-                try (LeaderSelector selector = SafeLocks.selector(client, path, (znode, czxid) -> step())) {
-                    selector.autoRequeue();
+                try (LeaderSelector selector = SafeLocks.selector(client, path, (znode, czxid) -> step(czxid))) {
                     selector.start();
                     while (!isFinished) {
                         Thread.sleep(100);
@@ -108,14 +130,14 @@ public final class LockWorkers {
                 try (LeaderLatch latch = new LeaderLatch(client, path)) {
                     latch.start();
                     latch.await();
-                    while (latch.hasLeadership() && step()) {}
+                    while (latch.hasLeadership() && step(0)) {}
                 }
                 return;
             }
             InterProcessMutex mutex = new InterProcessMutex(client, path);
             mutex.acquire();
             try {
-                for (int before = sessionsLost.get(); sessionsLost.get() == before && step(); ) {}
+                for (int before = sessionsLost.get(); sessionsLost.get() == before && step(0); ) {}
             } finally {
                 mutex.release();
             }
@@ -129,27 +151,27 @@ public final class LockWorkers {
             }
         }
 
-        boolean step() throws Exception {
+        boolean step(long token) throws Exception {
             ThreadLocalRandom random = ThreadLocalRandom.current();
             if (termEnd == null) {
                 termEnd = System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(random.nextLong(30_000));
             }
-            report("enter");
+            report("enter", token);
             // Unlike a sleep, this ignores a selector's interrupt, as most work does.
             long millis = options.contains("slow") ? 2500 : random.nextLong(100, 500);
             new CompletableFuture<Void>().completeOnTimeout(null, millis, TimeUnit.MILLISECONDS).join();
-            report("leave");
+            report("leave", token);
             isFinished = isFinishing;
-            if (isFinished || System.nanoTime() - termEnd >= 0) {
-                report("done");
+            if (isFinished || !options.contains("endless") && System.nanoTime() - termEnd >= 0) {
+                report("done", token);
                 termEnd = null;
                 return false;
             }
             return true;
         }
 
-        void report(String event) throws IOException {
-            events.write((event + " " + path + " " + name + "\n").getBytes());
+        void report(String event, long token) throws IOException {
+            events.write((event + " " + path + " " + name + " " + token + "\n").getBytes());
         }
     }
 }

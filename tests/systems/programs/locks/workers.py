@@ -17,7 +17,7 @@ finishing = threading.Event()
 
 class Worker:
     def __init__(self, path: str, name: str, hosts: str, *options: str) -> None:
-        self.path, self.name, self.is_slow = path, name, "slow" in options
+        self.path, self.name, self.is_slow, self.is_endless = path, name, "slow" in options, "endless" in options
         self.term_end: float | None = None
         self.is_finished = False
         self.client = connect(hosts.split(","))
@@ -36,23 +36,25 @@ class Worker:
                 print(f"{self.path} {self.name}: {error!r}", file=sys.stderr)
                 time.sleep(0.1)
 
-    def step(self, _znode: str, _czxid: int) -> bool:
+    def step(self, _znode: str, czxid: int) -> bool:
         self.term_end = self.term_end or time.monotonic() + random.uniform(0, 30)
-        self.report("enter")
+        self.report("enter", czxid)
         time.sleep(1.5 if self.is_slow else random.uniform(0.1, 0.5))
-        self.report("leave")
+        self.report("leave", czxid)
         self.is_finished = finishing.is_set()
-        if self.is_finished or time.monotonic() >= self.term_end:
-            self.report("done")
+        if self.is_finished or (time.monotonic() >= self.term_end and not self.is_endless):
+            self.report("done", czxid)
             return False
         return True
 
-    def report(self, event: str) -> None:
-        os.write(events, f"{event} {self.path} {self.name}\n".encode())
+    def report(self, event: str, token: int) -> None:
+        os.write(events, f"{event} {self.path} {self.name} {token}\n".encode())
 
 
 workers = [Worker(*worker.split()) for worker in sys.argv[2:]]
 threads = [threading.Thread(target=worker.run) for worker in workers]
+print("ready", flush=True)
+sys.stdin.readline()
 for thread in threads:
     thread.start()
 sys.stdin.read()
