@@ -153,6 +153,20 @@ fn short_silences_do_not_add_up() {
 }
 
 #[test]
+fn a_late_withdrawal_disconnects_no_client() {
+    let mut ensemble = Ensemble::start(4000, true);
+    let conn = ensemble.client(FOLLOWER);
+    ensemble.run(400, |from, _, _| from == FOLLOWER);
+    ensemble.servers[FOLLOWER].send(conn, ReplyHeader::PING, &Request::Ping);
+    for _ in 0..60 {
+        ensemble.run(40, |_, to, message| to == FOLLOWER && matches!(message, Message::Unheard { .. }));
+        // Instead of the proposals that the withdrawal waits behind.
+        ensemble.servers[FOLLOWER].input(Input::Message(id(LEADER), Message::Ping));
+    }
+    assert!(!ensemble.has_closed(FOLLOWER));
+}
+
+#[test]
 fn a_new_link_that_fails_like_the_last_one_does_not_restart_the_count() {
     let mut ensemble = Ensemble::start(10_000, true);
     let conn = ensemble.client(OBSERVER);

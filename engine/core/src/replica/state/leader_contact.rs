@@ -21,6 +21,10 @@ pub struct LeaderContact {
     heard_at: Instant,
     /// Arrival of the first of the reports that the leader has not withdrawn.
     reported_at: Option<Instant>,
+    /// Arrival of the last report, and the time without evidence according to it.
+    last_report: (Instant, Duration),
+    /// Time without evidence before the silence that is reported began, as on an earlier link.
+    earlier_silence: Duration,
     probation_until: Instant,
     sessions_checked_at: Instant,
 }
@@ -35,8 +39,12 @@ impl LeaderContact {
         match *message {
             Message::Unheard { silence } if silence.is_zero() => self.reported_at = None,
             Message::Unheard { silence } => {
-                self.reported_at.get_or_insert(now);
-                self.heard_at = self.heard_at.min(Instant(now.0.saturating_sub(nanos(silence))));
+                let began = Instant(now.0.saturating_sub(nanos(silence)));
+                self.heard_at = self.heard_at.min(began);
+                if self.reported_at.is_none() {
+                    (self.reported_at, self.earlier_silence) = (Some(now), began.since(self.heard_at));
+                }
+                self.last_report = (now, self.earlier_silence + silence);
             }
             _ => {}
         }
@@ -57,11 +65,19 @@ impl LeaderContact {
     }
 
     /// If a check of the sessions is due, returns the time without evidence by the next one.
-    pub fn check_sessions(&mut self, now: Instant) -> Option<Duration> {
+    ///
+    /// A leader repeats its report with every heartbeat. So while `hears_leader`, the silence does not grow beyond the
+    /// last report: the withdrawal may be waiting behind proposals on a slow link.
+    pub fn check_sessions(&mut self, now: Instant, hears_leader: bool) -> Option<Duration> {
         let may_be_outdated = self.reported_at.is_some() && !self.is_unheard(now);
         (!may_be_outdated && now.since(self.sessions_checked_at) >= CHECK_INTERVAL).then(|| {
             self.sessions_checked_at = now;
-            now.since(self.heard_at) + CHECK_INTERVAL
+            let (arrived_at, reported) = self.last_report;
+            let silence = match hears_leader {
+                true => reported + now.since(arrived_at).min(CHECK_INTERVAL),
+                false => now.since(self.heard_at),
+            };
+            silence + CHECK_INTERVAL
         })
     }
 }

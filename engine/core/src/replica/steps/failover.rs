@@ -134,7 +134,7 @@ impl Replica {
             if self.role.leads() {
                 self.contact.reset(iteration.now);
             } else if self.contact.is_unheard(iteration.now) || self.zab.has_lost_leader() {
-                self.release_short_sessions(iteration);
+                self.release_short_sessions(iteration, !self.zab.has_lost_leader());
             }
             self.connect_waiting(iteration);
             if self.turns_clients_away() {
@@ -157,7 +157,7 @@ impl Replica {
             // The client of an upgrade has its session already, and is held like the others.
             iteration.close(self.submitted.take_session_requests(|entry| entry.upgraded().is_none()));
         }
-        self.release_short_sessions(iteration);
+        self.release_short_sessions(iteration, false);
         let has_copy = self.is_copying() && iteration.tree.last_zxid() != Zxid::ZERO;
         let is_due = has_copy || self.config.read_only_after.is_some_and(|after| waited >= after);
         // A server that is about to follow or to lead does not become read-only.
@@ -178,8 +178,8 @@ impl Replica {
     /// these sessions, and gives their locks to others. Clients ping after a third of their timeout, so the last ping
     /// that reached the leader may be that much older than the last contact. Half of the timeout leaves a sixth for the
     /// delay of that ping, and for the client to react: the Java client alone takes 100 ms to report a close.
-    fn release_short_sessions(&mut self, iteration: &mut Iteration<'_>) {
-        let Some(silence) = self.contact.check_sessions(iteration.now) else { return };
+    fn release_short_sessions(&mut self, iteration: &mut Iteration<'_>, hears_leader: bool) {
+        let Some(silence) = self.contact.check_sessions(iteration.now, hears_leader) else { return };
         // The connection of a marked session only waits for the reply to its close.
         let is_short = |entry: &SessionEntry| !is_marked(entry) && silence >= millis(entry.timeout_ms) / 2;
         let conns = self.clients.detach_if(|session: SessionId| iteration.tree.session(session).is_none_or(is_short));
