@@ -41,6 +41,7 @@ pub(crate) struct AuditLog {
     shared: Arc<Shared>,
     /// `None` once the log is closed.
     writer: Mutex<Option<(Sender<Batch>, JoinHandle<()>)>>,
+    is_stderr: bool,
 }
 
 /// State of the executors and the writer thread. The atomics are counters that guard no other data, so `Relaxed`
@@ -72,7 +73,7 @@ impl AuditLog {
         let (sender, receiver) = channel();
         let writer = Writer::new(sink, format, Arc::clone(&shared));
         let thread = std::thread::Builder::new().name("audit".to_owned()).spawn(move || writer.run(&receiver))?;
-        let log = AuditLog { shared, writer: Mutex::new(Some((sender, thread))) };
+        let log = AuditLog { shared, writer: Mutex::new(Some((sender, thread))), is_stderr: config.file.is_none() };
         log.write(now, vec![server_record("serverStart", AuditOutcome::Success)]);
         Ok(log)
     }
@@ -110,12 +111,16 @@ impl AuditLog {
         self.shared.recent.to_json()
     }
 
-    /// Records that the server stops, and waits until all records are written.
+    /// Records that the server stops, and waits until all records are written. The wait for standard error is bounded,
+    /// because its reader may be stuck.
     pub(crate) fn close(&self, now: WallMs) {
         self.write(now, vec![server_record("serverStop", AuditOutcome::Invoked)]);
         let writer = self.writer.lock().take();
         if let Some((sender, thread)) = writer {
             drop(sender);
+            if self.is_stderr {
+                return crate::logging::join_writer(&thread);
+            }
             // Joining fails only after a panic, which the thread has already printed.
             let _ = thread.join();
         }
@@ -140,7 +145,7 @@ mod tests {
     #[test]
     fn long_records_wait_only_within_the_memory_that_is_left() {
         // Without a writer, every record waits.
-        let log = AuditLog { shared: Arc::default(), writer: Mutex::new(None) };
+        let log = AuditLog { shared: Arc::default(), writer: Mutex::new(None), is_stderr: false };
         let long =
             AuditRecord { path: Some("x".repeat(1 << 20).into()), ..server_record("delete", AuditOutcome::Success) };
         log.set_headroom(160 << 20);

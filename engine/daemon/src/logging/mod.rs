@@ -8,6 +8,7 @@ mod recent;
 
 pub(crate) use limits::TRUNCATED;
 pub use output::flush;
+pub(crate) use output::join_writer;
 pub(crate) use rate::{REPORT_INTERVAL, RateLimit};
 pub(crate) use recent::recent;
 

@@ -7,7 +7,9 @@ use super::line_buffer::LineBuffer;
 use crate::blocked_signals::{BlockedSignals, CONTROL_SIGNALS};
 use parking_lot::{Condvar, Mutex};
 use std::io::{self, Write};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
 /// Maximum number of bytes that wait to be written.
 const MAX_WAITING_BYTES: usize = 1 << 20;
@@ -16,6 +18,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The process has a single standard error.
 static STDERR: Output = Output::new();
+static HAS_TIMED_OUT: AtomicBool = AtomicBool::new(false);
 
 /// Starts the thread, and returns the writer that feeds it. Each write must be a whole line.
 pub(super) fn start() -> io::Result<impl Write + Copy> {
@@ -35,7 +38,18 @@ pub(super) fn start() -> io::Result<impl Write + Copy> {
 
 /// Waits until the log is written, for at most `FLUSH_TIMEOUT`. Must be called before the process ends.
 pub fn flush() {
-    STDERR.flush_within(FLUSH_TIMEOUT);
+    if !HAS_TIMED_OUT.load(Ordering::Relaxed) {
+        STDERR.flush_within(FLUSH_TIMEOUT);
+    }
+}
+
+/// Waits for another thread that writes to standard error. If that times out, [`flush`] does not wait again.
+pub(crate) fn join_writer(thread: &JoinHandle<()>) {
+    let started = Instant::now();
+    while !thread.is_finished() && started.elapsed() < FLUSH_TIMEOUT {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    HAS_TIMED_OUT.store(!thread.is_finished(), Ordering::Relaxed);
 }
 
 struct Output {

@@ -48,7 +48,7 @@ fn the_audit_log_has_every_change_and_a_bounded_part_of_the_failures() {
 
 #[test]
 fn a_full_pipe_as_standard_error_blocks_neither_requests_nor_the_exit() {
-    let mut server = Server::prepare(Target::Ringkeeper, &[]);
+    let mut server = Server::prepare(Target::Ringkeeper, &[("audit.enable", "true")]);
     let path = server.data_dir().with_extension("log");
     for is_read_in_the_end in [false, true] {
         assert!(std::process::Command::new("mkfifo").arg(&path).status().unwrap().success());
