@@ -42,7 +42,7 @@ def is_refused(outcome: Outcome, reason: str) -> bool:
 
 def last_zxid(search: Outcome) -> str:
     """The zxid to restore, according to the last line that FIND_MISTAKE has printed."""
-    zxids = re.findall(r" zxid=(0x\w+)$", succeeded(search), re.MULTILINE)
+    zxids = re.findall(r" to_zxid=(0x\w+)$", succeeded(search), re.MULTILINE)
     assert zxids, f"the search found no mistake:\n{search.stdout}"
     return zxids[-1]
 

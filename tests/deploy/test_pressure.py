@@ -114,12 +114,10 @@ def back_up_from_outside(drill: Drill) -> None:
 
 
 def restore_one_application(drill: Drill) -> None:
-    (before,) = re.findall(r"Zxid: (\w+)", drill.four_letter_word("zk1", "srvr"))
-    variables = "from=/backup/incident path=/app znode=/app/config\n"
+    variables = "from=/backup/incident path=/app\n"
     succeeded(drill.outside("ringkeeper cli -s zk1 deleteall /app/config"))
     succeeded(drill.inside("zk1", variables + SECURE_HISTORY))
-    # To print the leak's transactions, too, would take minutes.
-    search = drill.inside("zk1", variables + FIND_MISTAKE.replace("log dump", f"log dump --from {before}"))
+    search = drill.inside("zk1", variables + FIND_MISTAKE)
     restore = f"{variables}zxid={last_zxid(search)}\n{RESTORE_SUBTREE}"
     if is_refused(drill.inside("zk1", restore), "a directory that you may write"):
         succeeded(drill.inside("zk1", f"cd /backup\n{restore}"))
@@ -178,9 +176,7 @@ def undo_it_with_more_memory(drill: Drill) -> None:
     for name in SERVERS:
         drill.set_memory(name, int(advice[1]) * MIB)
     (undo,) = blocks(BACKUP, "Undo a mistake")
-    # The clean-up can purge the log since the backup. On a fast machine, all servers have sent a snapshot within five minutes.
-    if is_refused(drill.outside(undo), "at most one snapshot every"):
-        succeeded(drill.outside(undo.replace("--to-time", "--no-safety-copy --to-time")))
+    succeeded(drill.outside(undo))
     check_app_is_complete(drill)
 
 

@@ -32,7 +32,7 @@ def fill_the_history(drill: Drill) -> None:
         listing = drill.servers[name].host.run("ringkeeper restore /etc/ringkeeper/zoo.cfg --list")
         return int(re.findall(r"from zxid +(\w+)", listing)[0], 16)
 
-    # Large snapshots fill it, because every search would take minutes to print a log of that size.
+    # Large snapshots fill it, because a log of that size takes long to write.
     drill.application(f"ballast {BALLAST_MIB}")
     (first_state,) = re.findall(r"Zxid: (\w+)", drill.four_letter_word("zk1", "srvr"))
     for _ in range(BALLAST_SNAPSHOTS):
@@ -69,14 +69,26 @@ def notice_it_late(drill: Drill) -> None:
     succeeded(drill.inside("zk1", f"{COPY}\n{SECURE_HISTORY}"))
 
 
-def undo(drill: Drill, path: str, znode: str, expected: set[str]) -> None:
-    variables = f"cd /backup; {COPY} path={path} znode={znode}\n"
+def copy_again_after_a_purge(drill: Drill) -> None:
+    """Stopping the application has taken longer than the history reaches."""
+    secured = drill.segments("zk1")[-1]
+    fill_the_history(drill)
+    while drill.segments("zk1")[0] <= secured:
+        drill.rewrite(SEGMENT_MIB)
+        drill.take_snapshots()
+    listing = drill.inside("zk1", f"{COPY}\n{SECURE_HISTORY}")
+    assert succeeded(listing).count("from zxid") == 2 and "the log has a gap" in listing.stdout + listing.stderr
+
+
+def undo(drill: Drill, path: str, expected: set[str], has_gap: bool = False) -> None:
+    variables = f"cd /backup; {COPY} path={path}\n"
     zxid = last_zxid(drill.inside("zk1", variables + FIND_MISTAKE))
     plan = succeeded(drill.inside("zk1", f"{variables}zxid={zxid}\n{RESTORE_SUBTREE}"))
     for name in SERVERS:
         differences = sorted(read(drill, path, name) ^ expected)
         assert not differences, f"{path} on {name} has {len(differences)} differences, such as {differences[:5]}"
-    assert "warning" not in plan, plan
+    warnings = [line for line in plan.splitlines() if "warning" in line]
+    assert len(warnings) == (2 if has_gap else 0), plan
 
 
 def job_number(output: str) -> int:
@@ -96,10 +108,12 @@ def undo_three_mistakes(drill: Drill) -> None:
     last_job = job_number(drill.application("delete-one-by-one /one-by-one"))
     succeeded(drill.outside(f"ringkeeper cli set {value} bad"))
     notice_it_late(drill)
+    undo(drill, "/at-once", before.pop("/at-once"))
+    copy_again_after_a_purge(drill)
 
     others = read(drill, "/app"), drill.outside("ringkeeper cli get /orders/state").stdout
     for path, znodes in before.items():
-        undo(drill, path, value if value.startswith(path) else path, znodes)
+        undo(drill, path, znodes, has_gap=True)
     assert (read(drill, "/app"), drill.outside("ringkeeper cli get /orders/state").stdout) == others
     assert job_number(succeeded(drill.outside("ringkeeper cli create -s /one-by-one/queue/job-"))) > last_job
 
@@ -109,7 +123,7 @@ def undo_the_delete_of_a_million_znodes(drill: Drill) -> None:
     before = fill(drill, "/large", 1_000_000)
     succeeded(drill.outside("ringkeeper cli deleteall /large"))
     notice_it_late(drill)
-    undo(drill, "/large", "/large", before)
+    undo(drill, "/large", before)
 
 
 @pytest.mark.parametrize("step", [undo_three_mistakes, undo_the_delete_of_a_million_znodes])

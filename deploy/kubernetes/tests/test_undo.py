@@ -17,7 +17,7 @@ SECURE_HISTORY, LABEL, VARIABLES, TLS_VARIABLES, RESTORE, CLEAN_UP = range(6)
 
 def search() -> str:
     """The command of the backup guide to which the manual refers."""
-    found = re.search(r"sudo (ringkeeper log dump .*?)\s*```", (ROOT / "docs/guides/backup-and-recovery.md").read_text(), re.DOTALL)
+    found = re.search(r"sudo (ringkeeper restore .* --list --path .*)", (ROOT / "docs/guides/backup-and-recovery.md").read_text())
     assert found
     return found[1]
 
@@ -35,7 +35,7 @@ def undo(manual: Manual, release: Release, variables: str, pod: str) -> None:
     """The steps from the shell in the pod to the end."""
 
     def in_shell(commands: str) -> str:
-        script = f"{variables}path=/app znode=/app/config\n{commands}\n"
+        script = f"{variables}path=/app\n{commands}\n"
         return release.sh("kubectl exec -i undo -- bash -e -o pipefail", stdin=script).stdout
 
     (zxid,) = re.findall(r"zxid=\w+", in_shell(search()))

@@ -46,7 +46,7 @@ impl Recovery {
         if self.is_log_superseded() {
             return Ok(None);
         }
-        let base = after.unwrap_or(first.prev);
+        let base = after.unwrap_or(first.prev.min(self.valid_through(start_index)));
         let mut outcome = Outcome::default();
         let mut committed_sink = FrameSink(|frame: &Frame<'_>| sink(frame, true));
         let ReplayedLog { contains_base, pending } =

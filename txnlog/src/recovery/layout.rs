@@ -2,7 +2,8 @@
 
 use super::Recovery;
 use super::segment_file::Segment;
-use crate::format::{BatchKind, segment_name};
+use crate::error::Corruption;
+use crate::format::{BatchHeader, BatchKind, segment_name};
 use ringkeeper_protocol::ids::Zxid;
 
 impl Recovery {
@@ -18,18 +19,32 @@ impl Recovery {
         let limits = first_batches
             .filter(|batch| matches!(batch.kind, BatchKind::Cut | BatchKind::Restart))
             .map(|batch| batch.prev);
-        limits.min().unwrap_or(Zxid(u64::MAX))
+        limits.fold(self.valid_limit, Zxid::min)
     }
 
-    /// Index of the first segment after the last gap between their numbers, if there is one.
+    /// Index of the first segment after the last missing or lost one, if there is one.
     pub(super) fn index_after_gap(&self) -> Option<usize> {
-        let gap = self.segments.windows(2).rposition(|pair| pair[0].sequence() + 1 != pair[1].sequence());
-        gap.map(|before| before + 1)
+        let is_gap = |pair: &[Segment]| pair[0].is_lost || pair[0].sequence() + 1 != pair[1].sequence();
+        self.segments.windows(2).rposition(is_gap).map(|before| before + 1)
+    }
+
+    /// Returns the corruption of the newest segment whose header and first batch are lost.
+    pub fn lost_segment(&self) -> Option<&Corruption> {
+        self.segments.iter().rev().find_map(Segment::loss)
+    }
+
+    /// Returns the first batch after the newest lost segment.
+    pub(super) fn batch_after_lost_segment(&self) -> Option<&BatchHeader> {
+        let lost = self.segments.iter().rposition(|segment| segment.is_lost)?;
+        self.segments[lost..].iter().find_map(|segment| segment.first_batch.as_ref())
     }
 
     /// Describes the gap before the segment of this index.
     pub(super) fn describe_gap(&self, after_gap: usize) -> String {
         let (before, after) = (&self.segments[after_gap - 1], &self.segments[after_gap]);
+        if let Some(corruption) = before.loss() {
+            return corruption.to_string();
+        }
         let (first, last) = (segment_name(before.sequence() + 1), segment_name(after.sequence() - 1));
         format!("transaction log files are missing, {first} to {last}")
     }
@@ -51,9 +66,11 @@ impl Recovery {
         self.segments.iter().rposition(restarts).unwrap_or(0)
     }
 
-    /// Returns true if the log has a restart marker with this batch number or a later one.
+    /// Returns true if the log has a restart marker with this batch number or a later one, or had one in a lost segment:
+    /// no batch is written between an installed snapshot and its marker.
     pub(super) fn restarted_since(&self, sequence: u64) -> bool {
         let mut first_batches = self.segments.iter().filter_map(|segment| segment.first_batch.as_ref());
         first_batches.any(|batch| batch.kind == BatchKind::Restart && batch.sequence >= sequence)
+            || self.batch_after_lost_segment().is_some_and(|batch| batch.sequence > sequence)
     }
 }

@@ -15,6 +15,7 @@ mod corruption;
 mod damaged_files;
 mod decision;
 mod discard;
+mod gaps;
 mod layout;
 mod loss;
 mod new_log;
@@ -34,6 +35,7 @@ pub(crate) use batch_frames::BatchFrames;
 pub use corruption::CorruptRange;
 pub use decision::{LaterEvidence, RecoveryDecision, Slot, decide};
 pub use discard::{discard_all, finish_discard};
+pub use gaps::Gap;
 pub use loss::{Loss, ShortLog};
 pub use rebuild::{Ignore, Rebuild};
 pub use repair::Repaired;
@@ -100,6 +102,8 @@ enum Purpose {
     StartStandalone,
     /// Salvage of the intact part of corrupt directories.
     Salvage,
+    /// Listing of the transactions on both sides of any gap.
+    History,
 }
 
 /// Stored files of a server, opened and checked.
@@ -124,6 +128,8 @@ pub struct Recovery {
     corrupt_range: Option<CorruptRange>,
     /// See [`Recovery::set_applied`].
     applied: Option<Zxid>,
+    /// Last transaction that is valid according to the segments that [`Recovery::keep_only`] has left out.
+    valid_limit: Zxid,
 }
 
 /// The parts of a [`Recovery`] that the running log takes over.

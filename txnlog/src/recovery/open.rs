@@ -46,6 +46,12 @@ impl Recovery {
         Ok(recovery)
     }
 
+    /// Opens directories to list their transactions, also if no snapshot covers a corrupt segment: see
+    /// [`gaps`](Self::gaps). A log must not be started from the result.
+    pub fn open_history(dirs: Dirs) -> Result<Recovery, OpenError> {
+        Recovery::open_for(Purpose::History, dirs, LogConfig::default(), SnapshotConfig::default())
+    }
+
     fn open_for(purpose: Purpose, dirs: Dirs, log: LogConfig, snapshot: SnapshotConfig) -> Result<Recovery, OpenError> {
         log.check().and_then(|()| snapshot.check()).map_err(OpenError::Config)?;
         let (epochs, record_corruption) = match epochs::load(&*dirs.data) {
@@ -80,13 +86,23 @@ impl Recovery {
             tail: Vec::new(),
             corrupt_range: None,
             applied: None,
+            valid_limit: Zxid(u64::MAX),
         };
         recovery.mark_invalidated_snapshots();
+        recovery.check_lost_segment()?;
         recovery.handle_missing_record()?;
         if purpose != Purpose::Salvage {
             recovery.check_completeness()?;
         }
         Ok(recovery)
+    }
+
+    /// Fails for a lost segment, unless the log continues after it, and reaches back to a snapshot.
+    fn check_lost_segment(&self) -> Result<(), OpenError> {
+        let Some(corruption) = self.lost_segment() else { return Ok(()) };
+        let is_covered = self.snapshots().any(|(_, zxid)| self.replay_start_index(zxid).is_some());
+        let may_skip = self.batch_after_lost_segment().is_some() && (is_covered || self.purpose == Purpose::History);
+        if may_skip { Ok(()) } else { Err(corruption.clone().into()) }
     }
 
     /// Handles the loss of both the epoch record and its copy. A standalone server can derive its epochs from its

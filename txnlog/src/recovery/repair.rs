@@ -165,9 +165,9 @@ impl Recovery {
         Ok(blank_len)
     }
 
-    /// Rewrites headers that were corrupt.
+    /// Rewrites headers that were corrupt. A lost segment stays as it is until it is purged, so that it remains a gap.
     fn repair_headers(&self) -> Result<(), OpenError> {
-        for segment in self.segments.iter().filter(|segment| segment.header_fault.is_some()) {
+        for segment in self.segments.iter().filter(|segment| segment.header_fault.is_some() && !segment.is_lost) {
             let synced = segment.file().and_then(|file| {
                 file.write_at(0, &segment.header.encode())?;
                 sync_file(&*file, self.log_config.bug)
@@ -196,6 +196,8 @@ impl Recovery {
     fn tail(&self, outcome: &Outcome, blank_len: Option<u64>) -> Tail {
         let LogPosition { index, expected } = outcome.end.as_ref().expect("a tail was found");
         let mut segments: VecDeque<SegmentStart> = self.segments[..=*index].iter().map(SegmentStart::from).collect();
+        // No learner may get the transactions before a gap, which may have held their truncation.
+        segments.iter_mut().take(self.index_after_gap().unwrap_or(0)).for_each(|segment| segment.first = None);
         if expected.offset == BLOCK as u64 {
             // The torn batch that it began with is wiped.
             segments[*index].first = None;

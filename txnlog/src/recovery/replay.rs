@@ -49,6 +49,16 @@ impl Recovery {
         let base = self.load_snapshot(state, &mut outcome).map_err(|error| outcome.root_cause(error))?;
         outcome.summary.committed = base.zxid;
         let replayed = self.replay_log(base, state, &mut outcome);
+        if let Some(corruption) = self.lost_segment() {
+            let is_short = outcome.summary.loss.as_ref().is_some_and(|loss| loss.log.is_some());
+            if is_short || replayed.as_ref().is_err_and(OpenError::is_data_unusable) {
+                return Err(outcome.root_cause(corruption.clone().into()));
+            }
+            tracing::warn!(
+                damage = %corruption, snapshot = %base.zxid,
+                "part of the transaction log is corrupt, but the newest snapshot covers it: no data is lost"
+            );
+        }
         if let (Err(OpenError::Corrupt(corruption)), Some(at)) = (&replayed, outcome.failed_at) {
             self.corrupt_range = Some(self.locate_corruption(corruption.clone(), at));
         }

@@ -22,6 +22,8 @@ pub(crate) struct Segment {
     /// True if the file still has its first two blocks, but is shorter than its intact header says. `header` has the
     /// actual length.
     pub(crate) is_shortened: bool,
+    /// True if the file was in use, and its header and first batch are corrupt. It counts as a gap in the log.
+    pub(super) is_lost: bool,
 }
 
 enum Handle {
@@ -72,7 +74,15 @@ impl Segment {
             },
             Err(other) => return Err(other),
         };
-        Ok(Segment { name, header, handle: Handle::Open(file), first_batch, header_fault, is_shortened })
+        Ok(Segment {
+            name,
+            header,
+            handle: Handle::Open(file),
+            first_batch,
+            header_fault,
+            is_shortened,
+            is_lost: false,
+        })
     }
 
     /// Opens a segment with a corrupt header as an unused one, provided that it has no batch newer than the first one
@@ -108,7 +118,32 @@ impl Segment {
         // Writing the header extends a file that is shorter than that.
         let header = SegmentHeader { generation, sequence, len: len.max(BLOCK as u64) };
         let header_fault = Some(fault.clone());
-        Ok(Segment { name, header, handle: Handle::Open(file), first_batch: None, header_fault, is_shortened: false })
+        Ok(Segment {
+            name,
+            header,
+            handle: Handle::Open(file),
+            first_batch: None,
+            header_fault,
+            is_shortened: false,
+            is_lost: false,
+        })
+    }
+
+    fn lost(disk: &Arc<dyn Disk>, sequence: u64, len: u64, fault: Corruption) -> Segment {
+        Segment {
+            name: segment_name(sequence),
+            header: SegmentHeader { generation: 0, sequence, len: len.max(BLOCK as u64) },
+            handle: Handle::Closed(Arc::clone(disk)),
+            first_batch: None,
+            header_fault: Some(fault),
+            is_shortened: false,
+            is_lost: true,
+        }
+    }
+
+    /// Returns the corruption of a lost segment.
+    pub(super) fn loss(&self) -> Option<&Corruption> {
+        self.header_fault.as_ref().filter(|_| self.is_lost)
     }
 
     /// Returns true if the file is emptied or overwritten, so that it no longer shows whether it had a batch. A read
@@ -123,7 +158,8 @@ impl Segment {
     }
 }
 
-/// Reads the beginning of each segment. With `skipped`, corrupt ones are named there and left out.
+/// Reads the beginning of each segment. With `skipped`, corrupt ones are named there and left out. Without it,
+/// they are listed as lost.
 pub(super) fn open_segments(
     shared_disk: &Arc<dyn Disk>,
     readers: &dyn Workers,
@@ -155,6 +191,11 @@ pub(super) fn open_segments(
         let segment = match (segment, &mut skipped) {
             (Err(OpenError::Corrupt(corruption)), Some(skipped)) => {
                 skipped.push(corruption.to_string());
+                continue;
+            }
+            // A read error may be transient.
+            (Err(OpenError::Corrupt(corruption)), None) if !corruption.unreadable => {
+                segments.push(Segment::lost(shared_disk, sequence, len, corruption));
                 continue;
             }
             (segment, _) => segment?,

@@ -51,6 +51,12 @@ impl Recovery {
                 candidate.is_invalidated |= !survives;
             }
         }
+        // A lost segment may have begun with a marker. Snapshots that the log does not reach are never loaded anyway.
+        if let Some(&next) = self.batch_after_lost_segment() {
+            for candidate in self.snapshots.iter_mut().filter(|candidate| candidate.zxid >= next.prev) {
+                candidate.is_invalidated |= candidate.head.as_ref().is_ok_and(|head| head.log_batch < next.sequence);
+            }
+        }
         self.invalidate_before_installed();
     }
 
@@ -99,6 +105,9 @@ impl Recovery {
                     .push(format!("{}: the log does not reach back to it", candidate.name)),
                 Err(UnusableSnapshot::Fatal(e)) => return Err(e),
             }
+        }
+        if let Some(corruption) = self.lost_segment() {
+            return Err(corruption.clone().into());
         }
         if !self.has_batches() || self.replay_start_index(Zxid::ZERO).is_some() {
             state.empty();

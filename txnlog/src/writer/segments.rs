@@ -19,7 +19,7 @@ const AVERAGE_WEIGHT: u64 = 16;
 pub struct SegmentStart {
     pub sequence: u64,
     pub len: u64,
-    /// `None` if the segment has no batch: one that was torn has been wiped.
+    /// `None` if the segment precedes a gap, or has no batch: one that was torn has been wiped.
     pub first: Option<FirstBatch>,
 }
 

@@ -237,7 +237,7 @@ keys! {
     MIN_SESSION_TIMEOUT = Key::int("minSessionTimeout", Group::Sessions, -1, I32_MAX, "-1").unit("ms")
         .help("Minimum session timeout that a client can negotiate. -1 means 2 × tickTime.");
     MAX_SESSION_TIMEOUT = Key::int("maxSessionTimeout", Group::Sessions, -1, I32_MAX, "-1").unit("ms")
-        .help("Maximum session timeout that a client can negotiate. -1 means 20 × tickTime.");
+        .help("Maximum session timeout that a client can negotiate. -1 means 20 × tickTime. Lower the timeout of kazoo and Go clients first: they cannot see this limit, so their lock holders would stop too late.");
 
     EXTENDED_TYPES = Key::bool("extendedTypesEnabled", Group::Tree, "false")
         .help("Enables znodes with a time to live (TTL). With false, creating one fails with the Unimplemented error.");
@@ -371,7 +371,7 @@ keys! {
     ADMIN_RESTORE = Key::bool("admin.restore.enabled", Group::Operations, "true")
         .help("Enables the admin commands `restore`, which replaces the state of the entire ensemble, and `restore_path`, which changes or downloads any subtree. The caller must be the super user, or be named in the ACL of / with all permissions.");
     ADMIN_RATE = Key::int("admin.rateLimiterIntervalInMS", Group::Operations, 0, I32_MAX, "300000").unit("ms")
-        .help("Rate limit interval for the admin commands `snapshot` and `restore`. Each interval allows one snapshot and two restores, so that a mistaken restore can be corrected.");
+        .help("Rate limit interval for the admin commands `snapshot` and `restore`. Each interval allows one snapshot, and two restores with their safety copies, so that a mistaken restore can be corrected.");
     METRICS_PROVIDER = Key::text("metricsProvider.className", Group::Operations)
         .help("Set this to `org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider` (ZooKeeper's class name) to serve Prometheus metrics at /metrics on a separate port. The admin server also serves /metrics.");
     METRICS_PORT = Key::int("metricsProvider.httpPort", Group::Operations, 0, 65_535, "7000")

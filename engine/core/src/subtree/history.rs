@@ -8,8 +8,8 @@ use crate::tree::path;
 use crate::txn::{self, TxnType, v1};
 use std::collections::BTreeMap;
 
-/// A longer pause ends a run of deletes. The guide's search uses the same value.
-const MAX_PAUSE_MS: i64 = 60_000;
+/// A longer pause ends a run of deletes.
+pub(super) const MAX_PAUSE_MS: i64 = 60_000;
 /// A run that has ended before the restore point is reported if it is this recent, and has this many deletes. It may be
 /// the first attempt at the same deletion.
 const EARLIER_RUN: (i64, u64) = (600_000, 10);
@@ -21,6 +21,39 @@ pub enum Write<'a> {
     SetData { path: &'a str, data: Option<&'a [u8]>, version: i32 },
     Delete { path: &'a str },
     CloseSession,
+}
+
+impl Write<'_> {
+    /// Returns the operations of a transaction; none if it cannot be decoded.
+    pub(super) fn all_of<'f>(frame: &'f Frame<'_>) -> impl Iterator<Item = Write<'f>> {
+        fn create<'a>(txn: &'a v1::ArchivedCreate<'_>) -> Write<'a> {
+            let (data, parent_counter) = (txn.data.as_ref().map(|data| &**data), txn.parent_cversion.to_native());
+            Write::Create { path: &txn.path, data, parent_counter }
+        }
+        fn set_data<'a>(txn: &'a v1::ArchivedSetData<'_>) -> Write<'a> {
+            let (data, version) = (txn.data.as_ref().map(|data| &**data), txn.version.to_native());
+            Write::SetData { path: &txn.path, data, version }
+        }
+        let (body, mut steps) = (frame.body(), &[][..]);
+        let single = match TxnType::from_wire(frame.txn_type()) {
+            Some(TxnType::Create) => txn::read_create(body).ok().map(create),
+            Some(TxnType::SetData) => txn::read_set_data(body).ok().map(set_data),
+            Some(TxnType::Delete) => txn::read_delete(body).ok().map(|txn| Write::Delete { path: &txn.path }),
+            Some(TxnType::CloseSession) => Some(Write::CloseSession),
+            Some(TxnType::Multi) => {
+                steps = txn::read_multi(body).map_or(steps, |multi| &multi.ops[..]);
+                None
+            }
+            _ => None,
+        };
+        let steps = steps.iter().filter_map(|step| match step {
+            v1::ArchivedOp::Create { txn, .. } => Some(create(txn)),
+            v1::ArchivedOp::SetData(txn) => Some(set_data(txn)),
+            v1::ArchivedOp::Delete(txn) => Some(Write::Delete { path: &txn.path }),
+            v1::ArchivedOp::Check => None,
+        });
+        single.into_iter().chain(steps)
+    }
 }
 
 /// Deletes of one session in the subtree, without a long pause or a create of that session in between.
@@ -87,36 +120,10 @@ impl History {
         }
     }
 
-    /// Adds a transaction of Ringkeeper. One that cannot be decoded has no operations.
+    /// Adds a transaction of Ringkeeper.
     pub fn add_frame(&mut self, source: &Subtree, frame: &Frame<'_>) {
-        fn create<'a>(txn: &'a v1::ArchivedCreate<'_>) -> Write<'a> {
-            let (data, parent_counter) = (txn.data.as_ref().map(|data| &**data), txn.parent_cversion.to_native());
-            Write::Create { path: &txn.path, data, parent_counter }
-        }
-        fn set_data<'a>(txn: &'a v1::ArchivedSetData<'_>) -> Write<'a> {
-            let (data, version) = (txn.data.as_ref().map(|data| &**data), txn.version.to_native());
-            Write::SetData { path: &txn.path, data, version }
-        }
-        let (body, mut steps) = (frame.body(), &[][..]);
-        let single = match TxnType::from_wire(frame.txn_type()) {
-            Some(TxnType::Create) => txn::read_create(body).ok().map(create),
-            Some(TxnType::SetData) => txn::read_set_data(body).ok().map(set_data),
-            Some(TxnType::Delete) => txn::read_delete(body).ok().map(|txn| Write::Delete { path: &txn.path }),
-            Some(TxnType::CloseSession) => Some(Write::CloseSession),
-            Some(TxnType::Multi) => {
-                steps = txn::read_multi(body).map_or(steps, |multi| &multi.ops[..]);
-                None
-            }
-            _ => None,
-        };
-        let steps = steps.iter().filter_map(|step| match step {
-            v1::ArchivedOp::Create { txn, .. } => Some(create(txn)),
-            v1::ArchivedOp::SetData(txn) => Some(set_data(txn)),
-            v1::ArchivedOp::Delete(txn) => Some(Write::Delete { path: &txn.path }),
-            v1::ArchivedOp::Check => None,
-        });
         self.last = self.last.max(frame.prev_zxid());
-        self.add(source, (frame.zxid(), frame.wall(), frame.session()), single.into_iter().chain(steps));
+        self.add(source, (frame.zxid(), frame.wall(), frame.session()), Write::all_of(frame));
     }
 
     /// Adds the next transaction. Files may overlap, so one that is not newer than the last is ignored.

@@ -1,9 +1,11 @@
 //! The restore of one subtree. A tool compares the znodes of a source with the current ones ([`Plan`]), and sends the
 //! differences in [`Batch`]es. The leader compares each batch again, and makes one ordinary transaction of it.
 
+mod changes;
 mod history;
 mod plan;
 
+pub use changes::{Change, ChangeKind, Changes};
 pub use history::{DeleteRun, History, Write};
 pub use plan::{Counts, Plan};
 

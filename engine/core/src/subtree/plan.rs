@@ -125,6 +125,13 @@ impl<'a> Plan<'a> {
         self.recreated().any(|znode| matches!(znode.kind, Kind::Ttl(_)))
     }
 
+    /// Returns by how many bytes the names and the data grow.
+    pub fn added_bytes(&self) -> usize {
+        let bytes = |znode: &Znode| znode.path.len() - path::parent(&znode.path).len() + znode.data_len();
+        let replaced = self.changes.iter().filter_map(|znode| self.current.get(&znode.path)).map(bytes).sum();
+        self.changes.iter().copied().map(bytes).sum::<usize>().saturating_sub(replaced)
+    }
+
     /// Returns the path of a hard quota that the restore would exceed. `quotas` is the subtree `/zookeeper/quota`.
     pub fn exceeded_quota(&self, quotas: &Subtree) -> Option<&'a str> {
         let leaf = |root: &str, name: &str| quotas.get(&format!("{}{root}/{name}", quotas.root));

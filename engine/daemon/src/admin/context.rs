@@ -46,6 +46,8 @@ pub(crate) struct AdminContext {
     pub(super) digest_algorithm: Option<DigestAlgorithm>,
     pub(crate) snapshot_limit: RateLimit,
     pub(crate) restore_limit: RateLimit,
+    /// Each restore that is allowed may save the state first.
+    pub(crate) safety_copy_limit: RateLimit,
     /// Held during a restore: one runs at a time.
     pub(crate) restoring: Mutex<()>,
     /// Held while the transaction log is read for a caller: one read at a time.
@@ -71,6 +73,7 @@ impl AdminContext {
             digest_algorithm: config.access.digest,
             snapshot_limit: RateLimit::new(config.admin.rate_limit_interval),
             restore_limit: RateLimit::new(config.admin.rate_limit_interval).with_one_retry(),
+            safety_copy_limit: RateLimit::new(config.admin.rate_limit_interval).with_one_retry(),
             restoring: Mutex::new(()),
             sending_transactions: Mutex::new(()),
             console: Console::default(),

@@ -43,8 +43,12 @@ impl RateLimit {
     /// Returns the rejection of an operation that exceeds the limit. `allowed` names the limit, such as "one snapshot".
     pub(super) fn rejection(&self, allowed: &str) -> Rejection {
         let seconds = self.interval.as_secs_f64();
-        let reason =
-            format!("rate limit exceeded: at most {allowed} every {seconds} s (admin.rateLimiterIntervalInMS)");
+        let oldest_age = self.recent.lock().front().map_or(self.interval, Instant::elapsed);
+        let wait = self.interval.saturating_sub(oldest_age).as_secs() + 1;
+        let reason = format!(
+            "rate limit exceeded: at most {allowed} every {seconds} s (admin.rateLimiterIntervalInMS); try again in \
+             {wait} s"
+        );
         Rejection::new(Status::TOO_MANY_REQUESTS, reason)
     }
 }

@@ -35,9 +35,13 @@ pub(super) fn handle(name: &str, call: Call<'_>, upload: &Upload<'_>) -> Result<
     }
     call.require_serving_and_authorized("the server has no leader, so it does not know yet which state is committed")?;
     upload.protect_connection();
-    if !context.snapshot_limit.try_acquire(Instant::now()) {
+    let (limit, allowed) = match call.request.argument("before_restore") {
+        Some("true") => (&context.safety_copy_limit, "two restores"),
+        _ => (&context.snapshot_limit, "one snapshot"),
+    };
+    if !limit.try_acquire(Instant::now()) {
         context.server.live.update_admin_metrics(|metrics| metrics.snapshots_too_soon += 1);
-        return Err(context.snapshot_limit.rejection("one snapshot"));
+        return Err(limit.rejection(allowed));
     }
     let SnapshotFile { zxid, file, size } = take_snapshot(context)
         .inspect_err(|_| context.server.live.update_admin_metrics(|metrics| metrics.snapshot_errors += 1))?;

@@ -7,7 +7,7 @@ use super::snapshot_request::request_snapshot;
 use super::{BackupDir, Fetched, NoNewerSnapshot, Reach, ServerState, Source};
 use crate::Directories;
 use crate::reserve::{Reserve, is_disk_full};
-use crate::source::Uncommitted;
+use crate::source::{LogPart, Uncommitted};
 use anyhow::Context as _;
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::Zxid;
@@ -233,11 +233,21 @@ fn newest_snapshot(recovery: &Recovery) -> Option<Zxid> {
     recovery.snapshots().last().map(|(_, zxid)| zxid)
 }
 
-pub(super) fn with_log<T>(
+fn with_log<T>(from: &Directories, read: impl FnMut(&mut Recovery) -> anyhow::Result<T>) -> anyhow::Result<T> {
+    with_part(from, None, read)
+}
+
+/// Without a part, this opens the log as its server would.
+pub(super) fn with_part<T>(
     from: &Directories,
+    part: Option<&LogPart>,
     mut read: impl FnMut(&mut Recovery) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    from.read_with_retries(|dirs| read(&mut open_log(dirs)?)).with_context(|| from.data.display().to_string())
+    let open = |dirs| match part {
+        Some(part) => part.open(dirs),
+        None => open_log(dirs),
+    };
+    from.read_with_retries(|dirs| read(&mut open(dirs)?)).with_context(|| from.data.display().to_string())
 }
 
 /// Result of [`read_log`].
@@ -250,7 +260,19 @@ pub(super) struct LogRead {
 }
 
 /// Passes the committed transactions after `after` to `each`, until it returns false.
-pub(super) fn read_log(from: &Directories, mut after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> LogRead {
+fn read_log(from: &Directories, after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> LogRead {
+    read_part(from, None, Some(after), each)
+}
+
+/// As [`read_log`]; without `after`, from the first transaction on. A part before a gap is passed on whole, because the
+/// record of its last commits is in the gap.
+pub(super) fn read_part(
+    from: &Directories,
+    part: Option<&LogPart>,
+    mut after: Option<Zxid>,
+    each: &mut dyn FnMut(&Frame<'_>) -> bool,
+) -> LogRead {
+    let precedes_gap = part.is_some_and(|part| part.gap.is_some());
     let mut ensemble = None;
     let mut omitted = None;
     // What a serving server has applied is committed. An idle log records that only after an fsync, which may never
@@ -258,7 +280,7 @@ pub(super) fn read_log(from: &Directories, mut after: Zxid, each: &mut dyn FnMut
     let heartbeat = if from.in_use() { Heartbeat::wait_for_current(&from.data).ok().flatten() } else { None };
     let applied = heartbeat.filter(|beat| beat.serving).map(|beat| beat.applied.zxid);
     // A repeated attempt continues after the transactions that `each` already has.
-    let result = with_log(from, |recovery| {
+    let result = with_part(from, part, |recovery| {
         recovery.set_applied(applied);
         ensemble = Some(recovery.epochs().ensemble);
         let is_all_committed = from.is_committed(recovery.epochs());
@@ -269,15 +291,15 @@ pub(super) fn read_log(from: &Directories, mut after: Zxid, each: &mut dyn FnMut
         // A snapshot may include transactions whose commit the log has not recorded yet.
         let committed_through = newest_snapshot(recovery).max(applied);
         omitted = None;
-        let scanned = recovery.frames(Some(after), |frame, committed| {
+        let scanned = recovery.frames(after, |frame, committed| {
             // Transactions that a leader may still truncate are left for the next backup.
-            if committed || is_all_committed || committed_through.is_some_and(|through| frame.zxid() <= through) {
-                after = frame.zxid();
+            if committed || is_all_committed || precedes_gap || Some(frame.zxid()) <= committed_through {
+                after = Some(frame.zxid());
                 if !each(frame) {
                     return Err("the receiver accepts no more transactions".to_owned());
                 }
             } else if applied.is_none() {
-                omitted = Some(Uncommitted { after, through: frame.zxid() });
+                omitted = Some(Uncommitted { after: after.unwrap_or(frame.prev_zxid()), through: frame.zxid() });
             }
             Ok(())
         });

@@ -2,7 +2,7 @@
 
 use super::fixtures::begin;
 use super::frames_file::FramesWriter;
-use super::{BackupDir, Target, rebuild, rebuild_from_server, rebuild_subtree, verify};
+use super::{BackupDir, ServerHistory, Target, rebuild, rebuild_subtree, verify};
 use crate::Directories;
 use crate::files::names;
 use crate::memory::{NotEnoughMemory, SIMULATED};
@@ -69,7 +69,8 @@ fn only_what_needs_the_whole_tree_is_rejected_and_nothing_is_marked_as_corrupt()
     assert!(lacks_memory(rebuild(&backup, Target::Newest, &mut || ())));
     assert_eq!(check_snapshot_loads(&snapshot, &mut || ()).unwrap().digest, history.tree.digest());
     let from_backup = rebuild_subtree(&backup, Target::Newest, Some("/app"), &mut || ()).unwrap();
-    let (from_server, _) = rebuild_from_server(&server, Target::Newest, "/app", &mut || ()).unwrap();
+    let (from_server, _) =
+        ServerHistory::open(server.clone()).unwrap().rebuild(Target::Newest, "/app", &mut || ()).unwrap();
     for tree in [from_backup.tree, from_server.tree] {
         assert_eq!((Subtree::copy(&tree, "/app"), tree.node_count()), (Subtree::copy(&history.tree, "/app"), 2));
     }

@@ -34,7 +34,7 @@ pub use local::{LocalSource, LogExport, ensemble_if_snapshot_exists, export_log_
 pub use point_in_time::zookeeper_zxid;
 pub use restore::{BackupTooShort, Restored, Target, count_after, read_transactions, rebuild, rebuild_subtree};
 pub use run::{BackupResult, StaleBackup, take};
-pub use server_history::{ServerRange, rebuild_from_server, server_range};
+pub use server_history::{ServerHistory, ServerRange};
 pub use snapshot_request::is_snapshot_requested;
 pub use source::{Checkpoint, Fetched, NoNewerSnapshot, Reach, ServerState, Source};
 pub use subtree_history::LogSource;

@@ -1,13 +1,12 @@
-//! Reads the transactions around a restore point into the [`History`] of a subtree, from any source that has a log.
+//! Reads what has happened to a subtree from any source that has a log: its [`Changes`], and its [`History`] around a
+//! restore point.
 
 use super::inventory::DataFile;
-use super::local::read_log;
-use super::server_history::{PURGED, find_bases, snapshot_wall};
-use super::{BackupDir, Reach, frames_file};
-use crate::Directories;
+use super::server_history::{PURGED, Restorable};
+use super::{BackupDir, Reach, ServerHistory, frames_file, read_transactions};
 use crate::zookeeper::ZooKeeperDirs;
 use ringkeeper_core::ids::{SessionId, WallMs, Zxid};
-use ringkeeper_core::subtree::{History, Subtree, Write};
+use ringkeeper_core::subtree::{Changes, History, Subtree, Write};
 use ringkeeper_zookeeper_files::{Files as _, LogReader, Txn, log_zxid};
 use std::io::BufReader;
 
@@ -16,11 +15,41 @@ const LOOKBACK_MS: i64 = 3_600_000;
 
 pub enum LogSource {
     Backup(BackupDir),
-    Server(Directories),
+    Server(ServerHistory),
     ZooKeeper(ZooKeeperDirs),
 }
 
 impl LogSource {
+    /// Adds all transactions.
+    ///
+    /// # Errors
+    /// Some cannot be read. `changes` has those before them, and those after the next gap in a server's log.
+    pub fn read_changes(&self, changes: &mut Changes, progress: &mut dyn FnMut()) -> anyhow::Result<()> {
+        match self {
+            LogSource::Server(from) => {
+                let mut result = Ok(());
+                for part in &from.parts {
+                    let read = from.read(part, None, &mut |frame| {
+                        progress();
+                        changes.add_frame(frame);
+                        true
+                    });
+                    result = result.and(read.reach.map(drop));
+                }
+                result
+            }
+            LogSource::Backup(from) => read_transactions(from, |frame| {
+                progress();
+                changes.add_frame(frame);
+                Ok(())
+            }),
+            LogSource::ZooKeeper(dirs) => read_zookeeper_logs(dirs, |header, writes| {
+                progress();
+                changes.add(header, writes);
+            }),
+        }
+    }
+
     /// Adds the transactions from some time before the restore point through the end of the log.
     ///
     /// # Errors
@@ -35,21 +64,27 @@ impl LogSource {
         let since = WallMs(written_at.map_or(0, |at| at.0.saturating_sub(LOOKBACK_MS)));
         match self {
             LogSource::Server(from) => {
-                let bases = find_bases(from)?;
-                let is_early = |base: &&Zxid| **base <= point && snapshot_wall(from, **base) <= Some(since);
+                let parts = from.restorable()?;
+                let Some(Restorable { part, bases }) = parts.iter().rfind(|part| part.bases[0] <= point) else {
+                    anyhow::bail!(PURGED)
+                };
+                let is_early = |base: &&Zxid| **base <= point && from.snapshot_wall(**base) <= Some(since);
                 let start = bases.iter().rfind(is_early).unwrap_or(&bases[0]);
-                let mut read = |after: Zxid, through: Zxid| {
-                    read_log(from, after, &mut |frame| {
+                let mut read = |part, after: Option<Zxid>, through: Zxid| {
+                    from.read(part, after, &mut |frame| {
                         progress();
                         history.add_frame(source, frame);
                         frame.zxid() < through
                     })
                 };
-                // The earlier part only serves a warning, so its corruption is no error.
-                read(point.min(*start), point);
-                let reach = read(point, Zxid(u64::MAX)).reach?;
+                // The earlier transactions only serve a warning, so their corruption is no error.
+                read(part, Some(*start), point);
+                let reach = read(part, Some(point), Zxid(u64::MAX)).reach?;
                 anyhow::ensure!(reach == Reach::Continues || bases.last() == Some(&point), PURGED);
-                Ok(())
+                for later in from.parts.iter().skip_while(|other| other != part).skip(1) {
+                    read(later, None, Zxid(u64::MAX)).reach?;
+                }
+                part.gap.as_ref().map_or(Ok(()), |gap| Err(anyhow::anyhow!("{}", gap.description)))
             }
             LogSource::Backup(from) => {
                 let contents = from.contents()?;
@@ -74,26 +109,31 @@ impl LogSource {
                     None => Ok(()),
                 }
             }
-            LogSource::ZooKeeper(dirs) => {
-                let mut names = dirs.names()?;
-                names.retain(|name| log_zxid(name).is_some());
-                names.sort_by_key(|name| log_zxid(name));
-                for name in names {
-                    let mut log = LogReader::open(&name, BufReader::new(dirs.open(&name)?))?;
-                    while let Some(entry) = log.next_entry()? {
-                        progress();
-                        let header = &entry.header;
-                        let header =
-                            (Zxid(header.zxid.cast_unsigned()), WallMs(header.time), SessionId(header.session));
-                        let steps =
-                            if let Txn::Multi(steps) = &entry.txn { steps } else { std::slice::from_ref(&entry.txn) };
-                        history.add(source, header, steps.iter().filter_map(zookeeper_write));
-                    }
-                }
-                Ok(())
-            }
+            LogSource::ZooKeeper(dirs) => read_zookeeper_logs(dirs, |header, writes| {
+                progress();
+                history.add(source, header, writes);
+            }),
         }
     }
+}
+
+fn read_zookeeper_logs(
+    dirs: &ZooKeeperDirs,
+    mut each: impl FnMut((Zxid, WallMs, SessionId), &mut dyn Iterator<Item = Write<'_>>),
+) -> anyhow::Result<()> {
+    let mut names = dirs.names()?;
+    names.retain(|name| log_zxid(name).is_some());
+    names.sort_by_key(|name| log_zxid(name));
+    for name in names {
+        let mut log = LogReader::open(&name, BufReader::new(dirs.open(&name)?))?;
+        while let Some(entry) = log.next_entry()? {
+            let header = &entry.header;
+            let header = (Zxid(header.zxid.cast_unsigned()), WallMs(header.time), SessionId(header.session));
+            let steps = if let Txn::Multi(steps) = &entry.txn { steps } else { std::slice::from_ref(&entry.txn) };
+            each(header, &mut steps.iter().filter_map(zookeeper_write));
+        }
+    }
+    Ok(())
 }
 
 fn zookeeper_write(txn: &Txn) -> Option<Write<'_>> {

@@ -3,12 +3,14 @@
 
 mod access;
 mod bootstrap;
+mod log_parts;
 mod snapshot_file;
 mod stored;
 mod tree_reader;
 mod zookeeper_snapshot;
 
 pub use bootstrap::{bootstrap, epoch_after_restore, write_snapshot};
+pub use log_parts::LogPart;
 pub(crate) use snapshot_file::verify_snapshot;
 pub use snapshot_file::{check_snapshot, check_snapshot_loads, load_snapshot, read_snapshot};
 pub use stored::{Stored, Uncommitted, read, read_damaged, read_whole_log, verify_history};

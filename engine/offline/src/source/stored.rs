@@ -90,6 +90,9 @@ pub fn read_whole_log(from: &Directories) -> anyhow::Result<Stored> {
 pub fn verify_history(from: &Directories) -> anyhow::Result<(Zxid, Vec<Finding>)> {
     from.read_with_retries(|dirs| {
         let mut recovery = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default())?;
+        if let Some(corruption) = recovery.lost_segment() {
+            return Err(OpenError::from(corruption.clone()).into());
+        }
         let summary = recovery.replay(&mut Ignore)?;
         Ok((summary.last, from.describe_losses(summary.loss.as_ref(), recovery.epochs())))
     })

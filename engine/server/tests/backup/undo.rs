@@ -2,17 +2,22 @@
 
 use super::subtree::{restore, try_restore};
 use crate::support::client::Client;
-use crate::support::program::{command, json_object, run};
-use crate::support::server::{ADMIN, SUPER, Server, Target, scratch};
+use crate::support::program::{assert_fails, command, json_object, json_objects, ringkeeper, run};
+use crate::support::server::{ADMIN, SUPER, Server, Settings, Target, scratch};
 use crate::support::wire::Acl;
 use serde_json::Value;
-use std::path::Path;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const GUIDE: &str = include_str!("../../../../docs/guides/backup-and-recovery.md");
+const SMALL_SEGMENTS: (&str, &str) = ("log.segment.bytes", "1048576");
 
 fn start() -> (Server, Client) {
-    let server = Server::start(Target::Ringkeeper, &[ADMIN, SUPER, ("snapCount", "20")]);
+    start_with(&[])
+}
+
+fn start_with(settings: Settings<'_>) -> (Server, Client) {
+    let server = Server::start(Target::Ringkeeper, &[&[ADMIN, SUPER, ("snapCount", "20")], settings].concat());
     let mut client = Client::connect(server.addr());
     for path in ["/other", "/app", "/app/queue"] {
         client.create(path, b"", 0).unwrap();
@@ -37,17 +42,27 @@ fn plan(server: &Server, from: &Path, zxid: &str) -> String {
     output.err
 }
 
-/// Runs the guide's search, and returns the zxid of its last line.
-fn search(server: &Server, znode: &str) -> String {
-    let script = GUIDE.split("```").find_map(|block| block.trim().strip_prefix("sh\n   sudo ringkeeper log dump"));
-    let mut shell = Command::new("sh");
-    shell.arg("-c").arg(format!("\"$0\" log dump{}", script.unwrap())).arg(&server.program);
-    let output = run(shell.env("from", server.config_file()).env("path", "/app").env("znode", znode));
-    output.out.trim().rsplit_once("zxid=").unwrap_or_else(|| panic!("{output:?}")).1.to_owned()
+/// Returns the zxid that undoes the last change at or below a path.
+fn search(from: &Path, path: &str) -> String {
+    let changes = json_objects(&[&"restore", &from, &"--list", &"--path", &path]);
+    changes.last().unwrap()["to_zxid"].as_str().unwrap().to_owned()
+}
+
+fn segments(dir: &Path) -> Vec<PathBuf> {
+    let files = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let is_segment = |file: &PathBuf| file.file_stem().unwrap() == "segment";
+    let mut segments: Vec<PathBuf> = files.filter(is_segment).collect();
+    segments.sort();
+    segments
+}
+
+/// Fills about one segment of a server with `SMALL_SEGMENTS`.
+fn fill_a_segment(client: &mut Client) {
+    (0..10).for_each(|_| _ = client.set("/other", &vec![1; 100_000], -1).unwrap());
 }
 
 #[test]
-fn the_guide_finds_each_kind_of_mistake_after_many_snapshots_and_a_restart() {
+fn the_list_finds_each_kind_of_mistake_after_many_snapshots_and_a_restart() {
     let (mut server, mut client) = start();
     let (from, mut admin) = (server.config_file(), Client::connect(server.addr()));
     let items: Vec<String> = (0..30).map(|_| client.create("/app/queue/q-", b"", 2).unwrap()).collect();
@@ -64,7 +79,7 @@ fn the_guide_finds_each_kind_of_mistake_after_many_snapshots_and_a_restart() {
     server.restart();
     let mut client = Client::connect(server.addr());
     assert_eq!(json_object(&[&"restore", &from, &"--list"])["from_zxid"], "0x0");
-    assert_eq!(search(&server, "/app"), before);
+    assert_eq!(search(&from, "/app"), before);
     let warned = plan(&server, &from, &middle);
     assert!(
         warned.contains(&format!(
@@ -78,12 +93,105 @@ fn the_guide_finds_each_kind_of_mistake_after_many_snapshots_and_a_restart() {
     let before = mark(&mut client);
     client.set("/app/queue", b"bad", -1).unwrap();
     client.set(&items[1], b"", -1).unwrap();
-    assert_eq!(search(&server, "/app/queue"), before);
+    assert_eq!(search(&from, "/app/queue"), before);
 
     client.delete(&items[2], -1).unwrap();
     delete_all(&server);
-    let zxid = search(&server, "/app");
+    let zxid = search(&from, "/app");
     assert_eq!(restore(&server, &from, &[&"--to-zxid", &zxid])["recreated"], 30);
+}
+
+#[test]
+fn the_list_reads_a_backup_and_fails_if_it_finds_nothing() {
+    let (server, mut client) = start();
+    let (before, backup) = (mark(&mut client), server.dir().join("backup"));
+    client.delete("/app/queue", -1).unwrap();
+    let zxid = client.set("/other", b"", -1).unwrap().mzxid;
+    client.delete("/app", -1).unwrap();
+    json_object(&[&"backup", &"--server", &server.admin().to_string(), &"--into", &backup]);
+    let change = json_object(&[&"restore", &backup, &"--list", &"--path", &"/app/"]);
+    assert_eq!([&change["type"], &change["path"], &change["to_zxid"]], ["deleted", "/app", &before]);
+    assert_eq!((&change["count"], search(&backup, "/other")), (&2.into(), format!("{:#x}", zxid - 1)));
+    assert_fails(&[&"restore", &backup, &"--list", &"--path", &"/ap"], "no deletion or overwrite in /ap:");
+    assert_eq!(ringkeeper(&[&"restore", &backup, &"--path", &"/app"]).status, Some(2));
+}
+
+#[test]
+fn a_second_copy_after_a_purge_keeps_the_first_usable() {
+    let (server, mut client) = start_with(&[SMALL_SEGMENTS]);
+    let (before, copy) = (mark(&mut client), server.dir().join("incident"));
+    ["/app/queue", "/app"].iter().for_each(|path| client.delete(path, -1).unwrap());
+    let copy_files = || Command::new("cp").arg("-a").arg(server.data_dir().join(".")).arg(&copy).output().unwrap();
+    copy_files();
+    let secured = segments(&copy);
+    let contents: Vec<Vec<u8>> = secured.iter().map(|file| std::fs::read(file).unwrap()).collect();
+    (0..6).for_each(|_| fill_a_segment(&mut client));
+    copy_files();
+    // The server had purged these before the second copy.
+    secured.iter().zip(contents).for_each(|(file, content)| std::fs::write(file, content).unwrap());
+    for is_file_missing in [false, true] {
+        if is_file_missing {
+            std::fs::remove_file(&segments(&copy)[secured.len()]).unwrap();
+            delete_all(&server);
+        }
+        assert_eq!(json_objects(&[&"restore", &copy, &"--list"]).len(), 2);
+        assert_eq!(search(&copy, "/app"), before);
+        let dump = ringkeeper(&[&"log", &"dump", &copy]);
+        assert!(dump.out.contains("delete /app/queue") && dump.err.contains("never have been committed"), "{dump:?}");
+        assert_eq!(dump.status, Some(i32::from(!is_file_missing)));
+        assert!(plan(&server, &copy, &before).contains("warning: the log has a gap"));
+        client.exists("/app/queue", false).unwrap();
+    }
+}
+
+#[test]
+fn a_corrupt_old_segment_stops_neither_a_start_nor_a_backup_but_fails_the_check() {
+    let (mut server, mut client) = start_with(&[SMALL_SEGMENTS]);
+    (0..6).for_each(|_| fill_a_segment(&mut client));
+    delete_all(&server);
+    server.stop();
+    let (data, backup) = (server.data_dir(), server.dir().join("backup"));
+    let segment = segments(&data).swap_remove(1);
+    std::fs::File::options().write(true).open(&segment).unwrap().write_all_at(&[7; 16 << 10], 0).unwrap();
+    let name = segment.file_name().unwrap().to_str().unwrap();
+    server.restart();
+    server.wait_for("the newest snapshot covers it");
+    let backed_up = ringkeeper(&[&"backup", &data, &backup]);
+    assert!(backed_up.status == Some(0) && backed_up.err.contains(name), "{backed_up:?}");
+    json_object(&[&"restore", &backup, &"--verify"]);
+    assert_eq!(restore(&server, &data, &[&"--to-zxid", &search(&data, "/app")])["recreated"], 2);
+    server.stop();
+    assert_fails(&[&"log", &"check", &data], name);
+}
+
+#[test]
+fn a_subtree_that_does_not_fit_is_refused_before_any_change() {
+    let (mut server, mut client) = start_with(&[("snapCount", "100000")]);
+    (0..80).for_each(|n| _ = client.create(&format!("/app/{n}"), &vec![1; 1_000_000], 0).unwrap());
+    let before = mark(&mut client);
+    delete_all(&server);
+    server.stop();
+    server.configure(&[("memory.refuse.percent", "10"), ("memory.limit.bytes", "700M")]);
+    server.restart();
+    let output = try_restore(&server, &server.config_file(), &[&"--to-zxid", &before]);
+    assert!(output.status == Some(1) && output.err.contains("nothing was changed"), "{output:?}");
+    assert!(output.err.contains("bytes of memory are needed"), "{output:?}");
+}
+
+#[test]
+fn a_whole_restore_can_be_undone_at_once_after_a_backup() {
+    let (server, mut client) = start();
+    let (admin, snapshot) = (server.admin().to_string(), server.dir().join("today.snap"));
+    json_object(&[&"backup", &"--server", &admin, &"--to", &snapshot]);
+    client.create("/later", b"", 0).unwrap();
+    let restored =
+        ringkeeper(&[&"restore", &"--server", &admin, &"--from", &snapshot, &"--auth", &"digest:super:admin"]);
+    let saved = restored.err.split_once("saved in ").and_then(|(_, rest)| rest.split_once(':'));
+    let (saved, _) = saved.unwrap_or_else(|| panic!("{restored:?}"));
+    assert!(client.exists("/later", false).is_err());
+    json_object(&[&"restore", &"--server", &admin, &"--from", &saved]);
+    client.exists("/later", false).unwrap();
+    assert_fails(&[&"restore", &"--server", &admin, &"--from", &snapshot], "two restores every 300 s");
 }
 
 #[test]

@@ -329,7 +329,7 @@ const VERSION: usize = 8;
 const DIGEST: usize = 24;
 const HEADER: usize = 4096;
 
-/// The usual case: a mistake is noticed before the next backup, and the first backup has used up the server's snapshot.
+/// The usual case: a mistake is noticed before the next backup.
 #[test]
 fn a_time_after_the_backup_is_fetched_and_the_present_state_is_kept() {
     let server = start(&[]);
@@ -350,7 +350,10 @@ fn a_time_after_the_backup_is_fetched_and_the_present_state_is_kept() {
     let at = log.iter().find(|txn| txn["path"] == "/good").unwrap()["time"].as_str().unwrap();
 
     assert_fails(&[&"restore", &backup, &dir.path().join("new"), &"--to-time", &at], "run `ringkeeper backup` again");
-    assert_fails(&[&"restore", &"--server", &url, &"--from", &file], "--no-safety-copy");
+    // As two plans that were declined.
+    (0..2)
+        .for_each(|_| assert_eq!(request_snapshot(server.admin(), AUTHORIZATION, "?before_restore=true").status, 200));
+    assert_fails(&[&"restore", &"--server", &url, &"--from", &file], "try again in ");
     assert_fails(&[&"restore", &"--server", &url, &"--from", &backup, &"--to-time", &"2200-01-01T00:00:00Z"], "future");
     json_object(&[&"restore", &"--server", &url, &"--from", &backup, &"--to-time", &at]);
     client.sync("/").unwrap();

@@ -3,6 +3,7 @@
 mod committed;
 mod deferred_fsync;
 mod full_disk;
+mod gaps;
 mod history;
 mod incomplete;
 mod reserve;

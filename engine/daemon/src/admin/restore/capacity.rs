@@ -85,6 +85,63 @@ struct ServerMemory {
     copies: u64,
 }
 
+/// Returns the memory of this server, and then of the others.
+fn list_servers(context: &AdminContext, MemoryUse { used, limit, .. }: MemoryUse) -> Vec<ServerMemory> {
+    let copies = if context.executors.client_executor_count() > 0 { 2 } else { 1 };
+    let mut servers = vec![ServerMemory { name: "this server".to_owned(), used, limit, copies }];
+    let local_id = context.server.ensemble.as_ref().map_or(0, |ensemble| ensemble.id);
+    for (id, (age, report)) in context.reports.latest() {
+        if id != local_id && age < STALE_AFTER {
+            // It has the same data, so what it uses beyond this server may be free for reuse. Its report does not
+            // say whether it has client executors.
+            let (used, limit) = (report.memory.used.min(used), report.memory.limit);
+            servers.push(ServerMemory { name: format!("server {id}"), used, limit, copies: 1 });
+        }
+    }
+    servers
+}
+
+/// The numbers that decide whether the restore of a subtree fits into memory.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SubtreeGrowth {
+    /// Znodes that the restore adds, and bytes of names and data.
+    pub(super) znodes: u64,
+    pub(super) bytes: u64,
+    /// Bytes that the tree takes, and that it has freed. The process may still hold those for reuse.
+    pub(super) tree_bytes: u64,
+    pub(super) freed_bytes: u64,
+}
+
+impl SubtreeGrowth {
+    /// Checks that the restore causes no memory pressure on any server.
+    pub(super) fn check(self, context: &AdminContext) -> Result<(), Rejection> {
+        let (live, percent) = (&context.server.live, context.server.live.current().limits.memory.percent);
+        let check = |memory| list_servers(context, memory).iter().try_for_each(|server| self.check_on(server, percent));
+        // Trimming can stall the executors.
+        check(live.memory()).or_else(|_| check(live.trim_memory()))
+    }
+
+    fn check_on(self, server: &ServerMemory, percent: u8) -> Result<(), Rejection> {
+        let ServerMemory { name, used, limit, copies } = server;
+        let contents = self.bytes.saturating_sub(self.znodes.saturating_mul(INLINE_BYTES));
+        let needed = self.znodes.saturating_mul(ZNODE_BYTES).saturating_add(contents).saturating_mul(*copies);
+        let taken = used.saturating_sub(self.freed_bytes * copies).max(self.tree_bytes * copies).min(*used);
+        let free = (limit / 100 * u64::from(percent)).saturating_sub(taken);
+        if percent == 0 || *limit == 0 || needed <= free {
+            return Ok(());
+        }
+        let margin = self.znodes.saturating_mul(ZNODE_MARGIN_BYTES * copies);
+        let enough_mib = (needed.saturating_add(margin).saturating_add(*used) >> 20) + SPARE_MIB * copies;
+        let reason = format!(
+            "about {needed} bytes of memory are needed for the restore, but only {free} are free on {name}: give every \
+             server {} MiB (its container's limit, and memory.limit.bytes if that is set), delete other znodes, or \
+             restore a smaller subtree",
+            enough_mib * 100 / u64::from(percent)
+        );
+        Err(Rejection::new(Status::PAYLOAD_TOO_LARGE, reason))
+    }
+}
+
 /// Checks that a restore fits into the memory of all servers, before and while this one loads the snapshot.
 pub(super) struct MemoryCheck {
     size: RestoreSize,
@@ -96,18 +153,7 @@ pub(super) struct MemoryCheck {
 impl MemoryCheck {
     pub(super) fn new(size: RestoreSize, context: &AdminContext) -> MemoryCheck {
         // A server with traffic keeps the memory that it has freed.
-        let MemoryUse { used, limit, .. } = context.server.live.trim_memory();
-        let copies = if context.executors.client_executor_count() > 0 { 2 } else { 1 };
-        let mut servers = vec![ServerMemory { name: "this server".to_owned(), used, limit, copies }];
-        let local_id = context.server.ensemble.as_ref().map_or(0, |ensemble| ensemble.id);
-        for (id, (age, report)) in context.reports.latest() {
-            if id != local_id && age < STALE_AFTER {
-                // It has the same data, so what it uses beyond this server may be free for reuse. Its report does not
-                // say whether it has client executors.
-                let (used, limit) = (report.memory.used.min(used), report.memory.limit);
-                servers.push(ServerMemory { name: format!("server {id}"), used, limit, copies: 1 });
-            }
-        }
+        let servers = list_servers(context, context.server.live.trim_memory());
         MemoryCheck { size, percent: context.server.live.current().limits.memory.percent, servers }
     }
 
@@ -152,6 +198,17 @@ mod tests {
     fn the_loaded_tree_counts_once() {
         assert!(check(90, &[(5_350, 10_000)], 5_350 + 1_650).is_ok());
         assert!(check(90, &[(5_350, 10_000)], 5_350 + 1_651).is_err(), "it is larger than its lower bound");
+    }
+
+    #[test]
+    fn a_subtree_may_reuse_the_memory_of_its_deleted_znodes() {
+        let fits = |used, tree_bytes, freed_bytes| {
+            let server = ServerMemory { name: String::new(), used, limit: 10_000, copies: 1 };
+            SubtreeGrowth { znodes: 10, bytes: 3_500, tree_bytes, freed_bytes }.check_on(&server, 90).is_ok()
+        };
+        assert!(fits(5_000, 4_000, 0) && !fits(5_001, 4_000, 0));
+        assert!(fits(8_900, 4_000, 4_000));
+        assert!(!fits(6_000, 5_500, 4_000), "the freed memory was returned to the system");
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The admin command restore_path, which `ringkeeper restore --path` uses: GET returns the current state of a subtree,
 //! and POST applies batches of changes. It is not a parameter of restore, because an older server would ignore that.
 
+use super::capacity::SubtreeGrowth;
 use super::receive::TEMP_DIR;
 use super::require_enabled;
 use crate::admin::call::Call;
@@ -63,6 +64,12 @@ pub(in crate::admin) fn handle(name: &str, call: Call<'_>, upload: &mut Upload<'
     }
     if call.request.method != Method::POST {
         drop(session);
+        let number = |name| call.request.argument(name).and_then(|text| text.parse().ok());
+        if let Some((znodes, bytes)) = number("added_znodes").zip(number("added_bytes")) {
+            let memory = reader.read(|_, tree, _| (tree.memory(), tree.freed_memory()));
+            let (tree_bytes, freed_bytes) = memory.ok_or(StatusError::Unresponsive)?;
+            SubtreeGrowth { znodes, bytes, tree_bytes, freed_bytes }.check(context)?;
+        }
         info!(peer = %call.caller.addr, user = call.user_name(), path = root, "downloading a subtree");
         let response = download(call, reader, root, zxid);
         audit_download(call, root, if response.is_ok() { AuditOutcome::Success } else { AuditOutcome::Failure });

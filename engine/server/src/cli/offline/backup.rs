@@ -130,6 +130,10 @@ fn take_local_backup(from: &Directories, to: &Path, keep_from: Option<WallMs>) -
     if let Some(end) = omitted {
         eprintln!("warning: {}", end.describe_omitted());
     }
+    // The backup has reported any error that affects it.
+    for gap in from.log_gaps(false).into_iter().flatten().filter(|gap| gap.is_corruption && result.is_ok()) {
+        eprintln!("warning: skipped a corrupt log file, which a later snapshot covers: {}", gap.description);
+    }
     if let Some(existing) = existing
         && to.exists()
     {

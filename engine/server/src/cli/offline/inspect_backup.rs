@@ -1,12 +1,14 @@
 //! The read-only modes of `ringkeeper restore`: `--list` and `--verify`.
 
-use super::output::print_result;
+use super::output::{ignore_broken_pipe, print_result};
 use super::tree::tree_summary;
 use crate::cli::progress::with_progress;
-use ringkeeper_offline::Directories;
-use ringkeeper_offline::backup::{self, BackupDir, ServerRange, Verified};
-use ringkeeper_offline::describe::utc_time;
+use anyhow::Context as _;
+use ringkeeper_core::subtree::{ChangeKind, Changes};
+use ringkeeper_offline::backup::{self, BackupDir, LogSource, ServerHistory, ServerRange, Verified};
+use ringkeeper_offline::describe::{self, utc_time};
 use serde_json::json;
+use std::io;
 use std::process::ExitCode;
 
 /// Prints each range of states that can be restored.
@@ -29,16 +31,42 @@ pub(super) fn list(from: &BackupDir, json: bool) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints the range of states that `--path` can restore from a server's files.
-pub(super) fn list_server(from: &Directories, json: bool) -> anyhow::Result<ExitCode> {
-    let ServerRange { oldest, newest } = backup::server_range(from)?;
-    let summary = json!({
-        "from_zxid": oldest.0.to_string(),
-        "through_zxid": newest.0.to_string(),
-        "snapshot_at": oldest.1.map(utc_time),
-        "last_transaction_at": newest.1.map(utc_time),
-    });
-    print_result([summary], json)
+/// Prints each range of states that `--path` can restore from a server's files.
+pub(super) fn list_server(from: &ServerHistory, json: bool) -> anyhow::Result<ExitCode> {
+    for ServerRange { oldest, newest } in from.ranges()? {
+        let summary = json!({
+            "from_zxid": oldest.0.to_string(),
+            "through_zxid": newest.0.to_string(),
+            "snapshot_at": oldest.1.map(utc_time),
+            "last_transaction_at": newest.1.map(utc_time),
+        });
+        print_result([summary], json)?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Prints the last deletions and overwrites in a subtree, each with the zxid that undoes it.
+pub(super) fn list_changes(from: &LogSource, path: &str, json: bool) -> anyhow::Result<ExitCode> {
+    let mut changes = Changes::new(path);
+    let read = with_progress("reading:", |step| from.read_changes(&mut changes, step));
+    let changes = changes.finish();
+    for change in &changes {
+        let kind = match change.kind {
+            ChangeKind::Deleted => "deleted",
+            ChangeKind::Overwritten => "overwritten",
+        };
+        let fields = json!({
+            "time": utc_time(change.began_at), "type": kind, "path": change.last_path, "count": change.count,
+            "session": change.session.to_string(), "to_zxid": change.after.to_string(),
+        });
+        ignore_broken_pipe(describe::write(&mut io::stdout(), describe::object(fields), json))?;
+    }
+    read.context("the list is incomplete")?;
+    anyhow::ensure!(
+        !changes.is_empty(),
+        "the log has no deletion or overwrite in {path}: check the path, and with `--list` alone how far the log reaches"
+    );
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Replays the whole backup, and prints a summary of its newest state.

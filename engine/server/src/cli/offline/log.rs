@@ -2,7 +2,7 @@
 
 use super::flags::{JSON_HELP, parse_zxid};
 use super::locate;
-use super::log_scan::{Location, LogScan, read_log};
+use super::log_scan::{Extent, Location, LogScan, read_log};
 use super::output::{fail_on_defects, print_result};
 use crate::cli::progress::{Progress, with_progress};
 use anyhow::Context as _;
@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::describe;
-use ringkeeper_offline::source::verify_history;
+use ringkeeper_offline::source::{LogPart, verify_history};
 use ringkeeper_offline::zookeeper::{self, Unsupported, ZooKeeperDirs};
 use ringkeeper_zookeeper_files::{Files as _, Finding, snapshot_zxid};
 use serde_json::json;
@@ -81,7 +81,7 @@ pub(super) fn run(action: &Action) -> anyhow::Result<ExitCode> {
 
 fn dump(input: &Input, from: u64, through: u64) -> anyhow::Result<ExitCode> {
     let mut out = BufWriter::new(io::stdout().lock());
-    let read = read_log(&locate_log(input)?, &mut |zxid, to_object| {
+    let read = read_log(&locate_log(input)?, Extent::AllParts, &mut |zxid, to_object| {
         if zxid < from || zxid > through {
             return Ok(());
         }
@@ -94,6 +94,10 @@ fn dump(input: &Input, from: u64, through: u64) -> anyhow::Result<ExitCode> {
     for end in scan.torn {
         eprintln!("incomplete (torn) write at the end of the log: {end}");
     }
+    scan.earlier_parts.iter().filter_map(LogPart::warning).for_each(|warning| eprintln!("warning: {warning}"));
+    if let Some(gap) = scan.earlier_parts.into_iter().filter_map(|part| part.gap).find(|gap| gap.is_corruption) {
+        anyhow::bail!("{}", gap.description);
+    }
     if let Some(lost_end) = scan.lost_end {
         anyhow::bail!("{lost_end}");
     }
@@ -103,7 +107,7 @@ fn dump(input: &Input, from: u64, through: u64) -> anyhow::Result<ExitCode> {
 fn check(input: &Input) -> anyhow::Result<ExitCode> {
     let location = locate_log(input)?;
     let mut progress = Progress::new("checking transactions:");
-    let scan = read_log(&location, &mut |_, _| {
+    let scan = read_log(&location, Extent::NewestPart, &mut |_, _| {
         progress.step();
         Ok(())
     });

@@ -5,6 +5,7 @@ use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{BackupDir, read_frames, read_head, read_transactions};
 use ringkeeper_offline::describe::{self, Object};
+use ringkeeper_offline::source::LogPart;
 use ringkeeper_offline::zookeeper::{self, ZooKeeperDirs};
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::recovery::{Dirs, Recovery, ShortLog};
@@ -45,6 +46,8 @@ pub(super) struct LogScan {
     pub(super) lost_end: Option<ShortLog>,
     /// Positions at which ZooKeeper's zxids are not consecutive.
     pub(super) gaps: Vec<String>,
+    /// The parts of a Ringkeeper log that a gap follows.
+    pub(super) earlier_parts: Vec<LogPart>,
 }
 
 impl LogScan {
@@ -59,8 +62,16 @@ impl LogScan {
 /// Receives the zxid of a transaction, and a function that describes it.
 type Visitor<'a> = &'a mut dyn FnMut(u64, &dyn Fn() -> Object) -> io::Result<()>;
 
+/// How much of a Ringkeeper log with gaps is read.
+#[derive(Clone, Copy)]
+pub(super) enum Extent {
+    AllParts,
+    /// What its server would use.
+    NewestPart,
+}
+
 /// Calls `visit` for every transaction.
-pub(super) fn read_log(location: &Location, visit: Visitor<'_>) -> anyhow::Result<LogScan> {
+pub(super) fn read_log(location: &Location, extent: Extent, visit: Visitor<'_>) -> anyhow::Result<LogScan> {
     let path = location.log.as_path();
     let is_zookeeper_log = path.file_name().is_some_and(|name| log_zxid(&name.to_string_lossy()).is_some());
     let open = || File::open(path).with_context(|| path.display().to_string());
@@ -98,7 +109,18 @@ pub(super) fn read_log(location: &Location, visit: Visitor<'_>) -> anyhow::Resul
             read_zookeeper_log(&name, file, &mut scan, visit).with_context(|| dirs.describe_with_ignored())?;
         }
     } else {
-        read_ringkeeper_log(&location.directories(), &mut scan, visit)?;
+        let directories = location.directories();
+        match extent {
+            Extent::NewestPart => read_ringkeeper_log(&directories, None, &mut scan, visit)?,
+            Extent::AllParts => {
+                for part in directories.log_parts()? {
+                    let earlier_parts = scan.earlier_parts;
+                    scan = LogScan { earlier_parts, ..LogScan::default() };
+                    read_ringkeeper_log(&directories, Some(&part), &mut scan, visit)?;
+                    scan.earlier_parts.extend(part.gap.is_some().then_some(part));
+                }
+            }
+        }
     }
     Ok(scan)
 }
@@ -124,9 +146,14 @@ fn read_zookeeper_log(name: &str, file: impl io::Read, scan: &mut LogScan, visit
 
 /// A running server may move on to a segment that was blank when the log was opened, which looks like corruption. So
 /// the read is retried, and each attempt continues where the previous one has failed.
-fn read_ringkeeper_log(directories: &Directories, scan: &mut LogScan, visit: Visitor<'_>) -> anyhow::Result<()> {
+fn read_ringkeeper_log(
+    directories: &Directories,
+    part: Option<&LogPart>,
+    scan: &mut LogScan,
+    visit: Visitor<'_>,
+) -> anyhow::Result<()> {
     let visited = directories.read_with_retries(|dirs| {
-        continue_scan(directories, dirs, scan, visit).with_context(|| directories.log.display().to_string())
+        continue_scan(directories, part, dirs, scan, visit).with_context(|| directories.log.display().to_string())
     })?;
     Ok(visited?)
 }
@@ -134,11 +161,15 @@ fn read_ringkeeper_log(directories: &Directories, scan: &mut LogScan, visit: Vis
 /// Visits the transactions after those in `scan`. The inner error is that of `visit`, which must not be retried.
 fn continue_scan(
     directories: &Directories,
+    part: Option<&LogPart>,
     dirs: Dirs,
     scan: &mut LogScan,
     visit: Visitor<'_>,
 ) -> anyhow::Result<io::Result<()>> {
-    let recovery = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default())?;
+    let recovery = match part {
+        Some(part) => part.open(dirs)?,
+        None => Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default())?,
+    };
     // `frames` accepts only text as an error. Keep the original, so that the caller can recognise a broken pipe.
     let mut visit_error = None;
     let is_all_committed = directories.is_committed(recovery.epochs());

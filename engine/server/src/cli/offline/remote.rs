@@ -96,16 +96,13 @@ fn save_state_and_confirm(
         eprintln!("warning: the current state is not saved, so the changes cannot be listed");
         return print_and_confirm(&plan, arguments.yes);
     }
-    let copy = safety_copy::save(server, from).context(
-        "nothing was changed: cannot save the current state first (try another server, or skip this step with \
-         --no-safety-copy)",
-    )?;
+    let copy = safety_copy::save(server, from)
+        .context("nothing was changed: cannot save the current state first (--no-safety-copy skips this step)")?;
     let current = read_snapshot(&copy, &mut || ())?;
     plan.newest = Some((current.last_zxid(), Difference::between(&current, &restored)));
     drop(restored);
     eprintln!(
-        "note: the current state is saved in {}: to undo the restore, pass this file to `--from`; to do so \
-         immediately, use another server",
+        "note: the current state is saved in {}: to undo the restore, pass this file to `--from`",
         copy.display()
     );
     print_and_confirm(&plan, arguments.yes)?;

@@ -1,7 +1,7 @@
 //! `ringkeeper restore`: chooses the kind of restore from the command line, and restores into a new directory.
 
 use super::flags::{JSON_HELP, TARGET_HELP, TARGET_LOG_HELP, parse_zxid};
-use super::inspect_backup::{list, list_server, verify, warn_of_corrupt_files};
+use super::inspect_backup::{list, list_changes, list_server, verify, warn_of_corrupt_files};
 use super::locate;
 use super::output::{print_result, written_directories};
 use super::plan::{Difference, Plan, print_and_confirm};
@@ -9,11 +9,12 @@ use super::remote;
 use super::salvage::salvage;
 use super::server_flags::Remote;
 use super::subtree;
+use super::subtree_source::{open_log, open_server_history};
 use super::target::bootstrap;
 use super::time::{self, ParsedTime};
 use super::tree::tree_summary;
 use crate::cli::progress::with_progress;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{self, BackupDir, Restored, Target};
@@ -29,6 +30,8 @@ Examples:
   List the states that can be restored from a backup, or with --path from a server's own files:
     ringkeeper restore /backup/ringkeeper --list
     ringkeeper restore /etc/ringkeeper/zoo.cfg --list
+  Find the deletion or overwrite to undo, and the zxid before it:
+    ringkeeper restore /etc/ringkeeper/zoo.cfg --list --path /app
   Prove that the backup can be restored:
     ringkeeper restore /backup/ringkeeper --verify
   Restore the newest state into the empty directories of a server's configuration, or a snapshot into a directory:
@@ -67,7 +70,8 @@ Exit status: 0 restored or verified, 1 failed, 2 invalid command line.";
 
 /// Restore a backup to a point in time, into a new data directory or a running ensemble
 #[derive(Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, group = ArgGroup::new("files").multiple(true))]
+#[command(group = ArgGroup::new("use-of-path").args(["from", "list"]).multiple(true))]
 pub(in crate::cli) struct Arguments {
     /// Backup directory, snapshot file, or zoo.cfg or dataDir of a server that does not start
     #[arg(value_name = "BACKUP_DIR|SNAPSHOT|DATA_DIR", required_unless_present = "server", conflicts_with = "server")]
@@ -87,9 +91,10 @@ pub(in crate::cli) struct Arguments {
     /// dataDir
     #[arg(long, value_name = "SNAPSHOT|BACKUP_DIR", requires = "server")]
     pub(super) from: Option<PathBuf>,
-    /// With `--server`: restore only this znode and those below it
-    #[arg(long, value_name = "ZNODE", value_parser = subtree::parse_path, requires = "from", requires = "server")]
-    #[arg(conflicts_with_all = ["backup", "data-dir", "list", "verify"], group = "files")]
+    /// With `--server`: restore only this znode and those below it; with `--list`: show their last deletions and
+    /// overwrites
+    #[arg(long, value_name = "ZNODE", value_parser = subtree::parse_path, requires = "use-of-path")]
+    #[arg(conflicts_with_all = ["data-dir", "verify"], group = "files")]
     path: Option<String>,
     /// With `--server`: do not save the current state first
     #[arg(long, requires = "server")]
@@ -129,9 +134,18 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     }
     let from_log = arguments.from_log_dir.as_deref();
     if let Some(from) = source.filter(|_| arguments.list) {
+        if let Some(path) = &arguments.path {
+            let has_log = from.is_dir() || locate::is_configuration(from) || !from.exists();
+            anyhow::ensure!(
+                has_log,
+                "{} has only one state: pass a backup directory or a server's files",
+                from.display()
+            );
+            return list_changes(&open_log(from, from_log)?, path, arguments.json);
+        }
         let is_data_dir = || !BackupDir::is_backup(from) && Directories::new(from, None).must_exist().is_ok();
         if locate::is_configuration(from) || is_data_dir() {
-            return list_server(&locate::ringkeeper_dirs(from, from_log)?, arguments.json);
+            return list_server(&open_server_history(from, from_log)?, arguments.json);
         }
         if arguments.from.is_some() {
             return list(&BackupDir::open(from)?, arguments.json);

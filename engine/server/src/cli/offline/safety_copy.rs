@@ -23,8 +23,8 @@ const SCRATCH_PREFIX: &str = "ringkeeper-present";
 /// extends that backup and builds the file from it.
 pub(super) fn save(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
     let directories = RemoteSource(server).directories();
-    let response = server.get("snapshot")?;
-    // Snapshot downloads are rate-limited, and a backup may just have made one. Transaction downloads are not.
+    let response = server.get("snapshot?before_restore=true")?;
+    // Declined plans use up the rate limit, and so do backups on a server of 0.5.0. Transaction downloads have none.
     if response.status == TOO_MANY_REQUESTS && from.is_dir() {
         let copy = safety_copy_path(from, extend_backup(server, from)?);
         let scratch = create_scratch_dir(SCRATCH_PREFIX)?;

@@ -24,6 +24,8 @@ use std::process::ExitCode;
 const REQUEST_BYTES: usize = 2 << 20;
 /// Changes from which a restore may cause a snapshot, after which servers purge their oldest files.
 const LARGE_RESTORE_CHANGES: usize = 10_000;
+/// Growth from which the servers' memory is checked first. A smaller restore is like any other write.
+const CHECKED_GROWTH: (usize, usize) = (5_000, 1 << 20);
 const BAD_REQUEST: u16 = 400;
 const QUOTAS: &str = "/zookeeper/quota";
 const UNCHANGED: &str = "nothing was changed";
@@ -46,7 +48,7 @@ struct Current {
 }
 
 pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target, path: &str) -> anyhow::Result<ExitCode> {
-    let from = arguments.from.as_deref().expect("clap requires it");
+    let from = arguments.from.as_deref().context("no source: pass --from")?;
     // This small request also checks the permission and the format level, before a large source is read.
     let quotas = fetch(server, &command(QUOTAS), QUOTAS).context(UNCHANGED)?.subtree;
     let mut source = subtree_source::read(from, arguments.from_log_dir.as_deref(), target, path).context(UNCHANGED)?;
@@ -102,6 +104,7 @@ fn confirm(
         source.history.renumber(&mut source.subtree, &current.subtree);
         let plan = Plan::new(&source.subtree, &current.subtree);
         check_limits(&plan, &current, quotas)?;
+        check_memory(server, &plan).context(UNCHANGED)?;
         // Clients have kept writing for as long as the prompt was open.
         if let Some(shown) = confirmed {
             let created: Vec<&str> = plan.overwritten().filter(|path| shown.get(path).is_none()).collect();
@@ -148,6 +151,15 @@ fn check_limits(plan: &Plan<'_>, current: &Current, quotas: &Subtree) -> anyhow:
         current.allows_ttl || !plan.creates_ttl_znodes(),
         "{UNCHANGED}: the subtree has TTL znodes: set extendedTypesEnabled=true on every server"
     );
+    Ok(())
+}
+
+/// Has the server check that all members have memory for the restore. One of 0.5.0 ignores the parameters.
+fn check_memory(server: &Address, plan: &Plan<'_>) -> anyhow::Result<()> {
+    let (znodes, bytes) = (plan.counts.recreated, plan.added_bytes());
+    if znodes >= CHECKED_GROWTH.0 || bytes >= CHECKED_GROWTH.1 {
+        fetch(server, &format!("{}&added_znodes={znodes}&added_bytes={bytes}", command(QUOTAS)), QUOTAS)?;
+    }
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_core::subtree::{History, Subtree};
 use ringkeeper_core::tree::Tree;
-use ringkeeper_offline::backup::{self, BackupDir, LogSource, Target};
+use ringkeeper_offline::backup::{self, BackupDir, LogSource, ServerHistory, Target};
 use ringkeeper_offline::memory::ensure_available;
 use ringkeeper_offline::source::{Source, TreeReader};
 use ringkeeper_offline::subtree_file;
@@ -57,7 +57,7 @@ pub(super) fn read(from: &Path, from_log: Option<&Path>, target: Target, path: &
         "{path} does not exist in {name} after transaction {zxid}: check the path{hint}"
     );
     let (is_server_data, is_live) = match &log {
-        Some(LogSource::Server(dirs)) => (true, dirs.in_use()),
+        Some(LogSource::Server(history)) => (true, history.dirs.in_use()),
         Some(LogSource::ZooKeeper(_)) => (true, true),
         Some(LogSource::Backup(_)) | None => (false, false),
     };
@@ -79,14 +79,21 @@ fn read_file(from: &Path, path: &str) -> anyhow::Result<Tree> {
     Ok(tree)
 }
 
-fn open_log(from: &Path, log: Option<&Path>) -> anyhow::Result<LogSource> {
+/// Opens a source that has a log, and warns of gaps in that of a server.
+pub(super) fn open_log(from: &Path, log: Option<&Path>) -> anyhow::Result<LogSource> {
     Ok(if from.is_dir() && BackupDir::is_backup(from) {
         LogSource::Backup(BackupDir::open(from)?)
     } else if let Some(dirs) = locate::zookeeper_dirs(from, log).ok().filter(|dirs| is_zookeeper_dir(&dirs.data)) {
         LogSource::ZooKeeper(ZooKeeperDirs::find(&dirs.data, dirs.separate_log())?)
     } else {
-        LogSource::Server(locate::ringkeeper_dirs(from, log)?)
+        LogSource::Server(open_server_history(from, log)?)
     })
+}
+
+pub(super) fn open_server_history(from: &Path, log: Option<&Path>) -> anyhow::Result<ServerHistory> {
+    let history = ServerHistory::open(locate::ringkeeper_dirs(from, log)?)?;
+    history.warnings().for_each(|warning| eprintln!("warning: {warning}"));
+    Ok(history)
 }
 
 fn rebuild(log: &LogSource, target: Target, path: &str) -> anyhow::Result<(Tree, Option<WallMs>)> {
@@ -107,9 +114,8 @@ fn rebuild(log: &LogSource, target: Target, path: &str) -> anyhow::Result<(Tree,
             }
             return Ok((converted.tree, None));
         }
-        LogSource::Server(dirs) => {
-            let (restored, omitted) =
-                with_progress("reading:", |step| backup::rebuild_from_server(dirs, target, path, step))?;
+        LogSource::Server(history) => {
+            let (restored, omitted) = with_progress("reading:", |step| history.rebuild(target, path, step))?;
             omitted.inspect(|omitted| eprintln!("warning: {}", omitted.describe_omitted()));
             restored
         }
