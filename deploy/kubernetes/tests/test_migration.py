@@ -4,6 +4,7 @@ import contextlib
 import json
 import re
 import shutil
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from harness.images import CURRENT_TAG, REGISTRY
 from harness.manual import Manual
 from harness.release import Object, Release, address, is_ready
 from kazoo.client import KazooClient
+from kazoo.exceptions import KazooException
 from launcher.system import wait_until
 
 GUIDE = "Replace the image in a StatefulSet"
@@ -23,7 +25,9 @@ BITNAMI_DATA = "/bitnami/zookeeper/data"
 pytestmark = [pytest.mark.ci, pytest.mark.skipif(not JAR.exists(), reason="needs Debian's ZooKeeper")]
 
 
-def start_zookeeper(release: Release, mounts: dict[str, str], data: str, log: str, env: dict[str, str]) -> None:
+def start_zookeeper(
+    release: Release, mounts: dict[str, str], data: str, log: str, env: dict[str, str], readiness: Object | None = None
+) -> None:
     """Creates three pods with the default policy, OrderedReady. They run the host's ZooKeeper until their image changes."""
     servers = [f"server.{n + 1}=zookeeper-{n}.zookeeper-headless.coordination.svc.cluster.local:2888:3888;2181" for n in range(3)]
     settings = f"dataDir={data} dataLogDir={log} tickTime=1000 initLimit=20 syncLimit=10 snapCount=100 preAllocSize=64"
@@ -41,6 +45,7 @@ def start_zookeeper(release: Release, mounts: dict[str, str], data: str, log: st
         "image": f"{REGISTRY}/ringkeeper:{CURRENT_TAG}",
         "command": ["bash", "-ec", script],
         "env": [{"name": name, "value": value} for name, value in (env | {"ZOO_SERVERS": " ".join(servers)}).items()],
+        "readinessProbe": readiness,
         "ports": [{"name": "client", "containerPort": 2181}],
         "volumeMounts": [{"name": name, "mountPath": path, "readOnly": name in host} for name, path in (mounts | host).items()],
     }
@@ -118,12 +123,71 @@ def fill_and_stop(manual: Manual, release: Release, readiness: str) -> Object:
     return expected
 
 
-def newest_server(manual: Manual, release: Release, variables: str) -> int:
+def compare(manual: Manual, release: Release, variables: str) -> dict[int, tuple[bool, int, int]]:
+    """For each server ID, what the guide ranks its volume by: not being stale, the epoch and the zxid."""
     output = release.sh(variables + manual.text(GUIDE, COMPARE))
-    rows = re.findall(r"^myid:(\d+)\nversion-2/currentEpoch:(\d+)$.*?^zxid +(0x\w+)$", output, re.MULTILINE | re.DOTALL)
-    positions = {int(server): (int(epoch), int(zxid, 16)) for server, epoch, zxid in rows}
-    assert sorted(positions) == [1, 2, 3] and positions[3] < max(positions.values()), output
+    row = r"^myid:(\d+)\n(zookeeper.stale:\w+\n)?version-2[\w.]*/currentEpoch:(\d+)$.*?^zxid +(0x\w+)$"
+    rows = re.findall(row, output, re.MULTILINE | re.DOTALL)
+    positions = {int(server): (not stale, int(epoch), int(zxid, 16)) for server, stale, epoch, zxid in rows}
+    assert sorted(positions) == [1, 2, 3], output
+    return positions
+
+
+def newest_server(manual: Manual, release: Release, variables: str) -> int:
+    positions = compare(manual, release, variables)
+    assert positions[3] < max(positions.values()), positions
     return max(positions, key=positions.__getitem__)
+
+
+@contextlib.contextmanager
+def writing(release: Release) -> Iterator[list[str]]:
+    """Creates znodes through the first two pods, and lists those that were acknowledged."""
+    pods, acknowledged, done = release.pods(), list[str](), threading.Event()
+    client = KazooClient([address(pods[pod], "client") for pod in (0, 1)], timeout=20)
+    client.start(timeout=60)
+
+    def write() -> None:
+        while not done.wait(0.05):
+            with contextlib.suppress(KazooException, client.handler.timeout_exception):
+                acknowledged.append(client.create_async("/write-", sequence=True).get(timeout=2))
+
+    thread = threading.Thread(target=write)
+    thread.start()
+    try:
+        yield acknowledged
+    finally:
+        done.set()
+        thread.join()
+        client.stop()
+        client.close()
+
+
+@pytest.mark.parametrize("named", [1, 2, 3])
+def test_a_rolling_update_is_refused_and_its_advice_keeps_every_write(manual: Manual, release: Release, named: int) -> None:
+    # ZooKeeper's pods pass this probe, too.
+    probe = {"tcpSocket": {"port": 2181}, "periodSeconds": 2}
+    start_zookeeper(release, {"data": "/bitnami/zookeeper"}, BITNAMI_DATA, BITNAMI_DATA, {"ALLOW_ANONYMOUS_LOGIN": "yes"}, probe)
+    variables = manual.text(GUIDE, VARIABLES)
+    start = manual.text(GUIDE, START).split("kubectl rollout status")[0]
+
+    def is_refused(text: str) -> bool:
+        return text in release.sh("kubectl logs zookeeper-2", check=False, quiet=True)
+
+    with connect(release, 2):
+        pass
+    with writing(release) as acknowledged:
+        release.sh(f"{variables}id={named}\n{start}")
+        wait_until("the refusal", lambda: is_refused("ZooKeeper still runs on other servers"))
+        count = len(acknowledged)
+        wait_until("later writes", lambda: len(acknowledged) > count + 5)
+        manual.run(GUIDE, STOP)
+    if named == 3:
+        release.sh("kubectl scale statefulset zookeeper --replicas=3")
+        wait_until("the second refusal", lambda: is_refused("this volume may be stale: other servers kept running"))
+        manual.run(GUIDE, STOP)
+    release.sh(f"{variables}id={newest_server(manual, release, variables)}\n{manual.text(GUIDE, START)}")
+    for pod in range(3):
+        assert set(acknowledged) <= znodes(release, pod).keys()
 
 
 def test_bitnami_layout_with_the_variable_left_set(manual: Manual, release: Release) -> None:
