@@ -1,11 +1,11 @@
 //! The replica's part of an iteration, whether its clients are on the same executor or on others.
 
 use crate::arrivals::may_commit;
-use crate::progress::StallDetector;
+use crate::progress::{Deadline, StallDetector};
 use crate::published_tree::{CatchUp, Changes, PublishedTree};
 use crate::queues::{Queues, REPLICA, ToReplica, VersionedBatch};
 use crate::trees::{NewTree, TreeRef, Trees};
-use crate::{Clock, HUNG_AFTER, Halted, ReplicaIo, Stages};
+use crate::{Clock, Halted, ReplicaIo, Stages};
 use ringkeeper_core::applied_batch::Outbox;
 use ringkeeper_core::exchange::ClientSink;
 use ringkeeper_core::frontend::{Frontend, SlowRequest};
@@ -34,8 +34,8 @@ pub struct ReplicaLoop {
     stall_detector: StallDetector,
     /// True if the replica was notified that a loop of this server is stalling.
     is_stalling: bool,
-    /// Version of the tree that another thread is catching the second copy up with, and when it was first seen at that.
-    catch_up_since: Option<(u64, Instant)>,
+    /// The version that the thread `tree-copy` is catching up to, and its progress.
+    catch_up: (Option<u64>, StallDetector, Deadline),
 }
 
 /// What a step has done to the tree.
@@ -63,7 +63,7 @@ impl ReplicaLoop {
             is_slice_overdue: false,
             stall_detector: StallDetector::default(),
             is_stalling: false,
-            catch_up_since: None,
+            catch_up: Default::default(),
         }
     }
 
@@ -170,7 +170,7 @@ impl ReplicaLoop {
     fn report_stall_changes(&mut self, now: Instant, clock: &dyn Clock) {
         self.stall_detector.begin_iteration(now, clock, &self.queues.deadlines[REPLICA]);
         let stalling_executor = self.queues.deadlines.iter().position(|deadline| deadline.has_passed(now));
-        let is_stalling = self.is_catch_up_overdue(now) || stalling_executor.is_some();
+        let is_stalling = self.is_catch_up_stalling(now, clock) || stalling_executor.is_some();
         if is_stalling == self.is_stalling {
             return;
         }
@@ -189,12 +189,16 @@ impl ReplicaLoop {
         );
     }
 
-    /// Returns true if the thread that catches the second copy up, and so gates all commits, is stuck in one batch.
-    fn is_catch_up_overdue(&mut self, now: Instant) -> bool {
+    /// Returns true if the thread that catches the second copy up, and so gates all commits, is stalling. Each batch
+    /// counts as an iteration. This thread's CPU time stands for its work, because both apply the same transactions.
+    fn is_catch_up_stalling(&mut self, now: Instant, clock: &dyn Clock) -> bool {
         let Trees::Two(publisher) = &self.trees else { return false };
-        let earlier = self.catch_up_since.filter(|(version, _)| *version == publisher.version());
-        self.catch_up_since = publisher.is_catching_up().then(|| earlier.unwrap_or((publisher.version(), now)));
-        self.catch_up_since.is_some_and(|(_, since)| now.since(since) >= HUNG_AFTER)
+        let (batch, detector, deadline) = &mut self.catch_up;
+        let current = publisher.is_catching_up().then(|| publisher.version());
+        if std::mem::replace(batch, current) != current || current.is_none() {
+            detector.begin_iteration(now, clock, deadline);
+        }
+        deadline.has_passed(now)
     }
 
     fn take_requests(&mut self) {

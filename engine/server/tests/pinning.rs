@@ -1,7 +1,8 @@
-//! With `executor.pin`, nothing else is confined to the replica's CPU.
+//! Which threads are pinned, on real processes.
 
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, Plan};
+use crate::support::server::{Server, Target};
 use ringkeeper_host::procfs::{Files, Host, parse_range_list, status_field};
 
 /// Returns the name and the allowed CPUs of each thread of a process.
@@ -32,4 +33,12 @@ fn kernel_workers_of_the_log_stay_off_the_cpu_of_a_pinned_replica() {
         }
     }
     assert!(pinned > 0);
+}
+
+#[test]
+fn the_profile_pins_nothing_without_spare_cpus() {
+    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+    let executors = cpus.saturating_sub(1).clamp(1, 64).to_string();
+    let server = Server::start(Target::Ringkeeper, &[("profile", "dedicated"), ("client.cores", &executors)]);
+    assert!(server.has_logged(&["INFO", "executors are not pinned: "]) || cpus > 65, "{}", server.output());
 }

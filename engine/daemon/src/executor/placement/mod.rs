@@ -2,7 +2,7 @@
 
 mod topology;
 
-use ringkeeper_config::{Config, Profile, keys};
+use ringkeeper_config::{Config, Profile, Source, keys};
 use ringkeeper_host::procfs::Host;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -38,8 +38,9 @@ impl Placement {
         }
         let mut cpus = Vec::new();
         if settings.is_on(&keys::EXECUTOR_PIN) {
-            let pinning =
-                if settings.given(&keys::EXECUTOR_PIN).is_some() { Pinning::Explicit } else { Pinning::Profile };
+            let is_derived =
+                settings.given(&keys::EXECUTOR_PIN).is_some_and(|pin| matches!(pin.source, Source::Derived(_)));
+            let pinning = if is_derived { Pinning::Profile } else { Pinning::Explicit };
             match reserve_cpus(cores, executors, pinning) {
                 Ok(reserved) => cpus = reserved,
                 Err(reason) if pinning == Pinning::Profile => info!("executors are not pinned: {reason}"),
