@@ -3,7 +3,6 @@
 
 use super::scan::{Found, Scanner};
 use super::seek::seek;
-use super::segment_file::Segment;
 use super::{Candidate, Recovery};
 use crate::format::{BatchHeader, BatchKind};
 use crate::snapshot::{FileHead, Origin};
@@ -27,7 +26,8 @@ impl Recovery {
         for (index, segment) in self.segments.iter().enumerate() {
             let Some(first) = &segment.first_batch else { continue };
             let from = previous.unwrap_or(0);
-            let lost = self.segments[from..index].iter().find_map(Segment::loss).map(|fault| (fault.to_string(), true));
+            let erased = self.segments[from..index].iter().find(|segment| segment.is_erased());
+            let lost = erased.and_then(|segment| Some((segment.header_fault.as_ref()?.to_string(), true)));
             let found = lost.or_else(|| self.gap_between(previous?, index, first, checks_ends));
             let next_segment = segment.sequence();
             gaps.extend(found.map(|(description, is_corruption)| Gap { next_segment, description, is_corruption }));
@@ -55,7 +55,7 @@ impl Recovery {
             expected.offset += header.padded_len();
             (expected.sequence, expected.last) = (header.sequence + 1, header.last);
         }
-        let description = format!("{} is incomplete or corrupt after transaction {}", segment.name, expected.last);
+        let description = format!("{} ends early, with transaction {}", segment.name, expected.last);
         (expected.sequence < next.sequence).then_some((description, true))
     }
 

@@ -186,7 +186,7 @@ impl ServerHistory {
         reader: &mut TreeReader<'_>,
         progress: &mut dyn FnMut(),
     ) -> anyhow::Result<(Restored, Option<Uncommitted>)> {
-        let (base, mut result) = (state.tree.last_zxid(), Ok(()));
+        let (base, mut result, mut has_passed) = (state.tree.last_zxid(), Ok(()), false);
         if wanted == Some(base) {
             return Ok((state, None));
         }
@@ -195,16 +195,21 @@ impl ServerHistory {
             if wanted.is_none_or(|wanted| frame.zxid() <= wanted) {
                 result = reader.apply(&mut state.tree, frame);
                 (state.wall, state.transactions) = (Some(frame.wall()), state.transactions + 1);
+            } else {
+                has_passed = true;
             }
             result.is_ok() && wanted.is_none_or(|wanted| frame.zxid() < wanted)
         });
         result?;
         anyhow::ensure!(reach? == Reach::Continues || state.tree.last_zxid() == state.reached, PURGED);
         if let Some(wanted) = wanted.filter(|wanted| *wanted != state.tree.last_zxid()) {
-            anyhow::bail!(
-                "the server has no committed transaction {wanted}; the one before it is {}",
-                state.tree.last_zxid()
+            let last = state.tree.last_zxid();
+            anyhow::ensure!(
+                part.gap.is_none() || has_passed,
+                "{wanted} cannot be restored: the log has a gap after {last}, and no snapshot lies between the gap and \
+                 that transaction. Try another server, or use a backup"
             );
+            anyhow::bail!("the server has no committed transaction {wanted}; the one before it is {last}");
         }
         Ok((state, omitted))
     }
@@ -214,6 +219,6 @@ fn too_old(oldest: Zxid, wall: Option<WallMs>) -> anyhow::Error {
     let time = wall.map(|wall| format!(" of {}", utc_time(wall))).unwrap_or_default();
     anyhow::anyhow!(
         "the server's files do not reach back that far: their oldest state is {oldest}{time}. Pass that zxid to \
-         --to-zxid, or use a backup"
+         --to-zxid if it precedes the mistake. Otherwise try another server, or use a backup"
     )
 }

@@ -23,17 +23,18 @@ impl LogSource {
     /// Adds all transactions.
     ///
     /// # Errors
-    /// Some cannot be read. `changes` has those before them, and those after the next gap in a server's log.
+    /// Some cannot be read. `changes` has those before them, and those in the later segments of a server's log.
     pub fn read_changes(&self, changes: &mut Changes, progress: &mut dyn FnMut()) -> anyhow::Result<()> {
         match self {
             LogSource::Server(from) => {
-                let mut result = Ok(());
-                for part in &from.parts {
-                    let read = from.read(part, None, &mut |frame| {
+                let (mut result, mut unread) = (Ok(()), Vec::from_iter(from.parts.iter().rev().cloned()));
+                while let Some(part) = unread.pop() {
+                    let read = from.read(&part, None, &mut |frame| {
                         progress();
                         changes.add_frame(frame);
                         true
                     });
+                    unread.extend(read.reach.as_ref().err().and_then(|error| part.after_corruption(error)));
                     result = result.and(read.reach.map(drop));
                 }
                 result

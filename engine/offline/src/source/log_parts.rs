@@ -3,6 +3,7 @@
 use crate::directories::Directories;
 use anyhow::Context as _;
 use ringkeeper_txnlog::error::OpenError;
+use ringkeeper_txnlog::format::segment_sequence;
 use ringkeeper_txnlog::recovery::{Dirs, Gap, Recovery};
 use std::ops::Range;
 
@@ -18,6 +19,13 @@ impl LogPart {
         let mut recovery = Recovery::open_history(dirs)?;
         recovery.keep_only(self.segments.clone());
         Ok(recovery)
+    }
+
+    /// Returns the segments after the one in which reading has found corruption.
+    pub fn after_corruption(&self, error: &anyhow::Error) -> Option<LogPart> {
+        let Some(OpenError::Corrupt(corruption)) = error.downcast_ref() else { return None };
+        let corrupt = segment_sequence(&corruption.file).filter(|corrupt| self.segments.contains(corrupt))?;
+        Some(LogPart { segments: corrupt + 1..self.segments.end, gap: self.gap.clone() })
     }
 
     pub fn warning(&self) -> Option<String> {

@@ -162,6 +162,17 @@ fn a_corrupt_old_segment_stops_neither_a_start_nor_a_backup_but_fails_the_check(
     assert_eq!(restore(&server, &data, &[&"--to-zxid", &search(&data, "/app")])["recreated"], 2);
     server.stop();
     assert_fails(&[&"log", &"check", &data], name);
+
+    // Corruption inside a segment hides only the rest of that segment.
+    let files = segments(&data);
+    std::fs::File::options().write(true).open(&files[2]).unwrap().write_all_at(&[7; 100], 150_000).unwrap();
+    std::fs::write(&files[3], b"").unwrap();
+    for (arguments, found) in
+        [(&["log", "dump"][..], "delete /app"), (&["restore", "--list", "--path", "/app"], "deleted")]
+    {
+        let output = run(command(&[]).args(arguments).arg(&data));
+        assert!(output.status == Some(1) && output.out.contains(found), "{}", output.err);
+    }
 }
 
 #[test]

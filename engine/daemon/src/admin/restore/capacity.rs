@@ -124,8 +124,9 @@ impl SubtreeGrowth {
     fn check_on(self, server: &ServerMemory, percent: u8) -> Result<(), Rejection> {
         let ServerMemory { name, used, limit, copies } = server;
         let contents = self.bytes.saturating_sub(self.znodes.saturating_mul(INLINE_BYTES));
-        let needed = self.znodes.saturating_mul(ZNODE_BYTES).saturating_add(contents).saturating_mul(*copies);
-        let taken = used.saturating_sub(self.freed_bytes * copies).max(self.tree_bytes * copies).min(*used);
+        // The copies of the tree share their values.
+        let needed = self.znodes.saturating_mul(ZNODE_BYTES * copies).saturating_add(contents);
+        let taken = used.saturating_sub(self.freed_bytes * copies).max(self.tree_bytes).min(*used);
         let free = (limit / 100 * u64::from(percent)).saturating_sub(taken);
         if percent == 0 || *limit == 0 || needed <= free {
             return Ok(());
@@ -209,6 +210,13 @@ mod tests {
         assert!(fits(5_000, 4_000, 0) && !fits(5_001, 4_000, 0));
         assert!(fits(8_900, 4_000, 4_000));
         assert!(!fits(6_000, 5_500, 4_000), "the freed memory was returned to the system");
+    }
+
+    #[test]
+    fn the_values_of_a_subtree_count_once_with_client_executors() {
+        let server = ServerMemory { name: String::new(), used: 2_000, limit: 10_000, copies: 2 };
+        let growth = |bytes| SubtreeGrowth { znodes: 10, bytes, tree_bytes: 1_500, freed_bytes: 0 };
+        assert!(growth(5_700).check_on(&server, 90).is_ok() && growth(5_701).check_on(&server, 90).is_err());
     }
 
     #[test]

@@ -113,12 +113,19 @@ pub(super) fn read_log(location: &Location, extent: Extent, visit: Visitor<'_>) 
         match extent {
             Extent::NewestPart => read_ringkeeper_log(&directories, None, &mut scan, visit)?,
             Extent::AllParts => {
-                for part in directories.log_parts()? {
-                    let earlier_parts = scan.earlier_parts;
-                    scan = LogScan { earlier_parts, ..LogScan::default() };
-                    read_ringkeeper_log(&directories, Some(&part), &mut scan, visit)?;
-                    scan.earlier_parts.extend(part.gap.is_some().then_some(part));
+                let (mut result, mut unread) = (Ok(()), Vec::from_iter(directories.log_parts()?.into_iter().rev()));
+                while let Some(part) = unread.pop() {
+                    scan = LogScan { earlier_parts: scan.earlier_parts, ..LogScan::default() };
+                    match read_ringkeeper_log(&directories, Some(&part), &mut scan, visit) {
+                        Ok(()) => scan.earlier_parts.extend(part.gap.is_some().then_some(part)),
+                        Err(error) => {
+                            let Some(rest) = part.after_corruption(&error) else { return result.and(Err(error)) };
+                            unread.push(rest);
+                            result = result.and(Err(error));
+                        }
+                    }
                 }
+                result?;
             }
         }
     }
