@@ -40,6 +40,9 @@ pub mod reader;
 pub mod recovery;
 pub mod recovery_progress;
 mod segment;
+#[cfg(test)]
+#[path = "../../tests/harness/src/skip.rs"]
+mod skip;
 pub mod snapshot;
 pub mod space;
 #[cfg(test)]

@@ -269,7 +269,7 @@ mod tests {
     #[test]
     fn write_is_repeated_only_after_a_transient_error() {
         if let Err(reason) = ringkeeper_runtime::probe_ring() {
-            return eprintln!("skipped: {reason}");
+            return crate::skip::skipped("retries of io_uring writes", &reason.to_string());
         }
         for (errno, is_repeated) in [(libc::EINTR, true), (libc::EAGAIN, true), (libc::EIO, false)] {
             let done = Executor::start(Runtime::Epoll, "ring", move || write_after_error(errno)).unwrap().join();
