@@ -120,13 +120,16 @@ pub fn text_width(text: &str) -> f64 {
     text.chars().count() as f64 * CHAR_WIDTH
 }
 
-/// Shortens a text to a width by replacing its middle with an ellipsis, because labels tend to differ at their ends.
+/// Shortens a text to a width by replacing its middle with an ellipsis, because labels tend to differ at their ends. A
+/// final note in brackets stays whole, if it fits.
 pub fn ellipsize(text: &str, width: f64) -> String {
     let max_chars = (width / CHAR_WIDTH).floor().max(1.0) as usize;
     if text.chars().count() <= max_chars {
         return text.to_owned();
     }
-    let tail_chars = (max_chars - 1) / 2;
+    let note_chars = text.rfind(" [").map_or(0, |at| text[at..].chars().count());
+    let kept_chars = if note_chars < max_chars { note_chars } else { 0 };
+    let tail_chars = kept_chars + (max_chars - 1 - kept_chars) / 2;
     let head_chars = max_chars - 1 - tail_chars;
     let tail_start = text.chars().count() - tail_chars;
     text.chars().take(head_chars).chain(['…']).chain(text.chars().skip(tail_start)).collect()
@@ -150,5 +153,6 @@ mod tests {
     fn long_texts_are_shortened_with_an_ellipsis() {
         assert_eq!(ellipsize("ringkeeper", 200.0), "ringkeeper");
         assert_eq!(ellipsize("ringkeeper", 40.0), "ri…er");
+        assert_eq!(ellipsize("log.durability=os [not durable]", 21.5 * CHAR_WIDTH), "log…=os [not durable]");
     }
 }
