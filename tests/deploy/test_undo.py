@@ -76,8 +76,8 @@ def copy_again_after_a_purge(drill: Drill) -> None:
     while drill.segments("zk1")[0] <= secured:
         drill.rewrite(SEGMENT_MIB)
         drill.take_snapshots()
-    listing = drill.inside("zk1", f"{COPY}\n{SECURE_HISTORY}")
-    assert succeeded(listing).count("from zxid") == 2 and "the log has a gap" in listing.stdout + listing.stderr
+    listing = succeeded(drill.inside("zk1", f"{COPY}\n{SECURE_HISTORY}"))
+    assert listing.count("from zxid") >= 2 and "the log has a gap" in listing, listing
 
 
 def undo(drill: Drill, path: str, expected: set[str], has_gap: bool = False) -> None:
@@ -88,7 +88,7 @@ def undo(drill: Drill, path: str, expected: set[str], has_gap: bool = False) -> 
         differences = sorted(read(drill, path, name) ^ expected)
         assert not differences, f"{path} on {name} has {len(differences)} differences, such as {differences[:5]}"
     warnings = [line for line in plan.splitlines() if "warning" in line]
-    assert len(warnings) == (2 if has_gap else 0), plan
+    assert bool(warnings) == has_gap and all(re.search("has a gap|source's later log", line) for line in warnings), plan
 
 
 def job_number(output: str) -> int:

@@ -142,11 +142,12 @@ impl ServerHistory {
 
     /// Returns the parts of the log that continue a state, oldest first. Fails if there is none.
     pub(super) fn restorable(&self) -> anyhow::Result<Vec<Restorable<'_>>> {
-        let mut found = Vec::new();
+        let mut found: Vec<Restorable<'_>> = Vec::new();
         for part in &self.parts {
             let bases = with_part(&self.dirs, Some(part), |recovery| {
                 let mut bases = Vec::from_iter([Zxid::ZERO].into_iter().chain(recovery.snapshots().map(|(_, at)| at)));
-                let newest_snapshot = recovery.snapshots().last().map(|(_, zxid)| zxid);
+                let is_taken = |zxid: &Zxid| found.iter().any(|earlier| earlier.bases.contains(zxid));
+                let newest_snapshot = recovery.snapshots().last().map(|(_, zxid)| zxid).filter(|zxid| !is_taken(zxid));
                 let is_usable = |base: &Zxid| {
                     let probe = || recovery.frames(Some(*base), |_, _| Err(String::new()));
                     // A new snapshot from a leader or an import has no log yet.

@@ -145,6 +145,23 @@ fn a_second_copy_after_a_purge_keeps_the_first_usable() {
 }
 
 #[test]
+fn a_gap_after_the_newest_snapshot_does_not_hide_the_states_before_it() {
+    let (mut server, mut client) = start_with(&[SMALL_SEGMENTS, ("snapCount", "100000")]);
+    let (admin, data) = (server.admin().to_string(), server.data_dir());
+    json_object(&[&"backup", &"--server", &admin, &"--to", &server.dir().join("today.snap")]);
+    let before = mark(&mut client);
+    delete_all(&server);
+    (0..4).for_each(|_| fill_a_segment(&mut client));
+    let copy = server.dir().join("incident");
+    server.stop();
+    assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
+    server.restart();
+    std::fs::remove_file(&segments(&copy)[1]).unwrap();
+    assert!(try_restore(&server, &copy, &[]).err.contains("no snapshot follows the gap"));
+    assert_eq!(restore(&server, &copy, &[&"--to-zxid", &before])["recreated"], 2);
+}
+
+#[test]
 fn a_corrupt_old_segment_stops_neither_a_start_nor_a_backup_but_fails_the_check() {
     let (mut server, mut client) = start_with(&[SMALL_SEGMENTS]);
     (0..6).for_each(|_| fill_a_segment(&mut client));
