@@ -66,7 +66,8 @@ def notice_it_late(drill: Drill) -> None:
     for name in drill.leader_last():
         succeeded(drill.outside(f"host={name}\n{upgrade[upgrade.index('ringkeeper status') :]}"))
     drill.servers["zk1"].host.run("rm -rf /backup/incident")
-    succeeded(drill.inside("zk1", f"{COPY}\n{SECURE_HISTORY}"))
+    # The guide says to repeat a copy that has met a write.
+    assert any("has a gap" not in succeeded(drill.inside("zk1", f"{COPY}\n{SECURE_HISTORY}")) for _ in range(3))
 
 
 def copy_again_after_a_purge(drill: Drill) -> None:
