@@ -4,7 +4,7 @@
 
 use crate::commands::Dev;
 use crate::support::network::Network;
-use crate::support::program::stdout_of;
+use crate::support::program::{run, stdout_of};
 use crate::support::server::{ringkeeper_binary, scratch};
 use crate::support::skipped;
 use std::process::Command;
@@ -45,8 +45,17 @@ fn follow(page: &str) {
     let kill = started.last().unwrap().trim_start_matches("Kill leader:");
     for (command, shown) in commands {
         let command = if command.starts_with("kill ") { kill } else { command };
-        let output = stdout_of(Command::new("sh").args(["-c", command]).env("PATH", &path).current_dir(dir.path()));
-        // The README leaves out loadgen's report.
+        let mut shell = Command::new("sh");
+        shell.arg("-c").env("PATH", &path).current_dir(dir.path());
+        if command.starts_with("loadgen check ") {
+            // Its verdict depends on the machine's load, and a minute of saturation would disturb the other tests.
+            let checked = run(shell.arg(format!("{command} --duration 3s")));
+            assert!(matches!(checked.status, Some(0 | 4)), "{checked:?}");
+            assert!(checked.out.contains("PASS  acknowledged writes lost"), "{checked:?}");
+            continue;
+        }
+        let output = stdout_of(shell.arg(command));
+        // The pages leave out loadgen's reports.
         if !command.starts_with("loadgen ") {
             let [found, shown] = [output.lines().collect(), shown].map(|lines: Vec<&str>| general(&lines.join("\n")));
             assert_eq!(found, shown, "{command}");

@@ -71,7 +71,7 @@ Exit status: 0 restored or verified, 1 failed, 2 invalid command line.";
 /// Restore a backup to a point in time, into a new data directory or a running ensemble
 #[derive(Args)]
 #[command(after_help = EXAMPLES, group = ArgGroup::new("files").multiple(true))]
-#[command(group = ArgGroup::new("use-of-path").args(["from", "list"]).multiple(true))]
+#[command(group = ArgGroup::new("use-of-path").multiple(true))]
 pub(in crate::cli) struct Arguments {
     /// Backup directory, snapshot file, or zoo.cfg or dataDir of a server that does not start
     #[arg(value_name = "BACKUP_DIR|SNAPSHOT|DATA_DIR", required_unless_present = "server", conflicts_with = "server")]
@@ -89,7 +89,7 @@ pub(in crate::cli) struct Arguments {
     remote: Remote,
     /// Snapshot or backup directory to restore into the running ensemble; with `--path`, also a server's zoo.cfg or
     /// dataDir
-    #[arg(long, value_name = "SNAPSHOT|BACKUP_DIR", requires = "server")]
+    #[arg(long, value_name = "SNAPSHOT|BACKUP_DIR", requires = "server", group = "use-of-path")]
     pub(super) from: Option<PathBuf>,
     /// With `--server`: restore only this znode and those below it; with `--list`: show their last deletions and
     /// overwrites
@@ -107,7 +107,7 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
     to_time: Option<ParsedTime>,
     /// Only list the states that can be restored
-    #[arg(long)]
+    #[arg(long, group = "use-of-path")]
     list: bool,
     /// Only check every checksum, replay all transactions, and compare the digests
     #[arg(long, conflicts_with_all = ["data-dir", "server", "list", "to_zxid", "to_time"])]
