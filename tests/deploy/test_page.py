@@ -45,7 +45,8 @@ def check_use_of_all_cores(admin: Host) -> None:
     assert "ringkeeper_settings: {profile: dedicated}" in tool(admin, "cat inventory.yml")
     follow(admin, "each systemctl restart ringkeeper", "until ringkeeper status; do sleep 1; done")
     for server in SERVERS:
-        assert 'executor="client-0"' in admin.run(f"curl -sf http://{server}:8080/metrics")
+        fetch = f'import urllib.request as u; print(u.urlopen("http://{server}:8080/metrics").read().decode())'
+        assert 'executor="client-0"' in admin.run(f"python3 -c '{fetch}'")
 
 
 def check_monitoring(admin: Host) -> None:

@@ -10,7 +10,7 @@ use std::arch::asm;
 use std::cell::Cell;
 
 /// Instructions at the leader and at a follower, in the build of `.ci/costs`: about 7 % above the present counts.
-const LIMITS: [u64; 2] = [49_000, 22_000];
+const LIMITS: [u64; 2] = [43_500, 21_500];
 const ROLES: [&str; 2] = ["leader", "follower"];
 const TRAP_FLAG: u64 = 1 << 8;
 
@@ -99,8 +99,8 @@ fn idle_sessions_add_no_instructions_to_a_single_write() {
 #[ignore = "depends on the build: run .ci/costs"]
 fn single_write_stays_within_its_instructions() {
     let Some((_, _, counts)) = start() else { return };
+    println!("instructions of {ROLES:?}: {counts:?}, with limits of {LIMITS:?}");
     for (role, (count, limit)) in ROLES.into_iter().zip(counts.into_iter().zip(LIMITS)) {
-        println!("{role}: {count} instructions, with a limit of {limit}");
         assert!(count < limit, "{role}: too many instructions");
         assert!(count + count / 10 >= limit, "{role}: lower the limit, which would allow 10 % more instructions");
     }
