@@ -3,6 +3,7 @@
 import contextlib
 import json
 import re
+import runpy
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -119,6 +120,41 @@ def test_role_deploys_and_rolls_out_changes(cluster: dict[str, Host]) -> None:
     with write_load(admin):
         check_rolling_restart(cluster, ringkeeper_settings={"snapCount": 5000})
     assert all("snapCount=5000\n" in configuration for configuration in configurations(cluster).values())
+
+
+def test_role_deploys_under_memory_pressure(cluster: dict[str, Host]) -> None:
+    admin = cluster["admin"]
+    follow(admin, PREPARE, INVENTORY, RUN_PLAYBOOK)
+    tool(admin, "ringkeeper members lead 2")
+
+    def status() -> str:
+        return tool(admin, "ringkeeper status || [ $? = 4 ]")
+
+    # This follower is still under pressure after the restart of the other.
+    cluster["zk3"].run("echo memory.limit.bytes=1000 >>/etc/ringkeeper/zoo.cfg; systemctl reload ringkeeper")
+    warnings = ["zk3:2181: memory pressure: ", "zk2:2181: memory pressure on server 3"]
+    wait_until("both warnings", lambda: all(map(status().__contains__, warnings)))
+    check_rolling_restart(cluster, ringkeeper_settings={"memory.limit.bytes": 1 << 30}, ringkeeper_health_retries=15)
+    tool(admin, "ringkeeper status")
+
+    # A rollout also finishes if the restarted servers are under pressure.
+    check_rolling_restart(cluster, ringkeeper_settings={"memory.limit.bytes": 1000}, ringkeeper_health_retries=15)
+    wait_until("pressure on all servers", lambda: status().count("memory pressure: ") == len(SERVERS))
+
+
+def test_only_memory_pressure_is_tolerated() -> None:
+    module = HERE.parents[1] / "deploy/ansible/roles/ringkeeper/module_utils/ringkeeper_warnings.py"
+    blocking_warnings = runpy.run_path(str(module))["blocking_warnings"]
+    advice = "delete znodes, or give the server more memory (memory.limit.bytes)"
+    disk, certificate = "disk full, writes are rejected: free disk space", "the certificate has expired; renew it and reload"
+    for beginning in ["memory pressure", "memory pressure on server 3", "memory pressure on server 2 and server 3"]:
+        for pressure in [f"{beginning}: {advice}", f"{beginning}: {advice}; the growth is below /leaky, /other"]:
+            assert blocking_warnings("zk1:2181", [f"zk1:2181: {pressure}", f"zk2:2181: {disk}"]) == []
+            for warnings in [(pressure, disk, certificate), (disk, pressure, certificate), (disk, certificate, pressure)]:
+                assert blocking_warnings("zk1:2181", ["zk1:2181: " + "; ".join(warnings)]) == [f"zk1:2181: {disk}; {certificate}"]
+    assert blocking_warnings("zk1:2181", ["zk1:2181 is under memory pressure: delete znodes, or give it more memory"]) == []
+    others = [f"zk1:2181: {disk}", "multiple leaders (zk1:2181, zk2:2181)", "zk1:2181: a new warning about memory pressure: act"]
+    assert blocking_warnings("zk1:2181", others) == others
 
 
 def test_role_stops_at_the_first_failure(cluster: dict[str, Host]) -> None:

@@ -7,13 +7,13 @@ zoo.cfg, and discovers no members over TLS, so this uses only `--only` and `--cl
 from __future__ import annotations
 
 import json
-import re
 import subprocess
 import tempfile
 from pathlib import Path
 from typing import NamedTuple
 
 from ansible.module_utils.ringkeeper_config import Config, read
+from ansible.module_utils.ringkeeper_warnings import blocking_warnings
 
 NOT_SERVING = ("server is running but not serving", "server has no leader", "read-only")
 
@@ -32,6 +32,7 @@ class Report(NamedTuple):
     serves: bool
     # Its role, or the reason why it has none.
     state: str
+    # Without memory pressure, which does not stop a rollout.
     warnings: list[str]
 
 
@@ -79,8 +80,7 @@ def status(hosts: dict[str, str], transport: Transport) -> dict[str, Report]:
         if found["state"].startswith(NOT_SERVING):
             reports[server] = Report(True, False, found["state"], [])
         elif found["serves"]:
-            named = re.compile(rf"(?<![\w.-]){re.escape(found['server'])}\b")
-            reports[server] = Report(True, True, found["state"], [step for step in health["next"] if named.search(step)])
+            reports[server] = Report(True, True, found["state"], blocking_warnings(found["server"], health["next"]))
         else:
             reports[server] = Report(False, False, f"port {transport.port}: {found['state']}", [])
     return reports
