@@ -1,7 +1,7 @@
 """The applications of the drills. They run on the host `admin`.
 
     applications.py leak flat|nested   creates znodes below /leaky/jobs, and never stops trying
-    applications.py locks              takes locks through each server, and keeps opening new sessions
+    applications.py locks              takes locks, waits for locks and holds elections through each server, in ever new sessions
     applications.py rewrite MIB        overwrites a value with so many MiB, which adds no data
     applications.py ballast MIB        creates so many MiB below /ballast
     applications.py flood COUNT        overwrites a small value so many times, in pipelined requests
@@ -32,8 +32,10 @@ CREATE, DELETE, GET_DATA, SET_DATA, GET_CHILDREN, SYNC, MULTI, CLOSE = 1, 2, 4, 
 PERSISTENT, SEQUENTIAL, EPHEMERAL_SEQUENTIAL = 0, 2, 3
 SYSTEM_ERROR, NOT_ATTEMPTED, THROTTLED = -1, -2, -127
 ANY_VERSION = struct.pack(">i", -1)
+EVENT_XID = struct.pack(">i", -1)
+NODE_DELETED = 2
 MAX_JOBS_PER_MULTI = 400
-LOCKS_PER_SESSION = 5
+ROUNDS_PER_SESSION = 5
 PIPELINE_DEPTH = 500
 VALUES_PER_PARENT = 100
 WAITING_JOBS = 5
@@ -72,6 +74,8 @@ class Session:
     def __init__(self, server: str) -> None:
         with socket.create_connection((server, 2181), timeout=120) as connection:
             self.stream = connection.makefile("rwb")
+        # The type and path of each watch event so far.
+        self.events: list[tuple[int, bytes]] = []
         self.exchange(struct.pack(">iqiq", 0, 0, 40_000, 0) + sized(bytes(16)))
 
     def exchange(self, request: bytes) -> bytes:
@@ -79,6 +83,13 @@ class Session:
         return self.receive()
 
     def receive(self) -> bytes:
+        """Returns the next response, and records the events before it."""
+        while (frame := self.read_frame()).startswith(EVENT_XID):
+            event = body(frame)
+            self.events.append((int.from_bytes(event[:4], "big"), split_sized(event[8:])[0]))
+        return frame
+
+    def read_frame(self) -> bytes:
         self.stream.flush()
         length = int.from_bytes(self.stream.read(4), "big")
         response = self.stream.read(length)
@@ -88,6 +99,14 @@ class Session:
 
     def call(self, operation: int, request: bytes = b"") -> bytes:
         return body(self.exchange(struct.pack(">ii", 1, operation) + request))
+
+    def close(self) -> None:
+        if not self.stream.closed:
+            with self.stream:
+                self.call(CLOSE)
+
+    def delete(self, path: bytes) -> None:
+        self.call(DELETE, sized(path) + ANY_VERSION)
 
     def pipeline(self, operation: int, requests: Iterable[bytes]) -> Iterator[bytes]:
         header, remaining = struct.pack(">ii", 1, operation), iter(requests)
@@ -166,39 +185,87 @@ def sessions_rejected_for_memory(server: str) -> int:
 
 
 class Locker:
-    """Takes locks through one server. It tolerates restarts and elections, and counts what fails for lack of memory."""
+    """Takes locks and holds elections through one server. It tolerates restarts, and counts what fails for lack of memory."""
 
     def __init__(self, server: str) -> None:
         self.server = server
-        self.counters = {"locks": 0, "failed locks": 0, "rejected sessions": 0}
+        self.parent = b"/orders/" + server.encode()
+        harms = ["failed locks", "rejected sessions", "rejected watches", "waiters without an event", "elections without a leader"]
+        self.counters = dict.fromkeys(["rounds", *harms], 0)
+        self.rejected_sessions = 0
+        self.contests = itertools.count()
+
+    @contextlib.contextmanager
+    def session(self) -> Iterator[Session]:
+        try:
+            session = Session(self.server)
+        except OSError:
+            # Only the server knows why it has closed the connection.
+            rejected = sessions_rejected_for_memory(self.server)
+            self.counters["rejected sessions"] += rejected not in (0, self.rejected_sessions)
+            self.rejected_sessions = rejected
+            raise
+        try:
+            yield session
+        finally:
+            with contextlib.suppress(OSError, Rejected):
+                session.close()
+
+    @contextlib.contextmanager
+    def counting(self, harm: str) -> Iterator[None]:
+        """Counts a rejection for lack of memory, and continues after the block."""
+        try:
+            yield
+        except Rejected as rejection:
+            if rejection.code not in (THROTTLED, SYSTEM_ERROR):
+                raise
+            self.counters[harm] += 1
+
+    def join(self, session: Session, prefix: bytes) -> bytes:
+        return split_sized(session.call(CREATE, create_request(prefix, b"owner", EPHEMERAL_SEQUENTIAL)))[0]
 
     def lock_and_unlock(self, session: Session) -> None:
-        parent = b"/orders/" + self.server.encode()
-        try:
-            sized_path = session.call(CREATE, create_request(parent + b"/lock-", b"owner", EPHEMERAL_SEQUENTIAL))
-            session.call(GET_CHILDREN, sized(parent) + b"\0")
-            session.call(DELETE, sized_path + ANY_VERSION)
-            self.counters["locks"] += 1
-        except Rejected as rejection:
-            self.counters["failed locks"] += rejection.code in (THROTTLED, SYSTEM_ERROR)
+        path = self.join(session, self.parent + b"/lock-")
+        session.children(self.parent)
+        session.delete(path)
+
+    def hand_over(self, first: Session, second: Session, leave: Callable[[bytes], None], harm: str) -> bytes:
+        """`second` queues behind `first`, and must take over when that leaves. Returns the znode of `second`."""
+        # The znodes of a lost connection stay until its session expires, so each contest has its own names.
+        prefix = b"%s/contest-%d-" % (self.parent, next(self.contests))
+        predecessor, own = self.join(first, prefix), self.join(second, prefix)
+        # As Curator's LeaderLatch, it does not retry a rejected watch.
+        with self.counting("rejected watches"):
+            second.call(GET_DATA, sized(predecessor) + b"\1")
+        leave(predecessor)
+        # An event precedes each response that shows its change, so this needs no timeout.
+        second.call(SYNC, sized(self.parent))
+        contenders = [path for path in second.children(self.parent) if path.startswith(prefix)]
+        self.counters[harm] += (NODE_DELETED, predecessor) not in second.events or contenders != [own]
+        return own
+
+    def wait_for_lock(self, holder: Session, waiter: Session) -> None:
+        waiter.delete(self.hand_over(holder, waiter, holder.delete, "waiters without an event"))
+
+    def elect(self) -> None:
+        with self.session() as leader, self.session() as standby:
+            self.hand_over(leader, standby, lambda _: leader.close(), "elections without a leader")
+
+    def run_round(self, holder: Session, waiter: Session) -> None:
+        for recipe in (lambda: self.lock_and_unlock(holder), lambda: self.wait_for_lock(holder, waiter), self.elect):
+            with self.counting("failed locks"):
+                recipe()
+            time.sleep(0.04)
+        self.counters["rounds"] += 1
 
     def run(self) -> None:
-        rejected_before = 0
         while True:
             try:
-                session = Session(self.server)
-            except OSError:
-                # Only the server knows why it has closed the connection.
-                rejected = sessions_rejected_for_memory(self.server)
-                self.counters["rejected sessions"] += rejected not in (0, rejected_before)
-                rejected_before = rejected
+                with self.session() as holder, self.session() as waiter:
+                    for _ in range(ROUNDS_PER_SESSION):
+                        self.run_round(holder, waiter)
+            except (OSError, Rejected):
                 time.sleep(0.1)
-                continue
-            with contextlib.suppress(OSError, Rejected):
-                for _ in range(LOCKS_PER_SESSION):
-                    self.lock_and_unlock(session)
-                    time.sleep(0.04)
-                session.call(CLOSE)
 
 
 def locks() -> None:

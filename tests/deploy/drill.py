@@ -49,7 +49,7 @@ def last_zxid(search: Outcome) -> str:
 
 class Drill:
     def __init__(self, cluster: dict[str, Host], v1_parent: Path | None, limit: int, *settings: str) -> None:
-        """Deploys the ensemble as the guide does, with additional `settings`, and starts the application that takes locks."""
+        """Deploys the ensemble as the guide does, with additional `settings`, and starts the application with locks and elections."""
         self.admin = cluster["admin"]
         self.failures: list[str] = []
         # What a rejected command has printed, for the step that follows its advice.
@@ -161,11 +161,11 @@ class Drill:
             server = self.servers[name]
             counts[f"OOM kills on {name}"] = server.oom_kills()
             counts[f"crashes of {name}"] = server.host.run("journalctl --unit ringkeeper _PID=1").count("Failed with result")
-            counts.update({f"{what} on {name}": locker[what] for what in ("failed locks", "rejected sessions")})
+            counts.update({f"{what} on {name}": locker[what] for what in locker if what != "rounds"})
         return counts
 
     def wait_for_locks(self) -> None:
-        """Waits until the application has tried a new lock or session on each server."""
+        """Waits until the application has finished a round of locks and an election on each server, or has counted harm."""
         before = self.counters("locks")
         wait_until("locks through all servers", lambda: all(now != before[name] for name, now in self.counters("locks").items()))
 

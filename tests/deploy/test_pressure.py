@@ -1,6 +1,7 @@
 """Runs the guides' commands on a used ensemble that a leak holds at its memory threshold.
 
-Each must work, or refuse beforehand with a remedy that works. `Drill.run` checks that none kills a server or fails a lock.
+Each must work, or refuse beforehand with a remedy that works. `Drill.run` checks that none kills a server, fails a lock,
+gets a watch rejected, or leaves an election without a leader.
 """
 
 import re
@@ -16,6 +17,8 @@ QUOTA_EXCEEDED = -125
 IMPAIRED = 4
 HISTORY_MIB = 16
 SEGMENT_MIB = 64
+# Per server. Each causes only a short peak, which the other application's watches must meet.
+LISTINGS = 8
 FIND_NAMESPACE, FIND_PARENT, SUMMARIZE, CAP, DELETE, ALL_ARE_SERVING = blocks("troubleshooting", "An application leaks znodes")
 
 
@@ -67,7 +70,8 @@ def list_the_leak(drill: Drill) -> None:
     """As the consumer of a leaking queue does. The response may be too large."""
     for name in SERVERS:
         is_too_large = "grep -i 'system *error' errors"
-        succeeded(drill.outside(f"for _ in 1 2; do ringkeeper cli -s {name} ls /leaky/jobs 2>errors | wc -c || {is_too_large}; done"))
+        listing = f"ringkeeper cli -s {name} ls /leaky/jobs 2>errors | wc -c || {is_too_large}"
+        succeeded(drill.outside(f"for _ in $(seq {LISTINGS}); do {listing}; done"))
 
 
 def restart_one_by_one(drill: Drill) -> None:
