@@ -85,7 +85,7 @@ fn memory_pressure_errors_do_not_leak_the_length_of_protected_data() {
     let mut server = Server::start();
     let (owner, other) = (server.client(), server.client());
     create_closed(&mut server, owner, "/closed", b"123");
-    server.frontend.set_memory_pressure(Pressure::Severe);
+    server.limit_memory(|limits| limits.pressure = Pressure::Severe);
     for data in [&b"12"[..], b"123", b"1234"] {
         assert_eq!(server.call(other, &set("/closed", data, -1)), Err(NO_AUTH));
     }

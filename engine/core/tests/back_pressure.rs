@@ -6,7 +6,6 @@ use ringkeeper_base::rng::SplitMix64;
 use ringkeeper_core::frontend::FrontendConfig;
 use ringkeeper_core::ids::ConnId;
 use ringkeeper_core::jute::{MultiOp, MultiRead, ReplyHeader, Request, SetData};
-use ringkeeper_core::memory::Budgets;
 use ringkeeper_core::replica::ReplicaConfig;
 use std::collections::BTreeMap;
 
@@ -24,7 +23,7 @@ struct SlowSockets {
 impl SlowSockets {
     fn start(config: FrontendConfig) -> SlowSockets {
         let mut server = Server::start_with(ReplicaConfig::default(), config);
-        server.frontend.set_memory_budgets(&Budgets::of(4 * BUFFERS, 1, MIB, 0));
+        server.limit_memory(|limits| limits.bound.limit = (4 * BUFFERS) as u64);
         SlowSockets { server, read: BTreeMap::new() }
     }
 

@@ -22,7 +22,7 @@ fn under_pressure(test: impl Fn(&mut Server, ConnId)) {
         let pressure = Pressure::Moderate { allowance: ALLOWANCE as u64 };
         match at_leader {
             true => server.input(Input::MemoryPressure(pressure)),
-            false => server.frontend.set_memory_pressure(pressure),
+            false => server.limit_memory(|limits| limits.pressure = pressure),
         }
         test(&mut server, client);
         assert_eq!(server.tree.check_usage(), Ok(()));
@@ -71,7 +71,7 @@ fn high_pressure_leaves_each_namespace_enough_for_its_locks() {
         };
         let set_pressure = |server: &mut Server, pressure| {
             server.input(Input::MemoryPressure(pressure));
-            server.frontend.set_memory_pressure(pressure);
+            server.limit_memory(|limits| limits.pressure = pressure);
         };
         server.call(client, &create("/other/state", &[0; ALLOWANCE / 2], 0)).unwrap();
         set_pressure(server, Pressure::High { allowance: ALLOWANCE as u64 });
@@ -117,7 +117,7 @@ fn a_multi_that_deletes_more_than_it_creates_needs_no_allowance() {
 #[test]
 fn sessions_that_are_closed_again_do_not_use_up_their_allowance() {
     let mut server = Server::start();
-    server.frontend.set_session_allowance(Some(4));
+    server.limit_memory(|limits| limits.session_allowance = Some(4));
     for _ in 0..10 {
         let client = server.client_from([10, 0, 0, 7]);
         server.call(client, &Request::CloseSession).unwrap();
@@ -165,7 +165,7 @@ fn first_sets_are_stopped_only_if_they_enlarge_a_leak_by_much() {
         let pressure = Pressure::Moderate { allowance: ALLOWANCE as u64 };
         match at_leader {
             true => server.input(Input::MemoryPressure(pressure)),
-            false => server.frontend.set_memory_pressure(pressure),
+            false => server.limit_memory(|limits| limits.pressure = pressure),
         }
         leak(&mut server, |server, _| server.call(client, &create("/leak/n-", b"", 2)));
         // Each takes 48 bytes, and a mebibyte is accepted.

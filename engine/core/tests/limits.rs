@@ -49,7 +49,7 @@ fn frontend_under_memory_pressure_replies_in_request_order() {
     let mut server = Server::start();
     let client = server.client();
     server.call(client, &create("/a", b"123", 0)).unwrap();
-    server.frontend.set_memory_pressure(Pressure::Severe);
+    server.limit_memory(|limits| limits.pressure = Pressure::Severe);
     server.call(client, &set("/a", b"xyz", -1)).expect("what is as long as before does not grow");
     server.send(client, 1, &set("/a", b"1", -1));
     server.send(client, 2, &create("/b", b"", 0));
@@ -67,7 +67,7 @@ fn memory_pressure_admits_only_a_few_loopback_sessions() {
     let mut server = Server::start();
     let client = server.client();
     server.call(client, &create("/large", &[7; 1000], 0)).unwrap();
-    server.frontend.set_memory_pressure(Pressure::Severe);
+    server.limit_memory(|limits| limits.pressure = Pressure::Severe);
     let stranger = server.frontend.open(server.now, "10.0.0.7:4711".parse().unwrap());
     server.connect(stranger, 0, &[0; 16]);
     server.sync();
@@ -90,7 +90,7 @@ fn a_frontend_that_is_short_of_memory_looks_into_multis() {
     let client = server.client();
     server.call(client, &create("/a", b"123", 0)).unwrap();
     server.call(client, &create("/b", b"", 0)).unwrap();
-    server.frontend.set_memory_pressure(Pressure::Severe);
+    server.limit_memory(|limits| limits.pressure = Pressure::Severe);
     let set_a = |data| MultiOp::SetData(SetData { path: "/a".into(), data: Some(data), version: -1 });
     let Request::Create(new) = create("/new", b"", 0) else { unreachable!("it makes one") };
     let check = MultiOp::Check { path: "/a".into(), version: 0 };

@@ -4,7 +4,6 @@ use crate::support::*;
 use ringkeeper_core::ids::ConnId;
 use ringkeeper_core::jute::clickhouse::{FEATURE_FLAGS, ListChildren, ListFields, Part};
 use ringkeeper_core::jute::{Item, MultiOp, MultiResult, Reader, Request, SetData, WatcherEvent};
-use ringkeeper_core::memory::Budgets;
 
 const MIB: usize = 1 << 20;
 const THROTTLED: i32 = -127;
@@ -12,7 +11,7 @@ const THROTTLED: i32 = -127;
 /// Returns a server that has 16 MiB for replies and events.
 fn with_little_memory() -> (Server, ConnId) {
     let mut server = Server::start();
-    server.frontend.set_memory_budgets(&Budgets::of(64 * MIB, 1, MIB, 0));
+    server.limit_memory(|limits| limits.bound.limit = (64 * MIB) as u64);
     let client = server.client();
     (server, client)
 }
@@ -197,7 +196,7 @@ fn a_split_set_watches_stops_when_memory_is_exhausted_meanwhile() {
     let (mut server, client) = with_little_memory();
     restore_watches(&mut server, client, 10_000);
     restore_watches(&mut server, client, 20_000);
-    server.frontend.set_memory_exhausted(true);
+    server.limit_memory(|limits| limits.is_exhausted = true);
     server.sync();
     assert_eq!((&server.closed[..], server.frontend.watch_summary().watches), (&[client][..], 0));
 }
@@ -207,7 +206,7 @@ fn only_new_watches_are_rejected_when_watches_fill_the_memory() {
     let (mut server, cache) = with_little_memory();
     restore_watches(&mut server, cache, 1_000);
     server.sync();
-    server.frontend.set_watches_fill_memory(true);
+    server.limit_memory(|limits| limits.most_watch_bytes = Some(0));
     let (moved_cache, lock) = (server.client(), server.client());
     restore_watches(&mut server, moved_cache, 1_000);
     restore_watches(&mut server, lock, 3);
@@ -223,7 +222,7 @@ fn only_new_watches_are_rejected_when_watches_fill_the_memory() {
 fn multi_that_cannot_fit_in_memory_is_rejected_before_it_runs() {
     let (mut server, client) = with_little_memory();
     server.call(client, &create("/a", b"", 0)).unwrap();
-    server.frontend.set_memory_budgets(&Budgets::of(5 * MIB, 1, MIB, 0));
+    server.limit_memory(|limits| limits.bound.limit = (5 * MIB) as u64);
     let mut sets = |count, data: &[u8]| {
         let ops = vec![MultiOp::SetData(SetData { path: "/a".into(), data: Some(data), version: -1 }); count];
         server.call(client, &Request::Multi(list(&ops))).map(drop)

@@ -177,7 +177,7 @@ fn read_only_server_serves_reads_and_rejects_writes() {
         let refused = Read::Reply { xid: 7, zxid, err: NOT_READ_ONLY, body: Vec::new() };
         assert_eq!(server.reads(conn), [refused], "{change:?}");
     }
-    server.frontend.set_memory_pressure(Pressure::Severe);
+    server.limit_memory(|limits| limits.pressure = Pressure::Severe);
     assert_eq!(server.call(conn, &create("/b", b"", 0)), Err(NOT_READ_ONLY), "and not that it may try again");
     assert_eq!((server.tree.last_zxid(), server.replica.is_idle()), (zxid, true), "nothing is left for a leader");
     assert!(server.closed.is_empty());

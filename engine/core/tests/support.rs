@@ -10,6 +10,7 @@ use ringkeeper_core::jute::{
     AuthPacket, ConnectRequest, ConnectResponse, Create, List, OPEN_ACL, OpCode, PREFIX_LEN, ReplyHeader, Request,
     Response, SetData, WatcherEvent, append_connect_request, append_request, first_payload,
 };
+use ringkeeper_core::memory::MemoryLimits;
 use ringkeeper_core::replica::{Effect, Input, Replica, ReplicaConfig};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::work::{ITERATION, Work};
@@ -29,6 +30,7 @@ pub struct Server {
     pub wall: WallMs,
     /// The epochs that were saved last.
     pub epochs: Epochs,
+    memory_limits: MemoryLimits,
     inbox: Inbox,
     pub inputs: Vec<Input>,
     appended: Option<Zxid>,
@@ -68,6 +70,7 @@ impl Server {
             now: Instant(1_000_000_000),
             wall: WallMs(1_700_000_000_000),
             epochs,
+            memory_limits: MemoryLimits::default(),
             inbox: Inbox::new(),
             inputs: Vec::new(),
             appended: None,
@@ -80,6 +83,12 @@ impl Server {
         };
         server.iterate();
         server
+    }
+
+    /// Changes the frontend's limits on memory.
+    pub fn limit_memory(&mut self, change: impl FnOnce(&mut MemoryLimits)) {
+        change(&mut self.memory_limits);
+        self.frontend.set_memory_limits(&self.memory_limits, 1, 1 << 20);
     }
 
     /// Runs iterations until no work is left; the log stays as it is.

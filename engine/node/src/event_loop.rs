@@ -5,6 +5,7 @@ use crate::trees::TreeRef;
 use crate::{ClientLoop, Clock, Halted, ReplicaLoop, Stages};
 use ringkeeper_core::frontend::{Frontend, SlowRequest};
 use ringkeeper_core::ids::Instant;
+use ringkeeper_core::memory::{Budgets, Contents, MemoryLimits, PressureReport};
 use ringkeeper_core::replica::Input;
 
 /// An executor's part of the server.
@@ -66,6 +67,28 @@ impl EventLoop {
             EventLoop::Combined(replica, _) | EventLoop::Replica(replica) => replica.io.inputs.push(Input::Tick),
             EventLoop::Clients(clients) => clients.detect_replica_stall(now),
         }
+    }
+
+    /// Returns the replica's part of a measurement of the memory, if it is on this executor: its contents, and those of
+    /// the `reports` that concern it.
+    pub fn memory_contents(
+        &mut self,
+        reports: impl FnOnce() -> Vec<PressureReport>,
+    ) -> Option<(Contents, Vec<PressureReport>)> {
+        let (replica, mut reports) = (self.replica()?, reports());
+        let (tree, replica) = (replica.tree(), &replica.io.replica);
+        reports
+            .retain(|report| replica.learners().iter().any(|learner| learner.votes && learner.id.0 == report.server));
+        let (tree, freed) = (tree.memory() + tree.acl_memory(), tree.freed_memory());
+        Some((Contents { tree, freed, history_room: replica.history_room() }, reports))
+    }
+
+    /// Applies the limits until the next tick. For the other arguments and the result, see [`Frontend::set_memory_limits`].
+    pub fn limit_memory(&mut self, limits: &MemoryLimits, frontends: usize, largest_data: usize) -> Option<Budgets> {
+        if let Some(replica) = self.replica() {
+            replica.io.inputs.push(Input::MemoryPressure(limits.leader_pressure));
+        }
+        Some(self.frontend()?.set_memory_limits(limits, frontends, largest_data))
     }
 
     /// Returns the time until which the loop needs no tick; `None` while work is in progress. Separate executors watch

@@ -4,9 +4,8 @@
 
 use super::queries::{AdminCommand, Executors};
 use super::{ServerContext, StartProgress};
-use crate::reload::Measurement;
 use ringkeeper_core::ids::ServerId;
-use ringkeeper_core::memory::Pressure;
+use ringkeeper_core::memory::{MemoryLimits, PressureReport};
 use ringkeeper_core::peer::ConsoleMessage;
 use ringkeeper_core::replica::{CopyReport, Input};
 use ringkeeper_core::tree::Tree;
@@ -68,11 +67,11 @@ pub(crate) trait PeerReports: Debug + Send + Sync {
     /// last report that was sent.
     fn unsent_report(&self, sent: u64) -> Option<(u64, Arc<[u8]>)>;
 
-    /// Sends this server's newest report again, with this memory usage. A fast leak cannot wait for the next report.
-    fn update_memory(&self, memory: &Measurement);
+    /// Sends this server's newest report again if its memory pressure has changed. A fast leak cannot wait for the next.
+    fn update_memory(&self, memory: &MemoryLimits);
 
-    /// Returns the servers whose current reports show memory pressure, with what their leader applies for them.
-    fn servers_under_pressure(&self) -> Vec<(u8, Pressure)>;
+    /// Returns the servers whose current reports show memory pressure.
+    fn servers_under_pressure(&self) -> Vec<PressureReport>;
 
     /// Returns the client addresses that have used most of this server's time recently, in descending order.
     fn busiest_clients(&self) -> Vec<ClientLoad>;

@@ -2,63 +2,60 @@
 //! add hundreds of megabytes between two checks of the operator's thread.
 
 use parking_lot::Mutex;
-use ringkeeper_core::memory::{Contents, MemoryBound, Pressure, PressureGauge};
+use ringkeeper_core::memory::{Contents, MemoryBound, MemoryLimits, Pressure, PressureReport};
 use ringkeeper_status::MemoryUse;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-
-/// A measurement, with the bound that was effective.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Measurement {
-    pub(crate) bound: MemoryBound,
-    /// Anonymous resident memory in bytes.
-    pub(crate) used: u64,
-    pub(crate) pressure: Pressure,
-    pub(super) contents: Contents,
-    gauge: PressureGauge,
-}
 
 #[derive(Debug)]
 pub(super) struct MemoryMeter {
     /// `/proc/self/statm`. It stays open: a read then costs one system call, and works when descriptors have run out.
     statm: Option<File>,
-    last: Mutex<Measurement>,
+    state: Mutex<State>,
+}
+
+/// The inputs of the next measurement, and the result of the last.
+#[derive(Debug, Default)]
+struct State {
+    bound: MemoryBound,
+    contents: Contents,
+    followers: Vec<PressureReport>,
+    limits: MemoryLimits,
 }
 
 impl MemoryMeter {
     pub(super) fn new() -> MemoryMeter {
-        let last = Measurement {
-            bound: MemoryBound { limit: 0, percent: 0 },
-            used: 0,
-            pressure: Pressure::None,
-            contents: Contents::default(),
-            gauge: PressureGauge::default(),
-        };
-        MemoryMeter { statm: File::open("/proc/self/statm").ok(), last: Mutex::new(last) }
+        MemoryMeter { statm: File::open("/proc/self/statm").ok(), state: Mutex::default() }
     }
 
-    pub(super) fn last(&self) -> Measurement {
-        *self.last.lock()
+    pub(super) fn limits(&self) -> MemoryLimits {
+        self.state.lock().limits
     }
 
     pub(super) fn last_usage(&self) -> MemoryUse {
-        let Measurement { bound, used, pressure, .. } = self.last();
+        let MemoryLimits { bound, used, pressure, .. } = self.limits();
         MemoryUse { used, limit: bound.limit, short: pressure != Pressure::None }
+    }
+
+    /// See [`Contents::freed`].
+    pub(super) fn freed(&self) -> u64 {
+        self.state.lock().contents.freed
     }
 
     /// Replaces the bound from the next measurement on.
     pub(super) fn set_bound(&self, bound: MemoryBound) {
-        self.last.lock().bound = bound;
+        self.state.lock().bound = bound;
     }
 
-    pub(super) fn set_contents(&self, contents: Contents) {
-        self.last.lock().contents = contents;
+    pub(super) fn set_contents(&self, contents: Contents, followers: Vec<PressureReport>) {
+        let state = &mut *self.state.lock();
+        (state.contents, state.followers) = (contents, followers);
     }
 
     /// Measures the memory in use. If that fails, the last value stays, so that memory pressure does not end. Without
     /// `/proc` it is always 0: the server then runs without a limit, which it has no means to enforce.
-    pub(super) fn measure(&self) -> Measurement {
-        self.record(self.read_used_bytes().unwrap_or_else(|| self.last_usage().used))
+    pub(super) fn measure(&self) -> MemoryLimits {
+        self.record(self.read_used_bytes().unwrap_or_else(|| self.limits().used))
     }
 
     /// Returns the resident anonymous memory of this process in bytes. Swapped pages do not count.
@@ -72,15 +69,13 @@ impl MemoryMeter {
     }
 
     /// Records that `used` bytes are in use, and logs it if memory pressure begins or ends.
-    fn record(&self, used: u64) -> Measurement {
-        let mut last = self.last.lock();
-        let Measurement { bound, contents, mut gauge, .. } = *last;
-        let pressure = gauge.record(bound, used, contents);
-        let measurement = Measurement { bound, used, pressure, contents, gauge };
-        let before = std::mem::replace(&mut *last, measurement);
-        drop(last);
-        let (used_mib, limit_mib) = (used >> 20, measurement.bound.limit >> 20);
-        match (before.pressure, pressure) {
+    fn record(&self, used: u64) -> MemoryLimits {
+        let mut state = self.state.lock();
+        let limits = state.limits.next(state.bound, used, state.contents, &state.followers);
+        let before = std::mem::replace(&mut state.limits, limits);
+        drop(state);
+        let (used_mib, limit_mib) = (used >> 20, limits.bound.limit >> 20);
+        match (before.pressure, limits.pressure) {
             (Pressure::None | Pressure::Severe, Pressure::Moderate { .. } | Pressure::High { .. }) => error!(
                 used_mib,
                 limit_mib,
@@ -99,7 +94,7 @@ impl MemoryMeter {
             }
             _ => {}
         }
-        measurement
+        limits
     }
 }
 

@@ -28,7 +28,7 @@ impl MemoryWatch {
         live.memory.set_bound(MemoryBound { limit, percent: configured.percent });
         self.allocator.set_limit(limit);
         let memory = live.memory.measure();
-        self.trims.record_freed(now, memory.contents.freed);
+        self.trims.record_freed(now, live.memory.freed());
         if live.has_traffic.swap(false, Ordering::Relaxed) {
             self.trims.record_traffic(now, memory.used, limit);
         }

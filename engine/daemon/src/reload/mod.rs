@@ -14,7 +14,6 @@ mod trim_schedule;
 mod view;
 
 pub(crate) use limit_warnings::{LimitWarnings, limit_lines};
-pub(crate) use memory::Measurement;
 pub(crate) use operator::{Operator, Reload, connection_limits};
 pub(crate) use outcome::STATUS_AT_START;
 pub(crate) use view::LiveView;
@@ -26,6 +25,7 @@ use pressure_causes::PressureCauses;
 use ringkeeper_config::four_letter::Whitelist;
 use ringkeeper_config::{Config, Limits, Settings};
 use ringkeeper_core::ids::WallMs;
+use ringkeeper_core::memory::MemoryLimits;
 use ringkeeper_core::sasl::Sasl;
 use ringkeeper_core::workers::Workers as _;
 use ringkeeper_runtime::AllCores;
@@ -144,8 +144,8 @@ impl Live {
         self.memory.last_usage()
     }
 
-    pub(crate) fn last_measurement(&self) -> Measurement {
-        self.memory.last()
+    pub(crate) fn memory_limits(&self) -> MemoryLimits {
+        self.memory.limits()
     }
 
     /// Returns the paths that are filling the memory, the leak first. They are known before the usage is high.
@@ -254,17 +254,14 @@ mod tests {
             executor.apply_changes(|current| connections = current.limits.connections);
             connections
         };
-        assert!(take_new_limit(&one).is_none() && one.take_pressure_change(&one.measure_memory()).is_none());
+        assert!(take_new_limit(&one).is_none());
         live.publish(load("maxCnxns=7"));
         assert!(!live.is_applied(1), "the first executor has not applied the change yet");
         live.memory.set_bound(MemoryBound { limit: 10, percent: 90 });
         for executor in [&one, &two] {
             assert_eq!(take_new_limit(executor), Some(7));
-            assert_eq!(executor.take_pressure_change(&executor.measure_memory()), Some(Pressure::Severe));
-            assert!(
-                take_new_limit(executor).is_none()
-                    && executor.take_pressure_change(&executor.measure_memory()).is_none()
-            );
+            assert_eq!(executor.measure_memory(None).pressure, Pressure::Severe);
+            assert!(take_new_limit(executor).is_none());
             assert!(live.is_applied(1), "an executor is waited for only once it has clients");
         }
         live.publish(load(""));

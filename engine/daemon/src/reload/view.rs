@@ -1,8 +1,8 @@
 //! Lets an executor detect what has changed in the shared state since its last tick, and publish its readings there.
 
-use super::{Current, Live, Measurement, ORACLE_ABSENT, ORACLE_PERMITS};
+use super::{Current, Live, ORACLE_ABSENT, ORACLE_PERMITS};
 use ringkeeper_core::allowances::ExhaustedPath;
-use ringkeeper_core::memory::{Contents, Pressure};
+use ringkeeper_core::memory::{Contents, MemoryLimits, PressureReport};
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,8 +15,6 @@ pub(crate) struct LiveView {
     /// Copy of `version` for the operator's thread; `u64::MAX` until the executor's first tick.
     applied_version: Arc<AtomicU64>,
     // The values that this executor has last seen, to detect changes.
-    pressure: Cell<Pressure>,
-    replica_pressure: Cell<Pressure>,
     leader_lacks_clickhouse: Cell<bool>,
     oracle: Cell<u8>,
     applied_writes: Cell<u64>,
@@ -30,8 +28,6 @@ impl LiveView {
         LiveView {
             version: Cell::new(0),
             applied_version,
-            pressure: Cell::default(),
-            replica_pressure: Cell::default(),
             leader_lacks_clickhouse: Cell::new(false),
             oracle: Cell::new(ORACLE_ABSENT),
             applied_writes: Cell::new(0),
@@ -85,30 +81,18 @@ impl LiveView {
         }
     }
 
-    pub(crate) fn set_memory_contents(&self, contents: Contents) {
-        self.live.memory.set_contents(contents);
-    }
-
-    pub(crate) fn measure_memory(&self) -> Measurement {
+    /// Measures the memory. The replica's executor also passes what only the replica knows.
+    pub(crate) fn measure_memory(&self, of_replica: Option<(Contents, Vec<PressureReport>)>) -> MemoryLimits {
+        if let Some((contents, followers)) = of_replica {
+            let ids = followers.iter().map(|report| report.server).collect();
+            self.live.pressure_causes.lock().update(self.live.memory().short, ids);
+            self.live.memory.set_contents(contents, followers);
+        }
         self.live.memory.measure()
     }
 
     /// Reports paths that have used up their allowance under memory pressure.
     pub(crate) fn report_exhausted(&self, paths: Vec<ExhaustedPath>) {
         paths.into_iter().for_each(|path| self.live.pressure_causes.lock().report_exhausted(path));
-    }
-
-    /// Returns the pressure that the replica has to apply, if that has changed since the last call. `followers` are the
-    /// voters under pressure that follow it.
-    pub(crate) fn take_replica_pressure_change(&self, own: Pressure, followers: &[(u8, Pressure)]) -> Option<Pressure> {
-        let ids = followers.iter().map(|(id, _)| *id).collect();
-        self.live.pressure_causes.lock().update(own != Pressure::None, ids);
-        let pressure = followers.iter().fold(own, |all, (_, one)| all.combine(*one));
-        (self.replica_pressure.replace(pressure) != pressure).then_some(pressure)
-    }
-
-    /// Returns the level of memory pressure, if that has changed since the last call.
-    pub(crate) fn take_pressure_change(&self, memory: &Measurement) -> Option<Pressure> {
-        (self.pressure.replace(memory.pressure) != memory.pressure).then_some(memory.pressure)
     }
 }

@@ -23,13 +23,12 @@ pub(crate) use sessions::{Connected, SessionOrder, SessionQuery, user_names};
 
 use crate::executor::Executors;
 use crate::executor::hooks::{LinkState, PeerReports, REPORTS_SINCE_VERSION};
-use crate::reload::Measurement;
 use crossbeam::queue::SegQueue;
 use history::History;
 use parking_lot::Mutex;
 use peer_queries::PeerQuery;
 use ringkeeper_core::ids::ServerId;
-use ringkeeper_core::memory::Pressure;
+use ringkeeper_core::memory::{MemoryLimits, Pressure, PressureReport};
 use ringkeeper_core::peer::ConsoleMessage;
 use ringkeeper_host::clock;
 use ringkeeper_node::REPLICA;
@@ -227,21 +226,25 @@ impl PeerReports for Reports {
         (published != sent).then(|| (published, Arc::clone(&self.cache.lock().message)))
     }
 
-    fn update_memory(&self, memory: &Measurement) {
-        let newest = {
+    fn update_memory(&self, memory: &MemoryLimits) {
+        let flags = (memory.pressure != Pressure::None, memory.pressure.is_high());
+        let outdated = {
             let cache = self.cache.lock();
-            cache.local_id.and_then(|id| cache.reports.get(&id).cloned())
+            let newest = cache.local_id.and_then(|id| cache.reports.get(&id));
+            newest.filter(|(_, report)| (report.memory_short, report.memory_pressure_high) != flags).cloned()
         };
-        if let Some((at, report)) = newest {
+        if let Some((at, report)) = outdated {
             self.publish(report.with_memory(memory), at);
         }
     }
 
-    fn servers_under_pressure(&self) -> Vec<(u8, Pressure)> {
-        let pressure = |report: &Report| Pressure::of_follower(report.memory.limit, report.memory_pressure_high);
-        let cache = self.cache.lock();
-        let short = cache.current_of_peers().filter(|report| report.memory_short);
-        short.map(|report| (report.server, pressure(report))).collect()
+    fn servers_under_pressure(&self) -> Vec<PressureReport> {
+        let of = |it: &Report| PressureReport {
+            server: it.server,
+            limit: it.memory.limit,
+            is_high: it.memory_pressure_high,
+        };
+        self.cache.lock().current_of_peers().filter(|report| report.memory_short).map(of).collect()
     }
 
     fn busiest_clients(&self) -> Vec<ClientLoad> {
@@ -291,7 +294,7 @@ mod tests {
         reports.publish(short(1), now);
         let others = [(2, (now, short(2))), (3, (now - STALE_AFTER, short(3))), (4, (now, report(4)))];
         reports.cache.lock().reports.extend(others);
-        assert_eq!(reports.servers_under_pressure(), [(2, Pressure::of_follower(0, false))]);
+        assert_eq!(reports.servers_under_pressure(), [PressureReport { server: 2, limit: 0, is_high: false }]);
         assert_eq!(reports.growing_paths_of_peers(), ["/a"]);
         assert!(reports.latest().values().all(|(_, report)| report.growing_path.is_none()));
     }

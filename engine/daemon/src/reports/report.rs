@@ -1,10 +1,9 @@
 //! A server's report of itself: its state now, and its load in the last ten seconds.
 
 use crate::executor::ServerContext;
-use crate::reload::Measurement;
 use ringkeeper_config::keys;
 use ringkeeper_core::histogram::Histogram;
-use ringkeeper_core::memory::Pressure;
+use ringkeeper_core::memory::{MemoryLimits, Pressure};
 use ringkeeper_host::clock;
 use ringkeeper_node::Learner;
 use ringkeeper_status::metrics::resident_bytes;
@@ -81,7 +80,7 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    pub(super) fn with_memory(self, memory: &Measurement) -> Report {
+    pub(super) fn with_memory(self, memory: &MemoryLimits) -> Report {
         Report {
             memory: Usage { used: memory.used, limit: memory.bound.limit },
             memory_short: memory.pressure != Pressure::None,
@@ -202,7 +201,7 @@ impl Reporter {
                 ]
                 .map(Clone::clone),
             }),
-            ..Report::default().with_memory(&context.live.last_measurement())
+            ..Report::default().with_memory(&context.live.memory_limits())
         }
     }
 

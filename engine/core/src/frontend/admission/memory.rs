@@ -1,7 +1,7 @@
 //! The memory that a frontend's clients may occupy, as the driver has last measured it.
 
 use crate::jute::{Item, MultiOp, OpCode, Request};
-use crate::memory::Budgets;
+use crate::memory::{Budgets, MemoryLimits};
 use crate::watch::{WATCH_BYTES, WatchTable};
 
 /// Memory for events and long reads, however short the longest reply is.
@@ -12,14 +12,16 @@ const FEW_WATCHES: usize = 64;
 /// Each size is `usize::MAX` if it has no limit.
 #[derive(Debug)]
 pub struct Memory {
+    max_reply: usize,
     buffers: usize,
     longest_reply: usize,
     pending_requests: usize,
     multi_operations: usize,
     usual_input: usize,
-    /// See [`crate::memory::MemoryBound::is_exhausted`].
+    /// See [`MemoryLimits::is_exhausted`].
     is_exhausted: bool,
-    /// While watches fill the memory: the bytes that they had when that was noticed, with some slack.
+    /// While watches fill the memory: the bytes that they had when that was noticed, with some slack. Connections
+    /// with many can replace watches that have fired, but get no others.
     watch_bytes_max: Option<usize>,
 }
 
@@ -27,6 +29,7 @@ impl Memory {
     /// Without budgets, only the configured longest reply sets limits.
     pub fn new(max_reply: usize) -> Memory {
         Memory {
+            max_reply,
             buffers: max_reply.max(MIN_BUFFERS),
             longest_reply: max_reply,
             pending_requests: usize::MAX,
@@ -37,23 +40,14 @@ impl Memory {
         }
     }
 
-    pub fn set_budgets(&mut self, budgets: &Budgets, max_reply: usize) {
-        self.buffers = budgets.buffers.min(max_reply.max(MIN_BUFFERS));
-        self.longest_reply = max_reply.min(budgets.buffers.max(budgets.reply));
+    /// `watch_bytes`: what the watches of this frontend take now.
+    pub fn set_limits(&mut self, limits: &MemoryLimits, budgets: &Budgets, frontends: usize, watch_bytes: usize) {
+        self.buffers = budgets.buffers.min(self.max_reply.max(MIN_BUFFERS));
+        self.longest_reply = self.max_reply.min(budgets.buffers.max(budgets.reply));
         (self.pending_requests, self.multi_operations) = (budgets.pending, budgets.multi_operations);
-    }
-
-    pub fn set_usual_input(&mut self, bytes: usize) {
-        self.usual_input = bytes;
-    }
-
-    pub fn set_exhausted(&mut self, is_exhausted: bool) {
-        self.is_exhausted = is_exhausted;
-    }
-
-    /// Stops the memory of watches from growing beyond the `bytes` that they have, or lets it grow again.
-    pub fn freeze_watches(&mut self, bytes: Option<usize>) {
-        self.watch_bytes_max = bytes.map(|bytes| self.watch_bytes_max.unwrap_or(bytes + bytes / 128));
+        (self.usual_input, self.is_exhausted) = (limits.usual_input(frontends), limits.is_exhausted);
+        let is_full = limits.most_watch_bytes.is_some_and(|most| (watch_bytes * frontends.max(1)) as u64 >= most);
+        self.watch_bytes_max = is_full.then(|| self.watch_bytes_max.unwrap_or(watch_bytes + watch_bytes / 128));
     }
 
     /// Returns the bytes that responses may take, and again undelivered events.

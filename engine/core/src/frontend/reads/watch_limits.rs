@@ -61,12 +61,14 @@ mod tests {
     use crate::frontend::protocol::Dialect;
     use crate::frontend::reads::{ListingCache, Requester, Shared, Viewer};
     use crate::ids::SessionId;
+    use crate::memory::MemoryLimits;
     use crate::tree::{Tree, View};
     use crate::watch::WatchTable;
 
     fn with_reader(limits: Limits, is_exhausted: bool, test: impl FnOnce(&mut Reader<'_>)) {
         let (config, tree, mut memory) = (FrontendConfig { limits, ..Default::default() }, Tree::new(), Memory::new(0));
-        memory.set_exhausted(is_exhausted);
+        let memory_limits = MemoryLimits { is_exhausted, ..MemoryLimits::default() };
+        memory.set_limits(&memory_limits, &memory_limits.budgets(1, 0, 0), 1, 0);
         let shared = Shared {
             watches: &mut WatchTable::default(),
             listings: &mut ListingCache::default(),

@@ -11,7 +11,7 @@ use crate::frontend::reads::{ListingCache, LongReads};
 use crate::frontend::scheduling::{Congestion, HeldReads, Scheduler, WriteWindow};
 use crate::ids::{ConnId, Instant};
 use crate::invariant::{Violation, require};
-use crate::memory::{Budgets, Pressure};
+use crate::memory::{Budgets, MemoryLimits};
 use crate::sasl::Sasl;
 use crate::watch::{WatchFilter, WatchTable};
 use std::collections::BTreeMap;
@@ -120,40 +120,20 @@ impl Frontend {
         self.leader_knows_clickhouse = knows;
     }
 
-    /// Sets the memory that this frontend's clients may occupy.
-    pub fn set_memory_budgets(&mut self, budgets: &Budgets) {
-        self.memory.set_budgets(budgets, self.config.max_reply);
+    /// Applies this frontend's share of the limits, as one of `frontends`, and returns it for the sockets.
+    /// `largest_data`: the longest data that a znode may have.
+    pub fn set_memory_limits(&mut self, limits: &MemoryLimits, frontends: usize, largest_data: usize) -> Budgets {
+        let budgets = limits.budgets(frontends, largest_data, self.pending.bytes());
+        self.memory.set_limits(limits, &budgets, frontends, self.watches.bytes());
         self.congestion.set_limit(self.memory.buffers());
-    }
-
-    /// Sets the longest request that memory allows while the server is not nearly full. No longer one is announced.
-    pub fn set_usual_input(&mut self, bytes: usize) {
-        self.memory.set_usual_input(bytes);
-    }
-
-    pub fn set_memory_pressure(&mut self, pressure: Pressure) {
-        self.allowances.set_pressure(pressure);
+        self.allowances.set_pressure(limits.pressure);
+        self.sessions.set_allowance(limits.session_allowance);
+        budgets
     }
 
     /// Returns the paths that have used up their allowance under memory pressure since the last call.
     pub fn take_exhausted_paths(&mut self) -> Vec<ExhaustedPath> {
         self.allowances.take_exhausted()
-    }
-
-    /// See [`MemoryBound::session_allowance`](crate::memory::MemoryBound::session_allowance).
-    pub fn set_session_allowance(&mut self, allowance: Option<usize>) {
-        self.sessions.set_allowance(allowance);
-    }
-
-    /// Sets whether memory is nearly used up. While it is, connections get no more watches, and only a few identities.
-    pub fn set_memory_exhausted(&mut self, is_exhausted: bool) {
-        self.memory.set_exhausted(is_exhausted);
-    }
-
-    /// Sets whether watches are about to cause memory pressure. While they are, their memory stops growing: connections
-    /// with many can replace watches that have fired, but get no others.
-    pub fn set_watches_fill_memory(&mut self, fill: bool) {
-        self.memory.freeze_watches(fill.then(|| self.watches.bytes()));
     }
 
     /// Checks what holds between any two calls of the driver. It visits all connections, so only tests and the

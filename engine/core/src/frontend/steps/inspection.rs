@@ -68,19 +68,9 @@ impl Frontend {
         clickhouse_features(&self.config, self.leader_knows_clickhouse)
     }
 
-    /// Returns the bytes of all pending requests.
-    pub fn pending_bytes(&self) -> usize {
-        self.pending.bytes()
-    }
-
     /// Returns the approximate memory of the writes that wait for the replica.
     pub fn submitted_bytes(&self) -> usize {
         usize::try_from(self.write_window.in_flight()).unwrap_or(usize::MAX)
-    }
-
-    /// Returns the approximate memory of this frontend's watches.
-    pub fn watch_bytes(&self) -> usize {
-        self.watches.bytes()
     }
 
     pub fn take_slow(&mut self) -> Vec<SlowRequest> {

@@ -2,13 +2,12 @@
 
 use super::Worker;
 use super::role::ClientState;
-use crate::reload::Measurement;
 use ringkeeper_config::keys;
 use ringkeeper_core::frontend::Frontend;
-use ringkeeper_core::memory::{Budgets, Contents, Pressure};
+use ringkeeper_core::memory::Budgets;
 use ringkeeper_core::replica::Input;
-use ringkeeper_net::{MemoryLimits, Sockets};
-use ringkeeper_node::{Clock as _, ReplicaLoop};
+use ringkeeper_net::MemoryLimits;
+use ringkeeper_node::{Clock as _, EventLoop, ReplicaLoop};
 
 /// Longest data of a znode, whatever `jute.maxbuffer` allows.
 const MAX_DATA_BYTES: usize = ringkeeper_core::frame::MAX_LEN / 2;
@@ -23,9 +22,6 @@ impl Worker {
         self.ticks.on_tick(now);
         event_loop.tick(now);
         if let Some(replica) = event_loop.replica() {
-            let (tree, history_room) = (replica.tree(), replica.io.replica.history_room());
-            let (tree, freed) = (tree.memory() + tree.acl_memory(), tree.freed_memory());
-            self.live.set_memory_contents(Contents { tree, freed, history_room });
             self.live.set_applied_writes(replica.io.replica.measures().applied_writes());
             self.live.set_only_voter(replica.io.replica.is_only_voter());
             self.context.progress.set_loading(replica.io.load_progress());
@@ -38,11 +34,7 @@ impl Worker {
                 replica.io.inputs.extend([Input::EnforceQuota(current.settings.is_on(&keys::ENFORCE_QUOTA))]);
             }
         });
-        let memory = self.live.measure_memory();
-        let pressure_change = self.live.take_pressure_change(&memory);
-        if let Some(audit) = &self.context.audit {
-            audit.set_headroom(memory.bound.headroom(memory.used));
-        }
+        self.limit_memory(event_loop);
         if let Some(replica) = event_loop.replica() {
             self.live.set_leader_knows_clickhouse(replica.io.replica.leader_knows_clickhouse());
             // Shared client ports stay with ZooKeeper during a takeover, after a rollback, and if nothing was copied.
@@ -51,29 +43,35 @@ impl Worker {
             self.context.shared_ports.set_should_listen(!(replica.is_copying() || replica.has_ended() || has_no_copy));
         }
         if let (Some(clients), Some(frontend)) = (self.role.clients(), event_loop.frontend()) {
-            self.tick_clients(clients, frontend, &memory, pressure_change);
+            self.tick_clients(clients, frontend);
         }
         let oracle_change = self.live.take_oracle_change();
         if let Some(replica) = event_loop.replica() {
             self.live.report_exhausted(replica.io.replica.take_exhausted_paths());
-            if pressure_change.is_some() {
-                self.context.reports.update_memory(&memory);
-            }
-            let change =
-                self.live.take_replica_pressure_change(memory.pressure, &self.followers_under_pressure(replica));
-            replica.io.inputs.extend(change.map(Input::MemoryPressure));
             replica.io.inputs.extend(oracle_change.map(|permits| Input::Oracle { permits }));
             self.update_membership_files(replica);
         }
         self.due.raise();
     }
 
-    /// Returns the voters under memory pressure that follow this server. They cannot reject what it has accepted.
-    fn followers_under_pressure(&self, replica: &ReplicaLoop) -> Vec<(u8, Pressure)> {
-        let mut servers = self.context.reports.servers_under_pressure();
-        let follows = |id| replica.io.replica.learners().iter().any(|learner| learner.votes && learner.id.0 == id);
-        servers.retain(|(id, _)| follows(*id));
-        servers
+    /// Measures the memory, and applies the limits that follow from it.
+    fn limit_memory(&self, event_loop: &mut EventLoop) {
+        let reports = &self.context.reports;
+        let limits = self.live.measure_memory(event_loop.memory_contents(|| reports.servers_under_pressure()));
+        if event_loop.replica().is_some() {
+            reports.update_memory(&limits);
+        }
+        if let Some(audit) = &self.context.audit {
+            audit.set_headroom(limits.bound.headroom(limits.used));
+        }
+        let sockets = self.role.clients().map(ClientState::sockets);
+        let largest_data = sockets.map_or(0, |sockets| MAX_DATA_BYTES.min(sockets.max_frame()));
+        let budgets = event_loop.limit_memory(&limits, self.executors.client_executor_count().into(), largest_data);
+        if let (Some(sockets), Some(budgets), Some(frontend)) = (sockets, budgets, event_loop.frontend()) {
+            let Budgets { input, input_per_tick, .. } = budgets;
+            let accepts_long_frames = budgets.accepts_long_requests(frontend.submitted_bytes());
+            sockets.set_memory_limits(MemoryLimits { input, input_per_tick, accepts_long_frames });
+        }
     }
 
     fn update_membership_files(&self, replica: &ReplicaLoop) {
@@ -87,19 +85,11 @@ impl Worker {
     }
 
     /// Runs the periodic work of connections.
-    fn tick_clients(
-        &self,
-        clients: &ClientState,
-        frontend: &mut Frontend,
-        memory: &Measurement,
-        pressure_change: Option<Pressure>,
-    ) {
+    fn tick_clients(&self, clients: &ClientState, frontend: &mut Frontend) {
         let now = std::time::Instant::now();
         let sockets = clients.sockets();
-        self.apply_limits(frontend, sockets, memory);
-        if let Some(pressure) = pressure_change {
-            frontend.set_memory_pressure(pressure);
-        }
+        let frontend_count = self.executors.client_executor_count().into();
+        frontend.set_limits(self.context.live.current().limits.clients.share(frontend_count));
         self.live.report_exhausted(frontend.take_exhausted_paths());
         if let Some(knows) = self.live.take_leader_knows_clickhouse_change() {
             frontend.set_leader_knows_clickhouse(knows);
@@ -124,27 +114,5 @@ impl Worker {
         }
 
         self.context.client_port.switch_listeners(sockets);
-    }
-
-    /// Applies the configured limits, and this executor's share of the memory that is left.
-    fn apply_limits(&self, frontend: &mut Frontend, sockets: &Sockets, memory: &Measurement) {
-        let frontend_count = usize::from(self.executors.client_executor_count());
-        let max_data_bytes = MAX_DATA_BYTES.min(sockets.max_frame());
-        let budgets =
-            Budgets::of(memory.bound.headroom(memory.used), frontend_count, max_data_bytes, frontend.pending_bytes());
-        let budgets @ Budgets { input, input_per_tick, .. } =
-            budgets.with_reply_floor(&memory.bound, memory.used, frontend_count);
-        frontend.set_limits(self.context.live.current().limits.clients.share(frontend_count));
-        frontend.set_memory_budgets(&budgets);
-        let session_allowance =
-            memory.bound.session_allowance(memory.used).filter(|_| memory.pressure != Pressure::None);
-        frontend.set_session_allowance(session_allowance);
-        frontend.set_memory_exhausted(memory.bound.is_exhausted(memory.used));
-        let watch_bytes = frontend.watch_bytes().saturating_mul(frontend_count.max(1));
-        frontend.set_watches_fill_memory(memory.bound.is_filled_by_watches(memory.used, watch_bytes));
-        // A client reads the announced request size only once, so it must not follow the memory in use.
-        frontend.set_usual_input(memory.bound.usual_input(frontend_count));
-        let accepts_long_frames = budgets.accepts_long_requests(frontend.submitted_bytes());
-        sockets.set_memory_limits(MemoryLimits { input, input_per_tick, accepts_long_frames });
     }
 }

@@ -1,0 +1,353 @@
+//! Derives all limits on memory from what the driver measures. [`MemoryLimits::next`] is the whole policy.
+
+mod budgets;
+
+pub use budgets::Budgets;
+
+/// Distance below the bound, in percent of the limit, at which memory is no longer short. Without it the server might
+/// alternate between refusing and admitting with every request.
+const RELIEF_PERCENT: u64 = 3;
+
+/// The default size of a server's in-memory history is at most this fraction of the limit. It fits above the default bound.
+const HISTORY_FRACTION: u64 = 16;
+
+/// Distance below the bound, in percent of the limit, at which watches stop growing if they take [`WATCHES_PERCENT`] of it.
+const WATCH_MARGIN_PERCENT: u64 = 5;
+/// Fewer watches than this cannot use up that margin when a failover adds half as many again.
+const WATCHES_PERCENT: u64 = 2 * WATCH_MARGIN_PERCENT;
+
+/// A socket's receive buffer may take this fraction of the limit, so a thousand clients that wait to write large values
+/// occupy a quarter of it. Above the maximum the kernel tunes it.
+const RECEIVE_BUFFER_FRACTION: u64 = 4096;
+const MIN_RECEIVE_BUFFER: usize = 32 << 10;
+const MAX_RECEIVE_BUFFER: usize = 1 << 20;
+
+/// Under memory pressure, each namespace may still grow by this fraction of the limit.
+const ALLOWANCE_FRACTION: u64 = 512;
+/// The allowance for a voter whose limit is so small that even locks would not fit into its own.
+const MIN_VOTER_ALLOWANCE: u64 = 256 << 10;
+/// What an allowance counts for a session or a connection, with the kernel's share.
+const SESSION_BYTES: u64 = 2 << 10;
+
+// Positions between the bound and the limit, in percent of that distance.
+/// The allowances of all namespaces together end here.
+const ALLOWANCES_END: u64 = 25;
+const EXHAUSTED: u64 = 50;
+/// Responses and other temporary memory can reach nearly this far.
+const FULL: u64 = 90;
+
+/// For each byte by which the tree grows, so many more may be lasting. Its estimate misses a second copy, for example.
+const UNCOUNTED_GROWTH: u64 = 2;
+
+/// Level of memory pressure.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Pressure {
+    #[default]
+    None,
+    /// Each namespace may grow by so many bytes.
+    Moderate { allowance: u64 },
+    /// Each namespace may use only a small part of what remains of its allowance, which is enough for locks.
+    High { allowance: u64 },
+    /// Nothing may grow, and only operators get new sessions.
+    Severe,
+}
+
+impl Pressure {
+    /// Returns the higher level, with the smaller allowance.
+    fn combine(self, other: Pressure) -> Pressure {
+        use Pressure::{High, Moderate, None, Severe};
+        match (self, other) {
+            (Severe, _) | (_, Severe) => Severe,
+            (None, only) | (only, None) => only,
+            (Moderate { allowance: a }, Moderate { allowance: b }) => Moderate { allowance: a.min(b) },
+            (Moderate { allowance: a } | High { allowance: a }, Moderate { allowance: b } | High { allowance: b }) => {
+                High { allowance: a.min(b) }
+            }
+        }
+    }
+
+    pub fn is_high(self) -> bool {
+        matches!(self, Pressure::High { .. } | Pressure::Severe)
+    }
+}
+
+/// What a server knows about its memory, apart from the measurement. In bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Contents {
+    /// The znodes and their ACLs.
+    pub tree: u64,
+    /// See [`Tree::freed_memory`](crate::tree::Tree::freed_memory).
+    pub freed: u64,
+    /// What the history of recent transactions will still take. It is empty after a start.
+    pub history_room: u64,
+}
+
+/// What a voter under memory pressure has reported to its leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PressureReport {
+    pub server: u8,
+    pub limit: u64,
+    /// See [`Pressure::is_high`].
+    pub is_high: bool,
+}
+
+impl PressureReport {
+    /// Returns what the leader applies for it. That is never severe, so one follower cannot stop an application that
+    /// does not grow.
+    fn pressure(&self) -> Pressure {
+        let allowance = (self.limit / ALLOWANCE_FRACTION).max(MIN_VOTER_ALLOWANCE);
+        if self.is_high { Pressure::High { allowance } } else { Pressure::Moderate { allowance } }
+    }
+}
+
+/// The limits that hold until the next measurement. The default has none.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct MemoryLimits {
+    pub bound: MemoryBound,
+    /// The measured usage in bytes.
+    pub used: u64,
+    /// The level for this server's own clients.
+    pub pressure: Pressure,
+    /// The level for all writes while this server leads. Its followers cannot reject what it has accepted.
+    pub leader_pressure: Pressure,
+    /// By how much the number of sessions and connections may still grow; `None` if memory does not limit it.
+    pub session_allowance: Option<usize>,
+    /// Watches stop growing if they take so many bytes, before they cause pressure for other clients' writes.
+    pub most_watch_bytes: Option<u64>,
+    /// Half of the memory above the bound is used, too. Connections get no more watches, and only a few identities.
+    pub is_exhausted: bool,
+    pub past: Past,
+}
+
+/// What the next measurement needs to know about the earlier ones.
+///
+/// Listings, snapshots and transfers take several percent of the limit for a moment. The levels therefore follow the
+/// *lasting* usage: the tree, plus the least that everything else has taken since the pressure began.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Past {
+    least_overhead: Option<u64>,
+    /// The highest [`Contents::tree`] since the pressure began.
+    largest_tree: u64,
+    /// The part of [`Contents::freed`] that was freed before the usage last came near the bound. It may have been
+    /// returned to the system since, so it does not count as reusable.
+    freed_earlier: u64,
+}
+
+impl MemoryLimits {
+    /// Returns the limits that follow these, now that `used` bytes are in use. `followers`: the reports of the voters
+    /// that follow this server.
+    #[must_use]
+    pub fn next(&self, bound: MemoryBound, used: u64, contents: Contents, followers: &[PressureReport]) -> Self {
+        let (Contents { tree, freed, history_room }, before, mut past) = (contents, self.pressure, self.past);
+        // Otherwise a leak would take the history's memory after each restart.
+        let expected = used.saturating_add(history_room.min(bound.limit / HISTORY_FRACTION));
+        past.freed_earlier = if bound.is_near(expected) { past.freed_earlier.min(freed) } else { freed };
+        let is_short = bound.is_short_despite(expected, freed - past.freed_earlier, before != Pressure::None);
+
+        let (growth, overhead) = (tree.saturating_sub(past.largest_tree), expected.saturating_sub(tree));
+        let least = past.least_overhead.filter(|_| is_short);
+        let least = least.map_or(overhead, |least| overhead.min(least.saturating_add(UNCOUNTED_GROWTH * growth)));
+        (past.least_overhead, past.largest_tree) =
+            (Some(least), if is_short { past.largest_tree + growth } else { tree });
+
+        let (lasting, allowance) = (tree + least, bound.limit / ALLOWANCE_FRACTION);
+        let reaches = |was: bool, lasting_at, used_at| {
+            let relief = if was { allowance } else { 0 };
+            bound.reaches(lasting + relief, lasting_at) || bound.reaches(used + relief, used_at)
+        };
+        let pressure = if !is_short {
+            Pressure::None
+        } else if reaches(before == Pressure::Severe, EXHAUSTED, FULL) {
+            Pressure::Severe
+        } else if reaches(before.is_high(), ALLOWANCES_END, EXHAUSTED) {
+            Pressure::High { allowance }
+        } else {
+            Pressure::Moderate { allowance }
+        };
+        // This mark is low, because the kernel takes more for a connection than is measured.
+        let limits_sessions = is_short && bound.reaches(used, ALLOWANCES_END);
+        MemoryLimits {
+            bound,
+            used,
+            pressure,
+            leader_pressure: followers.iter().map(PressureReport::pressure).fold(pressure, Pressure::combine),
+            session_allowance: limits_sessions.then_some((allowance / SESSION_BYTES) as usize),
+            most_watch_bytes: bound.is_near(used).then_some(bound.limit / 100 * WATCHES_PERCENT),
+            is_exhausted: bound.reaches(used, EXHAUSTED),
+            past,
+        }
+    }
+}
+
+/// Limit on the use of memory.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct MemoryBound {
+    /// Bytes; 0 if the limit is unknown.
+    pub limit: u64,
+    /// Share of `limit` at which memory pressure begins, in percent; 0: never.
+    pub percent: u8,
+}
+
+impl MemoryBound {
+    /// Returns true if there is memory pressure when `used` bytes are in use. `was`: there was pressure before.
+    fn is_short(&self, used: u64, was: bool) -> bool {
+        if self.percent == 0 || self.limit == 0 {
+            return false;
+        }
+        let percent = u64::from(self.percent);
+        let bound = if was { percent.saturating_sub(RELIEF_PERCENT) } else { percent };
+        u128::from(used) * 100 >= u128::from(self.limit) * u128::from(bound)
+    }
+
+    /// As [`MemoryBound::is_short`], if deletes have `freed` bytes of `used` for reuse. New znodes may not fit into those
+    /// gaps, so half of the memory above the bound always remains in reserve.
+    fn is_short_despite(&self, used: u64, freed: u64, was: bool) -> bool {
+        // That reserve is too small for the usual distance.
+        let relief = if was { self.limit / 200 } else { 0 };
+        self.is_short(used.saturating_sub(freed), was)
+            || self.reaches(used.saturating_add(relief), EXHAUSTED) && self.is_short(used, was)
+    }
+
+    /// Returns true if `used` is at least `position` percent of the way from the bound to the limit.
+    fn reaches(&self, used: u64, position: u64) -> bool {
+        let percent = u64::from(self.percent);
+        let mark = u128::from(self.limit) * u128::from(100 * percent + position * 100_u64.saturating_sub(percent));
+        percent > 0 && self.limit > 0 && u128::from(used) * 10_000 >= mark
+    }
+
+    /// Returns true if memory pressure is near, or has begun.
+    pub fn is_near(&self, used: u64) -> bool {
+        self.is_short(used.saturating_add(self.limit / 100 * WATCH_MARGIN_PERCENT), false)
+    }
+
+    /// Returns the bytes that are left.
+    pub fn headroom(&self, used: u64) -> usize {
+        if self.limit == 0 {
+            usize::MAX
+        } else {
+            usize::try_from(self.limit.saturating_sub(used)).unwrap_or(usize::MAX)
+        }
+    }
+
+    /// Returns the size of a client socket's receive buffer, if the limit is too small to leave that to the kernel. It would
+    /// grow the buffer of each client that writes large values to megabytes, and requests that wait there count towards a
+    /// container's memory.
+    pub fn receive_buffer(&self) -> Option<usize> {
+        let share = usize::try_from(self.limit / RECEIVE_BUFFER_FRACTION).unwrap_or(usize::MAX);
+        (self.limit > 0 && share < MAX_RECEIVE_BUFFER).then_some(share.max(MIN_RECEIVE_BUFFER))
+    }
+
+    /// Returns the size of the in-memory history, if `wanted` bytes are its default.
+    pub fn history(&self, wanted: u64) -> u64 {
+        if self.limit == 0 { wanted } else { wanted.min(self.limit / HISTORY_FRACTION) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_pressure_starts_at_the_bound_and_clears_with_hysteresis() {
+        let bound = MemoryBound { limit: 1000, percent: 90 };
+        let check = |used, was, short| assert_eq!(bound.is_short(used, was), short, "{used} {was}");
+        check(899, false, false);
+        check(900, false, true);
+        check(899, true, true);
+        check(870, true, true);
+        check(869, true, false);
+        check(u64::MAX, false, true);
+    }
+
+    fn limits_at(limit: u64, percent: u8, used: u64) -> MemoryLimits {
+        MemoryLimits::default().next(MemoryBound { limit, percent }, used, Contents::default(), &[])
+    }
+
+    #[test]
+    fn memory_is_exhausted_halfway_between_the_bound_and_the_limit() {
+        assert_eq!([949, 950].map(|used| limits_at(1000, 90, used).is_exhausted), [false, true]);
+        assert!(!limits_at(1000, 0, 5000).is_exhausted && !limits_at(0, 90, 5000).is_exhausted);
+    }
+
+    #[test]
+    fn watches_are_limited_below_the_bound_only_if_they_use_much_memory() {
+        assert_eq!([849, 850].map(|used| limits_at(1000, 90, used).most_watch_bytes), [None, Some(100)]);
+        assert_eq!(limits_at(1000, 0, 5000).most_watch_bytes, None);
+    }
+
+    #[test]
+    fn only_a_small_limit_bounds_receive_buffers() {
+        let kib =
+            |limit_mib: u64| MemoryBound { limit: limit_mib << 20, percent: 90 }.receive_buffer().map(|n| n >> 10);
+        assert_eq!([64, 256, 1024, 4096, 0].map(kib), [Some(32), Some(64), Some(256), None, None]);
+    }
+
+    const ALLOWANCE: u64 = 1_000;
+    const MODERATE: Pressure = Pressure::Moderate { allowance: ALLOWANCE };
+    const HIGH: Pressure = Pressure::High { allowance: ALLOWANCE };
+
+    /// Returns a function that records the used memory, the tree, the freed memory and the history's room, in permille.
+    fn gauge() -> impl FnMut([u64; 4]) -> Pressure {
+        let (mut limits, bound) = (MemoryLimits::default(), MemoryBound { limit: 512 * ALLOWANCE, percent: 90 });
+        move |permille| {
+            let [used, tree, freed, history_room] = permille.map(|value| value * 512);
+            limits = limits.next(bound, used, Contents { tree, freed, history_room }, &[]);
+            limits.pressure
+        }
+    }
+
+    #[test]
+    fn pressure_rises_with_the_tree() {
+        let levels = [899, 900, 924, 925, 924, 949, 950].map(|used| [used, used - 100, 0, 0]).map(gauge());
+        assert_eq!(levels, [Pressure::None, MODERATE, MODERATE, HIGH, HIGH, HIGH, Pressure::Severe]);
+    }
+
+    #[test]
+    fn temporary_memory_stops_all_growth_only_next_to_the_limit() {
+        for before in [700, 903] {
+            let levels = [before, 949, 950, 989, 990, 903].map(|used| [used, 600, 0, 0]).map(gauge());
+            assert_eq!(levels[1..], [MODERATE, HIGH, HIGH, Pressure::Severe, MODERATE]);
+        }
+    }
+
+    #[test]
+    fn a_second_copy_of_a_growing_tree_is_lasting() {
+        let levels = [890, 900, 926, 950].map(|used| [used, used / 2 - 50, 0, 0]).map(gauge());
+        assert_eq!(levels, [Pressure::None, MODERATE, HIGH, Pressure::Severe]);
+    }
+
+    #[test]
+    fn an_empty_history_counts_as_full() {
+        assert_eq!([[850, 800, 0, 49], [850, 800, 0, 50]].map(gauge()), [Pressure::None, MODERATE]);
+        assert_eq!(gauge()([830, 800, 0, 500]), Pressure::None, "a configured history may never fill");
+    }
+
+    #[test]
+    fn memory_that_deletes_have_freed_counts_as_free_within_half_of_the_reserve() {
+        let mut gauge = gauge();
+        let mut is_short = |used, freed| gauge([used, 800 - freed, freed, 0]) != Pressure::None;
+        assert!(is_short(905, 0) && is_short(905, 20) && !is_short(905, 300));
+        assert!(!is_short(945, 300) && is_short(950, 300), "large values do not fit into the gaps");
+        assert!(is_short(946, 300) && !is_short(930, 300), "a peak does not keep the pressure on");
+        assert!(!is_short(500, 300) && is_short(900, 300), "the system has that memory back");
+    }
+
+    #[test]
+    fn a_follower_lowers_the_allowance_but_leaves_room_for_locks() {
+        let at_leader = |used_mib: u64, limit, is_high| {
+            let (bound, follower) =
+                (MemoryBound { limit: 1 << 30, percent: 90 }, PressureReport { server: 2, limit, is_high });
+            MemoryLimits::default().next(bound, used_mib << 20, Contents::default(), &[follower]).leader_pressure
+        };
+        assert_eq!(at_leader(930, 256 << 20, false), Pressure::Moderate { allowance: 512 << 10 });
+        assert_eq!(at_leader(930, 256 << 20, true), Pressure::High { allowance: 512 << 10 });
+        assert_eq!(at_leader(0, 1, true), Pressure::High { allowance: 256 << 10 });
+        assert_eq!(at_leader(1024, 1, false), Pressure::Severe);
+    }
+
+    #[test]
+    fn zero_limit_or_percent_disables_memory_pressure() {
+        assert!(!MemoryBound { limit: 1000, percent: 0 }.is_short(u64::MAX, true));
+        assert!(!MemoryBound { limit: 0, percent: 90 }.is_short(u64::MAX, true));
+    }
+}
