@@ -175,6 +175,14 @@ pub enum Defect {
     OwnSnapshotNotVerified,
     /// A learner does not recompute the digest of its leader's snapshot before it gives up its data.
     ReceivedSnapshotNotVerified,
+    /// Under memory pressure, the first change of a znode is free although it enlarges the record.
+    FirstChangeNotCharged,
+    /// So is an ACL that is not stored yet, unless it is longer than the one that it replaces.
+    NewAclNotCharged,
+    /// Temporary memory gets even a connection's first watch rejected.
+    PeakRejectsWatches,
+    /// Pressure from a peak ends only well below the threshold.
+    PeakLatchesPressure,
 }
 
 /// The injected defect, if any.

@@ -4,7 +4,7 @@ use crate::support::{Server, create, delete, list, path_of, set};
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::SAMPLE;
 use ringkeeper_core::ids::ConnId;
-use ringkeeper_core::jute::{MultiOp, Request, SetData};
+use ringkeeper_core::jute::{AclItem, Create, MultiOp, Request};
 use ringkeeper_core::memory::Pressure;
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::tree::NamespaceCursor;
@@ -15,10 +15,15 @@ const THROTTLED: i32 = ErrorCode::ThrottledOp.wire();
 
 /// Runs a test twice: with pressure only at the client's server, and only at the leader.
 fn under_pressure(test: impl Fn(&mut Server, ConnId)) {
+    under_pressure_after(|_, _| {}, test);
+}
+
+fn under_pressure_after(prepare: impl Fn(&mut Server, ConnId), test: impl Fn(&mut Server, ConnId)) {
     for at_leader in [false, true] {
         let mut server = Server::start();
         let client = server.client();
         server.create_all(client, ["/leak", "/leak/a", "/leak/b", "/other"].map(String::from), 0);
+        prepare(&mut server, client);
         let pressure = Pressure::Moderate { allowance: ALLOWANCE as u64 };
         match at_leader {
             true => server.input(Input::MemoryPressure(pressure)),
@@ -31,10 +36,11 @@ fn under_pressure(test: impl Fn(&mut Server, ConnId)) {
 
 /// Repeats a write until it is rejected, which must be after about one allowance. Returns the reported paths.
 fn leak(server: &mut Server, mut write: impl FnMut(&mut Server, usize) -> Result<Vec<u8>, i32>) -> Vec<String> {
-    let before = server.tree.approximate_memory();
+    let memory = |server: &Server| server.tree.memory() + server.tree.acl_memory();
+    let before = memory(server);
     assert_eq!((0..1_000).find_map(|round| write(server, round).err()), Some(THROTTLED));
-    let grown = (server.tree.approximate_memory() - before) as usize;
-    assert!((ALLOWANCE..ALLOWANCE + 1_000).contains(&grown), "{grown}");
+    let grown = (memory(server) - before) as usize;
+    assert!((ALLOWANCE - 100..ALLOWANCE + 1_000).contains(&grown), "{grown}");
     [server.frontend.take_exhausted_paths(), server.replica.take_exhausted_paths()]
         .concat()
         .into_iter()
@@ -75,11 +81,11 @@ fn high_pressure_leaves_each_namespace_enough_for_its_locks() {
         };
         server.call(client, &create("/other/state", &[0; ALLOWANCE / 2], 0)).unwrap();
         set_pressure(server, Pressure::High { allowance: ALLOWANCE as u64 });
-        // Each znode counts 138 bytes.
-        assert_eq!(grow(server), 5);
+        // Each znode takes 80 bytes.
+        assert_eq!(grow(server), 8);
         take_locks(server, "/other");
         set_pressure(server, Pressure::Moderate { allowance: ALLOWANCE as u64 });
-        assert_eq!(grow(server), 68);
+        assert_eq!(grow(server), 117);
         set_pressure(server, Pressure::High { allowance: ALLOWANCE as u64 });
         assert_eq!(grow(server), 0);
     });
@@ -136,45 +142,87 @@ fn a_growing_value_is_stopped_until_it_shrinks() {
     under_pressure(|server, client| {
         let grow = |server: &mut Server, round| server.call(client, &set("/leak/a", &vec![0; 100 * round], -1));
         assert_eq!(leak(server, grow), ["/leak"]);
-        server.call(client, &set("/leak/a", &[0; ALLOWANCE - 1], -1)).unwrap();
-        server.call(client, &set("/leak/b", &[0; 5 * ALLOWANCE], -1)).expect("one byte of the allowance remains");
+        server.call(client, &set("/leak/a", &[0; ALLOWANCE - 100], -1)).unwrap();
+        server.call(client, &set("/leak/b", &[0; 5 * ALLOWANCE], -1)).expect("a little of the allowance remains");
     });
 }
 
-/// Sets each of these znodes to empty data, a hundred at a time. Returns the number that were set.
-fn set_all(server: &mut Server, client: ConnId, paths: &[String]) -> usize {
-    let before = server.tree.last_zxid().wire();
-    for paths in paths.chunks(100) {
-        let ops =
-            paths.iter().map(|path| MultiOp::SetData(SetData { path: path.into(), data: Some(b""), version: -1 }));
-        _ = server.call(client, &Request::Multi(list(&ops.collect::<Vec<_>>())));
-    }
-    paths.iter().filter(|path| server.tree.get(path).unwrap().stat().mzxid > before).count()
+/// Like [`under_pressure`], with 300 znodes in `/leak/a` whose records grow with their first change.
+fn with_unchanged_znodes(test: impl Fn(&mut Server, ConnId)) {
+    let prepare = |server: &mut Server, client| {
+        (0..300).for_each(|number| _ = server.call(client, &create(&unchanged(number), &[0; 20], 0)).unwrap());
+    };
+    under_pressure_after(prepare, test);
+}
+
+fn unchanged(number: usize) -> String {
+    format!("/leak/a/{number:05}")
+}
+
+fn acl_of(user: usize) -> [AclItem<'static>; 2] {
+    let entry =
+        |scheme: &'static str, id: String| AclItem { perms: 31, scheme: Some(scheme.into()), id: Some(id.into()) };
+    [entry("world", "anyone".into()), entry("digest", format!("user{user:05}:hash"))]
+}
+
+fn set_acl(server: &mut Server, client: ConnId, path: &str, user: usize) -> Result<Vec<u8>, i32> {
+    server.call(client, &Request::SetAcl { path: path.into(), acl: Some(list(&acl_of(user))), version: -1 })
+}
+
+fn create_with_acl(server: &mut Server, client: ConnId, path: &str, user: usize) -> Result<Vec<u8>, i32> {
+    let (Request::Create(open), acl) = (create(path, b"", 0), acl_of(user)) else { unreachable!("it makes one") };
+    server.call(client, &Request::Create(Create { acl: Some(list(&acl)), ..open }))
 }
 
 #[test]
-fn first_sets_are_stopped_only_if_they_enlarge_a_leak_by_much() {
-    for at_leader in [false, true] {
-        let mut server = Server::start();
-        let client = server.client();
-        let paths = |prefix: &str, count| Vec::from_iter((0..count).map(|n| format!("{prefix}{n:05}")));
-        let (short, leaked, other) =
-            (paths("/leak/", 200), paths("/leak/a-long-", 23_000), paths("/other/a-long-", 300));
-        server.create_all(client, ["/leak", "/other"].map(String::from), 0);
-        server.create_all(client, [&short[..], &leaked, &other].concat(), 0);
-        let pressure = Pressure::Moderate { allowance: ALLOWANCE as u64 };
-        match at_leader {
-            true => server.input(Input::MemoryPressure(pressure)),
-            false => server.limit_memory(|limits| limits.pressure = pressure),
-        }
-        leak(&mut server, |server, _| server.call(client, &create("/leak/n-", b"", 2)));
-        // Each takes 48 bytes, and a mebibyte is accepted.
-        assert_eq!(set_all(&mut server, client, &leaked), 21_900);
-        for paths in [&leaked[..200], &short, &other] {
-            assert_eq!(set_all(&mut server, client, paths), paths.len());
-        }
-        take_locks(&mut server, "/other");
+fn first_changes_use_the_allowance_of_their_account() {
+    for (quota, blamed) in [(None, "/leak"), (Some("/leak/a"), "/leak/a")] {
+        with_unchanged_znodes(|server, client| {
+            quota.into_iter().for_each(|quota| set_quota(server, client, quota));
+            assert_eq!(
+                leak(server, |server, round| server.call(client, &set(&unchanged(round), &[1; 10], -1))),
+                [blamed]
+            );
+            server.call(client, &set(&unchanged(0), &[2; 10], -1)).expect("a second change takes no memory");
+            server.call(client, &set(&unchanged(299), b"", -1)).expect("nor does one that fits into the record");
+            take_locks(server, "/other");
+        });
     }
+}
+
+#[test]
+fn acls_that_are_not_stored_yet_use_the_allowance() {
+    with_unchanged_znodes(|server, client| {
+        assert_eq!(leak(server, |server, round| set_acl(server, client, &unchanged(round), round)), ["/leak"]);
+        set_acl(server, client, &unchanged(0), 1_000).expect("it replaces one that no other znode has");
+        set_acl(server, client, "/other", 1).expect("another account has its own allowance");
+        set_acl(server, client, "/leak/b", 1).expect("this one is stored");
+    });
+    under_pressure(|server, client| {
+        assert_eq!(leak(server, |server, round| create_with_acl(server, client, &unchanged(round), round)), ["/leak"]);
+    });
+}
+
+#[test]
+fn locks_of_two_namespaces_that_share_an_acl_use_no_allowance() {
+    under_pressure(|server, client| {
+        for _ in 0..100 {
+            let locks = ["/other/lock", "/leak/lock"];
+            locks.iter().for_each(|lock| _ = create_with_acl(server, client, lock, 1).unwrap());
+            locks.iter().for_each(|lock| _ = server.call(client, &delete(lock, -1)).unwrap());
+        }
+        assert_eq!(leak(server, |server, _| server.call(client, &create("/leak/n-", b"", 2))), ["/leak"]);
+    });
+}
+
+#[test]
+fn an_invalid_write_gets_its_own_error_without_an_allowance() {
+    under_pressure(|server, client| {
+        leak(server, |server, _| server.call(client, &create("/leak/n-", b"", 2)));
+        let writes = [create("/leak/missing/n", b"", 0), set("/leak/missing", b"1", -1), set("/leak/a", b"1", 7)];
+        let errors = [ErrorCode::NoNode, ErrorCode::NoNode, ErrorCode::BadVersion];
+        assert_eq!(writes.map(|write| server.call(client, &write)), errors.map(|error| Err(error.wire())));
+    });
 }
 
 #[test]
@@ -191,15 +239,18 @@ fn new_top_level_znodes_share_the_allowance_of_the_root() {
     });
 }
 
+fn set_quota(server: &mut Server, client: ConnId, quota: &str) {
+    for path in ["/leak".into(), quota.into(), format!("{quota}/zookeeper_limits"), format!("{quota}/zookeeper_stats")]
+    {
+        server.call(client, &create(&format!("/zookeeper/quota{path}"), b"count=5,bytes=-1", 0)).unwrap();
+    }
+}
+
 #[test]
 fn a_quota_on_either_application_separates_them_within_a_namespace() {
     for (quota, blamed) in [("/leak/a", "/leak/a"), ("/leak/b", "/leak")] {
         under_pressure(|server, client| {
-            let znodes =
-                ["/leak".into(), quota.into(), format!("{quota}/zookeeper_limits"), format!("{quota}/zookeeper_stats")];
-            for path in znodes {
-                server.call(client, &create(&format!("/zookeeper/quota{path}"), b"count=5,bytes=-1", 0)).unwrap();
-            }
+            set_quota(server, client, quota);
             take_locks(server, "/leak/b");
             assert_eq!(leak(server, |server, _| server.call(client, &create("/leak/a/n-", b"", 2))), [blamed]);
             take_locks(server, "/leak/b");

@@ -4,6 +4,7 @@ use crate::support::*;
 use ringkeeper_core::ids::ConnId;
 use ringkeeper_core::jute::clickhouse::{FEATURE_FLAGS, ListChildren, ListFields, Part};
 use ringkeeper_core::jute::{Item, MultiOp, MultiResult, Reader, Request, SetData, WatcherEvent};
+use ringkeeper_core::memory::Pressure;
 
 const MIB: usize = 1 << 20;
 const THROTTLED: i32 = -127;
@@ -216,6 +217,19 @@ fn only_new_watches_are_rejected_when_watches_fill_the_memory() {
     assert!(matches!(server.reads(moved_cache)[..], [Read::Reply { zxid: 0, err: THROTTLED, .. }]));
     let is_refused = |n| server.call(cache, &exists(&format!("/more{n}"), true)) == Err(THROTTLED);
     assert!((0..20).any(is_refused));
+}
+
+#[test]
+fn a_connection_keeps_its_first_watches_until_the_last_level() {
+    let (mut server, client) = with_little_memory();
+    let accepted = |server: &mut Server, client| {
+        (0..100).take_while(|n| server.call(client, &exists(&format!("/{n}"), true)) != Err(THROTTLED)).count()
+    };
+    let late = server.client();
+    server.limit_memory(|limits| (limits.is_exhausted, limits.pressure) = (true, Pressure::High { allowance: 1 }));
+    assert_eq!(accepted(&mut server, client), 64);
+    server.limit_memory(|limits| limits.pressure = Pressure::Severe);
+    assert_eq!(accepted(&mut server, late), 0);
 }
 
 #[test]

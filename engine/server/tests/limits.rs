@@ -55,6 +55,7 @@ fn memory_pressure_rejects_only_writes_that_grow_the_tree() {
         client.delete("/b", -1).unwrap();
         let mut client = client.reattach(server.addr()).expect("a session that is there can be taken up");
         assert_eq!((server.metric("memory_short"), server.metric("memory_limit")), (1, 1000));
+        assert!(server.has_logged(&["memory pressure: rejecting", "pressure_level=3"]));
         for (name, least) in [("memory_rejected_writes", 2), ("memory_rejected_sessions", 1), ("throttled_ops", 2)] {
             assert!(server.metric(name) >= least, "{name}");
         }

@@ -106,11 +106,6 @@ pub const SCENARIOS: &[Scenario] = &[
             at(plan, 200 + n * 150, Fault::Blackout(CrashStyle::ALL[n as usize % CrashStyle::ALL.len()], SOON));
         }
     }),
-    force("a client leaks znodes while the leader changes", &["leak rejected", "kill"], |plan| {
-        plan.leaks = true;
-        at(plan, 500, Fault::Kill(Who::Leader, SOON));
-        at(plan, 1_000, Fault::Kill(Who::Leader, SOON));
-    }),
     force("subtrees are restored while the leader changes", &["subtree restored", "kill"], |plan| {
         (plan.restores_subtrees, plan.finalizes) = (true, true);
         (1..4).for_each(|n| at(plan, n * 350, Fault::Kill(Who::Leader, SOON)));
@@ -596,6 +591,10 @@ pub const BUGS: &[Bug] = &[
     bug("slow disk ends a candidacy", Defect::SlowDiskEndsCandidacy, Mode::Degraded),
     bug("late ping ignored", Defect::LatePingIgnored, Mode::Degraded),
     bug("lag measured on the disk", Defect::LagMeasuredOnDisk, Mode::Degraded),
+    bug("first change not charged", Defect::FirstChangeNotCharged, Mode::Memory),
+    bug("new ACL not charged", Defect::NewAclNotCharged, Mode::Memory),
+    bug("peak rejects watches", Defect::PeakRejectsWatches, Mode::Memory),
+    bug("peak latches memory pressure", Defect::PeakLatchesPressure, Mode::Memory),
 ];
 
 // Runs plans, and tells how they ended.

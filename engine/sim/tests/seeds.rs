@@ -31,6 +31,20 @@ fn degraded_ensembles_keep_writing_expiring_and_catching_up() {
     run(Mode::Degraded, 0..10);
 }
 
+#[test]
+fn memory_pressure_contains_growth_at_every_level() {
+    let mut seen = ringkeeper_sim::trace::Seen::default();
+    for seed in 0..12 {
+        seen.merge(&scenario::run_seed(seed, Mode::Memory).unwrap_or_else(|what| panic!("seed {seed}: {what}")).seen);
+    }
+    let levels = ["moderate memory pressure", "high memory pressure", "severe memory pressure at a peak"];
+    for what in
+        levels.into_iter().chain(["memory pressure ended", "ticks under a follower's pressure", "growth rejected"])
+    {
+        assert!(seen.times(what) > 0, "never happened: {what}");
+    }
+}
+
 /// These seeds meet the same situations again, as long as the servers take the same steps.
 #[test]
 fn regression_seeds_pass() {

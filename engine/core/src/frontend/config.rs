@@ -2,6 +2,7 @@
 
 use crate::acl::{DigestAlgorithm, Id};
 use crate::defect::Defects;
+use crate::prepare::PrepareConfig;
 use crate::sasl::Sasl;
 use crate::settings;
 use crate::work::Work;
@@ -34,8 +35,8 @@ settings! {
         /// Names of this ensemble: a client that asks for another one is disconnected. Empty: every name is accepted.
         /// `None`: the scheme `ensemble` is disabled.
         pub ensemble_names: Option<Vec<String>> = None,
-        /// No ACL is ever checked (`skipACL`).
-        pub skip_acl: bool = false,
+        /// The leader's checks of a write. Its `skip_acl` applies to reads, too.
+        pub prepare: PrepareConfig = PrepareConfig::default(),
         /// Schemes of which a client must have passed one before other requests are accepted (`enforce.auth.schemes`);
         /// empty: none is required.
         pub required_schemes: Vec<String> = Vec::new(),

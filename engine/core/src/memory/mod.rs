@@ -4,17 +4,20 @@ mod budgets;
 
 pub use budgets::Budgets;
 
-/// Distance below the bound, in percent of the limit, at which memory is no longer short. Without it the server might
-/// alternate between refusing and admitting with every request.
+use crate::defect::{Defects, inject_bug};
+
+/// Once the lasting usage has reached the bound, pressure ends only so many percent of the limit below it. Otherwise a
+/// leak would resume after every few deletes.
 const RELIEF_PERCENT: u64 = 3;
 
 /// The default size of a server's in-memory history is at most this fraction of the limit. It fits above the default bound.
 const HISTORY_FRACTION: u64 = 16;
 
-/// Distance below the bound, in percent of the limit, at which watches stop growing if they take [`WATCHES_PERCENT`] of it.
-const WATCH_MARGIN_PERCENT: u64 = 5;
+/// Distance below the bound, in percent of the limit, from which pressure is near. Watches then stop growing if they take
+/// [`WATCHES_PERCENT`] of the limit.
+const NEAR_PERCENT: u64 = 5;
 /// Fewer watches than this cannot use up that margin when a failover adds half as many again.
-const WATCHES_PERCENT: u64 = 2 * WATCH_MARGIN_PERCENT;
+const WATCHES_PERCENT: u64 = 2 * NEAR_PERCENT;
 
 /// A socket's receive buffer may take this fraction of the limit, so a thousand clients that wait to write large values
 /// occupy a quarter of it. Above the maximum the kernel tunes it.
@@ -48,7 +51,7 @@ pub enum Pressure {
     Moderate { allowance: u64 },
     /// Each namespace may use only a small part of what remains of its allowance, which is enough for locks.
     High { allowance: u64 },
-    /// Nothing may grow, and only operators get new sessions.
+    /// Nothing may grow: no write takes memory, no watch is added, and only operators get new sessions.
     Severe,
 }
 
@@ -63,6 +66,16 @@ impl Pressure {
             (Moderate { allowance: a } | High { allowance: a }, Moderate { allowance: b } | High { allowance: b }) => {
                 High { allowance: a.min(b) }
             }
+        }
+    }
+
+    /// Returns the number that metrics and the server log show.
+    pub fn level(self) -> u8 {
+        match self {
+            Pressure::None => 0,
+            Pressure::Moderate { .. } => 1,
+            Pressure::High { .. } => 2,
+            Pressure::Severe => 3,
         }
     }
 
@@ -106,6 +119,9 @@ pub struct MemoryLimits {
     pub bound: MemoryBound,
     /// The measured usage in bytes.
     pub used: u64,
+    /// The usage without temporary memory: the tree, plus the least that everything else has taken since pressure came
+    /// near. Listings, snapshots and transfers take several percent of the limit for a moment.
+    pub lasting: u64,
     /// The level for this server's own clients.
     pub pressure: Pressure,
     /// The level for all writes while this server leads. Its followers cannot reject what it has accepted.
@@ -114,23 +130,25 @@ pub struct MemoryLimits {
     pub session_allowance: Option<usize>,
     /// Watches stop growing if they take so many bytes, before they cause pressure for other clients' writes.
     pub most_watch_bytes: Option<u64>,
-    /// Half of the memory above the bound is used, too. Connections get no more watches, and only a few identities.
+    /// Half of the memory above the bound is used, too. Connections get only a few watches and identities.
     pub is_exhausted: bool,
     pub past: Past,
+    pub defects: Defects,
 }
 
 /// What the next measurement needs to know about the earlier ones.
-///
-/// Listings, snapshots and transfers take several percent of the limit for a moment. The levels therefore follow the
-/// *lasting* usage: the tree, plus the least that everything else has taken since the pressure began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Past {
     least_overhead: Option<u64>,
-    /// The highest [`Contents::tree`] since the pressure began.
+    /// The highest [`Contents::tree`] since the pressure began; without pressure, the last one.
     largest_tree: u64,
     /// The part of [`Contents::freed`] that was freed before the usage last came near the bound. It may have been
     /// returned to the system since, so it does not count as reusable.
     freed_earlier: u64,
+    /// The lasting usage was below the bound.
+    was_below: bool,
+    /// It has crossed the bound during this pressure; see [`RELIEF_PERCENT`].
+    has_crossed: bool,
 }
 
 impl MemoryLimits {
@@ -142,24 +160,35 @@ impl MemoryLimits {
         // Otherwise a leak would take the history's memory after each restart.
         let expected = used.saturating_add(history_room.min(bound.limit / HISTORY_FRACTION));
         past.freed_earlier = if bound.is_near(expected) { past.freed_earlier.min(freed) } else { freed };
-        let is_short = bound.is_short_despite(expected, freed - past.freed_earlier, before != Pressure::None);
+        let (reusable, allowance) = (freed - past.freed_earlier, bound.limit / ALLOWANCE_FRACTION);
+        // A level ends only an allowance below its mark, so that it does not alternate with every request.
+        let reaches = |bytes: u64, mark, was: bool| bound.reaches(bytes + if was { allowance } else { 0 }, mark);
+        // New znodes may not fit into the gaps that deletes have left, so half of the reserve is always kept.
+        let is_short = bound
+            .is_within(expected.saturating_sub(reusable), if past.has_crossed { RELIEF_PERCENT } else { 0 })
+            || reaches(expected, EXHAUSTED, before != Pressure::None);
 
-        let (growth, overhead) = (tree.saturating_sub(past.largest_tree), expected.saturating_sub(tree));
-        let least = past.least_overhead.filter(|_| is_short);
-        let least = least.map_or(overhead, |least| overhead.min(least.saturating_add(UNCOUNTED_GROWTH * growth)));
+        // The process keeps what deletes free. Under pressure they must lower the level nevertheless.
+        let change = if is_short { tree.saturating_sub(past.largest_tree) } else { tree.abs_diff(past.largest_tree) };
+        let overhead = expected.saturating_sub(tree);
+        let least = past.least_overhead.filter(|_| bound.is_near(expected));
+        let least = least.map_or(overhead, |least| overhead.min(least + UNCOUNTED_GROWTH * change));
+        let lasting = tree + least;
         (past.least_overhead, past.largest_tree) =
-            (Some(least), if is_short { past.largest_tree + growth } else { tree });
+            (Some(least), if is_short { past.largest_tree + change } else { tree });
+        // The first estimate for a loaded tree includes the temporary memory of the load.
+        let (is_below, is_loaded) =
+            (!bound.is_within(lasting.saturating_sub(reusable), 0), change > bound.limit / 100 * NEAR_PERCENT);
+        past.has_crossed = is_short && (past.has_crossed || past.was_below && !is_below && !is_loaded);
+        past.was_below = is_below;
+        inject_bug!(self.defects, PeakLatchesPressure => past.has_crossed = is_short);
 
-        let (lasting, allowance) = (tree + least, bound.limit / ALLOWANCE_FRACTION);
-        let reaches = |was: bool, lasting_at, used_at| {
-            let relief = if was { allowance } else { 0 };
-            bound.reaches(lasting + relief, lasting_at) || bound.reaches(used + relief, used_at)
-        };
+        let was_severe = before == Pressure::Severe;
         let pressure = if !is_short {
             Pressure::None
-        } else if reaches(before == Pressure::Severe, EXHAUSTED, FULL) {
+        } else if reaches(lasting, EXHAUSTED, was_severe) || reaches(used, FULL, was_severe) {
             Pressure::Severe
-        } else if reaches(before.is_high(), ALLOWANCES_END, EXHAUSTED) {
+        } else if reaches(lasting, ALLOWANCES_END, before.is_high()) {
             Pressure::High { allowance }
         } else {
             Pressure::Moderate { allowance }
@@ -169,12 +198,14 @@ impl MemoryLimits {
         MemoryLimits {
             bound,
             used,
+            lasting,
             pressure,
             leader_pressure: followers.iter().map(PressureReport::pressure).fold(pressure, Pressure::combine),
             session_allowance: limits_sessions.then_some((allowance / SESSION_BYTES) as usize),
             most_watch_bytes: bound.is_near(used).then_some(bound.limit / 100 * WATCHES_PERCENT),
             is_exhausted: bound.reaches(used, EXHAUSTED),
             past,
+            defects: self.defects,
         }
     }
 }
@@ -189,23 +220,10 @@ pub struct MemoryBound {
 }
 
 impl MemoryBound {
-    /// Returns true if there is memory pressure when `used` bytes are in use. `was`: there was pressure before.
-    fn is_short(&self, used: u64, was: bool) -> bool {
-        if self.percent == 0 || self.limit == 0 {
-            return false;
-        }
-        let percent = u64::from(self.percent);
-        let bound = if was { percent.saturating_sub(RELIEF_PERCENT) } else { percent };
-        u128::from(used) * 100 >= u128::from(self.limit) * u128::from(bound)
-    }
-
-    /// As [`MemoryBound::is_short`], if deletes have `freed` bytes of `used` for reuse. New znodes may not fit into those
-    /// gaps, so half of the memory above the bound always remains in reserve.
-    fn is_short_despite(&self, used: u64, freed: u64, was: bool) -> bool {
-        // That reserve is too small for the usual distance.
-        let relief = if was { self.limit / 200 } else { 0 };
-        self.is_short(used.saturating_sub(freed), was)
-            || self.reaches(used.saturating_add(relief), EXHAUSTED) && self.is_short(used, was)
+    /// Returns true if `used` is above the bound, or at most `distance` percent of the limit below it.
+    fn is_within(&self, used: u64, distance: u64) -> bool {
+        let mark = u128::from(self.limit) * u128::from(u64::from(self.percent).saturating_sub(distance));
+        self.percent > 0 && self.limit > 0 && u128::from(used) * 100 >= mark
     }
 
     /// Returns true if `used` is at least `position` percent of the way from the bound to the limit.
@@ -217,7 +235,7 @@ impl MemoryBound {
 
     /// Returns true if memory pressure is near, or has begun.
     pub fn is_near(&self, used: u64) -> bool {
-        self.is_short(used.saturating_add(self.limit / 100 * WATCH_MARGIN_PERCENT), false)
+        self.is_within(used, NEAR_PERCENT)
     }
 
     /// Returns the bytes that are left.
@@ -246,18 +264,6 @@ impl MemoryBound {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn memory_pressure_starts_at_the_bound_and_clears_with_hysteresis() {
-        let bound = MemoryBound { limit: 1000, percent: 90 };
-        let check = |used, was, short| assert_eq!(bound.is_short(used, was), short, "{used} {was}");
-        check(899, false, false);
-        check(900, false, true);
-        check(899, true, true);
-        check(870, true, true);
-        check(869, true, false);
-        check(u64::MAX, false, true);
-    }
 
     fn limits_at(limit: u64, percent: u8, used: u64) -> MemoryLimits {
         MemoryLimits::default().next(MemoryBound { limit, percent }, used, Contents::default(), &[])
@@ -306,8 +312,32 @@ mod tests {
     fn temporary_memory_stops_all_growth_only_next_to_the_limit() {
         for before in [700, 903] {
             let levels = [before, 949, 950, 989, 990, 903].map(|used| [used, 600, 0, 0]).map(gauge());
-            assert_eq!(levels[1..], [MODERATE, HIGH, HIGH, Pressure::Severe, MODERATE]);
+            assert_eq!(levels[1..], [MODERATE, MODERATE, MODERATE, Pressure::Severe, MODERATE]);
         }
+    }
+
+    /// Returns the level after the last of these measurements of the used memory and the tree.
+    fn level_after(measurements: &[(u64, u64)]) -> u8 {
+        let mut gauge = gauge();
+        measurements.iter().fold(0, |_, (used, tree)| gauge([*used, *tree, 0, 0]).level())
+    }
+
+    #[test]
+    fn pressure_outlasts_the_bound_only_after_the_lasting_usage_has_crossed_it() {
+        assert_eq!(level_after(&[(890, 790), (900, 800), (870, 770)]), 1, "a leak");
+        assert_eq!(level_after(&[(890, 790), (900, 800), (869, 769)]), 0, "a leak, and enough deletes");
+        assert_eq!(level_after(&[(880, 780), (930, 780), (899, 780)]), 0, "a peak");
+        assert_eq!(level_after(&[(880, 780), (899, 780), (930, 781), (899, 781)]), 0, "a slow peak, and a write");
+        assert_eq!(level_after(&[(920, 780), (920, 781), (899, 781)]), 0, "a peak at the start");
+        assert_eq!(level_after(&[(500, 0), (920, 780), (920, 781), (899, 781)]), 0, "a peak while the tree is loaded");
+    }
+
+    #[test]
+    fn memory_that_a_clean_up_has_left_behind_is_lasting() {
+        let mut gauge = gauge();
+        let levels =
+            [[905, 800, 0], [905, 500, 300], [950, 545, 255]].map(|[used, tree, freed]| gauge([used, tree, freed, 0]));
+        assert_eq!(levels, [MODERATE, Pressure::None, Pressure::Severe], "large values do not fit into the gaps");
     }
 
     #[test]
@@ -325,10 +355,11 @@ mod tests {
     #[test]
     fn memory_that_deletes_have_freed_counts_as_free_within_half_of_the_reserve() {
         let mut gauge = gauge();
+        gauge([895, 790, 0, 0]);
         let mut is_short = |used, freed| gauge([used, 800 - freed, freed, 0]) != Pressure::None;
         assert!(is_short(905, 0) && is_short(905, 20) && !is_short(905, 300));
         assert!(!is_short(945, 300) && is_short(950, 300), "large values do not fit into the gaps");
-        assert!(is_short(946, 300) && !is_short(930, 300), "a peak does not keep the pressure on");
+        assert!(is_short(949, 300) && !is_short(930, 300), "a peak does not keep the pressure on");
         assert!(!is_short(500, 300) && is_short(900, 300), "the system has that memory back");
     }
 
@@ -347,7 +378,6 @@ mod tests {
 
     #[test]
     fn zero_limit_or_percent_disables_memory_pressure() {
-        assert!(!MemoryBound { limit: 1000, percent: 0 }.is_short(u64::MAX, true));
-        assert!(!MemoryBound { limit: 0, percent: 90 }.is_short(u64::MAX, true));
+        assert_eq!([limits_at(1000, 0, 5000).pressure, limits_at(0, 90, 5000).pressure], [Pressure::None; 2]);
     }
 }

@@ -4,6 +4,7 @@
 //! Source of the order of checks: ZooKeeper's `PrepRequestProcessor`.
 
 mod clickhouse;
+mod memory;
 mod overlay;
 mod removal;
 mod subtree;
@@ -12,17 +13,17 @@ pub use overlay::{Overlay, Record};
 pub(crate) use removal::{Progress, Removal, TXN_ZNODES};
 
 use crate::acl::{self, Acl, AclRef, Checker, Id, Schemes, fixup, perms};
-use crate::allowances::{Allowances, frees_memory};
+use crate::defect::Defects;
 use crate::error_code::ErrorCode;
 use crate::exchange::Outcome;
 use crate::frame::{FrameBuf, FrameHeader, MAX_LEN, encode};
 use crate::jute::{AclItem, AclList, Create, List, MultiOp, OpCode, Request, SetData};
-use crate::memory::Pressure;
 use crate::tree::path::{Key, PathHashes};
 use crate::tree::{self, CONFIG_PATH, ENDED_PATH, GROUP, Kind, NodeLocation, Tree, path};
 use crate::txn::{self, TxnType, v1};
 use crate::work::{self, Work};
 use core::fmt::Write as _;
+use memory::Charges;
 use removal::DeleteBudget;
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -51,6 +52,7 @@ pub struct PrepareConfig {
     pub schemes: Schemes,
     /// The nodes of ClickHouse Keeper's dialect are served: clients may not create others in their place.
     pub clickhouse: bool,
+    pub defects: Defects,
 }
 
 /// Checks requests for the leader.
@@ -72,9 +74,7 @@ pub struct Prepare<'a> {
     /// Limit of what the end of a session, or recursive deletes, may still put into the transaction.
     allowance: DeleteBudget,
     /// `None` unless there is memory pressure.
-    memory: Option<&'a mut Allowances>,
-    /// What the operations so far add to the tree; counted only under memory pressure.
-    added_bytes: usize,
+    memory: Option<Box<Charges<'a>>>,
 }
 
 impl<'a> Prepare<'a> {
@@ -97,18 +97,12 @@ impl<'a> Prepare<'a> {
             path_hash: None,
             allowance: DeleteBudget::new(TXN_ZNODES),
             memory: None,
-            added_bytes: 0,
         }
     }
 
     /// Sets the number of znodes above which a deletion takes several transactions.
     pub(crate) fn splitting_above(self, znodes: usize) -> Prepare<'a> {
         Prepare { allowance: DeleteBudget::new(znodes), ..self }
-    }
-
-    /// Limits the growth of the tree under memory pressure.
-    pub(crate) fn limit_growth(&mut self, allowances: &'a mut Allowances) {
-        self.memory = (allowances.pressure() != Pressure::None).then_some(allowances);
     }
 
     /// Checks a write of a client with the identities `who`, and appends its frame to `out`. A refused write changes nothing.
@@ -131,7 +125,6 @@ impl<'a> Prepare<'a> {
         let hashes = ops.iter().map(|op| (!is_impossible(&op)).then(|| hash_of_path(&op)));
         let hashes: SmallVec<[_; GROUP]> = hashes.collect::<Option<_>>().ok_or(ErrorCode::MarshallingError)?;
         self.overlay.charge(ops.len() as Work * work::CHANGE / 2);
-        self.memory.take_if(|_| frees_memory(ops, self.tree, self.who, self.config.skip_acl));
         self.overlay.begin();
         let (mut steps, mut length) = (Vec::with_capacity(ops.len()), 0);
         for (failed, op) in ops.iter().enumerate() {
@@ -140,6 +133,9 @@ impl<'a> Prepare<'a> {
                     .prefetch(hashes[failed..].iter().take(GROUP).flatten().copied().map(NodeLocation::from), false);
             }
             self.path_hash = hashes[failed];
+            if let Some(charges) = &mut self.memory {
+                charges.operation = Some(failed as u32);
+            }
             let before = steps.len();
             let checked = self.multi_step(&op, &mut steps);
             length += steps[before..].iter().map(Step::length).sum::<usize>();
@@ -156,6 +152,10 @@ impl<'a> Prepare<'a> {
                     return Err(Outcome::MultiRefused { steps: ops.len() as u32, failed: failed as u32, error });
                 }
             }
+        }
+        if let Some(failed) = self.first_rejected_operation() {
+            self.overlay.roll_back();
+            return Err(Outcome::MultiRefused { steps: ops.len() as u32, failed, error: ErrorCode::ThrottledOp });
         }
         if self.charge_recounts(&steps) > RECOUNTS_MAX {
             self.overlay.roll_back();
@@ -243,23 +243,6 @@ impl<'a> Prepare<'a> {
         parent.stamps.pzxid = self.header.zxid.wire();
         self.overlay.put_by_key(parent_key, self.header.zxid, Some(parent));
         self.overlay.put_by_key(key, self.header.zxid, None);
-    }
-
-    /// Checks that memory pressure permits the creation or growth of a znode.
-    fn check_memory(&mut self, path: &str, bytes: impl FnOnce() -> usize) -> Result<(), ErrorCode> {
-        let is_admitted = self.memory.as_mut().is_none_or(|memory| {
-            self.added_bytes += bytes();
-            memory.admits(self.tree, path, self.added_bytes)
-        });
-        if is_admitted { Ok(()) } else { Err(ErrorCode::ThrottledOp) }
-    }
-
-    /// Checks that memory pressure permits a change that adds no data, if the znode `grows` by it.
-    fn check_first_change(&mut self, path: &str, grows: impl FnOnce(tree::Node<'_>) -> bool) -> Result<(), ErrorCode> {
-        let tree = self.tree;
-        let admits =
-            |memory: &mut Allowances| !tree.get(path).is_some_and(grows) || memory.admits_first_change(tree, path);
-        if self.memory.as_deref_mut().is_none_or(admits) { Ok(()) } else { Err(ErrorCode::ThrottledOp) }
     }
 
     fn check_quota(&self, path: &str, bytes_more: i64, nodes_more: i64) -> Result<(), ErrorCode> {
@@ -452,11 +435,13 @@ impl Prepare<'_> {
         }
         let data_len = request.data.map_or(0, <[u8]>::len);
         self.check_quota(&node_path, data_len as i64, 1)?;
-        self.check_memory(&node_path, || node_path.len() + data_len + acl::length(&acl))?;
-        parent.add_child(self.header.zxid);
-        let parent_cversion = parent.creates;
         let owner = kind.owner();
         let node = Record::created(&self.header, owner, data_len, acl.clone());
+        if self.memory.is_some() {
+            self.charge_create(&node_path, &parent, &node)?;
+        }
+        parent.add_child(self.header.zxid);
+        let parent_cversion = parent.creates;
         self.overlay.put_by_key(parent_key, self.header.zxid, Some(parent));
         self.overlay.put_by_key(key, self.header.zxid, Some(node));
         let create2 = request.op != OpCode::Create || kind == Kind::Container;
@@ -510,6 +495,9 @@ impl Prepare<'_> {
         if node.children > 0 {
             return Err(ErrorCode::NotEmpty);
         }
+        if self.memory.is_some() {
+            self.credit_delete(node_path, &node)?;
+        }
         self.put_delete((parent_key, key), parent);
         Ok(Step::Delete { path: node_path.clone() })
     }
@@ -528,13 +516,10 @@ impl Prepare<'_> {
             return Err(ErrorCode::BadArguments);
         }
         let data_len = data.map_or(0, <[u8]>::len);
-        let bytes_more = data_len as i64 - node.data_len as i64;
-        self.check_quota(node_path, bytes_more, 0)?;
+        self.check_quota(node_path, data_len as i64 - node.data_len as i64, 0)?;
         let version = next_version(node.version, *expected)?;
-        if bytes_more > 0 {
-            self.check_memory(node_path, || bytes_more as usize)?;
-        } else if self.memory.is_some() {
-            self.check_first_change(node_path, |node| node.grows_by_set(data_len))?;
+        if self.memory.is_some() {
+            self.charge_set_data(node_path, &node, data_len)?;
         }
         (node.version, node.data_len) = (version, data_len);
         (node.stamps.mzxid, node.stamps.mtime) = (self.header.zxid.wire(), self.header.wall.0);
@@ -564,12 +549,7 @@ impl Prepare<'_> {
     ) -> Result<Step<'r>, ErrorCode> {
         let aversion = next_version(node.aversion, expected)?;
         if self.memory.is_some() {
-            self.overlay.charge(work::NODE * node.acl.as_ref().map_or(0, |old| old.len()) as Work);
-            // Allowances do not count ACLs.
-            if acl::length(&acl) > acl::length(&node.acl) {
-                return Err(ErrorCode::ThrottledOp);
-            }
-            self.check_first_change(&path, |node| node.grows_by_set_acl())?;
+            self.charge_set_acl(&path, &node, &acl)?;
         }
         (node.aversion, node.acl) = (aversion, acl.clone());
         self.overlay.put(&path, self.header.zxid, Some(node));

@@ -91,10 +91,13 @@ impl Prepare<'_> {
         }
         let mut parent = self.restorable(path::parent(path))?.ok_or(ErrorCode::NoNode)?;
         self.check_quota(path, znode.data_len() as i64, 1)?;
-        self.check_memory(path, || path.len() + znode.data_len())?;
-        parent.add_child(self.header.zxid);
-        let (owner, parent_cversion, version, data) = (kind.owner(), parent.creates, *version, data.as_deref());
+        let (owner, version, data) = (kind.owner(), *version, data.as_deref());
         let node = Record { version, ..Record::created(&self.header, owner, znode.data_len(), acl.clone()) };
+        if self.memory.is_some() {
+            self.charge_create(path, &parent, &node)?;
+        }
+        parent.add_child(self.header.zxid);
+        let parent_cversion = parent.creates;
         self.overlay.put(path::parent(path), self.header.zxid, Some(parent));
         self.overlay.put(path, self.header.zxid, Some(node));
         // Only a setData can carry a version. The data is logged once.
@@ -125,7 +128,9 @@ impl Prepare<'_> {
         let bytes_more = znode.data_len() as i64 - node.data_len as i64;
         if bytes_more > 0 {
             self.check_quota(path, bytes_more, 0)?;
-            self.check_memory(path, || bytes_more as usize)?;
+        }
+        if self.memory.is_some() {
+            self.charge_set_data(path, &node, znode.data_len())?;
         }
         let version = if znode.version > node.version { znode.version } else { next_version(node.version, -1)? };
         (node.version, node.data_len) = (version, znode.data_len());

@@ -2,6 +2,7 @@
 
 use super::digest;
 use super::index::PathIndex;
+use super::node::{NONE, Slot};
 use crate::acl::{self, Acl, AclRef, perms};
 use std::sync::Arc;
 
@@ -20,7 +21,10 @@ struct Entry {
     /// Nodes that have this list; 0 in a vacant slot.
     users: u64,
     /// Last snapshot that has written this list, and the list's number in it.
-    written: (u64, u32),
+    snapshot: u64,
+    number: u32,
+    /// The znode of the account that was charged for this list; [`NONE`] if it was loaded.
+    payer: Slot,
 }
 
 #[derive(Clone)]
@@ -33,7 +37,7 @@ pub(super) struct AclTable {
 
 impl AclTable {
     pub fn new() -> AclTable {
-        let open = Entry { acl: None, hash: 0, users: 0, written: (0, 0) };
+        let open = Entry { acl: None, hash: 0, users: 0, snapshot: 0, number: 0, payer: NONE };
         AclTable { entries: vec![open], vacant: Vec::new(), by_content: PathIndex::new(), memory: 0 }
     }
 
@@ -59,16 +63,36 @@ impl AclTable {
             return OPEN;
         }
         let hash = content_hash(entries.clone());
-        let same = |slot: u32| {
-            let entry = &self.entries[slot as usize];
-            entry.hash == hash && entry.acl.as_ref().is_some_and(|acl| equal(acl, entries.clone()))
-        };
-        let slot = match self.by_content.find(hash, same) {
+        let slot = match self.find(hash, entries.clone()) {
             Some(slot) => slot,
             None => self.store(hash, entries.map(|(perms, scheme, id)| Acl::new(perms, scheme, id)).collect()),
         };
         self.entries[slot as usize].users += 1;
         slot
+    }
+
+    fn find<'a>(
+        &self,
+        hash: u64,
+        entries: impl ExactSizeIterator<Item = (i32, &'a str, &'a str)> + Clone,
+    ) -> Option<u32> {
+        self.by_content.find(hash, |slot| {
+            let entry = &self.entries[slot as usize];
+            entry.hash == hash && entry.acl.as_ref().is_some_and(|acl| equal(acl, entries.clone()))
+        })
+    }
+
+    /// Returns the number of nodes that have this list.
+    pub fn users_of(&self, acl: &[Acl]) -> u64 {
+        let entries = acl.iter().map(|entry| (entry.perms, &*entry.scheme, &*entry.id));
+        self.find(content_hash(entries.clone()), entries).map_or(0, |slot| self.entries[slot as usize].users)
+    }
+
+    /// Returns the memory of a list and its payer, if only one node has it.
+    #[inline]
+    pub fn unshared(&mut self, slot: u32) -> Option<(i64, &mut Slot)> {
+        let entry = &mut self.entries[slot as usize];
+        (entry.users == 1).then(|| (memory_of(&entry.acl) as i64, &mut entry.payer))
     }
 
     /// Counts one more user of a list that is in use.
@@ -98,12 +122,12 @@ impl AclTable {
     /// Returns the list's number in the snapshot `snapshot`, and true if the snapshot does not have the list yet. The
     /// list then gets the number `next`.
     pub fn number_in(&mut self, slot: u32, snapshot: u64, next: u32) -> (u32, bool) {
-        let written = &mut self.entries[slot as usize].written;
-        let new = written.0 != snapshot;
+        let entry = &mut self.entries[slot as usize];
+        let new = entry.snapshot != snapshot;
         if new {
-            *written = (snapshot, next);
+            (entry.snapshot, entry.number) = (snapshot, next);
         }
-        (written.1, new)
+        (entry.number, new)
     }
 
     /// Returns the number of users of each stored list.
@@ -114,7 +138,7 @@ impl AclTable {
     }
 
     fn store(&mut self, hash: u64, acl: Arc<[Acl]>) -> u32 {
-        let entry = Entry { acl: Some(acl), hash, users: 0, written: (0, 0) };
+        let entry = Entry { acl: Some(acl), hash, users: 0, snapshot: 0, number: 0, payer: NONE };
         self.memory += memory_of(&entry.acl);
         let slot = match self.vacant.pop() {
             Some(slot) => {
@@ -131,7 +155,8 @@ impl AclTable {
     }
 }
 
-fn memory_of(list: &AclRef) -> usize {
+/// Returns an estimate of the bytes that a stored list takes.
+pub(crate) fn memory_of(list: &AclRef) -> usize {
     LIST_BYTES + acl::length(list) + list.as_ref().map_or(0, |entries| entries.len() * ENTRY_BYTES)
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Source of the rules: `DataTree.processTxn` and what it calls.
 
+use super::acl_table::OPEN;
 use super::history::{Changing, Image};
 use super::node::{Directory, Kind, Modified, NONE, NodeRecord, ROOT, Slot};
 use super::path::{Hashed, PathHash, PathHashes};
@@ -139,7 +140,10 @@ impl Tree {
         // A znode may grow with its first child.
         let childless = (self.slab[parent].child_count() == 0).then(|| Footprint::of(0, &self.slab[parent]));
         let slot = self.insert(at.hash, record);
-        self.count_change(parent, added);
+        self.count_change(parent, path, added);
+        if acl != OPEN {
+            self.charge_acl(acl, path);
+        }
         self.change_children(at.parent_hash, parent, |tree| {
             tree.link(slot, parent);
             let above = &mut tree.slab[parent];
@@ -149,7 +153,7 @@ impl Tree {
             }
         });
         if let Some(before) = childless {
-            self.count_resize(parent, before);
+            self.count_resize(parent, at.parent_path, before);
         }
         if super::sequences::is_tracked(parent_cversion) {
             self.busy_parents.insert(parent);
@@ -295,9 +299,11 @@ impl Tree {
         }
         let record = self.slab.remove(slot);
         self.digest = self.digest.wrapping_sub(digest::of_node(hash, &record, &self.acls));
-        self.acls.release(record.acl());
+        if record.acl() != OPEN {
+            self.release_acl(record.acl(), out.path(&range));
+        }
         let change = Footprint::default() - Footprint::of(range.len(), &record);
-        self.count_change(parent, change);
+        self.count_change(parent, out.path(&range), change);
         self.quota_deleted(out.path(&range), slot, -change.data);
     }
 
@@ -330,7 +336,7 @@ impl Tree {
         debug_assert_eq!(self.existing(path).ok().map(|(at, slot)| (at.hash, slot)), Some((hash, slot)), "{path}");
         self.save_for_snapshot(slot);
         let modified = Modified { mzxid: source.frame.zxid().0, mtime: source.frame.wall().0, version };
-        let more = self.overwrite(hash, slot, (data, Some(source)), modified);
+        let more = self.overwrite(hash, (slot, path), (data, Some(source)), modified);
         if self.twin.is_repeating() {
             self.quota_set(path, slot, more);
             return Ok(());
@@ -346,7 +352,7 @@ impl Tree {
     pub(super) fn overwrite(
         &mut self,
         hash: PathHash,
-        slot: Slot,
+        (slot, path): (Slot, &str),
         (data, source): (Option<&[u8]>, Option<Source<'_>>),
         modified: Modified,
     ) -> i64 {
@@ -363,7 +369,7 @@ impl Tree {
         if node.is_reapable() {
             self.reap.enter(slot, node);
         }
-        if is_resized { self.count_resize(slot, before) } else { 0 }
+        if is_resized { self.count_resize(slot, path, before) } else { 0 }
     }
 
     fn set_acl(&mut self, txn: &v1::ArchivedSetAcl<'_>, out: &mut Applied) -> Result<(), ApplyError> {
@@ -375,8 +381,9 @@ impl Tree {
         let (less, before, old) = (digest::of_birth(at.hash, node, &self.acls), Footprint::of(0, node), node.acl());
         node.set_acl(acl, txn.aversion.to_native());
         self.digest = self.digest.wrapping_sub(less).wrapping_add(digest::of_birth(at.hash, node, &self.acls));
-        self.acls.release(old);
-        self.count_resize(slot, before);
+        self.charge_acl(acl, &txn.path);
+        self.release_acl(old, &txn.path);
+        self.count_resize(slot, &txn.path, before);
         out.results.push(OpResult::SetAcl(self.stat_of(slot)));
         Ok(())
     }

@@ -25,7 +25,7 @@ impl Tree {
         let (modified, checksum) = (node.modified(), node.data_checksum());
         match how {
             Corruption::FlippedBit => _ = node.set_data(Value { data: Some(&data), checksum, shared: None }, modified),
-            Corruption::WrongValue => _ = self.overwrite(hash, slot, (Some(&data), None), modified),
+            Corruption::WrongValue => _ = self.overwrite(hash, (slot, path), (Some(&data), None), modified),
         }
     }
 }

@@ -53,6 +53,7 @@ pub mod zookeeper_digest;
 
 pub use crate::frame::FORMAT_LEVEL;
 pub use crate::ids::{Stat, StateHead};
+pub(crate) use acl_table::memory_of as acl_memory;
 pub use admissions::Admissions;
 use apply::MEMBERSHIP;
 pub use apply::{Applied, ApplyError, Change, OpResult, Restored};
@@ -504,16 +505,6 @@ impl<'a> Node<'a> {
 
     pub fn acl(&self) -> &'a AclRef {
         self.tree.acls.get(self.record.acl())
-    }
-
-    /// Returns true if setting data of this length would take memory. The first set may, even if it adds no data.
-    pub(crate) fn grows_by_set(&self, data_len: usize) -> bool {
-        self.record.grows_by_set(data_len)
-    }
-
-    /// Returns true if setting the ACL would take memory, apart from that of the ACL.
-    pub(crate) fn grows_by_set_acl(&self) -> bool {
-        self.record.grows_by_set_acl()
     }
 
     pub(crate) fn slot(&self) -> Slot {

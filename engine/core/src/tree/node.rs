@@ -332,14 +332,10 @@ impl NodeRecord {
         }
     }
 
-    /// Returns true if the node would take more memory with data of this length.
-    pub fn grows_by_set(&self, data_len: usize) -> bool {
-        memory_with_tail(groups_len(self.flags | MODIFIED) + self.name_len() + data_len) > self.memory()
-    }
-
-    /// Returns true if the node would take more memory after its ACL was set.
-    pub fn grows_by_set_acl(&self) -> bool {
-        memory_with_tail(groups_len(self.flags | WIDE) + self.name_len() + self.data_len()) > self.memory()
+    /// Returns the memory of a node with these fields, whose record is `present` if it has one. A record keeps its groups.
+    pub fn memory_with(present: Option<&NodeRecord>, node: &NodeState<'_>, data_len: usize) -> usize {
+        let flags = present.map_or(0, |record| record.flags) | flags_of(node, node.name.len());
+        memory_with_tail(groups_len(flags) + node.name.len() + data_len)
     }
 
     #[inline(always)]
@@ -745,9 +741,11 @@ mod tests {
                 }
                 let modified = Modified { mzxid: state.mzxid, mtime: state.mtime, version: state.version };
                 let (before, len) = ((record.memory(), record.data_len()), value.data.map_or(0, <[u8]>::len));
-                let grows = (modified != record.modified()).then(|| record.grows_by_set(len));
+                let changed = NodeState { name: &plain.name, version: 1, ..NodeState::default() };
+                let predicted =
+                    (modified != record.modified()).then(|| NodeRecord::memory_with(Some(record), &changed, len));
                 assert!(record.set_data(value, modified) || before == (record.memory(), len));
-                assert!(grows.is_none_or(|grows| grows == (record.memory() > before.0)));
+                assert!(predicted.is_none_or(|predicted| predicted == record.memory()));
             }
             3 if !record.is_ephemeral() => {
                 (plain.first_child, plain.child_count) = (rng.below(1 << 32) as u32, rng.below(1 << 31) as u32);
@@ -758,9 +756,10 @@ mod tests {
             }
             4 => {
                 (state.acl, state.aversion) = (draw_acl(rng), rng.below(3) as i32 - 1);
-                let (before, grows) = (record.memory(), record.grows_by_set_acl());
+                let changed = NodeState { name: &plain.name, aversion: 1, ..NodeState::default() };
+                let predicted = NodeRecord::memory_with(Some(record), &changed, record.data_len());
                 record.set_acl(state.acl, state.aversion);
-                assert_eq!(record.memory() > before, grows);
+                assert_eq!(record.memory(), predicted);
             }
             5 => {
                 let (memory, mut other) = (record.memory(), record.clone());

@@ -109,7 +109,7 @@ impl Tree {
             self.change_children(at.hash, slot, |tree| {
                 tree.slab[slot].set_directory(Directory { create_count, ..directory });
             });
-            self.count_resize(slot, before);
+            self.count_resize(slot, parent, before);
         }
         Ok(())
     }

@@ -94,8 +94,6 @@ struct Quota {
     stats: Option<(Slot, PathHash)>,
     count: i64,
     bytes: i64,
-    /// See [`Account::growth`]. Unlike the numbers above, it includes paths, and no client can overwrite it.
-    growth: i64,
     account: AccountId,
 }
 
@@ -189,12 +187,21 @@ impl Tree {
         Some(QuotaUse { root, count_hard, bytes_hard, count: quota.count, bytes: quota.bytes })
     }
 
+    pub(super) fn quota_id(&self, path: &str) -> Option<AccountId> {
+        Some(self.quotas.by_root.get(self.quotas.deepest(path)?)?.account)
+    }
+
     /// Returns the account of the deepest quota at or above `path`.
     pub(super) fn quota_account<'a>(&self, path: &'a str) -> Option<Account<'a>> {
         let root = self.quotas.deepest(path)?;
         let quota = self.quotas.by_root.get(root)?;
-        let memory = super::Usage { znodes: quota.count, bytes: quota.bytes }.memory();
-        Some(Account { id: quota.account, path: root, growth: quota.growth, memory })
+        let memory = Usage { znodes: quota.count, bytes: quota.bytes }.memory();
+        Some(Account {
+            id: quota.account,
+            path: root,
+            growth: self.usage.quota_growths.get(&quota.account).copied().unwrap_or(0),
+            memory,
+        })
     }
 
     pub(super) fn quota_created(&mut self, path: &str, slot: Slot, data_len: i64) {
@@ -209,7 +216,9 @@ impl Tree {
     /// Updates the quotas after a node with `data_len` bytes of data was deleted.
     pub(super) fn quota_deleted(&mut self, path: &str, slot: Slot, data_len: i64) {
         match leaf_of(path) {
-            Some((root, LIMITS)) => drop(self.quotas.by_root.remove(root)),
+            Some((root, LIMITS)) => {
+                _ = self.quotas.by_root.remove(root).map(|quota| self.usage.quota_growths.remove(&quota.account))
+            }
             Some((root, _)) => {
                 self.quotas.stats_leaves.remove(&slot);
                 self.quotas.by_root.get_mut(root).into_iter().for_each(|quota| quota.stats = None);
@@ -245,15 +254,10 @@ impl Tree {
         let usage = Track::parse(stats.and_then(|slot| self.slab[slot].data()));
         let account = self.account_id(limits);
         let limits = Track::parse(self.slab[limits].data());
-        let quota = Quota {
-            limits,
-            stats: stats.map(|slot| (slot, hash)),
-            count: usage.count,
-            bytes: usage.bytes,
-            growth: 0,
-            account,
-        };
+        let quota =
+            Quota { limits, stats: stats.map(|slot| (slot, hash)), count: usage.count, bytes: usage.bytes, account };
         self.quotas.by_root.insert(root.into(), quota);
+        self.usage.quota_growths.insert(account, 0);
     }
 
     /// Returns the number of znodes at and below `top`, and the bytes of their data. Walks them, unless it is a namespace.
@@ -283,10 +287,7 @@ impl Tree {
 
     fn quota_moves(&mut self, path: &str, count: i64, bytes: i64) {
         let Some(root) = self.quotas.deepest(path) else { return };
-        let growth = Usage { znodes: count, bytes: bytes + count * path.len() as i64 }.memory();
-        self.discount_growth(path, growth);
         let quota = self.quotas.by_root.get_mut(root).expect("found just now");
-        quota.growth += growth;
         let Some((stats, hash)) = quota.stats else { return };
         quota.count = quota.count.wrapping_add(count);
         quota.bytes = quota.bytes.wrapping_add(bytes);
@@ -305,7 +306,7 @@ impl Tree {
         let before = Footprint::of(0, node);
         node.set_data(Value::of(Some(text.as_bytes())), node.modified());
         self.digest = self.digest.wrapping_add(digest::of_data(hash, node));
-        self.count_resize(slot, before);
+        self.count_resize(slot, "", before);
     }
 
     /// Finds the leaves of a loaded tree.
@@ -348,8 +349,7 @@ mod tests {
             let mut some_path = || -> String {
                 (0..=rng.below(4)).map(|_| ["/a", "/a-", "/ab", "/ä", "/ö"][rng.below(5) as usize]).collect()
             };
-            let quota =
-                Quota { limits: Track::NOTHING, stats: None, count: 0, bytes: 0, growth: 0, account: AccountId::ROOT };
+            let quota = Quota { limits: Track::NOTHING, stats: None, count: 0, bytes: 0, account: AccountId::ROOT };
             let by_root = (0..12).map(|_| (some_path().into(), quota.clone())).collect();
             let table = QuotaTable { by_root, ..QuotaTable::default() };
             let path = some_path();

@@ -118,7 +118,7 @@ impl Tree {
         let (Some(from), Some(to)) = (find(present), find(self)) else { return };
         let node = &present.slab[from];
         if node.modified().version == MEMBERSHIP || self.slab[to].modified().version == MEMBERSHIP {
-            self.overwrite(at.hash, to, (node.data(), None), node.modified());
+            self.overwrite(at.hash, (to, CONFIG_PATH), (node.data(), None), node.modified());
         }
     }
 

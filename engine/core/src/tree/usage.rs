@@ -2,7 +2,8 @@
 //! so a flat tree needs one entry. The table is derived, and is part of neither the digest nor snapshots.
 
 use super::node::{NodeRecord, ROOT, Slot};
-use super::{Tree, namespace};
+use super::{NodeState, Tree, namespace};
+use crate::acl::Acl;
 use crate::ids::Zxid;
 use crate::invariant::{Violation, require};
 use crate::listing::Slice;
@@ -15,7 +16,7 @@ use std::ops::{AddAssign, Sub};
 const LISTED: usize = 100;
 /// Namespaces with longer names are not listed.
 const MAX_LISTED_NAME: usize = 1 << 10;
-/// What [`Usage::memory`] counts for each znode. It decides how often snapshots are taken, and what an allowance buys.
+/// What [`Usage::memory`] counts for each znode. It decides how often snapshots are taken.
 const ZNODE_BYTES: i64 = 120;
 
 /// Znodes, and the bytes of their paths and data.
@@ -94,7 +95,7 @@ impl AccountId {
 pub(crate) struct Account<'a> {
     pub id: AccountId,
     pub path: &'a str,
-    /// Net growth of its memory since the tree was loaded.
+    /// Net growth since the tree was loaded: of the memory of its znodes, and of the ACLs that they were first to have.
     pub growth: i64,
     /// See [`Usage::memory`].
     pub memory: i64,
@@ -111,6 +112,8 @@ struct Entry {
 pub(super) struct UsageTable {
     /// The root, and each top-level znode that has had children.
     entries: BTreeMap<AccountId, Entry>,
+    /// See [`Account::growth`].
+    pub(super) quota_growths: BTreeMap<AccountId, i64>,
     /// Sum of the sizes of all changes, whether they added or freed memory.
     churn: u64,
     pub(super) loaded_at: Zxid,
@@ -128,9 +131,9 @@ impl Tree {
         if slot == ROOT { AccountId::ROOT } else { AccountId { czxid: self.slab[slot].czxid(), slot } }
     }
 
-    /// Counts a change of a child of `parent`.
-    pub(super) fn count_change(&mut self, parent: Slot, change: Footprint) {
-        let mut top = AccountId::ROOT;
+    /// Counts a change of the child of `parent` that has this path. The path may be empty if no quota can count it.
+    pub(super) fn count_change(&mut self, parent: Slot, path: &str, change: Footprint) {
+        let (mut top, quota) = (AccountId::ROOT, self.has_quotas().then(|| self.quota_id(path)).flatten());
         let mut slot = parent;
         while slot != ROOT {
             let node = &self.slab[slot];
@@ -141,9 +144,47 @@ impl Tree {
             None => self.usage.entries.entry(top).or_default(),
         };
         entry.total += change;
-        entry.growth += change.usage().memory();
-        self.usage.churn = self.usage.churn.wrapping_add(change.usage().memory().unsigned_abs());
+        match quota {
+            None => entry.growth += change.memory,
+            Some(quota) => *self.usage.quota_growths.entry(quota).or_default() += change.memory,
+        }
+        self.usage.churn = self.usage.churn.wrapping_add(change.memory.unsigned_abs());
         self.count_total(change);
+    }
+
+    /// Charges the account of a znode for the ACL that it has just got, unless other znodes have that, too.
+    pub(super) fn charge_acl(&mut self, acl: u32, path: &str) {
+        if let Some((bytes, _)) = self.acls.unshared(acl) {
+            let id = self.account_of(path, Zxid(u64::MAX)).id;
+            self.acls.unshared(acl).into_iter().for_each(|(_, payer)| *payer = id.slot);
+            self.count_acl(id, bytes);
+        }
+    }
+
+    /// Releases the ACL of a znode. Its memory goes back to the account that was charged: two applications that share
+    /// the ACL of their locks would otherwise use up one's allowance.
+    pub(super) fn release_acl(&mut self, acl: u32, path: &str) {
+        if let Some((bytes, &mut payer)) = self.acls.unshared(acl) {
+            let payer = self.slab.get(payer).map(|_| self.account_id(payer));
+            self.count_acl(payer.unwrap_or_else(|| self.account_of(path, Zxid(u64::MAX)).id), -bytes);
+        }
+        self.acls.release(acl);
+    }
+
+    fn count_acl(&mut self, id: AccountId, bytes: i64) {
+        let UsageTable { entries, quota_growths, churn, .. } = &mut self.usage;
+        if let Some(growth) = entries.get_mut(&id).map(|entry| &mut entry.growth).or(quota_growths.get_mut(&id)) {
+            (*growth, *churn) = (*growth + bytes, churn.wrapping_add(bytes.unsigned_abs()));
+        }
+    }
+
+    pub(crate) fn users_of_acl(&self, acl: &[Acl]) -> u64 {
+        self.acls.users_of(acl)
+    }
+
+    /// Returns the memory that the record in this slot, or a new one, would take with these fields.
+    pub(crate) fn memory_of_record(&self, slot: Slot, state: &NodeState<'_>, data_len: usize) -> usize {
+        NodeRecord::memory_with(self.slab.get(slot), state, data_len)
     }
 
     #[inline]
@@ -153,11 +194,11 @@ impl Tree {
     }
 
     /// Counts what a znode has grown by, and returns that for its data. `before` was taken without its path.
-    pub(super) fn count_resize(&mut self, slot: Slot, before: Footprint) -> i64 {
+    pub(super) fn count_resize(&mut self, slot: Slot, path: &str, before: Footprint) -> i64 {
         let node = &self.slab[slot];
         let change = Footprint::of(0, node) - before;
         if change != Footprint::default() {
-            self.count_change(if slot == ROOT { ROOT } else { node.parent() }, change);
+            self.count_change(if slot == ROOT { ROOT } else { node.parent() }, path, change);
         }
         change.data
     }
@@ -176,12 +217,6 @@ impl Tree {
     /// Forgets a top-level znode that is about to be removed.
     pub(super) fn forget_namespace(&mut self, top: Slot) {
         self.usage.entries.remove(&self.account_id(top));
-    }
-
-    /// Takes the growth of a znode off its namespace, because it counts for a quota.
-    pub(super) fn discount_growth(&mut self, path: &str, growth: i64) {
-        let id = self.namespace_above(path).map_or(AccountId::ROOT, |(_, id)| id);
-        self.usage.entries.entry(id).or_default().growth -= growth;
     }
 
     /// Returns the top-level znode above `path`, if there is one.

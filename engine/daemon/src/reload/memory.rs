@@ -33,8 +33,8 @@ impl MemoryMeter {
     }
 
     pub(super) fn last_usage(&self) -> MemoryUse {
-        let MemoryLimits { bound, used, pressure, .. } = self.limits();
-        MemoryUse { used, limit: bound.limit, short: pressure != Pressure::None }
+        let MemoryLimits { bound, used, lasting, pressure, .. } = self.limits();
+        MemoryUse { used, lasting, limit: bound.limit, short: pressure != Pressure::None, level: pressure.level() }
     }
 
     /// See [`Contents::freed`].
@@ -68,31 +68,36 @@ impl MemoryMeter {
         Some(resident.saturating_sub(file_backed) * rustix::param::page_size() as u64)
     }
 
-    /// Records that `used` bytes are in use, and logs it if memory pressure begins or ends.
+    /// Records that `used` bytes are in use, and logs it if the level of pressure changes.
     fn record(&self, used: u64) -> MemoryLimits {
         let mut state = self.state.lock();
         let limits = state.limits.next(state.bound, used, state.contents, &state.followers);
         let before = std::mem::replace(&mut state.limits, limits);
         drop(state);
-        let (used_mib, limit_mib) = (used >> 20, limits.bound.limit >> 20);
-        match (before.pressure, limits.pressure) {
-            (Pressure::None | Pressure::Severe, Pressure::Moderate { .. } | Pressure::High { .. }) => error!(
+        let (used_mib, lasting_mib, limit_mib) = (used >> 20, limits.lasting >> 20, limits.bound.limit >> 20);
+        let pressure_level = limits.pressure.level();
+        match limits.pressure {
+            _ if pressure_level == before.pressure.level() => {}
+            Pressure::Moderate { .. } | Pressure::High { .. } => error!(
+                pressure_level,
                 used_mib,
+                lasting_mib,
                 limit_mib,
                 "memory pressure: rejecting the writes of applications that keep growing; delete their znodes, give \
                  the server more memory, or adjust memory.refuse.percent and memory.limit.bytes"
             ),
-            (Pressure::None | Pressure::Moderate { .. } | Pressure::High { .. }, Pressure::Severe) => error!(
+            Pressure::Severe => error!(
+                pressure_level,
                 used_mib,
+                lasting_mib,
                 limit_mib,
                 "memory pressure: rejecting new sessions and writes that add data until memory is freed; delete \
                  znodes, give the server more memory, or adjust memory.refuse.percent and memory.limit.bytes. Clients \
                  on this machine can still open a few sessions to read and delete"
             ),
-            (Pressure::Moderate { .. } | Pressure::High { .. } | Pressure::Severe, Pressure::None) => {
+            Pressure::None => {
                 info!(used_mib, limit_mib, "memory usage is back to normal: accepting new sessions and writes again")
             }
-            _ => {}
         }
         limits
     }
@@ -103,12 +108,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_pressure_clears_only_well_below_the_bound() {
+    fn each_measurement_continues_from_the_last() {
         let meter = MemoryMeter::new();
-        meter.set_bound(MemoryBound { limit: 1000, percent: 99 });
-        for (used, short) in [(989, false), (990, true), (975, true), (900, false), (975, false)] {
+        meter.set_bound(MemoryBound { limit: 1000, percent: 90 });
+        for (used, level) in [(880, 0), (930, 1), (990, 3), (880, 0)] {
             meter.record(used);
-            assert_eq!(meter.last_usage(), MemoryUse { used, limit: 1000, short });
+            assert_eq!(meter.last_usage(), MemoryUse { used, lasting: 880, limit: 1000, short: level > 0, level });
         }
     }
 

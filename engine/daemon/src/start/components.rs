@@ -21,7 +21,7 @@ pub(super) fn frontend_config(config: &Config, started_at: WallMs) -> FrontendCo
         super_digest: access.super_digest.as_ref().map(|digest| digest.expose().to_owned()),
         digest: access.digest,
         ensemble_names: access.ensemble_names.clone(),
-        skip_acl: access.skip_acl,
+        prepare: super::replica::prepare_config(config),
         required_schemes: access.required_schemes.clone().unwrap_or_default(),
         only_report: access.only_report,
         members: config.ensemble.as_ref().map(|ensemble| Members { text: ensemble.zookeeper_text().into(), since }),

@@ -32,6 +32,22 @@ pub(super) struct ReplicaInputs {
     pub(super) defects: Defects,
 }
 
+pub(super) fn prepare_config(config: &Config) -> PrepareConfig {
+    PrepareConfig {
+        extended_types: config.tree.extended_types,
+        enforce_quota: config.tree.enforce_quota,
+        skip_acl: config.access.skip_acl,
+        schemes: Schemes {
+            without_digest: config.access.digest.is_none(),
+            x509: config.tls.is_some(),
+            x509_names: config.access.alternative_name.is_some(),
+            sasl: config.access.names_sasl_users,
+        },
+        clickhouse: config.clients.clickhouse.is_some(),
+        ..PrepareConfig::default()
+    }
+}
+
 pub(super) fn replica_config(config: &Config, inputs: ReplicaInputs) -> ReplicaConfig {
     let ReplicaInputs { seed, memory, log_disk_bytes, took_over, defects } = inputs;
     let Config { sessions, tree, snapshots, .. } = config;
@@ -67,18 +83,7 @@ pub(super) fn replica_config(config: &Config, inputs: ReplicaInputs) -> ReplicaC
         tick: sessions.tick.min(EXPIRY_GRANULARITY),
         min_session_timeout_ms: saturating_millis(sessions.min_timeout),
         max_session_timeout_ms: saturating_millis(sessions.max_timeout),
-        prepare: PrepareConfig {
-            extended_types: tree.extended_types,
-            enforce_quota: tree.enforce_quota,
-            skip_acl: config.access.skip_acl,
-            schemes: Schemes {
-                without_digest: config.access.digest.is_none(),
-                x509: config.tls.is_some(),
-                x509_names: config.access.alternative_name.is_some(),
-                sasl: config.access.names_sasl_users,
-            },
-            clickhouse: config.clients.clickhouse.is_some(),
-        },
+        prepare: prepare_config(config),
         snap_count: u64::from(snapshots.every_transactions),
         // Many files spell out ZooKeeper's default `snapCount`. Only a lower one shows that the operator wants frequent
         // snapshots whatever they cost, so it disables the ratio (0).

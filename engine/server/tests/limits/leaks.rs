@@ -30,6 +30,9 @@ fn a_leak_is_contained_named_and_ended() {
         });
         let metrics = get(server.admin(), "/metrics").text().to_owned();
         assert!(metrics.contains("ringkeeper_namespace_znodes{key=\"orders\"} 10"), "{metrics}");
+        let value = |name: &str| metrics.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<f64>().ok());
+        assert_eq!(value("ringkeeper_memory_pressure_level"), Some(1.0));
+        assert!(value("ringkeeper_memory_lasting_bytes").is_some_and(|bytes| (6e7..8e7).contains(&bytes)), "{metrics}");
         let top = json_object(&[&"top", &"--once", &address]);
         assert_eq!(top["largestNamespaces"][0]["path"], "/leaky");
         for output in [metrics, top.to_string(), ringkeeper(&[&"status", &address]).out] {

@@ -1,6 +1,7 @@
 //! A client, as libraries are: it keeps its session over connections, asks for several things at a time, and holds every
 //! answer against the history. Some take a server that is read-only while they find no other.
 
+mod growth;
 mod requests;
 mod responses;
 
@@ -8,8 +9,8 @@ use crate::codec;
 use crate::plan::Plan;
 use crate::trace::{MS, Time};
 use crate::world::{Carried, World};
+pub use requests::any_members;
 use requests::{Asked, Restoring};
-pub use requests::{LEAK, LEAK_BYTES, WINDOW, any_members};
 pub(crate) use responses::{Kind, Watching};
 use ringkeeper_core::ids::{SessionId, Zxid};
 use ringkeeper_txnlog::sim::Rng;
@@ -76,6 +77,8 @@ pub struct Client {
     is_shared: bool,
     /// It restores subtrees to the state that it has kept here.
     subtree: Option<ringkeeper_core::subtree::Batch>,
+    /// Steps with which it has tried to take more memory.
+    growth_steps: usize,
 }
 
 impl Client {

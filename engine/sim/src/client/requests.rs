@@ -1,8 +1,10 @@
 //! Requests of a client: reads, watches and writes on a few nodes that all clients share.
 
+use super::growth::{self, LEAK, SETUP_STEPS};
 use super::responses::Kind;
 use super::{Client, Phase, Session};
 use crate::codec;
+use crate::plan::{Growth, LIMITED_FROM};
 use crate::trace::Time;
 use crate::world::{Carried, World, lines};
 use ringkeeper_core::error_code::ErrorCode;
@@ -20,7 +22,7 @@ use std::collections::VecDeque;
 use std::fmt::Arguments;
 
 /// Requests in flight from which on a client waits.
-pub const WINDOW: usize = 4;
+const WINDOW: usize = 4;
 /// Chance, in percent, that a shared session sends a burst, and the most requests in one.
 const BURSTS: u64 = 10;
 const BURST_MAX: u64 = 48;
@@ -32,9 +34,8 @@ const KEYS: u64 = 5;
 pub(super) const PAIR: [&str; 2] = ["/pair/a", "/pair/b"];
 /// A node whose children come one by one, and go together.
 pub(super) const HEAP: &str = "/heap";
-/// The parent of leaked znodes, and the size of each.
-pub const LEAK: &str = "/leak";
-pub const LEAK_BYTES: usize = 1 << 10;
+/// The number of them that fits into the smallest allowance under memory pressure.
+const FEW_KEYS: u64 = 3;
 /// Most nodes that are deleted at once.
 const HEAP_MAX: u32 = 12;
 
@@ -42,8 +43,8 @@ const HEAP_MAX: u32 = 12;
 pub(super) enum What {
     Create(String),
     Sequential,
-    /// A node is added below [`LEAK`].
-    Leak,
+    /// A step of the application that takes ever more memory.
+    Grow(Growth, usize),
     Set(String),
     Delete(String),
     Pair,
@@ -124,8 +125,8 @@ impl Client {
     pub(super) fn ask(&mut self, world: &mut World, wire: usize) {
         let full = self.waiting.len() >= WINDOW;
         if !self.stopped && !full {
-            if world.plan.leaks {
-                let what = self.choose_during_leak(world);
+            if let Some(memory) = &world.plan.memory {
+                let what = self.next_of_growth(world, memory.growth).unwrap_or_else(|| self.choose_without_growth());
                 return self.submit(world, wire, what);
             }
             if self.is_shared && self.rng.percent(BURSTS) {
@@ -195,11 +196,21 @@ impl Client {
         }
     }
 
-    /// Only the first client adds ever more znodes.
-    fn choose_during_leak(&mut self, world: &World) -> What {
+    /// Only the first client takes ever more memory, and not faster than the servers report on it.
+    fn next_of_growth(&mut self, world: &World, growth: Growth) -> Option<What> {
+        if self.name > 0 || growth == Growth::None || world.fault_free {
+            return None;
+        }
+        let is_due =
+            if world.now < LIMITED_FROM { self.growth_steps < SETUP_STEPS } else { world.has_current_memory_reports() };
+        self.growth_steps += usize::from(is_due);
+        Some(if is_due { What::Grow(growth, self.growth_steps - 1) } else { What::Sync })
+    }
+
+    /// Creates and deletes locks, and watches them.
+    fn choose_without_growth(&mut self) -> What {
         match self.choose_of_zookeepers() {
-            _ if self.name == 0 && !world.fault_free => What::Leak,
-            What::Sequential => What::Pair,
+            What::Create(_) | What::Sequential => What::Create(format!("/key{}", self.rng.below(FEW_KEYS))),
             other => other,
         }
     }
@@ -258,7 +269,7 @@ impl Client {
             }
             What::Create(path) => create(path, data, i32::from(path.starts_with("/key") && self.rng.percent(40))),
             What::Sequential => create("/queue/n-", data, 3),
-            What::Leak => create("/leak/n-", &[0; LEAK_BYTES], 2),
+            What::Grow(kind, step) => return growth::request(xid, *kind, *step),
             What::Set(path) => Request::SetData(set(path)),
             What::Delete(path) => Request::Delete { path: Cow::Borrowed(path), version: -1 },
             What::Pair => Request::Multi(List::new(&pair)),
@@ -302,7 +313,8 @@ impl Client {
 
     /// Creates the nodes that all clients need. The first client succeeds.
     pub(super) fn prepare(&mut self, world: &mut World, wire: usize) {
-        for path in ["/queue", "/pair", PAIR[0], PAIR[1]].into_iter().chain(world.plan.leaks.then_some(LEAK)) {
+        for path in ["/queue", "/pair", PAIR[0], PAIR[1]].into_iter().chain(world.plan.memory.is_some().then_some(LEAK))
+        {
             self.submit(world, wire, What::Create(path.into()));
         }
     }

@@ -4,6 +4,7 @@ use super::requests::{Asked, HEAP, PAIR, What};
 use super::{Client, Phase, Session};
 use crate::check::{Check, View};
 use crate::codec;
+use crate::plan::Growth;
 use crate::trace::{MS, Time};
 use crate::world::World;
 use ringkeeper_core::error_code::ErrorCode;
@@ -110,8 +111,16 @@ impl Client {
         if asked.what == What::Login {
             return assert_eq!((header.zxid, header.err), (0, 0), "client {}: authentication must succeed", self.name);
         }
-        if asked.what == What::Leak && header.err == ErrorCode::ThrottledOp.wire() {
-            return world.seen.note("leak rejected");
+        let is_multi = matches!(asked.what, What::Pair | What::Grow(Growth::FirstChanges, _));
+        if ErrorCode::ThrottledOp.wire() == if is_multi && header.err == 0 { error_of_step(body) } else { header.err } {
+            let is_growth = matches!(asked.what, What::Grow(..));
+            let is_allowed = is_growth || world.was_pressure_severe(self.at, asked.at);
+            assert!(is_allowed, "client {}: {asked:?} is rejected below the last level of memory pressure", self.name);
+            return world.seen.note(if is_growth {
+                "growth rejected"
+            } else {
+                "rejected under severe memory pressure"
+            });
         }
         let zxid = Zxid(header.zxid as u64);
         let before = self.last_zxid;
@@ -209,7 +218,7 @@ impl Client {
     }
 
     fn written(&mut self, world: &mut World, asked: &Asked, zxid: Zxid, err: i32, body: &[u8], who: Arguments<'_>) {
-        let is_multi = matches!(asked.what, What::Pair | What::Heap);
+        let is_multi = matches!(asked.what, What::Pair | What::Heap | What::Grow(Growth::FirstChanges, _));
         let err = if is_multi && err == 0 { error_of_step(body) } else { err };
         if err == 0 && asked.at >= self.wanted_since {
             self.answered = true;
@@ -261,7 +270,8 @@ impl Client {
                 let both = PAIR.iter().all(|path| view(path).is_some_and(|view| view.stat.mzxid == zxid.wire()));
                 assert!(both, "{who}: a multi must be atomic");
             }
-            What::Sequential | What::Leak => {
+            What::Grow(..) => {}
+            What::Sequential => {
                 let Ok(Response::Path(Some(path))) = Response::decode(OpCode::Create, body) else { panic!("{who}") };
                 assert!(made(view(&path), zxid), "{who}");
                 self.owns(owns(&path));

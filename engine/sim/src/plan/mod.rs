@@ -2,8 +2,10 @@
 //! before anything runs and is plain data, so that a fault can be taken out without moving the others.
 
 mod degraded;
+mod memory;
 
 pub use degraded::{Degradation, DegradationKind};
+pub use memory::{Growth, LIMITED_FROM, MemoryPlan, Peak};
 
 use crate::server::{log_config, snapshot_config};
 use crate::trace::{MS, Time, US};
@@ -27,6 +29,8 @@ pub enum Mode {
     Membership,
     /// Disks are slow, or all servers are interrupted again and again: writes, expiry and catch-up must continue
     Degraded,
+    /// One application or a peak fills the memory: no server may pass its limit, and other applications must continue
+    Memory,
 }
 
 impl Mode {
@@ -36,6 +40,7 @@ impl Mode {
             Mode::Liveness => "liveness",
             Mode::Membership => "membership",
             Mode::Degraded => "degraded",
+            Mode::Memory => "memory",
         }
     }
 }
@@ -85,8 +90,8 @@ pub struct Plan {
     pub uses_observer_master: bool,
     /// The new ensemble finalizes its formats, so new disks need an admission. Otherwise it behaves as during an upgrade.
     pub finalizes: bool,
-    /// The first client leaks znodes, and the servers come under memory pressure.
-    pub leaks: bool,
+    /// The limits and the usage of [`Mode::Memory`].
+    pub memory: Option<MemoryPlan>,
     pub restores_subtrees: bool,
     /// The durability of each server; empty if all have `always`. Otherwise no fault loses what a disk was given, so
     /// that all checks apply. The command `durability` has the real power failures.
@@ -136,8 +141,10 @@ impl Plan {
     }
 
     pub fn of(seed: u64, mode: Mode) -> Plan {
-        if mode == Mode::Degraded {
-            return degraded::plan(seed);
+        match mode {
+            Mode::Degraded => return degraded::plan(seed),
+            Mode::Memory => return memory::plan(seed),
+            Mode::Safety | Mode::Liveness | Mode::Membership => {}
         }
         let mut rng = Rng::new(seed ^ 0x91A4);
         // In every fourth run servers may be read-only. The other draws do not depend on this.
@@ -157,7 +164,7 @@ impl Plan {
         let faults_end = if rng.percent(25) { 400 + rng.below(1_800) } else { 300 + rng.below(500) } * MS;
         let mut faults = draw(&mut rng, faults_end, limits.servers());
         let mut permanent = match mode {
-            Mode::Safety | Mode::Membership | Mode::Degraded => Vec::new(),
+            Mode::Safety | Mode::Membership | Mode::Degraded | Mode::Memory => Vec::new(),
             Mode::Liveness => draw_permanent(&mut rng, limits.voters),
         };
         let clients = 2 + rng.below(4) as usize;
@@ -215,7 +222,7 @@ impl Plan {
             local_sessions,
             uses_observer_master,
             finalizes: !seed.is_multiple_of(3),
-            leaks: false,
+            memory: None,
             restores_subtrees: matches!(seed % 13, 7 | 11),
             durabilities,
             budgets: Budgets::draw(&mut Rng::new(seed ^ 0xB0D6)),
@@ -246,6 +253,9 @@ impl fmt::Display for Plan {
         }
         if let Some(degradation) = &self.degradation {
             writeln!(f, "{degradation:?}")?;
+        }
+        if let Some(memory) = &self.memory {
+            writeln!(f, "{memory:?}")?;
         }
         if let Some(founding) = &self.founding {
             writeln!(f, "{founding:?}")?;

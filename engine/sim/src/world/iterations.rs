@@ -167,9 +167,7 @@ impl World {
         state.tick_at = self.now + state.ticks.next_tick_at().since(clock.now()).as_nanos() as Time;
         self.queue.at(state.tick_at, Event::Tick(at, life));
         (0..executors).for_each(|executor| self.wake_executor(at, executor));
-        if self.plan.leaks {
-            self.apply_memory_pressure(at);
-        }
+        self.measure_memory(at);
     }
 
     /// Ends a server whose power failed in the middle of an operation.

@@ -7,9 +7,9 @@ mod disks;
 mod fresh_reads;
 mod inject;
 mod iterations;
-mod leak;
 mod links;
 mod members;
+mod memory;
 mod scripts;
 mod server;
 mod stalls;
@@ -42,6 +42,7 @@ pub struct World {
     servers: Vec<Server>,
     net: Network,
     wires: Wires,
+    memory: memory::MemoryModel,
     clients: Vec<Option<Client>>,
     rng: Rng,
     /// The founder is standalone, and the others were never started.
@@ -79,6 +80,7 @@ impl World {
             net: Network::new(servers.len()),
             servers,
             wires: Wires::default(),
+            memory: memory::MemoryModel::default(),
             clients,
             rng,
             alone: plan.founding.is_some(),

@@ -171,6 +171,7 @@ impl Server {
         let replica = storage.recovered.replica(self.config(plan, alone || self.runs_alone, rng.next_u64()));
         let frontend = FrontendConfig {
             defects: plan.defects,
+            prepare: PrepareConfig { defects: plan.defects, ..PrepareConfig::default() },
             upgrade_sessions: plan.local_sessions,
             iteration_work: plan.budgets.frontend,
             ..FrontendConfig::default()
@@ -227,6 +228,7 @@ impl Server {
             prepare: PrepareConfig {
                 extended_types: true,
                 skip_acl: plan.members.is_some(),
+                defects: plan.defects,
                 ..PrepareConfig::default()
             },
             snap_count: limits.snap_count,

@@ -350,7 +350,7 @@ fn namespaces(largest: &[Namespace]) -> [Family; 3] {
 
 /// Metrics of limits. Connections and sessions that a limit has ended are counted in
 /// `ringkeeper_connections_closed_total`.
-fn limits(stats: &Measurements) -> [Family; 4] {
+fn limits(stats: &Measurements) -> [Family; 6] {
     let Measurements { limits, memory, .. } = stats;
     [
         Family::counters(
@@ -362,11 +362,21 @@ fn limits(stats: &Measurements) -> [Family; 4] {
             [("watches", limits.watches_refused), ("memory", limits.writes_refused_for_memory)],
         ),
         Family::gauge("ringkeeper_memory_used_bytes", "Memory that counts against the limit.", memory.used as f64),
+        Family::gauge(
+            "ringkeeper_memory_lasting_bytes",
+            "Memory in use without that of listings, snapshots and other peaks. The level of memory pressure follows it.",
+            memory.lasting as f64,
+        ),
         Family::gauge("ringkeeper_memory_limit_bytes", "Memory that the process may use.", memory.limit as f64),
         Family::gauge(
             "ringkeeper_memory_short",
             "1 under memory pressure, while the server rejects writes that add data, first those of growing applications.",
             memory.short,
+        ),
+        Family::gauge(
+            "ringkeeper_memory_pressure_level",
+            "0: no memory pressure. 1: each namespace may grow by an allowance. 2: by 1/16 of it. 3: nothing may grow.",
+            f64::from(memory.level),
         ),
     ]
 }

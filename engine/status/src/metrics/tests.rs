@@ -85,7 +85,7 @@ fn measures() -> Measurements {
     let role = RoleStats { until_leading: seen(137), ..RoleStats::default() };
     let log = LogMetrics { synced: seen(138), ..LogMetrics::default() };
     let backend = ReplicaIoStats { replica, stages, role, log, snapshot_failures: 126, ..ReplicaIoStats::default() };
-    let memory = MemoryUse { used: 127, limit: 128, short: true };
+    let memory = MemoryUse { used: 127, lasting: 120, limit: 128, short: true, level: 3 };
     let admin = AdminMetrics {
         snapshot_errors: 129,
         snapshots_too_soon: 130,

@@ -62,10 +62,14 @@ pub struct ExecutorLoad {
 pub struct MemoryUse {
     /// Bytes that the process uses.
     pub used: u64,
+    /// The same without temporary memory.
+    pub lasting: u64,
     /// Bytes that the process may use.
     pub limit: u64,
     /// True under memory pressure, while new sessions and growing writes are rejected.
     pub short: bool,
+    /// The level of memory pressure, from 0 to 3.
+    pub level: u8,
 }
 
 impl MemoryUse {

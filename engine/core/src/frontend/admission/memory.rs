@@ -1,7 +1,8 @@
 //! The memory that a frontend's clients may occupy, as the driver has last measured it.
 
+use crate::defect::inject_bug;
 use crate::jute::{Item, MultiOp, OpCode, Request};
-use crate::memory::{Budgets, MemoryLimits};
+use crate::memory::{Budgets, MemoryLimits, Pressure};
 use crate::watch::{WATCH_BYTES, WatchTable};
 
 /// Memory for events and long reads, however short the longest reply is.
@@ -20,6 +21,7 @@ pub struct Memory {
     usual_input: usize,
     /// See [`MemoryLimits::is_exhausted`].
     is_exhausted: bool,
+    is_severe: bool,
     /// While watches fill the memory: the bytes that they had when that was noticed, with some slack. Connections
     /// with many can replace watches that have fired, but get no others.
     watch_bytes_max: Option<usize>,
@@ -36,6 +38,7 @@ impl Memory {
             multi_operations: usize::MAX,
             usual_input: usize::MAX,
             is_exhausted: false,
+            is_severe: false,
             watch_bytes_max: None,
         }
     }
@@ -46,6 +49,8 @@ impl Memory {
         self.longest_reply = self.max_reply.min(budgets.buffers.max(budgets.reply));
         (self.pending_requests, self.multi_operations) = (budgets.pending, budgets.multi_operations);
         (self.usual_input, self.is_exhausted) = (limits.usual_input(frontends), limits.is_exhausted);
+        self.is_severe = limits.pressure == Pressure::Severe;
+        inject_bug!(limits.defects, PeakRejectsWatches => self.is_severe |= limits.is_exhausted);
         let is_full = limits.most_watch_bytes.is_some_and(|most| (watch_bytes * frontends.max(1)) as u64 >= most);
         self.watch_bytes_max = is_full.then(|| self.watch_bytes_max.unwrap_or(watch_bytes + watch_bytes / 128));
     }
@@ -75,8 +80,9 @@ impl Memory {
 
     /// Returns true if the connection in this slot may watch so many more paths.
     pub fn allows_watches(&self, watches: &WatchTable, slot: u32, paths: usize) -> bool {
-        let fits = |max| watches.bytes() + paths * WATCH_BYTES <= max || watches.paths_of(slot) + paths <= FEW_WATCHES;
-        !self.is_exhausted && self.watch_bytes_max.is_none_or(fits)
+        let fits = |max| watches.bytes() + paths * WATCH_BYTES <= max;
+        let is_few = || watches.paths_of(slot) + paths <= FEW_WATCHES;
+        !self.is_severe && (!self.is_exhausted && self.watch_bytes_max.is_none_or(fits) || is_few())
     }
 
     /// Returns false if running this multi would take more memory than is left.

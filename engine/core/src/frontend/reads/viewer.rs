@@ -63,7 +63,7 @@ impl<'t, 'a> Viewer<'t, 'a> {
 
     pub(super) fn may(&self, acl: &AclRef, perm: i32) -> bool {
         self.spend(acl_work(acl, self.auth));
-        self.config.skip_acl || allows(acl, perm, self.auth)
+        self.config.prepare.skip_acl || allows(acl, perm, self.auth)
     }
 
     pub(super) fn readable(&self, path: &str) -> Result<ViewNode<'t>, ErrorCode> {

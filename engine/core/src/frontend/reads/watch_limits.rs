@@ -61,13 +61,13 @@ mod tests {
     use crate::frontend::protocol::Dialect;
     use crate::frontend::reads::{ListingCache, Requester, Shared, Viewer};
     use crate::ids::SessionId;
-    use crate::memory::MemoryLimits;
+    use crate::memory::{MemoryLimits, Pressure};
     use crate::tree::{Tree, View};
     use crate::watch::WatchTable;
 
-    fn with_reader(limits: Limits, is_exhausted: bool, test: impl FnOnce(&mut Reader<'_>)) {
+    fn with_reader(limits: Limits, pressure: Pressure, test: impl FnOnce(&mut Reader<'_>)) {
         let (config, tree, mut memory) = (FrontendConfig { limits, ..Default::default() }, Tree::new(), Memory::new(0));
-        let memory_limits = MemoryLimits { is_exhausted, ..MemoryLimits::default() };
+        let memory_limits = MemoryLimits { pressure, ..MemoryLimits::default() };
         memory.set_limits(&memory_limits, &memory_limits.budgets(1, 0, 0), 1, 0);
         let shared = Shared {
             watches: &mut WatchTable::default(),
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn a_watch_can_be_renewed_at_the_limit() {
-        with_reader(Limits { watches: 2, connection_watches: 1, ..Limits::default() }, false, |reader| {
+        with_reader(Limits { watches: 2, connection_watches: 1, ..Limits::default() }, Pressure::None, |reader| {
             reader.shared.watches.add(0, "/a", WatchKind::Data);
             assert!(!reader.admits_watch("/b", WatchKind::Data), "a second path");
             assert!(reader.admits_watch("/a", WatchKind::Child), "a second watch on the same path");
@@ -97,7 +97,7 @@ mod tests {
             assert!(!reader.admits_watch("/a", WatchKind::Persistent), "a third watch");
             assert_eq!(reader.shared.limit_counts.watches_refused, 2);
         });
-        with_reader(Limits::default(), true, |reader| {
+        with_reader(Limits::default(), Pressure::Severe, |reader| {
             reader.shared.watches.add(0, "/a", WatchKind::Data);
             assert_eq!(["/a", "/b"].map(|path| reader.admits_watch(path, WatchKind::Data)), [true, false]);
         });
@@ -115,12 +115,12 @@ mod tests {
             persistent: list(0),
             persistent_recursive: list(0),
         };
-        with_reader(Limits { watches: 2, ..Limits::default() }, false, |reader| {
+        with_reader(Limits { watches: 2, ..Limits::default() }, Pressure::None, |reader| {
             assert_eq!([2, 3].map(|count| reader.admits_restored_watches(&watches(count))), [true, false]);
             reader.requester.has_new_session = false;
             assert!(reader.admits_restored_watches(&watches(3)) && !reader.effects.closes);
         });
-        with_reader(Limits::default(), true, |reader| {
+        with_reader(Limits::default(), Pressure::Severe, |reader| {
             reader.requester.has_new_session = false;
             assert_eq!([0, 1].map(|count| reader.admits_restored_watches(&watches(count))), [true, false]);
             assert!(reader.effects.closes, "the client must try another server");

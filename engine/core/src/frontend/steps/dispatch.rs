@@ -3,16 +3,16 @@
 use super::Frontend;
 use crate::error_code::ErrorCode;
 use crate::exchange::{ACT_FOR, END_SERVICE, FrontendRequest, Inbox, RESTORE, RESTORE_ZNODES, Request, hash_of_path};
-use crate::frame::MAX_LEN;
-use crate::frontend::admission::exceeds_allowance;
+use crate::frame::{FrameHeader, MAX_LEN};
 use crate::frontend::connection::{DeferredRead, Pending, SessionKind, Submission};
 use crate::frontend::protocol::{
     Dialect, Operation, asks_for_extensions, is_local_read, namespaces, reply_cost, request_cost,
 };
 use crate::frontend::reads::Read;
-use crate::ids::{ConnId, Instant};
+use crate::ids::{ConnId, Instant, Tag, WallMs, Zxid};
 use crate::jute::{self, AUDIT_AS, OpCode, ReplyFrame, RequestHeader};
 use crate::memory::Pressure;
+use crate::prepare::{Overlay, Prepare};
 use crate::shared_bytes::Shareable;
 use crate::tree::{Tree, View};
 use crate::work::{self, Work};
@@ -98,10 +98,19 @@ impl Frontend {
         if op == OpCode::Multi.wire() && !self.memory.allows_multi(body) {
             return false;
         }
-        self.allowances.pressure() == Pressure::None || {
-            let auth = self.conns[id].client.identities();
-            !exceeds_allowance((op, body), auth, self.config.skip_acl, tree, &mut self.allowances)
-        }
+        self.allowances.pressure() == Pressure::None || !self.exceeds_allowance(id, op, body, tree)
+    }
+
+    /// Tries the write on this server's tree, without the proposals.
+    #[cold]
+    fn exceeds_allowance(&mut self, id: ConnId, op: i32, body: &[u8], tree: &Tree) -> bool {
+        let (conn, prev_zxid, mut overlay) = (&mut self.conns[id], tree.last_zxid(), Overlay::default());
+        let (zxid, session) = (Zxid(prev_zxid.0 + 1), conn.session.id());
+        let header = FrameHeader { zxid, prev_zxid, session, wall: WallMs(0), cxid: 0, txn_type: 0, tag: Tag(0) };
+        let prepare = Prepare::new(&self.config.prepare, tree, &mut overlay, header);
+        let exceeds = prepare.exceeds(&mut self.allowances, (op, body), conn.client.identities());
+        self.scheduler.charge(conn, "memory check", overlay.take_work().min(work::ITERATION));
+        exceeds
     }
 
     fn read_or_defer(&mut self, id: ConnId, op: OpCode, request: &Incoming<'_>, tree: &Tree) {

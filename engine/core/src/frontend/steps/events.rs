@@ -106,7 +106,7 @@ impl Frontend {
                 let event = &all.events()[index];
                 work += acl_work(&event.acl, auth);
                 // One-shot watches are used up even if the client may not learn of the event (ZOOKEEPER-4799).
-                if self.config.skip_acl || event.acl.is_none() || allows(&event.acl, perms::READ, auth) {
+                if self.config.prepare.skip_acl || event.acl.is_none() || allows(&event.acl, perms::READ, auth) {
                     append_notification(out, all.zxid.wire(), event.kind as i32, all.path(event));
                     event.count_notified();
                     sent += 1;

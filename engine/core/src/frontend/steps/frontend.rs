@@ -115,6 +115,10 @@ impl Frontend {
         self.config.sasl = sasl;
     }
 
+    pub fn set_enforce_quota(&mut self, enforce: bool) {
+        self.config.prepare.enforce_quota = enforce;
+    }
+
     /// Sets whether the leader knows ClickHouse Keeper's dialect. During an upgrade it may run an earlier release.
     pub fn set_leader_knows_clickhouse(&mut self, knows: bool) {
         self.leader_knows_clickhouse = knows;

@@ -27,11 +27,13 @@ impl Worker {
             self.context.progress.set_loading(replica.io.load_progress());
         }
         self.live.apply_changes(|current| {
+            let enforces_quota = current.settings.is_on(&keys::ENFORCE_QUOTA);
             if let Some(frontend) = event_loop.frontend() {
                 frontend.set_sasl(current.sasl.clone());
+                frontend.set_enforce_quota(enforces_quota);
             }
             if let Some(replica) = event_loop.replica() {
-                replica.io.inputs.extend([Input::EnforceQuota(current.settings.is_on(&keys::ENFORCE_QUOTA))]);
+                replica.io.inputs.extend([Input::EnforceQuota(enforces_quota)]);
             }
         });
         self.limit_memory(event_loop);
