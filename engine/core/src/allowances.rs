@@ -2,6 +2,7 @@
 //! allowance. Growth is net, so locks, elections and queues never use theirs up, while a leak soon does.
 
 use crate::ids::Zxid;
+use crate::jute::{MultiOp, Request, SetData};
 use crate::memory::Pressure;
 use crate::tree::{AccountId, Tree};
 use std::collections::BTreeMap;
@@ -109,6 +110,21 @@ impl Allowances {
             self.exhausted.push(ExhaustedPath { path: account.path.to_owned(), percent });
         }
         remains
+    }
+
+    /// Returns true if a request creates or changes a znode in an account that has nothing left.
+    pub fn is_used_up_for(&mut self, tree: &Tree, op: i32, body: &[u8]) -> bool {
+        let mut is_used_up = |path: Option<&str>| !self.admits(tree, path.unwrap_or_default(), 1);
+        match Request::decode(op, body) {
+            Ok(Request::Create(create)) => is_used_up(create.path.as_deref()),
+            Ok(Request::SetData(SetData { path, .. }) | Request::SetAcl { path, .. }) => is_used_up(Some(&path)),
+            Ok(Request::Multi(ops)) => ops.iter().any(|op| match op {
+                MultiOp::Create(create) => is_used_up(create.path.as_deref()),
+                MultiOp::SetData(set) => is_used_up(Some(&set.path)),
+                _ => false,
+            }),
+            _ => false,
+        }
     }
 
     /// Returns the paths that have used up their allowance since the last call.

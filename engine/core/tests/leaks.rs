@@ -216,6 +216,37 @@ fn locks_of_two_namespaces_that_share_an_acl_use_no_allowance() {
 }
 
 #[test]
+fn two_writes_in_flight_cannot_both_count_on_one_acl() {
+    for order in [[("/leak/a", 2), ("/leak/b", 1)], [("/leak/b", 1), ("/leak/a", 2)]] {
+        let mut server = Server::start();
+        let client = server.client();
+        server.create_all(client, ["/leak", "/leak/a", "/leak/b"].map(String::from), 0);
+        set_acl(&mut server, client, "/leak/a", 1).unwrap();
+        let before = server.tree.acl_memory();
+        server.input(Input::MemoryPressure(Pressure::Severe));
+        for (path, user) in order {
+            server.send(client, 1, &Request::SetAcl { path: path.into(), acl: Some(list(&acl_of(user))), version: -1 });
+        }
+        server.sync();
+        assert_eq!((server.tree.acl_memory(), server.frontend.limit_counts().writes_refused_for_memory), (before, 1));
+    }
+}
+
+#[test]
+fn only_an_observer_rejects_a_write_that_an_earlier_one_makes_valid() {
+    for is_observer in [false, true] {
+        let mut server = Server::start();
+        let client = server.client();
+        server.call(client, &create("/head", b"", 0)).unwrap();
+        server.limit_memory(|limits| (limits.pressure, limits.is_observer) = (Pressure::Severe, is_observer));
+        server.send(client, 1, &set("/head", b"", 0));
+        server.send(client, 2, &set("/head", &[0; 1000], 1));
+        server.sync();
+        assert_eq!(server.tree.get("/head").unwrap().stat().version, if is_observer { 1 } else { 2 });
+    }
+}
+
+#[test]
 fn an_invalid_write_gets_its_own_error_without_an_allowance() {
     under_pressure(|server, client| {
         leak(server, |server, _| server.call(client, &create("/leak/n-", b"", 2)));

@@ -197,7 +197,7 @@ fn a_split_set_watches_stops_when_memory_is_exhausted_meanwhile() {
     let (mut server, client) = with_little_memory();
     restore_watches(&mut server, client, 10_000);
     restore_watches(&mut server, client, 20_000);
-    server.limit_memory(|limits| limits.is_exhausted = true);
+    server.limit_memory(|limits| limits.watch_allowance = Some(0));
     server.sync();
     assert_eq!((&server.closed[..], server.frontend.watch_summary().watches), (&[client][..], 0));
 }
@@ -226,10 +226,24 @@ fn a_connection_keeps_its_first_watches_until_the_last_level() {
         (0..100).take_while(|n| server.call(client, &exists(&format!("/{n}"), true)) != Err(THROTTLED)).count()
     };
     let late = server.client();
-    server.limit_memory(|limits| (limits.is_exhausted, limits.pressure) = (true, Pressure::High { allowance: 1 }));
+    server.limit_memory(|limits| {
+        (limits.watch_allowance, limits.pressure) = (Some(1 << 20), Pressure::High { allowance: 1 })
+    });
     assert_eq!(accepted(&mut server, client), 64);
     server.limit_memory(|limits| limits.pressure = Pressure::Severe);
     assert_eq!(accepted(&mut server, late), 0);
+}
+
+#[test]
+fn the_first_watches_of_many_connections_share_an_allowance() {
+    let (mut server, _) = with_little_memory();
+    server.limit_memory(|limits| limits.watch_allowance = Some(100_000));
+    let accepted = (0..100).take_while(|n| {
+        let client = server.client();
+        server.limit_memory(|_| {});
+        server.call(client, &exists(&format!("/{n:010000}"), true)) != Err(THROTTLED)
+    });
+    assert_eq!(accepted.count(), 10);
 }
 
 #[test]

@@ -80,7 +80,10 @@ impl EventLoop {
         reports
             .retain(|report| replica.learners().iter().any(|learner| learner.votes && learner.id.0 == report.server));
         let (tree, freed) = (tree.memory() + tree.acl_memory(), tree.freed_memory());
-        Some((Contents { tree, freed, history_room: replica.history_room() }, reports))
+        Some((
+            Contents { tree, freed, history_room: replica.history_room(), is_observer: !replica.is_voter() },
+            reports,
+        ))
     }
 
     /// Applies the limits until the next tick. For the other arguments and the result, see [`Frontend::set_memory_limits`].

@@ -93,6 +93,8 @@ pub struct Contents {
     pub freed: u64,
     /// What the history of recent transactions will still take. It is empty after a start.
     pub history_room: u64,
+    /// The server does not vote, so its leader applies no limit for it.
+    pub is_observer: bool,
 }
 
 /// What a voter under memory pressure has reported to its leader.
@@ -119,8 +121,8 @@ pub struct MemoryLimits {
     pub bound: MemoryBound,
     /// The measured usage in bytes.
     pub used: u64,
-    /// The usage without temporary memory: the tree, plus the least that everything else has taken since pressure came
-    /// near. Listings, snapshots and transfers take several percent of the limit for a moment.
+    /// The usage without temporary memory: the tree, plus the least that everything else has taken since the pressure
+    /// began. Listings, snapshots and transfers take several percent of the limit for a moment.
     pub lasting: u64,
     /// The level for this server's own clients.
     pub pressure: Pressure,
@@ -130,8 +132,11 @@ pub struct MemoryLimits {
     pub session_allowance: Option<usize>,
     /// Watches stop growing if they take so many bytes, before they cause pressure for other clients' writes.
     pub most_watch_bytes: Option<u64>,
-    /// Half of the memory above the bound is used, too. Connections get only a few watches and identities.
-    pub is_exhausted: bool,
+    /// Set while half of the memory above the bound is used, too. Connections then get only a few watches and identities,
+    /// and all those watches together so many more bytes.
+    pub watch_allowance: Option<u64>,
+    /// See [`Contents::is_observer`].
+    pub is_observer: bool,
     pub past: Past,
     pub defects: Defects,
 }
@@ -140,6 +145,8 @@ pub struct MemoryLimits {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Past {
     least_overhead: Option<u64>,
+    /// The same since pressure came near. A peak that rises slowly has taken most of its memory before pressure begins.
+    settled_overhead: Option<u64>,
     /// The highest [`Contents::tree`] since the pressure began; without pressure, the last one.
     largest_tree: u64,
     /// The part of [`Contents::freed`] that was freed before the usage last came near the bound. It may have been
@@ -156,7 +163,8 @@ impl MemoryLimits {
     /// that follow this server.
     #[must_use]
     pub fn next(&self, bound: MemoryBound, used: u64, contents: Contents, followers: &[PressureReport]) -> Self {
-        let (Contents { tree, freed, history_room }, before, mut past) = (contents, self.pressure, self.past);
+        let (Contents { tree, freed, history_room, is_observer }, before, mut past) =
+            (contents, self.pressure, self.past);
         // Otherwise a leak would take the history's memory after each restart.
         let expected = used.saturating_add(history_room.min(bound.limit / HISTORY_FRACTION));
         past.freed_earlier = if bound.is_near(expected) { past.freed_earlier.min(freed) } else { freed };
@@ -168,17 +176,17 @@ impl MemoryLimits {
             .is_within(expected.saturating_sub(reusable), if past.has_crossed { RELIEF_PERCENT } else { 0 })
             || reaches(expected, EXHAUSTED, before != Pressure::None);
 
-        // The process keeps what deletes free. Under pressure they must lower the level nevertheless.
-        let change = if is_short { tree.saturating_sub(past.largest_tree) } else { tree.abs_diff(past.largest_tree) };
-        let overhead = expected.saturating_sub(tree);
-        let least = past.least_overhead.filter(|_| bound.is_near(expected));
-        let least = least.map_or(overhead, |least| overhead.min(least + UNCOUNTED_GROWTH * change));
-        let lasting = tree + least;
-        (past.least_overhead, past.largest_tree) =
-            (Some(least), if is_short { past.largest_tree + change } else { tree });
+        let (growth, overhead) = (tree.saturating_sub(past.largest_tree), expected.saturating_sub(tree));
+        past.largest_tree = if is_short { past.largest_tree + growth } else { tree };
+        let least = |last: &mut Option<u64>, is_kept: bool| {
+            let most = last.filter(|_| is_kept).map_or(overhead, |last| last + UNCOUNTED_GROWTH * growth);
+            *last.insert(most.min(overhead))
+        };
+        let lasting = tree + least(&mut past.least_overhead, is_short);
+        let settled = tree + least(&mut past.settled_overhead, bound.is_near(expected));
+        let is_below = !bound.is_within(settled.saturating_sub(reusable), 0);
         // The first estimate for a loaded tree includes the temporary memory of the load.
-        let (is_below, is_loaded) =
-            (!bound.is_within(lasting.saturating_sub(reusable), 0), change > bound.limit / 100 * NEAR_PERCENT);
+        let is_loaded = growth > bound.limit / 100 * NEAR_PERCENT;
         past.has_crossed = is_short && (past.has_crossed || past.was_below && !is_below && !is_loaded);
         past.was_below = is_below;
         inject_bug!(self.defects, PeakLatchesPressure => past.has_crossed = is_short);
@@ -198,12 +206,13 @@ impl MemoryLimits {
         MemoryLimits {
             bound,
             used,
-            lasting,
+            lasting: if is_short { lasting } else { lasting.saturating_sub(reusable) },
             pressure,
             leader_pressure: followers.iter().map(PressureReport::pressure).fold(pressure, Pressure::combine),
             session_allowance: limits_sessions.then_some((allowance / SESSION_BYTES) as usize),
             most_watch_bytes: bound.is_near(used).then_some(bound.limit / 100 * WATCHES_PERCENT),
-            is_exhausted: bound.reaches(used, EXHAUSTED),
+            watch_allowance: bound.reaches(used, EXHAUSTED).then_some(2 * allowance),
+            is_observer,
             past,
             defects: self.defects,
         }
@@ -271,8 +280,8 @@ mod tests {
 
     #[test]
     fn memory_is_exhausted_halfway_between_the_bound_and_the_limit() {
-        assert_eq!([949, 950].map(|used| limits_at(1000, 90, used).is_exhausted), [false, true]);
-        assert!(!limits_at(1000, 0, 5000).is_exhausted && !limits_at(0, 90, 5000).is_exhausted);
+        assert_eq!([949, 950].map(|used| limits_at(1000, 90, used).watch_allowance.is_some()), [false, true]);
+        assert!(limits_at(1000, 0, 5000).watch_allowance.or(limits_at(0, 90, 5000).watch_allowance).is_none());
     }
 
     #[test]
@@ -297,7 +306,7 @@ mod tests {
         let (mut limits, bound) = (MemoryLimits::default(), MemoryBound { limit: 512 * ALLOWANCE, percent: 90 });
         move |permille| {
             let [used, tree, freed, history_room] = permille.map(|value| value * 512);
-            limits = limits.next(bound, used, Contents { tree, freed, history_room }, &[]);
+            limits = limits.next(bound, used, Contents { tree, freed, history_room, is_observer: false }, &[]);
             limits.pressure
         }
     }
@@ -330,6 +339,11 @@ mod tests {
         assert_eq!(level_after(&[(880, 780), (899, 780), (930, 781), (899, 781)]), 0, "a slow peak, and a write");
         assert_eq!(level_after(&[(920, 780), (920, 781), (899, 781)]), 0, "a peak at the start");
         assert_eq!(level_after(&[(500, 0), (920, 780), (920, 781), (899, 781)]), 0, "a peak while the tree is loaded");
+    }
+
+    #[test]
+    fn memory_that_watches_have_taken_before_the_pressure_is_lasting() {
+        assert_eq!(level_after(&[(850, 400), (899, 400), (925, 426)]), 2);
     }
 
     #[test]

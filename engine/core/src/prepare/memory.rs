@@ -36,9 +36,14 @@ impl<'a> Prepare<'a> {
         }
     }
 
-    /// Returns true if a write is valid, but exceeds an allowance. A frontend's tree can lag, so it leaves every other
-    /// error to the leader.
-    pub(crate) fn exceeds(mut self, allowances: &'a mut Allowances, (op, body): (i32, &[u8]), who: &'a [Id]) -> bool {
+    /// Returns whether a write exceeds an allowance; `None` if it looks invalid. A frontend's tree can lag, so it leaves
+    /// every other error to the leader.
+    pub(crate) fn exceeds(
+        mut self,
+        allowances: &'a mut Allowances,
+        (op, body): (i32, &[u8]),
+        who: &'a [Id],
+    ) -> Option<bool> {
         self.limit_growth(allowances);
         let unused = &mut FrameBuf::new();
         let result = match Request::decode(op, body) {
@@ -49,10 +54,13 @@ impl<'a> Prepare<'a> {
             }
             Err(_) => Ok(()),
         };
-        matches!(
-            result,
-            Err(Outcome::Refused(ErrorCode::ThrottledOp) | Outcome::MultiRefused { error: ErrorCode::ThrottledOp, .. })
-        )
+        match result {
+            Ok(()) => Some(false),
+            Err(
+                Outcome::Refused(ErrorCode::ThrottledOp) | Outcome::MultiRefused { error: ErrorCode::ThrottledOp, .. },
+            ) => Some(true),
+            Err(_) => None,
+        }
     }
 
     #[cold]
@@ -60,7 +68,7 @@ impl<'a> Prepare<'a> {
         // A znode may grow with its first child.
         let (above, grown) = (path::parent(path), Record { creates: 1, ..parent.clone() });
         let parent_growth = self.memory_of(above, &grown) - self.memory_of(above, parent);
-        let acl = self.acl_memory_if_used_by(0, &node.acl);
+        let acl = self.added_acl_memory(&node.acl);
         self.charge(path, self.memory_of(path, node) + parent_growth + acl)
     }
 
@@ -77,9 +85,11 @@ impl<'a> Prepare<'a> {
     #[cold]
     pub(super) fn charge_set_acl(&mut self, path: &str, node: &Record, acl: &AclRef) -> Result<(), ErrorCode> {
         let growth = self.memory_of(path, &Record { aversion: 1, ..node.clone() }) - self.memory_of(path, node);
-        let mut stored = self.acl_memory_if_used_by(0, acl);
+        let mut stored = if *acl == node.acl { 0 } else { self.added_acl_memory(acl) };
         inject_bug!(self.config.defects, NewAclNotCharged => stored = acl::length(acl) as i64 - acl::length(&node.acl) as i64);
-        let freed = if *acl == node.acl { 0 } else { self.acl_memory_if_used_by(1, &node.acl) };
+        // A proposal may have given the old one to another znode.
+        let is_kept = *acl == node.acl || !self.overlay.is_empty();
+        let freed = if is_kept { 0 } else { self.acl_memory_up_to(1, &node.acl) };
         self.charge(path, growth + stored - freed)
     }
 
@@ -117,10 +127,15 @@ impl<'a> Prepare<'a> {
         self.tree.memory_of_record(node.slot, &state, node.data_len) as i64
     }
 
-    /// Returns the memory of an ACL if so many znodes have it, and else 0.
-    fn acl_memory_if_used_by(&mut self, users: u64, acl: &AclRef) -> i64 {
+    /// Returns the memory of an ACL if at most so many znodes have it, and else 0.
+    fn acl_memory_up_to(&mut self, users: u64, acl: &AclRef) -> i64 {
         let Some(entries) = acl else { return 0 };
         self.overlay.charge(work::NODE * entries.len() as Work);
-        if self.tree.users_of_acl(entries) == users { acl_memory(acl) as i64 } else { 0 }
+        if self.tree.users_of_acl(entries) <= users { acl_memory(acl) as i64 } else { 0 }
+    }
+
+    /// Returns the memory that an ACL takes with one more znode. A proposal may have freed it by its only user.
+    fn added_acl_memory(&mut self, acl: &AclRef) -> i64 {
+        self.acl_memory_up_to(u64::from(!self.overlay.is_empty()), acl)
     }
 }

@@ -74,7 +74,7 @@ impl World {
         let bound = MemoryBound { limit: plan.limits[at] << u8::from(self.fault_free), percent: plan.percent };
         let peak = peak_usage(plan, at, meter.since, now, lasting);
         let (used, contents) =
-            (peak.unwrap_or(lasting), Contents { tree: tree * SCALE, freed: freed * SCALE, history_room: 0 });
+            (peak.unwrap_or(lasting), Contents { tree: tree * SCALE, freed: freed * SCALE, ..Contents::default() });
         let (before, limits) = (meter.limits.pressure, meter.limits.next(bound, used, contents, &followers));
         meter.limits = limits;
         assert!(used < bound.limit, "server {at} is killed for its memory: {limits:?}");

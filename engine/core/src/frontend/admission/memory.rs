@@ -19,8 +19,9 @@ pub struct Memory {
     pending_requests: usize,
     multi_operations: usize,
     usual_input: usize,
-    /// See [`MemoryLimits::is_exhausted`].
-    is_exhausted: bool,
+    /// The bytes at which the [`MemoryLimits::watch_allowance`] ends.
+    few_watch_bytes_max: Option<usize>,
+    pub is_observer: bool,
     is_severe: bool,
     /// While watches fill the memory: the bytes that they had when that was noticed, with some slack. Connections
     /// with many can replace watches that have fired, but get no others.
@@ -37,7 +38,8 @@ impl Memory {
             pending_requests: usize::MAX,
             multi_operations: usize::MAX,
             usual_input: usize::MAX,
-            is_exhausted: false,
+            few_watch_bytes_max: None,
+            is_observer: false,
             is_severe: false,
             watch_bytes_max: None,
         }
@@ -48,9 +50,11 @@ impl Memory {
         self.buffers = budgets.buffers.min(self.max_reply.max(MIN_BUFFERS));
         self.longest_reply = self.max_reply.min(budgets.buffers.max(budgets.reply));
         (self.pending_requests, self.multi_operations) = (budgets.pending, budgets.multi_operations);
-        (self.usual_input, self.is_exhausted) = (limits.usual_input(frontends), limits.is_exhausted);
+        (self.usual_input, self.is_observer) = (limits.usual_input(frontends), limits.is_observer);
+        let allowance = limits.watch_allowance.map(|bytes| bytes as usize / frontends.max(1));
+        self.few_watch_bytes_max = allowance.map(|bytes| self.few_watch_bytes_max.unwrap_or(watch_bytes + bytes));
         self.is_severe = limits.pressure == Pressure::Severe;
-        inject_bug!(limits.defects, PeakRejectsWatches => self.is_severe |= limits.is_exhausted);
+        inject_bug!(limits.defects, PeakRejectsWatches => self.is_severe |= allowance.is_some());
         let is_full = limits.most_watch_bytes.is_some_and(|most| (watch_bytes * frontends.max(1)) as u64 >= most);
         self.watch_bytes_max = is_full.then(|| self.watch_bytes_max.unwrap_or(watch_bytes + watch_bytes / 128));
     }
@@ -75,14 +79,14 @@ impl Memory {
     }
 
     pub fn is_exhausted(&self) -> bool {
-        self.is_exhausted
+        self.few_watch_bytes_max.is_some()
     }
 
     /// Returns true if the connection in this slot may watch so many more paths.
     pub fn allows_watches(&self, watches: &WatchTable, slot: u32, paths: usize) -> bool {
         let fits = |max| watches.bytes() + paths * WATCH_BYTES <= max;
-        let is_few = || watches.paths_of(slot) + paths <= FEW_WATCHES;
-        !self.is_severe && (!self.is_exhausted && self.watch_bytes_max.is_none_or(fits) || is_few())
+        let is_few = || watches.paths_of(slot) + paths <= FEW_WATCHES && self.few_watch_bytes_max.is_none_or(fits);
+        !self.is_severe && (!self.is_exhausted() && self.watch_bytes_max.is_none_or(fits) || is_few())
     }
 
     /// Returns false if running this multi would take more memory than is left.

@@ -110,7 +110,9 @@ impl Frontend {
         let prepare = Prepare::new(&self.config.prepare, tree, &mut overlay, header);
         let exceeds = prepare.exceeds(&mut self.allowances, (op, body), conn.client.identities());
         self.scheduler.charge(conn, "memory check", overlay.take_work().min(work::ITERATION));
-        exceeds
+        // Nobody checks for an observer whether its client's earlier writes have made this one valid.
+        let may_be_valid = self.memory.is_observer && conn.requests.started() > 0;
+        exceeds.unwrap_or_else(|| may_be_valid && self.allowances.is_used_up_for(tree, op, body))
     }
 
     fn read_or_defer(&mut self, id: ConnId, op: OpCode, request: &Incoming<'_>, tree: &Tree) {

@@ -117,6 +117,10 @@ impl Replica {
         self.voters().iter().all(|voter| voter == self.config.id)
     }
 
+    pub fn is_voter(&self) -> bool {
+        self.voters().contains(self.config.id)
+    }
+
     /// Returns the server that sends this one the transactions, if it follows.
     pub fn source(&self) -> Option<ServerId> {
         self.zab.source().filter(|_| !self.role.is_pending())
