@@ -194,7 +194,7 @@ fn discard_input(mut stream: &TcpStream) -> bool {
 fn greeting(options: u8, changes: &[u8]) -> Vec<u8> {
     let mut bytes = vec![0; 60];
     bytes[..6].copy_from_slice(b"RKPEER");
-    bytes[7..14].copy_from_slice(&[options & SASL, 1, 0, 6, 0, if options & OUTGOING == 0 { 3 } else { 1 }, OWN]);
+    bytes[7..14].copy_from_slice(&[options & SASL, 1, 0, 9, 0, if options & OUTGOING == 0 { 3 } else { 1 }, OWN]);
     bytes[24..24 + ENSEMBLE.len()].copy_from_slice(ENSEMBLE.as_bytes());
     bytes[56..].copy_from_slice(&crc32c::crc32c(ENSEMBLE.as_bytes()).to_le_bytes());
     bytes[6..].iter_mut().zip(changes).for_each(|(byte, change)| *byte ^= change);
@@ -245,7 +245,7 @@ struct Checker {
 }
 
 impl LinkService for Checker {
-    fn up(&self, peer: ServerId, _incarnation: u64) {
+    fn up(&self, peer: ServerId, _: ringkeeper_net::links::Handshake) {
         assert!(self.up.borrow_mut().insert(peer), "a peer has one link");
         assert!(peer.0 != OWN && (LISTED.contains(&peer.0) || self.options & UNLISTED_ALLOWED != 0));
         if self.options & (SASL | SASL_REQUIRED) == SASL | SASL_REQUIRED {
@@ -277,7 +277,13 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let messages = [
         encoded(Message::Ping, 0),
         encoded(Message::Ack { epoch, through }, 0),
-        encoded(Message::SnapChunk { epoch, chunk: ringkeeper_core::zab::SnapshotChunk::state([].into(), true) }, 100),
+        encoded(
+            Message::SnapChunk {
+                epoch,
+                chunk: ringkeeper_core::zab::SnapshotChunk { bytes: [].into(), last: true, file_bytes: Some(100) },
+            },
+            100,
+        ),
     ];
     let mut seeds = Vec::new();
     for options in 0..16 {

@@ -3,7 +3,7 @@
 use crate::peers::{
     Seen, Server, blocking, config, greeting, incarnation, on_executor, port, read_rest, start, wait_until,
 };
-use ringkeeper_net::links::{LinkDown, LinkFault, LinksConfig};
+use ringkeeper_net::links::LinksConfig;
 use ringkeeper_protocol::ids::ServerId;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -36,12 +36,12 @@ fn hints_message(head: &[u8]) -> Vec<u8> {
     [&envelope[..], &crc.to_le_bytes(), head].concat()
 }
 
-/// Connects as server `sender` with this version of the link protocol.
-async fn connect(addr: SocketAddr, sender: u8, receiver: u8, version: u8) -> TcpStream {
+/// Connects as server `sender`.
+async fn connect(addr: SocketAddr, sender: u8, receiver: u8) -> TcpStream {
     blocking(move || {
         let mut stream = TcpStream::connect(addr).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-        stream.write_all(&greeting(sender, receiver, |bytes| bytes[10] = version)).unwrap();
+        stream.write_all(&greeting(sender, receiver, |_| {})).unwrap();
         stream.read_exact(&mut [0; 64]).unwrap();
         stream
     })
@@ -76,17 +76,17 @@ fn two_servers_with_outdated_addresses_of_each_other_get_a_link() {
 }
 
 #[test]
-fn only_direct_links_of_members_are_reported_and_only_to_members_that_know_hints() {
+fn only_direct_links_of_members_are_reported_and_only_to_members() {
     on_executor(|| async {
         let (listen, addr) = port();
         let entries = [2, 3, 4, 5].map(|id| (id, outdated(addr)));
         let one = start(LinksConfig { allows_non_members: true, ..with_entries(1, listen, &entries) });
-        let (receiver, mut old) = (connect(addr, 2, 1, 6).await, connect(addr, 5, 1, 5).await);
+        let receiver = connect(addr, 2, 1).await;
         assert_eq!(hinted_servers(&receiver).await, [1]);
         let translated = SocketAddr::from((Ipv4Addr::new(127, 0, 0, 9), addr.port()));
         let mut senders = Vec::new();
         for (id, announced) in [(9, addr), (4, translated), (3, addr)] {
-            let mut sender = connect(addr, id, 1, 6).await;
+            let mut sender = connect(addr, id, 1).await;
             sender.write_all(&hints_message(&hint(id, announced, incarnation(id), ""))).unwrap();
             senders.push(sender);
         }
@@ -97,7 +97,7 @@ fn only_direct_links_of_members_are_reported_and_only_to_members_that_know_hints
         assert_eq!(hinted_servers(&receiver).await, [], "a possible copy attracts no connections");
         one.links.stop();
         let mut guest = senders.remove(0);
-        assert_eq!(blocking(move || [read_rest(&mut old), read_rest(&mut guest)].concat()).await, []);
+        assert_eq!(blocking(move || read_rest(&mut guest)).await, []);
     });
 }
 
@@ -112,7 +112,7 @@ fn hints_from_guests_about_awaited_peers_or_for_other_entries_are_not_followed()
         entries.push((8, outdated(addr)));
         let server = start(LinksConfig { allows_non_members: true, ..with_entries(7, listen, &entries) });
         server.links.set_awaited_peers([ServerId(2)].into_iter().collect());
-        let (mut guest, mut member) = (connect(addr, 9, 7, 6).await, connect(addr, 8, 7, 6).await);
+        let (mut guest, mut member) = (connect(addr, 9, 7).await, connect(addr, 8, 7).await);
         guest.write_all(&hints_message(&from_guest)).unwrap();
         member.write_all(&hints_message(&from_member)).unwrap();
         // The others would be due before the second attempt at the valid hint.
@@ -131,7 +131,7 @@ fn another_process_at_a_hinted_address_gets_no_link_and_reports_nothing() {
     on_executor(|| async {
         let ((listen2, addr2), (listen3, addr3)) = (port(), port());
         let entries = [(2, outdated(addr2)), (3, outdated(addr3)), (4, outdated(addr3))];
-        let (three, mut member) = (start(with_entries(3, listen3, &entries)), connect(addr3, 4, 3, 6).await);
+        let (three, mut member) = (start(with_entries(3, listen3, &entries)), connect(addr3, 4, 3).await);
         member.write_all(&hints_message(&hint(2, addr2, 77, &entries[0].1))).unwrap();
         // An ensemble of the same name has taken over the address. The test relays one attempt to its server 2.
         let (elsewhere, other_addr) = port();
@@ -158,7 +158,7 @@ fn a_link_at_a_hinted_address_is_not_at_the_listed_address() {
         let ((listen2, addr2), (listen3, addr3)) = (port(), port());
         let entries = [(2, outdated(addr2)), (3, outdated(addr3)), (4, outdated(addr3))];
         let (two, three) = (start(with_entries(2, listen2, &entries)), start(with_entries(3, listen3, &entries)));
-        let mut member = connect(addr3, 4, 3, 6).await;
+        let mut member = connect(addr3, 4, 3).await;
         member.write_all(&hints_message(&hint(2, addr2, incarnation(2), &entries[0].1))).unwrap();
         wait_for_link(&three, 2).await;
         wait_for_link(&two, 3).await;
@@ -167,21 +167,17 @@ fn a_link_at_a_hinted_address_is_not_at_the_listed_address() {
 }
 
 #[test]
-fn malformed_hints_are_ignored_and_an_older_link_has_none() {
+fn malformed_hints_are_ignored() {
     on_executor(|| async {
         let (listen, addr) = port();
         let server = start(config(1, listen, &[(8, addr), (9, addr)]));
-        let mut peer = connect(addr, 9, 1, 6).await;
+        let mut peer = connect(addr, 9, 1).await;
         server.expect(Seen::Up(9, incarnation(9))).await;
         for head in [vec![1; 30], vec![1; 62], vec![1; 31 * 257]] {
             peer.write_all(&hints_message(&head)).unwrap();
         }
         peer.write_all(&crate::peers::message(b"next", b"")).unwrap();
         assert_eq!(server.message(9).await, (b"next".to_vec(), None));
-        let mut old = connect(addr, 8, 1, 5).await;
-        server.expect(Seen::Up(8, incarnation(8))).await;
-        old.write_all(&hints_message(&[])).unwrap();
-        assert_eq!(server.down(8).await, LinkDown::Fault(LinkFault::Flags(2)));
     });
 }
 
@@ -198,7 +194,7 @@ fn an_unanswered_attempt_delays_neither_the_peers_connection_nor_a_hint() {
             let entries = [(2, outdated(addr2)), (4, outdated(addr3))];
             let mut settings = with_entries(3, listen3, &entries);
             settings.limits.connect_timeout = Duration::from_secs(3600);
-            let (three, mut member) = (start(settings), connect(addr3, 4, 3, 6).await);
+            let (three, mut member) = (start(settings), connect(addr3, 4, 3).await);
             let entry = if is_hinted { outdated(addr3) } else { addr3.to_string() };
             let _two = start(with_entries(2, listen2, &[(3, entry)]));
             if is_hinted {

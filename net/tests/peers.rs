@@ -2,7 +2,7 @@
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use ringkeeper_certificates::authority_verifier;
-use ringkeeper_net::links::{LinkDown, LinkLimits, LinkSasl, LinkService, Links, LinksConfig, PeerAddress};
+use ringkeeper_net::links::{Handshake, LinkDown, LinkLimits, LinkSasl, LinkService, Links, LinksConfig, PeerAddress};
 use ringkeeper_net::{Signal, TlsConfig};
 use ringkeeper_protocol::frame::{self, FrameBatch, FrameBuf, FrameHeader};
 use ringkeeper_protocol::ids::{ServerId, SessionId, Tag, WallMs, Zxid};
@@ -46,8 +46,9 @@ struct Recorder {
 }
 
 impl LinkService for Recorder {
-    fn up(&self, peer: ServerId, incarnation: u64) {
-        self.seen.borrow_mut().push_back(Seen::Up(peer.0, incarnation));
+    fn up(&self, peer: ServerId, handshake: Handshake) {
+        self.seen.borrow_mut().push_back(Seen::Up(peer.0, handshake.incarnation));
+        self.at_listed_address.borrow_mut().insert(peer.0, handshake.is_at_listed_address);
     }
 
     fn message(&self, peer: ServerId, head: &[u8], tail: Option<FrameBuf>) {
@@ -59,10 +60,6 @@ impl LinkService for Recorder {
         if let Some(hook) = self.hook.get() {
             hook(&self.links.get().unwrap().upgrade().unwrap(), peer.0, head);
         }
-    }
-
-    fn handshake(&self, peer: ServerId, _version: u16, is_at_listed_address: bool, _is_inbound: bool) {
-        self.at_listed_address.borrow_mut().insert(peer.0, is_at_listed_address);
     }
 
     fn partial_message(&self, _: ServerId) {
@@ -279,12 +276,12 @@ pub fn batch(prev: u64, count: u64, body: &[u8]) -> Arc<FrameBatch> {
     Arc::new(FrameBatch::new(bytes))
 }
 
-/// Returns a valid greeting of version 5, whose links carry no address hints; `change` may spoil it before its checksum is computed.
+/// Returns a valid greeting of version 9; `change` may spoil it before its checksum is computed.
 pub fn greeting(sender: u8, receiver: u8, change: impl FnOnce(&mut [u8; 64])) -> [u8; 64] {
     let mut bytes = [0; 64];
     bytes[..6].copy_from_slice(b"RKPEER");
-    bytes[8] = 1;
-    bytes[10] = 5;
+    bytes[8] = 9;
+    bytes[10] = 9;
     bytes[12] = sender;
     bytes[13] = receiver;
     bytes[16..24].copy_from_slice(&incarnation(sender).to_le_bytes());

@@ -13,8 +13,8 @@ use crate::ids::{Epoch, ServerId, SnapshotVersion, Zxid};
 use crate::shared_bytes::{Payload, SharedBytes};
 use crate::voters::{ServerSet, VoterSet, VoterSets};
 use crate::zab::{
-    Candidacy, Features, HistoryProof, Message, RoleStatus, SnapshotChunk, StandaloneHistory, StateHead, Status,
-    SyncStart, Voters, VotingRights,
+    Candidacy, HistoryProof, Message, RoleStatus, SnapshotChunk, StandaloneHistory, StateHead, Status, SyncStart,
+    Voters, VotingRights,
 };
 use core::time::Duration;
 use rkyv::rancor::Error as RkyvError;
@@ -22,6 +22,8 @@ use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
 use std::sync::Arc;
 use thiserror::Error;
+
+pub use ringkeeper_protocol::link_rules::RELEASE_TOO_OLD;
 
 /// Bytes that follow a head.
 #[derive(Clone, Debug)]
@@ -93,9 +95,8 @@ impl ConsoleMessage {
 }
 
 /// No variant may be larger than `Sync`, for that would move the others' bytes. `StatusWithVoters` has the voter sets
-/// of voters, the configured one first, and is only for servers that have shown that they can read it.
-/// `StatusWithGroups` stands in for it if voters have groups or weights: that needs servers that can read it. So do
-/// `SnapFileChunk` and the variants after it.
+/// of voters, the configured one first. `StatusWithGroups` stands in for it if voters have groups or weights.
+/// `SnapChunk` is retired, and only keeps the numbers of the others.
 #[derive(Archive, Serialize, Deserialize)]
 enum Head {
     Status { role: u8, of: u8, current: Epoch, last: Zxid, ensemble: u64, membership: u8, reaches: Vec<u8> },
@@ -199,10 +200,9 @@ fn head(message: &Message) -> Head {
             };
             Head::Sync { epoch, ensemble, start, zxid, state }
         }
-        Message::SnapChunk { epoch, chunk: SnapshotChunk { last, file_bytes, .. } } => match file_bytes {
-            Some(file_bytes) => Head::SnapFileChunk { epoch, last, file_bytes },
-            None => Head::SnapChunk { epoch, last },
-        },
+        Message::SnapChunk { epoch, chunk: SnapshotChunk { last, file_bytes, .. } } => {
+            Head::SnapFileChunk { epoch, last, file_bytes: file_bytes.expect("a snapshot is sent as its file") }
+        }
         Message::SnapTaken { epoch, bytes } => Head::SnapTaken { epoch, bytes },
         Message::NewLeader { epoch, through } => Head::NewLeader { epoch, through },
         Message::AckNewLeader { epoch } => Head::AckNewLeader { epoch },
@@ -227,25 +227,13 @@ fn status_head(status: &Status) -> Head {
         RoleStatus::Looking { vote: None } => (0, 0),
         RoleStatus::Looking { vote: Some(vote) } => (1, vote.0),
         RoleStatus::Following { leader } => (2, leader.0),
-        // Releases that do not know this number ignore it.
-        RoleStatus::Leading => {
-            (3, u8::from(status.features.local_sessions) | u8::from(status.features.clickhouse_dialect) << 1)
-        }
+        RoleStatus::Leading => (3, LEADER_FEATURES),
     };
     let (current, last, ensemble) = (status.current, status.last, status.rights.ensemble());
-    let reads_voters = status.voters != Voters::Unsupported;
-    let facts = [
-        (status.full, FULL),
-        (reads_voters, READS_VOTERS),
-        (status.features.membership_changes, APPLIES_MEMBERSHIP),
-        (status.features.groups, COUNTS_GROUPS),
-    ];
-    let membership = facts.iter().fold(rights_bits(status.rights), |bits, (holds, bit)| bits | u8::from(*holds) << bit);
+    let membership = rights_bits(status.rights) | u8::from(status.full) << FULL | FEATURES;
     let reaches = status.candidacy.reached_voters().iter().map(|id| id.0).collect();
     match status.voters {
-        Voters::Unsupported | Voters::Pending => {
-            Head::Status { role, of, current, last, ensemble, membership, reaches }
-        }
+        Voters::Pending => Head::Status { role, of, current, last, ensemble, membership, reaches },
         Voters::Known { configured, active } => {
             let status = StatusFields { role, of, current, last, ensemble, membership, reaches };
             let voter_sets = core::iter::once(configured).chain(active.iter());
@@ -258,7 +246,7 @@ fn status_head(status: &Status) -> Head {
     }
 }
 
-fn status(fields: StatusFields, voters: Option<Voters>) -> Result<Message, BadMessage> {
+fn status(fields: StatusFields, voters: Voters) -> Result<Message, BadMessage> {
     let StatusFields { role, of, current, last, ensemble, membership, reaches } = fields;
     let role = match role {
         0 => RoleStatus::Looking { vote: None },
@@ -267,21 +255,13 @@ fn status(fields: StatusFields, voters: Option<Voters>) -> Result<Message, BadMe
         3 => RoleStatus::Leading,
         _ => return Err(BadMessage::Head),
     };
-    let has = |bit: u8| membership >> bit & 1 != 0;
-    let voters = voters.unwrap_or(if has(READS_VOTERS) { Voters::Pending } else { Voters::Unsupported });
     Ok(Message::Status(Box::new(Status {
         role,
         current,
         last,
         rights: rights(ensemble, membership),
         candidacy: Candidacy::reaching(reaches.into_iter().map(ServerId).collect()),
-        full: has(FULL),
-        features: Features {
-            local_sessions: role == RoleStatus::Leading && of & 1 != 0,
-            clickhouse_dialect: role == RoleStatus::Leading && of & 2 != 0,
-            membership_changes: has(APPLIES_MEMBERSHIP),
-            groups: has(COUNTS_GROUPS),
-        },
+        full: membership >> FULL & 1 != 0,
         voters,
     })))
 }
@@ -303,14 +283,12 @@ const LOST_DATA: u8 = 1;
 const SEED: u8 = 2;
 /// The server's disk is full.
 const FULL: u8 = 3;
-/// The server can read [`Head::StatusWithVoters`].
-const READS_VOTERS: u8 = 4;
 /// Set with [`LOST_DATA`] if the server lacks only the end of its history.
 const LOST_TAIL: u8 = 5;
-/// The server can apply [`crate::txn::v1::Reconfig`].
-const APPLIES_MEMBERSHIP: u8 = 6;
-/// The server can read [`Head::StatusWithGroups`].
-const COUNTS_GROUPS: u8 = 7;
+/// Releases 0.4.0 and 0.5.0 still look at these bits for voter sets (4), changes of the members (6) and groups (7).
+const FEATURES: u8 = 0b1101_0000;
+/// They also look at these, in a leader's field `of`, for local sessions and ClickHouse Keeper's dialect.
+const LEADER_FEATURES: u8 = 0b11;
 
 fn rights_bits(rights: VotingRights) -> u8 {
     match rights {
@@ -339,11 +317,7 @@ pub fn decode(head: &[u8], tail: Option<FrameBuf>) -> Result<Message, BadMessage
     let head = rkyv::from_bytes::<Head, RkyvError>(&aligned).map_err(|_| BadMessage::Head)?;
     let bulk = matches!(
         head,
-        Head::Propose { .. }
-            | Head::SnapChunk { .. }
-            | Head::SnapFileChunk { .. }
-            | Head::Payload { .. }
-            | Head::PayloadFor { .. }
+        Head::Propose { .. } | Head::SnapFileChunk { .. } | Head::Payload { .. } | Head::PayloadFor { .. }
     );
     if tail.is_some() && !bulk {
         return Err(BadMessage::Tail);
@@ -351,14 +325,14 @@ pub fn decode(head: &[u8], tail: Option<FrameBuf>) -> Result<Message, BadMessage
     let tail = tail.unwrap_or_default();
     Ok(match head {
         Head::Status { role, of, current, last, ensemble, membership, reaches } => {
-            status(StatusFields { role, of, current, last, ensemble, membership, reaches }, None)?
+            status(StatusFields { role, of, current, last, ensemble, membership, reaches }, Voters::Pending)?
         }
         Head::StatusWithVoters { status: fields, voters } => {
             let voters = voters.into_iter().map(|set| (set, [0; VoterSet::RULE_BYTES]));
-            status(fields, Some(decode_voters(voters).ok_or(BadMessage::Head)?))?
+            status(fields, decode_voters(voters).ok_or(BadMessage::Head)?)?
         }
         Head::StatusWithGroups { status: fields, voters } => {
-            status(fields, Some(decode_voters(voters.into_iter()).ok_or(BadMessage::Head)?))?
+            status(fields, decode_voters(voters.into_iter()).ok_or(BadMessage::Head)?)?
         }
         Head::Standalone { current, ensemble, last, fingerprints } => {
             let fingerprints = decode_fingerprints(fingerprints);
@@ -385,9 +359,7 @@ pub fn decode(head: &[u8], tail: Option<FrameBuf>) -> Result<Message, BadMessage
             };
             Message::Sync { epoch, ensemble, start }
         }
-        Head::SnapChunk { epoch, last } => {
-            Message::SnapChunk { epoch, chunk: SnapshotChunk::state(tail.as_slice().into(), last) }
-        }
+        Head::SnapChunk { .. } => return Err(BadMessage::Head),
         Head::SnapFileChunk { epoch, last, file_bytes } => Message::SnapChunk {
             epoch,
             chunk: SnapshotChunk { bytes: tail.as_slice().into(), last, file_bytes: Some(file_bytes) },
@@ -435,22 +407,15 @@ mod tests {
 
     fn all() -> Vec<Message> {
         let (epoch, through, committed) = (Epoch(7), Zxid(8), Zxid(9));
-        let with = |role, voters, features| {
+        let told = |role, voters| {
             let rights = VotingRights::LostData { ensemble: 5 };
             let (current, last) = (Epoch(1), Zxid(2));
             let candidacy = Candidacy::reaching([ServerId(3)].into_iter().collect());
-            Message::Status(Box::new(Status { role, current, last, rights, candidacy, full: true, features, voters }))
+            Message::Status(Box::new(Status { role, current, last, rights, candidacy, full: true, voters }))
         };
-        let (leading, none) = (RoleStatus::Leading, Features::default());
-        let told = |role, voters| with(role, voters, none);
-        let status = |role| told(role, Voters::Unsupported);
-        let newest = with(leading, Voters::Pending, Features { membership_changes: true, ..none });
+        let status = |role| told(role, Voters::Pending);
         let voter_set = |ids: &[u8]| ids.iter().copied().map(ServerId).collect::<VoterSet>();
         let grouped = VoterSet::weighted(*voter_set(&[1, 2, 3, 4]), |id| (i64::from(id.0) / 3, id.0.into())).unwrap();
-        let counts_groups = with(leading, Voters::Pending, Features { groups: true, ..none });
-        let takes_local_sessions = with(leading, Voters::Unsupported, Features { local_sessions: true, ..none });
-        let knows_clickhouse =
-            with(leading, Voters::Unsupported, Features { local_sessions: true, clickhouse_dialect: true, ..none });
         let sync = |start| Message::Sync { epoch, ensemble: 4, start };
         let fingerprints = || vec![Fingerprint { prev: through, zxid: committed, origin: 11 }];
         vec![
@@ -458,7 +423,6 @@ mod tests {
             status(RoleStatus::Looking { vote: Some(ServerId(9)) }),
             status(RoleStatus::Following { leader: ServerId(2) }),
             status(RoleStatus::Leading),
-            takes_local_sessions,
             Message::FollowerInfo { accepted: epoch },
             Message::LeaderInfo { epoch },
             Message::AckEpoch { epoch, fresh: true, current: Epoch(6), last: through },
@@ -471,7 +435,6 @@ mod tests {
                 sessions: 3,
                 version: SnapshotVersion::V1,
             })),
-            Message::SnapChunk { epoch, chunk: SnapshotChunk::state([1, 2, 3].into(), true) },
             Message::SnapChunk { epoch, chunk: SnapshotChunk { bytes: [4].into(), last: false, file_bytes: Some(9) } },
             Message::SnapTaken { epoch, bytes: 5 },
             Message::NewLeader { epoch, through },
@@ -484,7 +447,6 @@ mod tests {
             Message::Confirm { epoch, round: 3 },
             Message::Confirmed { epoch, round: 3 },
             Message::Payload { epoch, bytes: [7; 40][..].into() },
-            told(RoleStatus::Leading, Voters::Pending),
             told(
                 RoleStatus::Leading,
                 Voters::Known {
@@ -492,8 +454,6 @@ mod tests {
                     active: VoterSets::only(voter_set(&[1, 2, 3])),
                 },
             ),
-            newest,
-            counts_groups,
             told(
                 RoleStatus::Leading,
                 Voters::Known {
@@ -504,7 +464,6 @@ mod tests {
             Message::FedBy { epoch, source: ServerId(2), attempt: 6 },
             Message::UpToDateFor { to: ServerId(4), attempt: 6, epoch, committed, proposed: through },
             Message::PayloadFor { to: ServerId(4), attempt: 6, epoch, bytes: [7; 40][..].into() },
-            knows_clickhouse,
             Message::Proof {
                 epoch,
                 proof: Box::new(HistoryProof {
@@ -558,7 +517,7 @@ mod tests {
             let (head, _) = encode(&message);
             assert_eq!(Traffic::of(&head, false), Traffic::Consensus, "{message:?}");
         }
-        assert_eq!(kinds.len(), 29, "each variant of Head needs a sample");
+        assert_eq!(kinds.len(), 28, "each variant of Head that is not retired needs a sample");
     }
 
     #[test]

@@ -88,9 +88,6 @@ fn feature_flags_and_settings_are_served_as_znodes() {
     assert_eq!(read("/keeper/other"), Err(NO_NODE));
     let exists = server.call(client, &exists(FEATURE_FLAGS, true)).unwrap();
     assert!(matches!(Response::decode(OpCode::Exists, &exists), Ok(Response::Stat(Stat { data_length: 2, .. }))));
-    server.frontend.set_leader_knows_clickhouse(false);
-    let fewer = Features::read(&data_of(&server.call(client, &get(FEATURE_FLAGS, false)).unwrap()));
-    assert!(fewer.has(Feature::FilteredList) && !fewer.has(Feature::CreateIfNotExists));
 }
 
 #[test]

@@ -60,20 +60,12 @@ impl Ensemble {
 
     /// Creates a link, or replaces it and drops its messages.
     fn link(&mut self, a: usize, b: usize) {
-        let traits = LinkTraits {
-            format_level: 0,
-            takes_files: true,
-            compares_data: true,
-            reports_silence: self.reports_silence,
-            is_at_listed_address: true,
-            is_inbound: false,
-        };
+        let traits = LinkTraits { reports_silence: self.reports_silence, ..LinkTraits::CURRENT };
         for (at, peer) in [(a, id(b)), (b, id(a))] {
             let server = &mut self.servers[at];
             server.iterate();
             server.outbox.retain(|(to, _)| *to != peer);
-            server.input(Input::LinkUp(peer));
-            server.input(Input::LinkTraits(peer, traits));
+            server.input(Input::LinkUp(peer, traits));
         }
     }
 

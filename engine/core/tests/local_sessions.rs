@@ -1,7 +1,7 @@
 //! Sessions that only one server knows, until they create an ephemeral node.
 
 use crate::pipelines::{Session, encode};
-use crate::support::{Read, Server, create, exchange, exchange_with, exists, get, list, set, unite};
+use crate::support::{Read, Server, create, exchange, exists, get, list, set, unite};
 use core::time::Duration;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::FrontendConfig;
@@ -375,33 +375,4 @@ fn a_session_waits_while_its_server_is_read_only() {
     assert_eq!((pair[follower].sent.remove(&again), pair[follower].closed.last()), (Some(Vec::new()), Some(&again)));
     unite(&mut pair);
     assert_eq!(connect(&mut pair[follower], session, &passwd).1, session);
-}
-
-#[test]
-fn sessions_are_global_while_an_older_release_leads() {
-    let (mut pair, leader, follower) = two();
-    assert!(pair.iter().all(|server| server.replica.leader_knows_clickhouse()));
-    let (local, ..) = connect(&mut pair[follower], 0, &NONE);
-    part(&mut pair);
-    for at in [leader, follower] {
-        pair[at].input(Input::LinkUp(ServerId(2 - at as u8)));
-    }
-    let mut age = |pair: &mut [Server; 2]| {
-        for (_, message) in &mut pair[leader].outbox {
-            if let Message::Status(status) = message {
-                (status.features.local_sessions, status.features.clickhouse_dialect) = (false, false);
-            }
-        }
-    };
-    for _ in 0..1000 {
-        exchange_with(&mut pair, &mut age);
-    }
-    assert!(matches!(pair[leader].replica.role(), RoleChange::Leading { .. }));
-    assert_eq!((pair[follower].closed.clone(), local_and_global(&pair[follower])), (vec![local], (0, 0)));
-    assert!(pair[leader].replica.leader_knows_clickhouse() && !pair[follower].replica.leader_knows_clickhouse());
-    let conn = pair[follower].open();
-    pair[follower].connect(conn, 0, &NONE);
-    settle(&mut pair);
-    assert_ne!(pair[follower].connected(conn).0, 0);
-    assert_eq!(local_and_global(&pair[follower]), (0, 1));
 }

@@ -5,11 +5,11 @@ use core::time::Duration;
 use ringkeeper_core::frontend::FrontendConfig;
 use ringkeeper_core::ids::Standing;
 use ringkeeper_core::ids::{ConnId, Epoch, ServerId, SessionId};
-use ringkeeper_core::replica::{Input, ReplicaConfig};
+use ringkeeper_core::replica::ReplicaConfig;
 use ringkeeper_core::session::{PasswordKey, password};
 use ringkeeper_core::takeover::successor_id;
 use ringkeeper_core::tree::Tree;
-use ringkeeper_core::zab::{Epochs, LinkTraits, Quorum, RoleChange};
+use ringkeeper_core::zab::{Epochs, Quorum, RoleChange};
 
 const EPHEMERAL: i32 = 1;
 
@@ -130,29 +130,8 @@ impl Pair {
         unite(&mut servers);
         let leader = usize::from(!matches!(servers[0].replica.role(), RoleChange::Leading { .. }));
         let mut pair = Pair { servers, leader, follower: 1 - leader };
-        pair.set_peers_upgraded(true);
+        pair.settle();
         pair
-    }
-
-    fn set_peers_upgraded(&mut self, is_upgraded: bool) {
-        self.set_peers_level(is_upgraded.into());
-    }
-
-    fn set_peers_level(&mut self, format_level: u32) {
-        for (server, other) in self.servers.iter_mut().zip([2, 1]) {
-            server.input(Input::LinkTraits(
-                ServerId(other),
-                LinkTraits {
-                    format_level,
-                    takes_files: true,
-                    compares_data: format_level > 0,
-                    reports_silence: false,
-                    is_at_listed_address: true,
-                    is_inbound: false,
-                },
-            ));
-        }
-        self.settle();
     }
 
     fn settle(&mut self) {
@@ -188,40 +167,6 @@ fn the_leader_stores_the_password_that_the_client_of_a_follower_has() {
 }
 
 #[test]
-fn a_local_session_gets_the_derived_password_before_an_old_leader_can_store_that() {
-    let mut pair = Pair::start(true, 7);
-    let (conn, session, random) = pair.connect(pair.follower, 0, &[0; 16]);
-    pair.set_peers_upgraded(false);
-    assert!(!pair.lock(conn) && pair.servers[pair.follower].closed.contains(&conn));
-    assert_eq!(pair.connect(pair.follower, session, &derived(session)).1, 0);
-    let (conn, again, passwd) = pair.connect(pair.follower, session, &random);
-    assert_eq!((again, &passwd), (session, &derived(session)));
-    assert!(pair.lock(conn));
-    assert_eq!(pair.connect(pair.leader, session, &passwd).1, session);
-}
-
-#[test]
-fn an_upgrade_that_waits_for_an_election_is_not_sent_to_an_old_leader() {
-    let mut pair = Pair::start(true, 7);
-    let (conn, session, random) = pair.connect(pair.follower, 0, &[0; 16]);
-    for (server, other) in pair.servers.iter_mut().zip([2, 1]) {
-        server.input(Input::LinkDown(ServerId(other)));
-        server.outbox.clear();
-    }
-    pair.servers[pair.follower].send(conn, 1, &create("/lock", b"", EPHEMERAL));
-    pair.servers[pair.follower].iterate();
-    assert!(!pair.servers[pair.follower].closed.contains(&conn));
-    // The new links do not say that the peers are upgraded.
-    unite(&mut pair.servers);
-    pair.settle();
-    assert!(pair.servers[pair.follower].closed.contains(&conn));
-    assert!(pair.servers.iter().all(|server| server.tree.session_count() == 0));
-    let (conn, again, passwd) = pair.connect(pair.follower, session, &random);
-    assert_eq!((again, &passwd), (session, &derived(session)));
-    assert!(pair.lock(conn));
-}
-
-#[test]
 fn a_standalone_server_finalizes_itself_only_in_a_new_directory_and_without_a_takeover() {
     let level = |epochs, copies| {
         let config = ReplicaConfig { is_standalone: true, copies, ..config(1) };
@@ -247,7 +192,7 @@ fn an_ensemble_that_grows_from_a_standalone_takeover_does_not_finalize_itself() 
         });
         unite(&mut servers);
         let mut pair = Pair { servers, leader: 0, follower: 1 };
-        pair.set_peers_upgraded(true);
+        pair.settle();
         assert_eq!(pair.servers[0].tree.admissions().was_finalized(), finalizes);
     }
 }

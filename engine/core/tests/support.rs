@@ -14,7 +14,7 @@ use ringkeeper_core::memory::MemoryLimits;
 use ringkeeper_core::replica::{Effect, Input, Replica, ReplicaConfig};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::work::{ITERATION, Work};
-use ringkeeper_core::zab::{Epochs, Message, RoleChange};
+use ringkeeper_core::zab::{Epochs, LinkTraits, Message, RoleChange};
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -274,8 +274,8 @@ impl Server {
 
 /// Links servers 1 and 2, and passes on all that they send until one of them leads and the other follows.
 pub fn unite(pair: &mut [Server; 2]) {
-    pair[0].input(Input::LinkUp(ServerId(2)));
-    pair[1].input(Input::LinkUp(ServerId(1)));
+    pair[0].input(Input::LinkUp(ServerId(2), LinkTraits::CURRENT));
+    pair[1].input(Input::LinkUp(ServerId(1), LinkTraits::CURRENT));
     for _ in 0..1000 {
         exchange(pair);
         if pair.iter().all(|server| server.replica.role() != RoleChange::Looking) {
@@ -287,15 +287,9 @@ pub fn unite(pair: &mut [Server; 2]) {
 
 /// Lets some time pass at servers 1 and 2, makes their logs durable, and delivers the messages between them.
 pub fn exchange(pair: &mut [Server; 2]) {
-    exchange_with(pair, &mut |_| {});
-}
-
-/// As [`exchange`]; `alter` may change the messages of each server before they are delivered.
-pub fn exchange_with(pair: &mut [Server; 2], alter: &mut dyn FnMut(&mut [Server; 2])) {
     for at in 0..2 {
         pair[at].pass(Duration::from_millis(20));
         pair[at].sync();
-        alter(pair);
         for (to, message) in core::mem::take(&mut pair[at].outbox) {
             assert_eq!(usize::from(to.0), 2 - at);
             pair[1 - at].input(Input::Message(ServerId(at as u8 + 1), message));

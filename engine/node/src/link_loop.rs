@@ -107,6 +107,7 @@ mod tests {
     use crate::link_queues::CONGESTED_BYTES;
     use crate::{QueuedLinks, Queues};
     use ringkeeper_core::ids::{Epoch, ServerId};
+    use ringkeeper_core::zab::LinkTraits;
     use std::cell::RefCell;
     use std::rc::Rc;
 
@@ -146,7 +147,7 @@ mod tests {
             let (queues, links) = (LinkQueues::new(Queues::new(1, |_| {}), || {}), RecordingLinks::default());
             let link_loop = LinkLoop::new(Box::new(links.clone()), Arc::clone(&queues));
             let mut bench = Bench { links, link_loop, replica: QueuedLinks::new(queues) };
-            bench.iterate([Input::LinkUp(PEER)]);
+            bench.iterate([Input::LinkUp(PEER, LinkTraits::CURRENT)]);
             bench.delivered();
             bench
         }
@@ -173,7 +174,7 @@ mod tests {
         assert_eq!(bench.iterate([]), ["send"]);
         bench.replica.send(PEER, &Message::Ping);
         bench.replica.unlink(PEER);
-        assert!(bench.iterate([Input::LinkDown(PEER), Input::LinkUp(PEER)]).is_empty());
+        assert!(bench.iterate([Input::LinkDown(PEER), Input::LinkUp(PEER, LinkTraits::CURRENT)]).is_empty());
         bench.delivered();
         bench.replica.send(PEER, &Message::Ping);
         assert_eq!(bench.iterate([]), ["send"]);
@@ -184,8 +185,8 @@ mod tests {
         let (mut bench, ping) = (Bench::linked(), || Input::Message(PEER, Message::Ping));
         bench.replica.unlink(PEER);
         assert_eq!(bench.iterate([ping()]), ["unlink"]);
-        bench.iterate([Input::LinkDown(PEER), Input::LinkUp(PEER), ping()]);
-        assert!(matches!(bench.delivered()[..], [Input::LinkDown(_), Input::LinkUp(_), Input::Message(..)]));
+        bench.iterate([Input::LinkDown(PEER), Input::LinkUp(PEER, LinkTraits::CURRENT), ping()]);
+        assert!(matches!(bench.delivered()[..], [Input::LinkDown(_), Input::LinkUp(..), Input::Message(..)]));
     }
 
     #[test]

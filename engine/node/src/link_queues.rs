@@ -72,7 +72,7 @@ pub(crate) struct LinkNumbers(BTreeMap<ServerId, u64>);
 
 impl LinkNumbers {
     pub(crate) fn observe(&mut self, input: &Input) {
-        if let Input::LinkUp(peer) = input {
+        if let Input::LinkUp(peer, _) = input {
             *self.0.entry(*peer).or_default() += 1;
         }
     }

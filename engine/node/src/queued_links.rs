@@ -52,7 +52,7 @@ impl PeerLinks for QueuedLinks {
                 numbers.observe(&input);
                 match &input {
                     Input::Message(peer, _) if ended.contains(peer) => continue,
-                    Input::LinkUp(peer) | Input::LinkDown(peer) => _ = ended.remove(peer),
+                    Input::LinkUp(peer, _) | Input::LinkDown(peer) => _ = ended.remove(peer),
                     _ => {}
                 }
                 inputs.push(input);

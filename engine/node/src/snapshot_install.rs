@@ -2,8 +2,7 @@
 //!
 //! The server keeps its own state until the snapshot is durable and its digest has been recomputed. The install is then
 //! irreversible, as a restart would load that snapshot: the server frees its tree, and loads the file. An empty server
-//! has no tree to free, and loads the chunks while they arrive. It skips the separate verification, unless the sender
-//! is of an older release.
+//! has no tree to free, and loads the chunks while they arrive. It skips the separate verification.
 
 use crate::snapshot_load::SnapshotLoad;
 use crate::trees::NewTree;
@@ -159,8 +158,7 @@ impl ReplicaIo {
         let may_load_early = tree.is_unwritten();
         let began_at = self.now;
         // An empty server has nothing to lose, so it trusts a sender that has verified the file itself.
-        let mut must_verify =
-            tree.last_zxid() != Zxid::ZERO || self.durable() != Zxid::ZERO || self.replica.has_older_source();
+        let mut must_verify = tree.last_zxid() != Zxid::ZERO || self.durable() != Zxid::ZERO;
         inject_bug!(self.replica.defects(), ReceivedSnapshotNotVerified => must_verify = false);
         self.log().check_snapshots_with(must_verify.then_some(verify_state));
         self.install = Some(Install {

@@ -7,7 +7,6 @@ use crate::ReplicaIo;
 use ringkeeper_core::ids::{Instant, ServerId, StateHead, Zxid};
 use ringkeeper_core::progress::{Progress, Stage};
 use ringkeeper_core::tree::Tree;
-use ringkeeper_core::workers::Serial;
 use ringkeeper_core::zab::SnapshotChunk;
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::log::{Pending, SnapshotFile};
@@ -92,18 +91,13 @@ struct ChunkRead {
 }
 
 impl Source {
-    /// Reads the next chunk, which is decompressed unless the learner `takes_files`.
-    fn read(self, target_bytes: usize, takes_files: bool) -> Result<ChunkRead, OpenError> {
+    fn read(self, target_bytes: usize) -> Result<ChunkRead, OpenError> {
         let (head, mut blocks) = match self {
             Source::Unopened(file) => file.open().map(|reader| (*reader.head(), Box::new(reader.blocks())))?,
             Source::Open(head, blocks) => (head, blocks),
         };
-        let mut bytes = Vec::new();
-        match takes_files {
-            true => bytes = blocks.read_stored(target_bytes)?,
-            false => blocks.read_state(target_bytes, &Serial, &mut bytes)?,
-        }
-        let file_bytes = takes_files.then_some(blocks.position().1);
+        let bytes = blocks.read_stored(target_bytes)?;
+        let file_bytes = Some(blocks.position().1);
         Ok(ChunkRead {
             head,
             chunk: SnapshotChunk { bytes: bytes.into(), last: blocks.has_ended(), file_bytes },
@@ -222,14 +216,12 @@ impl ReplicaIo {
         };
         let log = self.log.as_ref().expect("iterations end before the log is closed");
         let config = log.snapshot_config();
-        let takes_files = replica.takes_files(transfer.to);
         // A rate of 0 means no limit.
         let paced_bytes = if config.rate == 0 { u64::MAX } else { config.rate.div_ceil(CHUNKS_PER_SECOND) };
         let target_bytes = paced_bytes.min(CHUNK_BLOCKS * config.block_bytes as u64) as usize;
         // A failed read is not paced. `send_read_chunk` handles its error.
         let chunk_len = |read: &Result<ChunkRead, _>| read.as_ref().map_or(0, |read| read.chunk.bytes.len() as u64);
-        *current_read =
-            Some((transfer, log.run_paced_job("send", move || source.read(target_bytes, takes_files), chunk_len)));
+        *current_read = Some((transfer, log.run_paced_job("send", move || source.read(target_bytes), chunk_len)));
     }
 
     /// Passes the chunk that has been read to the replica. Returns false if there is none yet, the read has failed, or

@@ -224,11 +224,15 @@ mod tests {
     fn heartbeats_are_reported_first_and_timeouts_are_checked_last() {
         let mut watchdog = watchdog(40);
         watchdog.check(ms(40));
-        let mut inputs = vec![Input::Tick, Input::LinkUp(ServerId(2)), Input::Message(ServerId(2), Message::Ping)];
+        let mut inputs = vec![
+            Input::Tick,
+            Input::LinkUp(ServerId(2), ringkeeper_core::zab::LinkTraits::CURRENT),
+            Input::Message(ServerId(2), Message::Ping),
+        ];
         watchdog.begin_iteration(ms(50)).expect("the loop was busy").report(&mut inputs);
         assert!(matches!(
             inputs[..],
-            [Input::Message(_, Message::HeartbeatSent { .. }), Input::LinkUp(_), Input::Message(..), Input::Tick]
+            [Input::Message(_, Message::HeartbeatSent { .. }), Input::LinkUp(..), Input::Message(..), Input::Tick]
         ));
     }
 }

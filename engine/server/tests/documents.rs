@@ -325,7 +325,8 @@ fn the_table_of_versions_starts_with_this_version() {
     let read = |file: &str| fs::read_to_string(root().join(file)).unwrap();
     let version = env!("CARGO_PKG_VERSION");
     let handshake = read("net/src/links/hello.rs");
-    let (_, range) = handshake.split_once("const VERSIONS: RangeInclusive<u16> = 1..=").unwrap();
+    let (_, range) = handshake.split_once("const VERSIONS: RangeInclusive<u16> = ").unwrap();
+    let (_, range) = range.split_once("..=").unwrap();
     let (link_protocol, _) = range.split_once(';').unwrap();
 
     let formats = read("docs/internals/formats.md");

@@ -52,7 +52,7 @@ pub struct Seen(BTreeMap<&'static str, u64>);
 /// Events that must happen in any thousand seeds of each mode.
 const REQUIRED: &str = "\
     acknowledged writes, blackout, client moved, connection lost, crash during a disk operation, \
-    snapshot sent as a file, snapshot sent uncompressed, \
+    snapshot sent as a file, \
     crash while a snapshot is written, corrupt data discarded, one-way partition, partition, disk replaced, \
     epoch rolled over, kill, leader established, leadership transferred, link reset, local session lost, \
     graceful shutdown, pause, power loss, read-only session, slow iteration, event loop hung, \

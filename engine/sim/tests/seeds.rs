@@ -80,6 +80,8 @@ fn regression_seeds_pass() {
     scenario::run_seed(1_920_000_030_544, Mode::Membership).unwrap();
     // A rule of the simulator: a history that has lost its ensemble ID is replaced by an older snapshot.
     scenario::run_seed(1_920_000_010_734, Mode::Safety).unwrap();
+    // A rule of the simulator: the faults end before a standalone server has finished its first fsync.
+    scenario::run_seed(1_799_094_192_509, Mode::Safety).unwrap();
     // A rule of the simulator: a snapshot whose announcement is lost in an outage has not begun to be transferred.
     scenario::run_seed(1_940_000_000_228, Mode::Degraded).unwrap();
 }

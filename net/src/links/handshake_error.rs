@@ -3,6 +3,7 @@
 use crate::links::foreign_protocol::ForeignProtocol;
 use crate::links::hello::{NO_REJECTION, VERSIONS};
 use crate::links::rejection;
+use ringkeeper_protocol::link_rules::RELEASE_TOO_OLD;
 use std::net::SocketAddr;
 use thiserror::Error;
 
@@ -21,6 +22,9 @@ pub(crate) enum HandshakeError {
     #[error("the peer supports versions {min} to {max} of the peer protocol, this server {} to {}: upgrade the older \
              of the two", VERSIONS.start(), VERSIONS.end())]
     Versions { min: u16, max: u16 },
+    #[error("server {server} {RELEASE_TOO_OLD} (peer protocol version {version}; this server needs {}, which release 0.4.0 \
+             has): upgrade that server", VERSIONS.start())]
+    ReleaseTooOld { server: u8, version: u16 },
     #[error(
         "the peer belongs to ensemble \"{theirs}\", this server to \"{ours}\": check the ensemble name and the server \
          addresses on both"
@@ -142,7 +146,7 @@ impl HandshakeError {
             | HandshakeError::Sasl(_)
             | HandshakeError::SaslRejected
             | HandshakeError::SaslTimeout => NO_REJECTION,
-            HandshakeError::Versions { .. } => rejection::VERSIONS,
+            HandshakeError::Versions { .. } | HandshakeError::ReleaseTooOld { .. } => rejection::VERSIONS,
             HandshakeError::Ensemble { .. } => rejection::ENSEMBLE,
             HandshakeError::SameId { .. } | HandshakeError::SelfConnection | HandshakeError::IdInUse { .. } => {
                 rejection::DUPLICATE_ID

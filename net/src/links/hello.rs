@@ -11,7 +11,7 @@
 //!   10   2  version_max   the highest that both speak is used
 //!   12   1  sender        id of the server that sends this
 //!   13   1  receiver      id of the server that it is meant for
-//!   14   2  port          on which the sender listens for servers; 0 before version 4
+//!   14   2  port          on which the sender listens for servers
 //!   16   8  incarnation   a random number of this run of the sender's process
 //!   24  32  ensemble      the first bytes of the ensemble's name, then zeros
 //!   56   4  ensemble_crc  CRC-32C of the whole name; with flag 2, continued over the incarnation that the hint names
@@ -28,12 +28,8 @@ use std::ops::RangeInclusive;
 pub(crate) const HELLO_BYTES: usize = 64;
 /// First bytes of every hello.
 pub(crate) const MAGIC: [u8; 6] = *b"RKPEER";
-/// Versions of the link protocol that this program speaks.
-pub(crate) const VERSIONS: RangeInclusive<u16> = 1..=10;
-/// Version from which a tail of frames is sent without a checksum of its own.
-pub(crate) const NO_TAIL_CRC_SINCE_VERSION: u16 = 5;
-/// Version from which servers exchange address hints.
-pub(crate) const HINTS_SINCE_VERSION: u16 = 6;
+/// Versions of the link protocol that this program speaks. Version 9 is that of release 0.4.0.
+pub(crate) const VERSIONS: RangeInclusive<u16> = 9..=10;
 
 const NAME_BYTES: usize = 32;
 const CRC_OFFSET: usize = 60;

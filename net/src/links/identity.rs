@@ -99,7 +99,10 @@ impl Identity {
             return Err(HandshakeError::WrongHint);
         }
         let version = hello.version_max.min(*VERSIONS.end());
-        if version < hello.version_min.max(*VERSIONS.start()) {
+        if version < *VERSIONS.start() {
+            return Err(HandshakeError::ReleaseTooOld { server: sender.0, version });
+        }
+        if version < hello.version_min {
             return Err(HandshakeError::Versions { min: hello.version_min, max: hello.version_max });
         }
         if !hello.hinted && hello.ensemble != self.ensemble {
@@ -216,12 +219,8 @@ mod tests {
             (hello.version_min, hello.version_max) = (min, max);
             validate(&hello.encode(), Origin::Accepted).map(|peer_info| peer_info.version)
         };
-        assert_eq!(negotiate(1, 1), Ok(1));
-        assert_eq!(negotiate(1, 2), Ok(2));
-        assert_eq!(negotiate(0, 11), Ok(10));
-        assert_eq!(negotiate(1, 3), Ok(3));
+        assert_eq!([negotiate(1, 9), negotiate(1, 10), negotiate(10, 11)], [Ok(9), Ok(10), Ok(10)]);
         assert_eq!(negotiate(11, 12), Err(HandshakeError::Versions { min: 11, max: 12 }));
-        assert_eq!(negotiate(0, 0), Err(HandshakeError::Versions { min: 0, max: 0 }));
-        assert_eq!(negotiate(2, 1), Err(HandshakeError::Versions { min: 2, max: 1 }));
+        assert_eq!(negotiate(1, 8), Err(HandshakeError::ReleaseTooOld { server: 3, version: 8 }));
     }
 }

@@ -81,6 +81,6 @@ pub use heartbeats::Heartbeats;
 pub use peer_certificate::certificate_matches;
 pub use sasl::{LinkSasl, PeerAuthenticator};
 pub use security::Admission;
-pub use service::{LinkService, LinkStats, UpLink};
+pub use service::{Handshake, LinkService, LinkStats, UpLink};
 pub use steps::Links;
 pub use tail::Tail;

@@ -11,13 +11,8 @@ use std::rc::Rc;
 /// [`crate::links::Links::receive_now`], and must not block; an implementation may call [`crate::links::Links`] from
 /// within, and may hold `RefCell` borrows over its own calls to it.
 pub trait LinkService {
-    /// The link to the peer is up, and there was none before. `incarnation` identifies this run of the peer's
-    /// process: if it has changed, the process has restarted.
-    fn up(&self, peer: ServerId, incarnation: u64);
-
-    /// Follows [`LinkService::up`]: the version of the protocol, whether the peer is known to be at its address in the
-    /// list, and whether it has opened the connection.
-    fn handshake(&self, _peer: ServerId, _version: u16, _is_at_listed_address: bool, _is_inbound: bool) {}
+    /// The link to the peer is up, and there was none before.
+    fn up(&self, peer: ServerId, handshake: Handshake);
 
     /// A message, in the order in which the peer sent it. The tail is `None` if there is none; it is 16-aligned.
     fn message(&self, peer: ServerId, head: &[u8], tail: Option<FrameBuf>);
@@ -90,4 +85,17 @@ impl ServiceHandle {
     pub(crate) fn is_congested(&self) -> bool {
         self.service.is_congested()
     }
+}
+
+/// What the handshake of a link has shown about the peer.
+#[derive(Clone, Copy, Debug)]
+pub struct Handshake {
+    /// Identifies this run of the peer's process: if it has changed, the process has restarted.
+    pub incarnation: u64,
+    /// The version of the link protocol.
+    pub version: u16,
+    /// The peer is known to be at its address in the list.
+    pub is_at_listed_address: bool,
+    /// The peer has opened the connection.
+    pub is_inbound: bool,
 }

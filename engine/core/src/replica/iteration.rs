@@ -30,9 +30,7 @@ pub enum Input {
     /// The snapshot asked for by [`Effect::TakeSnapshot`] is durable, or was abandoned.
     SnapshotEnded,
     /// A link to this server is up.
-    LinkUp(ServerId),
-    /// Result of the handshake of a link that has just come up.
-    LinkTraits(ServerId, LinkTraits),
+    LinkUp(ServerId, LinkTraits),
     /// The link to this server is gone.
     LinkDown(ServerId),
     /// Time that a message takes to a server and back.

@@ -13,8 +13,6 @@ const FULL: &str = "this server's transaction log disk is full: free some space"
 const OTHER_ALONE: &str = "the oracle permits this server to continue alone, but the other server may have done so \
                            while this one was down: start the other server. If its data is lost, start it with an \
                            empty data directory, and this one with ensemble.bootstrap=true";
-const LEADER_TOO_OLD: &str = "this server has applied writes that the others have lost, and the leader's release \
-                              cannot be asked for a snapshot: upgrade the other servers";
 const ORACLE_FORBIDS: &str = "this server continues alone if its oracle file begins with 1: write that if the other \
                               server is stopped or has a new disk";
 
@@ -44,11 +42,7 @@ impl Zab {
         let accepted = self.shared.storage.epochs().accepted;
         let older_leader = leaders.find(|(_, leader)| is_left_out && leader.current < accepted).map(|(id, _)| *id);
         let witness = statuses.witness_of_an_ensemble(quorum).filter(|_| electorate == Electorate::Bootstrap);
-        let is_older_leader =
-            |(id, status): (&ServerId, &Status)| status.role == RoleStatus::Leading && !self.compares_data_with(*id);
-        let needs_upgrade = self.shared.divergence.wants_snapshot && peers.iter().any(is_older_leader);
-        let more = witness.map(no_bootstrap).into_iter().chain(needs_upgrade.then(|| LEADER_TOO_OLD.to_owned()));
-        let contradictions: Vec<String> = contradictions.iter().cloned().chain(more).collect();
+        let contradictions: Vec<String> = contradictions.iter().cloned().chain(witness.map(no_bootstrap)).collect();
         let contradictions = &contradictions[..];
         let (voter_sets, was_standalone) = (self.shared.voter_sets_to_lead(), self.shared.was_standalone());
         let members = || quorum.voters().filter_map(|id| statuses.get(id)).filter(|voter| voter.rights.is_member());

@@ -105,10 +105,6 @@ impl Divergence {
 }
 
 impl Shared {
-    pub(super) fn compares_data_with(&self, peer: ServerId) -> bool {
-        self.peers.traits(peer).is_some_and(|traits| traits.compares_data)
-    }
-
     /// Quarantines this server. The caller ends its role.
     pub(super) fn quarantine(&mut self, reason: String) {
         self.emit(Effect::Quarantine(reason.clone()));
@@ -125,9 +121,6 @@ impl Shared {
 
     /// Sends a peer what it must know of this server's data before an election.
     pub(super) fn describe_data_to(&mut self, peer: ServerId) {
-        if !self.compares_data_with(peer) {
-            return;
-        }
         if self.divergence.is_quarantined() {
             self.send(peer, Message::Quarantined);
         } else if let Some(history) = self.divergence.standalone.clone().filter(|_| self.was_standalone()) {
@@ -178,11 +171,6 @@ impl Zab {
         self.shared.storage.history().fingerprints().epoch_starts(through)
     }
 
-    /// Returns true if this server's source is of a release that neither compares data nor verifies its snapshots.
-    pub fn has_older_source(&self) -> bool {
-        self.following().is_some_and(|following| !self.compares_data_with(following.source()))
-    }
-
     /// Ends this server's part in the ensemble, because its data differs.
     pub fn quarantine(&mut self, reason: String) {
         self.unsettled = Unsettled::Anything;
@@ -206,11 +194,6 @@ impl Zab {
     /// Returns the linked servers that are quarantined, or have another history.
     pub fn differing_peers(&self) -> ServerSet {
         self.shared.divergence.differing_peers()
-    }
-
-    /// Returns true if a peer's release compares histories and digests.
-    pub fn compares_data_with(&self, peer: ServerId) -> bool {
-        self.shared.compares_data_with(peer)
     }
 
     /// Takes the result of [`Effect::SaveLostWrites`].

@@ -8,17 +8,12 @@ const MAX_EPOCHS: usize = 160;
 
 /// Fingerprints of a history. A start takes them from the log and from a file of their own, and a learner
 /// inherits its leader's.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Hash, Debug, Default)]
 pub struct Fingerprints {
     /// The first transaction of each epoch, oldest first. It also shows where the epoch before it ended.
     epoch_starts: Vec<Fingerprint>,
     /// The newest transaction that is not in memory.
     base: Option<Fingerprint>,
-}
-
-/// Hashes nothing: the model checker's servers never have different histories.
-impl core::hash::Hash for Fingerprints {
-    fn hash<H: core::hash::Hasher>(&self, _: &mut H) {}
 }
 
 impl Fingerprints {

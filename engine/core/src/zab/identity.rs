@@ -19,16 +19,18 @@ const SUPERSEDED: u64 = 2;
 pub struct LinkTraits {
     /// The highest format level that the peer's release reads.
     pub format_level: u32,
-    /// The peer's release accepts a snapshot as it is stored.
-    pub takes_files: bool,
-    /// The peer's release compares histories and digests.
-    pub compares_data: bool,
     /// The peer's release sends and reads [`Message::Unheard`](super::Message::Unheard).
     pub reports_silence: bool,
     /// The peer is at the address that this server has for its number.
     pub is_at_listed_address: bool,
     /// The peer has opened the connection, so it has this server's present address.
     pub is_inbound: bool,
+}
+
+impl LinkTraits {
+    /// A peer of this release, which this server has dialled.
+    pub const CURRENT: LinkTraits =
+        LinkTraits { format_level: FORMAT_LEVEL, reports_silence: true, is_at_listed_address: true, is_inbound: false };
 }
 
 #[derive(Clone, Hash, Debug, Default)]
@@ -61,12 +63,6 @@ impl Zab {
     /// Takes what the whole history says about the servers, including its uncommitted end.
     pub fn set_history_summary(&mut self, admissions: Admissions, has_members: bool) {
         (self.shared.identity.admissions, self.shared.identity.has_members) = (admissions, has_members);
-    }
-
-    /// Takes the result of a link's handshake. Call it before the first message of that link.
-    pub fn link_traits(&mut self, peer: ServerId, traits: LinkTraits) {
-        self.shared.peers.set_traits(peer, traits);
-        self.shared.describe_data_to(peer);
     }
 
     /// Returns the highest format level that a server reads; 0 without a link to it.

@@ -128,9 +128,8 @@ impl Zab {
     /// Returns the time after which an interrupted role ends in any case.
     fn interruption_limit(&self) -> Duration {
         let shared = &self.shared;
-        // Older releases take any server that claims a role to be in contact. With an oracle, one server is a quorum.
-        let is_older = |id| shared.peers.traits(id).is_some_and(|traits| !traits.compares_data);
-        if !self.is_installing() && (shared.has_oracle() || shared.peers.ids().any(is_older)) {
+        // With an oracle, one server is a quorum.
+        if !self.is_installing() && shared.has_oracle() {
             Duration::ZERO
         } else if self.snapshot_peers().is_empty() {
             shared.timing.interruption

@@ -173,6 +173,8 @@ pub enum Notice {
          is finalized at level {level}. Upgrade that server", .peer.0
     )]
     ReleaseTooOld { peer: ServerId, theirs: u32, level: u32 },
+    #[error("disconnecting a peer after a malformed or corrupted message: server {}", .peer.0)]
+    InvalidMessage { peer: ServerId },
     #[error("another server has different data than this one: server {}; {DIVERGENCE_ADVICE}", .peer.0)]
     DataDiffers { peer: ServerId },
     #[error("digest mismatch: at zxid {zxid}, the tree of server {} differs from this server's", .peer.0)]

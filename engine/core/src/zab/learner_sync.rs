@@ -221,9 +221,7 @@ impl LearnerSync {
         assert!(self.start.is_none(), "a learner's history is joined with ours once");
         (self.start, self.sent) = (Some(start), sent);
         let LeaderEpoch { epoch, ensemble, .. } = leader;
-        if shared.compares_data_with(self.to) {
-            shared.send(self.to, Message::Proof { epoch, proof: Box::new(self.proof(shared, leader)) });
-        }
+        shared.send(self.to, Message::Proof { epoch, proof: Box::new(self.proof(shared, leader)) });
         shared.send(self.to, Message::Sync { epoch, ensemble, start });
     }
 

@@ -42,7 +42,7 @@ pub struct SnapshotChunk {
 }
 
 impl SnapshotChunk {
-    /// Returns a chunk of the uncompressed state, which is all that version 0.2.0 and earlier ones send and accept.
+    /// Returns a chunk of the uncompressed state, which only a takeover installs. No link carries it.
     pub fn state(bytes: Arc<[u8]>, last: bool) -> SnapshotChunk {
         SnapshotChunk { bytes, last, file_bytes: None }
     }

@@ -72,7 +72,7 @@ pub use message::{HistoryProof, Message, SnapshotChunk, SyncStart};
 pub use output::{Effect, Output, RoleChange};
 pub use peers::PING_SLACK;
 pub use quorum::Quorum;
-pub use status::{Candidacy, Features, RoleStatus, Status, Voters};
+pub use status::{Candidacy, RoleStatus, Status, Voters};
 pub use takeover::{Completion, CopyStatus, CopyStep};
 
 use crate::frame::FrameBatch;
@@ -170,10 +170,11 @@ impl Zab {
         }
     }
 
-    pub fn link_up(&mut self, peer: ServerId) {
+    pub fn link_up(&mut self, peer: ServerId, traits: LinkTraits) {
         self.link_down(peer);
         self.shared.divergence.forget(peer);
-        self.shared.peers.add(peer, self.shared.now);
+        self.shared.peers.add(peer, traits, self.shared.now);
+        self.shared.describe_data_to(peer);
     }
 
     pub fn link_down(&mut self, peer: ServerId) {
@@ -526,11 +527,6 @@ impl Zab {
         }
     }
 
-    /// Returns true if a peer accepts a snapshot as it is stored.
-    pub fn takes_files(&self, peer: ServerId) -> bool {
-        self.shared.peers.traits(peer).is_some_and(|traits| traits.takes_files)
-    }
-
     /// Returns, for each learner that needs more than the transactions in memory, the last one that it has been sent.
     pub fn log_needed_after(&self) -> impl Iterator<Item = Zxid> {
         self.syncs().filter_map(LearnerSync::log_needed_after)
@@ -620,22 +616,6 @@ impl Zab {
     /// and their writes would wait for ever.
     pub fn is_lagging(&self) -> bool {
         self.following().is_some_and(|following| following.is_lagging(&self.shared))
-    }
-
-    /// Returns true if the leader takes writes of sessions that only this server knows. An older release rejects them.
-    pub fn leader_takes_local_sessions(&self) -> bool {
-        self.leader_features().is_none_or(|features| features.local_sessions)
-    }
-
-    /// Returns true if the leader can order the requests of ClickHouse Keeper's dialect. An older release rejects them.
-    pub fn leader_knows_clickhouse(&self) -> bool {
-        self.leader_features().is_none_or(|features| features.clickhouse_dialect)
-    }
-
-    /// Returns what the leader's release can do; `None` unless this server is up to date with another one.
-    fn leader_features(&self) -> Option<Features> {
-        let RoleChange::Following { leader, .. } = self.role() else { return None };
-        Some(self.shared.peers.status(leader).map(|status| status.features).unwrap_or_default())
     }
 }
 

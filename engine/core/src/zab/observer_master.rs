@@ -172,12 +172,12 @@ impl Zab {
         };
         let quorum = self.shared.voters.quorum();
         let joins_observer_and_voter = quorum.is_voter(self.shared.id()) != quorum.is_voter(peer);
-        joins_observer_and_voter && !status.is_looking() && status.features.groups && !is_needed
+        joins_observer_and_voter && !status.is_looking() && !is_needed
     }
 }
 
 impl Shared {
-    /// Returns true if this server is an observer that is to use an observer master, and the leader supports that.
+    /// Returns true if this server is an observer that is to use an observer master, and the leader could be one.
     fn prefers_observer_master(&self, leader: ServerId) -> bool {
         self.settings().uses_observer_master && !self.may_be_voter_of(leader) && self.can_be_observer_master(leader)
     }
@@ -188,10 +188,10 @@ impl Shared {
             || self.peers.status(leader).is_some_and(|leader| leader.quorum(self.voters.quorum()).is_voter(self.id()))
     }
 
-    /// Returns true if a server is reachable, of a release with observer masters, and has free disk space. With a full
+    /// Returns true if a server is reachable and has free disk space. With a full
     /// disk, its log would lack what it has to send.
     pub(super) fn can_be_observer_master(&self, id: ServerId) -> bool {
-        self.reachable(id).is_some_and(|status| status.features.groups && !status.full)
+        self.reachable(id).is_some_and(|status| !status.full)
     }
 
     /// Returns the voters by the set of a leader. This server may have an older one.

@@ -33,8 +33,7 @@ struct Peer {
     pace: u32,
     /// Time of the last [`Message::Unheard`], unless that was a withdrawal.
     silence_reported_at: Option<Instant>,
-    /// `None` if the driver does not report them.
-    traits: Option<LinkTraits>,
+    traits: LinkTraits,
 }
 
 impl Peer {
@@ -44,7 +43,7 @@ impl Peer {
 }
 
 impl Peers {
-    pub(super) fn add(&mut self, id: ServerId, now: Instant) {
+    pub(super) fn add(&mut self, id: ServerId, traits: LinkTraits, now: Instant) {
         let liveness = PeerLiveness::new(now);
         self.links.insert(
             id,
@@ -55,7 +54,7 @@ impl Peers {
                 sent_at: now,
                 pace: 1,
                 silence_reported_at: None,
-                traits: None,
+                traits,
             },
         );
         self.last_sent = None;
@@ -106,13 +105,7 @@ impl Peers {
     }
 
     pub(super) fn traits(&self, id: ServerId) -> Option<LinkTraits> {
-        self.links.get(&id)?.traits
-    }
-
-    pub(super) fn set_traits(&mut self, id: ServerId, traits: LinkTraits) {
-        if let Some(peer) = self.links.get_mut(&id) {
-            peer.traits = Some(traits);
-        }
+        self.links.get(&id).map(|peer| peer.traits)
     }
 
     /// Returns the servers whose links need a ping. Once one does, those that would soon follow are included, so that
@@ -132,7 +125,7 @@ impl Peers {
         timing: &Timing,
         is_spare: impl Fn(ServerId) -> bool,
     ) -> Vec<(ServerId, Duration)> {
-        let peers = self.links.iter().filter(|(_, peer)| peer.traits.is_some_and(|traits| traits.reports_silence));
+        let peers = self.links.iter().filter(|(_, peer)| peer.traits.reports_silence);
         let due = peers.filter_map(|(&id, peer)| {
             let silence = peer.liveness.silence(now);
             // The failure-detection timeout can grow beyond the margin that a short session leaves.
@@ -228,7 +221,9 @@ mod tests {
     /// Returns links to the servers 1, 2 and 3, which were last used at 0, 10 and 25 ms.
     fn peers() -> Peers {
         let mut peers = Peers::default();
-        [(1, 0), (2, 10), (3, 25)].into_iter().for_each(|(id, at)| peers.add(ServerId(id), ms(at)));
+        [(1, 0), (2, 10), (3, 25)]
+            .into_iter()
+            .for_each(|(id, at)| peers.add(ServerId(id), LinkTraits::CURRENT, ms(at)));
         peers
     }
 

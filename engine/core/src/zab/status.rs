@@ -18,7 +18,6 @@ pub struct Status {
     pub candidacy: Candidacy,
     /// True if the disk of its log is full.
     pub full: bool,
-    pub features: Features,
     pub voters: Voters,
 }
 
@@ -60,27 +59,11 @@ impl Candidacy {
     }
 }
 
-/// What a server's release can do that older ones cannot.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Features {
-    /// It accepts writes of sessions that only a follower knows. Only leaders report this.
-    pub local_sessions: bool,
-    /// It can order the requests of ClickHouse Keeper's dialect. Only leaders report this.
-    pub clickhouse_dialect: bool,
-    /// It can apply changes of the ensemble's membership.
-    pub membership_changes: bool,
-    /// It can count voters by groups and weights, and can be an observer master.
-    pub groups: bool,
-}
-
-/// Voter sets of the sender. The oldest releases neither send nor read them, so the first status over a link leaves
-/// them out, and only shows the peer that they can be sent.
+/// Voter sets of the sender. The first status over a link leaves them out.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[expect(clippy::large_enum_variant, reason = "nearly every status has voter sets")]
 pub enum Voters {
-    /// The server's release has no voter sets in its status.
-    Unsupported,
-    /// The sets follow when the peer has shown that it can read them. Until then the server counts as unreachable.
+    /// The sets follow the peer's first status. Until then the server counts as unreachable.
     Pending,
     Known {
         /// The voters by which the server leads or looks for a leader.
@@ -91,15 +74,15 @@ pub enum Voters {
 }
 
 impl Status {
-    /// Quorum that the server needs in order to lead; `own` if it does not send its voter sets.
+    /// Quorum that the server needs in order to lead; `own` if it has not sent its voter sets yet.
     pub fn quorum(&self, own: &Quorum) -> Quorum {
         match self.voters {
             Voters::Known { configured, active } => Quorum::of(configured).and_of(active),
-            Voters::Unsupported | Voters::Pending => own.clone(),
+            Voters::Pending => own.clone(),
         }
     }
 
-    /// The server's own voters, if it sends them.
+    /// The server's own voters, once it has sent them.
     pub fn configured(&self) -> Option<VoterSet> {
         if let Voters::Known { configured, .. } = self.voters { Some(configured) } else { None }
     }
@@ -132,7 +115,7 @@ impl Status {
         if let Some(sent) = sent.filter(|_| !self.is_looking()) {
             status.last = sent.last;
         }
-        if theirs.is_none_or(|theirs| theirs.voters == Voters::Unsupported) {
+        if theirs.is_none() {
             status.voters = Voters::Pending;
         }
         // The successor of a leadership transfer is the first to hear that this server no longer leads.
@@ -165,7 +148,6 @@ impl Zab {
 
     pub(super) fn status(&self) -> Status {
         let shared = &self.shared;
-        let leads = matches!(self.role, Role::Leading(_));
         let mut status = Status {
             role: match &self.role {
                 Role::Looking(looking) => RoleStatus::Looking { vote: looking.vote() },
@@ -178,12 +160,6 @@ impl Zab {
             rights: shared.voting_rights(),
             candidacy: self.candidacy(),
             full: shared.storage.is_full(),
-            features: Features {
-                local_sessions: leads,
-                clickhouse_dialect: leads,
-                membership_changes: true,
-                groups: true,
-            },
             voters: Voters::Known { configured: shared.voters.current(), active: shared.active_voter_sets() },
         };
         // A server with a full disk is a candidate only as the last resort: reads need a leader, too.

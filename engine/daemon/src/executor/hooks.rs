@@ -16,9 +16,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// First version of the link protocol in which servers send reports.
-pub(crate) const REPORTS_SINCE_VERSION: u16 = 3;
-
 /// A source of transactions other than consensus: the ZooKeeper ensemble that is being taken over.
 pub(crate) trait ExternalSource: Debug + Send + Sync {
     /// Starts copying, which lasts until this server takes part in consensus. `sessions` are those that the copy
@@ -48,8 +45,7 @@ pub(crate) trait PortSharing: Debug + Send + Sync {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LinkState {
     Down,
-    /// Up, with this version of the link protocol.
-    Up(u16),
+    Up,
 }
 
 /// Monitoring messages that share the links between servers with consensus.

@@ -9,7 +9,7 @@ use ringkeeper_core::replica::Input;
 use ringkeeper_core::zab::{LinkTraits, Message};
 use ringkeeper_host::clock;
 use ringkeeper_net::Signal;
-use ringkeeper_net::links::{LinkDown, LinkService};
+use ringkeeper_net::links::{Handshake, LinkDown, LinkService};
 use ringkeeper_node::LinkQueues;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -18,12 +18,8 @@ use std::sync::Arc;
 /// Log filters name this target, so it does not follow the path of the module.
 const LOG_TARGET: &str = "ringkeeper::executor::peer_links";
 
-/// For each format level from 1 on, the first version of the link protocol whose servers read it.
-const LEVELS_SINCE_VERSION: [u16; FORMAT_LEVEL as usize] = [4, 9];
-/// First version of the link protocol whose servers accept a snapshot as it is stored.
-const SNAPSHOT_FILES_SINCE_VERSION: u16 = 7;
-/// First version of the link protocol whose servers compare their histories and digests.
-const COMPARES_SINCE_VERSION: u16 = 8;
+const _: () =
+    assert!(FORMAT_LEVEL == 2, "a new level needs a new version of the link protocol, and a test for it here");
 /// First version of the link protocol that has [`Message::Unheard`].
 const SILENCE_REPORTS_SINCE_VERSION: u16 = 10;
 
@@ -65,20 +61,13 @@ impl LinkEvents {
 }
 
 impl LinkService for LinkEvents {
-    fn up(&self, peer: ServerId, _incarnation: u64) {
-        self.has_new_link.set(true);
-        self.inputs.borrow_mut().push(Input::LinkUp(peer));
-        self.queue_round_trip(peer, &self.clocks.borrow());
-    }
-
-    fn handshake(&self, peer: ServerId, version: u16, is_at_listed_address: bool, is_inbound: bool) {
-        let format_level = LEVELS_SINCE_VERSION.partition_point(|since| *since <= version) as u32;
-        let takes_files = version >= SNAPSHOT_FILES_SINCE_VERSION;
-        let compares_data = version >= COMPARES_SINCE_VERSION;
+    fn up(&self, peer: ServerId, handshake: Handshake) {
+        let Handshake { version, is_at_listed_address, is_inbound, .. } = handshake;
         let reports_silence = version >= SILENCE_REPORTS_SINCE_VERSION;
-        let traits =
-            LinkTraits { format_level, takes_files, compares_data, reports_silence, is_at_listed_address, is_inbound };
-        self.inputs.borrow_mut().push(Input::LinkTraits(peer, traits));
+        let traits = LinkTraits { format_level: FORMAT_LEVEL, reports_silence, is_at_listed_address, is_inbound };
+        self.has_new_link.set(true);
+        self.inputs.borrow_mut().push(Input::LinkUp(peer, traits));
+        self.queue_round_trip(peer, &self.clocks.borrow());
     }
 
     fn message(&self, peer: ServerId, head: &[u8], tail: Option<FrameBuf>) {

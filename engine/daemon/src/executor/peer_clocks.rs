@@ -8,8 +8,6 @@ use ringkeeper_core::peer::CLOCK_BYTES;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// First version of the link protocol in which servers exchange clock readings.
-pub(super) const SINCE_VERSION: u16 = 2;
 /// Largest clock skew that is not corrected. Usual TTLs are longer.
 pub(crate) const TOLERATED_SKEW_MS: i64 = 1_000;
 /// A reading is ignored if its round trip exceeds that of the last accepted reading by more than this.

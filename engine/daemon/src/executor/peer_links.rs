@@ -3,9 +3,8 @@
 
 use super::assigned_ports::AssignedPorts;
 use super::context::ServerContext;
-use super::hooks::{LinkState, REPORTS_SINCE_VERSION};
+use super::hooks::LinkState;
 use super::link_events::LinkEvents;
-use super::peer_clocks;
 use crate::directory::addresses::Addresses;
 use crate::reload::Live;
 use ringkeeper_core::ids::ServerId;
@@ -118,9 +117,9 @@ impl Peers {
         clocks.adjust_for_clock_step(monotonic, wall);
         let mut link_states = BTreeMap::new();
         for peer in &*self.peer_ids.borrow() {
-            let version = self.version_of(*peer);
-            link_states.insert(peer.0, version.map_or(LinkState::Down, LinkState::Up));
-            if version >= Some(peer_clocks::SINCE_VERSION) {
+            let is_up = self.links.stats(*peer).is_some_and(|stats| stats.up.is_some());
+            link_states.insert(peer.0, if is_up { LinkState::Up } else { LinkState::Down });
+            if is_up {
                 self.links.send(*peer, &clocks.message(*peer, wall), Tail::None);
             }
         }
@@ -132,19 +131,12 @@ impl Peers {
         self.live.set_clock_difference_ms(-clocks.behind_median_ms());
     }
 
-    /// Returns the version of the protocol on the link to a server; `None` while it is down.
-    fn version_of(&self, peer: ServerId) -> Option<u16> {
-        Some(self.links.stats(peer)?.up?.version)
-    }
-
     /// Sends this server's report to the others, once each.
     fn send_report(&self) {
         let Some((number, report)) = self.events.reports.unsent_report(self.last_report_sent.get()) else { return };
         self.last_report_sent.set(number);
         for peer in &*self.peer_ids.borrow() {
-            if self.version_of(*peer) >= Some(REPORTS_SINCE_VERSION) {
-                self.links.send(*peer, &report, Tail::None);
-            }
+            self.links.send(*peer, &report, Tail::None);
         }
     }
 

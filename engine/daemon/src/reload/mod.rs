@@ -79,8 +79,6 @@ pub(crate) struct Live {
     has_traffic: AtomicBool,
     /// No other server can serve clients without this one.
     is_only_voter: AtomicBool,
-    /// The leader belongs to an older release, and does not know ClickHouse Keeper's dialect.
-    leader_lacks_clickhouse: AtomicBool,
     /// [`ORACLE_ABSENT`], [`ORACLE_DENIES`] or [`ORACLE_PERMITS`].
     oracle: AtomicU8,
     expiries: Mutex<Arc<Expiries>>,
@@ -104,7 +102,6 @@ impl Live {
             pressure_causes: Mutex::default(),
             has_traffic: AtomicBool::new(false),
             is_only_voter: AtomicBool::new(false),
-            leader_lacks_clickhouse: AtomicBool::new(false),
             oracle: AtomicU8::new(ORACLE_ABSENT),
             expiries: Mutex::default(),
             is_rejected_by_peers: AtomicBool::new(false),

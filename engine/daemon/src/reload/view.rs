@@ -15,7 +15,6 @@ pub(crate) struct LiveView {
     /// Copy of `version` for the operator's thread; `u64::MAX` until the executor's first tick.
     applied_version: Arc<AtomicU64>,
     // The values that this executor has last seen, to detect changes.
-    leader_lacks_clickhouse: Cell<bool>,
     oracle: Cell<u8>,
     applied_writes: Cell<u64>,
 }
@@ -28,7 +27,6 @@ impl LiveView {
         LiveView {
             version: Cell::new(0),
             applied_version,
-            leader_lacks_clickhouse: Cell::new(false),
             oracle: Cell::new(ORACLE_ABSENT),
             applied_writes: Cell::new(0),
             live,
@@ -48,17 +46,6 @@ impl LiveView {
     pub(crate) fn take_oracle_change(&self) -> Option<bool> {
         let oracle = self.live.oracle.load(Ordering::Relaxed);
         (self.oracle.replace(oracle) != oracle).then_some(oracle == ORACLE_PERMITS)
-    }
-
-    /// Notes whether the leader knows ClickHouse Keeper's dialect.
-    pub(crate) fn set_leader_knows_clickhouse(&self, knows: bool) {
-        self.live.leader_lacks_clickhouse.store(!knows, Ordering::Relaxed);
-    }
-
-    /// Returns whether the leader knows the dialect, if that has changed since the last call.
-    pub(crate) fn take_leader_knows_clickhouse_change(&self) -> Option<bool> {
-        let lacks = self.live.leader_lacks_clickhouse.load(Ordering::Relaxed);
-        (self.leader_lacks_clickhouse.replace(lacks) != lacks).then_some(!lacks)
     }
 
     pub(crate) fn set_only_voter(&self, is_only_voter: bool) {

@@ -22,7 +22,7 @@ pub(crate) use sampler::start;
 pub(crate) use sessions::{Connected, SessionOrder, SessionQuery, user_names};
 
 use crate::executor::Executors;
-use crate::executor::hooks::{LinkState, PeerReports, REPORTS_SINCE_VERSION};
+use crate::executor::hooks::{LinkState, PeerReports};
 use crossbeam::queue::SegQueue;
 use history::History;
 use parking_lot::Mutex;
@@ -96,10 +96,7 @@ impl ReportCache {
 
     /// Returns the servers that can be expected to respond to a query. Waiting for a frozen one would delay every page.
     fn responsive(&self) -> Vec<u8> {
-        let linked = self
-            .links
-            .iter()
-            .filter(|(_, link)| matches!(link, LinkState::Up(version) if *version >= REPORTS_SINCE_VERSION));
+        let linked = self.links.iter().filter(|(_, link)| **link == LinkState::Up);
         let is_stale = |server: &u8| self.reports.get(server).is_some_and(|(at, _)| at.elapsed() >= STALE_AFTER);
         linked
             .map(|(server, _)| *server)
@@ -117,7 +114,7 @@ impl Reports {
         self.published.fetch_add(1, Ordering::Release);
     }
 
-    /// Queries the linked servers, except old releases and unresponsive ones, and blocks for up to [`PEER_TIMEOUT`].
+    /// Queries the linked servers, except unresponsive ones, and blocks for up to [`PEER_TIMEOUT`].
     /// Returns the responses that arrive in time, by server ID, and true if no peer was skipped or late.
     pub(crate) fn query_peers(&self, kind: QueryKind, executors: &Executors) -> (Vec<(u8, PeerResponse)>, bool) {
         let number = self.next_query.fetch_add(1, Ordering::Relaxed);
@@ -314,7 +311,7 @@ mod tests {
     #[test]
     fn peer_response_reaches_the_waiting_caller() {
         let (one, other, executors) = (Arc::new(Reports::default()), Reports::default(), Executors::new(0));
-        one.set_links(BTreeMap::from([(2, LinkState::Up(3)), (3, LinkState::Up(2))]));
+        one.set_links(BTreeMap::from([(2, LinkState::Up), (3, LinkState::Down)]));
         let asking = thread::spawn({
             let one = Arc::clone(&one);
             move || one.query_peers(QueryKind::WatchersOf("/a".to_owned()), &executors)
@@ -336,7 +333,7 @@ mod tests {
     #[test]
     fn a_server_that_missed_a_query_is_skipped_until_it_reports_again() {
         let (one, executors) = (Reports::default(), Executors::new(0));
-        one.set_links(BTreeMap::from([(2, LinkState::Up(3))]));
+        one.set_links(BTreeMap::from([(2, LinkState::Up)]));
         let query =
             || (one.query_peers(QueryKind::WatchersOf("/a".to_owned()), &executors).1, one.next_outgoing().is_some());
         assert_eq!([query(), query()], [(false, true), (false, false)]);

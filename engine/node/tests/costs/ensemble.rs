@@ -126,7 +126,12 @@ impl Server {
             replica.io.link(Box::new(QueuedLinks::new(Arc::clone(&queues))));
             LinkLoop::new(Box::new(links.clone()), queues)
         });
-        replica.io.inputs.extend(SERVERS.into_iter().filter(|peer| *peer != id).map(Input::LinkUp));
+        replica.io.inputs.extend(
+            SERVERS
+                .into_iter()
+                .filter(|peer| *peer != id)
+                .map(|peer| Input::LinkUp(peer, ringkeeper_core::zab::LinkTraits::CURRENT)),
+        );
         let clients = |index| EventLoop::Clients(ClientLoop::new(&replica, index, FrontendConfig::default()));
         let mut executors: Vec<EventLoop> = (0..client_loops).map(clients).collect();
         let first = match client_loops {

@@ -16,3 +16,6 @@ mod duplicate_ids;
 pub use admission::{AdmissionError, InboundConnection, LinkState, dials_first};
 pub use dialler::{DialConfig, DialStep, Dialler};
 pub use duplicate_ids::{Claim, ClaimDecision, ClaimDefect, ClaimHistory, Holder};
+
+/// Part of the handshake error for a peer that speaks only retired versions of the link protocol.
+pub const RELEASE_TOO_OLD: &str = "runs a release that is too old for this ensemble";

@@ -1,6 +1,6 @@
 //! Learners that get the leader's newest snapshot file, and the log after it.
 
-use super::upgrade::{old_program, sends_stored_snapshots};
+use super::upgrade::old_program;
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
 use crate::support::load::{Load, check};
@@ -142,7 +142,6 @@ fn status_shows_a_transfer_and_advises_to_wait() {
 #[test]
 fn snapshots_go_to_and_come_from_the_last_release() {
     let Some(old) = old_program() else { return };
-    let is_compressed = sends_stored_snapshots(&old);
     for (leaders, learners) in [(ringkeeper_binary(), old.clone()), (old.clone(), ringkeeper_binary())] {
         let mut ensemble = prepare(&[]);
         // An ensemble that begins on this release takes a format level that the last one may not read.
@@ -159,7 +158,7 @@ fn snapshots_go_to_and_come_from_the_last_release() {
         launch_empty(&mut ensemble[follower]);
         ensemble[follower].wait_until_serving();
         let sent = bytes_sent(&ensemble[leader]);
-        assert_eq!(sent < (NODES * NODE_BYTES) as u64, is_compressed, "{sent} bytes");
+        assert!(sent < (NODES * NODE_BYTES) as u64, "{sent} bytes");
         check(&ensemble, [writers]);
     }
 }

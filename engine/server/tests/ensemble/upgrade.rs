@@ -32,13 +32,6 @@ pub fn old_program() -> Option<PathBuf> {
     program
 }
 
-/// Returns true if a release has link protocol 7 or later, in which snapshots travel as they are stored.
-pub fn sends_stored_snapshots(release: &Path) -> bool {
-    // Of the two releases that report 0.2.0, only the second one has it.
-    let banner = stdout_of(Command::new(release).arg("--version"));
-    !matches!(banner.split_whitespace().nth(1), Some("0.1.0" | "0.2.0")) || banner.contains("2c486a78")
-}
-
 /// Returns a program's format level, by the manual's table of versions.
 pub fn format_level(program: &Path) -> u64 {
     let banner = stdout_of(Command::new(program).arg("--version"));

@@ -65,6 +65,6 @@ fn complaint(store: &Store, world: &World) -> Option<(Rule, String)> {
     if leads.unanswered {
         return Some((Rule::Answered, format!("server {} gets no confirmation of its leadership", leader.0)));
     }
-    let behind = all().find(|(id, facts)| *id != leader && facts.follows != Some(leader))?;
+    let behind = all().find(|(id, facts)| *id != leader && facts.follows != Some(leader) && !facts.is_quarantined)?;
     Some((Rule::UpToDate, format!("server {} is not up to date with {}", behind.0.0, leader.0)))
 }

@@ -66,5 +66,12 @@ pub fn injected_bugs() -> Vec<InjectedBug> {
         ),
         found(Rule::Assertion, Defect::CommitWithoutQuorum, Bounds { crashes: 1, ..PROMPT }),
         found(Rule::UpToDate, Defect::StaleSupport, Bounds { cuts: 2, recover_every: 1, ..NO_WRITES }),
+        found(Rule::OneTransaction, Defect::FingerprintsNotCompared, Bounds { start: Start::Diverged, ..PROMPT }),
+        found(
+            Rule::NotCutOff,
+            Defect::SnapshotReplacesCommits,
+            Bounds { start: Start::LostWrite, epochs: 3, ..PROMPT },
+        ),
+        found(Rule::ShownStays, Defect::ClonesNotCompared, Bounds { start: Start::Clones, ..PROMPT }),
     ]
 }

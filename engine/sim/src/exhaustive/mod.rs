@@ -48,6 +48,12 @@ pub enum Start {
     Blank,
     /// A standalone server bootstraps an ensemble together with two empty servers
     Founder,
+    /// The first server has another transaction than the others at the same zxid, as after a reverted disk
+    Diverged,
+    /// The first server has applied a transaction that the others have lost, and needs their snapshot
+    LostWrite,
+    /// Clones of a standalone server, of which the first has a transaction that the others lack
+    Clones,
 }
 
 /// Bounds of a search.
@@ -134,6 +140,10 @@ pub fn small_worlds() -> Vec<Bounds> {
         Bounds { transactions: 1, cuts: 1, ..none.clone() },
         Bounds { transactions: 1, losses: 1, delays: Some(0), ..none.clone() },
         Bounds { transactions: 2, crashes: 1, delays: Some(0), ..none.clone() },
+        Bounds { start: Start::Diverged, transactions: 1, crashes: 1, delays: Some(0), ..none.clone() },
+        Bounds { start: Start::LostWrite, epochs: 3, transactions: 3, crashes: 1, delays: Some(0), ..none.clone() },
+        // They elect no leader until an operator has chosen a side.
+        Bounds { start: Start::Clones, recover_every: 0, ..none.clone() },
         // A founder that gives up leading once founded another ensemble, by the last words of its followers.
         Bounds { start: Start::Founder, transactions: 2, timeouts: 1, delays: Some(0), ..none },
     ]

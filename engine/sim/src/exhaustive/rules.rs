@@ -172,12 +172,15 @@ impl Voters {
 }
 
 impl Record {
-    /// Returns the record of a formerly standalone server and has `logged` transactions of this epoch.
-    pub(super) fn founded(ensemble: u64, epoch: Epoch, logged: u8) -> Record {
-        let proposed: Vec<(u64, Zxid)> = (1..=logged).map(|n| (ensemble, Zxid::new(epoch, n.into()))).collect();
-        let numbered: Vec<(Zxid, u8)> = proposed.iter().zip(1..).map(|((_, zxid), number)| (*zxid, number)).collect();
-        let shown = Chain::of(&numbered);
-        Record { proposed, shown, founded_with: shown.members(), ..Record::default() }
+    /// Returns the record of an ensemble that begins with this history, which clients have seen.
+    pub(super) fn beginning_with(ensemble: u64, history: &[(Zxid, u8)]) -> Record {
+        let (proposed, shown) = (history.iter().map(|(zxid, _)| (ensemble, *zxid)).collect(), Chain::of(history));
+        Record { proposed, shown, ..Record::default() }
+    }
+
+    /// The same for the history of a formerly standalone server.
+    pub(super) fn founded(ensemble: u64, history: &[(Zxid, u8)]) -> Record {
+        Record { founded_with: Chain::of(history).members(), ..Record::beginning_with(ensemble, history) }
     }
 
     pub(super) fn note(&mut self, event: Event, voters: &Voters) -> Result<(), Violation> {

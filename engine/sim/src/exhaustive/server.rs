@@ -9,11 +9,17 @@ use super::rules::{Chain, Event, Rule, Violation};
 use crate::check::check_invariants;
 use ringkeeper_core::frame::{FrameBatch, FrameBuf, FrameHeader, encode};
 use ringkeeper_core::ids::{Epoch, Instant, ServerId, SessionId, Standing, Tag, WallMs, Zxid};
-use ringkeeper_core::zab::{self, Defects, Epochs, Message, Output, Quorum, RoleChange, Zab, ZabConfig};
+use ringkeeper_core::zab::{
+    self, Defects, Epochs, Fingerprints, LinkTraits, LogOutcome, LossOutcome, Message, Output, Quorum, RoleChange,
+    SnapshotChunk, StateHead, Zab, ZabConfig,
+};
 use std::collections::VecDeque;
 use std::hash::{Hash as _, Hasher as _};
 use std::rc::Rc;
 use std::sync::Arc;
+
+/// Number of a transaction that the ensemble never had, or has lost.
+pub(super) const FOREIGN: u8 = 8;
 
 /// Input of a server.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -95,6 +101,8 @@ pub(super) struct Server {
     disk: Disk,
     /// The history that consensus has, durable or not.
     history: Vec<(Zxid, u8)>,
+    /// The last transaction that it has applied.
+    applied: Zxid,
     /// Peers that its end of a link is open to.
     links: u8,
     seed: u8,
@@ -107,6 +115,10 @@ pub(super) struct Server {
 pub(super) struct Disk {
     pub(super) epochs: Epochs,
     pub(super) log: Vec<Arc<FrameBatch>>,
+    /// The end of its snapshot. Consensus cannot read the log through it; the rules can.
+    snapshot: Zxid,
+    /// It has a copy of the committed transactions that its leader lacks.
+    has_saved_lost_writes: bool,
     saving: VecDeque<Epochs>,
     writing: VecDeque<Write>,
 }
@@ -115,6 +127,8 @@ pub(super) struct Disk {
 enum Write {
     Append(Arc<FrameBatch>),
     CutBack(Zxid),
+    /// A snapshot with this history replaces everything.
+    Install(Vec<(Zxid, u8)>),
 }
 
 /// Earlier actions of the server, also those that its disk has forgotten since.
@@ -148,6 +162,7 @@ pub(super) struct Facts {
     pub(super) leads: Option<Epoch>,
     pub(super) follows: Option<ServerId>,
     pub(super) unanswered: bool,
+    pub(super) is_quarantined: bool,
 }
 
 pub(super) fn bit(id: ServerId) -> u8 {
@@ -169,6 +184,11 @@ fn frame(number: u8, prev_zxid: Zxid, zxid: Zxid) -> Arc<FrameBatch> {
     Arc::new(FrameBatch::new(bytes))
 }
 
+fn frames(history: &[(Zxid, u8)]) -> Vec<Arc<FrameBatch>> {
+    let previous = core::iter::once(Zxid::ZERO).chain(history.iter().map(|(zxid, _)| *zxid));
+    history.iter().zip(previous).map(|((zxid, number), previous)| frame(*number, previous, *zxid)).collect()
+}
+
 fn numbers(batches: &[Arc<FrameBatch>]) -> Vec<(Zxid, u8)> {
     batches.iter().flat_map(|batch| batch.frames()).map(|frame| (frame.zxid(), frame.cxid() as u8)).collect()
 }
@@ -188,22 +208,20 @@ fn start(setup: &Setup, id: ServerId, seed: u8, founder: bool, disk: &Disk) -> Z
         copies: false,
         defects: setup.defects,
     };
-    let mut zab = Zab::new(config, disk.epochs, Zxid::ZERO, &disk.log);
+    let (applied, tail) = disk.log.split_at(disk.log.partition_point(|batch| batch.last() <= disk.snapshot));
+    let (mut zab, mut fingerprints) = (Zab::new(config, disk.epochs, disk.snapshot, tail), Fingerprints::default());
+    applied.iter().flat_map(|batch| batch.frames()).for_each(|frame| fingerprints.recovered(&frame));
+    zab.set_fingerprints(&fingerprints);
     zab.advance_clock(clock::START);
     zab
 }
 
 impl Server {
-    /// Returns a server that starts with these epochs, and with a log of `logged` transactions of the epoch.
-    pub(super) fn new(setup: &Setup, id: ServerId, epochs: Epochs, logged: u8, founder: bool) -> Server {
-        let zxid = |number: u8| if number == 0 { Zxid::ZERO } else { Zxid::new(epochs.current, number.into()) };
-        let log = (1..=logged).map(|number| frame(number, zxid(number - 1), zxid(number))).collect();
-        let disk = Disk { epochs, log, ..Disk::default() };
-        let past =
-            Past { promised: epochs.accepted, kept: Chain::of(&numbers(&disk.log)).members(), ..Past::default() };
+    pub(super) fn new(setup: &Setup, id: ServerId, disk: Disk, founder: bool) -> Server {
+        let (history, applied) = (numbers(&disk.log), disk.snapshot);
+        let past = Past { promised: disk.epochs.accepted, kept: Chain::of(&history).members(), ..Past::default() };
         let zab = start(setup, id, 1, founder, &disk);
-        let history = numbers(&disk.log);
-        Server { id, zab, now: clock::START, disk, history, links: 0, seed: 1, founder, past }
+        Server { id, zab, now: clock::START, disk, history, applied, links: 0, seed: 1, founder, past }
     }
 
     pub(super) fn fingerprint(&self) -> u64 {
@@ -226,6 +244,7 @@ impl Server {
             leads: if let RoleChange::Leading { epoch } = role { Some(epoch) } else { None },
             follows: if let RoleChange::Following { leader, .. } = role { Some(leader) } else { None },
             unanswered: self.past.asked > self.past.answered,
+            is_quarantined: self.zab.quarantine_reason().is_some(),
         }
     }
 
@@ -240,7 +259,7 @@ impl Server {
         match input {
             Input::LinkUp(peer) => {
                 self.links |= bit(peer);
-                self.zab.link_up(peer);
+                self.zab.link_up(peer, LinkTraits::CURRENT);
             }
             Input::LinkDown(peer) => {
                 self.links &= !bit(peer);
@@ -248,7 +267,7 @@ impl Server {
             }
             Input::Message(from, _) => self.zab.message(from, message.expect("a message comes with its number")),
             Input::EpochsSaved => self.epochs_saved(&mut effects),
-            Input::LogWritten => self.log_written(),
+            Input::LogWritten => self.log_written(&mut effects),
             Input::TimePasses { heard } => {
                 clock::PASSES.iter().for_each(|step| self.advance_clock(*step));
                 self.hear(heard);
@@ -292,15 +311,45 @@ impl Server {
         self.zab.epochs_saved(epochs);
     }
 
-    fn log_written(&mut self) {
+    fn log_written(&mut self, effects: &mut Vec<Effect<Message>>) {
         match self.disk.writing.pop_front().expect("a write is under way") {
             Write::Append(batch) => self.disk.log.push(batch),
             Write::CutBack(to) => self.disk.log.retain(|batch| batch.last() <= to),
+            Write::Install(history) => self.install(history, effects),
         }
         // Transactions that are still to be cut off must not count.
         if !self.disk.writing.iter().any(|write| matches!(write, Write::CutBack(_))) {
             self.zab.log_durable(self.disk.last());
         }
+    }
+
+    /// Sends the applied state as one chunk, with the zxid and the number of each transaction.
+    fn send_snapshot(&mut self, to: ServerId) {
+        let applied = self.history.iter().take_while(|(zxid, _)| *zxid <= self.applied);
+        let bytes: Arc<[u8]> =
+            applied.flat_map(|(zxid, number)| zxid.0.to_le_bytes().into_iter().chain([*number])).collect();
+        if self.zab.begin_snapshot_transfer(to, StateHead { zxid: self.applied, ..StateHead::default() }) {
+            self.zab.send_snapshot_chunk(to, SnapshotChunk { file_bytes: Some(bytes.len() as u64), bytes, last: true });
+        }
+    }
+
+    fn install(&mut self, history: Vec<(Zxid, u8)>, effects: &mut Vec<Effect<Message>>) {
+        let applied = Chain::of(&self.history[..self.history.partition_point(|(zxid, _)| *zxid <= self.applied)]);
+        let off = Chain::of(&self.history).members() & !Chain::of(&history).members();
+        if off & applied.members() != 0 && !self.disk.has_saved_lost_writes {
+            let why =
+                format!("a snapshot with {:?} replaces {applied:?}, of which there is no copy", Chain::of(&history));
+            effects.push(violation(Violation::new(Rule::NotCutOff, why)));
+        }
+        effects.push(Effect::Tell(Event::CutOff { transactions: off }));
+        self.past.kept &= !off;
+        self.disk.log = frames(&history);
+        (self.disk.snapshot, self.applied, self.history) = (self.disk.last(), self.disk.last(), history);
+        self.zab.installed();
+    }
+
+    fn has_foreign_transaction(&self) -> bool {
+        self.history.iter().any(|(_, number)| *number == FOREIGN)
     }
 
     fn propose(&mut self, number: u8, effects: &mut Vec<Effect<Message>>) {
@@ -345,7 +394,8 @@ impl Server {
                 self.disk.epochs = Epochs { current, standing: Standing::LostData, ..epochs };
             }
         }
-        self.history = numbers(&self.disk.log);
+        self.disk.snapshot = self.disk.snapshot.min(self.disk.last());
+        (self.history, self.applied) = (numbers(&self.disk.log), self.disk.snapshot);
         let Past { kept, promised, .. } = self.past;
         self.past = Past { kept, promised, ..Past::default() };
         self.now = clock::START;
@@ -407,6 +457,31 @@ impl Server {
                     effects.push(violation(Violation::new(Rule::Confirmation, why)));
                 }
             }
+            Output::Effect(zab::Effect::ReadLog(read)) => {
+                self.zab.log_read(&read, LogOutcome::Gone);
+                self.zab.settle();
+            }
+            Output::Effect(zab::Effect::SendSnapshot { to, at_least }) if at_least <= self.applied => {
+                self.send_snapshot(to);
+                self.zab.settle();
+            }
+            Output::Effect(zab::Effect::InstallChunk(chunk)) => {
+                let transaction = |&[zxid @ .., number]: &[u8; 9]| (Zxid(u64::from_le_bytes(zxid)), number);
+                self.disk
+                    .writing
+                    .push_back(Write::Install(chunk.bytes.as_chunks().0.iter().map(transaction).collect()));
+            }
+            Output::Effect(zab::Effect::AbortInstall) => {
+                self.disk.writing.retain(|write| !matches!(write, Write::Install(_)));
+                self.zab.install_failed();
+                self.zab.settle();
+            }
+            Output::Effect(zab::Effect::SaveLostWrites(_)) if self.has_foreign_transaction() => {
+                self.disk.has_saved_lost_writes = true;
+                self.zab.lost_writes_saved(LossOutcome::Saved);
+                self.zab.settle();
+            }
+            Output::Effect(zab::Effect::Quarantine(_)) if self.has_foreign_transaction() => {}
             Output::Effect(zab::Effect::SaveLostWrites(lost)) => {
                 return Err(Violation::new(
                     Rule::Assertion,
@@ -416,7 +491,7 @@ impl Server {
             Output::Effect(zab::Effect::Halt(why) | zab::Effect::Quarantine(why)) => {
                 return Err(Violation::new(Rule::Assertion, format!("server {} halts: {why}", self.id.0)));
             }
-            // Reports for operators; and whole states, which never arrive here.
+            // Reports for operators.
             _ => {}
         }
         Ok(())
@@ -433,6 +508,7 @@ impl Server {
     }
 
     fn show(&mut self, through: Zxid, effects: &mut Vec<Effect<Message>>) {
+        self.applied = through;
         let shown = self.history.partition_point(|(zxid, _)| *zxid <= through);
         let shown = Chain::of(&self.history[..shown]);
         self.past.kept |= shown.members() & self.durable();
@@ -491,6 +567,14 @@ fn violation<M>(violation: Violation) -> Effect<M> {
 }
 
 impl Disk {
+    pub(super) fn new(epochs: Epochs, history: &[(Zxid, u8)]) -> Disk {
+        Disk { epochs, log: frames(history), ..Disk::default() }
+    }
+
+    pub(super) fn with_snapshot(self) -> Disk {
+        Disk { snapshot: self.last(), ..self }
+    }
+
     fn last(&self) -> Zxid {
         self.log.last().map_or(Zxid::ZERO, |batch| batch.last())
     }

@@ -1,7 +1,7 @@
 //! A small world: servers, the messages between them, and the actions that may come next.
 
 use super::rules::{Event, Record, Violation, Voters};
-use super::server::{Effect, Input, Loss, Server, Setup, bit};
+use super::server::{Disk, Effect, FOREIGN, Input, Loss, Server, Setup, bit};
 use super::store::Store;
 use super::{Bounds, Start};
 use ringkeeper_core::ids::{Epoch, ServerId, Standing, Zxid};
@@ -103,10 +103,10 @@ fn at(id: ServerId) -> usize {
 impl World {
     pub(super) fn begin(store: &mut Store, start: Start) -> Result<World, Rc<Violation>> {
         let setup = store.setup.clone();
-        let epochs = |ensemble: u64, shared: bool| Epochs {
-            accepted: Epoch(1),
-            current: Epoch(1),
-            ensemble,
+        let epochs = |epoch: u32, shared: bool| Epochs {
+            accepted: Epoch(epoch),
+            current: Epoch(epoch),
+            ensemble: 7,
             standing: Standing::Member,
             shared,
             // A formerly standalone server knows of no voter set.
@@ -116,15 +116,30 @@ impl World {
                 VoterSets::default()
             },
         };
-        let founder = start == Start::Founder;
-        let record = if founder { Record::founded(7, Epoch(1), 1) } else { Record::default() };
+        let txn = |epoch, counter, number| (Zxid::new(Epoch(epoch), counter), number);
+        let first = txn(1, 1, 1);
+        let record = match start {
+            Start::Founder => Record::founded(7, &[first]),
+            Start::Diverged => Record::beginning_with(7, &[first]),
+            Start::LostWrite => Record::beginning_with(7, &[first, txn(2, 1, 2)]),
+            Start::Clones => Record::beginning_with(7, &[first, txn(1, 2, 2)]),
+            Start::Blank | Start::Restarted | Start::Working => Record::default(),
+        };
         let mut servers = [0; MOST];
         for id in voters(&setup) {
-            servers[at(id)] = store.add_server(match start {
-                Start::Founder if id.0 == 1 => Server::new(&setup, id, epochs(7, false), 1, true),
-                Start::Blank | Start::Founder => Server::new(&setup, id, Epochs::default(), 0, false),
-                Start::Restarted | Start::Working => Server::new(&setup, id, epochs(7, true), 0, false),
-            });
+            let disk = match (start, id.0) {
+                (Start::Founder, 1) => Disk::new(epochs(1, false), &[first]),
+                (Start::Blank | Start::Founder, _) => Disk::default(),
+                (Start::Restarted | Start::Working, _) => Disk::new(epochs(1, true), &[]),
+                (Start::Diverged, 1) => Disk::new(epochs(1, true), &[txn(1, 1, FOREIGN)]),
+                (Start::Diverged, _) => Disk::new(epochs(1, true), &[first]),
+                (Start::LostWrite, 1) => Disk::new(epochs(1, true), &[first, txn(1, 2, FOREIGN)]).with_snapshot(),
+                (Start::LostWrite, _) => Disk::new(epochs(2, true), &[first, txn(2, 1, 2)]).with_snapshot(),
+                (Start::Clones, 1) => Disk::new(epochs(1, false), &[first, txn(1, 2, 2)]),
+                // Each start of a clone has raised its epoch.
+                (Start::Clones, _) => Disk::new(epochs(2, false), &[first]),
+            };
+            servers[at(id)] = store.add_server(Server::new(&setup, id, disk, start == Start::Founder && id.0 == 1));
         }
         let record = store.add_record(record);
         let mut world = World { servers, lines: [[0; MOST]; MOST], record, spent: Spent::default(), held: 0 };

@@ -178,22 +178,15 @@ impl Datacenter {
         self.say(|| format!("machine {caller} connects to machine {called}"));
         self.displace_holder(called, caller);
         for (at, machine) in [(caller, called), (called, caller)] {
-            let traits = LinkTraits {
-                format_level: ringkeeper_core::tree::FORMAT_LEVEL,
-                takes_files: true,
-                compares_data: true,
-                reports_silence: true,
-                is_at_listed_address: self.is_listed(at, machine),
-                is_inbound: at == called,
-            };
+            let (is_at_listed_address, is_inbound) = (self.is_listed(at, machine), at == called);
+            let traits = LinkTraits { is_at_listed_address, is_inbound, ..LinkTraits::CURRENT };
             let peer = self.machines[machine].id;
             let process = self.machines[at].process.as_mut().expect("both run");
             process.state.links.insert(peer, Link { machine, is_inbound: at == called, incoming: VecDeque::new() });
             if let Some(dialler) = process.state.diallers.get_mut(&peer) {
                 dialler.on_link_up(Instant(self.now));
             }
-            process.bring(Input::LinkUp(peer));
-            process.bring(Input::LinkTraits(peer, traits));
+            process.bring(Input::LinkUp(peer, traits));
         }
     }
 

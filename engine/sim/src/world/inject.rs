@@ -14,6 +14,8 @@ use ringkeeper_txnlog::sim::{self, CrashStyle};
 
 /// An operator looks this often why a server that ran alone has no leader.
 const ADVICE: Time = 100 * MS;
+/// Time until a standalone server leads, apart from the delays of its disk.
+const STARTS_WITHIN: Time = 100 * MS;
 /// An operator who cannot add voters yet tries again after this.
 const LATER: Time = 50 * MS;
 /// Time that an orderly stop may take.
@@ -265,18 +267,24 @@ impl World {
         self.restart(at, End::Process, MS);
         let server = &mut self.servers[at];
         (server.runs_alone, server.strayed, server.sound) = (true, true, false);
+        server.alone_since = self.now;
         self.queue.at(self.now + time, Event::Rejoin(at));
+    }
+
+    /// Returns true if a standalone server does not lead yet, although no other fault can keep it from that.
+    fn is_starting_alone(&self, at: usize) -> bool {
+        let role = self.servers[at].process.as_ref().map(|process| process.state.role);
+        self.servers[at].runs_alone
+            && !matches!(role, Some(RoleChange::Leading { .. }))
+            && self.plan.faults.iter().all(|planned| matches!(planned.fault, Fault::RunAlone(..)))
     }
 
     pub(super) fn rejoin(&mut self, at: usize) {
         if self.servers[at].runs_alone {
-            // No other fault can have kept it from that.
-            if self.plan.faults.iter().all(|planned| matches!(planned.fault, Fault::RunAlone(..))) {
-                let role = self.servers[at].process.as_ref().map(|process| process.state.role);
-                assert!(
-                    matches!(role, Some(RoleChange::Leading { .. })),
-                    "server {at} runs standalone, and serves no clients"
-                );
+            if self.is_starting_alone(at) {
+                let limit = self.servers[at].alone_since + STARTS_WITHIN + self.delays();
+                assert!(self.now < limit, "server {at} runs standalone, and serves no clients");
+                return self.queue.at(self.now + MS, Event::Rejoin(at));
             }
             self.restart(at, End::Process, MS);
             self.servers[at].runs_alone = false;

@@ -512,7 +512,7 @@ impl World {
     }
 
     /// Time that far servers and slow disks add to reaching consensus.
-    fn delays(&self) -> Time {
+    pub(super) fn delays(&self) -> Time {
         let limits = &self.plan.limits;
         ATTEMPTS * (MESSAGES * limits.longest_message() + SYNCS * limits.sync_delay)
     }

@@ -102,10 +102,7 @@ impl World {
                 SyncStart::Trunc(_) => "synchronised by TRUNC",
                 SyncStart::Snap(_) => "synchronised by SNAP",
             }),
-            Message::SnapChunk { chunk, .. } if chunk.last => self.seen.note(match chunk.file_bytes {
-                Some(_) => "snapshot sent as a file",
-                None => "snapshot sent uncompressed",
-            }),
+            Message::SnapChunk { chunk, .. } if chunk.last => self.seen.note("snapshot sent as a file"),
             Message::FedBy { .. } => self.seen.note("observer replicating from a follower"),
             Message::AckEpoch { epoch, .. } | Message::AckNewLeader { epoch } => {
                 let promised = server.promised;
@@ -307,22 +304,11 @@ impl World {
         self.net.link(a, b);
         self.trace.note(self.now, &[6, a as u64, b as u64]);
         self.trace.say(self.now, || format!("link {a} - {b}"));
-        self.bring(a, Input::LinkUp(id(b)));
-        self.bring(b, Input::LinkUp(id(a)));
-        if self.plan.finalizes {
-            let [of_a, of_b] = [a, b].map(|at| if self.is_upgraded { FORMAT_LEVEL } else { self.plan.level_of(at) });
-            let traits = LinkTraits {
-                // Both ends see the lower version.
-                format_level: of_a.min(of_b),
-                takes_files: true,
-                compares_data: true,
-                reports_silence: of_a == of_b,
-                is_at_listed_address: true,
-                is_inbound: false,
-            };
-            self.bring(a, Input::LinkTraits(id(b), traits));
-            self.bring(b, Input::LinkTraits(id(a), traits));
-        }
+        let [of_a, of_b] = [a, b].map(|at| if self.is_upgraded { FORMAT_LEVEL } else { self.plan.level_of(at) });
+        // Both ends see the lower version.
+        let traits = LinkTraits { format_level: of_a.min(of_b), reports_silence: of_a == of_b, ..LinkTraits::CURRENT };
+        self.bring(a, Input::LinkUp(id(b), traits));
+        self.bring(b, Input::LinkUp(id(a), traits));
         // The servers measure whole milliseconds.
         let round_trip = 2 * self.plan.limits.delay(a, b) / MS * MS;
         if round_trip > 0 {

@@ -48,6 +48,7 @@ pub struct Server {
     pub joined: bool,
     /// Its configuration lists no other server.
     pub runs_alone: bool,
+    pub alone_since: Time,
     /// It has written while it ran alone, and no leader of the ensemble has taken it up since.
     pub strayed: bool,
     /// Voters in its configuration; none before it is set up.
@@ -116,6 +117,7 @@ impl Server {
             sound: true,
             joined: plan.founding.is_some_and(|founding| founding.founder == at),
             runs_alone: false,
+            alone_since: 0,
             strayed: false,
             voters,
             disk_faults: false,
@@ -217,6 +219,8 @@ impl Server {
             hold_clients: Duration::from_nanos(limits.hold),
             read_only_after: limits.read_only_after.map(Duration::from_nanos),
             local_sessions: plan.local_sessions,
+            // Only the operator finalizes an ensemble that has taken over from ZooKeeper.
+            took_over: !plan.finalizes,
             uses_observer_master: plan.uses_observer_master,
             defects: plan.defects,
             tick: Duration::from_millis(50),

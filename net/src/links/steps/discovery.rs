@@ -10,7 +10,6 @@
 use super::links::Links;
 use crate::links::entry::Entry;
 use crate::links::envelope::{ADDRESS_HINTS, Envelope, LinkFault};
-use crate::links::hello::HINTS_SINCE_VERSION;
 use crate::links::hints::{self, Hint};
 use crate::links::identity::Origin;
 use crate::links::inbound::Message;
@@ -30,7 +29,7 @@ struct Neighbour {
 
 impl Neighbour {
     fn from_peer(peer: &Rc<Peer>) -> Option<Neighbour> {
-        peer.up_link().filter(|up| up.version >= HINTS_SINCE_VERSION)?;
+        peer.up_link()?;
         Some(Neighbour { peer: Rc::clone(peer), entry: peer.entry()?, link: peer.link()? })
     }
 
@@ -53,7 +52,7 @@ impl Links {
     /// Stores the hints that a peer has sent. A malformed list counts as an empty one: the link works without hints.
     #[cold]
     pub(super) fn receive_hints(&self, peer: &Peer, link: &Link, message: &Message<'_>) -> Result<(), LinkFault> {
-        if peer.up_link().is_none_or(|up| up.version < HINTS_SINCE_VERSION) {
+        if peer.up_link().is_none() {
             return Err(LinkFault::Flags(ADDRESS_HINTS));
         }
         let received = if message.tail.is_none() { hints::decode(message.head) } else { None };

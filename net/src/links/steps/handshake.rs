@@ -1,6 +1,7 @@
 //! Exchanges and checks hello messages, and makes a connection that has passed all checks the link to its peer.
 
 use super::links::Links;
+use crate::links::Handshake;
 use crate::links::close_reason::CloseReason;
 use crate::links::handshake_error::{HandshakeError, identify_protocol};
 use crate::links::hello::{HELLO_BYTES, NO_REJECTION, is_hello_prefix};
@@ -112,13 +113,9 @@ impl Links {
         self.invalidate_hints();
         tracing::info!(target: log_target::RECEIVING, server = peer.id().0, remote = %link.remote,
             tls = !link.is_plain(), "link is up");
-        self.service.notify().up(peer.id(), incarnation);
-        self.service.notify().handshake(
-            peer.id(),
-            version,
-            peer.is_at_listed_address(link, port),
-            link.origin == Origin::Accepted,
-        );
+        let (is_at_listed_address, is_inbound) =
+            (peer.is_at_listed_address(link, port), link.origin == Origin::Accepted);
+        self.service.notify().up(peer.id(), Handshake { incarnation, version, is_at_listed_address, is_inbound });
     }
 
     /// Checks that the member list allows this process of server `id` to connect.

@@ -2,7 +2,6 @@
 
 use super::links::Links;
 use crate::links::close_reason::{CloseReason, LinkDown};
-use crate::links::hello::NO_TAIL_CRC_SINCE_VERSION;
 use crate::links::link::{Link, Stage};
 use crate::links::outbound::Outbound;
 use crate::links::stream::FLUSH_BYTES;
@@ -19,8 +18,8 @@ impl Links {
     /// # Panics
     /// If head or tail are longer.
     pub fn send(&self, to: ServerId, head: &[u8], tail: Tail) -> bool {
-        self.queue(to, |outbound, version| {
-            let omits_checksum = matches!(tail, Tail::Batch(_)) && version >= NO_TAIL_CRC_SINCE_VERSION;
+        self.queue(to, |outbound| {
+            let omits_checksum = matches!(tail, Tail::Batch(_));
             let tail_crc = (!omits_checksum).then(|| self.tail_checksums.borrow_mut().compute(&tail));
             outbound.push(head, tail, tail_crc);
         })
@@ -28,7 +27,7 @@ impl Links {
 
     /// As [`Links::send`], for a tail in several parts. The peer receives them as one.
     pub fn send_parts(&self, to: ServerId, head: &[u8], tail: &Payload) -> bool {
-        self.queue(to, |outbound, _| outbound.push_parts(head, tail))
+        self.queue(to, |outbound| outbound.push_parts(head, tail))
     }
 
     /// Sends queued messages. What a socket does not take follows when it is writable again. Call it at the end of an
@@ -61,14 +60,14 @@ impl Links {
         }
     }
 
-    /// Calls `push` with the link's queue and protocol version. Returns false if there is no link, or if the queue
+    /// Calls `push` with the link's queue. Returns false if there is no link, or if the queue
     /// overflows, which closes the link.
-    fn queue(&self, to: ServerId, push: impl FnOnce(&mut Outbound, u16)) -> bool {
+    fn queue(&self, to: ServerId, push: impl FnOnce(&mut Outbound)) -> bool {
         let Some(peer) = self.peers.get(to) else { return false };
-        let (Some(link), Some(up)) = (peer.link(), peer.up_link()) else { return false };
+        let (Some(link), Some(_)) = (peer.link(), peer.up_link()) else { return false };
         let queued = {
             let outbound = &mut link.stream.lock().outbound;
-            push(outbound, up.version);
+            push(outbound);
             outbound.len()
         };
         self.connections.mark_unflushed(&link);

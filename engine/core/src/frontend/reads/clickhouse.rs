@@ -51,14 +51,10 @@ impl VirtualNode {
     }
 }
 
-/// Returns the extensions that clients may use now. During an upgrade the leader may not know the dialect.
-pub fn clickhouse_features(config: &FrontendConfig, leader_knows_dialect: bool) -> Features {
+/// Returns the extensions that clients may use.
+pub fn clickhouse_features(config: &FrontendConfig) -> Features {
     let Some(config) = &config.clickhouse else { return Features::default() };
-    let may_use = |feature: &Feature| match feature {
-        Feature::CreateTtl => config.extended_types,
-        feature => leader_knows_dialect || !feature.needs_leader_support(),
-    };
-    Feature::ALL.into_iter().filter(may_use).collect()
+    Feature::ALL.into_iter().filter(|feature| *feature != Feature::CreateTtl || config.extended_types).collect()
 }
 
 impl Reader<'_> {
@@ -116,7 +112,7 @@ impl Reader<'_> {
         let clickhouse = config.clickhouse.as_ref()?;
         let text = match path {
             FEATURE_FLAGS => {
-                return Some(clickhouse_features(config, self.shared.leader_knows_clickhouse).bytes().into());
+                return Some(clickhouse_features(config).bytes().into());
             }
             API_VERSION => VERSION.to_owned(),
             MAX_REQUEST_SIZE => self.announced_request_size(clickhouse).to_string(),

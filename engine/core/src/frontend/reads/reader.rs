@@ -43,7 +43,6 @@ pub struct Shared<'a> {
     pub listings: &'a mut ListingCache,
     pub limit_counts: &'a mut LimitCounts,
     pub memory: &'a Memory,
-    pub leader_knows_clickhouse: bool,
     pub slice: Slice,
 }
 

@@ -74,7 +74,6 @@ mod tests {
             listings: &mut ListingCache::default(),
             limit_counts: &mut LimitCounts::default(),
             memory: &memory,
-            leader_knows_clickhouse: true,
             slice: crate::frontend::reads::Slice { quantum: None, is_overtaken: false },
         };
         let requester = Requester {

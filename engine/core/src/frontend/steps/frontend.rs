@@ -22,7 +22,6 @@ use std::sync::Arc;
 pub struct Frontend {
     pub(super) config: FrontendConfig,
     pub(super) now: Instant,
-    pub(super) leader_knows_clickhouse: bool,
 
     pub(super) conns: Connections,
     pub(super) pending: PendingTotals,
@@ -62,7 +61,6 @@ impl Frontend {
         let memory = Memory::new(config.max_reply);
         Frontend {
             now: Instant::default(),
-            leader_knows_clickhouse: true,
             conns: Connections::default(),
             pending: PendingTotals::default(),
             outputs: Outputs::default(),
@@ -117,11 +115,6 @@ impl Frontend {
 
     pub fn set_enforce_quota(&mut self, enforce: bool) {
         self.config.prepare.enforce_quota = enforce;
-    }
-
-    /// Sets whether the leader knows ClickHouse Keeper's dialect. During an upgrade it may run an earlier release.
-    pub fn set_leader_knows_clickhouse(&mut self, knows: bool) {
-        self.leader_knows_clickhouse = knows;
     }
 
     /// Applies this frontend's share of the limits, as one of `frontends`, and returns it for the sockets.

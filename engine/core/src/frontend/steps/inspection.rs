@@ -65,7 +65,7 @@ impl Frontend {
 
     /// Returns the extensions of ClickHouse Keeper that clients may use now.
     pub fn clickhouse_features(&self) -> Features {
-        clickhouse_features(&self.config, self.leader_knows_clickhouse)
+        clickhouse_features(&self.config)
     }
 
     /// Returns the approximate memory of the writes that wait for the replica.

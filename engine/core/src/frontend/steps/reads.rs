@@ -66,7 +66,6 @@ impl Frontend {
             listings: &mut self.listings,
             limit_counts: &mut self.counters.limits,
             memory: &self.memory,
-            leader_knows_clickhouse: self.leader_knows_clickhouse,
             slice,
         };
         let viewer = Viewer::new(&self.config, conn.client.identities(), view);

@@ -134,13 +134,6 @@ impl LocalSessions {
         self.read_only.take().iter_mut().for_each(|table| table.disconnect(iteration));
     }
 
-    /// Ends the writable sessions, and closes their connections.
-    pub fn end_writable(&mut self, iteration: &mut Iteration<'_>) {
-        if let Some(table) = &mut self.writable {
-            core::mem::replace(table, Table::new(self.tick, false)).disconnect(iteration);
-        }
-    }
-
     /// Returns true if the session is one of these, and extends its deadline.
     pub fn touch(&mut self, now: Instant, session: SessionId) -> bool {
         self.tables_mut().any(|table| {

@@ -6,8 +6,6 @@ use crate::shared_bytes::Payload;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// First byte of the payload. Its length is odd, unlike that of a `ReplicaMessage`, and not that of a `DigestMessage`.
-const KIND: u8 = 4;
 /// A session ID, and its silence in milliseconds.
 const ENTRY: usize = size_of::<i64>() + size_of::<u32>();
 
@@ -18,6 +16,9 @@ pub struct SilentSessions {
 }
 
 impl SilentSessions {
+    /// First byte of the payload. Its length is odd, unlike that of a `ReplicaMessage`, and not that of a `DigestMessage`.
+    pub const KIND: u8 = 4;
+
     pub fn new(listed_at: Instant, silences: impl Iterator<Item = (SessionId, Duration)>) -> SilentSessions {
         SilentSessions { listed_at, silences: silences.collect() }
     }
@@ -46,7 +47,7 @@ impl SilentSessions {
     }
 
     pub fn encode(&self) -> Payload {
-        let mut bytes = vec![KIND];
+        let mut bytes = vec![Self::KIND];
         for (session, silence) in &self.silences {
             bytes.extend(session.0.to_le_bytes());
             bytes.extend(u32::try_from(silence.as_millis()).unwrap_or(u32::MAX).to_le_bytes());
@@ -55,7 +56,7 @@ impl SilentSessions {
     }
 
     pub fn decode(now: Instant, bytes: &[u8]) -> Option<SilentSessions> {
-        let (entries, []) = bytes.strip_prefix(&[KIND])?.as_chunks::<ENTRY>() else { return None };
+        let (entries, []) = bytes.strip_prefix(&[Self::KIND])?.as_chunks::<ENTRY>() else { return None };
         let entry = |&[session @ .., a, b, c, d]: &[u8; ENTRY]| {
             (SessionId(i64::from_le_bytes(session)), Duration::from_millis(u32::from_le_bytes([a, b, c, d]).into()))
         };

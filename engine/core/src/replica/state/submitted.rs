@@ -249,21 +249,6 @@ impl Submitted {
         }
     }
 
-    /// Makes [`Submitted::start_over`] withdraw the upgrades of local sessions that have random passwords, and returns
-    /// them.
-    pub fn cancel_random_upgrades(&mut self) -> Vec<(SessionId, i32, Password)> {
-        let mut cancelled = Vec::new();
-        for entry in self.entries.iter_mut().filter(|entry| !entry.is_done()) {
-            if let Some((session, timeout_ms, password)) = entry.upgraded()
-                && !password.matches(&Password::derived(session).0)
-            {
-                entry.failures = FAILURES_MAX;
-                cancelled.push((session, timeout_ms, password));
-            }
-        }
-        cancelled
-    }
-
     /// Prepares for a new leader: undecided requests must be handed over again. Decisions of the old leader count only
     /// if everything that they were based on is applied; those have been answered by now.
     ///

@@ -4,8 +4,6 @@
 use super::Replica;
 use super::proposals::NO_REQUEST;
 use crate::defect::inject_bug;
-use crate::frame::LEVEL_ADMISSIONS;
-use crate::ids::ServerId;
 use crate::membership::Membership;
 use crate::relocation::{AddressEdits, Entries};
 use crate::replica::iteration::Iteration;
@@ -104,7 +102,7 @@ impl Replica {
         }
         let next =
             self.members.replicated().and_then(|members| self.members.edits().to_replicate(self.config.id, members));
-        if let Some(next) = next.filter(|_| self.zab.without_membership().is_empty()) {
+        if let Some(next) = next {
             self.propose_membership(iteration, Some(&next), NO_REQUEST);
         }
     }
@@ -118,14 +116,8 @@ impl Replica {
         let entries = [(leader, of_leader), (self.config.id, self.members.edits().get(self.config.id))];
         let lines = entries.into_iter().filter_map(|(id, entry)| Some(format!("server.{}={}", id.0, entry?)));
         let text = lines.collect::<Vec<_>>().join("\n");
-        if !text.is_empty() && self.zab.level_of(leader) >= LEVEL_ADMISSIONS {
+        if !text.is_empty() {
             self.zab.send_parts(leader, text.as_bytes().into());
         }
-    }
-
-    /// Takes the message of [`Replica::send_addresses_to_leader`].
-    pub(super) fn receive_addresses(&mut self, from: ServerId, bytes: &[u8]) {
-        let Some((theirs, _)) = core::str::from_utf8(bytes).ok().and_then(Membership::read) else { return };
-        self.members.compare_addresses(self.config.id, from, &theirs);
     }
 }

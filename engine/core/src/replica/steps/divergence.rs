@@ -37,11 +37,6 @@ impl Replica {
         self.zab.epoch_starts(through)
     }
 
-    /// See [`Zab::has_older_source`](crate::zab::Zab::has_older_source).
-    pub fn has_older_source(&self) -> bool {
-        self.zab.has_older_source()
-    }
-
     /// Continues the quarantine of an earlier process. Returns false if the operator has ended it, by removing the data
     /// or by choosing it for a new ensemble.
     pub fn resume_quarantine(&mut self, reason: String) -> bool {
@@ -89,7 +84,7 @@ impl Replica {
         } else if let Some((peer, zxid)) = self.digests.mismatch() {
             format!(
                 "at zxid {zxid}, the tree of server {} differs from this server's. Either may be wrong, until a quorum \
-                 agrees on one: start the missing voters, and upgrade those of an older release",
+                 agrees on one: start the missing voters",
                 peer.0
             )
         } else {
@@ -102,7 +97,7 @@ impl Replica {
     pub(super) fn is_verified_for(&self, role: RoleChange) -> bool {
         inject_bug!(self.config.defects, ServesBeforeComparison => return true);
         let RoleChange::Following { leader, .. } = role else { return true };
-        !self.zab.compares_data_with(leader) || self.digests.equals(leader) == Some(true)
+        self.digests.equals(leader) == Some(true)
     }
 
     pub(super) fn receive_digest(
@@ -164,9 +159,7 @@ impl Replica {
     fn send_digest_message(&mut self, message: DigestMessage) {
         let leader = if let RoleChange::Following { leader, .. } = self.zab.role() { Some(leader) } else { None };
         for to in self.zab.learners().into_iter().map(|learner| learner.id).chain(leader) {
-            if self.zab.compares_data_with(to) {
-                self.zab.send_parts(to, message.encode());
-            }
+            self.zab.send_parts(to, message.encode());
         }
     }
 

@@ -52,7 +52,7 @@ impl Replica {
         }
         let (payload, mut informed) = (self.silent.encode(), ServerSet::from_iter([self.config.id]));
         for id in self.zab.learners().into_iter().map(|learner| learner.id) {
-            if self.zab.compares_data_with(id) && self.zab.has_learner(id) && self.zab.send_parts(id, payload.clone()) {
+            if self.zab.has_learner(id) && self.zab.send_parts(id, payload.clone()) {
                 informed.insert(id);
             }
         }

@@ -89,18 +89,11 @@ impl Replica {
         self.local.end_read_only(iteration);
         self.send_answers(iteration, None, false);
         self.resubmit(iteration);
-        self.begin_local_sessions(iteration);
+        self.connect_waiting(iteration);
     }
 
     /// Makes the unanswered requests go to the new leader, or closes their connections.
     fn resubmit(&mut self, iteration: &mut Iteration<'_>) {
-        if self.may_have_old_leader(&iteration.tree) {
-            // That leader would store other passwords than the clients have. They resume their local sessions, and try
-            // again.
-            for upgrade in self.submitted.cancel_random_upgrades() {
-                self.upgrade_refused(iteration, upgrade);
-            }
-        }
         for (conn, session) in self.submitted.start_over() {
             if self.clients.conn_of(session) == Some(conn) || self.local.owner(conn, session).is_some() {
                 self.clients.withdraw(conn);

@@ -1,12 +1,7 @@
-//! Chooses the passwords of new sessions. They are random, unless the session may reach a server that derives passwords
-//! from IDs:
-//!
-//! - ZooKeeper, after the rollback of a takeover. It stores no passwords.
-//! - A server of release 0.1 that opens or upgrades a local session, or that leads while one is upgraded. It accepts
-//!   any stored password, but knows no way to pass one to the leader.
+//! Chooses the passwords of new sessions. They are random, unless the session may reach ZooKeeper after the rollback of a
+//! takeover: that stores no passwords, and derives them from IDs.
 
 use super::Replica;
-use crate::frame::LEVEL_ADMISSIONS;
 use crate::ids::SessionId;
 use crate::replica::state::RequestedPassword;
 use crate::session::Password;
@@ -43,14 +38,9 @@ impl Replica {
     /// Returns the password for the client of a local session, which it keeps when the session becomes global. A client
     /// that resumes has a `current` one; clients adopt the password of every connect response.
     pub(super) fn local_password(&self, tree: &Tree, id: SessionId, current: Option<Password>) -> Password {
-        if self.derives_passwords(tree) || self.may_have_old_leader(tree) {
+        if self.derives_passwords(tree) {
             return Password::derived(id);
         }
         current.unwrap_or_else(|| self.random_password(id))
-    }
-
-    /// Returns true if a server of release 0.1 leads, or could be elected.
-    pub(super) fn may_have_old_leader(&self, tree: &Tree) -> bool {
-        !tree.admissions().was_finalized() && self.zab.level_of_linked() < LEVEL_ADMISSIONS
     }
 }

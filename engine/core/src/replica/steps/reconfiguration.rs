@@ -40,17 +40,12 @@ impl Replica {
         }
         let config = self.config.reconfig.as_ref().ok_or(ErrorCode::Unimplemented)?;
         let standalone = config.standalone;
-        // A server of an older release could not read the error codes that follow, and would leave its client without
-        // an answer.
-        if self.zab.without_membership().contains(&tag.server()) {
-            return Err(ErrorCode::ReconfigDisabled);
-        }
         // Clients depend on ZooKeeper's order: version, arguments, quorum, and only then the permission. The limits
         // that ZooKeeper does not have come after the permission, so that an unauthorized client gets the same error
         // from both.
         let permission = self.check_right_to_reconfigure(&iteration.tree, auth);
         let beyond_own_limit = permission.err().unwrap_or(ErrorCode::BadArguments);
-        // The tree gets its membership as soon as all reachable servers can read it.
+        // The tree gets its membership as soon as all members are there.
         let Some(CurrentMembership { members, version }) = self.members.current().cloned() else {
             return Err(ErrorCode::NewConfigNoQuorum);
         };
@@ -73,10 +68,7 @@ impl Replica {
         inject_bug!(self.config.defects, UnreadableMembers => reads_back = true);
         let voters = next.voter_list().filter(|_| reads_back).ok_or(beyond_own_limit)?;
         // As in ZooKeeper, observers do not count, not even for their own promotion.
-        let followed = self.zab.is_followed_by(voters, members.observers());
-        let is_understood =
-            self.zab.without_membership().is_empty() && (!voters.is_weighted() || self.zab.all_count_groups());
-        if !followed || !is_understood {
+        if !self.zab.is_followed_by(voters, members.observers()) {
             return Err(ErrorCode::NewConfigNoQuorum);
         }
         permission?;
@@ -105,9 +97,8 @@ impl Replica {
         self.leader().replacement = TreeReplacement::Proposed(zxid);
     }
 
-    /// Puts the configured members into a tree that has none, once every server can read them and all voters have the
-    /// same list. All members must be there: one of an older release that is away could not continue with this
-    /// transaction in its history.
+    /// Puts the configured members into a tree that has none, once all of them are there and all voters have the same
+    /// list.
     pub(super) fn bootstrap_membership(&mut self, iteration: &Iteration<'_>) {
         let Some(config) = self.config.reconfig.as_ref().filter(|_| self.config.reconfig_enabled) else { return };
         if self.members.current().is_some() || !self.can_propose() || !iteration.can_write {
@@ -120,16 +111,13 @@ impl Replica {
         if is_wildcard {
             match self.members.known_as() {
                 Some(known) => members = members.with_peers(self.config.id, &known.peers),
-                // Older releases do not send it.
-                None if learners.iter().any(|learner| self.zab.level_of(learner.id) >= LEVEL_ADMISSIONS) => return,
+                None if !learners.is_empty() => return,
                 None => {}
             }
         }
         let follows = |id: ServerId| id == self.config.id || learners.iter().any(|learner| learner.id == id);
         let all_are_there = members.members().all(|(id, _)| follows(id));
-        let has_groups = members.voter_list().is_none_or(|voters| voters.is_weighted());
-        let is_understood = self.zab.without_membership().is_empty() && (!has_groups || self.zab.all_count_groups());
-        if all_are_there && is_understood && self.zab.is_voter_set_of_all(members.voters().into()) {
+        if all_are_there && self.zab.is_voter_set_of_all(members.voters().into()) {
             self.propose_membership(iteration, Some(&members), NO_REQUEST);
         }
     }

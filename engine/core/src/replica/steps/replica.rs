@@ -12,8 +12,8 @@ use crate::replica::config::ReplicaConfig;
 use crate::replica::iteration::{Input, Iteration, LentTree};
 use crate::replica::role::Role;
 use crate::replica::state::{
-    Backlog, Budgets, Clients, Comparison, DigestMessage, Digests, LeaderContact, Leaderless, LocalSessions,
-    LogSinceSnapshot, Members, ReplicaMeasures, ReplicaMessage, SilentSessions, Snapshots, Submitted,
+    Backlog, Budgets, Clients, Comparison, Digests, LeaderContact, Leaderless, LocalSessions, LogSinceSnapshot,
+    Members, PeerMessage, ReplicaMeasures, ReplicaMessage, SilentSessions, Snapshots, Submitted,
 };
 use crate::tree::{Applied, ENDED_PATH, Tree};
 use crate::zab::{Effect, Epochs, Message, Notice, Output, RoleChange, Zab};
@@ -307,12 +307,11 @@ impl Replica {
             Input::Stalling(is_stalling) => self.zab.set_stalling(is_stalling),
             Input::Oracle { permits } => self.zab.set_oracle(permits),
             Input::SnapshotEnded => self.snapshots.ended(),
-            Input::LinkUp(peer) => {
+            Input::LinkUp(peer, traits) => {
                 self.running_since.entry(self.config.id).or_insert(iteration.now);
                 self.running_since.insert(peer, iteration.now);
-                self.zab.link_up(peer);
+                self.zab.link_up(peer, traits);
             }
-            Input::LinkTraits(peer, traits) => self.zab.link_traits(peer, traits),
             Input::LinkDown(peer) => self.zab.link_down(peer),
             Input::RoundTrip(peer, takes) => self.zab.round_trip(peer, takes),
             Input::Message(from, message) => {
@@ -412,13 +411,21 @@ impl Replica {
                 }
                 return self.apply_committed(iteration, false);
             }
-            Output::Payload { from, bytes } => {
-                let bytes = bytes.joined();
-                match DigestMessage::decode(&bytes) {
-                    Some(message) => self.receive_digest(iteration, from, message)?,
-                    None => self.receive(iteration.now, from, &bytes),
+            Output::Payload { from, bytes } => match PeerMessage::decode(iteration.now, &bytes.joined()) {
+                Some(PeerMessage::Replica(message)) => self.receive(iteration.now, from, message),
+                Some(PeerMessage::Digest(message)) => self.receive_digest(iteration, from, message)?,
+                Some(PeerMessage::SilentSessions(silent)) => {
+                    self.clients.touch_again(silent.last_heard());
+                    self.silent = silent;
                 }
-            }
+                Some(PeerMessage::Addresses(Some(theirs))) => {
+                    self.members.compare_addresses(self.config.id, from, &theirs)
+                }
+                Some(PeerMessage::Addresses(None)) => {}
+                None => iteration
+                    .effects
+                    .extend([Effect::Notice(Notice::InvalidMessage { peer: from }), Effect::Unlink(from)]),
+            },
             Output::Confirmed(round) => self.confirmed(round),
             Output::LearnerJoined => self.digests.learner_joined(),
             Output::LearnerLost(peer) => {

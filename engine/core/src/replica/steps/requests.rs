@@ -7,8 +7,7 @@ use crate::exchange::FrontendRequest;
 use crate::ids::{Instant, ServerId, SessionId, Tag};
 use crate::jute::OpCode;
 use crate::replica::iteration::Iteration;
-use crate::replica::state::{ReplicaMessage, RequestKind, SessionRequest, SilentSessions};
-use crate::shared_bytes::SharedBytes;
+use crate::replica::state::{ReplicaMessage, RequestKind, SessionRequest};
 use crate::zab::RoleChange;
 
 impl Replica {
@@ -34,7 +33,7 @@ impl Replica {
                 self.connect(iteration, SessionRequest { conn, session, passwd, timeout_ms, read_only });
             }
             FrontendRequest::EndLocal { conn, session } => self.local.ended_by(conn, session),
-            FrontendRequest::Upgrade { conn, session } => self.upgrade(iteration, conn, session),
+            FrontendRequest::Upgrade { conn, session } => self.upgrade(conn, session),
             FrontendRequest::Gone { conn, session } => {
                 self.local.gone(conn, session);
                 self.clients.gone(conn, session);
@@ -74,13 +73,7 @@ impl Replica {
     }
 
     /// Handles a message of another server's replica.
-    pub(super) fn receive(&mut self, now: Instant, from: ServerId, bytes: &SharedBytes) {
-        if let Some(silent) = SilentSessions::decode(now, bytes) {
-            self.clients.touch_again(silent.last_heard());
-            self.silent = silent;
-            return;
-        }
-        let Some(message) = ReplicaMessage::decode(bytes) else { return self.receive_addresses(from, bytes) };
+    pub(super) fn receive(&mut self, now: Instant, from: ServerId, message: ReplicaMessage) {
         let touched = message.touched.iter().copied().map(SessionId);
         match self.role.leader_mut() {
             Some(leader) => touched.for_each(|session| leader.sessions.touch(now, session)),

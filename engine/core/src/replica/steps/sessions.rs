@@ -41,9 +41,8 @@ impl Replica {
     }
 
     fn is_for_local_session(&self, session: SessionId) -> bool {
-        let may_open = || self.role() == RoleChange::Looking || self.zab.leader_takes_local_sessions();
         let Some(table) = self.local.writable() else { return false };
-        session == SessionId::NONE && may_open() || table.sessions().knows(session)
+        session == SessionId::NONE || table.sessions().knows(session)
     }
 
     fn connect_local(&mut self, iteration: &mut Iteration<'_>, who: SessionRequest) {
@@ -64,15 +63,9 @@ impl Replica {
 
     /// Asks the leader for a session of the ensemble with the id of a local one. From now on the ensemble decides about
     /// this session: if a failover drops the request instead of submitting it again, the session is over.
-    pub(super) fn upgrade(&mut self, iteration: &mut Iteration<'_>, conn: ConnId, session: SessionId) {
-        let may_have_old_leader = self.may_have_old_leader(&iteration.tree);
+    pub(super) fn upgrade(&mut self, conn: ConnId, session: SessionId) {
         let Some(table) = self.local.writable_mut().filter(|table| table.speaks_for(conn, session)) else { return };
         let password = table.sessions().password(session).expect("a local session has a password");
-        if may_have_old_leader && !password.matches(&Password::derived(session).0) {
-            // That leader would store another password than the client has. The client gets that one when it resumes.
-            table.detach(conn, session);
-            return iteration.close([conn]);
-        }
         let timeout = table.sessions().timeout(session).unwrap_or_default();
         table.end(session);
         let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
@@ -81,7 +74,7 @@ impl Replica {
         self.local.upgraded(conn, tag);
     }
 
-    /// Takes a session back that the leader could not create, as all disks are full, or must not be asked to create.
+    /// Takes a session back that the leader could not create, as all disks are full.
     /// Its connection is closed, since the create behind the upgrade is refused for the wrong reason; the client may
     /// come back.
     pub(super) fn upgrade_refused(&mut self, iteration: &Iteration<'_>, upgrade: (SessionId, i32, Password)) {
@@ -89,15 +82,6 @@ impl Replica {
         if let Some(table) = self.local.writable_mut().filter(|_| iteration.tree.session(session).is_none()) {
             table.track(iteration.now, session, timeout_ms, password);
         }
-    }
-
-    /// Adapts to a new leader: opens the sessions that clients have waited for. A leader of an older release refuses
-    /// writes of local sessions, so these end. Their clients get sessions of the ensemble.
-    pub(super) fn begin_local_sessions(&mut self, iteration: &mut Iteration<'_>) {
-        if !self.zab.leader_takes_local_sessions() {
-            self.local.end_writable(iteration);
-        }
-        self.connect_waiting(iteration);
     }
 
     pub(super) fn connect_waiting(&mut self, iteration: &mut Iteration<'_>) {

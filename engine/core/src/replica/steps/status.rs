@@ -97,11 +97,6 @@ impl Replica {
             || self.role.leads() && !self.config.leader_serves
     }
 
-    /// Returns true if the leader can order the requests of ClickHouse Keeper's dialect.
-    pub fn leader_knows_clickhouse(&self) -> bool {
-        self.zab.leader_knows_clickhouse()
-    }
-
     /// Returns true if this server accepts read-only clients, since it has found no leader.
     pub fn is_read_only(&self) -> bool {
         self.local.read_only().is_some()
@@ -246,11 +241,6 @@ impl Replica {
     /// Sends the next chunk of the state with the next step.
     pub fn send_snapshot_chunk(&mut self, learner: ServerId, chunk: SnapshotChunk) {
         self.zab.send_snapshot_chunk(learner, chunk);
-    }
-
-    /// See [`Zab::takes_files`].
-    pub fn takes_files(&self, learner: ServerId) -> bool {
-        self.zab.takes_files(learner)
     }
 
     /// See [`Zab::log_needed_after`].

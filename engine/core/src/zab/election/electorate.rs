@@ -98,7 +98,7 @@ impl VoterRights<'_> {
             Voters::Known { active, .. } => {
                 active.iter().next().is_some_and(|established| !established.iter().any(is_empty))
             }
-            Voters::Unsupported | Voters::Pending => false,
+            Voters::Pending => false,
         };
         let members: Vec<&Status> = members.collect();
         members

@@ -3,7 +3,7 @@
 use super::*;
 use crate::ids::{Epoch, Zxid};
 use crate::voters::{ServerSet, VoterSet, VoterSets};
-use crate::zab::{Candidacy, Defects, Features, Quorum, RoleStatus, Status, Voters};
+use crate::zab::{Candidacy, Defects, Quorum, RoleStatus, Status, Voters};
 
 const EMPTY: VotingRights = VotingRights::EMPTY;
 const JOINING: VotingRights = VotingRights::Joining { ensemble: 7 };
@@ -21,8 +21,7 @@ fn status(epoch: u32, last: u32, reaches: &[u8]) -> Status {
         rights: MEMBER,
         candidacy: Candidacy::reaching(reaches.iter().copied().map(ServerId).collect()),
         full: false,
-        features: Features::default(),
-        voters: Voters::Unsupported,
+        voters: Voters::Known { configured: majority(3).voter_set(), active: VoterSets::default() },
     }
 }
 
@@ -146,9 +145,15 @@ fn the_tally_is_unanimous_when_all_reachable_voters_agree() {
     assert_eq!(evaluate(3, 1, &own, all).elected, elected(Tally::Unanimous));
 }
 
+fn status_among_five(epoch: u32, last: u32, reaches: &[u8]) -> Status {
+    let voters = Voters::Known { configured: majority(5).voter_set(), active: VoterSets::default() };
+    Status { voters, ..status(epoch, last, reaches) }
+}
+
 #[test]
 fn candidate_that_cannot_reach_a_quorum_gets_no_vote() {
     // A line of five: 1-2-3-4-5. The ends have the longest history but reach nobody.
+    let status = status_among_five;
     let own = status(1, 5, &[3, 4, 5]);
     let peers = vec![(3, status(1, 5, &[2, 3, 4])), (5, status(1, 5, &[4, 5]))];
     assert_eq!(evaluate(5, 4, &own, peers).vote, Some(ServerId(4)));
@@ -157,6 +162,7 @@ fn candidate_that_cannot_reach_a_quorum_gets_no_vote() {
 #[test]
 fn candidate_whose_quorum_has_empty_disks_gets_no_vote() {
     // The fifth has the highest id, but of those that it reaches two have lost their disks.
+    let status = status_among_five;
     let own = status(1, 5, &[1, 2, 3, 4, 5]);
     let empty = Status { rights: EMPTY, ..status(0, 0, &[1, 2, 3, 4, 5]) };
     let (third, fifth) = (status(1, 5, &[1, 2, 3]), status(1, 5, &[1, 2, 4, 5]));

@@ -33,7 +33,7 @@ impl Following {
         if is_durable {
             self.phase = Phase::AwaitingSync { epoch };
             let (current, last) = (shared.storage.epochs().current, shared.storage.last());
-            if shared.divergence.wants_snapshot && shared.compares_data_with(self.source) {
+            if shared.divergence.wants_snapshot {
                 shared.send(self.source, Message::SnapshotWanted);
             }
             shared.send(self.source, Message::AckEpoch { epoch, fresh, current, last });
@@ -169,8 +169,7 @@ impl Following {
         self.leader_committed = self.leader_committed.max(committed);
     }
 
-    /// Records that this server is a member, and that the established leader's voter set is the only active one. A
-    /// leader of the oldest releases sends no voter set: the recorded ones stay then.
+    /// Records that this server is a member, and that the established leader's voter set is the only active one.
     pub(super) fn become_member(&self, shared: &mut Shared) {
         if self.phase.knows_leader_is_established() {
             let leaders = shared.peers.status(self.leader).and_then(|leader| leader.configured());
@@ -195,11 +194,11 @@ impl Following {
         }
     }
 
-    /// Returns the leader's own voter set, and the active ones that it began with; `None` if it does not send them.
+    /// Returns the leader's own voter set, and the active ones that it began with; `None` if it has not sent them yet.
     fn leaders_voter_sets(&self, shared: &Shared) -> Option<(VoterSet, VoterSets)> {
         match shared.peers.status(self.leader)?.voters {
             Voters::Known { configured, active } => Some((configured, active)),
-            Voters::Unsupported | Voters::Pending => None,
+            Voters::Pending => None,
         }
     }
 }

@@ -41,7 +41,7 @@ pub(super) struct Following {
     /// Number of this attempt to follow through an observer master; 0 if the leader is the source.
     attempt: u64,
     phase: Phase,
-    /// `None` until the source has sent it, which older releases do not.
+    /// `None` until the source has sent it.
     proof: Option<Box<HistoryProof>>,
     /// The newest transaction that the leader has reported as committed.
     leader_committed: Zxid,

@@ -52,6 +52,6 @@ fn has_only_own_voters(shared: &Shared, voter: &Status) -> bool {
     inject_bug!(shared.defects(), FormerVotersNeeded => return true);
     match &voter.voters {
         Voters::Known { active, .. } => *active == VoterSets::only(shared.voters.current()),
-        Voters::Unsupported | Voters::Pending => true,
+        Voters::Pending => true,
     }
 }

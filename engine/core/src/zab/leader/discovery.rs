@@ -8,7 +8,7 @@ use super::learner::{EpochAck, Learner};
 use super::{Leading, Phase};
 use crate::defect::inject_bug;
 use crate::ids::{Epoch, ServerId, Zxid};
-use crate::zab::{Effect, Message, Shared, StepDown, Voters};
+use crate::zab::{Effect, Message, Shared, StepDown};
 
 impl Leading {
     /// `Gathering` to `Discovery`: once a quorum has joined, chooses an epoch above any that it has accepted.
@@ -142,15 +142,9 @@ impl Leading {
         let needs_at_most_one_other = self.is_endorsed_by(shared, epoch, |_, _| false)
             || self.learners.keys().any(|one| self.is_endorsed_by(shared, epoch, |id, _| id == *one));
         needs_at_most_one_other
-            || self.rounds.all_sent().any(|round| {
-                self.is_endorsed_by(shared, epoch, |id, learner| {
-                    learner.rounds.covers(round) || cannot_confirm(shared, id)
-                })
-            })
+            || self
+                .rounds
+                .all_sent()
+                .any(|round| self.is_endorsed_by(shared, epoch, |_, learner| learner.rounds.covers(round)))
     }
-}
-
-/// Returns true for the oldest releases, which respond only to an established leader's request to confirm.
-fn cannot_confirm(shared: &Shared, id: ServerId) -> bool {
-    shared.reachable(id).is_some_and(|status| status.voters == Voters::Unsupported)
 }

@@ -55,18 +55,6 @@ impl Zab {
         let mut peers = voters.iter().filter_map(|id| self.shared.reachable(id));
         self.voters() == voters && peers.all(|status| status.configured() == Some(voters))
     }
-
-    /// Returns true if all linked servers can count voters by groups and weights.
-    pub fn all_count_groups(&self) -> bool {
-        self.shared.peers.statuses().all(|(_, status)| status.is_some_and(|status| status.features.groups))
-    }
-
-    /// Returns the linked servers that cannot apply a change of the membership, being of an older release.
-    pub fn without_membership(&self) -> Vec<ServerId> {
-        let peers = self.shared.peers.statuses();
-        let older = peers.filter(|(_, status)| status.is_none_or(|status| !status.features.membership_changes));
-        older.map(|(id, _)| id).collect()
-    }
 }
 
 impl Leading {

@@ -60,22 +60,6 @@ fn a_leader_steps_down_for_a_quorum_that_needs_its_vote() {
 }
 
 #[test]
-fn a_leader_with_a_peer_of_an_older_release_steps_down_without_waiting() {
-    let (mut world, leader) = World::undisturbed(5);
-    let older = LinkTraits {
-        format_level: 1,
-        takes_files: true,
-        compares_data: false,
-        reports_silence: false,
-        is_at_listed_address: true,
-        is_inbound: false,
-    };
-    world.zab(leader).link_traits(World::id((leader + 1) % 3), older);
-    world.hold_messages(400, |_, to| to == leader);
-    assert!(world.zab(leader).is_looking());
-}
-
-#[test]
 fn a_pause_of_the_leader_that_is_shorter_than_an_election_on_slow_disks_causes_none() {
     let (mut world, leader) = World::undisturbed(6);
     world.slow_ms = 2_500;

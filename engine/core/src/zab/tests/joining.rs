@@ -43,22 +43,15 @@ fn a_server_that_cannot_read_the_format_level_joins_only_after_its_upgrade() {
     let mut admissions = Admissions::default();
     admissions.finalize(2);
     world.zab(leader).set_history_summary(admissions, false);
-    let traits = |format_level| LinkTraits {
-        format_level,
-        takes_files: true,
-        compares_data: false,
-        reports_silence: false,
-        is_at_listed_address: true,
-        is_inbound: false,
-    };
-    world.zab(leader).link_traits(World::id(follower), traits(1));
-    world.zab(follower).leave(World::id(leader), LeaveLeader::Protocol);
+    world.old_format = Some(follower);
+    world.unlink(leader, follower);
     world.steps(5_000);
     assert!(!world.zab(leader).has_learner(World::id(follower)));
     assert!(world.zab(leader).level_warning().is_some_and(|warning| warning.contains("reads format level 1")));
     assert_eq!(world.seen["release too old"], 1);
 
-    world.zab(leader).link_traits(World::id(follower), traits(2));
+    world.old_format = None;
+    world.unlink(leader, follower);
     world.until("it follows", |world| world.zab(leader).has_learner(World::id(follower)));
     assert_eq!(world.zab(leader).level_warning(), None);
 }

@@ -265,7 +265,7 @@ fn leader_is_elected_despite_slow_fsync() {
 /// and its disk is the quickest.
 #[test]
 fn poorly_connected_server_with_a_longer_history_does_not_block_elections() {
-    tell_apart(Defect::LongerHistoryDeposes, 5, 3..6, |world| {
+    tell_apart(Defect::LongerHistoryDeposes, 5, 0..10, |world| {
         let (longer, only) = (3, 4);
         world.start_all();
         world.idle = true;

@@ -71,7 +71,7 @@ fn learner_sends_its_status_before_follower_info() {
     let (status, now) = (world.zab(leader).status(), Instant(world.now * 1_000_000));
     let zab = world.zab(learner);
     zab.advance_clock(now);
-    zab.link_up(World::id(leader));
+    zab.link_up(World::id(leader), LinkTraits::CURRENT);
     zab.message(World::id(leader), Message::Status(status.into()));
     zab.settle();
     let mut out = Vec::new();
@@ -143,8 +143,7 @@ fn status_of(role: RoleStatus, epochs: &Epochs, last: Zxid) -> Status {
         rights: VotingRights::from(epochs),
         candidacy: Candidacy::withdrawn(),
         full: false,
-        features: Features::default(),
-        voters: Voters::Unsupported,
+        voters: Voters::Known { configured: one_of_three(1).quorum.voter_set(), active: epochs.voter_sets },
     }
 }
 
@@ -171,7 +170,7 @@ impl Member {
     fn with_epochs(id: u8, epochs: Epochs, last: Zxid, other: ServerId) -> Member {
         let (mut zab, now) = (Zab::new(one_of_three(id), epochs, last, &[]), Instant(1_000_000_000_000));
         zab.advance_clock(now);
-        zab.link_up(other);
+        zab.link_up(other, LinkTraits::CURRENT);
         Member { zab, now, other, oldest_snapshot: None }
     }
 
@@ -298,7 +297,7 @@ fn server_without_a_leader_explains_why() {
     let explain = |id: u8, own: Epochs, other: Option<(RoleStatus, Epochs)>| {
         let mut zab = Zab::new(one_of_three(id), own, Zxid::ZERO, &[]);
         if let Some((role, epochs)) = other {
-            zab.link_up(ServerId(2));
+            zab.link_up(ServerId(2), LinkTraits::CURRENT);
             zab.message(ServerId(2), Message::Status(status_of(role, &epochs, Zxid::ZERO).into()));
         }
         let known = zab.explain_no_leader(&["two servers have the same id".to_owned()]);
@@ -412,7 +411,7 @@ fn full_disks_on_a_majority_do_not_cause_elections_or_prevent_them() {
 
 #[test]
 fn server_without_a_link_to_the_leader_learns_from_a_follower_that_the_others_serve() {
-    let is_usual = |world: &World| world.nodes.len() > 2 && world.observers.is_empty() && world.old.is_empty();
+    let is_usual = |world: &World| world.nodes.len() > 2 && world.observers.is_empty();
     for mut world in (0..).map(World::at_work).filter(is_usual).take(4) {
         let leader = world.leader().expect("nobody is disturbed");
         let cut_off = (leader + 1) % world.nodes.len();
@@ -429,7 +428,7 @@ fn follower_whose_messages_do_not_reach_the_leader_is_lagging() {
         let mut world = World::at_work(seed);
         let leader = world.leader().expect("nobody is disturbed");
         let mute = (leader + 1) % world.nodes.len();
-        if world.last_counter < u32::MAX || world.observers.contains(&mute) || !world.old.is_empty() {
+        if world.last_counter < u32::MAX || world.observers.contains(&mute) {
             continue;
         }
         let (lag, since) = (Timing::default().lag.as_millis() as u64, world.now);

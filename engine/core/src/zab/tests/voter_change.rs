@@ -51,10 +51,9 @@ fn saved_lists(defects: Defects) -> Option<VoterSets> {
         rights,
         candidacy: Candidacy::reaching(set(&[3, 4])),
         full: false,
-        features: Features::default(),
         voters: Voters::Known { configured: new.into(), active: VoterSets::only(new) },
     };
-    zab.link_up(OTHER);
+    zab.link_up(OTHER, LinkTraits::CURRENT);
     zab.message(OTHER, Message::Status(status.into()));
     zab.settle();
     let mut output = Vec::new();

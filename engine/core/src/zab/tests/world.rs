@@ -75,8 +75,10 @@ pub(super) struct World {
     pub(super) observers: BTreeSet<usize>,
     /// `None` without an oracle; otherwise the server that may go on alone, if one may.
     pub(super) oracle: Option<Option<usize>>,
-    /// Servers of the previous release, which send no voter sets.
+    /// Servers of release 0.4.0, which do not report silence.
     pub(super) old: BTreeSet<usize>,
+    /// A server that cannot read the newest format level.
+    pub(super) old_format: Option<usize>,
     /// The last round in which each server was confirmed as the leader.
     pub(super) confirmed: BTreeMap<usize, u64>,
     /// True if servers without data copy another ensemble first.
@@ -317,7 +319,13 @@ impl World {
                 } else if open && self.running(a) && self.running(b) && self.rng.permille(300) {
                     self.up.insert((a, b));
                     for (at, other) in [(a, b), (b, a)] {
-                        self.zab(at).link_up(World::id(other));
+                        let traits = LinkTraits {
+                            format_level: LinkTraits::CURRENT.format_level - u32::from(self.old_format == Some(other)),
+                            reports_silence: !self.old.contains(&a) && !self.old.contains(&b),
+                            is_inbound: at == a,
+                            ..LinkTraits::CURRENT
+                        };
+                        self.zab(at).link_up(World::id(other), traits);
                     }
                 }
             }
@@ -514,21 +522,11 @@ impl World {
         *frames = frames.iter().filter_map(|batch| batch.through(to)).collect();
     }
 
-    pub(super) fn transmit(&mut self, from: usize, to: usize, mut message: Message) {
+    pub(super) fn transmit(&mut self, from: usize, to: usize, message: Message) {
         if !self.up.contains(&(from.min(to), from.max(to))) {
             return;
         }
-        if [from, to].iter().any(|at| self.old.contains(at)) {
-            if let Message::Status(status) = &mut message {
-                (status.voters, status.features.groups) = (Voters::Unsupported, false);
-            }
-            let up_to_date = matches!(self.zab(from).role(), RoleChange::Following { .. });
-            if matches!(message, Message::Confirmed { .. }) && !up_to_date {
-                return;
-            }
-        }
-        let is_new =
-            matches!(message, Message::FedBy { .. } | Message::UpToDateFor { .. } | Message::PayloadFor { .. });
+        let is_new = matches!(message, Message::Unheard { .. });
         if matches!(message, Message::UpToDateFor { .. }) && self.observers.contains(&to) {
             self.note("replicated by a follower");
         }

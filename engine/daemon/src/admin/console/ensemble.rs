@@ -2,7 +2,7 @@
 
 use super::server_state::{Server, State};
 use super::{ConsoleRequest, JsonResult, problems, quorum};
-use crate::executor::hooks::{LinkState, REPORTS_SINCE_VERSION};
+use crate::executor::hooks::LinkState;
 use crate::monitoring::visibility::Viewer;
 use crate::reports::{Report, STALE_AFTER};
 use ringkeeper_config::Member;
@@ -97,7 +97,6 @@ fn describe_servers(
         let state = match link {
             _ if id == local_id => State::Reporting,
             Some(LinkState::Down) => State::Unreachable,
-            Some(LinkState::Up(version)) if version < REPORTS_SINCE_VERSION => State::OldRelease,
             _ if is_fresh => State::Reporting,
             _ => State::Unresponsive,
         };
@@ -126,12 +125,9 @@ fn servers_up(local_id: u8, mode: Option<Mode>, servers: &[Server]) -> Vec<u8> {
         (Some(report), ..) => matches!(&*report.role, "leader" | "follower"),
         // The leader may reach a server that this one does not. If this server leads, its link state is
         // more recent than its last report.
-        (None, State::Unreachable | State::OldRelease, Some(leader)) => {
-            leader.followers.contains_key(&server.id)
-                && (leader.server != local_id || server.state == State::OldRelease)
+        (None, State::Unreachable, Some(leader)) => {
+            leader.followers.contains_key(&server.id) && leader.server != local_id
         }
-        // An old release sends no reports. It is linked, so it counts as up while this server has a leader.
-        (None, State::OldRelease, None) => mode.is_some(),
         _ => false,
     };
     servers.iter().filter(is_up).map(|server| server.id).collect()

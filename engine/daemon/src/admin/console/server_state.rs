@@ -27,9 +27,6 @@ pub(super) enum State {
     /// There is no link to it.
     #[serde(rename = "away")]
     Unreachable,
-    /// It is of a release that sends no reports.
-    #[serde(rename = "older")]
-    OldRelease,
     /// It is linked, but has not reported for a while: it is starting, or hangs.
     #[serde(rename = "silent")]
     Unresponsive,

@@ -38,7 +38,6 @@ impl Worker {
         });
         self.limit_memory(event_loop);
         if let Some(replica) = event_loop.replica() {
-            self.live.set_leader_knows_clickhouse(replica.io.replica.leader_knows_clickhouse());
             // Shared client ports stay with ZooKeeper during a takeover, after a rollback, and if nothing was copied.
             let has_no_copy = self.context.takeover.as_ref().is_some_and(|takeover| takeover.is_unused());
             let replica = &replica.io.replica;
@@ -93,9 +92,6 @@ impl Worker {
         let frontend_count = self.executors.client_executor_count().into();
         frontend.set_limits(self.context.live.current().limits.clients.share(frontend_count));
         self.live.report_exhausted(frontend.take_exhausted_paths());
-        if let Some(knows) = self.live.take_leader_knows_clickhouse_change() {
-            frontend.set_leader_knows_clickhouse(knows);
-        }
         clients.warnings.log(now, frontend.limit_counts());
         clients.auth_failures.borrow_mut().log(now, frontend.take_auth_failures());
         for client in frontend.take_mismatched() {

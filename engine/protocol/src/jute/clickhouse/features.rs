@@ -62,18 +62,6 @@ impl Feature {
             Feature::MaxRequestSize => "max_request_size",
         }
     }
-
-    /// Returns true if the leader must know the feature, not only the server that the client is connected to.
-    pub const fn needs_leader_support(self) -> bool {
-        matches!(
-            self,
-            Feature::CheckNotExists
-                | Feature::CreateIfNotExists
-                | Feature::RemoveRecursive
-                | Feature::CheckStat
-                | Feature::TryRemove
-        )
-    }
 }
 
 /// Set of features, encoded like the data of the znode [`FEATURE_FLAGS`](super::FEATURE_FLAGS).

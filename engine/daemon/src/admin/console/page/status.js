@@ -80,8 +80,8 @@ export function health() {
     return failure ? { text: "Disconnected", tone: "bad" } : { text: "Connecting", tone: "" };
   }
   const { own, serving, servers, quorum, problems } = ensemble;
-  const isServing = (/** @type {Server} */ { id, report, state }) =>
-    id === own ? serving : report ? report.role !== "" && report.role !== "read-only" : state === "older" && serving;
+  const isServing = (/** @type {Server} */ { id, report }) =>
+    id === own ? serving : report ? report.role !== "" && report.role !== "read-only" : false;
   const up = servers.filter(isServing).length;
   const share = `${up}/${servers.length}`;
   if (!quorum.hasQuorum) {
