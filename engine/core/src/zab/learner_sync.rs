@@ -450,3 +450,34 @@ fn is_foreign(shared: &Shared, learner: ServerId, ensemble: u64) -> bool {
         own => own != ensemble,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_window_that_is_exactly_full_has_no_room() {
+        let has_room = |bytes| InFlight { bytes, ..InFlight::default() }.has_room();
+        assert!(has_room(WINDOW - 1) && !has_room(WINDOW));
+    }
+
+    #[test]
+    fn the_log_is_needed_only_for_a_joined_learner_that_is_not_served_from_memory() {
+        let needed =
+            |start, source| LearnerSync { start, source, sent: Zxid(5), ..LearnerSync::default() }.log_needed_after();
+        assert_eq!(needed(Some(SyncStart::Diff), Source::Log(None)), Some(Zxid(5)));
+        assert_eq!(needed(Some(SyncStart::Diff), Source::Memory), None);
+        assert_eq!(needed(None, Source::Log(None)), None);
+    }
+
+    #[test]
+    fn a_learner_is_a_snapshot_receiver_only_until_it_acknowledges_the_history() {
+        let receives = |start, new_leader| {
+            LearnerSync { start: Some(start), new_leader, ..LearnerSync::default() }.snapshot_receiver().is_some()
+        };
+        let snapshot = SyncStart::Snap(StateHead::default());
+        assert!(receives(snapshot, NewLeader::Sent));
+        assert!(!receives(snapshot, NewLeader::Acknowledged));
+        assert!(!receives(SyncStart::Diff, NewLeader::Sent));
+    }
+}

@@ -91,3 +91,27 @@ fn a_candidate_names_the_disks_that_it_waits_for() {
     let why = world.zab(leader).explain_no_leader(&[]);
     assert!(why.contains("waiting for a slow disk on servers 1, 2, 3"), "{why}");
 }
+
+#[test]
+fn followers_whose_links_to_the_leader_ended_in_an_outage_wait_for_it_before_they_vote() {
+    let (mut world, leader) = World::undisturbed(1);
+    world.hold_messages(1_000, |_, _| true);
+    for follower in [1, 2].map(|n| (leader + n) % 3) {
+        world.cut_both_ways(leader, follower);
+        world.unlink(leader, follower);
+    }
+    world.steps(500);
+    assert_eq!(world.leaders.len(), 1);
+    world.until("they stop waiting", |world| world.leaders.len() == 2);
+}
+
+#[test]
+fn an_interrupted_follower_names_the_link_although_its_disk_is_slow() {
+    let (mut world, leader) = World::undisturbed(2);
+    let follower = (leader + 1) % 3;
+    (world.slow_ms, world.nodes[follower].slow_disk) = (60_000, true);
+    world.steps(100);
+    world.hold_messages(600, |from, to| (from, to) == (leader, follower));
+    let why = world.zab(follower).explain_no_leader(&[]);
+    assert!(why.contains("receives nothing from") && !why.contains("slow disk"), "{why}");
+}

@@ -73,3 +73,34 @@ fn a_new_disk_joins_once_its_admission_is_committed_without_another_write() {
     world.steps(200);
     assert!(world.zab(follower).epochs().is_member());
 }
+
+/// Returns an idle ensemble, its leader, and a server with a new disk whose admission has not been proposed yet.
+fn awaiting_admission() -> (World, usize, usize) {
+    let (mut world, leader, follower) = established();
+    world.zab(leader).proposed_finalization(1);
+    world.crash(follower);
+    world.nodes[follower] = Node::default();
+    world.start(follower);
+    world.until("an admission is needed", |world| world.zab(leader).next_admission().is_some());
+    (world, leader, follower)
+}
+
+#[test]
+fn a_new_disk_is_not_sent_the_epoch_while_its_admission_is_uncommitted() {
+    let (mut world, leader, follower) = awaiting_admission();
+    (world.slow_ms, world.nodes[(leader + 2) % 3].slow_disk) = (200, true);
+    let zxid = world.propose_one(leader);
+    world.zab(leader).proposed_admission(World::id(follower), zxid);
+    world.steps(150);
+    assert_eq!(world.zab(follower).epochs().accepted, Epoch(0));
+    world.until("it is admitted", |world| world.zab(follower).epochs().is_member());
+}
+
+#[test]
+fn an_admission_is_needed_only_as_long_as_the_new_disk_is_a_learner() {
+    let (mut world, leader, follower) = awaiting_admission();
+    world.unlink(leader, (leader + 2) % 3);
+    assert_eq!(world.zab(leader).next_admission(), Some(World::id(follower)));
+    world.unlink(leader, follower);
+    assert_eq!(world.zab(leader).next_admission(), None);
+}

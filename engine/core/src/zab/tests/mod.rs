@@ -5,12 +5,14 @@
 #![allow(clippy::disallowed_methods, reason = "tests take their seeds from the environment")]
 
 mod basic_rules;
+mod bootstrap;
 mod interruptions;
 mod joining;
 mod observer_master;
 mod oracle;
 mod quorums;
 mod schedules;
+mod scripted_peers;
 mod situations;
 mod stalls;
 mod takeover;

@@ -173,3 +173,37 @@ fn an_observer_that_is_ahead_is_not_truncated() {
         world.heal();
     });
 }
+
+#[test]
+fn an_observer_master_takes_the_acknowledgements_of_its_observer() {
+    let mut world = quiet(5, 1, Defects::default());
+    fed(&mut world);
+    let source = source_of(&mut world, 3);
+    assert_eq!(world.zab(source).syncs().map(LearnerSync::has_history).collect::<Vec<_>>(), [true]);
+}
+
+#[test]
+fn the_links_of_an_observer_to_all_voters_but_its_source_are_spare() {
+    let mut world = quiet(5, 1, Defects::default());
+    fed(&mut world);
+    let source = source_of(&mut world, 3);
+    for voter in 0..3 {
+        let at_both_ends = [(3, voter), (voter, 3)].map(|(at, peer)| world.zab(at).is_spare_link(World::id(peer)));
+        assert_eq!(at_both_ends, [voter != source; 2], "voter {voter}");
+    }
+}
+
+#[test]
+fn an_observer_keeps_its_source_if_only_its_own_disk_delays_a_commit() {
+    let mut world = quiet(5, 1, Defects::default());
+    let leader = fed(&mut world);
+    world.idle = true;
+    world.steps(200);
+    world.seen.clear();
+    world.zab(3).set_space_low(true);
+    (world.slow_ms, world.nodes[3].slow_disk) = (60_000, true);
+    world.propose_one(leader);
+    world.steps(Timing::default().lag.as_millis() as u64 / 2 + 200);
+    assert!(world.nodes[3].delivered < world.committed.len());
+    assert_eq!(world.seen.get("role ended"), None);
+}

@@ -109,3 +109,15 @@ fn divergence_is_reported_if_both_servers_continued_alone() {
     let why = ends.expect_err("neither history may replace the other").downcast::<String>().expect("it has a reason");
     assert!(why.contains("both servers continued alone"), "{why}");
 }
+
+#[test]
+fn a_restarted_server_explains_why_the_permission_is_not_enough() {
+    let mut world = pair(4, Defects::default());
+    (0..2).for_each(|at| world.crash(at));
+    world.start(0);
+    for whom in [None, Some(0)] {
+        world.permit(whom);
+        let why = world.zab(0).explain_no_leader(&[]);
+        assert_eq!(why.contains("the other server may have done so"), whom.is_some(), "{why}");
+    }
+}

@@ -118,7 +118,7 @@ fn a_new_disk_does_not_help_a_deposed_leader() {
 }
 
 /// Configuration of a server in an ensemble with the voters 1, 2 and 3.
-fn one_of_three(id: u8) -> ZabConfig {
+pub(super) fn one_of_three(id: u8) -> ZabConfig {
     ZabConfig {
         id: ServerId(id),
         quorum: Quorum::majority([1, 2, 3].map(ServerId)),
@@ -135,7 +135,7 @@ fn one_of_three(id: u8) -> ZabConfig {
     }
 }
 
-fn status_of(role: RoleStatus, epochs: &Epochs, last: Zxid) -> Status {
+pub(super) fn status_of(role: RoleStatus, epochs: &Epochs, last: Zxid) -> Status {
     Status {
         role,
         current: epochs.current,
@@ -156,7 +156,7 @@ struct Member {
     oldest_snapshot: Option<Zxid>,
 }
 
-fn member() -> Epochs {
+pub(super) fn member() -> Epochs {
     let (accepted, current) = (Epoch(1), Epoch(1));
     Epochs { accepted, current, ensemble: 7, standing: Standing::Member, shared: true, ..Epochs::default() }
 }

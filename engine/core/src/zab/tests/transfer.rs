@@ -107,3 +107,29 @@ fn a_successor_that_is_too_slow_does_not_stop_the_ensemble() {
     world.steps(500);
     assert!(world.committed.len() > committed);
 }
+
+/// The driver calls only `settle_again` after an acknowledgement.
+#[test]
+fn only_the_successor_gets_the_marker_and_is_notified_as_soon_as_it_acknowledges_it() {
+    let (mut world, leader) = World::undisturbed(1);
+    world.idle = true;
+    world.steps(200);
+    let (successor, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    assert_eq!(world.transfer_leadership(successor), Some(Ok(())));
+    assert_eq!(world.zab(leader).successor(), Some(World::id(successor)));
+    world.zab(leader).settle();
+    let through = world.propose_one(leader);
+    let is_proposal = |(_, message): &(u64, Message)| matches!(message, Message::Propose { .. });
+    assert_eq!([successor, other].map(|to| world.wires[&(leader, to)].iter().any(is_proposal)), [true, false]);
+
+    let (zab, mut output) = (world.zab(leader), Vec::new());
+    zab.settle();
+    zab.message(World::id(successor), Message::Ack { epoch: through.epoch(), through });
+    zab.settle_again();
+    zab.take_output(&mut output);
+    let notified = output.into_iter().filter_map(|output| match output {
+        Output::Effect(Effect::Send(to, Message::Status(status))) if status.is_looking() => Some(to),
+        _ => None,
+    });
+    assert_eq!(notified.collect::<Vec<_>>(), [World::id(successor)]);
+}

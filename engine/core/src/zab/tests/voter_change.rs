@@ -127,3 +127,13 @@ fn a_server_without_a_leader_alternates_between_its_active_voter_sets() {
         assert_eq!(zab.voters(), set(&expected).into());
     }
 }
+
+#[test]
+fn excluded_and_stopped_servers_do_not_count_as_following_a_leader() {
+    let (mut world, leader) = World::undisturbed(1);
+    let [stopped, running] = [1, 2].map(|n| (leader + n) % 3);
+    world.crash(stopped);
+    let zab = world.zab(leader);
+    assert!(zab.is_followed_by(zab.voters(), set(&[])));
+    assert!(!zab.is_followed_by(zab.voters(), set(&[World::id(running).0])));
+}
