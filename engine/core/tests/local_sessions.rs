@@ -376,3 +376,15 @@ fn a_session_waits_while_its_server_is_read_only() {
     unite(&mut pair);
     assert_eq!(connect(&mut pair[follower], session, &passwd).1, session);
 }
+
+#[test]
+fn an_unknown_payload_ends_the_link_in_both_directions() {
+    let (mut pair, leader, _) = two();
+    let RoleChange::Leading { epoch } = pair[leader].replica.role() else { unreachable!("it leads") };
+    for (server, peer) in pair.iter_mut().zip([2, 1].map(ServerId)) {
+        assert_eq!(server.unlinked, []);
+        server.input(Input::Message(peer, Message::Payload { epoch, bytes: [9; 5][..].into() }));
+        server.iterate();
+        assert_eq!(server.unlinked, [peer]);
+    }
+}

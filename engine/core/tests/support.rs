@@ -36,6 +36,7 @@ pub struct Server {
     appended: Option<Zxid>,
     pub sent: HashMap<ConnId, Vec<u8>>,
     pub closed: Vec<ConnId>,
+    pub unlinked: Vec<ServerId>,
     pub snapshots_asked: usize,
     pub halted: Option<String>,
     pub outbox: Vec<(ServerId, Message)>,
@@ -76,6 +77,7 @@ impl Server {
             appended: None,
             sent: HashMap::new(),
             closed: Vec::new(),
+            unlinked: Vec::new(),
             snapshots_asked: 0,
             halted: None,
             outbox: Vec::new(),
@@ -144,6 +146,7 @@ impl Server {
                 Effect::TakeSnapshot => self.snapshots_asked += 1,
                 Effect::RoleEnded(_) | Effect::Synchronised(_) | Effect::Notice(_) => {}
                 Effect::Send(to, message) => self.outbox.push((to, message)),
+                Effect::Unlink(peer) => self.unlinked.push(peer),
                 Effect::Halt(reason) => self.halted = Some(reason),
                 other => unreachable!("no test comes to this: {other:?}"),
             }

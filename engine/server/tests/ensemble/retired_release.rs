@@ -27,6 +27,7 @@ fn switch(server: &mut Server, program: &Path) {
 fn it_is_upgraded_through_the_last_release_under_load() {
     let (mut ensemble, last) = (start(), old_program().expect("RINGKEEPER_OLD_BIN is set"));
     let clients = Load::moving(&ensemble.addrs(), 6, "", 100);
+    clients.progress(300);
     for program in [last, ringkeeper_binary()] {
         for at in 0..3 {
             switch(&mut ensemble[at], &program);
