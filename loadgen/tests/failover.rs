@@ -88,11 +88,12 @@ fn a_server_that_is_stopped_in_order_is_started_by_a_command() {
 #[test]
 fn an_acknowledged_write_that_is_lost_fails_the_run() {
     let Some(ensemble) = Ensemble::start() else { return };
-    // The fault deletes the first write of the first client, as soon as it exists.
+    // The fault deletes the first write of the first client, as soon as it exists. On a busy machine, a whole listing
+    // would never catch up with the writes.
     let (stolen, cli) = (ensemble.dir().join("stolen"), format!("{} cli -s", ringkeeper().unwrap().display()));
     let cli = format!("{cli} {}", ensemble[0].addr());
     let find =
-        format!("until {cli} ls -R /loadgen | grep '/c00/n00000000$' > {}; do sleep 0.1; done", stolen.display());
+        format!("until {cli} ls -R /loadgen | grep -m1 '/c00/n00000000$' > {}; do sleep 0.1; done", stolen.display());
     let fault = script(&ensemble, "fault", &format!("{find}; {cli} delete $(cat {})", stolen.display()));
     let heal = script(&ensemble, "heal", "exit 0");
     let commands = format!("--fault-command {} --start-command {}", fault.display(), heal.display());

@@ -10,7 +10,7 @@ use std::arch::asm;
 use std::cell::Cell;
 
 /// Instructions at the leader and at a follower, in the build of `.ci/costs`: about 7 % above the present counts.
-const LIMITS: [u64; 2] = [43_500, 21_500];
+const LIMITS: [u64; 2] = [41_500, 21_500];
 const ROLES: [&str; 2] = ["leader", "follower"];
 const TRAP_FLAG: u64 = 1 << 8;
 
