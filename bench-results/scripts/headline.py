@@ -1,8 +1,9 @@
-"""Selects the results for the README's table, and for the summary of bench-results/README.md."""
+"""Selects the results for the README's table, and writes the answers of bench-results/README.md."""
 
 import dataclasses
 from collections.abc import Callable, Iterator
 
+import scaling_report
 import task_tables
 from tables import (
     CURATOR_SYSTEMS,
@@ -15,7 +16,7 @@ from tables import (
     TAIL_LATENCIES,
     TAIL_SCENARIOS,
     THEIRS,
-    TIMES_BETTER,
+    UNPIPELINED,
     Comparison,
     Pair,
     application_metrics,
@@ -24,9 +25,17 @@ from tables import (
     light_client,
     load,
     ratio_text,
+    shown,
     table,
     tail_median,
 )
+
+# Names in the results.
+PIPELINED_READS = "reads, 64 clients x 64 in flight"
+PERIODIC, FSYNC_LOCAL, FSYNC_SLOW = "periodic fsync", "1 client, fsync +0 ms", "1 client, fsync +2 ms"
+SCALED_LOADS = ["reads", "pipelined writes"]
+# It never waits for the disk, so it is no result for a slow one.
+READ_ONLY_TASK = "Curator: a cache loads 10,000 znodes"
 
 
 def large_tree_pair(label: str, key: str) -> Pair:
@@ -93,76 +102,126 @@ def published_pairs() -> list[Pair]:
     ]
 
 
-def weakest_pairs() -> tuple[Pair, Pair]:
-    """The weakest throughput, and the weakest result of any kind."""
-    pairs = sorted(published_pairs(), key=Pair.times_better)
-    rate = next(pair for pair in pairs if pair.key == "rate")
-    return dataclasses.replace(rate, label=rate.label.removeprefix("throughput of ")), pairs[0]
+def best_write_load(found: Comparison, variant: str) -> str:
+    """The closed or open loop of 100-byte writes in which a system reached its highest throughput."""
+    loads = [name for name in found.workloads if name in (PIPELINED, UNPIPELINED, SINGLE) or "offered" in name]
+    return max(loads, key=lambda name: found.value(name, variant, "rate"))
+
+
+def best_writes() -> Pair:
+    found = Comparison("zookeeper")
+    ours, theirs = (found.value(best_write_load(found, variant), variant, "rate") for variant in (OURS, THEIRS))
+    return Pair("writes", "rate", ours, theirs)
+
+
+def throughputs() -> list[Pair]:
+    return [best_writes(), Comparison("zookeeper").pair("reads", PIPELINED_READS, "rate")]
+
+
+def commit_latencies() -> list[Pair]:
+    return [Comparison(result).pair(disk, SINGLE, "p50_us") for result, disk in [("zookeeper", "local disk"), ("slow-disk", "2 ms disk")]]
+
+
+def downtimes() -> list[Pair]:
+    found = Comparison("zookeeper")
+    return [found.pair(label, name, "write_gap_p50_ms") for label, name in zip(["leader crash", "leader freeze"], FAULTS, strict=True)]
 
 
 def headline_applications() -> list[Pair]:
-    """The tasks with the highest and the lowest ratio, on the disk that is most like a cloud volume."""
-    pairs = sorted(task_pairs(task_tables.SLOW_DISK), key=Pair.times_better)
+    """The writing tasks with the highest and the lowest ratio, on the disk that is most like a cloud volume."""
+    by_task = {pair.label: pair for pair in task_pairs(task_tables.SLOW_DISK)}
+    del by_task[READ_ONLY_TASK]
+    pairs = sorted(by_task.values(), key=Pair.times_better)
     chosen = {"Best": pairs[-1], "Weakest": pairs[0]}
-    among = f"{len(pairs)} application tasks on a {task_tables.SLOW_DISK}"
+    among = f"{len(pairs)} application tasks that write, {task_tables.SLOW_DISK}"
     return [dataclasses.replace(pair, label=f"{rank} of {among} ({pair.label})") for rank, pair in chosen.items()]
 
 
+def weakest_sentence(weakest: Pair) -> str:
+    if weakest.times_better() >= 1:
+        return "The last row is its smallest lead."
+    if weakest.key == "iops":
+        return f"It loses in the last row, where it uses {ratio_text(1 / weakest.times_better())} times ZooKeeper's IOPS."
+    return "In the last row, ZooKeeper is better."
+
+
 def headline() -> str:
-    found = Comparison("zookeeper")
-    _, weakest = weakest_pairs()
-    pairs = [
-        found.pair("Write throughput at saturation, 4,096 in flight", PIPELINED, "rate"),
-        found.pair("Commit latency, 1 client, p50", SINGLE, "p50_us"),
-        dataclasses.replace(tail_pair("snapshots", "p99_9_us"), label="Commit latency on a cloud volume, through snapshots, p99.9"),
-        *headline_applications(),
-        found.pair("Failover: write downtime after a leader crash", "leader killed", "write_gap_p50_ms"),
-        large_tree_pair("Memory per znode", "bytes_each"),
-        dataclasses.replace(weakest, label=f"Weakest result: {weakest.label}"),
-    ]
-    return table(["", OURS, f"ZooKeeper {found.zookeeper_version()}", TIMES_BETTER], [pair.row() for pair in pairs])
-
-
-def versus(*pairs: Pair) -> str:
-    return "; ".join(f"{ours} vs. {theirs} for {label}" for label, ours, theirs, _ in map(Pair.row, pairs))
-
-
-def task_range(disk: str) -> str:
-    ratios = [pair.times_better() for pair in task_pairs(disk)]
-    return f"{min(ratios):.2f} to {max(ratios):.2f}"
-
-
-def summary() -> str:
-    found = Comparison("zookeeper")
-    weakest_rate, weakest = weakest_pairs()
-    lines = {
-        "[Throughput](#zookeeper)": versus(
-            found.pair("writes at saturation", PIPELINED, "rate"),
-            dataclasses.replace(weakest_rate, label=f"the weakest case ({weakest_rate.label})"),
-        ),
-        "[Latency](#latency)": versus(found.pair("a single client's median write", SINGLE, "p50_us")),
-        "[Applications](#real-applications)": (
-            f"tasks of Curator, Kafka, ClickHouse and Solr are {task_range(task_tables.THIS_DISK)} times as fast; "
-            f"{task_range(task_tables.SLOW_DISK)} on a {task_tables.SLOW_DISK}"
-        ),
-        "[Failover](#failover) and [memory](#memory-and-restart)": versus(
-            found.pair("writes to resume after a leader crash", "leader killed", "write_gap_p50_ms"),
-            dataclasses.replace(large_tree_pair("Memory", "bytes_each"), label="a znode"),
-        ),
-        "Weakest result": versus(dataclasses.replace(weakest, label=f"the {weakest.label}")),
+    """Has no column of ratios: those of paired runs differ from the quotient of the two values, which needs an explanation."""
+    writes, weakest = best_writes(), min(published_pairs(), key=Pair.times_better)
+    crash, freeze = downtimes()
+    labelled = {
+        "Highest write throughput": writes,
+        "Commit latency of one client, median": commit_latencies()[0],
+        "Write downtime after a leader crash, median": crash,
+        "Write downtime after a leader freeze, with default timeouts": freeze,
+        **{pair.label: pair for pair in [*headline_applications(), large_tree_pair("Memory per znode", "bytes_each")]},
+        f"Weakest result: {weakest.label}": weakest,
     }
-    return "\n".join(f"- **{title}:** {text}." for title, text in lines.items())
-
-
-def peak_caveat() -> str:
-    found = Comparison("zookeeper")
-    writes = [name for name in found.workloads if name == PIPELINED or "offered" in name]
-    best = max(writes, key=lambda name: found.value(name, THEIRS, "rate"))
-    pair = Pair(best, "rate", found.value(PIPELINED, OURS, "rate"), found.value(best, THEIRS, "rate"))
+    head = ["", OURS, f"ZooKeeper {Comparison('zookeeper').zookeeper_version()}"]
     return (
-        f"ZooKeeper's highest median write throughput, in a closed or an open loop, was {found.plain(best, THEIRS, 'rate')} ({best}).\n"
-        f"Ringkeeper's throughput at saturation is {ratio_text(pair.times_better())} times that."
+        f"{table(head, [[label, *values(pair)] for label, pair in labelled.items()])}\n\n"
+        f"Ringkeeper's write throughput is {ratio_text(writes.times_better())} times the best that ZooKeeper reached in any closed or "
+        f"open loop.\n{weakest_sentence(weakest)}"
     )
 
 
-HEADLINES: dict[str, Callable[[], str]] = {make.__name__: make for make in [headline, summary, peak_caveat]}
+def values(pair: Pair) -> tuple[str, str]:
+    return shown(pair.key, pair.ours), shown(pair.key, pair.theirs)
+
+
+def versus(pair: Pair) -> str:
+    ours, theirs = values(pair)
+    return f"**{ours}** (ZooKeeper: {theirs})"
+
+
+def latency_answer() -> str:
+    local, slow = map(versus, commit_latencies())
+    return f"A single client waits {local} for a durable write.\nIf every fsync takes 2 ms longer, it waits {slow}."
+
+
+def throughput_answer() -> str:
+    writes, reads = throughputs()
+    return (
+        f"Three servers commit up to **{shown('rate', writes.ours).removesuffix('/s')} writes/s**, which is "
+        f"{ratio_text(writes.times_better())} times ZooKeeper's best result.\nPipelined reads reach {versus(reads)}."
+    )
+
+
+def failover_answer() -> str:
+    crash, freeze = map(versus, downtimes())
+    return f"After a crash of the leader, writes resume in {crash}.\nAfter a freeze, they resume in {freeze}."
+
+
+def fsync_answer() -> str:
+    found = Comparison("fsync")
+
+    def change(workload: str) -> str:
+        return f"from {found.plain(workload, 'default', 'p50_us')} to **{found.plain(workload, PERIODIC, 'p50_us')}**"
+
+    return (
+        f"Periodic fsync takes a single client's latency {change(FSYNC_LOCAL)} on the local disk, and\n"
+        f"{change(FSYNC_SLOW)} on the 2 ms disk."
+    )
+
+
+def cores_answer() -> str:
+    rates = load("scaling")["rates"]
+    most = max((column for column in rates[SCALED_LOADS[0]] if column != scaling_report.ZOOKEEPER), key=int)
+    reads, writes = (scaling_report.format_ratio(scaling_report.ratios(rates[name])[most]) for name in SCALED_LOADS)
+    return f"With {most} client threads, the leader serves **{reads} times** the reads and **{writes} times** the writes of the default."
+
+
+def best_throughput() -> str:
+    found, writes = Comparison("zookeeper"), best_writes()
+    return (
+        f"The headline compares each system's best median for writes of 100 bytes, in any closed or [open loop](#latency).\n"
+        f"Ringkeeper's is {shown('rate', writes.ours)} ({best_write_load(found, OURS)}), and\n"
+        f"ZooKeeper's is {shown('rate', writes.theirs)} ({best_write_load(found, THEIRS)}). "
+        f"The quotient is **{ratio_text(writes.times_better())}**."
+    )
+
+
+HEADLINES: dict[str, Callable[[], str]] = {
+    make.__name__: make
+    for make in [headline, latency_answer, throughput_answer, failover_answer, fsync_answer, cores_answer, best_throughput]
+}

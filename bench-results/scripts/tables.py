@@ -32,7 +32,7 @@ LARGE_TREE = {
 TAIL_LATENCIES = {"p50_us": "p50", "p99_us": "p99", "p99_9_us": "p99.9"}
 TAIL_SCENARIOS = {
     "steady": "200 writes/s",
-    "snapshots": "2,000 writes/s, through segment ends and snapshots",
+    "snapshots": "2,000 writes/s, with snapshots and log rollovers",
     "backup": "200 writes/s, during a first backup",
     "restart": "200 writes/s, while a follower restarts",
 }
@@ -90,6 +90,12 @@ def table(head: list[str], rows: list[list[str]], labels: int = 1) -> str:
     """The first `labels` columns are text, the others numbers."""
     rule = "|" + "---|" * labels + "--:|" * (len(head) - labels)
     return "\n".join([f"| {' | '.join(head)} |", rule, *(f"| {' | '.join(row)} |" for row in rows)])
+
+
+def paired_table(head: list[str], rows: list[list[str]], labels: int = 1) -> str:
+    """A table with the ratios of `loadgen compare`, and a note for the reader who divides its values."""
+    note = "Ratios are [averages over pairs of runs](method.md#ratios), so they can differ from the quotient of the values shown."
+    return f"{table(head, rows, labels)}\n\n{note}"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -163,8 +169,8 @@ class Comparison:
         return 2 * sum(behind) >= len(behind)
 
     def pair(self, label: str, workload: str, key: str) -> Pair:
-        values = (self.value(workload, variant, key) for variant in (OURS, THEIRS))
-        return Pair(label, key, *values, paired=self.times_better(workload, key).estimate)
+        ours, theirs = (self.value(workload, variant, key) for variant in (OURS, THEIRS))
+        return Pair(label, key, ours, theirs, paired=self.times_better(workload, key).estimate)
 
     def times_better(self, workload: str, key: str) -> Ratio:
         return self.paired(workload, [OURS, THEIRS] if is_rate(key) else [THEIRS, OURS], key)
@@ -200,7 +206,7 @@ def setup() -> str:
 
 def throughput() -> str:
     found = Comparison("zookeeper")
-    return table(["Throughput", *found.variants, TIMES_BETTER], [found.row(name, name, "rate") for name in found.closed_loops()])
+    return paired_table(["Throughput", *found.variants, TIMES_BETTER], [found.row(name, name, "rate") for name in found.closed_loops()])
 
 
 def cost_loads(found: Comparison) -> list[str]:
@@ -212,13 +218,14 @@ def cost() -> str:
     found = Comparison("zookeeper")
     rows = [found.row(name, name, "cpu_us_per_op") for name in cost_loads(found)]
     rows.append(found.row("resident memory under pipelined writes", PIPELINED, "rss_bytes"))
-    return table(["CPU per operation and memory, all servers", *found.variants, TIMES_BETTER], rows)
+    return paired_table(["CPU per operation and memory, all servers", *found.variants, TIMES_BETTER], rows)
 
 
 def application_metrics(workload: str) -> dict[str, str]:
     if workload == WATCH:
         return {"event_p50_us": "event delay, p50", "last_event_p99_us": "last event, p99"}
-    return {"rate": "throughput", "p99_us": "latency, p99", "cpu_us_per_op": "CPU per operation"}
+    median = {"p50_us": "latency, p50"} if workload == SINGLE else {}
+    return {"rate": "throughput", **median, "p99_us": "latency, p99", "cpu_us_per_op": "CPU per operation"}
 
 
 def application_table(results: list[str]) -> str:
@@ -228,7 +235,7 @@ def application_table(results: list[str]) -> str:
         for name in found.workloads
         for at, (key, label) in enumerate(application_metrics(name).items())
     ]
-    return table(["Workload", "", OURS, THEIRS, TIMES_BETTER], rows, labels=2)
+    return paired_table(["Workload", "", OURS, THEIRS, TIMES_BETTER], rows, labels=2)
 
 
 def applications() -> str:
@@ -295,7 +302,7 @@ def latency() -> str:
         return ["" if is_overloaded else found.row(name, name, key)[-1] for key in LATENCIES]
 
     rows = [[name, *(cell(name, variant) for variant in found.variants), *ratios(name)] for name in latency_loads(found)]
-    return table(["Latency, p50 / p99", *found.variants, f"{TIMES_BETTER}: p50", "p99"], rows)
+    return paired_table(["Latency, p50 / p99", *found.variants, f"{TIMES_BETTER}: p50", "p99"], rows)
 
 
 def failover() -> str:
@@ -309,7 +316,7 @@ def failover() -> str:
         for label, group, count in [("connections to surviving servers lost", "survivors", "connections_lost"),
                                     ("acknowledged writes lost", "verification", "lost")]:
             rows.append([f"{name}: {label}", *(str(sum(run[group][count] for run in all_)) for all_ in runs.values()), ""])
-    return table(["", *found.variants, TIMES_BETTER], rows)
+    return paired_table(["", *found.variants, TIMES_BETTER], rows)
 
 
 def curator() -> str:
@@ -344,7 +351,7 @@ def fsync() -> str:
     ]
     titles = (f"{name}: {'throughput' if name == saturated else 'p50'}" for name in loads)
     head = ["fsync", "Setting", *(cell for title in titles for cell in (title, "Ratio")), "Writes per fsync"]
-    return table(head, rows, labels=2)
+    return paired_table(head, rows, labels=2)
 
 
 def tuning() -> str:
