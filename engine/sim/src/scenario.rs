@@ -556,6 +556,7 @@ pub const BUGS: &[Bug] = &[
     bug("NEWLEADER before the history", Defect::NewLeaderBeforeHistory, Mode::Safety),
     bug("stale follower counts as support", Defect::StaleSupport, Mode::Liveness),
     bug("session moved without fencing", Defect::MovedWithoutFencing, Mode::Safety),
+    bug("committed request submitted again", Defect::ResubmittedTooEarly, Mode::Safety),
     bug("watch event after the data", Defect::WatchAfterData, Mode::Safety),
     bug("read shows a later write", Defect::ReadShowsLaterWrite, Mode::Safety),
     forced("read passes a new child", Defect::NewChildNotMarked, reads_during_writes),

@@ -96,6 +96,8 @@ impl Replica {
     /// Returns true if a role may begin: a learner first compares its tree with the leader's.
     pub(super) fn is_verified_for(&self, role: RoleChange) -> bool {
         inject_bug!(self.config.defects, ServesBeforeComparison => return true);
+        // The comparison is at the leader's last proposal, so waiting for it would hide this bug.
+        inject_bug!(self.config.defects, ResubmittedTooEarly => return true);
         let RoleChange::Following { leader, .. } = role else { return true };
         self.digests.equals(leader) == Some(true)
     }

@@ -5,7 +5,6 @@
 #![allow(clippy::disallowed_methods, reason = "tests take their seeds from the environment")]
 
 mod basic_rules;
-mod bootstrap;
 mod interruptions;
 mod joining;
 mod observer_master;

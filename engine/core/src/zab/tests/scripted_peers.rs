@@ -175,6 +175,18 @@ fn a_learner_with_an_idle_disk_reports_that_it_waits_for_transactions() {
     assert!(why.starts_with("receiving the transaction log of server 2"), "{why}");
 }
 
+/// The learner would submit a request again that is among those proposals, and it would be executed twice.
+#[test]
+fn a_learner_does_not_serve_before_the_leaders_earlier_proposals_are_committed() {
+    for (proposed, serves) in [(zxid(100), true), (Zxid::new(NEXT, 1), false)] {
+        let mut learner = Server::learner(NEXT);
+        learner.receive(Message::Sync { epoch: NEXT, ensemble: 7, start: SyncStart::Diff });
+        learner.receive(Message::NewLeader { epoch: NEXT, through: zxid(100) });
+        learner.receive(Message::UpToDate { epoch: NEXT, committed: zxid(100), proposed });
+        assert_eq!(learner.zab.role() != RoleChange::Looking, serves, "proposed {proposed}");
+    }
+}
+
 #[test]
 fn a_learner_that_is_its_own_leader_or_source_violates_an_invariant() {
     let Server { mut zab } = Server::new();
