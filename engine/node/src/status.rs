@@ -3,15 +3,12 @@
 use crate::ReplicaIo;
 use ringkeeper_core::peer::RELEASE_TOO_OLD;
 use ringkeeper_core::progress::Progress;
-use std::collections::BTreeSet;
 
 impl ReplicaIo {
     /// Names the servers whose links were lately rejected because their release is too old.
-    pub fn outdated_peer_notes(&self) -> BTreeSet<String> {
+    pub fn outdated_peer_notes(&self) -> Vec<String> {
         let errors = self.peers.iter().flat_map(|peers| peers.link_errors());
-        // The same server may have been dialled, and have connected.
-        let reason = |error: String| Some(error.split_once(": ")?.1.to_owned());
-        errors.filter(|error| error.contains(RELEASE_TOO_OLD)).filter_map(reason).collect()
+        errors.filter(|error| error.contains(RELEASE_TOO_OLD)).collect()
     }
 
     /// Returns the reason that there is no leader, for operators.

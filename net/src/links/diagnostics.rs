@@ -29,7 +29,7 @@ struct HandshakeFailure {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Source {
-    Dialled(ServerId),
+    Server(ServerId),
     Inbound(IpAddr),
 }
 
@@ -37,9 +37,13 @@ impl Diagnostics {
     /// Records a failed handshake, replacing the last one with that peer or source address. An inbound one is dropped
     /// if it does not seem to come from a server, or if `MAX_INBOUND_SOURCES` other addresses have one.
     pub(crate) fn record(&mut self, origin: Origin, remote: SocketAddr, error: &HandshakeError, now: Instant) {
+        // Kept under the server's ID, so that its first link after the upgrade clears the failure.
+        if let HandshakeError::ReleaseTooOld { server, .. } = *error {
+            return self.insert(Source::Server(ServerId(server)), error.to_string(), now);
+        }
         match origin {
             Origin::Dialled(server) => {
-                self.insert(Source::Dialled(server), format!("server {} at {remote}: {error}", server.0), now)
+                self.insert(Source::Server(server), format!("server {} at {remote}: {error}", server.0), now)
             }
             Origin::Accepted if error.is_from_server() => {
                 self.insert(Source::Inbound(remote.ip()), format!("connection from {}: {error}", remote.ip()), now)
@@ -48,10 +52,10 @@ impl Diagnostics {
         }
     }
 
-    /// Removes the outbound failure with a peer that has a link now, or a new entry in the member list. Inbound
-    /// failures stay until they expire.
+    /// Removes the failure with a peer that has a link now, or a new entry in the member list. Failures that are
+    /// known only by their source address stay until they expire.
     pub(crate) fn clear(&mut self, peer: ServerId) {
-        self.failures.remove(&Source::Dialled(peer));
+        self.failures.remove(&Source::Server(peer));
     }
 
     pub(crate) fn recent_failures(&self, now: Instant) -> Vec<String> {
@@ -94,17 +98,29 @@ mod tests {
     use super::*;
 
     #[test]
+    fn each_outdated_server_is_named_until_it_has_a_link() {
+        let (mut diagnostics, now) = (Diagnostics::default(), Instant::now());
+        let outdated = |server| HandshakeError::ReleaseTooOld { server, version: 8 };
+        for server in [2, 3] {
+            diagnostics.record(Origin::Accepted, SocketAddr::from(([10, 0, 0, 1], 50_000)), &outdated(server), now);
+        }
+        assert_eq!(diagnostics.recent_failures(now), [2, 3].map(|server| outdated(server).to_string()));
+        diagnostics.clear(ServerId(2));
+        assert_eq!(diagnostics.recent_failures(now), [outdated(3).to_string()]);
+    }
+
+    #[test]
     fn recent_failures_expire_and_those_from_unknown_hosts_are_capped() {
         let (mut diagnostics, now) = (Diagnostics::default(), Instant::now());
         let inbound = |n: u8| Source::Inbound(IpAddr::from([10, 0, 0, n]));
         (0..20).for_each(|n| diagnostics.insert(inbound(n), "older".to_owned(), now));
-        diagnostics.insert(Source::Dialled(ServerId(3)), "odd".to_owned(), now);
+        diagnostics.insert(Source::Server(ServerId(3)), "odd".to_owned(), now);
         assert_eq!(diagnostics.failures.len(), MAX_INBOUND_SOURCES + 1);
         diagnostics.insert(inbound(0), "newer".to_owned(), now);
         assert_eq!(diagnostics.failures[&inbound(0)].message, "newer", "the newest counts");
         diagnostics.clear(ServerId(3));
         assert_eq!(diagnostics.failures.len(), MAX_INBOUND_SOURCES);
-        diagnostics.insert(Source::Dialled(ServerId(1)), "odd".to_owned(), now + RETENTION);
-        assert_eq!(diagnostics.failures.keys().copied().collect::<Vec<_>>(), [Source::Dialled(ServerId(1))]);
+        diagnostics.insert(Source::Server(ServerId(1)), "odd".to_owned(), now + RETENTION);
+        assert_eq!(diagnostics.failures.keys().copied().collect::<Vec<_>>(), [Source::Server(ServerId(1))]);
     }
 }

@@ -10,8 +10,8 @@ mod help {
     use ringkeeper_core::text::NotServing;
 
     pub(super) const NO_LEADER: &str = "No majority of voters agrees on a leader.";
-    pub(super) const UNREACHABLE: &str =
-        "Connection refused: the server is down or the port is wrong. Timeout: a firewall or a wrong address.";
+    pub(super) const UNREACHABLE: &str = "Connection refused: the server is down or the port is wrong. Timeout: a firewall or a wrong address. \
+         If its release is too old for this ensemble, ringkeeper status says so.";
     pub(super) const UNRESPONSIVE: &str = "The network or the server's machine has stalled.";
     pub(super) const DISK: &str =
         "Free at least needed_bytes (one log file); the server resumes within about a second.";
