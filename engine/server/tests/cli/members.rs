@@ -140,6 +140,17 @@ fn leadership_transfer_works_with_leader_serves_no() {
     assert_eq!(leader(), to);
 }
 
+#[test]
+fn leadership_transfer_works_in_an_idle_ensemble_with_local_sessions() {
+    let settings = [("localSessionsEnabled", "true"), ("localSessionsUpgradingEnabled", "true"), SUPER];
+    let mut ensemble = Ensemble::prepare(&Plan { client_ports: true, settings: &settings, ..Plan::default() });
+    ensemble.launch_all();
+    for to in [0, 1, 2] {
+        json_object(&[&"members", &"-s", &ensemble.hosts(), &"lead", &(to + 1).to_string()]);
+        assert_eq!(ensemble.leader(), to);
+    }
+}
+
 /// Clients that are idle most of the time. When their connections are closed they go to the next server of their list, with the same
 /// session; the first one's list has no other server.
 fn keep_sessions(servers: &[SocketAddr], stop: &AtomicBool) -> Vec<usize> {

@@ -32,7 +32,15 @@ fn request_transfer(connector: &Connector, id: u8) -> Result<(), Error> {
     let attempt = || {
         let client: Client = connector.connect()?;
         client.sync("/")?;
-        client.transfer_leadership(id)
+        match client.transfer_leadership(id) {
+            // A local session writes no transaction, so in an idle ensemble it has seen none of the current epoch.
+            Err(Error::Refused { code: code::BAD_VERSION, .. }) => {
+                // This transaction changes nothing. If it fails, so does the transfer, with its own error.
+                let _ = client.multi(&[ringkeeper_client::Op::Check { path: "/", version: -1 }]);
+                client.transfer_leadership(id)
+            }
+            result => result,
+        }
     };
     retry_while(connector, attempt, |result| {
         matches!(result, Err(Error::Refused { code: code::BAD_VERSION, .. } | Error::ConnectionLost { .. }))
