@@ -8,7 +8,7 @@ use anyhow::Result;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, FromArgMatches, Parser};
 use ringkeeper_config::secret::redact_embedded;
-use ringkeeper_connect::without_secrets;
+use ringkeeper_connect::{with_short_help, without_secrets};
 use std::ffi::OsString;
 
 /// Load generator and benchmark tool for ZooKeeper-compatible servers.
@@ -45,10 +45,14 @@ fn with_server_tip(mut error: clap::Error) -> clap::Error {
 impl Cli {
     /// Returns the command to run. Exits the process if the command line is invalid or requests help.
     pub fn parse_or_exit() -> Box<dyn Command> {
-        // clap would wrap the examples to the terminal, in the middle of commands, so they are printed here.
-        let without_examples = Cli::command().mut_subcommands(|command| command.after_long_help(""));
-        let parsed = without_examples.try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches));
         let arguments: Vec<_> = std::env::args_os().collect();
+        let mut command = Cli::command();
+        if arguments.iter().any(|argument| argument == "-h") {
+            command = with_short_help(command);
+        }
+        // clap would wrap the examples to the terminal, in the middle of commands, so they are printed here.
+        let without_examples = command.mut_subcommands(|command| command.after_long_help(""));
+        let parsed = without_examples.try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches));
         let cli = parsed.unwrap_or_else(|error| match examples(&arguments) {
             Some(examples) if error.kind() == ErrorKind::DisplayHelp => {
                 // The reader may have closed the pipe, as `head` does.

@@ -144,7 +144,7 @@ An interrupted fill can be repeated: znodes that already exist are left unchange
 ///
 /// The znodes are those that `run` uses with the same prefix, keys and keys per parent.
 #[derive(Clone, Debug, Args, Serialize)]
-#[command(after_long_help = EXAMPLES, after_help = "See `loadgen fill --help` for examples.")]
+#[command(after_long_help = EXAMPLES)]
 pub struct FillArgs {
     #[command(flatten)]
     #[serde(flatten)]

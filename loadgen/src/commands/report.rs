@@ -114,7 +114,7 @@ paired, and each round of a failover counts as a repetition.";
 ///
 /// The page is a single file without scripts; it follows the browser's light or dark mode.
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = EXAMPLES, after_help = "See `loadgen report --help` for examples.")]
+#[command(after_long_help = EXAMPLES)]
 pub struct ReportArgs {
     /// Files that other commands wrote with --json.
     #[arg(value_name = "FILE", required_unless_present = "label")]

@@ -111,8 +111,11 @@ fn with_tip(mut error: clap::Error, arguments: &[OsString]) -> clap::Error {
 /// `ringkeeper help serve` lists the flags of all settings, as the manual pages do; `--help` only the common ones.
 fn parse(arguments: &[OsString]) -> Result<ArgMatches, clap::Error> {
     let lists_all = arguments.get(1).is_some_and(|argument| argument == "help");
-    (if lists_all { command() } else { command().mut_subcommands(with_common_settings) })
-        .try_get_matches_from(arguments)
+    let mut command = if lists_all { command() } else { command().mut_subcommands(with_common_settings) };
+    if arguments.iter().any(|argument| argument == "-h") {
+        command = ringkeeper_connect::with_short_help(command);
+    }
+    command.try_get_matches_from(arguments)
 }
 
 fn command() -> Command {
@@ -196,6 +199,18 @@ mod tests {
             }
             assert!(short.lines().count() < 150 && short.contains(&format!("`ringkeeper help {name}`")), "{short}");
             assert!([short, all].iter().all(|help| help.contains("Examples:") && help.contains("Exit status:")));
+        }
+    }
+
+    #[test]
+    fn short_help_fits_one_screen() {
+        for subcommand in command().get_subcommands() {
+            let nested = subcommand.get_subcommands().map(|nested| vec![subcommand.get_name(), nested.get_name()]);
+            for path in nested.chain([vec![subcommand.get_name()]]) {
+                let line: Vec<_> = [&["ringkeeper"], &path[..], &["-h"]].concat().iter().map(OsString::from).collect();
+                let help = parse(&line).unwrap_err().to_string();
+                assert!(help.contains("Usage:") && help.lines().count() <= 40, "{help}");
+            }
         }
     }
 

@@ -48,14 +48,13 @@ and fsync times from mntr. A JVM that has just started is slow: check ZooKeeper 
 
 const SIGNAL: &str = "{signal}";
 
-/// Checks running servers in about a minute: commit latency, throughput and failover, each with PASS or FAIL
+/// Checks running servers in a minute, under full load: commit latency, throughput and failover, with PASS or FAIL
 ///
 /// It saturates the servers with writes for a third of the time, so other clients become slow: run it before the
 /// ensemble is in production. It injects a fault only with --failover or --fault-command, and deletes its znodes at
 /// the end.
 #[derive(Clone, Debug, Args, Serialize)]
 #[command(after_long_help = EXAMPLES)]
-#[command(after_help = "It saturates the servers. See `loadgen check --help` for examples and the limits.")]
 #[command(mut_arg("servers", with_default_server), group = ArgGroup::new("faults"))]
 pub struct CheckArgs {
     #[command(flatten)]

@@ -61,7 +61,7 @@ The file:
       start = \"docker compose up -d\"
       stop = \"docker compose down\"
       addresses = [\"127.0.0.1:2181\", \"127.0.0.1:2182\", \"127.0.0.1:2183\"]
-      pids = \"pgrep -f clickhouse-keeper\" # default: the processes that listen on the addresses
+      pids = \"pgrep -x ringkeeper\"        # default: the processes that listen on the addresses
       [[variant]]
       name = \"hosts\"
       kind = \"command\"                    # *_each runs for every address: {id}, {host}, {port}
@@ -106,7 +106,7 @@ of every run, logs/ with the server logs.";
 /// Ensembles run on this machine or are started by your commands, each with fresh data. Keep the machines otherwise
 /// idle.
 #[derive(Clone, Debug, Args, Serialize)]
-#[command(after_long_help = EXAMPLES, after_help = "See `loadgen compare --help` for examples and the file format.")]
+#[command(after_long_help = EXAMPLES)]
 #[command(mut_args(adapt_connection_help))]
 pub struct CompareArgs {
     /// TOML file with the variants to compare and their workloads.

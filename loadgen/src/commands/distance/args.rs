@@ -73,7 +73,7 @@ and reads with .mean, .p50, .p90, .p99, .p99.9, .p99.99 or .max; without-leader 
 ///
 /// It starts the servers itself, all on this machine, and delays the traffic between them.
 #[derive(Clone, Debug, Args, Serialize)]
-#[command(after_long_help = EXAMPLES, after_help = "See `loadgen distance --help` for examples.")]
+#[command(after_long_help = EXAMPLES)]
 pub struct DistanceArgs {
     /// Round-trip time between any two regions, or for each pair: eu-us=80ms,eu-asia=200ms,us-asia=150ms.
     #[arg(long, default_value = "80ms", value_parser = RoundTrips::parse, value_name = "TIME|REGION-REGION=TIME,...")]

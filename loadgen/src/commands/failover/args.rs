@@ -86,7 +86,7 @@ that it measures the servers";
 /// It finds the leader, injects the fault, restarts the server, and repeats this for the given number of rounds. It
 /// needs only the client protocol and the four-letter command srvr; with mntr it also reports the phases of a failover.
 #[derive(Clone, Debug, Args, Serialize)]
-#[command(after_long_help = EXAMPLES, after_help = "See `loadgen failover --help` for examples.")]
+#[command(after_long_help = EXAMPLES)]
 #[command(mut_arg("connect_timeout", |option| option.help(CONNECT_TIMEOUT_HELP)))]
 pub struct FailoverArgs {
     #[command(flatten)]

@@ -52,7 +52,7 @@ the ephemeral znodes are gone), of the worst load.";
 ///
 /// Each load creates its znodes, runs once as a warm-up, is measured, and removes its znodes.
 #[derive(Clone, Debug, Args, Serialize)]
-#[command(after_long_help = EXAMPLES, after_help = "See `loadgen neighbours --help` for examples.")]
+#[command(after_long_help = EXAMPLES)]
 pub struct NeighboursArgs {
     #[command(flatten)]
     #[serde(flatten)]

@@ -42,7 +42,7 @@ sleeping thread wakes up) and server (the slowest round trip), with .mean, .p50,
 ///
 /// These are lower bounds for the latencies of a server on this machine. This command needs no server.
 #[derive(Clone, Debug, Args, Serialize)]
-#[command(after_long_help = EXAMPLES, after_help = "See `loadgen probe --help` for examples.")]
+#[command(after_long_help = EXAMPLES)]
 pub struct ProbeArgs {
     /// Directory on the file system to measure. A temporary file of 16 MiB is created there.
     #[arg(long, default_value = ".", value_name = "DIR")]

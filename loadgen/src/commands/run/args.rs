@@ -91,7 +91,7 @@ operations or for one type (get.p99); rate (achieved, not offered); errors, unse
 ///
 /// Keys are created under the prefix first. Connections are assigned to the servers round-robin.
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = EXAMPLES, after_help = "See `loadgen run --help` for examples.")]
+#[command(after_long_help = EXAMPLES)]
 pub struct RunArgs {
     #[command(flatten)]
     pub settings: WorkloadSettings,

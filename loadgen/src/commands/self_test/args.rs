@@ -37,7 +37,7 @@ and service.max (from the send time).";
 
 /// Measures loadgen's own CPU cost and latency overhead
 #[derive(Clone, Debug, Args, Serialize)]
-#[command(after_long_help = EXAMPLES, after_help = "See `loadgen self-test --help` for examples.")]
+#[command(after_long_help = EXAMPLES)]
 pub struct SelfTestArgs {
     /// Connections to the null server.
     #[arg(short = 'c', long, default_value_t = 16, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]

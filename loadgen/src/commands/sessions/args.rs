@@ -47,7 +47,7 @@ percentage of a core that the servers used while the sessions were held).";
 ///
 /// Without a fault, it measures what idle sessions cost.
 #[derive(Clone, Debug, Args, Serialize)]
-#[command(after_long_help = EXAMPLES, after_help = "See `loadgen sessions --help` for examples.")]
+#[command(after_long_help = EXAMPLES)]
 #[command(mut_arg("servers", with_default_server))]
 pub struct SessionsArgs {
     #[command(flatten)]

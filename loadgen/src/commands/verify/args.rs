@@ -57,7 +57,7 @@ the process is known.";
 /// It sends conflicting operations to the servers, with or without faults, and looks for violations: lost writes, stale reads,
 /// and late or duplicate watch events.
 #[derive(Clone, Debug, Args, Serialize)]
-#[command(after_long_help = EXAMPLES, after_help = "See `loadgen verify --help` for examples.")]
+#[command(after_long_help = EXAMPLES)]
 pub struct VerifyArgs {
     #[command(flatten)]
     #[serde(flatten)]

@@ -32,7 +32,7 @@ event, with --server-pid).";
 
 /// Measures watch latency: how quickly one change reaches many watchers
 #[derive(Clone, Debug, Args, Serialize)]
-#[command(after_long_help = EXAMPLES, after_help = "See `loadgen watch --help` for examples.")]
+#[command(after_long_help = EXAMPLES)]
 pub struct WatchArgs {
     #[command(flatten)]
     #[serde(flatten)]
