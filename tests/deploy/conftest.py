@@ -52,7 +52,8 @@ def dist(root: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]
     version = run(BINARY, "--version").stdout.split()[1]
     tree = directory / f"ringkeeper-{version}-linux-{platform.machine()}"
     (tree / "bin").mkdir(parents=True)
-    run("cp", "-r", *(ROOT / name for name in RELEASED), tree)
+    run(ROOT / "deploy/install-manual", tree)
+    run("cp", "-r", ROOT / "deploy", tree)
     run(ROOT / "deploy/install-benchmarks", tree)
     for program in ("ringkeeper", "loadgen"):
         run("strip", "-o", tree / "bin" / program, BINARY.with_name(program))

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from hosts import Host, wait_until
+from hosts import HERE, Host, run, wait_until
 
 CONFIGURATION = "/etc/ringkeeper/zoo.cfg"
 
@@ -130,3 +130,8 @@ def test_commands_use_the_directories_of_the_unit(host: Host, package: Path) -> 
     host.run(f"systemctl stop ringkeeper && systemctl start ringkeeper-backup && rm -r {top}/data {top}/log")
     assert f"{top}/log" in host.run(f"cd /tmp; sudo -u ringkeeper ringkeeper restore /var/backups/ringkeeper {CONFIGURATION}")
     assert "kept" in host.run("systemctl start ringkeeper; ringkeeper cli get /app")
+
+
+def test_the_installed_manual_has_no_dead_link(package: Path, tmp_path: Path) -> None:
+    run("dpkg-deb", "--extract", package, tmp_path)
+    run(HERE.parents[1] / ".ci/links", tmp_path / "usr/share/doc/ringkeeper")
