@@ -15,7 +15,8 @@ import (
 
 const renewalInterval = 500 * time.Millisecond
 
-// Servers grant no more by default, and the client does not show what they have granted.
+// The client does not show the timeout that the servers have granted. They grant up to 20 times tickTime: 60 s by
+// default, and 40 s with the usual tickTime=2000. Lower this constant if their settings allow less.
 const maxTimeout = 40 * time.Second
 
 var errLongTimeout = errors.New("the session timeout must be at most 40 s")

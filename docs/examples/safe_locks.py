@@ -12,7 +12,8 @@ from kazoo.client import KazooClient, KazooState
 from kazoo.exceptions import KazooException
 
 RENEWAL_INTERVAL = 0.5
-# Servers grant no more by default, and kazoo does not show what they have granted.
+# kazoo does not show the timeout that the servers have granted. They grant up to 20 times tickTime: 60 s by default, and
+# 40 s with the usual tickTime=2000. Lower this constant if their tickTime or maxSessionTimeout allows less.
 MAX_TIMEOUT = 40
 
 
