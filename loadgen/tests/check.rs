@@ -132,7 +132,8 @@ fn a_quota_fails_the_line_of_rejected_requests_and_its_znode_stays() {
 fn a_failover_that_loses_a_write_fails() {
     let Some(ensemble) = Ensemble::start() else { return };
     let cli = format!("{} cli -s {{server}}", ringkeeper().unwrap().display());
-    let first_write = format!("$({cli} ls -R /loadgen | grep /c00/n00000000$)");
+    // On a busy machine, a whole listing would never catch up with the writes.
+    let first_write = format!("$({cli} ls -R /loadgen | grep -m1 /c00/n00000000$)");
     let fault = format!("[ {{signal}} != KILL ] || {cli} delete {first_write}; kill -{{signal}} {{pid}}");
     let restart =
         format!("exec {} serve {}/$(({{id}} - 1)).cfg", ringkeeper().unwrap().display(), ensemble.dir().display());
