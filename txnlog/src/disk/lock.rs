@@ -10,8 +10,19 @@ pub const LOCK: &str = "lock";
 
 /// An exclusive lock on a directory, which is released when this is dropped.
 pub(super) struct DirectoryLock {
-    _file: File,
-    directory: File,
+    _file: LockedFile,
+    directory: LockedFile,
+}
+
+/// Unlocks the file before closing it. Closing alone leaves the lock with a child process that another thread has
+/// just started, which holds a copy of every descriptor until it calls `exec` or exits.
+struct LockedFile(File);
+
+impl Drop for LockedFile {
+    fn drop(&mut self) {
+        // If this fails, closing the file still releases the lock.
+        let _ = self.0.unlock();
+    }
 }
 
 impl DirectoryLock {
@@ -21,11 +32,11 @@ impl DirectoryLock {
     }
 
     pub(super) fn directory(&self) -> &File {
-        &self.directory
+        &self.directory.0
     }
 }
 
-fn lock_file(dir: &Path) -> Result<File, OpenError> {
+fn lock_file(dir: &Path) -> Result<LockedFile, OpenError> {
     let path = dir.join(LOCK);
     let file = OpenOptions::new()
         .create(true)
@@ -35,7 +46,7 @@ fn lock_file(dir: &Path) -> Result<File, OpenError> {
         .open(&path)
         .context(|| format!("opening {}", path.display()))?;
     match file.try_lock() {
-        Ok(()) => Ok(file),
+        Ok(()) => Ok(LockedFile(file)),
         Err(TryLockError::WouldBlock) => Err(OpenError::InUse(dir.display().to_string())),
         Err(TryLockError::Error(source)) => {
             Err(OpenError::Io { operation: format!("locking {}", path.display()), source })
@@ -45,10 +56,23 @@ fn lock_file(dir: &Path) -> Result<File, OpenError> {
 
 /// Locks the directory itself, too: the empty file looks like a remnant, and an operator may remove it. Some network
 /// file systems lock no directories; there only the file is locked.
-fn lock_directory(dir: &Path) -> Result<File, OpenError> {
+fn lock_directory(dir: &Path) -> Result<LockedFile, OpenError> {
     let opened = File::open(dir).context(|| format!("opening directory {}", dir.display()))?;
     match opened.try_lock() {
         Err(TryLockError::WouldBlock) => Err(OpenError::InUse(dir.display().to_string())),
-        Ok(()) | Err(TryLockError::Error(_)) => Ok(opened),
+        Ok(()) | Err(TryLockError::Error(_)) => Ok(LockedFile(opened)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn inherited_descriptors_do_not_keep_a_released_directory_locked() {
+        let tmp = tempfile::tempdir().unwrap();
+        let DirectoryLock { _file: file, directory } = DirectoryLock::acquire(tmp.path()).unwrap();
+        let _inherited = [file, directory].map(|locked| locked.0.try_clone().unwrap());
+        DirectoryLock::acquire(tmp.path()).unwrap();
     }
 }
