@@ -25,7 +25,7 @@ class Panel:
     texts: list[str]
 
     @classmethod
-    def of(cls, title: str, key: str, values: list[float]) -> "Panel":
+    def of(cls, title: str, key: str, values: list[float]) -> Panel:
         return cls(title, values, [shown(key, value) for value in values])
 
 

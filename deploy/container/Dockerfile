@@ -10,7 +10,7 @@
 # Docker's default seccomp profile blocks io_uring. The server then writes the transaction log from a separate thread,
 # and logs that it does. To allow io_uring: --security-opt seccomp=deploy/container/seccomp.json
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 # A profile of this commit within the build context, such as that of a release. Without one, the build includes a

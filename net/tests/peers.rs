@@ -360,7 +360,7 @@ impl Authority {
     /// Returns the terms of a server that has a certificate of this authority for `host`, and trusts the authority
     /// `trusted`. `shows`: it sends its certificate when it connects.
     pub fn terms(&self, host: &str, trusted: &Authority, shows: bool) -> TlsConfig {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(ringkeeper_net::crypto_provider());
         let (chain, key) = self.issue(host);
         let verifier = WebPkiClientVerifier::builder_with_provider(trusted.roots(), Arc::clone(&provider));
         let accept = ServerConfig::builder_with_provider(Arc::clone(&provider))

@@ -175,7 +175,7 @@ class Drill:
             return f"{name} is not serving"
         return f"{name} {int(metrics['memory_used']) / int(metrics['memory_limit']):.1%} with {metrics['znode_count']} znodes"
 
-    def run(self, *steps: Callable[["Drill"], None]) -> None:
+    def run(self, *steps: Callable[[Drill], None]) -> None:
         """Runs the steps for as long as the ensemble recovers, and then fails with all that went wrong."""
         before = self.harm()
         for step in steps:

@@ -8,7 +8,6 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TypeVar
 
 HERE = Path(__file__).resolve().parent
 SERVERS = ["zk1", "zk2", "zk3"]
@@ -22,8 +21,6 @@ DIE_WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"]
 NAMESPACES = ["--mount", "--pid", "--net", "--uts", "--ipc", "--cgroup"]
 # Only ends a test that hangs. No test asserts how long something takes.
 TIMEOUT = 600
-
-T = TypeVar("T")
 
 
 class Unavailable(Exception):
@@ -39,7 +36,7 @@ def run(*words: object, stdin: bytes = b"", check: bool = True, timeout: float =
     return subprocess.CompletedProcess(command, done.returncode, output)
 
 
-def wait_until(what: str, probe: Callable[[], T | None], seconds: float = TIMEOUT / 5) -> T:
+def wait_until[T](what: str, probe: Callable[[], T | None], seconds: float = TIMEOUT / 5) -> T:
     deadline = time.monotonic() + seconds
     while not (result := probe()):
         assert time.monotonic() < deadline, f"gave up waiting for {what}"

@@ -18,6 +18,6 @@ def run(directory: pathlib.Path, version: str) -> str:
     root = fetched(f"libzookeeper-{version}", "sh", "-c", unpack)
     [library] = root.glob("usr/lib/*/libzookeeper_mt.so")
     client = directory / "client"
-    flags = ["-std=c11", "-Wall", "-Wextra", "-Werror", "-O1", f"-I{root}/usr/include", f"-Wl,-rpath,{library.parent}"]
+    flags = ["-Wall", "-Wextra", "-Werror", "-O1", f"-I{root}/usr/include", f"-Wl,-rpath,{library.parent}"]
     subprocess.run(["cc", *flags, "-o", client, clients.PROGRAMS / "c/client.c", library], check=True)
     return clients.drive(directory, client)

@@ -68,7 +68,7 @@ class Scene:
     def holders(self) -> dict[str, tuple[str, str]]:
         return {lock: (name, token) for lock, name, token in self.steps()}
 
-    def locks_held_for_too_long(self, take_away: Callable[["Scene"], None]) -> set[str]:
+    def locks_held_for_too_long(self, take_away: Callable[[Scene], None]) -> set[str]:
         """Returns the locks whose holder begins a step later than one timeout after it has lost the lock."""
         old = self.holders()
         take_away(self)

@@ -248,9 +248,9 @@ pub fn password(id: SessionId) -> [u8; 16] {
     const MULTIPLIER: u64 = 0x5_DEEC_E66D;
     let mut state = ((id.0 as u64) ^ 0xB341_5C00 ^ MULTIPLIER) & MASK;
     let mut bytes = [0; 16];
-    for chunk in bytes.chunks_exact_mut(4) {
+    for chunk in bytes.as_chunks_mut().0 {
         state = state.wrapping_mul(MULTIPLIER).wrapping_add(0xB) & MASK;
-        chunk.copy_from_slice(&((state >> 16) as u32).to_le_bytes());
+        *chunk = ((state >> 16) as u32).to_le_bytes();
     }
     bytes
 }

@@ -48,8 +48,8 @@ impl Record {
     /// Returns `None` if the block is corrupt or has another version.
     fn decode(block: &[u8; BLOCK]) -> Option<Record> {
         let (content, _) = block.split_last_chunk().filter(|(content, crc)| crc32c(content).to_le_bytes() == **crc)?;
-        let mut rows =
-            content.chunks_exact(3 * WORD_BYTES).map(|row| [0, WORD_BYTES, 2 * WORD_BYTES].map(|at| u64_at(row, at)));
+        let (rows, _) = content.as_chunks::<{ 3 * WORD_BYTES }>();
+        let mut rows = rows.iter().map(|row| [0, WORD_BYTES, 2 * WORD_BYTES].map(|at| u64_at(row, at)));
         let [FORMAT_VERSION, ensemble_id, count] = rows.next()? else { return None };
         let starts = rows.take(count as usize).map(|[prev, zxid, origin]| Fingerprint {
             prev: Zxid(prev),

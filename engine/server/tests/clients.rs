@@ -21,7 +21,7 @@ const SETTINGS: Settings<'static> = &[("tickTime", "2000")];
 fn can_run(test: &str) -> bool {
     let compiles = Command::new("javac").arg("-version").output().is_ok();
     if !compiles {
-        skipped(test, "no javac: install default-jdk-headless");
+        skipped(test, "no javac: install a JDK");
     }
     // The jars and the JVM are the same as those of the server.
     compiles && Target::from_env().is_available(test) && Target::ZooKeeper.is_available(test)

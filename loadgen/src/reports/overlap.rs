@@ -22,9 +22,8 @@ pub fn overlap_warning(sources: &[Source]) -> Option<&'static str> {
         Some(RunSpan { start_ms, end_ms: start_ms + seconds * 1e3, servers: run.settings.get("servers")?.clone() })
     };
     let spans = runs.filter_map(span).collect_vec();
-    let overlap =
-        |(a, b): (&RunSpan, &RunSpan)| a.servers == b.servers && a.start_ms < b.end_ms && b.start_ms < a.end_ms;
-    spans.iter().tuple_combinations().any(overlap).then_some(
+    let overlap = |[a, b]: [&RunSpan; 2]| a.servers == b.servers && a.start_ms < b.end_ms && b.start_ms < a.end_ms;
+    spans.iter().array_combinations().any(overlap).then_some(
         "Some runs loaded the same servers at the same time. Their rates are not added here: use loadgen run \
          --generator for one result from several load machines.",
     )

@@ -10,16 +10,17 @@ type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
 /// Returns `ring`'s provider, extended by the ECDSA variants that Java supports and `ring` does not.
 pub fn crypto_provider() -> CryptoProvider {
-    CryptoProvider {
-        signature_verification_algorithms: *ALGORITHMS,
-        key_provider: &KeyLoader,
-        ..ring::default_provider()
-    }
+    CryptoProvider { signature_verification_algorithms: *ALGORITHMS, key_provider: &KeyLoader, ..ring_provider() }
+}
+
+#[expect(deprecated, reason = "it lacks post-quantum key exchange, but builds with only a C compiler")]
+fn ring_provider() -> CryptoProvider {
+    ring::default_provider()
 }
 
 /// rustls needs static slices. They are leaked, so they are built only once.
 static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
-    let WebPkiSupportedAlgorithms { all, mapping } = ring::default_provider().signature_verification_algorithms;
+    let WebPkiSupportedAlgorithms { all, mapping } = ring_provider().signature_verification_algorithms;
     let all: Vec<Algorithm> = all.iter().chain(EXTRA_ALGORITHMS).copied().collect();
     let extend = |known: &[Algorithm], scheme| -> &'static [Algorithm] {
         Vec::leak(known.iter().chain(extra_algorithms_for(scheme)).copied().collect())

@@ -34,7 +34,7 @@ impl Pki {
     }
 
     fn config(&self) -> TlsConfig {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(ringkeeper_certificates::crypto_provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(self.roots(), Arc::clone(&provider));
         let (chain, key) = self.identity("localhost");
         let config = ServerConfig::builder_with_provider(provider)
@@ -56,7 +56,7 @@ impl Pki {
 
     fn client(&self, name: &str) -> ClientConnection {
         let (chain, key) = self.identity(name);
-        let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let config = ClientConfig::builder_with_provider(Arc::new(ringkeeper_certificates::crypto_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(self.roots())
@@ -193,7 +193,7 @@ fn plaintext_and_untrusted_clients_are_rejected_with_a_reason() {
     // A client whose certificate is of another authority, and which trusts this server's certificate.
     let mut server = acceptor.accept().unwrap();
     let (chain, key) = Pki::new().identity("somebody");
-    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let config = ClientConfig::builder_with_provider(Arc::new(ringkeeper_certificates::crypto_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(pki.roots())

@@ -10,6 +10,6 @@ pub fn create_key_store(path: &Path) -> Arc<ClientConfig> {
     std::fs::write(path, identity.cert.pem() + &identity.signing_key.serialize_pem()).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(identity.cert.der().clone()).unwrap();
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = ClientConfig::builder_with_provider(Arc::new(ringkeeper_certificates::crypto_provider()));
     Arc::new(builder.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots).with_no_client_auth())
 }

@@ -42,7 +42,7 @@ pub(crate) fn seek(segment: &Segment, first: &BatchHeader, zxid: Zxid) -> Expect
 fn first_header(file: &dyn DiskFile, segment: &Segment, offset: u64, len: u64) -> Option<(u64, BatchHeader)> {
     let mut bytes = zeros(len as usize);
     let read_len = file.read_at(offset, &mut bytes).ok()?;
-    (offset..).step_by(BLOCK).zip(bytes[..read_len].chunks_exact(BLOCK)).find_map(|(offset, block)| {
+    (offset..).step_by(BLOCK).zip(bytes[..read_len].as_chunks::<BLOCK>().0).find_map(|(offset, block)| {
         let header = BatchHeader::parse(block, segment.header.generation).ok().filter(BatchHeader::is_plausible)?;
         Some((offset, header))
     })

@@ -4,8 +4,8 @@
 use super::*;
 use fuser::{
     BackgroundSession, Config, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo,
-    LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
-    ReplyEntry, ReplyOpen, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    LockOwner, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
+    ReplyEntry, ReplyOpen, ReplyWrite, Request, SecurityContext, SetAttr, WriteFlags,
 };
 use ringkeeper_protocol::ids::Standing;
 use std::collections::BTreeMap;
@@ -94,22 +94,12 @@ impl Filesystem for Forgetful {
         &self,
         request: &Request,
         ino: INodeNo,
-        _: Option<u32>,
-        _: Option<u32>,
-        _: Option<u32>,
-        size: Option<u64>,
-        _: Option<TimeOrNow>,
-        _: Option<TimeOrNow>,
-        _: Option<SystemTime>,
+        changes: SetAttr,
         handle: Option<FileHandle>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<fuser::BsdFileFlags>,
         _: bool,
         reply: ReplyAttr,
     ) {
-        if let (Some(size), Some(file)) = (size, self.lock().file(ino)) {
+        if let (Some(size), Some(file)) = (changes.size, self.lock().file(ino)) {
             file.now.resize(size as usize, 0);
         }
         self.getattr(request, ino, handle, reply);
@@ -120,11 +110,12 @@ impl Filesystem for Forgetful {
         _: &Request,
         _: INodeNo,
         name: &OsStr,
-        _: u32,
-        _: u32,
-        _: i32,
+        _: Mode,
+        _: Mode,
+        _: OpenFlags,
         _: bool,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         let mut files = self.lock();

@@ -8,14 +8,11 @@ import subprocess
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TypeVar
 
 TESTS = Path(__file__).resolve().parents[1]
 ROOT = TESTS.parents[2]
 CACHE = (Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ringkeeper-kubernetes").resolve()
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
-
-T = TypeVar("T")
 
 
 class Failure(Exception):
@@ -38,7 +35,7 @@ def run(*words: object, stdin: str = "", cwd: Path | None = None, timeout: float
     return done.stdout
 
 
-def wait_until(what: str, probe: Callable[[], T | None], timeout: float = 180, interval: float = 0.5) -> T:
+def wait_until[T](what: str, probe: Callable[[], T | None], timeout: float = 180, interval: float = 0.5) -> T:
     """Returns the first true result of `probe`. A Failure or OSError counts as "not yet"."""
     deadline = time.monotonic() + timeout
     while True:

@@ -123,7 +123,7 @@ impl<'a> Prepare<'a> {
 
     fn multi(&mut self, ops: &List<'_, MultiOp<'_>>, out: &mut FrameBuf) -> Result<(), Outcome> {
         let hashes = ops.iter().map(|op| (!is_impossible(&op)).then(|| hash_of_path(&op)));
-        let hashes: SmallVec<[_; GROUP]> = hashes.collect::<Option<_>>().ok_or(ErrorCode::MarshallingError)?;
+        let hashes: SmallVec<_, GROUP> = hashes.collect::<Option<_>>().ok_or(ErrorCode::MarshallingError)?;
         self.overlay.charge(ops.len() as Work * work::CHANGE / 2);
         self.overlay.begin();
         let (mut steps, mut length) = (Vec::with_capacity(ops.len()), 0);

@@ -299,7 +299,7 @@ impl PathIndex {
     }
 
     /// Empties the chain that begins at `home`, and returns its entries.
-    fn take_chain(&mut self, home: u32) -> SmallVec<[(u32, Slot); 2 * WIDTH]> {
+    fn take_chain(&mut self, home: u32) -> SmallVec<(u32, Slot), { 2 * WIDTH }> {
         let mut entries = SmallVec::new();
         let home = std::mem::replace(self.homes.get_mut(home), EMPTY);
         entries.extend(home.entries());

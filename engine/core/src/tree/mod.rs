@@ -396,7 +396,7 @@ impl Tree {
             path.push('/');
             return;
         }
-        let mut line = smallvec::SmallVec::<[Slot; 16]>::new();
+        let mut line = smallvec::SmallVec::<Slot, 16>::new();
         let mut at = slot;
         while at != ROOT {
             line.push(at);

@@ -122,12 +122,10 @@ const MULTIPLIER: u64 = 0xD6E8_FEB8_6659_FD93;
 #[inline]
 pub(super) fn child_hash(parent: PathHash, name: &[u8]) -> PathHash {
     let mut hash = parent ^ (name.len() as u64).wrapping_mul(MULTIPLIER);
-    let mut chunks = name.chunks_exact(8);
-    for chunk in &mut chunks {
-        let word = u64::from_le_bytes(chunk.try_into().expect("chunks of eight"));
-        hash = fold(hash ^ word, MULTIPLIER);
+    let (words, rest) = name.as_chunks();
+    for word in words {
+        hash = fold(hash ^ u64::from_le_bytes(*word), MULTIPLIER);
     }
-    let rest = chunks.remainder();
     if !rest.is_empty() {
         hash = fold(hash ^ last_word(name, rest), MULTIPLIER);
     }

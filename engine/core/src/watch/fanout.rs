@@ -25,8 +25,8 @@ pub struct Notifications {
     /// Paths of the events.
     text: String,
     /// Most transactions have one event in one list, and a burst queues many transactions.
-    events: SmallVec<[Event; 1]>,
-    lists: SmallVec<[EventList; 1]>,
+    events: SmallVec<Event, 1>,
+    lists: SmallVec<EventList, 1>,
 }
 
 #[derive(Debug)]
@@ -44,7 +44,7 @@ pub struct Event {
 struct EventList {
     entry: u32,
     /// Index of each event, and the kinds of watches that it fires.
-    matches: SmallVec<[(u32, u8); 2]>,
+    matches: SmallVec<(u32, u8), 2>,
     /// Length of those events when they are encoded.
     bytes: usize,
 }

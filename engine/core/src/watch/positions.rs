@@ -9,7 +9,7 @@ const PAGE_BITS: u32 = 16;
 /// Maps each watched entry of the table to the connection's position among its watchers.
 #[derive(Debug, Default)]
 pub(super) struct Positions {
-    pages: SmallVec<[HashMap<u32, u32>; 1]>,
+    pages: SmallVec<HashMap<u32, u32>, 1>,
 }
 
 impl Positions {

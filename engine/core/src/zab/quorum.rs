@@ -108,7 +108,7 @@ fn reached_by_groups<T: Ord + Copy>(voter_set: &VoterSet, value_of: impl Fn(Serv
 }
 
 /// Values with their weights.
-type Values<T> = SmallVec<[(T, u32); 8]>;
+type Values<T> = SmallVec<(T, u32), 8>;
 
 /// Returns the highest value that more than half of the weight has reached.
 fn half<T: Ord + Copy>(mut values: Values<T>) -> T {

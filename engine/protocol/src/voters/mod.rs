@@ -67,8 +67,8 @@ impl VoterSets {
     #[inline]
     pub fn to_bytes(self) -> [u8; VoterSets::BYTES] {
         let mut bytes = [0; VoterSets::BYTES];
-        for (chunk, voter_set) in bytes.chunks_exact_mut(ServerSet::BYTES).zip(self.0) {
-            chunk.copy_from_slice(&voter_set.to_bytes());
+        for (chunk, voter_set) in bytes.as_chunks_mut().0.iter_mut().zip(self.0) {
+            *chunk = voter_set.to_bytes();
         }
         bytes
     }
@@ -77,8 +77,8 @@ impl VoterSets {
     #[inline]
     pub fn rules_to_bytes(self) -> [u8; VoterSets::RULE_BYTES] {
         let mut bytes = [0; VoterSets::RULE_BYTES];
-        for (chunk, voter_set) in bytes.chunks_exact_mut(VoterSet::RULE_BYTES).zip(self.0) {
-            chunk.copy_from_slice(&voter_set.rule_to_bytes());
+        for (chunk, voter_set) in bytes.as_chunks_mut().0.iter_mut().zip(self.0) {
+            *chunk = voter_set.rule_to_bytes();
         }
         bytes
     }

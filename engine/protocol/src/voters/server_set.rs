@@ -63,8 +63,8 @@ impl ServerSet {
     #[inline]
     pub fn to_bytes(self) -> [u8; ServerSet::BYTES] {
         let mut bytes = [0; ServerSet::BYTES];
-        for (chunk, word) in bytes.chunks_exact_mut(8).zip(self.0) {
-            chunk.copy_from_slice(&word.to_le_bytes());
+        for (chunk, word) in bytes.as_chunks_mut().0.iter_mut().zip(self.0) {
+            *chunk = word.to_le_bytes();
         }
         bytes
     }

@@ -128,7 +128,7 @@ impl CertificateAuthority {
     pub fn connect(&self, addr: SocketAddr, identity: Option<&Identity>) -> io::Result<Stream> {
         let mut roots = RootCertStore::empty();
         roots.add(self.0.der().clone()).unwrap();
-        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let builder = ClientConfig::builder_with_provider(Arc::new(ringkeeper_net::crypto_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(roots);

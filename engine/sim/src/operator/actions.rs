@@ -337,7 +337,7 @@ impl Datacenter {
 
     /// Stops all servers, moves some of them, and starts all with edited files.
     fn move_several(&mut self) -> Option<()> {
-        let machines = Some(self.current().machines()).filter(|_| !self.plan.wildcard)?;
+        let machines = (!self.plan.wildcard).then(|| self.current().machines())?;
         for at in machines {
             self.switch_off(at);
             if self.rng.percent(60) {
@@ -377,7 +377,7 @@ impl Datacenter {
     }
 
     fn use_empty_file(&mut self) -> Option<()> {
-        let at = Some(self.any_member()).filter(|_| self.current().voters().len() > 1)?;
+        let at = (self.current().voters().len() > 1).then_some(self.any_member())?;
         self.switch_off(at);
         let entries = self.machines[at].files.entries.take();
         self.switch_on(at);
@@ -501,7 +501,7 @@ impl Datacenter {
     }
 
     fn use_oracle(&mut self) -> Option<()> {
-        let mut pair = Some(self.current().voters()).filter(|_| self.has_oracle())?;
+        let mut pair = self.has_oracle().then(|| self.current().voters())?;
         pair.rotate_left(self.rng.below(2) as usize);
         let [stays, lost] = [pair[0], pair[1]].map(|id| self.current().entries[&id].machine);
         self.switch_off(lost);

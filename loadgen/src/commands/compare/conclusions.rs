@@ -120,7 +120,7 @@ fn pairs(definition: &Definition) -> Vec<(usize, usize)> {
         let same_matrix = !one.axes.0.is_empty() && one.entry_name == other.entry_name;
         !same_matrix || one.axes.0.iter().filter(|(key, value)| other.axes.0.get(*key) != Some(value)).count() == 1
     };
-    (0..count).tuple_combinations().filter(comparable).collect()
+    (0..count).array_combinations().map(|[one, other]| (one, other)).filter(comparable).collect()
 }
 
 fn comparison(first: &Cell, second: &Cell, finding: &Finding<'static>) -> Comparison {

@@ -55,7 +55,7 @@ pub struct Progress {
     /// The running listing has set a watch, which must go if the listing fails.
     pub(super) has_set_watch: bool,
     /// Offsets in the request's body of the parts that have set a new watch; 0 for a single read.
-    pub(super) watching_parts: SmallVec<[usize; 2]>,
+    pub(super) watching_parts: SmallVec<usize, 2>,
     /// If the watches were set ahead of the reply: the offsets of the parts whose watch exceeded a limit, in order.
     pub(super) rejected_watches: Option<Vec<usize>>,
     /// See [`Slice::is_overtaken`].

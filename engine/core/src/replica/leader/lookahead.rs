@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 
 #[derive(Default)]
 pub(crate) struct Lookahead {
-    places: SmallVec<[(Zxid, Option<NodeLocation>); GROUP]>,
+    places: SmallVec<(Zxid, Option<NodeLocation>), GROUP>,
     next: usize,
 }
 

@@ -486,8 +486,8 @@ fn observer_accepts_an_epoch_only_from_an_established_leader() {
         for _ in 0..400 {
             world.step();
             // No voter's disk gets as far as a promise.
-            for at in 0..3 {
-                world.nodes[at].disk.saving.iter_mut().for_each(|(done, _)| *done = u64::MAX);
+            for node in &mut world.nodes[..3] {
+                node.disk.saving.iter_mut().for_each(|(done, _)| *done = u64::MAX);
             }
         }
         assert_eq!(world.nodes[3].disk.epochs.accepted, before, "it has promised an epoch that may never be");

@@ -248,7 +248,7 @@ fn learner_acknowledges_only_snapshot_bytes_that_are_stored() {
         }
         let sent = learner.answer(Message::SnapChunk { epoch, chunk: SnapshotChunk::state([0; 10].into(), false) });
         let taken = |message| if let Message::SnapTaken { bytes, .. } = message { Some(bytes) } else { None };
-        sent.into_iter().filter_map(taken).last()
+        sent.into_iter().rev().find_map(taken)
     };
     assert_eq!([taken(0), taken(0), taken(10), taken(20)], [None, None, Some(10), Some(30)]);
 }

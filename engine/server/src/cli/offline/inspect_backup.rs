@@ -1,6 +1,6 @@
 //! The read-only modes of `ringkeeper restore`: `--list` and `--verify`.
 
-use super::output::{ignore_broken_pipe, print_result};
+use super::output::{ignore_broken_pipe, print_fields, print_result};
 use super::tree::tree_summary;
 use crate::cli::progress::with_progress;
 use anyhow::Context as _;
@@ -26,7 +26,7 @@ pub(super) fn list(from: &BackupDir, json: bool) -> anyhow::Result<ExitCode> {
             "transactions": contents.transactions(range),
             "missing_through_zxid": has_missing_tail.then(|| reached.to_string()),
         });
-        print_result([summary], json)?;
+        print_fields(describe::object(summary), json)?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -40,7 +40,7 @@ pub(super) fn list_server(from: &ServerHistory, json: bool) -> anyhow::Result<Ex
             "snapshot_at": oldest.1.map(utc_time),
             "last_transaction_at": newest.1.map(utc_time),
         });
-        print_result([summary], json)?;
+        print_fields(describe::object(summary), json)?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -27,9 +27,13 @@ pub(super) fn fail_on_defects(findings: Vec<Finding>) -> anyhow::Result<()> {
 /// Prints the fields of all these objects in order, as one JSON object or as aligned lines. In lines, underscores in
 /// names become spaces. Lines omit nulls, empty arrays, and array items that are not strings.
 pub(super) fn print_result<const N: usize>(summary: [Value; N], json: bool) -> anyhow::Result<ExitCode> {
-    let summary: describe::Object = summary.into_iter().flat_map(describe::object).collect();
-    ignore_broken_pipe(write_fields(summary, json))?;
+    print_fields(summary.into_iter().flat_map(describe::object).collect(), json)?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Prints a part of a result, in the format of [`print_result`].
+pub(super) fn print_fields(fields: describe::Object, json: bool) -> io::Result<()> {
+    ignore_broken_pipe(write_fields(fields, json))
 }
 
 /// Treats a reader that has exited, as `head` does, as success: the result of a command does not depend on it.

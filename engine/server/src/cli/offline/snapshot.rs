@@ -2,7 +2,7 @@
 
 use super::diff::print_diff;
 use super::flags::{JSON_HELP, LOG_DIR_HELP};
-use super::output::{print_findings, print_result};
+use super::output::{print_fields, print_findings, print_result};
 use super::snapshot_check::check;
 use super::stats::{RankedNode, TreeStats};
 use super::tree::tree_summary;
@@ -128,7 +128,7 @@ fn print_summary(input: &Input, depth: usize, top: usize) -> anyhow::Result<Exit
     if input.json {
         return print_result([tree_summary(&tree), stats.to_json(top)], true);
     }
-    print_result([tree_summary(&tree)], false)?;
+    print_fields(describe::object(tree_summary(&tree)), false)?;
     print_stats(&stats, top)?;
     Ok(ExitCode::SUCCESS)
 }
