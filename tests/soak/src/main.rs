@@ -48,8 +48,9 @@ impl Suite for Soak {
     const TEMP_ROOT: &'static str = env!("CARGO_TARGET_TMPDIR");
 
     fn binary() -> PathBuf {
-        // A build of the workspace puts the programs into the directory above that of the tests.
-        let built = || env::current_exe().unwrap().parent().unwrap().with_file_name("ringkeeper");
+        // A build of the workspace puts the programs next to the directory `build`, which holds the tests.
+        let test = env::current_exe().unwrap();
+        let built = || test.ancestors().find(|dir| dir.ends_with("build")).unwrap().with_file_name("ringkeeper");
         env::var_os("RINGKEEPER_BIN").map_or_else(built, PathBuf::from)
     }
 }
