@@ -10,7 +10,7 @@ pub(super) struct Budget {
 impl Budget {
     const MAX_MIB: usize = 16;
     /// Bounds the recursion of all functions that walk a tree.
-    const MAX_DEPTH: usize = 32;
+    pub(super) const MAX_DEPTH: usize = 32;
     /// Charge for an element in addition to its text, which limits the documents to 65,536 elements.
     const ELEMENT_BYTES: usize = 256;
 

@@ -39,6 +39,8 @@ fn convert(node: Node<'_, '_>, depth: usize, budget: &mut Budget) -> Result<Elem
 fn describe(error: &Error) -> String {
     let message = match error {
         Error::NoRootNode | Error::UnclosedRootNode | Error::UnexpectedEndOfStream => return error.to_string(),
+        // No limit on nodes is set, so this is the parser's own limit on nesting. It has no position.
+        Error::NodesLimitReached => return format!("it is nested more than {} levels deep", Budget::MAX_DEPTH),
         Error::UnexpectedCloseTag(..) => "a closing tag does not match the open element",
         Error::UnknownEntityReference(..) | Error::MalformedEntityReference(_) => "unknown entity (write & as &amp;)",
         Error::EntityReferenceLoop(_) => "entities are nested too deeply",
