@@ -42,6 +42,8 @@ pub const ZOOKEEPER_CLASS_PATH: &str = "/usr/share/java/slf4j-simple.jar:/usr/sh
 pub fn java(class_path: &str) -> Command {
     let mut command = Command::new("java");
     command.args(["-Xms64m", "-Xmx768m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
+    // Only Debian's own Java looks here, for the native part of Snappy.
+    command.arg(format!("-Djava.library.path=/usr/lib/{}-linux-gnu/jni", std::env::consts::ARCH));
     command.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", class_path]);
     command
 }
