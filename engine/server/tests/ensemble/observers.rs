@@ -85,17 +85,22 @@ fn observers_follow_followers_if_a_port_for_them_is_set() {
     let mut ensemble = Ensemble::of(&Plan { observers: 2, steady: false, settings: &settings, ..Plan::default() });
     let observers = [3, 4].map(|at| ensemble[at].addr());
     let writers = Load::start(&observers, 4, "");
-    for _ in 0..3 {
-        writers.progress(200);
-        let leader = ensemble.leader();
+    let wait_until_balanced = |ensemble: &Ensemble, leader: usize| {
         wait_until("each follower has an observer", || {
             let sources = [3, 4].map(|at| ensemble[at].metric_if_serving("observer_master_id"));
             sources[0] != sources[1] && !sources.contains(&None) && !sources.contains(&Some(leader as i64 + 1))
         });
+    };
+    for _ in 0..3 {
+        writers.progress(200);
+        let leader = ensemble.leader();
+        wait_until_balanced(&ensemble, leader);
         ensemble[leader].kill();
         writers.progress(200);
         ensemble[leader].restart();
         ensemble.wait_until_serving();
     }
+    // An observer accepts no new session while it changes over.
+    wait_until_balanced(&ensemble, ensemble.leader());
     check(&ensemble, [writers]);
 }

@@ -87,7 +87,8 @@ const CORRUPTIONS: [Corruption; 3] = [
 
 #[test]
 fn server_with_corrupt_files_moves_them_aside_and_rejoins() {
-    let mut ensemble = started(SMALL_FILES);
+    // A log that still reaches back to the first transaction would replace the corrupt snapshots.
+    let mut ensemble = started(&[SMALL_FILES, &[("autopurge.purgeInterval", "1ms")]].concat());
     for (what, corrupt, message) in CORRUPTIONS {
         let follower = (ensemble.leader() + 1) % 3;
         let writers = Load::start(&ensemble.addrs_without(follower), 4, what);
