@@ -94,7 +94,7 @@ pub struct Key {
 
 impl Key {
     pub fn p256() -> Key {
-        let pair = KeyPair::generate().unwrap();
+        let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let (info, algorithm) = (pair.subject_public_key_info(), seq(&[&oid("1.2.840.10045.4.3.2")]));
         Key { info, algorithm, sign: std::rc::Rc::new(move |message| pair.sign(message).unwrap()) }
     }

@@ -46,7 +46,8 @@ fn made(by: Option<&Identity>, change: impl FnOnce(&mut CertificateParams)) -> I
     let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
     params.distinguished_name = named(&MADE.fetch_add(1, Ordering::Relaxed).to_string());
     change(&mut params);
-    let (name, key) = (params.distinguished_name.clone(), KeyPair::generate().unwrap());
+    let (name, key) =
+        (params.distinguished_name.clone(), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
     let chain = match by {
         None => vec![params.self_signed(&key).unwrap().der().clone()],
         Some(by) => {
@@ -238,7 +239,7 @@ fn names(common: Option<&str>, alternative: &[&str], host: &str) -> Result<(), S
     if let Some(common) = common {
         params.distinguished_name.push(DnType::CommonName, common);
     }
-    let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+    let certificate = params.self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap();
     verify_hosts(certificate.der(), &[host.to_owned()])
 }
 

@@ -422,7 +422,7 @@ mod tests {
     fn pem(name: &str) -> (String, String) {
         let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         (params.self_signed(&key).unwrap().pem(), key.serialize_pem())
     }
 

@@ -152,7 +152,8 @@ mod tests {
     fn credentials(hosts: &[&str], usages: &[ExtendedKeyUsagePurpose]) -> Credentials {
         let mut params = CertificateParams::new(hosts.iter().map(ToString::to_string).collect::<Vec<_>>()).unwrap();
         params.extended_key_usages = usages.to_vec();
-        let der = params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().to_vec();
+        let der =
+            params.self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap().der().to_vec();
         Credentials { certificate: Some(PeerCertificate::parse(der).unwrap()), ..Credentials::default() }
     }
 

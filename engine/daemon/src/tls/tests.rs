@@ -25,7 +25,9 @@ impl Bench {
     fn new() -> Bench {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+        let issuer =
+            CertifiedIssuer::self_signed(params, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+                .unwrap();
         Bench { dir: tempfile::tempdir().unwrap(), issuer }
     }
 
@@ -40,7 +42,7 @@ impl Bench {
         let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
         params.distinguished_name = name;
         params.not_after = date_time_ymd(until, 1, 1);
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         (params.signed_by(&key, &self.issuer).unwrap().pem(), key.serialize_pem())
     }
 
@@ -202,7 +204,8 @@ fn year(time: Option<WallMs>) -> i32 {
 
 #[test]
 fn only_certificates_that_peers_need_count_for_the_expiry() {
-    let (bench, keys) = (Bench::new(), [(); 5].map(|()| KeyPair::generate().unwrap()));
+    let (bench, keys) =
+        (Bench::new(), [(); 5].map(|()| KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()));
     let (old_root, root) = (ca("old", &keys[0], None, 2019), ca("root", &keys[1], None, 2020));
     let cross = ca("root", &keys[1], Some(&old_root), 2021);
     let [previous, issuing] = [2022, 2030].map(|until| ca("issuing", &keys[2], Some(&root), until));
@@ -225,7 +228,8 @@ fn only_certificates_that_peers_need_count_for_the_expiry() {
 
 #[test]
 fn only_the_newest_crls_of_trusted_cas_count_for_the_expiry() {
-    let (bench, keys) = (Bench::new(), [(); 4].map(|()| KeyPair::generate().unwrap()));
+    let (bench, keys) =
+        (Bench::new(), [(); 4].map(|()| KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()));
     let [root, other, retired] = [0, 1, 2].map(|at| ca(&at.to_string(), &keys[at], None, 2050));
     let own = ca("server", &keys[3], Some(&root), 2040);
     let crl = |(issuer, until): &(&Ca<'_>, i32)| {
@@ -349,7 +353,7 @@ fn an_alternative_name_is_an_identity_if_only_one_fits() {
     let certificate = |names: Vec<SanType>| {
         let mut params = CertificateParams::default();
         params.subject_alt_names = names;
-        params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().to_vec()
+        params.self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap().der().to_vec()
     };
     let ours = certificate(vec![
         uri("spiffe://example.com/ns/shop/sa/cart"),

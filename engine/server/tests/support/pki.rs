@@ -31,7 +31,10 @@ impl CertificateAuthority {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name = named(name);
-        CertificateAuthority(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
+        CertificateAuthority(
+            CertifiedIssuer::self_signed(params, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+                .unwrap(),
+        )
     }
 
     /// Issues a CA whose certificate ends this many days from now.
@@ -40,7 +43,10 @@ impl CertificateAuthority {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name = named(name);
         params.not_after = in_days(days).into();
-        CertificateAuthority(CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &self.0).unwrap())
+        CertificateAuthority(
+            CertifiedIssuer::signed_by(params, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), &self.0)
+                .unwrap(),
+        )
     }
 
     /// Returns an empty CRL in PEM that is valid between these days from now.
@@ -111,7 +117,7 @@ impl CertificateAuthority {
 
     fn sign(&self, name: &str, mut params: CertificateParams) -> Identity {
         params.distinguished_name = named(name);
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let certificate = params.signed_by(&key, &self.0).unwrap();
         Identity {
             certificate: certificate.der().clone(),
