@@ -141,7 +141,7 @@ def weakest_sentence(weakest: Pair) -> str:
     if weakest.times_better() >= 1:
         return "The last row is its smallest lead."
     if weakest.key == "iops":
-        return f"It loses in the last row, where it uses {ratio_text(1 / weakest.times_better())} times ZooKeeper's IOPS."
+        return f"It loses most in the last row, where it uses {ratio_text(1 / weakest.times_better())} times ZooKeeper's IOPS."
     return "In the last row, ZooKeeper is better."
 
 
@@ -182,7 +182,7 @@ def latency_answer() -> str:
 def throughput_answer() -> str:
     writes, reads = throughputs()
     return (
-        f"Three servers commit up to **{shown('rate', writes.ours).removesuffix('/s')} writes/s**, which is "
+        f"Three servers commit **{shown('rate', writes.ours).removesuffix('/s')} writes/s**, which is "
         f"{ratio_text(writes.times_better())} times ZooKeeper's best result.\nPipelined reads reach {versus(reads)}."
     )
 

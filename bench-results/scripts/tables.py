@@ -192,7 +192,7 @@ def setup() -> str:
     day = datetime.datetime.fromtimestamp(document["started_ms"] / 1e3, datetime.UTC).date()
     way = next(way for way in document["result"]["floor"]["disk"]["ways"] if way["way"] == "uring-dsync")
     warm_ups = [one["seconds"] for one in document["result"]["warm_ups"] if one["variant"] == THEIRS]
-    warm_up = f"{min(warm_ups):.0f} to {max(warm_ups):.0f} s"
+    warm_up = f"{min(warm_ups):.0f} to {max(warm_ups):.0f} s" if warm_ups else "at least 30 s"
     kind = "virtual machine" if machine["virtual_machine"] else "machine"
     memory = f"{machine['memory_bytes'] / 2**30:.0f} GiB"
     return "\n".join([
