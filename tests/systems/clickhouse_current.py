@@ -9,7 +9,7 @@ import sys
 from system import Ensemble, Program, fetched
 
 NAME = "ClickHouse as a library"
-VERSIONS = ["26.11.1"]
+VERSIONS = ["26.12.0"]
 SCENARIO = "transactions, unique keys, KeeperMap tables"
 SETTINGS = "`<zookeeper>`"
 
@@ -23,7 +23,7 @@ CONFIGURATION = """<clickhouse>
 
 
 def run(directory: pathlib.Path, version: str) -> str:
-    packages = ["chdb==4.5.1", f"chdb-core=={version}"]
+    packages = ["chdb==4.6.0", f"chdb-core=={version}"]
     library = fetched(f"chdb-{version}", sys.executable, "-m", "pip", "install", "-q", "--target", "packages", *packages)
     ensemble = Ensemble(directory / "ensemble")
     nodes = "".join(
