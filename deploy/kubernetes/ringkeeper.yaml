@@ -132,7 +132,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: ringkeeper
-          image: ringkeeper:0.6.0
+          image: ringkeeper:0.7.0
           args: ["serve", "/etc/ringkeeper/zoo.cfg"]
           env:
             - name: RINGKEEPER_SERVER_ID

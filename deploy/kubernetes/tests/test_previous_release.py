@@ -11,7 +11,7 @@ from harness.release import CHART, Release
 from launcher.system import ROOT
 
 COMMIT = "dc3f096"
-LATEST_COMMIT = "fd10e7ea"
+LATEST_COMMIT = "b9530fb0"
 
 
 def files_of(release: Release, commit: str) -> str:

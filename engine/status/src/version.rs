@@ -22,7 +22,7 @@ static LONG: LazyLock<String> = LazyLock::new(|| {
     format!("{NUMBER} (commit {COMMIT}, {} UTC; clients see ZooKeeper {COMPATIBLE_WITH})", commit_time())
 });
 
-/// Returns the version as four-letter words show it: `3.9.5-ringkeeper-0.6.0-<commit>, built on 2026-01-01 00:00 UTC`.
+/// Returns the version as four-letter words show it: `3.9.5-ringkeeper-0.7.0-<commit>, built on 2026-01-01 00:00 UTC`.
 pub fn zookeeper() -> &'static str {
     &ZOOKEEPER
 }
