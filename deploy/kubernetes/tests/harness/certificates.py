@@ -11,7 +11,7 @@ def create_secrets(release: Release) -> Tls:
     release.sh(
         f"""
         new='openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2'
-        $new -subj /CN=ca -keyout ca.key -out ca.crt
+        $new -subj /CN=ca -addext keyUsage=critical,keyCertSign,cRLSign -keyout ca.key -out ca.crt
         issue() {{
             $new -subj "/CN=$1" -CA ca.crt -CAkey ca.key -keyout "$1.key" -out "$1.crt" -addext "subjectAltName=$2" \\
                 -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth,clientAuth

@@ -22,7 +22,7 @@ def write_certificates(pki: Path) -> None:
         run("openssl", "req", "-x509", *key, "-days", 365, "-subj", subject, "-out", pki / f"{name}.crt", *options)
 
     pki.mkdir()
-    issue("ca", "/CN=test cluster")
+    issue("ca", "/CN=test cluster", "-addext", "keyUsage=critical,keyCertSign,cRLSign")
     signed = ["-CA", pki / "ca.crt", "-CAkey", pki / "ca.key", "-addext", "basicConstraints=CA:FALSE"]
     issue("server", f"/CN={NODE}", *signed, "-addext", f"subjectAltName=IP:{NODE_IP},IP:{API_SERVICE_IP},DNS:kubernetes.default.svc")
     issue("admin", "/O=system:masters/CN=admin", *signed)
