@@ -11,6 +11,9 @@ DEPLOY = "deploy-a-tuned-cluster"
 HEADING_OR_BLOCK = re.compile(r"^##+ (?P<heading>[^\n]+)|^ *```(?P<language>\w*)\n(?P<text>.*?)^ *```$", re.MULTILINE | re.DOTALL)
 # Shortens `loadgen check`. Its status 4 says only that this machine is slow: rejected requests and lost writes still fail.
 SHORT_CHECK = 'loadgen() { if [ "$1" = check ]; then command loadgen "$@" --duration 6s || [ $? = 4 ]; else command loadgen "$@"; fi; }'
+# Moves a secured inventory and the tools to the separate TLS port of docs/reference/certificates.md.
+SEPARATE_TLS_PORT = """sed -i 's/secureClientPort: 2181/secureClientPort: 2281/; 1i ringkeeper_client_port: 2281' group_vars/ringkeeper.yml
+RINGKEEPER_SERVERS=${RINGKEEPER_SERVERS//2181/2281}"""
 
 
 def sections(guide: str) -> dict[str, list[str]]:

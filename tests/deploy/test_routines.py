@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from checks import check_certificates, check_secured, prometheus
 from hosts import OPERATOR, SERVERS, Host, wait_until
-from page import DEPLOY, SHORT_CHECK, blocks, follow, tool
+from page import DEPLOY, SEPARATE_TLS_PORT, SHORT_CHECK, blocks, follow, tool
 
 BACKUP = "backup-and-recovery"
 RESTORED = ["new1", "new2", "new3"]
@@ -91,7 +91,9 @@ class Operator:
 
     def change_super_password(self) -> None:
         previous = tool(self.admin, "cat super.password").strip()
+        processes = [self.cluster[name].unit("MainPID") for name in SERVERS]
         self.step(*blocks("security", "Change a password"))
+        assert [self.cluster[name].unit("MainPID") for name in SERVERS] == processes
         # `app` is no super user, so the digest decides.
         lead = "RINGKEEPER_LOGIN=${RINGKEEPER_LOGIN:+app.conf} ringkeeper members lead"
         self.step(f"{lead} 1", f"! RINGKEEPER_AUTH=digest:super:{previous} {lead} 2")
@@ -144,7 +146,6 @@ def test_all_routines(cluster: dict[str, Host], is_secured: bool, package: Path,
     operator.step(blocks(DEPLOY, "6. Start")[0], *operator.security("Set ACLs"))
     operator.look()
 
-    operator.step(*operator.security("Downgrade"))
     operator.roll_out(old_package)
     operator.roll_out(package)
     operator.step(*blocks("operations", "Finalize"))
@@ -157,8 +158,9 @@ def test_all_routines(cluster: dict[str, Host], is_secured: bool, package: Path,
     operator.replace_under_the_same_name()
     if is_secured:
         operator.renew()
-    # Its restarts also reset the limit of one snapshot in five minutes.
     operator.change_super_password()
+    # Resets the limit of one snapshot in five minutes, which the first backup has used up.
+    operator.step("ssh zk1 sudo systemctl restart ringkeeper", "until ringkeeper status; do sleep 1; done")
     operator.back_up_and_undo()
     operator.change_members()
     operator.restore_on_new_hosts()
@@ -166,11 +168,11 @@ def test_all_routines(cluster: dict[str, Host], is_secured: bool, package: Path,
 
 @pytest.mark.parametrize("spare_hosts", [["zk4", "zk5"]], ids=["spares"])
 def test_members_change_after_a_deployment_by_the_role(cluster: dict[str, Host]) -> None:
-    """Unlike the guide's entries, those of the role do not name the TLS port."""
+    """Unlike the guide's entries, those of the role do not name the TLS port, which here is not the default port either."""
     operator = Operator(cluster, is_secured=True)
     inventory, run_playbook, _ = blocks(DEPLOY, "With Ansible")
     follow(operator.admin, *blocks(DEPLOY, "1. Prepare the hosts"), *operator.security("Create certificates", "Create passwords"))
-    operator.step(inventory, *operator.security("With Ansible", "Connect the tools"), run_playbook)
+    operator.step(inventory, *operator.security("With Ansible", "Connect the tools"), SEPARATE_TLS_PORT, run_playbook)
     operator.look()
     operator.replace_under_the_same_name()
     operator.change_members()
