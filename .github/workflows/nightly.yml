@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        check: [simulator, soak, executors, ageing, migration, caches, locks, pressure, fuzz, advisories, slow, upgrade, volumes, release, debian-stable, debian-sid, arm64]
+        check: [simulator, soak, executors, ageing, migration, caches, locks, secured, pressure, fuzz, advisories, slow, upgrade, volumes, release, debian-stable, debian-sid, arm64]
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     container:
@@ -35,6 +35,8 @@ jobs:
             fuzz/artifacts
             target/systems/curator_caches-*
             target/systems/locks-*
+            target/systems/*/*.txt
+            target/systems/*/ensemble/*/output
             target/tmp/migration
             target/tmp/soak
             target/volumes

@@ -1,33 +1,51 @@
 """Fixtures: servers for kazoo to talk to, and clients.
 
-Every test runs against one server, against three with its clients at different ones, and against three with clients that
-keep switching servers (reconnecting.py); tests marked `no_reconnects` skip the last. Every test gets a directory of its own
-in the tree; tests that stop servers start their own.
+Every test runs against one server, against three with its clients at different ones, against three with clients that
+keep switching servers (reconnecting.py), and against three that are secured by the guide (secured.py). Markers leave out a kind,
+or all but one. Every test gets a directory of its own in the tree; tests that stop servers start their own.
 
 Clients of different servers see each other's writes in order, but not at once: a test that reads what another client has
 written says `fresh(client)`, as with ZooKeeper.
 """
 
 import itertools
+import signal
+from collections.abc import Generator
+from pathlib import Path
 
 import pytest
 from kazoo.client import KazooClient
 from reconnecting import ReconnectingClient
-from servers import TIMEOUT, Servers
+from secured import Secured
+from servers import PLAINTEXT, TARGET, TIMEOUT, Servers
 from skips import pytest_sessionfinish  # noqa: F401 (a hook)
 
 # How many servers there are, and what clients are like.
-KINDS = {"one": (1, KazooClient), "three": (3, KazooClient), "reconnecting": (3, ReconnectingClient)}
+KINDS = {"one": (1, KazooClient), "three": (3, KazooClient), "reconnecting": (3, ReconnectingClient), "secured": (3, KazooClient)}
+# The kinds that each marker leaves out.
+MARKERS = {"no_reconnects": {"reconnecting"}, "plaintext_only": {"secured"}, "secured_only": KINDS.keys() - {"secured"}}
 
 
 def pytest_configure(config):
-    config.addinivalue_line("markers", "no_reconnects: not run with ReconnectingClient; the test says why")
+    for marker, kinds in MARKERS.items():
+        config.addinivalue_line("markers", f"{marker}: not run with the kinds {', '.join(sorted(kinds))}; the test says why")
 
 
 def pytest_generate_tests(metafunc):
     if "kind" in metafunc.fixturenames:
-        excluded = metafunc.definition.get_closest_marker("no_reconnects")
-        metafunc.parametrize("kind", [k for k in KINDS if not (excluded and k == "reconnecting")], scope="session")
+        excluded = {kind for marker, kinds in MARKERS.items() if metafunc.definition.get_closest_marker(marker) for kind in kinds}
+        metafunc.parametrize("kind", [kind for kind in KINDS if kind not in excluded], scope="session")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call() -> Generator[None]:
+    """Fails a test that hangs. kazoo's synchronous calls have no timeout of their own."""
+    signal.signal(signal.SIGALRM, lambda *_: pytest.fail(f"the test still hangs after {TIMEOUT} s"))
+    signal.alarm(TIMEOUT)
+    try:
+        return (yield)
+    finally:
+        signal.alarm(0)
 
 
 def fresh(client):
@@ -36,16 +54,22 @@ def fresh(client):
     return client
 
 
+def start_servers(kind: str, directory: Path) -> Servers:
+    if kind == "secured" and TARGET != "ringkeeper":
+        pytest.skip("ZooKeeper needs flags for Java to speak TLS")
+    return Servers(directory, KINDS[kind][0], security=Secured(directory) if kind == "secured" else PLAINTEXT)
+
+
 @pytest.fixture(scope="session")
 def server(kind, tmp_path_factory):
-    servers = Servers(tmp_path_factory.mktemp(kind), KINDS[kind][0])
+    servers = start_servers(kind, tmp_path_factory.mktemp(kind))
     yield servers
     servers.kill()
 
 
 @pytest.fixture
 def own_server(kind, tmp_path):
-    servers = Servers(tmp_path, KINDS[kind][0])
+    servers = start_servers(kind, tmp_path)
     yield servers
     servers.kill()
 
@@ -55,9 +79,9 @@ def connect(kind):
     """Makes connected clients that are closed when the test ends."""
     clients = []
 
-    def make(server, chroot="", **arguments):
+    def make(server, chroot="", user=None, **arguments):
         hosts = arguments.pop("hosts", server.hosts())
-        arguments = {"timeout": 30, "randomize_hosts": False, **arguments}
+        arguments = {**server.security.kazoo_arguments(user), "randomize_hosts": False, **arguments}
         client = KINDS[kind][1](hosts=hosts + chroot, **arguments)
         clients.append(client)
         client.start(timeout=TIMEOUT)

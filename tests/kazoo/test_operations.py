@@ -172,6 +172,7 @@ def test_acls(zk, another):
         owner.set_acls("/closed", [acl], version=0)
 
 
+@pytest.mark.plaintext_only  # needs a client without an identity; test_sasl.py covers those with one
 def test_auth_scheme_acl_expands_to_the_creator(zk, another):
     with pytest.raises(errors.InvalidACLError):
         zk.create("/mine", acl=[make_acl("auth", "", all=True)])
@@ -209,7 +210,7 @@ def test_reconfig_is_rejected(zk):
     assert refusal.value.code in (-6, -123)
 
 
-def test_configuration_node(server, connect):
+def test_configuration_node(kind, server, connect):
     """On a server of an ensemble it names the members, as clients that look for the others expect."""
     client = connect(server)
     data, stat = client.get("/zookeeper/config")
@@ -221,11 +222,13 @@ def test_configuration_node(server, connect):
         return
     *members, version = data.decode().split("\n")
     assert version == "version=0"
-    member = r"server\.(\d)=127\.0\.0\.1:\d+:\d+:participant(;127\.0\.0\.1:\d+)?"
+    client_port = r";0\.0\.0\.0:\d+" if kind == "secured" else r"(;127\.0\.0\.1:\d+)?"
+    member = rf"server\.(\d)={re.escape(server.security.host)}:\d+:\d+:participant{client_port}"
     assert [re.fullmatch(member, line)[1] for line in sorted(members)] == ["1", "2", "3"]
     assert (stat.version, stat.aversion, stat.mzxid) == (-1, -1, 0)
 
 
+@pytest.mark.plaintext_only  # over TLS, kazoo's `command` fails before it connects: it passes the port as the host name
 def test_four_letter_words(server, zk):
     assert zk.command(b"ruok") == "imok"
     modes = ["standalone"] if len(server) == 1 else ["leader", "follower"]

@@ -6,7 +6,7 @@ import struct
 
 import pytest
 from conftest import fresh
-from kazoo.client import KazooClient, KazooState
+from kazoo.client import KazooState
 from servers import TIMEOUT
 
 # These tests say themselves when a client loses its connection.
@@ -61,8 +61,7 @@ def test_session_closed_by_another_client_is_lost(zk, root, server, connect):
     client.create("/e", ephemeral=True)
     states, hosts = states_of(client), client.hosts
     client.hosts = NOWHERE
-    twin = KazooClient(hosts=server.hosts(), client_id=client.client_id, timeout=10)
-    twin.start(TIMEOUT)
+    twin = connect(server, client_id=client.client_id)
     ask_too_late(client)
     until(states, KazooState.SUSPENDED)
     twin.stop()
@@ -85,6 +84,7 @@ def exchange(connection, payload):
     return stream.read(length)
 
 
+@pytest.mark.plaintext_only  # its handwritten client has neither TLS nor SASL
 def test_silent_session_expires(own_server, connect):
     witness = connect(own_server)
     gone = queue.Queue()
@@ -100,14 +100,11 @@ def test_silent_session_expires(own_server, connect):
         assert fresh(witness).exists("/e", watch=gone.put).ephemeralOwner == session
     assert gone.get(timeout=TIMEOUT).type == "DELETED"
     # Its id is good for nothing now.
-    late = KazooClient(hosts=own_server.hosts(), client_id=identity, timeout=4)
-    late.start(TIMEOUT)
-    assert late.client_id[0] != session
-    late.stop()
+    assert connect(own_server, client_id=identity).client_id[0] != session
 
 
 def test_sessions_outlive_the_server(own_server, connect):
-    client = connect(own_server, timeout=30)
+    client = connect(own_server)
     client.create("/kept", b"data")
     client.create("/e", ephemeral=True)
     client.create("/s-", sequence=True)
@@ -129,8 +126,7 @@ def test_session_moves_to_another_client_object(zk, server, connect, root):
     first.create("/e", ephemeral=True)
     first.hosts = NOWHERE
     identity, states = first.client_id, states_of(first)
-    second = KazooClient(hosts=server.hosts() + root, client_id=identity, timeout=10)
-    second.start(TIMEOUT)
+    second = connect(server, root, client_id=identity)
     assert second.client_id == identity
     ask_too_late(first)
     until(states, KazooState.SUSPENDED)

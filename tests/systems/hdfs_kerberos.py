@@ -4,7 +4,7 @@ import pathlib
 
 import hdfs
 from realm import Realm
-from system import Ensemble, run_unauthenticated
+from system import Ensemble, run_shell
 
 NAME = "HDFS with Kerberos"
 VERSIONS = hdfs.VERSIONS
@@ -25,6 +25,6 @@ def run(directory: pathlib.Path, version: str) -> str:
     flags = [f"-Djava.security.auth.login.config={login}", f"-Djava.security.krb5.conf={realm.config}"]
     flags += ["-Dzookeeper.server.principal=zookeeper/localhost"]
     result = hdfs.drive(directory, jars, ensemble, flags, {"ha.zookeeper.acl": "sasl:hdfs:cdrwa"})
-    anonymous = run_unauthenticated(directory, jars, ensemble.hosts(), f"get {LOCK}", f"delete {LOCK}")
+    anonymous = run_shell(directory, jars, ensemble, f"get {LOCK}", f"delete {LOCK}")
     assert len(anonymous.matches(f"Insufficient permission : {LOCK}")) == 2, "an unauthenticated client can access the lock"
     return result

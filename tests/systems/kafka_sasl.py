@@ -3,23 +3,27 @@
 import pathlib
 
 import kafka
-from system import DIGEST_LOGIN, USERS, Ensemble, run_unauthenticated
+from system import Ensemble, inline_command, run_shell
 
 NAME = "Kafka with SASL"
 VERSIONS = kafka.VERSIONS
 SCENARIO = "only brokers may write znodes"
 SETTINGS = "`zookeeper.connect`, `zookeeper.set.acl=true`, JAAS file"
 
-# What one who has not logged in may see, but not change, and what he may not even see.
+# Other clients may read the first but not change it, and may not even read the second.
 TOPIC, USER = "/kafka/brokers/topics/t", "/kafka/config/users/alice"
 
 
 def run(directory: pathlib.Path, version: str) -> str:
-    ensemble, jars, login = Ensemble(directory / "ensemble"), kafka.jars_of(version), directory / "client.conf"
-    login.write_text(f'Client {{ {DIGEST_LOGIN} required username="app" password="{USERS["app"]}"; }};\n')
-    result = kafka.drive(directory, jars, ensemble, [f"-Djava.security.auth.login.config={login}"], "zookeeper.set.acl=true\n")
-    anonymous = run_unauthenticated(directory, jars, ensemble.hosts(), f"getAcl {TOPIC}", f"set {TOPIC} x", f"get {USER}")
-    assert anonymous.matches("'sasl,'app\n: cdrwa"), "the topic's ACL does not give the brokers full access"
-    refused = set(anonymous.matches("Insufficient permission : (.*)"))
-    assert refused == {TOPIC, USER}, f"an unauthenticated client was denied access only to {refused}"
+    ensemble, jars = Ensemble(directory / "ensemble"), kafka.jars_of(version)
+    if ensemble.secured:
+        admin = run_shell(directory, jars, ensemble, inline_command("Configure the clients", "create /kafka"), user="admin")
+        assert admin.matches("Created /kafka"), "the administrator could not create the chroot"
+    result = kafka.drive(directory, jars, ensemble, ensemble.security.java_flags(directory, "app"), "zookeeper.set.acl=true\n")
+    commands = [f"getAcl {TOPIC}", f"set {TOPIC} x", f"get {USER}", "create /kafka/intruder"]
+    # A secured ensemble admits no anonymous client.
+    outsider = run_shell(directory, jars, ensemble, *commands, user="other" if ensemble.secured else None)
+    assert outsider.matches("'sasl,'app\n: cdrwa"), "the topic's ACL does not give the brokers full access"
+    denied = set(outsider.matches("Insufficient permission : (.*)"))
+    assert denied == {TOPIC, USER, "/kafka/intruder"}, f"another client was denied access only to {denied}"
     return result

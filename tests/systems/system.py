@@ -11,14 +11,15 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "harness/python"))
 from downloads import class_path, fetched  # noqa: F401
+from secured import Secured, inline_command  # noqa: F401
 from servers import (  # noqa: F401
     BINARY,
     DIGEST_LOGIN,
+    PLAINTEXT,
     REPOSITORY,
     SUPER_SETTING,
     TARGET,
     TIMEOUT,
-    USERS,
     Server,
     Servers,
     die_with_parent,
@@ -115,9 +116,11 @@ class Java(Program):
         super().__init__(output, *command, f"-Dlog4j.configuration=file:{LOGGING}", *arguments)
 
 
-def run_unauthenticated(directory: pathlib.Path, jars: str, hosts: str, *commands: str) -> Java:
-    """Runs these commands in ZooKeeper's shell, without authentication. Returns the finished program."""
-    shell = Java(directory / "unauthenticated.txt", jars, "org.apache.zookeeper.ZooKeeperMain", "-server", hosts)
+def run_shell(directory: pathlib.Path, jars: str, ensemble: Servers, *commands: str, user: str | None = None) -> Java:
+    """Runs these commands in ZooKeeper's shell. Returns the finished program."""
+    flags = ensemble.security.java_flags(directory, user)
+    output = directory / f"shell-{user or 'default'}.txt"
+    shell = Java(output, jars, *flags, "org.apache.zookeeper.ZooKeeperMain", "-server", ensemble.hosts())
     shell.process.stdin.write("\n".join([*commands, "whoami", ""]).encode())
     shell.finish()
     return shell
@@ -128,14 +131,16 @@ class Ensemble(Servers):
 
     # If true, the only fault is the rolling restart, in which every client loses its server once.
     quick = False
+    # If true, the servers are secured by the guide, and clients need `security.java_flags`.
+    secured = False
 
     def __init__(self, directory, lines=()):
         """`lines`: further ones of configuration."""
         directory.mkdir()
-        super().__init__(directory, 3, [[*lines]] * 3)
+        super().__init__(directory, 3, [[*lines]] * 3, Secured(directory) if self.secured else PLAINTEXT)
 
     def leader(self):
-        return wait_until("a leader", lambda: next((s for s in self.servers if is_leader(s.port)), None))
+        return wait_until("a leader", lambda: next((s for s in self.servers if is_leader(s.port, self.security)), None))
 
     def kill_leader(self):
         """It is started again when another one leads."""

@@ -29,7 +29,7 @@ SUPER_SETTING = "DigestAuthenticationProvider.superDigest=super:xQJmxLMiHGwaqBvs
 COMMON_SETTINGS = {"tickTime": 2000, "initLimit": 10, "syncLimit": 5, "maxClientCnxns": 0, "4lw.commands.whitelist": "*"}
 
 # Users for SASL authentication, and the JAAS login module for passwords.
-USERS = {"app": "secret", "other": "word"}
+USERS = {"app": "secret", "owner": "phrase", "other": "word"}
 DIGEST_LOGIN = "org.apache.zookeeper.server.auth.DigestLoginModule"
 
 # A busy machine looks like a pause, so the failure-detection timeout is long. Crashes are detected at once.
@@ -71,23 +71,70 @@ def free_port() -> int:
                 continue
 
 
-def query(port: int, command: str) -> str:
+def server_lines(count: int) -> list[str]:
+    """Returns the `server.N` lines of an ensemble on free ports."""
+    return [f"server.{n}=127.0.0.1:{free_port()}:{free_port()}\n" for n in range(1, count + 1)]
+
+
+class Security:
+    """How clients connect and authenticate. By default there is no TLS, and passwords are optional; secured.py overrides that."""
+
+    host = "127.0.0.1"
+    # Those of a client that names no user, as `scheme:id`, apart from its address.
+    identities: tuple[str, ...] = ()
+    # The timeout for sessions that should not expire.
+    session_seconds = 30
+
+    def server_lines(self, client_ports: list[int]) -> list[str]:
+        return server_lines(len(client_ports))
+
+    def settings(self, directory: pathlib.Path, port: int) -> dict[str, object]:
+        """Returns the settings of the server with this directory and client port."""
+        users = " ".join(f'user_{name}="{password}"' for name, password in USERS.items())
+        jaas = directory / "jaas.conf"
+        jaas.write_text(f"Server {{ {DIGEST_LOGIN} required {users}; }};\n")
+        return {
+            "clientPort": port,
+            "clientPortAddress": self.host,
+            "authProvider.1": "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+            "java.security.auth.login.config": jaas,
+        }
+
+    def wrap(self, connection: socket.socket) -> socket.socket:
+        """Prepares a new connection for a four-letter command."""
+        return connection
+
+    def password(self, user: str) -> str:
+        return USERS[user]
+
+    def kazoo_arguments(self, user: str | None = None) -> dict[str, object]:
+        login = {"sasl_options": {"mechanism": "DIGEST-MD5", "username": user, "password": self.password(user)}} if user else {}
+        return {"timeout": self.session_seconds, **login}
+
+    def java_flags(self, directory: pathlib.Path, user: str | None = None) -> list[str]:
+        """Returns the flags of a Java client. May write a file for them into the directory."""
+        if not user:
+            return []
+        login = directory / f"{user}.conf"
+        login.write_text(f'Client {{ {DIGEST_LOGIN} required username="{user}" password="{self.password(user)}"; }};\n')
+        return [f"-Djava.security.auth.login.config={login}"]
+
+
+PLAINTEXT = Security()
+
+
+def query(port: int, command: str, security: Security = PLAINTEXT) -> str:
     """Returns the response to a four-letter command; empty if there is none. ZooKeeper ignores commands that come too early."""
     try:
-        with socket.create_connection(("127.0.0.1", port), timeout=1) as connection:
+        with socket.create_connection(("127.0.0.1", port), timeout=1) as tcp, security.wrap(tcp) as connection:
             connection.sendall(command.encode())
             return b"".join(iter(lambda: connection.recv(65536), b"")).decode()
     except OSError:
         return ""
 
 
-def is_leader(port: int) -> bool:
-    return "Mode: leader" in query(port, "srvr")
-
-
-def server_lines(count: int) -> list[str]:
-    """Returns the `server.N` lines of an ensemble on free ports."""
-    return [f"server.{n}=127.0.0.1:{free_port()}:{free_port()}\n" for n in range(1, count + 1)]
+def is_leader(port: int, security: Security = PLAINTEXT) -> bool:
+    return "Mode: leader" in query(port, "srvr", security)
 
 
 def write_config(directory: pathlib.Path, number: int | None, settings: dict[str, object], lines: Iterable[str]) -> pathlib.Path:
@@ -104,20 +151,11 @@ def write_config(directory: pathlib.Path, number: int | None, settings: dict[str
 class Server:
     """One process. It need not serve yet when this returns."""
 
-    def __init__(self, directory, number=None, lines=(), launch: bool = True):
+    def __init__(self, directory, number=None, lines=(), launch: bool = True, port: int | None = None, security: Security = PLAINTEXT):
         self.directory = pathlib.Path(directory)
-        self.port = free_port()
-        users = " ".join(f'user_{name}="{password}"' for name, password in USERS.items())
-        jaas = self.directory / "jaas.conf"
-        jaas.write_text(f"Server {{ {DIGEST_LOGIN} required {users}; }};\n")
-        settings = {
-            "clientPort": self.port,
-            "clientPortAddress": "127.0.0.1",
-            "extendedTypesEnabled": "true",
-            "admin.enableServer": "false",
-            "authProvider.1": "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
-            "java.security.auth.login.config": jaas,
-        }
+        self.port = port or free_port()
+        self.security = security
+        settings = security.settings(self.directory, self.port) | {"extendedTypesEnabled": "true", "admin.enableServer": "false"}
         self.config = write_config(self.directory, number, settings, [f"{SUPER_SETTING}\n", *lines])
         self.process = None
         if launch:
@@ -150,7 +188,7 @@ class Server:
             time.sleep(0.01)
 
     def query(self, command: str) -> str:
-        return query(self.port, command)
+        return query(self.port, command, self.security)
 
     def stop(self):
         """Shuts the server down gracefully."""
@@ -167,16 +205,20 @@ class Servers:
     """One server or three that are an ensemble. Each client begins at another one than the client before. `more`: further
     lines of configuration for each of several."""
 
-    def __init__(self, directory, count, more=None):
+    def __init__(self, directory, count, more=None, security: Security = PLAINTEXT):
+        self.security = security
         directories = [pathlib.Path(directory) / str(number) for number in range(1, count + 1)]
         for each in directories:
             each.mkdir()
-        lines = server_lines(count)
         if count == 1:
-            self.servers = [Server(directories[0])]
+            self.servers = [Server(directories[0], security=security)]
         else:
             more = more or [[]] * count
-            self.servers = [Server(each, n, lines + STEADY + more[n - 1]) for n, each in enumerate(directories, 1)]
+            ports = [free_port() for _ in directories]
+            lines = security.server_lines(ports) + STEADY
+            self.servers = [
+                Server(each, n, lines + more[n - 1], port=ports[n - 1], security=security) for n, each in enumerate(directories, 1)
+            ]
         self.next_first = itertools.count()
         for server in self.servers:
             server.wait()
@@ -187,7 +229,7 @@ class Servers:
     def hosts(self):
         """Addresses of all, those of another server first each time."""
         first = next(self.next_first) % len(self.servers)
-        return ",".join(f"127.0.0.1:{server.port}" for server in self.servers[first:] + self.servers[:first])
+        return ",".join(f"{self.security.host}:{server.port}" for server in self.servers[first:] + self.servers[:first])
 
     def stop_server_of(self, client):
         """Stops the server that the client is connected to, and returns it."""

@@ -9,6 +9,7 @@ import java.util.Map;
 import java.util.TreeSet;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
+import java.util.stream.Stream;
 import org.apache.zookeeper.AddWatchMode;
 import org.apache.zookeeper.AsyncCallback;
 import org.apache.zookeeper.CreateMode;
@@ -34,15 +35,21 @@ import org.apache.zookeeper.server.auth.DigestAuthenticationProvider;
  * and ends with status 0 only if all passed.
  *
  * Of several servers, the clients of a test are at different ones, and change them where a test says so: {@link #move}.
+ *
+ * Arguments: HOSTS [SESSION_MS [IDENTITY...]]. An identity, as "scheme:id", is one that the JVM's flags give to every client.
  */
 public final class ClientTest {
     private final String hosts;
+    private final int sessionMs;
+    private final List<String> identities;
     private final List<InetSocketAddress> servers = new ArrayList<>();
     private final Map<ZooKeeper, EventQueue> connections = new HashMap<>();
     private final Map<ZooKeeper, RoundRobinHosts> providers = new HashMap<>();
 
-    private ClientTest(String hosts) {
-        this.hosts = hosts;
+    private ClientTest(String[] arguments) {
+        hosts = arguments[0];
+        sessionMs = arguments.length > 1 ? Integer.parseInt(arguments[1]) : 30_000;
+        identities = Arrays.stream(arguments).skip(2).toList();
         for (String host : hosts.split(",")) {
             int colon = host.lastIndexOf(':');
             servers.add(new InetSocketAddress(host.substring(0, colon), Integer.parseInt(host.substring(colon + 1))));
@@ -91,7 +98,7 @@ public final class ClientTest {
 
     private ZooKeeper connect(EventQueue watcher) throws Exception {
         RoundRobinHosts provider = elsewhere();
-        ZooKeeper zk = new ZooKeeper(hosts, 30_000, watcher, false, provider);
+        ZooKeeper zk = new ZooKeeper(hosts, sessionMs, watcher, false, provider);
         watcher.state(KeeperState.SyncConnected);
         connections.put(zk, watcher);
         providers.put(zk, provider);
@@ -99,7 +106,7 @@ public final class ClientTest {
     }
 
     private ZooKeeper takeOver(EventQueue watcher, ZooKeeper from, byte[] password) throws Exception {
-        return new ZooKeeper(hosts, 30_000, watcher, from.getSessionId(), password, false, elsewhere());
+        return new ZooKeeper(hosts, sessionMs, watcher, from.getSessionId(), password, false, elsewhere());
     }
 
     private int clients;
@@ -125,6 +132,11 @@ public final class ClientTest {
         CountDownLatch done = new CountDownLatch(1);
         zk.sync("/", (rc, path, ctx) -> done.countDown(), null);
         check(done.await(EventQueue.TIMEOUT_MS, TimeUnit.MILLISECONDS), "sync is answered");
+    }
+
+    /** Every client's identities and these, sorted. */
+    private List<String> identitiesWith(String... more) {
+        return Stream.concat(identities.stream(), Arrays.stream(more)).sorted().toList();
     }
 
     private static final List<ACL> OPEN = ZooDefs.Ids.OPEN_ACL_UNSAFE;
@@ -208,7 +220,9 @@ public final class ClientTest {
         fails(Code.NOAUTH, () -> zk.getData(node, false, null));
         fails(Code.NOAUTH, () -> zk.create(node + "/x", null, OPEN, CreateMode.PERSISTENT));
         fails(Code.NOAUTH, () -> zk.getACL(node, null));
-        fails(Code.INVALIDACL, () -> zk.create(root + "/mine", null, ZooDefs.Ids.CREATOR_ALL_ACL, CreateMode.PERSISTENT));
+        if (identities.isEmpty()) {
+            fails(Code.INVALIDACL, () -> zk.create(root + "/mine", null, ZooDefs.Ids.CREATOR_ALL_ACL, CreateMode.PERSISTENT));
+        }
         zk.addAuthInfo("digest", bytes("me:secret"));
         same("x", text(zk.getData(node, false, null)));
         move(zk);
@@ -218,7 +232,13 @@ public final class ClientTest {
         same(1, zk.setACL(node, wider, stat.getAversion()).getAversion());
         fails(Code.BADVERSION, () -> zk.setACL(node, acl, 0));
         zk.create(root + "/mine", null, ZooDefs.Ids.CREATOR_ALL_ACL, CreateMode.PERSISTENT);
-        same(acl, zk.getACL(root + "/mine", null));
+        List<String> creators = new ArrayList<>();
+        for (ACL entry : zk.getACL(root + "/mine", null)) {
+            same(ZooDefs.Perms.ALL, entry.getPerms());
+            creators.add(entry.getId().getScheme() + ":" + entry.getId().getId());
+        }
+        Collections.sort(creators);
+        same(identitiesWith("digest:" + owner.getId()), creators);
         ZooKeeper outsider = connect();
         sync(outsider);
         same("x", text(outsider.getData(node, false, null)));
@@ -230,7 +250,7 @@ public final class ClientTest {
             users.add(info.getAuthScheme() + ":" + info.getUser());
         }
         Collections.sort(users);
-        same(List.of("digest:me", "ip:127.0.0.1"), users);
+        same(identitiesWith("digest:me", "ip:127.0.0.1"), users);
         EventQueue watcher = new EventQueue();
         ZooKeeper refused = connect(watcher);
         refused.addAuthInfo("nothing", bytes("x"));
@@ -394,7 +414,7 @@ public final class ClientTest {
     private void configuration(ZooKeeper zk, String root) throws Exception {
         Stat stat = new Stat();
         check(zk.getConfig(false, stat) != null || stat.getDataLength() == 0, "the configuration can be read");
-        ZooKeeperAdmin admin = new ZooKeeperAdmin(hosts, 30_000, event -> { });
+        ZooKeeperAdmin admin = new ZooKeeperAdmin(hosts, sessionMs, event -> { });
         try {
             admin.reconfigure("server.5=127.0.0.1:1:2;3", null, null, -1, null);
             throw new AssertionError("reconfiguration is refused");
@@ -479,7 +499,7 @@ public final class ClientTest {
 
     private void chroot(ZooKeeper zk, String root) throws Exception {
         EventQueue connection = new EventQueue();
-        ZooKeeper inside = new ZooKeeper(hosts + root, 30_000, connection);
+        ZooKeeper inside = new ZooKeeper(hosts + root, sessionMs, connection);
         connection.state(KeeperState.SyncConnected);
         same("/a", inside.create("/a", null, OPEN, CreateMode.PERSISTENT));
         EventQueue watcher = new EventQueue();
@@ -523,7 +543,7 @@ public final class ClientTest {
     public static void main(String[] arguments) throws Exception {
         // Debian's client has extended types as an option of its own.
         System.setProperty("zookeeper.extendedTypesEnabled", "true");
-        ClientTest test = new ClientTest(arguments[0]);
+        ClientTest test = new ClientTest(arguments);
         test.run("createModes", test::createModes);
         test.run("dataAndVersions", test::dataAndVersions);
         test.run("childrenAndCounts", test::childrenAndCounts);
