@@ -15,7 +15,6 @@ ROOT = HERE.parents[1]
 BINARY = Path(os.environ.get("RINGKEEPER_BIN", ROOT / "target/debug/ringkeeper"))
 # The output of a real `./release`, to test instead of BINARY.
 DIST = os.environ.get("RINGKEEPER_DIST")
-RELEASED = ["deploy", "docs", "README.md", "CHANGELOG.md"]
 ALLOWED_SKIPS = tuple(line.split(":")[0] + ":" for line in (ROOT / "tests/allowed-skips.txt").read_text().splitlines())
 
 
@@ -77,8 +76,9 @@ def old_package(root: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterato
         skip("the last release", "this checkout has no full git history")
     built.check_returncode()
     binary, tree = Path(built.stdout.strip()), tmp_path_factory.mktemp("last-release")
-    run("git", "-C", ROOT, "archive", "--output", tree / "source.tar", binary.parent.name, *RELEASED)
-    run("tar", "--extract", "--file", tree / "source.tar", "--directory", tree)
+    run("git", "-C", ROOT, "archive", "--output", tree / "source.tar", binary.parent.name)
+    # With a lock file, the build would ask cargo for the licences.
+    run("tar", "--extract", "--file", tree / "source.tar", "--directory", tree, "--exclude", "Cargo.lock")
     yield build_package(tree, binary, tree)
     shutil.rmtree(tree)
 
