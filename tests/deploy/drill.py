@@ -22,7 +22,7 @@ APP_ZNODES = 1000
 # Seconds. A busy machine takes many minutes to create or delete ten million znodes.
 WHOLE_TREE_TIMEOUT = 1800
 
-SECURE_HISTORY, FIND_MISTAKE, RESTORE_SUBTREE = blocks("backup-and-recovery", "Restore one application")
+FIND_MISTAKE, RESTORE_SUBTREE = blocks("backup-and-recovery", "Restore one application")
 
 Outcome = subprocess.CompletedProcess[str]
 

@@ -8,7 +8,7 @@ import re
 from pathlib import Path
 
 import pytest
-from drill import APP_ZNODES, FIND_MISTAKE, MIB, RESTORE_SUBTREE, SECURE_HISTORY, Drill, Outcome, is_refused, last_zxid, succeeded
+from drill import APP_ZNODES, FIND_MISTAKE, MIB, RESTORE_SUBTREE, Drill, Outcome, is_refused, last_zxid, succeeded
 from hosts import OPERATOR, SERVERS, Host, wait_until
 from page import blocks
 
@@ -118,13 +118,10 @@ def back_up_from_outside(drill: Drill) -> None:
 
 
 def restore_one_application(drill: Drill) -> None:
-    variables = "from=/backup/incident path=/app\n"
+    variables = "cd /backup; path=/app\n"
     succeeded(drill.outside("ringkeeper cli -s zk1 deleteall /app/config"))
-    succeeded(drill.inside("zk1", variables + SECURE_HISTORY))
-    search = drill.inside("zk1", variables + FIND_MISTAKE)
-    restore = f"{variables}zxid={last_zxid(search)}\n{RESTORE_SUBTREE}"
-    if is_refused(drill.inside("zk1", restore), "a directory that you may write"):
-        succeeded(drill.inside("zk1", f"cd /backup\n{restore}"))
+    zxid = last_zxid(drill.outside(variables + FIND_MISTAKE))
+    succeeded(drill.outside(f"{variables}zxid={zxid}\n{RESTORE_SUBTREE}"))
     check_app_is_complete(drill)
 
 

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from drill import FIND_MISTAKE, MIB, RESTORE_SUBTREE, SECURE_HISTORY, Drill, last_zxid, succeeded
+from drill import FIND_MISTAKE, MIB, RESTORE_SUBTREE, Drill, last_zxid, succeeded
 from hosts import SERVERS, Host
 from page import blocks
 
@@ -17,7 +17,6 @@ BALLAST_MIB = 100
 # The history may take an eighth of the volume, in addition to the newest three snapshots.
 BALLAST_SNAPSHOTS = VOLUME_GIB * 1024 // 8 // BALLAST_MIB + 5
 SEGMENT_MIB = 64
-COPY = "from=/backup/incident"
 
 
 @pytest.fixture
@@ -65,26 +64,21 @@ def notice_it_late(drill: Drill) -> None:
     (upgrade,) = blocks("operations", "Upgrade")
     for name in drill.leader_last():
         succeeded(drill.outside(f"host={name}\n{upgrade[upgrade.index('ringkeeper status') :]}"))
-    drill.servers["zk1"].host.run("rm -rf /backup/incident")
-    # The guide says to repeat a copy that has met a write.
-    assert any("has a gap" not in succeeded(drill.inside("zk1", f"{COPY}\n{SECURE_HISTORY}")) for _ in range(3))
 
 
-def copy_again_after_a_purge(drill: Drill) -> None:
+def purge_what_was_copied(drill: Drill) -> None:
     """Stopping the application has taken longer than the history reaches."""
     secured = drill.segments("zk1")[-1]
     fill_the_history(drill)
     while drill.segments("zk1")[0] <= secured:
         drill.rewrite(SEGMENT_MIB)
         drill.take_snapshots()
-    listing = succeeded(drill.inside("zk1", f"{COPY}\n{SECURE_HISTORY}"))
-    assert listing.count("from zxid") >= 2 and "the log has a gap" in listing, listing
 
 
 def undo(drill: Drill, path: str, expected: set[str], has_gap: bool = False) -> None:
-    variables = f"cd /backup; {COPY} path={path}\n"
-    zxid = last_zxid(drill.inside("zk1", variables + FIND_MISTAKE))
-    plan = succeeded(drill.inside("zk1", f"{variables}zxid={zxid}\n{RESTORE_SUBTREE}"))
+    variables = f"cd /backup; path={path}\n"
+    zxid = last_zxid(drill.outside(variables + FIND_MISTAKE))
+    plan = succeeded(drill.outside(f"{variables}zxid={zxid}\n{RESTORE_SUBTREE}"))
     for name in SERVERS:
         differences = sorted(read(drill, path, name) ^ expected)
         assert not differences, f"{path} on {name} has {len(differences)} differences, such as {differences[:5]}"
@@ -110,7 +104,7 @@ def undo_three_mistakes(drill: Drill) -> None:
     succeeded(drill.outside(f"ringkeeper cli set {value} bad"))
     notice_it_late(drill)
     undo(drill, "/at-once", before.pop("/at-once"))
-    copy_again_after_a_purge(drill)
+    purge_what_was_copied(drill)
 
     others = read(drill, "/app"), drill.outside("ringkeeper cli get /orders/state").stdout
     for path, znodes in before.items():

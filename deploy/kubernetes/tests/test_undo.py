@@ -8,18 +8,11 @@ from harness.faults import restrict_namespace
 from harness.images import REGISTRY
 from harness.manual import Manual
 from harness.release import Release
-from launcher.system import ROOT, wait_until
+from launcher.system import wait_until
 from test_backup import BACKUP, enable_backups
 
 UNDO = "Restore one application"
-SECURE_HISTORY, LABEL, VARIABLES, TLS_VARIABLES, RESTORE, CLEAN_UP = range(6)
-
-
-def search() -> str:
-    """The command of the backup guide to which the manual refers."""
-    found = re.search(r"sudo (ringkeeper restore .* --list --path .*)", (ROOT / "docs/guides/backup-and-recovery.md").read_text())
-    assert found
-    return found[1]
+SECURE_HISTORY, LABEL, VARIABLES, TLS_VARIABLES, SEARCH, RESTORE, CLEAN_UP = range(7)
 
 
 def cli(release: Release, pod: str, *commands: str) -> str:
@@ -38,7 +31,7 @@ def undo(manual: Manual, release: Release, variables: str, pod: str) -> None:
         script = f"{variables}path=/app\n{commands}\n"
         return release.sh("kubectl exec -i undo -- bash -e -o pipefail", stdin=script).stdout
 
-    (zxid,) = re.findall(r"zxid=\w+", in_shell(search()))
+    (zxid,) = re.findall(r"zxid=\w+", in_shell(manual.text(UNDO, SEARCH)))
     in_shell(f"{zxid}\n{manual.text(UNDO, RESTORE)}")
     manual.run(UNDO, CLEAN_UP)
     assert list(release.directory.glob("before-restore.*.subtree"))
